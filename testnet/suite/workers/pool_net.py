@@ -1,0 +1,114 @@
+"""A testnet in which alice has a pool, and what the tests ask about it."""
+
+import contextlib
+import json
+import os
+import pathlib
+import signal
+import subprocess
+import time
+import urllib.request
+
+from local_net import ROOT, LocalNet
+from palisade import Client
+from palisade.testnet import Testnet
+
+PROGRAM = pathlib.Path(os.environ["PALISADE"]).resolve()
+ECHO = ROOT / "examples/demo/echo.onnx"
+WORKERS = ["alice-worker-1", "alice-worker-2"]
+# Long enough for a very busy machine.
+TIMEOUT_SECONDS = 120
+
+
+def wait(what, condition, pause=0.1):
+    """Returns the first true value of `condition`."""
+    deadline = time.monotonic() + TIMEOUT_SECONDS
+    while not (value := condition()):
+        assert time.monotonic() < deadline, f"timed out waiting for {what}"
+        time.sleep(pause)
+    return value
+
+
+def fetch(url):
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    with opener.open(url, timeout=TIMEOUT_SECONDS) as response:
+        return response.read().decode()
+
+
+class PoolNet(LocalNet):
+    def __init__(self, program, folder):
+        super().__init__(program, folder)
+        self.dir = folder / "palisade-testnet/default"
+        self.home = self.dir / "nodes/alice"
+
+    def start(self, manifest):
+        (self.folder / "net.toml").write_text(f'chain_name = "palisade-local-1"\n{manifest}')
+        self.palisade("testnet", "up", "--detach", "-f", "net.toml")
+        return self
+
+    def client(self, account="client-0"):
+        """A client of bob, because a job's input is lost if the only node that has it crashes."""
+        net = Testnet("default", self.folder)
+        return Client(net.urls[1], net.wallet(account), chain=net.genesis, checkpoint=net.urls[1])
+
+    def get(self, path):
+        """Asks bob, who has seen all that his clients have."""
+        return json.loads(fetch(self.endpoints()[1]["api"] + path))
+
+    def alice(self):
+        """Her record on the chain."""
+        return next(row for row in self.get("/v1/validators")["validators"] if row["moniker"] == "alice")
+
+    def process(self, name):
+        """The state of a broker or worker."""
+        return next(row for row in self.json("testnet", "status")["pool_processes"] if row["name"] == name)
+
+    def metric(self, name):
+        """The value of alice's metric `palisade_pool_NAME`."""
+        lines = fetch(self.endpoints()[0]["metrics"]).splitlines()
+        (value,) = (line.split()[1] for line in lines if line.startswith(f"palisade_pool_{name} "))
+        return float(value)
+
+    def fault(self, *args):
+        self.palisade("testnet", "fault", *args)
+
+    def pool(self, *args):
+        """Runs `palisade pool` for alice, and reloads her broker."""
+        self.palisade("--home", self.home, "pool", *args)
+        os.kill(self.process("alice-broker")["pid"], signal.SIGHUP)
+
+    @contextlib.contextmanager
+    def added_worker(self, name, *options):
+        self.pool("add", name)
+        command = [self.program, "worker", "--broker", self.process("alice-broker")["address"]]
+        command += ["--credentials", self.home / "pool/workers" / name, "--cache", self.folder / name]
+        command += [*options, "--allow-degraded", "landlock-abi,namespaces"]
+        with subprocess.Popen(command) as worker:
+            try:
+                yield
+            finally:
+                worker.terminate()
+
+    def expect(self, expression):
+        self.palisade("testnet", "wait", expression, "--timeout", f"{TIMEOUT_SECONDS}s")
+
+    def wait_for_blocks(self, count):
+        self.expect(f"height >= {self.get('/v1/status')['height'] + count}")
+
+    def wait_for_availability(self, state):
+        wait(f"alice to be {state}", lambda: self.alice()["availability"]["state"] == state)
+
+    def wait_for_log(self, name, text):
+        wait(f"{text!r} in the log of {name}", lambda: text in self.palisade("testnet", "logs", name), pause=0.5)
+
+    def settled_seats(self, job):
+        """Waits until a job is paid, checks that no seat was wrong or blamed it, and returns the seats by name."""
+        wait(f"job {job.id} to settle", lambda: self.get(f"/v1/jobs/{job.id}")["state"] == "settled")
+        seats = self.get(f"/v1/jobs/{job.id}")["seats"]
+        for seat in seats:
+            assert not seat["wrong"] and seat["declined"] in (None, "unavailable", "model_missing"), seat
+        return {seat["moniker"]: seat for seat in seats}
+
+    def was_run_by_alice(self, job):
+        seat = self.settled_seats(job).get("alice")
+        return seat is not None and seat["state"] == "attested"

@@ -1,0 +1,64 @@
+"""The commands of `palisade testnet` with workers, and the book's page about them."""
+
+import contextlib
+import fcntl
+import json
+import os
+import pathlib
+import re
+import signal
+import subprocess
+import tempfile
+
+from local_net import ROOT
+from pool_net import PROGRAM, TIMEOUT_SECONDS, WORKERS, fetch
+
+
+def test_the_page_of_the_book(new_net, tmp_path):
+    page = (ROOT / "docs/start/testnet-workers.md").read_text()
+    script = "".join(re.findall(r"^```sh\n(.*?)^```", page, re.M | re.S))
+    (tmp_path / "palisade").symlink_to(PROGRAM)
+    environment = os.environ | {"PATH": f"{tmp_path}:{os.environ['PATH']}"}
+    command = ["bash", "-euxo", "pipefail", "-c", script]
+    with subprocess.Popen(command, cwd=tmp_path, env=environment, process_group=0) as shell:
+        try:
+            assert shell.wait(8 * TIMEOUT_SECONDS) == 0
+        finally:
+            # After a failure, the worker that the page starts may still run.
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(shell.pid, signal.SIGKILL)
+
+
+def test_a_testnet_resumes_at_other_addresses_without_its_revoked_worker(pair):
+    before = pair.json("testnet", "status")["pool_processes"]
+    pair.pool("revoke", WORKERS[1])
+    pair.palisade("testnet", "down")
+    assert not [row for row in before if pathlib.Path(f"/proc/{row['pid']}").exists()]
+    slot = json.loads((pair.dir / "plan.json").read_text())["slot"]
+    with open(f"{tempfile.gettempdir()}/palisade-slot-{slot}.lock") as lock:
+        # Another testnet may really have taken the addresses.
+        with contextlib.suppress(BlockingIOError):
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        after = pair.json("testnet", "up", "--detach", "--monitoring")["pool_processes"]
+    assert after[0]["address"] != before[0]["address"]
+    assert [row["state"] for row in after] == ["running", "running", "waiting"]
+    pair.palisade("testnet", "submit", "--watch")
+    assert "Server is ready" in pair.palisade("testnet", "logs", "alice-broker", "--since", "10m")
+    with pair.added_worker("later", "--slots", "2"):
+        pair.expect("metric(alice, pool_workers) == 2")
+
+    targets = json.loads((pair.dir / "monitoring/targets.json").read_text())
+    labels = {"job": "palisade-worker", "instance": WORKERS[0]}
+    (address,) = next(target["targets"] for target in targets if target["labels"] == labels)
+    assert "palisade_worker_ready 1" in fetch(f"http://{address}/metrics")
+
+
+def test_a_scenario_with_workers(new_net, tmp_path):
+    (tmp_path / "net.toml").write_text("""
+        chain_name = "palisade-local-1"
+        workers = 1
+        node = { alice = {} }
+        load = { jobs_per_s = 1, model = "demo/digits" }
+        expect = [{ that = "jobs(paid) >= 2 && metric(alice, pool_results_total) >= 2", within = "120s" }]
+    """)
+    assert new_net.json("testnet", "run", "net.toml", "--name", "default")["ok"]
