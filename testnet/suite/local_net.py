@@ -10,6 +10,15 @@ import tempfile
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 
 
+def process_stats():
+    """The fields of proc_pid_stat(5) from the third on, for each process id."""
+    stats = {}
+    for pid in filter(str.isdigit, os.listdir("/proc")):
+        with contextlib.suppress(OSError):
+            stats[int(pid)] = pathlib.Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()
+    return stats
+
+
 class LocalNet:
     """Four validators of one binary."""
 
@@ -39,12 +48,11 @@ class LocalNet:
         return self.endpoints()[0]["api"]
 
     def cpu_seconds(self):
-        """The CPU time of all nodes, their launchers, and all sandboxed processes so far."""
-        stats = {}
-        for path in pathlib.Path("/proc").glob("[0-9]*/stat"):
-            with contextlib.suppress(OSError):
-                stats[int(path.parent.name)] = path.read_text().rsplit(")", 1)[1].split()
-        family, ticks = self.nodes(), 0
+        """The CPU time of all nodes, brokers and workers, their launchers, and all sandboxed processes so far."""
+        stats = process_stats()
+        (file,) = self.folder.glob("*/*/endpoints.json")
+        pools = json.loads(file.read_text()).get("pool_processes", [])
+        family, ticks = self.nodes() + [process["pid"] for process in pools], 0
         while family:
             pid = family.pop()
             # The fields 14 to 17 of proc_pid_stat(5): its own time, and that of the children that have ended.

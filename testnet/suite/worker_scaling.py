@@ -1,0 +1,227 @@
+#!/usr/bin/env python3
+"""Measures how the jobs of four validators grow with their workers, and the CPU time that the pool adds to a seat.
+
+    PYTHONPATH=clients/python/src python3 testnet/suite/worker_scaling.py PALISADE FOLDER [--workers 4]
+
+Hosts are emulated: each worker and its sandboxes are in a control group with a CPU quota, and all quotas
+together are under half of the machine. The model is all-MiniLM-L6-v2, from FOLDER as for paid_models.py. One
+Python client with its default settings submits the jobs and verifies their proofs.
+
+Needs root, `nats-server` and a quiet machine. Prints Markdown tables, and fails if a limit is missed.
+"""
+
+import argparse
+import contextlib
+import json
+import os
+import pathlib
+import signal
+import statistics
+import subprocess
+import tempfile
+import time
+import urllib.request
+
+import local_net
+import numpy as np
+import paid_models
+from palisade import Client, Model
+
+VALIDATORS = 4
+# The part of two cores that all workers get together. Larger machines give them no more, so that results compare.
+CORES = 0.96
+PERIOD_US = 100_000
+# N workers must give at least this part of N times the jobs of one.
+EFFICIENCY_MIN = 0.85
+# A control may differ from one worker by this factor, which allows for noise.
+CONTROL_GAIN_MAX = 1.15
+POOL_MS_MAX = 3
+METRICS_PORT = 9616
+CGROUPS = pathlib.Path("/sys/fs/cgroup")
+IS_UNIFIED = (CGROUPS / "cgroup.controllers").exists()
+
+
+class Group:
+    """A control group of the CPU controller, which is removed with its descendants at the end."""
+
+    def __init__(self, path):
+        self.path = path
+
+    def __enter__(self):
+        if IS_UNIFIED:
+            (self.path.parent / "cgroup.subtree_control").write_text("+cpu +memory +pids")
+        self.path.mkdir()
+        return self
+
+    def __exit__(self, *_):
+        for folder, _, _ in os.walk(self.path, topdown=False):
+            procs = pathlib.Path(folder, "cgroup.procs")
+            wait_until(lambda procs=procs: not procs.read_text(), "the processes have ended")
+            os.rmdir(folder)
+
+    def limit(self, cores):
+        """Sets the quota, or removes it if `cores` is `None`."""
+        name, unlimited = ("cpu.max", "max") if IS_UNIFIED else ("cpu.cfs_quota_us", "-1")
+        (self.path / name).write_text(str(round(cores * PERIOD_US)) if cores else unlimited)
+
+
+def own_group():
+    if IS_UNIFIED:
+        return CGROUPS
+    rows = (line.split(":") for line in pathlib.Path("/proc/self/cgroup").read_text().splitlines())
+    return next(CGROUPS / "cpu" / path[1:] for _, names, path in rows if "cpu" in names.split(","))
+
+
+def wait_until(condition, what):
+    deadline = time.monotonic() + 300
+    while not condition():
+        if time.monotonic() > deadline:
+            raise SystemExit(f"timed out before {what}")
+        time.sleep(0.2)
+
+
+def get(url):
+    with urllib.request.urlopen(url, timeout=30) as response:
+        return response.read().decode()
+
+
+def metric(url, name):
+    return next(float(line.split()[1]) for line in get(url).splitlines() if line.startswith(f"{name} "))
+
+
+class Pool:
+    """The workers of one validator. They share a certificate, as the replicas of a Deployment do."""
+
+    def __init__(self, net, node, broker, stack):
+        self.net, self.node, self.broker, self.stack, self.workers = net, node, broker, stack, []
+        (self.files,) = net.folder.glob(f"*/*/nodes/{node['name']}/pool")
+        self.group = stack.enter_context(Group(own_group() / f"palisade-scaling-{os.getpid()}-{node['name']}"))
+        net.palisade("pool", "add", "replica", "--dir", self.files)
+        os.kill(broker["pid"], signal.SIGHUP)
+
+    def grow(self, count):
+        while len(self.workers) < count:
+            name = f"{self.node['name']}-{len(self.workers)}"
+            group = self.stack.enter_context(Group(self.group.path / name))
+            enter = ["sh", "-c", 'echo $$ >"$0" && exec "$@"', group.path / "cgroup.procs"]
+            worker = [self.net.program, "worker", "--broker", self.broker["address"], "--slots", "2", "--threads", "1"]
+            worker += ["--credentials", self.files / "workers/replica", "--cache", self.net.folder / name]
+            worker += ["--log-filter", "warn", "--metrics", self.metrics_address(len(self.workers))]
+            self.stack.callback(self.stack.enter_context(subprocess.Popen(enter + worker)).terminate)
+            self.workers.append(group)
+
+    def limit(self, *, each=None, together=None):
+        self.group.limit(None)
+        for worker in self.workers:
+            worker.limit(each)
+        self.group.limit(together)
+
+    def metrics_address(self, index):
+        return f"{self.broker['address'].rpartition(':')[0]}:{METRICS_PORT + index}"
+
+    def is_warm(self):
+        urls = (f"http://{self.metrics_address(index)}/metrics" for index in range(len(self.workers)))
+        return all(metric(url, "palisade_sandbox_loaded_models") for url in urls)
+
+    def connected(self):
+        return metric(self.node["metrics"], "palisade_pool_workers")
+
+    def claims(self):
+        return metric(self.node["metrics"], "palisade_pool_claims_total")
+
+
+def sentences(count):
+    """The input of one job: `count` sentences of eight tokens."""
+    ids = np.random.default_rng(1).integers(1_000, 20_000, (count, 8))
+    return {"input_ids": ids, "attention_mask": np.ones_like(ids), "token_type_ids": np.zeros_like(ids)}
+
+
+def scaling(program, model, count, jobs):
+    """Prints the table of throughput, and yields the limits that were missed."""
+    quota, inputs = CORES / (VALIDATORS * count), sentences(6)
+    with local_net.running(program, "--workers", "0") as net, contextlib.ExitStack() as stack:
+        status = net.json("testnet", "status")
+        pools = [Pool(net, *pair, stack) for pair in zip(status["nodes"], status["pool_processes"], strict=True)]
+        client = Client.testnet(directory=net.folder)
+
+        def grow(sizes):
+            """Starts workers, and lets them fetch and load the model without a quota."""
+            for pool, size in zip(pools, sizes, strict=True):
+                pool.grow(size)
+                pool.limit()
+            wait_until(lambda: list(map(Pool.connected, pools)) == sizes, "all workers have connected")
+            wait_until(lambda: declared() == sorted(sizes), "the chain shows all hosts")
+            # One job at a time, because all loads at once would overload the machine.
+            wait_until(lambda: client.run(model, inputs) and all(map(Pool.is_warm, pools)), "the model is loaded")
+
+        def declared():
+            validators = json.loads(get(f"{net.api()}/v1/validators"))["validators"]
+            return sorted(row["hosts"] for row in validators if row["availability"]["state"] == "available")
+
+        def measure(title, jobs, one=None, **limit):
+            for pool in pools:
+                pool.limit(**limit)
+            claims, start = sum(map(Pool.claims, pools)), time.monotonic()
+            rate = len(client.map(model, [inputs] * jobs)) / (time.monotonic() - start)
+            runs = (sum(map(Pool.claims, pools)) - claims) / jobs
+            print(f"|{title}|{jobs}|{runs:.2f}|{rate:.2f}|{rate / (one or rate):.2f}|", flush=True)
+            return rate
+
+        print(f"|workers, with {quota:.0%} of a core each|jobs|runs for a job|jobs a second|gain|\n" + "|---" * 5 + "|")
+        grow([1] * VALIDATORS)
+        one = measure("1 for each validator", jobs, each=quota)
+        grow([count] + [1] * (VALIDATORS - 1))
+        lone = measure(f"control: {count} for one validator", jobs, one, each=quota)
+        grow([count] * VALIDATORS)
+        shared = measure(f"control: {count} for each validator, in one quota", jobs, one, together=quota)
+        scaled = measure(f"{count} for each validator", count * jobs, one, each=quota)
+        for pool in pools:
+            pool.limit()
+    if scaled / one < EFFICIENCY_MIN * count:
+        yield f"{count} workers gave {scaled / one:.2f} times the jobs of one"
+    if max(lone, shared) / one > CONTROL_GAIN_MAX:
+        yield f"a control gave {max(lone, shared) / one:.2f} times the jobs"
+
+
+def overhead(program):
+    """Prints the CPU time of a seat with a tiny model, whose own time varies little, and yields a missed limit."""
+    model = Model.of(local_net.ROOT / "examples/digits/digits.onnx")
+    inputs = [np.load(local_net.ROOT / "examples/digits/samples/digit-00.npy")] * 300
+    with local_net.running(program) as embedded, local_net.running(program, "--workers", "1") as pooled:
+        clients = {net: Client.testnet(directory=net.folder) for net in (embedded, pooled)}
+        times = {net: [] for net in clients}
+        for _ in range(6):
+            for net, client in clients.items():
+                before = net.cpu_seconds()
+                seats = sum(len(result.proof.validators) for result in client.map(model, inputs))
+                times[net].append(1_000 * (net.cpu_seconds() - before) / seats)
+    # The first round uploads and loads the model.
+    alone, pool = (statistics.median(rounds[1:]) for rounds in times.values())
+    print("|a seat, embedded|through the pool|difference|\n" + "|---" * 3 + "|")
+    print(f"|{alone:.1f} ms|{pool:.1f} ms|{pool - alone:.1f} ms|\n", flush=True)
+    if pool - alone > POOL_MS_MAX:
+        yield f"the pool added {pool - alone:.1f} ms to a seat"
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("palisade", type=pathlib.Path)
+    parser.add_argument("folder", type=pathlib.Path)
+    parser.add_argument("--workers", type=int, default=4, help="workers for each validator")
+    parser.add_argument("--jobs", type=int, default=64, help="jobs of the measurement with one worker")
+    parser.add_argument("--only", choices=["overhead", "scaling"])
+    given = parser.parse_args()
+    missed = []
+    if given.only != "scaling":
+        missed += overhead(given.palisade)
+    if given.only != "overhead":
+        with tempfile.NamedTemporaryFile(suffix=".onnx") as file:
+            file.write(paid_models.sentence_encoder(given.folder)[0].SerializeToString())
+            file.flush()
+            missed += scaling(given.palisade, Model.of(file.name), given.workers, given.jobs)
+    if missed:
+        raise SystemExit("; ".join(missed))
+
+
+if __name__ == "__main__":
+    main()
