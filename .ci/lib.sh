@@ -12,6 +12,7 @@ built=$target/$TRIPLE
 tools=${CI_TOOLS:-${XDG_CACHE_HOME:-$HOME/.cache}/palisade-ci}
 export PATH=$tools/bin:$PATH:/usr/sbin
 python=$tools/python/bin/python
+compiled=$tools/compiled
 export PYTHONPYCACHEPREFIX=$tools/python/bytecode PYTHONPATH=$root/clients/python/src
 # A fresh clone is built once, and incremental compilation only makes that slower.
 if [ "${CI:-}" = true ]; then export CARGO_INCREMENTAL=0; fi
