@@ -154,7 +154,12 @@ fn the_launcher_leaks_no_descriptors_over_many_jobs() {
         let descriptors = std::fs::read_dir(format!("/proc/{launcher}/fd")).unwrap();
         descriptors.count()
     };
-    let before = open_fds();
+    // A single count can fall between two spares, when the launcher has fewer descriptors than at rest.
+    let mut before = open_fds();
+    for _ in 0..3 {
+        setup::run(&mut slot, setup::spec(Profile::Runner, &["exit", "0"]));
+        before = before.max(open_fds());
+    }
     for round in 0..60 {
         let spec = if round % 3 == 0 {
             with_scratch(&["exit", "0"], &["made"])
