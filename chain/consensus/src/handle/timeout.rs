@@ -12,6 +12,9 @@ impl Machine {
             return;
         }
         match id.kind {
+            // The core keeps this timer after its decision. If the block interval is longer, every node
+            // would exchange all votes with every other at each height. Peers that lack votes ask for them.
+            TimerKind::Rebroadcast if self.host.is_decided() => self.request_decided_blocks(),
             TimerKind::Propose
             | TimerKind::Prevote
             | TimerKind::Precommit

@@ -44,6 +44,7 @@ impl World {
             }
             Effect::Broadcast { after, message, delivery } => {
                 self.check_broadcast(node, after, &message, delivery);
+                self.repeated += u64::from(delivery == Delivery::Again);
                 self.send_all(node, &message);
             }
             Effect::Commit { after, block, certificate } => {

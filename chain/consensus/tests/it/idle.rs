@@ -54,3 +54,11 @@ fn one_busy_validator_does_not_shorten_the_interval() {
     let took = commit_heights(&mut world, 10);
     assert!(took >= 9 * IDLE_MS, "{took} ms");
 }
+
+/// Goal: votes are not sent again while a decided height waits for the end of a long interval.
+#[test]
+fn a_decided_height_repeats_no_vote() {
+    let world = idle_world();
+    assert!(world.nodes[0].timing.rebroadcast < Duration::from_millis(IDLE_MS));
+    assert_eq!(world.repeated, 0);
+}

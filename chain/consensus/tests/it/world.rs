@@ -104,6 +104,8 @@ pub(crate) struct World {
     pub(crate) trace: Digest,
     /// Number of messages rejected with `MessageAdmission::NotAllowed`.
     pub(crate) not_allowed: u64,
+    /// Number of messages that were broadcast again.
+    pub(crate) repeated: u64,
     /// Nodes whose machines are not started; the test sends their messages itself.
     pub(crate) byzantine: BTreeSet<usize>,
     /// Nodes that answer requests for decided blocks with one block, after 1.7 s.
@@ -176,6 +178,7 @@ impl World {
             ids: BTreeMap::new(),
             trace: Digest::ZERO,
             not_allowed: 0,
+            repeated: 0,
             byzantine: BTreeSet::new(),
             slow: BTreeSet::new(),
             nil_prevotes: BTreeSet::new(),
