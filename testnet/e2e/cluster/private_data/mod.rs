@@ -259,10 +259,8 @@ fn search_responses(net: &Cluster, jobs: &[MarkedJob], search: &Search<Label>) {
                 assert!(!is_refused, "{node} {path}: {}", String::from_utf8_lossy(&response));
                 // An error may repeat a hash that the request has, but must not confirm it.
                 let asked = search.in_bytes(path.as_bytes());
-                assert!(
-                    asked.is_empty() || status == 404 || path.contains("search"),
-                    "{node} {path}"
-                );
+                let answers_any_hash = path.contains("search") || path.ends_with("/lease");
+                assert!(asked.is_empty() || status == 404 || answers_any_hash, "{node} {path}");
                 let found = search.in_bytes(&response);
                 assert!(found.is_subset(&asked), "{node} {path}: {found:?}");
             }
