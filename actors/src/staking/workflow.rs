@@ -216,6 +216,7 @@ impl Staking {
             | Event::KeysRotated { validator, .. }
             | Event::PeerChanged { validator, .. }
             | Event::PayoutChanged { validator, .. }
+            | Event::OperatorReplaced { validator, .. }
             | Event::Activated { validator, .. }
             | Event::AvailabilityChanged { validator, .. }
             | Event::SlashHeld { validator, .. }
@@ -251,6 +252,7 @@ impl Staking {
             Event::KeysRotated { .. } => "validator_keys_rotated",
             Event::PeerChanged { .. } => "validator_peer_changed",
             Event::PayoutChanged { .. } => "validator_payout_changed",
+            Event::OperatorReplaced { .. } => "validator_operator_replaced",
             Event::SlashCancelled { .. } => "validator_slash_cancelled",
             Event::CommissionChanged { .. } => "validator_commission_changed",
             Event::DelegationLimited { .. } => "validator_delegation_limited",

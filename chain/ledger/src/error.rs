@@ -1,7 +1,7 @@
 //! Errors of transactions ([`TxError`]) and blocks ([`BlockInvalid`]). Each transaction error has a
 //! stable code, which the API returns to clients.
 
-use palisade_protocol::digest::{Digest, JobId, ValidatorId};
+use palisade_protocol::digest::{Address, Digest, JobId, ValidatorId};
 use palisade_protocol::evidence::EquivocationError;
 use palisade_protocol::history::Checkpoint;
 use palisade_protocol::tx::TxDecodeError;
@@ -63,6 +63,7 @@ tx_errors! {
 
     AlreadyOperator { validator: ValidatorId } = "staking.already_operator", "this account already operates validator {validator}";
     NotOperator = "staking.not_operator", "this account operates no validator";
+    OperatorTaken { address: Address } = "staking.operator_taken", "{address} is an operator already, or has stake in this validator";
     KeyTaken = "staking.key_taken", "one of the keys is already registered";
     BadPossession = "staking.bad_possession", "a possession proof does not verify";
     BadMoniker = "staking.bad_moniker", "the moniker must have 1 to 32 bytes and no control characters";

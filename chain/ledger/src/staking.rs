@@ -18,7 +18,8 @@
 //! No rule iterates over delegators: their stake is shares of one [`Pool`] for each validator.
 //!
 //! Reading order: `registration`, `pool`, `bonding`, `activation`, `validator_set`, `rewards`, `rotation`,
-//! `availability`, `slashing`, `held_slash`, `jail`, `downtime`, `payout`, `anchors`, `preview`, `founders`.
+//! `availability`, `slashing`, `held_slash`, `jail`, `downtime`, `payout`, `operator`, `anchors`,
+//! `preview`, `founders`.
 
 mod activation;
 mod anchors;
@@ -30,6 +31,7 @@ mod held_slash;
 mod host_memory;
 mod hosts;
 mod jail;
+mod operator;
 mod payout;
 mod pool;
 mod preview;
@@ -66,6 +68,7 @@ pub use hosts::CountedHosts;
 pub(crate) use hosts::set_hosts;
 pub use jail::{Exit, Jail};
 pub(crate) use jail::{tombstone, unjail};
+pub(crate) use operator::replace_operator;
 pub use payout::Payout;
 pub(crate) use payout::set_payout;
 pub use pool::{Delegation, Pool};

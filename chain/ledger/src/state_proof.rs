@@ -2,20 +2,21 @@
 //! against the state root in a certified header, and need not believe the node that it asks.
 
 use palisade_protocol::codec::{CodecError, decode_canonical, encode};
-use palisade_protocol::digest::{Address, Digest};
+use palisade_protocol::digest::{Address, Digest, ValidatorId};
 use thiserror::Error;
 
 use crate::account::Account;
 use crate::governance::ChangedParams;
 use crate::layout::SingletonKey;
 use crate::root::{Proof, ProofError};
+use crate::staking::Validator;
 use crate::state::State;
 use crate::table::leaf_key;
 
 /// A record with the proof that the state contains it, or the proof that there is none.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ProvenRecord {
-    /// Canonical bytes of an [`Account`] or of [`ChangedParams`].
+    /// Canonical bytes of an [`Account`], a [`Validator`] or [`ChangedParams`].
     pub record: Option<Vec<u8>>,
     pub proof: Proof,
 }
@@ -35,6 +36,13 @@ impl State {
     pub fn prove_account(&self, address: &Address) -> ProvenRecord {
         let record = self.accounts.get(address).map(encode);
         ProvenRecord { record, proof: self.prove::<Account>(address) }
+    }
+
+    /// Proves the record of a validator or its absence, under the root of this state.
+    #[must_use]
+    pub fn prove_validator(&self, id: &ValidatorId) -> ProvenRecord {
+        let record = self.validators.get(id).map(encode);
+        ProvenRecord { record, proof: self.prove::<Validator>(id) }
     }
 
     /// Proves the parameters that proposals have set, under the root of this state.
@@ -58,6 +66,20 @@ pub fn verify_account(
 ) -> Result<Account, RecordError> {
     proof.verify(root, &leaf_key::<Account>(address), record)?;
     Ok(record.map_or(Ok(Account::EMPTY), decode_canonical)?)
+}
+
+/// Verifies and decodes the result of [`State::prove_validator`]; `None` if no validator has this id.
+///
+/// # Errors
+/// As [`verify_account`].
+pub fn verify_validator(
+    root: &Digest,
+    id: &ValidatorId,
+    record: Option<&[u8]>,
+    proof: &Proof,
+) -> Result<Option<Validator>, RecordError> {
+    proof.verify(root, &leaf_key::<Validator>(id), record)?;
+    Ok(record.map(decode_canonical).transpose()?)
 }
 
 /// Verifies and decodes the result of [`State::prove_params`].

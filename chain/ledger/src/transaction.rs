@@ -193,6 +193,9 @@ fn apply(ctx: &mut Context, sender: TxSender, tx: &Tx, id: TxId) -> Result<(), T
         TxBody::ClaimRewards(body) => staking::claim_rewards(ctx, account, body),
         TxBody::SetCommission(body) => staking::set_commission(ctx, account, body),
         TxBody::LimitDelegation(body) => staking::limit_delegation(ctx, account, body),
+        TxBody::ReplaceOperator(body) => {
+            staking::replace_operator(ctx, account, (tx.nonce, id), body)
+        }
         TxBody::Propose(body) => governance::propose(ctx, account, body, id),
         TxBody::Vote(body) => governance::vote(ctx, account, body),
         TxBody::Pause(_) => governance::request_pause(ctx, account),

@@ -280,6 +280,10 @@ events! {
         /// The next block is the first of this version of the protocol.
         Upgraded { protocol: u32 }
     }
+    Staking {
+        /// The account `to` now controls the validator, and owns the stake that `from` had in it.
+        OperatorReplaced { validator: ValidatorId, from: Address, to: Address }
+    }
 }
 
 /// The events of one block, in the order in which they were emitted.

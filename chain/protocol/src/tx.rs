@@ -242,7 +242,7 @@ impl Signed<Tx> {
 pub const ACCOUNT_FEE: Amount = Amount(10_000);
 /// Storage fee for a new delegation, whose row is between two and three times as long as an account's.
 pub const DELEGATION_FEE: Amount = Amount(ACCOUNT_FEE.0 * 3);
-/// Storage fee for a registration, a rotation of keys or a payout address, burned like [`ACCOUNT_FEE`].
+/// Storage fee for a registration, a change of keys or a payout address, burned like [`ACCOUNT_FEE`].
 /// It is higher because a validator's rows are about twelve times as long as an account's; the others
 /// add at most as many bytes.
 pub const VALIDATOR_FEE: Amount = Amount(ACCOUNT_FEE.0 * 15);

@@ -13,6 +13,7 @@ use palisade_api::status::Status;
 use palisade_api::{ErrorCode, Problem, printable, refuse};
 use palisade_keystore::{KeyRole, dev, file, password};
 use palisade_node::home::{Chain, Home};
+use palisade_protocol::digest::Address;
 use palisade_protocol::keys::{PublicKey, SecretKey};
 use palisade_sdk::{CheckpointSource, Client, Options, ProvenJob, Tls, Transport, Wallet};
 
@@ -133,6 +134,19 @@ impl NodeClient {
         }
     }
 
+    /// As [`Self::signer`] for the operator, in a home that may also have the key of its `successor`.
+    pub(crate) fn operator_other_than(&self, chain: &Chain, successor: Address) -> Result<Wallet> {
+        let mut others = file::list(&self.home.keys_dir())?;
+        others.retain(|key_file| {
+            key_file.label.role == KeyRole::Operator
+                && key_file.public().is_ok_and(|key| key.address() != successor)
+        });
+        match (&self.global.key, others.as_slice()) {
+            (None, [only]) => self.open(only, chain.genesis.is_local()),
+            _ => self.signer(chain, KeyRole::Operator),
+        }
+    }
+
     /// Finds the home's only key file of a role, or the one that `--key` names; `None` if there is
     /// none.
     fn find_key(&self, role: KeyRole) -> Result<Option<file::KeyFile>> {
@@ -179,7 +193,7 @@ impl NodeClient {
 
     /// Decrypts a key file, or takes the key from the cache. Development keys work only on local
     /// chains.
-    fn open(&self, key_file: &file::KeyFile, is_local: bool) -> Result<Wallet> {
+    pub(crate) fn open(&self, key_file: &file::KeyFile, is_local: bool) -> Result<Wallet> {
         if key_file.label.dev && !is_local {
             refuse!(ErrorCode::KeyDev, "{} on a chain that is not local", key_file.name);
         }

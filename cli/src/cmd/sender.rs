@@ -1,7 +1,7 @@
 //! Who signs the transactions of a command: a key of this home, or with `--unsigned` a key on another
 //! machine.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use palisade_api::{ErrorCode, Exit, Problem};
@@ -131,31 +131,42 @@ impl<'a> Sender<'a> {
         bodies: &[BodyFn<'_>],
         print: impl FnOnce(&SignedTx, &Inclusion),
     ) -> Result<Exit> {
-        let at = |nonce| Registrant { chain: self.chain.id, operator: self.address(), nonce };
-        match &self.signer {
-            Signer::Key(wallet) => {
-                let (client, mut last) = (self.node.client(&self.chain), None);
-                for body in bodies {
-                    let body = |nonce| body(&at(nonce)).map_err(|error| from_error(&error));
-                    last = Some(client.transact(wallet, body)?);
-                }
-                if let Some((tx, included)) = last {
-                    print(&tx, &included);
-                }
-                Ok(Exit::Ok)
-            }
-            Signer::Offline { account, file, valid_until } => {
-                let first = self.node.client(&self.chain).next_nonce(account)?;
-                let bodies = (first..).zip(bodies).map(|(nonce, body)| body(&at(nonce)));
-                let bodies = bodies.collect::<Result<Vec<_>>>()?;
-                let name = &self.chain.genesis.chain_name;
-                UnsignedFile::new(name, &at(first), *valid_until, &bodies).write(self.context, file)
+        if let Some((file, path)) = self.unsigned_file(bodies)? {
+            return file.write(self.context, path);
+        }
+        let (client, mut last) = (self.node.client(&self.chain), None);
+        if let Signer::Key(wallet) = &self.signer {
+            for body in bodies {
+                let body = |nonce| body(&self.at(nonce)).map_err(|error| from_error(&error));
+                last = Some(client.transact(wallet, body)?);
             }
         }
+        if let Some((tx, included)) = last {
+            print(&tx, &included);
+        }
+        Ok(Exit::Ok)
+    }
+
+    /// With `--unsigned`, the file of these transactions and its path.
+    pub(super) fn unsigned_file(
+        &self,
+        bodies: &[BodyFn<'_>],
+    ) -> Result<Option<(UnsignedFile, &Path)>> {
+        let Signer::Offline { account, file, valid_until } = &self.signer else {
+            return Ok(None);
+        };
+        let first = self.node.client(&self.chain).next_nonce(account)?;
+        let bodies = (first..).zip(bodies).map(|(nonce, body)| body(&self.at(nonce)));
+        let (bodies, name) = (bodies.collect::<Result<Vec<_>>>()?, &self.chain.genesis.chain_name);
+        Ok(Some((UnsignedFile::new(name, &self.at(first), *valid_until, &bodies), file)))
+    }
+
+    fn at(&self, nonce: u64) -> Registrant {
+        Registrant { chain: self.chain.id, operator: self.address(), nonce }
     }
 }
 
-fn own_operator(context: &Context, node: &NodeClient) -> Result<Address> {
+pub(super) fn own_operator(context: &Context, node: &NodeClient) -> Result<Address> {
     let Some(id) = super::validator::own_id(context, node, &node.status()?)? else {
         let problem = Problem::new(ErrorCode::Usage, "no validator has this node's keys");
         return Err(problem.hint(NAME_THE_SIGNER).into());

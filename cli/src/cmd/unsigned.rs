@@ -11,19 +11,20 @@ use palisade_api::amount::{format_pal, format_rate};
 use palisade_api::governance::Action;
 use palisade_api::{ErrorCode, Exit, Problem, printable, refuse};
 use palisade_keystore::file::{self, read_user_file};
+use palisade_node::problem::from_error;
 use palisade_protocol::codec::{decode_canonical, encode};
 use palisade_protocol::digest::{Address, ChainId, ValidatorId};
 use palisade_protocol::genesis::founding;
 use palisade_protocol::keys::SecretKey;
 use palisade_protocol::limits::SIGNED_TX_BYTES_MAX;
 use palisade_protocol::signed::Signed;
-use palisade_protocol::tx::{Registrant, Tx, TxBody, Unbond};
+use palisade_protocol::tx::{Registrant, ReplaceOperator, Tx, TxBody, Unbond};
 use palisade_protocol::units::Height;
 use serde::{Deserialize, Serialize};
 
 use super::Context;
 use super::genesis::{entry_text, write_new};
-use super::validator::is_own;
+use super::validator::has_registered;
 use crate::client::node_client::decrypt;
 
 const SCHEMA: &str = "palisade.unsigned-tx/1";
@@ -45,6 +46,9 @@ pub(super) struct UnsignedFile {
     /// For the entry of a founder: the addresses of its node.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     peers: Vec<String>,
+    /// In place of `bodies`: the account that is to replace `from` as an operator, and has yet to consent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    new_operator: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -70,11 +74,16 @@ impl UnsignedFile {
             valid_until: valid_until.0,
             bodies: bodies.iter().map(|body| hex::encode(encode(body))).collect(),
             peers: Vec::new(),
+            new_operator: None,
         }
     }
 
     pub(super) fn with_peers(self, peers: Vec<String>) -> Self {
         Self { peers, ..self }
+    }
+
+    pub(super) fn awaiting_consent(self, new_operator: Address) -> Self {
+        Self { new_operator: Some(new_operator.to_string()), ..self }
     }
 
     /// Writes the file, and prints the next step.
@@ -83,7 +92,7 @@ impl UnsignedFile {
         let file = path.display().to_string();
         let text = format!(
             "{file} is not signed yet\nnext, where the key of {} is: palisade tx sign {file} --to FILE",
-            self.from
+            self.new_operator.as_ref().unwrap_or(&self.from)
         );
         context.output.document(&FileWritten { schema: "palisade.tx-unsigned/1", file }, || text);
         Ok(Exit::Ok)
@@ -110,11 +119,23 @@ pub(super) fn sign(context: &Context, args: &SignArgs) -> Result<Exit> {
     };
     let bytes = read_user_file(&args.file, FILE_BYTES_MAX, ErrorCode::TxTooLong)?;
     let unsigned: UnsignedFile = serde_json::from_slice(&bytes).map_err(|e| malformed(&e))?;
-    if unsigned.schema != SCHEMA || unsigned.bodies.is_empty() {
+    if unsigned.schema != SCHEMA || unsigned.bodies.is_empty() != unsigned.new_operator.is_some() {
         return Err(malformed(&format!("expected a transaction of the schema {SCHEMA}")).into());
     }
     let chain: ChainId = unsigned.chain_id.parse().map_err(|e| malformed(&e))?;
     let from: Address = unsigned.from.parse().map_err(|e| malformed(&e))?;
+    let name = &unsigned.chain_name;
+    let is_entry = chain == founding::registrant(name, from).chain;
+    if !is_entry && context.home.genesis_file().exists() && context.home.chain()?.id != chain {
+        refuse!(ErrorCode::ChainOther, "the file is for chain {chain}, and this home for another");
+    }
+    if let Some(new_operator) = &unsigned.new_operator {
+        let to = new_operator.parse().map_err(|e| malformed(&e))?;
+        let registrant = Registrant { chain, operator: from, nonce: unsigned.nonce };
+        let body = consent(context, &registrant, to, args.yes)?;
+        let file = UnsignedFile::new(name, &registrant, Height(unsigned.valid_until), &[body]);
+        return file.write(context, &args.to);
+    }
     let key_file = key_of(context, from)?;
     let (signer, valid_until) = (key_file.public()?, Height(unsigned.valid_until));
     let mut txs = Vec::new();
@@ -124,17 +145,17 @@ pub(super) fn sign(context: &Context, args: &SignArgs) -> Result<Exit> {
         txs.push(Tx::of_account(signer, unsigned.nonce.saturating_add(index), valid_until, body));
     }
 
-    let name = &unsigned.chain_name;
-    let is_entry = chain == founding::registrant(name, from).chain;
-    if !is_entry && context.home.genesis_file().exists() && context.home.chain()?.id != chain {
-        refuse!(ErrorCode::ChainOther, "the file is for chain {chain}, and this home for another");
-    }
     let mut lines = vec![match is_entry {
         true => format!("{from} founds the chain {}:", printable(name)),
         false => format!("{from}, on chain {chain}, until height {valid_until}:"),
     }];
     for tx in &txs {
-        let words = in_words(&tx.body, &Registrant { chain, operator: from, nonce: tx.nonce })
+        let registrant = Registrant { chain, operator: from, nonce: tx.nonce };
+        if let TxBody::ReplaceOperator(body) = &tx.body {
+            let consent = registrant.check_key(&body.operator);
+            consent.map_err(|_| malformed(&"the new operator key has not signed this"))?;
+        }
+        let words = in_words(&tx.body, &registrant)
             .ok_or_else(|| malformed(&"this kind is not signed offline"))?;
         let cost = format!(" (nonce {}, fee {})", tx.nonce, format_pal(tx.fee.0));
         lines.push(format!("  {words}{}", if is_entry { "" } else { &cost }));
@@ -161,8 +182,26 @@ pub(super) fn sign(context: &Context, args: &SignArgs) -> Result<Exit> {
     Ok(Exit::Ok)
 }
 
+/// Has the key of `to` consent to replacing an operator, and returns the transaction for that operator to sign.
+fn consent(context: &Context, old: &Registrant, to: Address, yes: bool) -> Result<TxBody> {
+    let key_file = key_of(context, to).map_err(|error| {
+        from_error(&error).hint("The new operator key signs first. Take the file to its machine.")
+    })?;
+    context.output.notice(&format!(
+        "{to}, on chain {}:\n  take over the validator of {}, with its stake and its held slashes",
+        old.chain, old.operator
+    ));
+    context.confirm(yes)?;
+    let key = decrypt(&key_file, &context.global, &context.home)?;
+    Ok(TxBody::ReplaceOperator(ReplaceOperator { operator: old.prove(&key) }))
+}
+
+pub(super) fn replacement_in_words(to: Address) -> String {
+    format!("give the validator, and all your stake in it, to {to} for good")
+}
+
 /// The wallet or operator key of an account.
-fn key_of(context: &Context, account: Address) -> Result<file::KeyFile> {
+pub(super) fn key_of(context: &Context, account: Address) -> Result<file::KeyFile> {
     let is_of_account = |key: &file::KeyFile| {
         !key.label.role.is_hot() && key.public().is_ok_and(|key| key.address() == account)
     };
@@ -181,9 +220,10 @@ fn signed_lines(txs: Vec<Tx>, key: &SecretKey, chain: &ChainId) -> String {
 /// All that a transaction does; `None` for the kinds that no command writes unsigned.
 fn in_words(body: &TxBody, signer: &Registrant) -> Option<String> {
     let key_line = |role: &str, key: &dyn std::fmt::Display| format!("\n    {role:<9} {key}");
-    let named = |id: ValidatorId| {
-        let whose = if is_own(id, signer) { "your own" } else { "another operator's" };
-        format!("{whose} validator {}", id.to_text())
+    // Without a network, only the id shows whose a validator is, and it does not follow a replaced key.
+    let named = |id: ValidatorId| match has_registered(id, signer) {
+        true => format!("the validator {}, which this key has registered", id.to_text()),
+        false => format!("the validator {}, which ANOTHER key has registered", id.to_text()),
     };
     Some(match body {
         TxBody::Transfer(body) => format!("send {} to {}", format_pal(body.amount.0), body.to),
@@ -218,6 +258,7 @@ fn in_words(body: &TxBody, signer: &Registrant) -> Option<String> {
         TxBody::SetPayout(body) => {
             format!("pay all future earnings of the validator to {}", body.to)
         }
+        TxBody::ReplaceOperator(body) => replacement_in_words(body.operator.key.address()),
         TxBody::ChangePeer(body) => {
             format!("give the validator the peer id {}", printable(&body.peer_id))
         }

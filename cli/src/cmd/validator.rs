@@ -1,6 +1,9 @@
 //! `palisade validator …`: registers a validator and manages its stake and keys.
 
+mod replace_operator;
 mod rotate;
+
+use std::time::Duration;
 
 use anyhow::Result;
 use clap::Subcommand;
@@ -10,10 +13,11 @@ use palisade_api::validators::{
     AvailabilityState, Unbonding, Validator, ValidatorState, ValidatorStateDetail,
 };
 use palisade_api::{ErrorCode, Exit, Problem, refuse};
+use palisade_clock::Deadline;
 use palisade_keystore::{KeyRole, file};
 use palisade_node::home::Chain;
 use palisade_node::keys::rotation;
-use palisade_protocol::digest::ValidatorId;
+use palisade_protocol::digest::{Address, ValidatorId};
 use palisade_protocol::events::JailReason;
 use palisade_protocol::limits::COMMISSION_BPS_MAX;
 use palisade_protocol::tx::{
@@ -34,7 +38,7 @@ use crate::admin;
 use crate::client::node_client::NodeClient;
 
 const SCHEMA: &str = "palisade.validator/1";
-/// Bounds the time that a false nonce costs [`is_own`], to seconds.
+/// Bounds the time that a false nonce costs [`has_registered`], to seconds.
 const NONCES_SEARCHED: u64 = 10_000_000;
 
 #[derive(Subcommand, Debug)]
@@ -104,6 +108,20 @@ pub(crate) enum ValidatorCommand {
         /// Take over even if the old host still votes, and the chain needs that vote.
         #[arg(long)]
         force: bool,
+        #[command(flatten)]
+        sender: SenderArgs,
+    },
+    /// Replace the operator key. The old key and the new key both sign.
+    ///
+    /// The validator keeps its id, its delegators and its held slashes, and the operator's stake in it moves to
+    /// the new key. The balance of the old account does not. With --unsigned, run `palisade tx sign` first with
+    /// the new key and then with the old one; otherwise both must be in this home.
+    ReplaceOperator {
+        /// Address of the new key, from `palisade keys new --role operator`.
+        to: Address,
+        /// Do not ask for confirmation.
+        #[arg(long)]
+        yes: bool,
         #[command(flatten)]
         sender: SenderArgs,
     },
@@ -188,6 +206,9 @@ pub(crate) fn run(context: &Context, command: &ValidatorCommand) -> Result<Exit>
             stake_preview::show(context, node, operator.address(), &body);
             operator.send_one(SCHEMA, &body)
         }
+        ValidatorCommand::ReplaceOperator { to, yes, sender } => {
+            replace_operator::run(context, node, sender, *to, *yes)
+        }
         ValidatorCommand::Payout { to, sender } => {
             let to = address_of(node, Some(to))?;
             operator(sender)?.send_one(SCHEMA, &TxBody::SetPayout(SetPayout { to }))
@@ -206,7 +227,10 @@ fn parse_percent(text: &str) -> Result<u16, &'static str> {
 
 /// Whether an account has registered this validator before it came to its nonce. The id shows that, so a node
 /// cannot pass off another's validator as the operator's own.
-pub(super) fn is_own(id: ValidatorId, Registrant { chain, operator, nonce }: &Registrant) -> bool {
+pub(super) fn has_registered(
+    id: ValidatorId,
+    Registrant { chain, operator, nonce }: &Registrant,
+) -> bool {
     (0..NONCES_SEARCHED.min(*nonce))
         .any(|earlier| ValidatorId::derive(chain, operator, earlier) == id)
 }
@@ -225,12 +249,32 @@ fn operated_id(node: &NodeClient, sender: &Sender<'_>) -> Result<ValidatorId> {
     match rows.max_by_key(|row| {
         !matches!(row.state, ValidatorState::Unbonding | ValidatorState::Tombstoned)
     }) {
-        Some(row) if is_own(row.id, &account) => Ok(row.id),
-        Some(row) => {
-            Err(faulty_node(format!("{operator} has not registered {}", row.id.to_text())).into())
-        }
-        None => refuse!(ErrorCode::StakingNotOperator, "{operator} operates no validator"),
+        Some(row) if has_registered(row.id, &account) => Ok(row.id),
+        Some(row) => check_operator(node, sender, row.id).map(|()| row.id),
+        None => Err(not_operator(operator).into()),
     }
+}
+
+fn not_operator(account: Address) -> Problem {
+    Problem::new(ErrorCode::StakingNotOperator, format!("{account} operates no validator")).hint(
+        "If the operator key was replaced, use the new one: palisade validator status ID shows its address. \
+         palisade validator join registers another validator.",
+    )
+}
+
+/// Has the node prove that the sender has replaced the key that registered a validator.
+fn check_operator(node: &NodeClient, sender: &Sender<'_>, id: ValidatorId) -> Result<()> {
+    let (client, operator) = (node.client(&sender.chain), sender.address());
+    // A proof is one block older than the node's list.
+    let idle = Duration::from_millis(sender.chain.genesis.params.idle_block_interval_ms.0);
+    let deadline = Deadline::after(idle * 10);
+    while client.operator_of(&id)? != Some(operator) {
+        if deadline.passed() {
+            return Err(faulty_node(format!("{operator} does not operate {}", id.to_text())).into());
+        }
+        std::thread::sleep(idle / 4);
+    }
+    Ok(())
 }
 
 fn check_synced(node: &NodeClient) -> Result<()> {

@@ -105,7 +105,7 @@ def test_transactions() -> None:
         18: register_model(spec.model, 8, 9),
     }
     bodies = golden(path, "GOLDEN_BODIES")
-    assert len(bodies) == 20
+    assert len(bodies) == 21
     for kind, body in found.items():
         assert sha256(body).hex() == bodies[kind], f"kind {kind}"
 

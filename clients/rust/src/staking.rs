@@ -9,6 +9,8 @@ use palisade_api::stake_preview::{Quorum, StakePreview, StakePreviewRequest};
 use palisade_api::validators::ValidatorState;
 use palisade_api::{ErrorCode, printable, refuse};
 use palisade_clock::Deadline;
+use palisade_ledger::state_proof::verify_validator;
+use palisade_protocol::codec::decode_canonical;
 use palisade_protocol::digest::{Address, Digest, ValidatorId};
 use palisade_protocol::governance::Action;
 use palisade_protocol::tx::{
@@ -16,7 +18,7 @@ use palisade_protocol::tx::{
 };
 use palisade_protocol::units::{Amount, Shares};
 
-use crate::{Client, Inclusion, Result, Transport, Wallet};
+use crate::{Client, Inclusion, Result, Transport, Wallet, faulty_node};
 
 const PREVIEW_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -100,6 +102,23 @@ impl Transport {
 }
 
 impl Client {
+    /// The account that controls a validator, by a state proof; `None` if there is no such validator. The
+    /// proof shows the state before the newest block.
+    ///
+    /// # Errors
+    /// As [`faulty_node`] if the proof is false.
+    pub fn operator_of(&self, validator: &ValidatorId) -> Result<Option<Address>> {
+        let (_, row) = self.newest(self.state_proof_age_max(), |node| {
+            let proof = node.validator_proof(validator)?;
+            let (root, record) = (&proof.light_block.header.state_root, proof.record.as_deref());
+            let path = decode_canonical(&proof.path).ok();
+            let row = path.and_then(|path| verify_validator(root, validator, record, &path).ok());
+            let row = row.ok_or_else(|| faulty_node("the proof of the validator is false"))?;
+            Ok((proof.light_block, row))
+        })?;
+        Ok(row.map(|row| row.operator))
+    }
+
     /// Delegates stake. It shares the validator's rewards of blocks, and a slash for double signing.
     pub fn bond(
         &self,

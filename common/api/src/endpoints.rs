@@ -249,6 +249,14 @@ endpoints! {
         .parameter(validator_id())
         .errors(&[ValidatorUnknown]);
 
+    /// The record of a validator with its proof, or the proof that there is none.
+    ///
+    /// It shows the state before the newest block, as the proof of an account does.
+    GetValidatorProof = GET "/v1/validators/{id}/proof" -> StateProof in Validators
+        .see("transactions.md#state-proofs", "How to verify a state proof")
+        .parameter(validator_id())
+        .errors(&[ValidatorUnknown, ApiNotReady]);
+
     /// Voting power, next proposals and open seats of a validator.
     GetDuties = GET "/v1/validators/{id}/duties" -> Duties in Validators
         .parameter(validator_id())

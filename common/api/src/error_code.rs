@@ -150,6 +150,7 @@ registry! {
         CheckRegistry "check.registry" 503 CheckFailed "The registered models do not fit on this node" "The validator gets few seats for models that it does not store. Raise `storage.blobs` in node.toml, or grow the volume of the data directory; then palisade doctor.";
         CheckReplaced "check.replaced" 503 CheckFailed "Another host has taken over this validator" "Stop this node once the new keys are in effect (palisade validator status). If you have not done this, the operator key is stolen.";
         CheckSandbox "check.sandbox" 503 CheckFailed "The sandbox is not available" "palisade doctor --sandbox";
+        CheckSentries "check.sentries" 503 CheckFailed "This validator gets nothing from its sentries" "Run palisade status on each sentry. If they are healthy, compare net.sentries here with their addresses and their net.private_peer_ids; palisade net check.";
         CheckSigning "check.signing" 503 CheckFailed "None of the last 20 blocks has this validator's signature" "If no other check of palisade status --why fails, the node signs again within 20 blocks; otherwise fix that check.";
         CheckStake "check.stake" 503 CheckFailed "The validator has too little stake to vote" "palisade validator bond AMOUNT";
         CheckSync "check.sync" 503 CheckFailed "The node is not in sync with the chain" "Wait; `palisade status --watch` shows the progress.";
@@ -253,6 +254,7 @@ registry! {
         StakingNoRewards "staking.no_rewards" 422 Rejected "There is nothing to claim" "Rewards accrue when the validator builds a block: palisade stake show.";
         StakingNotBonded "staking.not_bonded" 422 Rejected "The account has less stake in this validator" "palisade stake show";
         StakingNotJailed "staking.not_jailed" 422 Rejected "The validator is not jailed" "Nothing to do: palisade validator status shows its state.";
+        StakingOperatorTaken "staking.operator_taken" 422 Rejected "This key cannot become the operator" "Create a new one: palisade keys new --role operator.";
         StakingRotationPending "staking.rotation_pending" 422 Rejected "The last rotation of keys has not taken effect" "Wait for the height in the detail; palisade status shows the current height.";
         StakingTombstoned "staking.tombstoned" 422 Rejected "The validator is tombstoned for double signing" "It cannot return. palisade validator status; its remaining stake is paid out after the unbonding period.";
         StakingTooManyRotations "staking.too_many_rotations" 422 Rejected "Too many rotations of keys within an unbonding period" "Wait for the height in the detail; palisade status shows the current height.";

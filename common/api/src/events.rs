@@ -173,6 +173,8 @@ events! {
         DelegationLimited { validator: ValidatorId, limit: Option<Amount> }
             = DelegationLimited { validator, limit };
         PayoutChanged { validator: ValidatorId, to: Address } = PayoutChanged { validator, to };
+        OperatorReplaced { validator: ValidatorId, from: Address, to: Address }
+            = OperatorReplaced { validator, from, to };
     }
     Escrow(EscrowEvent) {
         Locked { job: JobId, payer: Address, amount: Amount } = Locked { job, payer, amount };

@@ -34,6 +34,18 @@ pub(crate) fn state_proof(
 }
 
 impl History {
+    /// As [`state_proof`], but waits for the first block after the start: a node starts with only its newest
+    /// state, and no header has the root of that yet.
+    pub(crate) async fn prove(
+        &self,
+        prove: impl FnOnce(&State) -> ProvenRecord,
+    ) -> Result<StateProof, Problem> {
+        let snapshot = self.wait_for_block(|snapshot| snapshot.previous_state.is_some()).await;
+        snapshot.and_then(|snapshot| state_proof(&snapshot, prove)).ok_or_else(|| {
+            Problem::new(ErrorCode::ApiNotReady, "it has committed no block since its start")
+        })
+    }
+
     /// The light block of a height. Reads from the disk, unless the height is the newest one.
     pub(crate) fn light_block(&self, height: Height) -> Result<LightBlock, Problem> {
         let snapshot = self.snapshot();

@@ -138,6 +138,7 @@ routes! {
     GET "/v1/history/tile/{}/{..}" Public [Anyone] All Tile 0 => async history::tile as GetTile;
     GET "/v1/validators" Public [Anyone] All Heavy 0 => sync validators::list as ListValidators;
     GET "/v1/validators/{}" Public [Anyone] All Read 0 => sync validators::show as GetValidator;
+    GET "/v1/validators/{}/proof" Public [Anyone] All Job 0 => async validators::proof as GetValidatorProof;
     GET "/v1/validators/{}/duties" Public [Anyone] All Heavy 0 => sync validators::duties as GetDuties;
     GET "/v1/validators/{}/delegations" Public [Anyone] All Heavy 0 => sync delegations::to_validator as ListDelegators;
     GET "/v1/accounts/{}/delegations" Public [Anyone] All Heavy 0 => sync delegations::of_account as ListDelegations;

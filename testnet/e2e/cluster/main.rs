@@ -35,6 +35,7 @@ mod leaving;
 mod leftovers;
 mod link_faults;
 mod model_distribution;
+mod operator_key;
 mod parallel_payments;
 mod preserved_files;
 mod private_data;

@@ -48,6 +48,23 @@ def offline_key(ada, bob, *_):
     wait("new keys", lambda: validators(bob.host)["bob"]["consensus_pk"] != old_key)
 
 
+def a_new_operator_key(ada, bob, *_):
+    """Bob's later drills sign with the new key."""
+    before = validators(bob.host)["bob"]
+    heir = book.address_in(bob.follow("offline-key", "Replace the key", 0))
+    for block in range(1, 4):
+        shown = bob.follow("offline-key", "Replace the key", block, NEW=heir)
+    after = validators(bob.host)["bob"]
+    assert (after["id"], after["operator"], after["self_bond"]) == (before["id"], heir, before["self_bond"]), shown
+    ada.sign(f"account transfer {heir} 200PAL")
+    ada.host.must("palisade tx send tx.signed --wait")
+    bob.address = bob.variables["OPERATOR"] = heir
+    wait("the money", lambda: balance(bob.host, heir) >= 200 * PAL)
+    assert f"validator {before['id']}, which ANOTHER key" in bob.sign("validator bond 100PAL")
+    bob.sign("validator commission 9")
+    bob.host.must("palisade tx send tx.signed --wait")
+
+
 def run_job(client):
     shown = client.host.type(f"palisade --home wallet {JOB} --watch")
     assert "label i64 [1] = 4" in shown, shown
@@ -331,6 +348,7 @@ def two_hosts_are_lost_for_good(ada, bob, cyd, dan):
 DRILLS = [
     first_job,
     offline_key,
+    a_new_operator_key,
     workers,
     behind_a_sentry,
     two_crashes_do_not_pause_the_chain,

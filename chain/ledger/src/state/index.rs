@@ -100,6 +100,16 @@ impl State {
         self.validators.put(id, row);
     }
 
+    /// Call this after the validator's row has got its new operator. `from` may still have a validator that
+    /// has exited.
+    pub(crate) fn reindex_operator(&mut self, id: ValidatorId, from: Address, to: Address) {
+        self.index.operators.remove_mut(&from);
+        self.index.operators.insert_mut(to, id);
+        if let Some((exited, _)) = self.validators.iter().find(|(_, row)| row.operator == from) {
+            self.index.operators.insert_mut(from, *exited);
+        }
+    }
+
     /// Adds a row of voting power. Its height must exceed those of the validator's other rows.
     pub(crate) fn add_power(&mut self, key: PeriodKey, row: Power) {
         let (validator, _) = key;

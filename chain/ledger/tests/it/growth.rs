@@ -179,6 +179,11 @@ pub(crate) fn example(kind: TxKind) -> (Payer, (World, Verified<Tx>)) {
             let body = TxBody::SetPayout(SetPayout { to: Address([7; 20]) });
             (Payer::Sender, wallet_tx("alice/operator", body))
         }
+        TxKind::ReplaceOperator => {
+            let world = world();
+            let tx = world.replacement("alice/operator", "heir");
+            (Payer::Sender, (world, tx))
+        }
         TxKind::RotateKey => {
             let world = world();
             let tx = rotation(&world, "alice", ALL);

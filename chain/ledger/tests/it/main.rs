@@ -26,6 +26,7 @@ mod leaves;
 mod legal;
 mod loads;
 mod many_delegators;
+mod operator;
 mod oracle;
 mod pause;
 mod payout;

@@ -108,6 +108,8 @@ transactions! {
     18 RegisterModel(RegisterModel) = "register_model";
     /// Limits the stake that others can delegate to the sender's validator.
     19 LimitDelegation(LimitDelegation) = "limit_delegation";
+    /// Gives the sender's validator, with the sender's own stake in it, to another key.
+    20 ReplaceOperator(ReplaceOperator) = "replace_operator";
 }
 
 impl TxKind {
@@ -145,7 +147,7 @@ impl TxBody {
                     _ => 2,
                 })
             }
-            Self::SubmitJob(SubmitJob { sponsor: Some(_), .. }) => 2,
+            Self::SubmitJob(SubmitJob { sponsor: Some(_), .. }) | Self::ReplaceOperator(_) => 2,
             _ => 1,
         }
     }
@@ -318,7 +320,15 @@ pub struct SetPayout {
     pub to: Address,
 }
 
-/// A consensus or session key that was never registered before.
+/// Replaces the operator key of the sender's validator at once. The validator keeps its id, its delegators
+/// and its held slashes. The sender's bonded and unbonding stake in it moves along; its balance does not.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct ReplaceOperator {
+    /// Its proof is the new operator's consent to this one transaction.
+    pub operator: NewKey,
+}
+
+/// A consensus, session or operator key that was never registered before.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct NewKey {
     pub key: PublicKey,

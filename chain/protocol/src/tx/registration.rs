@@ -62,7 +62,7 @@ impl Registrant {
         }
     }
 
-    /// The public key of a consensus or session key, with its proof of possession.
+    /// The public key of a consensus, session or operator key, with its proof of possession.
     #[must_use]
     pub fn prove(&self, key: &SecretKey) -> NewKey {
         let public = key.public();
@@ -76,7 +76,7 @@ impl Registrant {
         NewVrfKey { key: public, proof: key.prove(self.digest(&public).as_ref()) }
     }
 
-    /// Verifies the proof of possession of a consensus or session key.
+    /// Verifies the proof of possession of a consensus, session or operator key.
     ///
     /// # Errors
     /// [`BadSignature`] if it is invalid.

@@ -122,6 +122,7 @@ fn every_body() -> Vec<TxBody> {
             max_rent: Amount(9),
         }),
         TxBody::LimitDelegation(LimitDelegation { limit: Some(Amount(5)) }),
+        TxBody::ReplaceOperator(ReplaceOperator { operator: NewKey { key: pk, proof: signature } }),
     ]
 }
 
@@ -240,7 +241,7 @@ fn fees_count_bytes_and_signatures() {
     let session = Tx { key_kind: KeyKind::Session, ..transfer() };
     assert_eq!(Signed::sign(session, &key(), &chain()).fee_min(), Amount::ZERO);
     let counts: Vec<_> = every_body().iter().map(TxBody::signature_checks).collect();
-    assert_eq!(counts, [1, 6, 1, 1, 3, 2, 1, 1, 3, 3, 2, 1, 1, 1, 1, 1, 1, 1, 1, 1]);
+    assert_eq!(counts, [1, 6, 1, 1, 3, 2, 1, 1, 3, 3, 2, 1, 1, 1, 1, 1, 1, 1, 1, 1, 2]);
 }
 
 /// Fails on any change of the encoding.
@@ -253,7 +254,7 @@ fn transfer_id_and_bodies_match_golden_hashes() {
 }
 
 const GOLDEN_TRANSFER_ID: &str = "9f6b551c8669490102127684aa96ac3f16059aa61d0ab928ec9070c4294be70c";
-const GOLDEN_BODIES: [&str; 20] = [
+const GOLDEN_BODIES: [&str; 21] = [
     "a23ac23ede6c07787c57b3927292a8eae91d5800c93cef3daee9e8d2c64ae720",
     "71b64ffc49c71d921a61b546b0f3347b70a42070b8f4b1a514942b9e649247b7",
     "dfc8b408cb70aff8d01382e26241e797cc3da0d81a1e097fbdb973d0c72db5a5",
@@ -274,4 +275,5 @@ const GOLDEN_BODIES: [&str; 20] = [
     "8e00d1c0c8ffe94540e534e256d4589be3e3865dc0559a732697aef38a364e83",
     "34be871738fa27294e3965e0ce1945379f5ca793a23c658cbe68176e5d3de80b",
     "44939788c8afc1aed424a3ee8b2306bf265b157ce62dd3e7dc14f41eab02a46e",
+    "f6f0d05091300851bd43a8976adeb9cb29a1d5579a65348803afabf0cd76377e",
 ];

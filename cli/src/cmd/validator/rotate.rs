@@ -60,9 +60,7 @@ pub(super) fn take_over(
     let has_left = |state| matches!(state, ValidatorState::Unbonding | ValidatorState::Tombstoned);
     let Some(row) = validators.iter().find(|row| row.operator == address && !has_left(row.state))
     else {
-        let problem =
-            Problem::new(ErrorCode::StakingNotOperator, format!("{address} operates no validator"));
-        return Err(problem.hint("palisade validator join registers one.").into());
+        return Err(super::not_operator(address).into());
     };
     if let Some(from) = row.next_keys_from {
         refuse!(ErrorCode::StakingRotationPending, "new keys take effect at height {from}");

@@ -18,10 +18,15 @@ use crate::{Client, Result, faulty_node};
 pub(super) const VIEW_BLOCKS: u64 = VALID_BLOCKS / 5;
 
 impl Client {
+    /// A node whose state proof is older than this counts as behind.
+    pub(crate) fn state_proof_age_max(&self) -> Duration {
+        let idle = Duration::from_millis(self.genesis.params.idle_block_interval_ms.0);
+        idle + self.time_of_blocks(VIEW_BLOCKS)
+    }
+
     /// The account under the newest header, up to which the client catches up.
     pub(super) fn view(&self, account: &Address) -> Result<AccountView> {
-        let idle = Duration::from_millis(self.genesis.params.idle_block_interval_ms.0);
-        let (header, nonce) = self.newest(idle + self.time_of_blocks(VIEW_BLOCKS), |node| {
+        let (header, nonce) = self.newest(self.state_proof_age_max(), |node| {
             let proof = node.account_proof(account)?;
             let (root, record) = (&proof.light_block.header.state_root, proof.record.as_deref());
             let path = decode_canonical(&proof.path).ok();

@@ -15,11 +15,11 @@ use palisade_api::endpoints::{
     Endpoint, EstimateJobPrice, GetAccount, GetAccountProof, GetAuditCheckpoint, GetBlock,
     GetChain, GetChainParams, GetCheckpointBlock, GetChunk, GetDuties, GetEvidence, GetGovernance,
     GetHistoryPath, GetJob, GetLease, GetLightBlock, GetModel, GetNetwork, GetOutput, GetProposal,
-    GetSandbox, GetStatement, GetStatus, GetTransaction, GetValidator, ListAccountTransactions,
-    ListAuditAnchors, ListBlocks, ListDelegations, ListDelegators, ListEvidence, ListJobEvents,
-    ListJobs, ListLeases, ListModels, ListPeers, ListProposals, ListSlashes, ListValidators,
-    PreviewStake, PutChunk, PutManifest, RequestFaucet, Search, SimulateTransaction, SubmitJob,
-    SubmitTransaction,
+    GetSandbox, GetStatement, GetStatus, GetTransaction, GetValidator, GetValidatorProof,
+    ListAccountTransactions, ListAuditAnchors, ListBlocks, ListDelegations, ListDelegators,
+    ListEarnings, ListEvidence, ListJobEvents, ListJobs, ListLeases, ListModels, ListPeers,
+    ListProposals, ListSlashes, ListValidators, PreviewStake, PutChunk, PutManifest, RequestFaucet,
+    Search, SimulateTransaction, SubmitJob, SubmitTransaction,
 };
 use palisade_api::evidence::{Evidence, EvidenceItem, EvidenceList, SlashList};
 use palisade_api::governance::{Governance, ProposalDetails, ProposalList};
@@ -188,6 +188,15 @@ impl Transport {
 
     pub(crate) fn account_proof(&self, address: &Address) -> Result<StateProof> {
         self.read::<GetAccountProof>(address, "")
+    }
+
+    pub(crate) fn validator_proof(&self, id: &ValidatorId) -> Result<StateProof> {
+        self.read::<GetValidatorProof>(id.to_text(), "")
+    }
+
+    /// `GET /v1/accounts/{address}/earnings`: the page that begins at the height `from`.
+    pub fn earnings(&self, account: &Address, from: Height) -> Result<EarningList> {
+        self.read::<ListEarnings>(account, &format!("?from={from}"))
     }
 
     /// `GET /v1/validators`.

@@ -14,7 +14,7 @@ use palisade_storage::chain_index::TxPosition;
 
 use super::blocks::LISTED_BYTES_MAX;
 use super::txs::decode_tx;
-use crate::history::{index_problem, state_proof};
+use crate::history::index_problem;
 use crate::panic::run_blocking;
 use crate::server::api_state::ApiState;
 use crate::server::request::ApiRequest;
@@ -43,14 +43,7 @@ pub(crate) async fn proof(
     request: ApiRequest,
 ) -> Result<StateProof, Problem> {
     let address: Address = request.parse_param(0, ErrorCode::AccountMalformed)?;
-    // A node starts with only its newest state, and no header has the root of that yet.
-    let snapshot =
-        shared.history.wait_for_block(|snapshot| snapshot.previous_state.is_some()).await;
-    let proof =
-        snapshot.and_then(|snapshot| state_proof(&snapshot, |state| state.prove_account(&address)));
-    proof.ok_or_else(|| {
-        Problem::new(ErrorCode::ApiNotReady, "it has committed no block since its start")
-    })
+    shared.history.prove(|state| state.prove_account(&address)).await
 }
 
 /// The nonce that the account's next transaction needs, as the mempool sees it; `None` if the

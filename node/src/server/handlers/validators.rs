@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use palisade_api::history::StateProof;
 use palisade_api::validators::{
     CommissionIncrease, Duties, DutiesSchema, Earnings, HeldSlash, PendingSeat, Validator,
     ValidatorDetails, ValidatorDetailsSchema, ValidatorList, ValidatorListSchema,
@@ -48,6 +49,15 @@ pub(crate) fn validator_id(request: &ApiRequest) -> Result<ValidatorId, Problem>
     let text = request.path_param(0);
     let id = ValidatorId::from_text(text).ok().or_else(|| text.parse().ok());
     id.ok_or_else(|| Problem::new(ErrorCode::ValidatorUnknown, text))
+}
+
+/// `GET /v1/validators/{id}/proof`: the validator's record under the state root of the newest header.
+pub(crate) async fn proof(
+    shared: Arc<ApiState>,
+    request: ApiRequest,
+) -> Result<StateProof, Problem> {
+    let id = validator_id(&request)?;
+    shared.history.prove(|state| state.prove_validator(&id)).await
 }
 
 /// `GET /v1/validators/{id}`: one validator, with its operator's stake that is unbonding.

@@ -1,0 +1,55 @@
+//! Replacement of a validator's operator key. Everything that the old key owns or owes as the operator
+//! moves to the new one, so a replacement frees no stake and escapes no slash.
+
+use palisade_protocol::digest::{Address, TxId};
+use palisade_protocol::events::Event;
+use palisade_protocol::tx::{Registrant, ReplaceOperator, VALIDATOR_FEE};
+
+use super::Unbonding;
+use super::registration::operated_validator;
+use crate::context::Context;
+use crate::error::TxError;
+use crate::fees;
+use crate::money::InvariantBroken;
+
+/// The storage fee covers the account that the first payment to the new operator may create.
+pub(crate) fn replace_operator(
+    ctx: &mut Context,
+    from: Address,
+    (nonce, tx): (u64, TxId),
+    ReplaceOperator { operator }: &ReplaceOperator,
+) -> Result<(), TxError> {
+    let ((validator, _), to) = (operated_validator(ctx, &from)?, operator.key.address());
+    let state = &ctx.state;
+    // Validators that have exited count too, because their operators may still vote on a proposal.
+    let is_operator = state.validators.iter().any(|(_, row)| row.operator == to);
+    if is_operator || state.delegations.contains(&(validator, to)) {
+        return Err(TxError::OperatorTaken { address: to });
+    }
+    if state.key_holder(&operator.key).is_some() {
+        return Err(TxError::KeyTaken);
+    }
+    let registrant = Registrant { chain: state.chain_id(), operator: from, nonce };
+    registrant.check_key(operator).map_err(|_| TxError::BadPossession)?;
+    fees::burn_storage_fee(ctx, from, VALIDATOR_FEE, tx)?;
+
+    // The row moves with its unclaimed rewards, because the old key may be stolen.
+    let own = ctx.state.delegation(validator, from);
+    for number in &own.unbonding {
+        let entry = ctx.state.unbonding.get(&(validator, *number)).cloned();
+        let entry =
+            entry.ok_or_else(|| InvariantBroken(format!("{validator} lacks entry {number}")))?;
+        ctx.state.unbonding.put((validator, *number), Unbonding { delegator: to, ..entry });
+    }
+    if ctx.state.delegations.contains(&(validator, from)) {
+        ctx.state.delegations.remove(&(validator, from));
+        ctx.state.delegations.put((validator, to), own);
+    }
+    if ctx.state.payouts.get(&validator).is_some_and(|payout| payout.to == from) {
+        ctx.state.payouts.remove(&validator);
+    }
+    ctx.update_validator(validator, |row| row.operator = to)?;
+    ctx.state.reindex_operator(validator, from, to);
+    ctx.emit(Event::OperatorReplaced { validator, from, to });
+    Ok(())
+}

@@ -1,0 +1,109 @@
+//! Replacement of the operator key: all rights and liabilities move, and both keys must agree.
+
+use palisade_ledger::State;
+use palisade_protocol::governance::Action;
+use palisade_protocol::signed::Verified;
+use palisade_protocol::tx::{Registrant, ReplaceOperator, SetPayout, Tx, TxBody, Vote};
+use palisade_protocol::units::Amount;
+
+use crate::founders::short_hold;
+use crate::world::{World, address, key};
+
+const OLD: &str = "mallory/operator";
+const NEW: &str = "heir";
+
+impl World {
+    fn registrant(&self, account: &str) -> Registrant {
+        let operator = address(account);
+        Registrant { chain: self.chain(), operator, nonce: self.state.account(&operator).nonce }
+    }
+
+    pub(crate) fn replacement(&self, old: &str, new: &str) -> Verified<Tx> {
+        let operator = self.registrant(old).prove(&key(new));
+        self.wallet(old, TxBody::ReplaceOperator(ReplaceOperator { operator }))
+    }
+
+    fn replace_and_fund(&mut self) {
+        let funding = self.transfer("rich", NEW, Amount::pal(1));
+        self.block(&[self.replacement(OLD, NEW), funding]);
+    }
+}
+
+#[test]
+fn the_new_key_gets_the_stake_and_the_votes_and_the_old_one_nothing() {
+    let mut world = World::new().rewarding();
+    let id = world.validator("mallory");
+    world.back("client-0", "mallory", 5);
+    world.block(&[world.unbond_own(OLD, Amount::pal(10))]);
+    let proposal = world.propose("alice", Action::SetPause { blocks: 1 });
+    world.step_until(|world| world.rewards(OLD, "mallory") > Amount::ZERO);
+    let (before, rewards) = (world.row("mallory"), world.rewards(OLD, "mallory"));
+    world.replace_and_fund();
+
+    let after = world.row("mallory");
+    assert_eq!((world.validator("mallory"), after.operator), (id, address(NEW)));
+    assert_eq!((after.active_stake, after.bonded()), (before.active_stake, before.bonded()));
+    let stakes = [OLD, NEW, "client-0"].map(|account| world.stake(account, "mallory"));
+    assert_eq!(stakes, [0, 1_000, 5].map(Amount::pal));
+    assert!(world.rewards(NEW, "mallory") >= rewards);
+    let vote = TxBody::Vote(Vote { proposal, yes: true });
+    world.block(&[world.wallet(NEW, vote.clone())]);
+    assert_eq!(world.refused(world.wallet(OLD, vote)).code(), "gov.not_voter");
+    assert_eq!(world.refused(world.replacement(OLD, "thief")).code(), "staking.not_operator");
+
+    let loaded = State::from_leaves(&world.genesis, world.state.leaves()).unwrap();
+    for state in [&world.state, &loaded] {
+        let operated = |name| state.validator_of_operator(&address(name)).map(|(id, _)| id);
+        assert_eq!((operated(OLD), operated(NEW)), (None, Some(id)));
+    }
+    let (old, new) = (world.balance(OLD), world.balance(NEW));
+    world.step_until(|world| world.unbonding("mallory").is_empty());
+    assert_eq!(world.balance(OLD), old);
+    assert!(world.balance(NEW) >= new.saturating_add(Amount::pal(10)));
+}
+
+#[test]
+fn a_held_slash_follows_the_stake() {
+    let mut world = World { block_ms: 100, ..World::with_params(short_hold()) };
+    world.contradict("mallory");
+    world.block(&[world.unbond_own(OLD, Amount::pal(800))]);
+    world.replace_and_fund();
+    assert!(!world.state.held_slashes.is_empty());
+    world.end_holds();
+    assert_eq!(world.stake(NEW, "mallory"), Amount::pal(950));
+    assert_eq!(world.unbonding("mallory"), [Amount::pal(760)]);
+}
+
+#[test]
+fn a_payout_address_stays_unless_it_is_the_old_key() {
+    for (payout, expected) in [("treasury", "treasury"), (OLD, NEW)] {
+        let mut world = World::new();
+        world.block(&[world.wallet(OLD, TxBody::SetPayout(SetPayout { to: address(payout) }))]);
+        world.replace_and_fund();
+        assert_eq!(world.state.payout_of(&world.validator("mallory")), Some(address(expected)));
+    }
+}
+
+#[test]
+fn the_new_key_must_be_free_and_consent_to_this_transaction() {
+    let mut world = World::new();
+    world.back("client-0", "mallory", 5);
+    for (new, code) in [
+        (OLD, "staking.operator_taken"),
+        ("alice/operator", "staking.operator_taken"),
+        ("client-0", "staking.operator_taken"),
+        ("mallory/session", "staking.key_taken"),
+    ] {
+        assert_eq!(world.refused(world.replacement(OLD, new)).code(), code, "{new}");
+    }
+    let consents: [fn(Registrant) -> Registrant; 2] = [
+        |own| Registrant { nonce: own.nonce + 1, ..own },
+        |own| Registrant { operator: address("alice/operator"), ..own },
+    ];
+    for other in consents {
+        let operator = other(world.registrant(OLD)).prove(&key(NEW));
+        let tx = world.wallet(OLD, TxBody::ReplaceOperator(ReplaceOperator { operator }));
+        assert_eq!(world.refused(tx).code(), "staking.bad_possession");
+    }
+    assert_eq!(world.row("mallory").operator, address(OLD));
+}
