@@ -7,10 +7,9 @@ use std::path::{Path, PathBuf};
 
 use palisade_api::{ErrorCode, Exit, Problem};
 use palisade_keystore::KeyRole;
-use palisade_keystore::file::{self, read_limited};
+use palisade_keystore::file;
 use palisade_protocol::digest::ChainId;
 use palisade_protocol::genesis::Genesis;
-use palisade_protocol::limits::GENESIS_BYTES_MAX;
 use palisade_storage::home::{HomeError, HomeLock};
 
 use crate::config::load::{self, LoadedConfig};
@@ -189,8 +188,7 @@ impl Chain {
                 return Err(Problem::new(ErrorCode::StorageDenied, text));
             }
         }
-        let max = u64::try_from(GENESIS_BYTES_MAX).unwrap_or(u64::MAX);
-        let bytes = read_limited(path, max)
+        let bytes = file::read_genesis_file(path)
             .map_err(|problem| Problem::new(ErrorCode::ConfigInvalid, problem.detail))?;
         let genesis = Genesis::parse(&bytes).map_err(|error| {
             Problem::new(ErrorCode::ConfigInvalid, format!("{}: {error}", path.display()))

@@ -38,8 +38,9 @@ const _: () = assert!(VOTE_ENVELOPE_BYTES == 154);
 // An envelope must fit a gossip message, which has at most 48 KiB (`PAYLOAD_BYTES_MAX` in `net`).
 const _: () = assert!(PAYLOAD_BYTES_MAX + ENVELOPE_HEADER_BYTES + 64 <= 48 << 10);
 
-/// Length of a genesis file. That of a successor chain lists all accounts, in about 90 bytes each.
-pub const GENESIS_BYTES_MAX: usize = 64 << 20;
+/// Length of a genesis file. That of a successor chain lists all accounts and delegations, in less than twice
+/// the bytes that they take in a snapshot. So every state that fits a snapshot has a successor.
+pub const GENESIS_BYTES_MAX: u64 = 8 << 30;
 /// Length of a chain's name.
 pub const CHAIN_NAME_BYTES_MAX: usize = 64;
 /// Exclusive bound of the total supply, in upal. Voting power equals stake, and three times the

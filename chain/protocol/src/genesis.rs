@@ -33,9 +33,7 @@ pub use inherited::{GenesisLease, GenesisPool};
 use crate::digest::{Address, ChainId, Digest, ValidatorId};
 use crate::governance::Guardian;
 use crate::keys::PublicKey;
-use crate::limits::{
-    CHAIN_NAME_BYTES_MAX, GENESIS_BYTES_MAX, MONIKER_BYTES_MAX, PEER_ID_BYTES_MAX, SUPPLY_MAX,
-};
+use crate::limits::{CHAIN_NAME_BYTES_MAX, MONIKER_BYTES_MAX, PEER_ID_BYTES_MAX, SUPPLY_MAX};
 use crate::merkle::Frontier;
 use crate::params::{Params, ParamsError};
 use crate::units::{Amount, TimeMs};
@@ -55,9 +53,6 @@ const INHERITED_BLOCKS_MAX: u64 = 1 << 40;
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum GenesisError {
-    /// Longer than a genesis file may be; nothing was parsed.
-    #[error("genesis of {len} bytes, at most {GENESIS_BYTES_MAX} allowed")]
-    TooLong { len: usize },
     /// Not the expected TOML: an unknown, missing or mistyped key.
     #[error("genesis: {0}")]
     Syntax(String),
@@ -219,9 +214,6 @@ impl Genesis {
 
     /// Parses a file without checking relations between its values.
     fn parse_unchecked(bytes: &[u8]) -> Result<Self, GenesisError> {
-        if bytes.len() > GENESIS_BYTES_MAX {
-            return Err(GenesisError::TooLong { len: bytes.len() });
-        }
         let text =
             std::str::from_utf8(bytes).map_err(|error| GenesisError::Syntax(error.to_string()))?;
         let raw: RawGenesis =
@@ -647,9 +639,7 @@ mod tests {
     }
 
     #[test]
-    fn non_utf8_and_oversized_files_are_rejected() {
+    fn a_file_that_is_not_utf8_is_rejected() {
         assert!(matches!(Genesis::parse(&[0xff; 4]), Err(GenesisError::Syntax(_))));
-        let long = vec![b' '; GENESIS_BYTES_MAX + 1];
-        assert_eq!(Genesis::parse(&long), Err(GenesisError::TooLong { len: long.len() }));
     }
 }

@@ -18,7 +18,7 @@ use thiserror::Error;
 
 use crate::codec::{Canonical, CodecError, decode_canonical};
 use crate::digest::{BlockId, ChainId, Digest, sha256};
-use crate::limits::STATE_VALUE_BYTES_MAX;
+use crate::limits::{GENESIS_BYTES_MAX, STATE_VALUE_BYTES_MAX};
 use crate::manifest::CHUNK_BYTES;
 use crate::units::Height;
 
@@ -32,6 +32,8 @@ pub const SNAPSHOT_VERSION: u8 = 1;
 pub const SNAPSHOT_CHUNK_BYTES_MAX: usize = CHUNK_BYTES;
 /// Maximum number of chunks, which limits a snapshot to 4 GiB.
 pub const SNAPSHOT_CHUNKS_MAX: usize = 1 << 14;
+#[expect(clippy::as_conversions, reason = "`u64::try_from` is not const")]
+const _: () = assert!(2 * (SNAPSHOT_CHUNKS_MAX * CHUNK_BYTES) as u64 <= GENESIS_BYTES_MAX);
 
 /// Size of the length prefix of an encoded `Vec`.
 const LENGTH_BYTES: usize = 8;

@@ -19,11 +19,10 @@ use anyhow::{Context as _, Result};
 use clap::{Subcommand, ValueEnum};
 use palisade_api::amount::parse_amount;
 use palisade_api::{ErrorCode, Exit, Problem, refuse};
-use palisade_keystore::file::read_user_file;
+use palisade_keystore::file::read_genesis_file;
 use palisade_node::home::Chain;
 use palisade_protocol::digest::ChainId;
 use palisade_protocol::genesis::{GenesisAccount, GenesisValidator, founding};
-use palisade_protocol::limits::GENESIS_BYTES_MAX;
 use palisade_protocol::params::Params;
 use palisade_protocol::units::Amount;
 use serde::Serialize;
@@ -190,7 +189,7 @@ fn write_rules(
 }
 
 fn build(context: &Context, rules: &Path, entries: &[PathBuf], to: &Path) -> Result<Exit> {
-    let text = read_rules_file(rules)?;
+    let text = read_genesis_file(rules)?;
     let name =
         founding::read_rules(&text).map_err(|error| invalid_rules(rules, &error))?.chain_name;
     let mut founders: Vec<GenesisValidator> = Vec::new();
@@ -217,14 +216,6 @@ fn build(context: &Context, rules: &Path, entries: &[PathBuf], to: &Path) -> Res
 fn invalid_rules(path: &Path, error: &dyn std::fmt::Display) -> Problem {
     Problem::new(ErrorCode::ConfigInvalid, format!("{}: {error}", path.display()))
         .hint("correct it, then palisade genesis build; palisade genesis new writes valid rules")
-}
-
-fn read_rules_file(path: &Path) -> Result<Vec<u8>, Problem> {
-    read_user_file(
-        path,
-        u64::try_from(GENESIS_BYTES_MAX).unwrap_or(u64::MAX),
-        ErrorCode::ConfigInvalid,
-    )
 }
 
 /// Creates a file with default permissions. Fails if the file exists.

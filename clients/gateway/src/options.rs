@@ -10,7 +10,6 @@ use palisade_api::{ErrorCode, Problem, refuse};
 use palisade_keystore::file::{self, as_file_problem, read_user_file};
 use palisade_keystore::format::random;
 use palisade_protocol::genesis::Genesis;
-use palisade_protocol::limits::GENESIS_BYTES_MAX;
 use palisade_protocol::units::Amount;
 use palisade_sdk::testnet::{NETS, node_urls};
 use palisade_sdk::{
@@ -162,7 +161,7 @@ impl Options {
             urls => urls.to_vec(),
         };
         let path = self.genesis.clone().unwrap_or_else(|| testnet.join("genesis.toml"));
-        let bytes = read_user_file(&path, GENESIS_BYTES_MAX as u64, ErrorCode::ConfigInvalid);
+        let bytes = file::read_genesis_file(&path);
         let bytes = bytes.map_err(|problem| problem.hint("Give the chain's file as --genesis."))?;
         let genesis = Genesis::parse(&bytes).map_err(|error| invalid(&path, &error))?;
         let tls =

@@ -3,9 +3,8 @@
 use std::path::Path;
 
 use palisade_api::{ErrorCode, Problem, refuse};
-use palisade_keystore::file::read_user_file;
+use palisade_keystore::file::{read_genesis_file, read_user_file};
 use palisade_protocol::genesis::Genesis;
-use palisade_protocol::limits::GENESIS_BYTES_MAX;
 use serde::Deserialize;
 
 use crate::{CheckpointSource, Client, Options, Result, Transport};
@@ -43,7 +42,7 @@ impl Client {
     pub fn testnet_at(dir: &Path) -> Result<Self> {
         let transport = Transport::new(&node_urls(dir)?, Options::default())?;
         let path = dir.join("genesis.toml");
-        let bytes = read_user_file(&path, GENESIS_BYTES_MAX as u64, ErrorCode::ConfigInvalid)?;
+        let bytes = read_genesis_file(&path)?;
         let genesis = Genesis::parse(&bytes).map_err(|error| {
             Problem::new(ErrorCode::ConfigInvalid, format!("{}: {error}", path.display()))
         })?;

@@ -16,6 +16,7 @@ use nix::unistd::geteuid;
 use palisade_api::{ErrorCode, Problem};
 use palisade_fs::{Access, destination_of, parent_dir};
 use palisade_protocol::keys::{PublicKey, SecretKey};
+use palisade_protocol::limits::GENESIS_BYTES_MAX;
 
 use super::KeyRole;
 use crate::format::{KEY_FILE_BYTES_MAX, KeyLabel, Keystore};
@@ -147,6 +148,17 @@ pub fn read_user_file(path: &Path, max: u64, code: ErrorCode) -> Result<Vec<u8>,
         ErrorCode::KeyMalformed => Problem::new(code, problem.detail),
         _ => Problem::new(ErrorCode::FileUnreadable, problem.detail),
     })
+}
+
+/// Reads a genesis file as [`read_user_file`] does. Only a regular file, whose length is known beforehand, may
+/// be longer than 64 MiB.
+pub fn read_genesis_file(path: &Path) -> Result<Vec<u8>, Problem> {
+    let length = fs::metadata(path).map_or(0, |file| file.len());
+    if length > GENESIS_BYTES_MAX {
+        let text = format!("{} is longer than {GENESIS_BYTES_MAX} bytes", path.display());
+        return Err(Problem::new(ErrorCode::ConfigInvalid, text));
+    }
+    read_user_file(path, length.max(64 << 20), ErrorCode::ConfigInvalid)
 }
 
 /// Writes a file with mode 0600 durably and atomically.

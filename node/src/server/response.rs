@@ -101,6 +101,8 @@ pub(crate) enum ApiResponse {
     Created,
     /// Status 200 with binary data (`application/octet-stream`).
     Bytes(Vec<u8>),
+    /// As [`Self::Bytes`], without a copy.
+    Shared(actix_web::web::Bytes),
     /// As [`Self::Bytes`], for data that never changes and may be cached.
     Immutable(Vec<u8>),
     /// Status 200 with a text of this content type.
@@ -126,7 +128,8 @@ impl ApiResponse {
                 HttpResponse::build(status).content_type("application/json").body(value.to_string())
             }
             Self::Created => HttpResponse::Created().finish(),
-            Self::Bytes(bytes) => {
+            Self::Bytes(bytes) => return Self::Shared(bytes.into()).into_http(),
+            Self::Shared(bytes) => {
                 HttpResponse::Ok().content_type("application/octet-stream").body(bytes)
             }
             Self::Immutable(bytes) => HttpResponse::Ok()

@@ -23,6 +23,7 @@ mod init;
 mod interrupted_watch;
 mod job_proofs;
 mod key_files;
+mod large_successor;
 mod long_chains;
 mod lying_node;
 mod malformed_requests;

@@ -6,7 +6,7 @@ use palisade_protocol::genesis::Genesis;
 use palisade_protocol::snapshot::{Leaf, SnapshotManifest};
 use palisade_protocol::units::Height;
 use palisade_storage::handle::StorageHandle;
-use palisade_storage::state::{EVENT_HEIGHTS, StateMeta};
+use palisade_storage::state::{EVENT_HEIGHTS, StateCommit, StateMeta};
 
 use super::join::{JoinSettings, fetch_snapshot};
 use super::{diverged, matches_block_log, replay_blocks, request_state, state_of, storage_error};
@@ -107,6 +107,8 @@ fn restore_state(
     set_old_state_aside(storage, *database)?;
     *database = StateDatabase::Filled;
     store_leaves(storage, &state)?;
+    let meta = database_rows::meta_of(&state);
+    request_state(|reply| storage.load_state(Vec::new(), Some(meta), reply))?;
     // Light blocks of the next heights need the validator sets that earlier blocks have chosen.
     let sets = database_rows::validator_set_rows(&state);
     request_state(|reply| storage.backfill_index(sets, snapshot, reply))?;
@@ -122,25 +124,26 @@ fn set_old_state_aside(storage: &StorageHandle, database: StateDatabase) -> Resu
     }
 }
 
-/// Stores all leaves of a state in an empty database.
+/// Stores all leaves of a state in an empty database. The caller then stores the meta record, which marks
+/// the state as complete.
 fn store_leaves(storage: &StorageHandle, state: &State) -> Result<(), Fatal> {
     let mut leaves = state.leaves();
     loop {
         let batch: Vec<Leaf> = leaves.by_ref().take(LEAVES_PER_BATCH).collect();
-        let is_last = batch.is_empty();
-        // The meta record comes last, because it marks the state as complete.
-        let meta = is_last.then(|| database_rows::meta_of(state));
-        request_state(|reply| storage.load_state(batch, meta, reply))?;
-        if is_last {
+        if batch.is_empty() {
             return Ok(());
         }
+        request_state(|reply| storage.load_state(batch, None, reply))?;
     }
 }
 
 fn store_genesis(genesis: &Genesis, storage: &StorageHandle) -> Result<State, Fatal> {
     let state = State::genesis(genesis)
         .map_err(|error| Fatal::new(HaltReason::Configuration, error.to_string()))?;
-    let commit = database_rows::from_genesis(&state);
+    // The genesis of a successor has a whole state, which is too much for one batch.
+    store_leaves(storage, &state)?;
+    let (meta, index) = (database_rows::meta_of(&state), database_rows::validator_set_rows(&state));
+    let commit = StateCommit { meta, changes: Vec::new(), index };
     request_state(|reply| storage.commit_state(commit, reply))?;
     Ok(state)
 }

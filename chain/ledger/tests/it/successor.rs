@@ -143,3 +143,29 @@ fn a_successor_keeps_settings_leases_and_parameters() {
         (world.state.pools().reward_pool, world.state.params())
     );
 }
+
+/// The limit of a genesis file is twice that of a snapshot, so no row may grow by more.
+#[test]
+fn a_row_of_a_successor_is_shorter_than_twice_its_leaf() {
+    let lengths = |world: &World| {
+        let genesis = world.state.successor_genesis(&world.genesis, "next", &BTreeSet::new());
+        let snapshot = world.state.leaves().map(|(key, value)| 16 + key.len() + value.len());
+        (genesis.unwrap().len(), snapshot.fold(0, usize::saturating_add))
+    };
+    let mut world = World::new();
+    let digits_max = palisade_protocol::limits::SUPPLY_MAX.to_string().len();
+    for tx in
+        [(|world| world.transfer("rich", "new", Amount::pal(9))) as fn(&World) -> _, |world| {
+            world.delegate("new", "alice", Amount::pal(1))
+        }]
+    {
+        let mut idle = world.fork();
+        idle.block(&[]);
+        world.block(&[tx(&world)]);
+        let ((genesis_before, snapshot_before), (genesis, snapshot)) =
+            (lengths(&idle), lengths(&world));
+        // The amount in this row has seven digits, and the longest has more.
+        let row = genesis - genesis_before + digits_max - 7;
+        assert!(row < 2 * (snapshot - snapshot_before), "{row}, {}", snapshot - snapshot_before);
+    }
+}

@@ -23,7 +23,7 @@ use palisade_protocol::tx::{Tx, TxBody};
 use palisade_protocol::units::Height;
 use serde::{Deserialize, Serialize};
 
-use super::{Context, invalid_rules, read_rules_file, write_new};
+use super::{Context, invalid_rules, write_new};
 use crate::cmd::registration::{ValidatorKeys, check_self_bond, open_key};
 use crate::cmd::unsigned::UnsignedFile;
 
@@ -124,7 +124,7 @@ pub(in crate::cmd) fn entry_text(registration: &Signed<Tx>, peers: Vec<String>) 
 
 /// Creates and writes the entry of this home's validator.
 pub(super) fn run(context: &Context, args: &EntryArgs) -> Result<Exit> {
-    let rules = founding::read_rules(&read_rules_file(&args.rules)?)
+    let rules = founding::read_rules(&palisade_keystore::file::read_genesis_file(&args.rules)?)
         .map_err(|error| invalid_rules(&args.rules, &error))?;
     let name = &rules.chain_name;
     let command = format!("palisade genesis entry {}", args.rules.display());

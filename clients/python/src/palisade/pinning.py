@@ -16,6 +16,9 @@ from palisade.protocol.genesis import GENESIS_BYTES_MAX, Genesis
 from palisade.testnet import Testnet
 from palisade.transport import Transport
 
+# A longer genesis has to be given as a file.
+_SERVED_GENESIS_BYTES_MAX = 64 << 20
+
 
 def pinned_genesis(
     transports: Sequence[Transport], chain: str | os.PathLike[str] | None
@@ -50,7 +53,7 @@ def _served(transports: Sequence[Transport], chain: str | None = None) -> bytes:
     """Returns the genesis of the first node that serves this chain, or any chain."""
 
     def ask(transport: Transport) -> bytes:
-        served = transport.exchange("GET", "/v1/genesis", limit=GENESIS_BYTES_MAX)
+        served = transport.exchange("GET", "/v1/genesis", limit=_SERVED_GENESIS_BYTES_MAX)
         if chain not in (None, found := chain_id(served).hex()):
             raise UnprovenError("chain.other", f"the node serves chain {found}, not {chain}")
         return served

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use actix_web::web::Bytes;
 use palisade_api::chain::{
     Chain, ChainParams, ChainParamsSchema, ChainSchema, Compartments, Explanation,
     ExplanationSchema,
@@ -111,9 +112,18 @@ pub(crate) fn params(shared: &Arc<ApiState>, _: &ApiRequest) -> Result<ChainPara
     Ok(ChainParams { schema: ChainParamsSchema, params, proof })
 }
 
+/// Lends the genesis file to a response. That of a successor is too large to copy for each request.
+struct GenesisFile(Arc<ApiState>);
+
+impl AsRef<[u8]> for GenesisFile {
+    fn as_ref(&self) -> &[u8] {
+        &self.0.chain.bytes
+    }
+}
+
 /// `GET /v1/genesis`: the genesis file, byte for byte.
 pub(crate) fn genesis(shared: &Arc<ApiState>, _: &ApiRequest) -> ApiResult {
-    Ok(ApiResponse::Bytes(shared.chain.bytes.clone()))
+    Ok(ApiResponse::Shared(Bytes::from_owner(GenesisFile(shared.clone()))))
 }
 
 /// `GET /v1/problems/{code}`: title, hint, HTTP status and exit code of an error code.

@@ -12,7 +12,8 @@ from palisade.protocol.encoding import MalformedError, Reader
 from palisade.protocol.identifiers import parse_address, validator_id
 from palisade.protocol.keys import read_key
 
-GENESIS_BYTES_MAX = 64 << 20
+GENESIS_BYTES_MAX = 8 << 30
+"""That of a successor chain lists all accounts."""
 _ESCAPES = {"n": "\n", "r": "\r", "t": "\t", '"': '"', "\\": "\\"}
 _PAIR = re.compile(r'(\w+) *= *(?:(\d[\d_]{0,39})|"((?:[^"\\]|\\.)*)"|(\[[\w", ]*\])) *(?:#.*)?')
 _HEADING = re.compile(r"\[\[?([\w.]+)\]\]? *(?:#.*)?")
