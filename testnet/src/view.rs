@@ -519,7 +519,9 @@ mod tests {
     fn jobs_are_counted_on_all_pages() {
         let url = serve(|head| {
             let after = (!head.contains("after=")).then_some(JobId::ZERO);
-            let page = JobList { schema: JobListSchema, jobs: vec![settled_job()], after };
+            let height = palisade_protocol::units::Height(1);
+            let covers = palisade_api::txs::Heights { from: height, through: height };
+            let page = JobList { schema: JobListSchema, jobs: vec![settled_job()], after, covers };
             serde_json::to_string(&page).unwrap()
         });
         let nodes = [("alice", url.as_str(), NodeState::Running)];

@@ -104,6 +104,7 @@ fn list_txs(
     after: Option<TxId>,
 ) -> Result<Exit> {
     let page = node.transport.account_txs(address, limit, after)?;
+    context.note_pruning(page.covers);
     context.output.document(&page, || {
         let lines = list_lines(&page.txs, format_tx);
         match page.after {

@@ -80,6 +80,7 @@ pub(crate) fn run(context: &Context, command: &EvidenceCommand) -> Result<Exit> 
 pub(crate) fn slashes(context: &Context, command: &SlashCommand) -> Result<Exit> {
     let SlashCommand::List = command;
     let list = context.node_client()?.transport.slashes()?;
+    context.note_pruning(list.covers);
     context.output.document(&list, || list_lines(&list.slashes, slash_line));
     Ok(Exit::Ok)
 }

@@ -215,6 +215,7 @@ impl ShownJob {
 
 fn list(context: &Context, node: &NodeClient, limit: u8) -> Result<Exit> {
     let list = node.transport.jobs(limit, None)?;
+    context.note_pruning(list.covers);
     let line = |job: &Job| {
         let outcome = job.answer.map_or("", |answer| answer.outcome.name());
         let cost = job.cost.map(|cost| format_pal(cost.0)).unwrap_or_default();

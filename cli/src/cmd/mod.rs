@@ -40,6 +40,7 @@ pub(crate) mod worker;
 use std::io::IsTerminal as _;
 
 use anyhow::Result;
+use palisade_api::txs::Heights;
 use palisade_api::{ErrorCode, Exit, refuse};
 use palisade_node::config::load::LoadedConfig;
 use palisade_node::home::Home;
@@ -96,6 +97,13 @@ impl Context {
             refuse!(ErrorCode::ApiBadRequest, "not confirmed; nothing was done");
         }
         Ok(())
+    }
+
+    /// Warns that a list from a node's index lacks the first heights of the chain.
+    pub(crate) fn note_pruning(&self, covers: Heights) {
+        if covers.from.0 > 1 {
+            self.output.progress(&format!("note: this node covers only {covers}"));
+        }
     }
 
     /// Creates a client for the node that the options or the home select.

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::ErrorCode;
+use crate::txs::Heights;
 use crate::wire::{self, schema_tag};
 
 schema_tag!(AccountSchema = "palisade.account/1");
@@ -44,6 +45,7 @@ pub struct AccountTransactionList {
     #[serde(with = "wire")]
     #[schema(required, value_type = Option<wire::Hash>)]
     pub after: Option<TxId>,
+    pub covers: Heights,
 }
 
 /// An included transaction that involves an account.

@@ -322,6 +322,15 @@ endpoints! {
         .parameter(after("Only transactions before this one"))
         .errors(&[AccountMalformed, ApiBadRequest, TxUnknown, Internal, CheckSync]);
 
+    /// Earnings and slashes of an account, oldest first.
+    ///
+    /// What it has earned or lost as an operator or a delegator, and what it has received as a payout
+    /// address. A page has about 1,000 rows. The last one has `next` null.
+    ListEarnings = GET "/v1/accounts/{address}/earnings" -> EarningList in Validators
+        .parameter(in_path::<wire::Address>("address"))
+        .parameter(number("from", "The first height; by default the first that the node covers."))
+        .errors(&[AccountMalformed, ApiBadRequest, Internal]);
+
     /// Submit a signed transaction.
     ///
     /// Sending the same bytes again changes nothing, so do that if there was no response. The model

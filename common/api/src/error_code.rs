@@ -182,6 +182,13 @@ registry! {
         GovNotVoter "gov.not_voter" 422 Rejected "This account has no vote on the proposal" "palisade gov show ID lists the validators whose operators vote.";
         GovProposalOpen "gov.proposal_open" 422 Rejected "A validator has one open proposal at a time" "palisade gov show ID says when it closes. Any other operator can propose meanwhile.";
         GovUnknown "gov.unknown" 404 NotFound "Unknown proposal" "palisade gov list";
+        HaltDivergence "halt.divergence" 500 Diverged "This node's state differs from the chain's" "Install the release that the other validators run, then palisade node run: it rebuilds its state.";
+        HaltDoppelganger "halt.doppelganger" 500 Doppelganger "Another host signs with this validator's key" "Find that host, and stop it before you start this one. If you cannot, follow docs/operations/host-died.md. run/halt.json has the evidence. Do not delete the sign-state.";
+        HaltFork "halt.fork" 500 Fork "Two blocks of one height are both certified" "Do not restart. Tell the other operators, and follow docs/operations/exit-codes.md. run/halt.json has the evidence. Do not delete the sign-state.";
+        HaltInvariant "halt.invariant" 500 Invariant "A rule of the ledger or of consensus is broken" "This is a bug: report it with the log. run/halt.json has the evidence. Do not delete the sign-state.";
+        HaltOwnEvidence "halt.own_evidence" 500 OwnEvidence "This validator's key has signed twice" "Stop every host that has the key, and follow docs/operations/exit-codes.md. run/halt.json has the evidence. Do not delete the sign-state.";
+        HaltSignState "halt.sign_state" 500 SignState "The sign-state forbids this node to sign" "docs/operations/exit-codes.md says what to do. run/halt.json has the evidence. Do not delete the sign-state.";
+        HaltStuck "halt.stuck" 500 Panic "A part of the node has crashed or is stuck" "A restart recovers: palisade node run. If it happens again, report it with the log.";
         HistoryMissing "history.missing" 404 Unavailable "The node does not have this part of the history yet" "It fetches the tiles from its peers; palisade status shows how many are missing. Try again later, or ask another node or a mirror.";
         HistoryUnknown "history.unknown" 404 NotFound "The node's history has not reached this size" "palisade status shows the node's newest checkpoint. If the node is behind, wait or ask another one.";
         HomeExists "home.exists" 409 Rejected "The home directory already exists" "Select another with palisade --home HOME; nothing was changed.";

@@ -6,6 +6,7 @@ use palisade_protocol::{events, evidence};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::txs::Heights;
 use crate::wire::{self, names, schema_tag};
 
 /// An offence that two contradicting messages prove.
@@ -65,13 +66,14 @@ pub struct EvidenceItem {
 
 schema_tag!(EvidenceListSchema = "palisade.evidence/1");
 
-/// All evidence on the chain.
+/// All evidence that a node has seen in blocks. It keeps the list when it prunes them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct EvidenceList {
     #[schema(inline)]
     pub schema: EvidenceListSchema,
     /// Oldest first.
     pub evidence: Vec<Evidence>,
+    pub covers: Heights,
 }
 
 schema_tag!(EvidenceMessagesSchema = "palisade.evidence-raw/1");
@@ -138,11 +140,12 @@ impl From<events::Offence> for Offence {
 
 schema_tag!(SlashListSchema = "palisade.slashes/1");
 
-/// All slashes on the chain.
+/// All slashes that a node has seen in blocks. It keeps the list when it prunes them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SlashList {
     #[schema(inline)]
     pub schema: SlashListSchema,
     /// Oldest first.
     pub slashes: Vec<Slash>,
+    pub covers: Heights,
 }

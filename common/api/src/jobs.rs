@@ -10,6 +10,7 @@ use utoipa::ToSchema;
 
 use crate::events::Event;
 use crate::named;
+use crate::txs::Heights;
 use crate::wire::{self, names, schema_tag};
 
 schema_tag!(JobSchema = "palisade.job/1");
@@ -241,6 +242,7 @@ pub struct JobList {
     #[serde(with = "wire")]
     #[schema(required, value_type = Option<wire::Hash>)]
     pub after: Option<JobId>,
+    pub covers: Heights,
 }
 
 /// All events of a job so far.

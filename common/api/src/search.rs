@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::txs::Heights;
 use crate::wire::{names, schema_tag};
 
 schema_tag!(SearchResultsSchema = "palisade.search/1");
@@ -13,6 +14,7 @@ pub struct SearchResults {
     #[schema(inline)]
     pub schema: SearchResultsSchema,
     pub results: Vec<SearchResult>,
+    pub covers: Heights,
 }
 
 /// One match of a search.

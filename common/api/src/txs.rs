@@ -55,7 +55,8 @@ pub struct Transaction {
     pub covers: Option<Heights>,
 }
 
-/// A range of heights. It is empty if `from` is above `through`.
+/// The heights that an answer covers. It says nothing about others, which the node may have pruned. The range
+/// is empty if `from` is above `through`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Heights {
     #[serde(with = "wire")]
@@ -64,6 +65,15 @@ pub struct Heights {
     #[serde(with = "wire")]
     #[schema(value_type = u64)]
     pub through: Height,
+}
+
+impl std::fmt::Display for Heights {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self.from <= self.through {
+            true => write!(f, "heights {} to {}", self.from, self.through),
+            false => f.write_str("no heights"),
+        }
+    }
 }
 
 names! {

@@ -5,6 +5,7 @@
 //! The index lags slightly behind the newest committed state. A request that needs the last
 //! block in it calls [`History::wait_until_indexed`].
 
+mod coverage;
 mod follow;
 mod light_blocks;
 mod readers;
@@ -230,8 +231,7 @@ impl History {
     }
 
     /// Fails while [`rebuild`] is still adding old blocks to the index. On a node that lacks the
-    /// first blocks there is no rebuild, so it succeeds, and lists from the index (such as an
-    /// account's transactions) omit the blocks that were never indexed, without an error.
+    /// first blocks there is no rebuild, so it succeeds; see [`Self::covers`].
     pub(crate) fn check_indexed(&self) -> Result<(), Problem> {
         let missing_through = self.index().missing_through();
         if missing_through == Height::ZERO {
@@ -271,7 +271,7 @@ impl History {
     pub(crate) fn job(&self, id: &JobId) -> Result<IndexedJob, Problem> {
         let job = self.index().job(id).map_err(index_problem)?;
         if job.events.is_empty() {
-            return Err(Problem::new(ErrorCode::JobUnknown, id));
+            return Err(self.not_indexed(ErrorCode::JobUnknown, id));
         }
         Ok(job)
     }

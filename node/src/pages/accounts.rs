@@ -5,7 +5,7 @@ use palisade_api::accounts::{Account, AccountTransactionList};
 use palisade_api::txs::Transaction;
 
 use super::format::{Format as _, FullId, State, Text};
-use super::table::{cell, fields, next_page_link, table, tile, tiles};
+use super::table::{cell, fields, next_page_link, pruning_note, table, tile, tiles};
 
 /// Renders an account with one page of its transactions, or with the reason why the node cannot
 /// list them yet.
@@ -33,6 +33,7 @@ pub(crate) fn account(account: &Account, txs: Result<&AccountTransactionList, &s
             h2 { "Transactions" }
             (table("transactions", rows, empty))
             (next_page_link(txs.ok().and_then(|list| list.after)))
+            @if let Ok(list) = txs { (pruning_note(list.covers)) }
         }
     }
 }
@@ -84,6 +85,7 @@ mod tests {
                 address,
                 txs,
                 after,
+                covers: crate::pages::samples::COVERS,
             };
             account(&owner, Ok(&list)).into_string()
         };

@@ -12,7 +12,7 @@ use super::chart::Meter;
 use super::format::{Format as _, FullId, Id, State};
 use super::names::{Names, validator_link};
 use super::scale::Fraction;
-use super::table::{Cell, cell, fields, next_page_link, table, tile, tiles};
+use super::table::{Cell, cell, fields, next_page_link, pruning_note, table, tile, tiles};
 use super::timeline::{self, is_final_without_half, seat_state, tally, threshold};
 
 /// Renders one page of the job list.
@@ -29,7 +29,13 @@ pub(crate) fn list(list: &JobList, names: &Names) -> Markup {
             cell("ended", job.end_height),
         ]
     });
-    html! { section { (table("job-rows", rows, none_yet())) (next_page_link(list.after)) } }
+    html! {
+        section {
+            (table("job-rows", rows, none_yet()))
+            (next_page_link(list.after))
+            (pruning_note(list.covers))
+        }
+    }
 }
 
 /// The message in place of an empty list of jobs.
@@ -253,7 +259,12 @@ mod tests {
     /// Nodes delete the blocks of old jobs, so the page must not claim that no job ever ran.
     #[test]
     fn an_empty_list_has_no_recent_job() {
-        let jobs = JobList { schema: JobListSchema, jobs: Vec::new(), after: None };
+        let jobs = JobList {
+            schema: JobListSchema,
+            jobs: Vec::new(),
+            after: None,
+            covers: samples::COVERS,
+        };
         let page = list(&jobs, &Names::default());
         assert!(page.0.contains("No recent job"), "{page:?}");
     }

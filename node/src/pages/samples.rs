@@ -5,6 +5,7 @@ use palisade_api::evidence::{Evidence, EvidenceKind};
 use palisade_api::jobs::{Answer, Job, JobSchema, JobState, Seat, SeatState};
 use palisade_api::models::{Model, ModelKind};
 use palisade_api::status::{Check, CheckScope, SandboxStatus, Status, StatusSchema, SyncStatus};
+use palisade_api::txs::Heights;
 use palisade_api::validators::{Validator, ValidatorState, ValidatorStateDetail};
 use palisade_protocol::digest::{
     Address, BlockId, ChainId, Digest, EvidenceId, JobId, ValidatorId,
@@ -190,6 +191,7 @@ pub(super) fn status(moniker: &str, checks: &[(&str, bool)]) -> Status {
         chain_id: ChainId::ZERO,
         chain_name: String::new(),
         moniker: moniker.to_owned(),
+        role: "validator".to_owned(),
         validator: None,
         standing: None,
         peer_id: String::new(),
@@ -211,3 +213,5 @@ pub(super) fn status(moniker: &str, checks: &[(&str, bool)]) -> Status {
         version: String::new(),
     }
 }
+
+pub(super) const COVERS: Heights = Heights { from: Height(1), through: Height(9) };

@@ -2,11 +2,12 @@
 
 use maud::{Markup, html};
 use palisade_api::search::SearchResult;
+use palisade_api::txs::Heights;
 use palisade_protocol::digest::ValidatorId;
 
 use super::format::Text;
 use super::names::Names;
-use super::table::{cell, table};
+use super::table::{cell, pruning_note, table};
 
 /// Returns the explorer path for a search result, which is its API path without `/v1`.
 pub(crate) fn page_of(result: &SearchResult) -> &str {
@@ -14,7 +15,12 @@ pub(crate) fn page_of(result: &SearchResult) -> &str {
 }
 
 /// Renders the matches for `query`, or a usage hint if `query` is empty.
-pub(crate) fn results(query: &str, found: &[SearchResult], names: &Names) -> Markup {
+pub(crate) fn results(
+    query: &str,
+    found: &[SearchResult],
+    covers: Heights,
+    names: &Names,
+) -> Markup {
     let rows = found.iter().map(|result| {
         let link = match ValidatorId::from_text(&result.id) {
             Ok(id) => names.validator(id),
@@ -28,7 +34,7 @@ pub(crate) fn results(query: &str, found: &[SearchResult], names: &Names) -> Mar
             p { "Search for a height, an id or its first eight digits, an address, or a moniker." }
         } @else {
             p { "Results for " b { (query) } }
-            section { (table("results", rows, "No matching id or name.")) }
+            section { (table("results", rows, "No matching id or name.")) (pruning_note(covers)) }
         }
     }
 }

@@ -3,6 +3,7 @@
 use std::fmt::Display;
 
 use maud::{Markup, Render, html};
+use palisade_api::txs::Heights;
 
 use super::format::Format;
 
@@ -71,6 +72,11 @@ pub(super) fn tile(id: &str, heading: &str, value: impl Format, note: impl Rende
 /// of the JSON document, so rows that [`table`] leaves out appear only there.
 pub(super) fn next_page_link(after: Option<impl Display>) -> Markup {
     html! { @if let Some(after) = after { p.more { a href={ "?after=" (after) } { "More" } } } }
+}
+
+/// Says which heights a list covers, unless it begins with the chain's first block.
+pub(super) fn pruning_note(covers: Heights) -> Markup {
+    html! { @if covers.from.0 > 1 { p { "This node covers only " (covers) "." } } }
 }
 
 #[cfg(test)]

@@ -32,6 +32,7 @@ def first_job(ada, *_):
     assert "label i64 [1] = 4" in shown, shown
     book.assert_proven(ada.host, "proof.json", ada.host)
     ada.variables["OLD_TX"] = re.search(r"transaction (\w{64})", shown)[1]
+    ada.variables["OLD_JOB"] = wait("the index", lambda: get(ada.host, "/v1/jobs")["jobs"])[0]["id"]
 
 
 def offline_key(ada, bob, *_):
@@ -255,6 +256,8 @@ def wiped_data_and_pruned_peers(ada, bob, cyd, _):
         wait(
             "pruning", lambda host=host: "block.pruned" in host.run("palisade chain block 1").stderr
         )
+    assert "lacks the earlier ones" in ada.host.type(f"palisade job show {ada.variables['OLD_JOB']}", code=3)
+    assert "block.pruned" in ada.host.type("palisade account earnings --from 1", code=3)
     cyd.host.must("""
         systemctl stop palisade
         find $PALISADE_HOME/data -mindepth 1 -maxdepth 1 ! -name sign-state -exec rm -r {} +

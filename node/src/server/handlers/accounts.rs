@@ -81,13 +81,14 @@ fn list_txs(
     let before = match after {
         Some(id) => {
             let tx = index.tx(&id).map_err(index_problem)?;
-            let tx = tx.ok_or_else(|| Problem::new(ErrorCode::TxUnknown, id))?;
+            let tx = tx.ok_or_else(|| history.not_indexed(ErrorCode::TxUnknown, id))?;
             Some(tx.position())
         }
         None => None,
     };
-    let mut positions =
-        index.account_txs(account, before, limit.saturating_add(1)).map_err(index_problem)?;
+    let query =
+        |_| index.account_txs(account, before, limit.saturating_add(1)).map_err(index_problem);
+    let (mut positions, covers) = history.covered(query)?;
     let first_height = history.first_height();
     positions.retain(|tx| tx.height >= first_height);
     let mut has_more = positions.len() > limit;
@@ -118,6 +119,7 @@ fn list_txs(
         address: *account,
         txs: rows,
         after,
+        covers,
     })
 }
 

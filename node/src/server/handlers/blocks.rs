@@ -73,7 +73,7 @@ fn find_height(shared: &ApiState, request: &ApiRequest) -> Result<Height, Proble
     let matches = index.blocks_between(&first, &last, LISTED_MAX + 1).map_err(index_problem)?;
     let id = unique_match(text, matches.iter().map(|(id, _)| *id))?;
     let entry = matches.iter().find(|(other, _)| Some(*other) == id);
-    let unknown = || Problem::new(ErrorCode::BlockUnknown, text);
+    let unknown = || shared.history.not_indexed(ErrorCode::BlockUnknown, text);
     entry.map(|(_, height)| *height).ok_or_else(unknown)
 }
 

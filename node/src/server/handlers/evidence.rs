@@ -20,8 +20,10 @@ use crate::server::request::ApiRequest;
 
 /// `GET /v1/evidence`: all evidence on the chain.
 pub(crate) fn list(shared: &Arc<ApiState>, _: &ApiRequest) -> Result<EvidenceList, Problem> {
-    let all = shared.history.index().evidence().map_err(index_problem)?;
-    Ok(EvidenceList { schema: EvidenceListSchema, evidence: all.iter().map(describe).collect() })
+    let history = &shared.history;
+    let (all, covers) = history.covered(|_| history.index().evidence().map_err(index_problem))?;
+    let evidence = all.iter().map(describe).collect();
+    Ok(EvidenceList { schema: EvidenceListSchema, evidence, covers })
 }
 
 fn describe(row: &IndexedEvidence) -> Evidence {
@@ -44,7 +46,7 @@ fn find_evidence(shared: &ApiState, request: &ApiRequest) -> Result<IndexedEvide
     let matches = all.iter().filter(|row| range.contains(&row.id.0));
     let id = unique_match(text, matches.map(|row| row.id))?;
     let found = all.into_iter().find(|row| Some(row.id) == id);
-    found.ok_or_else(|| Problem::new(ErrorCode::EvidenceUnknown, text))
+    found.ok_or_else(|| shared.history.not_indexed(ErrorCode::EvidenceUnknown, text))
 }
 
 /// `GET /v1/evidence/{id}`: one piece of evidence.
@@ -74,8 +76,10 @@ pub(crate) async fn raw(
 
 /// `GET /v1/slashes`: all slashes on the chain.
 pub(crate) fn slashes(shared: &Arc<ApiState>, _: &ApiRequest) -> Result<SlashList, Problem> {
-    let all = shared.history.index().slashes().map_err(index_problem)?;
-    Ok(SlashList { schema: SlashListSchema, slashes: all.iter().filter_map(slash_of).collect() })
+    let history = &shared.history;
+    let (all, covers) = history.covered(|_| history.index().slashes().map_err(index_problem))?;
+    let slashes = all.iter().filter_map(slash_of).collect();
+    Ok(SlashList { schema: SlashListSchema, slashes, covers })
 }
 
 /// A `Slashed` event as a row; `None` for any other event.

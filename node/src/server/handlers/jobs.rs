@@ -35,13 +35,14 @@ pub(crate) async fn list(shared: Arc<ApiState>, request: ApiRequest) -> Result<J
     let limit = request.page_limit()?;
     run_blocking(move || {
         let index = shared.history.index();
-        let mut ids = index.jobs(after.as_ref(), limit.saturating_add(1)).map_err(index_problem)?;
+        let query = |_| index.jobs(after.as_ref(), limit.saturating_add(1)).map_err(index_problem);
+        let (mut ids, covers) = shared.history.covered(query)?;
         let has_more = ids.len() > limit;
         ids.truncate(limit);
         let state = &shared.snapshot().state;
         let read = |id: &JobId| job_in_state(state, id).or_else(|| past_job(&shared, id).ok());
         let (jobs, after) = (ids.iter().filter_map(read).collect(), ids.last().copied());
-        Ok(JobList { schema: JobListSchema, jobs, after: after.filter(|_| has_more) })
+        Ok(JobList { schema: JobListSchema, jobs, after: after.filter(|_| has_more), covers })
     })
     .await
 }
@@ -54,10 +55,11 @@ async fn find_job_id(shared: &Arc<ApiState>, text: &str) -> Result<JobId, Proble
     }
     let (first, last) = (JobId(range.first), JobId(range.last));
     // The extra match lets the error for an ambiguous prefix say that its list is incomplete.
-    let shared = Arc::clone(shared);
-    let search = move || shared.history.index().jobs_between(&first, &last, LISTED_MAX + 1);
+    let history = shared.history.clone();
+    let search = move || history.index().jobs_between(&first, &last, LISTED_MAX + 1);
     let matches = run_blocking(search).await.map_err(index_problem)?;
-    unique_match(text, matches)?.ok_or_else(|| Problem::new(ErrorCode::JobUnknown, text))
+    unique_match(text, matches)?
+        .ok_or_else(|| shared.history.not_indexed(ErrorCode::JobUnknown, text))
 }
 
 /// `GET /v1/jobs/{id}`: one job with its state, seats and payments.

@@ -256,8 +256,8 @@ pub(crate) async fn search_results(shared: Arc<ApiState>, mut request: ApiReques
     if let [only] = found.as_slice() {
         return Ok(ApiResponse::SeeOther(pages::search::page_of(only).to_owned()));
     }
-    let names = monikers(&shared, &request)?;
-    page(&shared, &request, "Search", &pages::search::results(&text, &found, &names))
+    let (names, covers) = (monikers(&shared, &request)?, shared.history.covers()?);
+    page(&shared, &request, "Search", &pages::search::results(&text, &found, covers, &names))
 }
 
 /// `GET /docs`: the routes of the API.

@@ -26,14 +26,17 @@ pub(crate) async fn search(
         return Err(Problem::new(ErrorCode::ApiBadRequest, "?q=TEXT is missing"));
     }
     let text = text.to_owned();
-    let found = run_blocking(move || -> Result<_, Problem> {
-        let mut found = find_by_name(&shared, &text);
-        if let Ok(range) = IdRange::parse(&text, ErrorCode::ApiBadRequest) {
-            found.extend(find_by_id(&shared, &range)?);
-        }
-        Ok(found)
+    let found = run_blocking(move || {
+        shared.history.covered(|_| {
+            let mut found = find_by_name(&shared, &text);
+            if let Ok(range) = IdRange::parse(&text, ErrorCode::ApiBadRequest) {
+                found.extend(find_by_id(&shared, &range)?);
+            }
+            Ok(found)
+        })
     });
-    Ok(SearchResults { schema: SearchResultsSchema, results: found.await? })
+    let (results, covers) = found.await?;
+    Ok(SearchResults { schema: SearchResultsSchema, results, covers })
 }
 
 /// Finds a block by height, an account by address, and validators by id, peer id or moniker.

@@ -173,9 +173,11 @@ fn find_tx_id(shared: &ApiState, text: &str) -> Result<TxId, Problem> {
     // Fetch one extra match, so that the error for an ambiguous prefix can say that there are more.
     let matches = index.txs_between(&first, &last, LISTED_MAX + 1).map_err(index_problem)?;
     unique_match(text, matches)?.ok_or_else(|| {
-        let text = format!("no id of an included transaction begins with {text}");
-        Problem::new(ErrorCode::TxUnknown, text)
-            .hint("Pending transactions are found only by the whole id.")
+        let problem = shared
+            .history
+            .not_indexed(ErrorCode::TxUnknown, format!("an id that begins with {text}"));
+        let hint = format!("Pending transactions are found only by the whole id. {}", problem.hint);
+        problem.hint(hint)
     })
 }
 

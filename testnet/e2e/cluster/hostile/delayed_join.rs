@@ -183,7 +183,32 @@ fn join(net: &Cluster, peers: &[Multiaddr]) -> Duration {
     let node = ExtraNode::start(net, &script);
     let took = clock.elapsed();
     assert_eq!(get(&node.api, "/v1/blocks/50").body["code"], "block.pruned");
+    assert_answers_name_their_heights(&node.api);
     took
+}
+
+/// The node lacks the first blocks, and every answer from its index says so.
+fn assert_answers_name_their_heights(api: &str) {
+    let (id, account) = ("ab".repeat(32), palisade_protocol::digest::Address([1; 20]));
+    let lists =
+        ["jobs", "evidence", "slashes", "search?q=bob", &format!("tx/{id}")].map(str::to_owned);
+    let of_account = ["txs", "earnings"].map(|list| format!("accounts/{account}/{list}"));
+    for path in lists.into_iter().chain(of_account) {
+        let body = get(api, &format!("/v1/{path}")).body;
+        assert!(body["covers"]["from"].as_u64() > Some(50), "{path}: {body}");
+    }
+    for path in [
+        "jobs/ID",
+        "jobs/ID/events",
+        "jobs/ID/statement",
+        "jobs/abababab",
+        "tx/abababab",
+        "blocks/ID",
+        "evidence/ID",
+    ] {
+        let body = get(api, &format!("/v1/{}", path.replace("ID", &id))).body;
+        assert!(body["detail"].to_string().contains("lacks the earlier ones"), "{path}: {body}");
+    }
 }
 
 /// One address gives a seed 992 records, before the seed knows any validator. The new node is
