@@ -78,11 +78,12 @@ pub fn block_rows(applied: &AppliedBlock) -> IndexRows {
     }
     let results = BlockResults {
         block: state.head().block,
-        before: applied.history_before.clone(),
+        before: applied.before.history().clone(),
         results_root: applied.results_root,
         statements: applied.statements.as_slice().into(),
     };
     rows.block(height, &applied.events, job_records(applied), results);
+    rows.earnings(height, state.head().time_ms, &applied.earnings());
     if let Some(set) = &applied.next_set {
         rows.validator_set(height.plus(SET_DELAY_BLOCKS), set);
     }

@@ -1,7 +1,7 @@
 //! Timestamps as text.
 
-use time::UtcDateTime;
 use time::format_description::well_known::Rfc3339;
+use time::{Date, Month, UtcDateTime};
 
 /// Formats a time according to RFC 3339, in UTC with seconds. That format ends with the year
 /// 9999; a later time is shown as a number.
@@ -9,6 +9,15 @@ pub fn rfc3339(unix_seconds: u64) -> String {
     let time = i64::try_from(unix_seconds).ok().map(UtcDateTime::from_unix_timestamp);
     let text = time.and_then(Result::ok).and_then(|time| time.format(&Rfc3339).ok());
     text.unwrap_or_else(|| format!("{unix_seconds} s after 1970"))
+}
+
+/// The start of the day `YYYY-MM-DD` in UTC, in seconds since 1970.
+pub fn parse_date(text: &str) -> Option<u64> {
+    let (year, rest) = text.split_once('-')?;
+    let (month, day) = rest.split_once('-')?;
+    let month = Month::try_from(month.parse::<u8>().ok()?).ok()?;
+    let date = Date::from_calendar_date(year.parse().ok()?, month, day.parse().ok()?).ok()?;
+    date.midnight().as_utc().unix_timestamp().try_into().ok()
 }
 
 #[cfg(test)]

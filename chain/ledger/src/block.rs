@@ -8,7 +8,6 @@ use palisade_protocol::digest::Digest;
 use palisade_protocol::events::Event;
 use palisade_protocol::history::results_root;
 use palisade_protocol::limits::{BLOCK_EVIDENCE_BYTES_MAX, BLOCK_TXS_MAX};
-use palisade_protocol::merkle::Frontier;
 use palisade_protocol::signed::{Signed, Verified};
 use palisade_protocol::statement::Statement;
 use palisade_protocol::tx::Tx;
@@ -49,8 +48,8 @@ pub struct AppliedBlock {
     pub statements: Vec<Statement>,
     /// Root of the tree of `statements`.
     pub results_root: Digest,
-    /// The history without this block.
-    pub history_before: Frontier,
+    /// The state to which the block was applied. It shares its unchanged rows with `state`.
+    pub before: State,
 }
 
 /// Decodes the transactions of a block and verifies every signature. Callers that have verified
@@ -114,7 +113,7 @@ impl State {
             next_set,
             statements,
             results_root,
-            history_before: self.history().clone(),
+            before: self.clone(),
         })
     }
 

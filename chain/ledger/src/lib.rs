@@ -43,6 +43,7 @@ mod block;
 mod chain;
 mod context;
 mod deadline;
+mod earnings;
 mod error;
 mod escrow;
 mod evidence;

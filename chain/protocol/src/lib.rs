@@ -45,6 +45,7 @@ pub mod audit;
 pub mod beacon;
 pub mod block;
 pub mod call_order;
+pub mod earnings;
 pub mod engine;
 pub mod envelope;
 pub mod events;

@@ -1,5 +1,7 @@
 //! `palisade account …` and `palisade faucet`: balances, transactions and transfers.
 
+mod earnings;
+
 use anyhow::Result;
 use clap::Subcommand;
 use palisade_api::accounts::{AccountTransaction, Payment};
@@ -37,6 +39,8 @@ pub(crate) enum AccountCommand {
         #[arg(long, value_name = "ID")]
         after: Option<TxId>,
     },
+    /// Export the earnings and slashes of an operator or a delegator as CSV, summed by day.
+    Earnings(earnings::EarningsArgs),
     /// Send PAL to another account.
     Transfer {
         /// Address of the recipient, or a development account such as client-1.
@@ -63,6 +67,7 @@ pub(crate) fn run(context: &Context, command: &AccountCommand) -> Result<Exit> {
             let address = address_of(&node, account.as_deref())?;
             list_txs(context, &node, &address, *limit, *after)
         }
+        AccountCommand::Earnings(args) => earnings::run(context, &node, args),
         AccountCommand::Transfer { to, amount, sender } => {
             transfer(context, &node, sender, to, *amount)
         }

@@ -131,6 +131,12 @@ fn wait_until(context: &Context, node: &NodeClient, goal: Goal, why: bool) -> Re
         }
         let status = fetch(context, node)?;
         check_has_started(context)?;
+        if matches!(goal, Goal::Earning) && !is_validator(&status) {
+            let text = format!("a node with the role {} earns nothing", printable(&status.role));
+            return Err(Problem::new(ErrorCode::Usage, text)
+                .hint("Use --until synced, or set role = \"validator\" in node.toml.")
+                .into());
+        }
         let failing: Vec<&Check> = status.checks.iter().filter(|check| !check.ok).collect();
         let needs_person =
             |check: &Check| check.code.is_none_or(|code| !PASSING_BY_THEMSELVES.contains(&code));

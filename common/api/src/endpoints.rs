@@ -10,6 +10,7 @@ use crate::blocks::{Block, BlockList, Certificate};
 use crate::chain::{Chain, ChainParams, Explanation};
 use crate::delegations::DelegationList;
 use crate::delivery::JobSubmission;
+use crate::earnings::EarningList;
 use crate::error_code::ErrorCode::{self, *};
 use crate::evidence::{EvidenceItem, EvidenceList, EvidenceMessages, SlashList};
 use crate::governance::{Governance, ProposalDetails, ProposalList};

@@ -19,6 +19,7 @@ pub mod blocks;
 pub mod chain;
 pub mod delegations;
 pub mod delivery;
+pub mod earnings;
 pub mod endpoints;
 mod error_code;
 pub mod events;

@@ -12,7 +12,7 @@ use palisade_protocol::manifest::{CHUNK_BYTES, MANIFEST_BYTES_MAX};
 use super::access::roles::{Role, Scope};
 use super::api_state::ApiState;
 use super::handlers::{
-    accounts, admin, audit, blobs, blocks, chain, delegations, events, evidence, faucet,
+    accounts, admin, audit, blobs, blocks, chain, delegations, earnings, events, evidence, faucet,
     governance, health, history, job_output, job_price, jobs, models, network, pages, registry,
     sandbox, search, stake_preview, txs, validators,
 };
@@ -149,6 +149,7 @@ routes! {
     GET "/v1/accounts/{}" Public [Anyone] All Read 0 => async accounts::account as GetAccount;
     GET "/v1/accounts/{}/proof" Public [Anyone] All Job 0 => async accounts::proof as GetAccountProof;
     GET "/v1/accounts/{}/txs" Public [Anyone] All Heavy 0 => async accounts::txs as ListAccountTransactions;
+    GET "/v1/accounts/{}/earnings" Public [Anyone] All Heavy 0 => async earnings::list as ListEarnings;
     POST "/v1/tx" Public [Anyone] All Tx TX_BODY_MAX => async txs::submit as SubmitTransaction;
     POST "/v1/tx/simulate" Public [Anyone] All Heavy TX_BODY_MAX => async txs::simulate as SimulateTransaction;
     GET "/v1/tx/{}" Public [Anyone] All Read 0 => async txs::show as GetTransaction;

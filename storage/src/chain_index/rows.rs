@@ -2,12 +2,13 @@
 //! [`IndexRows`], and the state thread commits them with the state. The parent module lists the key
 //! layouts.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use palisade_protocol::codec::encode;
 use palisade_protocol::digest::{Address, JobId, TxId};
+use palisade_protocol::earnings::Earning;
 use palisade_protocol::events::{Event, Events};
-use palisade_protocol::units::Height;
+use palisade_protocol::units::{Height, TimeMs};
 use palisade_protocol::validators::ValidatorSet;
 
 use super::accounts::AccountTx;
@@ -17,7 +18,8 @@ use super::history_log::NewBlock;
 use super::jobs::{JobHeight, queued_key};
 use super::txs::TxEntry;
 use super::{
-    BlockResults, EventId, HistoryLog, IndexHeader, IndexedEvidence, IndexedTx, MODULE, kind,
+    BlockResults, EventId, HistoryLog, IndexHeader, IndexedEarning, IndexedEvidence, IndexedTx,
+    MODULE, kind,
 };
 use crate::kv::{Batch, Kv, StoreError};
 
@@ -34,6 +36,8 @@ pub struct IndexRows {
     jobs: Vec<JobHeight>,
     /// Entries for the sorted runs of blocks.
     block_ids: Vec<BlockEntry>,
+    /// Entries for the sorted runs of earnings.
+    earnings: Vec<IndexedEarning>,
     /// Blocks for the history log.
     blocks: Vec<NewBlock>,
     /// Rows that several blocks share (`super::results`). They are written unless they exist.
@@ -53,6 +57,7 @@ impl IndexRows {
             + self.accounts.len()
             + self.jobs.len()
             + self.block_ids.len()
+            + self.earnings.len()
             + self.blocks.len()
     }
 
@@ -69,6 +74,7 @@ impl IndexRows {
         self.accounts.append(&mut other.accounts);
         self.jobs.append(&mut other.jobs);
         self.block_ids.append(&mut other.block_ids);
+        self.earnings.append(&mut other.earnings);
         self.blocks.append(&mut other.blocks);
         self.shared.append(&mut other.shared);
     }
@@ -115,6 +121,15 @@ impl IndexRows {
         self.blocks.push(NewBlock { height, history });
     }
 
+    /// Adds the earnings of a block, each for its owner and for its recipient.
+    pub fn earnings(&mut self, height: Height, time_ms: TimeMs, earnings: &[Earning]) {
+        for (index, &earning) in (0..).zip(earnings) {
+            let accounts = BTreeSet::from([earning.owner, earning.paid_to]);
+            let entry = |account| IndexedEarning { account, height, index, time_ms, earning };
+            self.earnings.extend(accounts.into_iter().map(entry));
+        }
+    }
+
     /// Adds accepted evidence under the id of the event that reports it.
     pub fn evidence(&mut self, id: EventId, evidence: &IndexedEvidence) {
         let (height, index) = (id.height.0.to_be_bytes(), id.index.to_be_bytes());
@@ -148,6 +163,7 @@ impl IndexRows {
         runs.txs.add(kv, batch, self.txs, last)?;
         runs.accounts.add(kv, batch, self.accounts, last)?;
         runs.blocks.add(kv, batch, self.block_ids, last)?;
+        runs.earnings.add(kv, batch, self.earnings, last)?;
         runs.jobs.add(kv, batch, self.jobs, last)
     }
 }

@@ -26,7 +26,8 @@ impl World {
         let (applied, block) = (self.last.as_ref().unwrap(), self.state.head().block);
         let tree = Tree::new(applied.statements.iter().map(Statement::leaf_hash).collect());
         for (position, statement) in (0..).zip(&applied.statements) {
-            let path = StatementPath::new(&tree, position, block, &applied.history_before).unwrap();
+            let path =
+                StatementPath::new(&tree, position, block, applied.before.history()).unwrap();
             let checkpoint = path.history_path(statement).unwrap().checkpoint();
             assert_eq!(checkpoint, Some(self.header(&[]).history));
         }

@@ -12,6 +12,7 @@ mod block;
 mod capacity;
 mod delegation;
 mod downtime;
+mod earnings;
 mod evidence;
 mod founders;
 mod fuzz;

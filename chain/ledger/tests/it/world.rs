@@ -11,6 +11,7 @@ use std::rc::Rc;
 use palisade_ledger::{AppliedBlock, BlockInvalid, BuilderKeys, State, TxError};
 use palisade_protocol::block::{Body, Header};
 use palisade_protocol::digest::{Address, ChainId, ValidatorId, sha256};
+use palisade_protocol::earnings::Earning;
 use palisade_protocol::events::Event;
 use palisade_protocol::genesis::Genesis;
 use palisade_protocol::keys::SecretKey;
@@ -64,6 +65,7 @@ pub(crate) struct World {
     /// Time from one block to the next.
     pub(crate) block_ms: u64,
     pub(crate) events: Vec<Event>,
+    pub(crate) earnings: Vec<Earning>,
     /// The result of the latest block.
     pub(crate) last: Option<AppliedBlock>,
 }
@@ -83,6 +85,7 @@ impl World {
             names: self.names.clone(),
             block_ms: self.block_ms,
             events: Vec::new(),
+            earnings: Vec::new(),
             last: None,
         }
     }
@@ -93,7 +96,7 @@ impl World {
         let state = with_common_model(&genesis);
         let names = stakes.iter().map(|(name, _)| (*name).to_owned()).collect();
         let (conduct, events, last) = (BTreeMap::new(), Vec::new(), None);
-        Self { genesis, state, conduct, names, block_ms: 500, events, last }
+        Self { genesis, state, conduct, names, block_ms: 500, events, earnings: Vec::new(), last }
     }
 
     /// This chain, before its first block, with another genesis.
@@ -199,6 +202,7 @@ impl World {
         assert!(applied.state.is_job_index_consistent());
         self.state = applied.state.clone();
         self.events.extend(applied.events.iter().cloned());
+        self.earnings.extend(applied.earnings());
         self.last = Some(applied);
         Ok(())
     }

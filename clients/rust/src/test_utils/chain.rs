@@ -124,7 +124,7 @@ impl Chain {
             self.events.push(Event { schema: EventSchema, height, index, fields: event.into() });
         }
         let results = Tree::new(applied.statements.iter().map(|one| one.leaf_hash()).collect());
-        let (state, before) = (applied.state, applied.history_before);
+        let (state, before) = (applied.state, applied.before.history().clone());
         for (position, statement) in (0..).zip(applied.statements.iter()) {
             let path = StatementPath::new(&results, position, header.id(), &before).unwrap();
             let job = DecidedJob {

@@ -11,6 +11,7 @@ use palisade_api::blocks::{Block, BlockList};
 use palisade_api::chain::{Chain, ChainParams};
 use palisade_api::delegations::DelegationList;
 use palisade_api::delivery::{JobSubmission, OUTPUT_GRANT_HEADER};
+use palisade_api::earnings::EarningList;
 use palisade_api::endpoints::{
     Endpoint, EstimateJobPrice, GetAccount, GetAccountProof, GetAuditCheckpoint, GetBlock,
     GetChain, GetChainParams, GetCheckpointBlock, GetChunk, GetDuties, GetEvidence, GetGovernance,

@@ -7,6 +7,7 @@ pub(super) mod blobs;
 pub(super) mod blocks;
 pub(super) mod chain;
 pub(super) mod delegations;
+pub(super) mod earnings;
 pub(super) mod events;
 pub(super) mod evidence;
 pub(super) mod faucet;
