@@ -299,6 +299,14 @@ groups:
           summary: "A certificate of the pool expires within 30 days"
           impact: "Once it has expired, its holder cannot connect."
           runbook_url: docs/operations/runbooks.md#pool-certificate-expiring
+      - alert: PalisadeCertificateExpiring
+        expr: (palisade_certificate_expiry_timestamp_seconds > 0) - time() < 14 * 86400
+        for: 10m
+        labels: { incident_level: INC-3, severity: ticket }
+        annotations:
+          summary: "The certificate {{ $labels.certificate }} expires within 14 days"
+          impact: "Once it has expired, clients cannot connect to the API."
+          runbook_url: docs/operations/runbooks.md#certificate-expiring
       - alert: PalisadeRateLimitSurge
         expr: sum without(scope) (rate(palisade_p2p_rate_limited_total[5m])) > 50
         for: 10m

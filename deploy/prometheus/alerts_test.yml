@@ -595,6 +595,21 @@ tests:
               summary: "The mailbox of mempool is nearly full"
               impact: "A full vital mailbox ends the node (69)."
               runbook_url: "docs/operations/runbooks.md#mailbox-backlog"
+  - name: CertificateExpiring
+    interval: 1m
+    input_series:
+      - { series: 'palisade_certificate_expiry_timestamp_seconds{job="palisade",instance="alice",certificate="api"}', values: '1200000x15' }
+      - { series: 'palisade_certificate_expiry_timestamp_seconds{job="palisade",instance="alice",certificate="authority"}', values: '1300000x15' }
+      - { series: 'palisade_certificate_expiry_timestamp_seconds{job="palisade",instance="alice",certificate="auditor"}', values: '0x15' }
+    alert_rule_test:
+      - eval_time: 11m
+        alertname: PalisadeCertificateExpiring
+        exp_alerts:
+          - exp_labels: {"incident_level": "INC-3", "severity": "ticket", "job": "palisade", "instance": "alice", "certificate": "api"}
+            exp_annotations:
+              summary: "The certificate api expires within 14 days"
+              impact: "Once it has expired, clients cannot connect to the API."
+              runbook_url: "docs/operations/runbooks.md#certificate-expiring"
   - name: FewPeers
     interval: 1m
     input_series:

@@ -1,6 +1,8 @@
 //! The certificate authority in a node's home directory. It issues the server certificate of the API
 //! and client certificates for the admin listener; [`crate::tls`] uses them.
 
+mod expiry;
+
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
@@ -9,6 +11,9 @@ use palisade_api::{ErrorCode, Problem, refuse};
 use palisade_keystore::file::{private_dir, read_private, write_private};
 use palisade_pool::access::x509::{self, authority_certificate, params_valid_for};
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, KeyPair, SanType};
+
+pub use expiry::{Expiry, NAMES, RENEWAL_DAYS, WARNING_DAYS, expiries};
+pub(crate) use expiry::{of_api, renew};
 
 use crate::home::Home;
 use crate::tls::{self, ClientRole, PEM_BYTES_MAX};

@@ -1,6 +1,7 @@
 //! The checks of `palisade doctor`: whether a host and its configuration are fit to run a node.
 //! Each check yields a [`CheckRow`] with its finding, requirement and remedy.
 
+pub mod certificates;
 pub mod deployment;
 pub mod host;
 pub mod pool;

@@ -16,6 +16,7 @@ use rustls::sign::CertifiedKey;
 use rustls::{RootCertStore, ServerConfig};
 use webpki::EndEntityCert;
 
+use crate::certificates::{self, Expiry};
 use crate::config::ApiSection;
 use crate::home::Home;
 
@@ -90,6 +91,12 @@ impl Certificate {
         let new = load(&self.chain, &self.key)?;
         *self.current.write().unwrap_or_else(PoisonError::into_inner) = new;
         Ok(())
+    }
+
+    /// The expiry of the certificate that new connections get.
+    pub(crate) fn expiry(&self) -> Option<Expiry> {
+        let current = self.current.read().unwrap_or_else(PoisonError::into_inner);
+        certificates::of_api(current.cert.first()?)
     }
 
     /// The TLS configuration of a listener with this certificate.

@@ -21,7 +21,9 @@ pub(crate) enum CertsCommand {
         #[arg(long = "name", value_name = "HOST", value_parser = parse_host)]
         names: Vec<String>,
     },
-    /// Issue a new API certificate from the existing authority, so that clients need no change.
+    /// Issue a new API certificate and key from the existing authority, so that clients need no change.
+    ///
+    /// Use it to change the names or the key. A running node renews the certificate by itself.
     Rotate {
         /// Host name or IP address, in addition to localhost and `api.listen`; by default the names
         /// of the previous certificate.

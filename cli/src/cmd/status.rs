@@ -7,6 +7,7 @@ use palisade_api::pool::WorkerPool;
 use palisade_api::status::{Check, GovernanceStatus, Liveness, Readiness, Status, StatusSchema};
 use palisade_api::validators::AvailabilityState;
 use palisade_api::{ErrorCode, Exit, Problem, printable, refuse};
+use palisade_node::certificates::{self, Expiry};
 use palisade_node::config::NodeRole;
 use palisade_node::doctor::{self, Verdict};
 use palisade_node::run::HaltFile;
@@ -104,14 +105,48 @@ pub(crate) fn run(context: &Context, args: &StatusArgs) -> Result<Exit> {
         check_has_started(context)?;
     }
     context.output.document(&status, || format_status(&status, args.why));
-    Ok(match args.check && !status.can_earn {
+    warn_of_expiry(context);
+    Ok(match args.check && !is_healthy(&status) {
         true => context.output.problem(&first_failing_check(status.reason, &status.checks)),
         false => Exit::Ok,
     })
 }
 
+fn is_validator(status: &Status) -> bool {
+    status.role == NodeRole::Validator.name()
+}
+
+fn is_healthy(status: &Status) -> bool {
+    if is_validator(status) { status.can_earn } else { status.reason.is_none() }
+}
+
+/// Warns of the certificates in this home that somebody has to renew soon.
+fn warn_of_expiry(context: &Context) {
+    for row in own_expiries(context).iter().map(doctor::certificates::row) {
+        if row.verdict != Verdict::Pass {
+            context.output.notice(&format!("warning: {}: {}", row.found, row.remedy));
+        }
+    }
+}
+
+/// Whether the API of this home's node has a certificate that no client accepts any more.
+fn has_expired_certificate(context: &Context) -> bool {
+    let now = palisade_clock::unix_seconds();
+    own_expiries(context).iter().any(|it| it.is_needed_by_all_clients() && it.seconds < now)
+}
+
+/// Empty with `--api`, which may name another node.
+fn own_expiries(context: &Context) -> Vec<Expiry> {
+    let loaded = context.home.load_config(context.global.config.as_deref()).ok();
+    let loaded = loaded.filter(|_| context.global.api.is_none());
+    loaded.map(|it| certificates::expiries(&context.home, &it.config.api)).unwrap_or_default()
+}
+
 /// Gets the node's status. Only the admin API shows its pool, so that is asked too if this user can.
 pub(super) fn fetch(context: &Context, node: &NodeClient) -> Result<Status> {
+    if has_expired_certificate(context) {
+        return admin::get(context, "/v1/admin/status");
+    }
     let public = node.status()?;
     if !public.checks.iter().any(|check| check.check == "workers") {
         return Ok(public);

@@ -109,7 +109,7 @@ registry! {
         ApiScheme "api.scheme" 502 Unavailable "Wrong scheme: the node uses http:// where the URL has https://, or the reverse" "Use the other scheme in palisade --api URL.";
         ApiTimeout "api.timeout" 504 Unavailable "The node did not respond in time" "Try again; `palisade status` shows whether the node responds.";
         ApiUnreachable "api.unreachable" 503 Unavailable "The node is unreachable" "Start one with `palisade testnet up --detach` or `palisade node run`, or select one with --api.";
-        ApiUntrusted "api.untrusted" 502 Unavailable "The node's certificate is not trusted" "Use palisade --ca FILE with a copy of the node's HOME/tls/ca.pem. The certificate must contain the host of the URL (palisade certs rotate --name HOST).";
+        ApiUntrusted "api.untrusted" 502 Unavailable "The node's certificate is not trusted" "Use palisade --ca FILE with a copy of the node's HOME/tls/ca.pem. The certificate must contain the host of the URL (palisade certs rotate --name HOST). If it has expired, palisade doctor on the node's host says why.";
         AuditBroken "audit.broken" 500 CheckFailed "The audit log does not verify" "Copy the whole directory before anything else; then compare with palisade audit verify COPY.";
         AuditMissing "audit.missing" 404 NotFound "No audit log found" "Give its directory: palisade audit verify HOME/data/audit.";
         AuditUnknown "audit.unknown" 404 NotFound "The audit log has no such record, or no checkpoint covers it yet" "New records get a checkpoint within ten seconds; palisade audit verify counts the records of a log.";

@@ -41,6 +41,8 @@ pub fn rows(home: &Home, config: &Config) -> Vec<CheckRow> {
     let mut rows = Vec::from_iter(runs_models.then(processor));
     rows.extend(ports(home, config));
     rows.extend([descriptors(), clock(), disk(&home.data_dir(), config.storage.reserve)]);
+    let expiries = crate::certificates::expiries(home, &config.api);
+    rows.extend(expiries.iter().map(super::certificates::row));
     if let Some(chain) = home.chain().ok().filter(|_| config.node.role == NodeRole::Validator) {
         rows.push(registry(&home.data_dir(), &config.storage, &chain.genesis.params));
         rows.extend(runs_models.then(|| memory(config, &chain.genesis.params)));

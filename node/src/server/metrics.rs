@@ -26,6 +26,7 @@ use super::access::roles::Role;
 use super::api_state::ApiState;
 use super::health::checks::{HealthReport, chain_time_ahead_ms};
 use super::routes::ROUTES;
+use crate::certificates::{self, Expiry};
 
 #[derive(Clone, Debug)]
 pub(crate) struct ApiMetrics {
@@ -72,6 +73,8 @@ pub(crate) struct ApiMetrics {
     reward_pool: Gauge,
     missed_turns: IntGauge,
     own_power: Gauge,
+    peers_wanted: IntGauge,
+    certificate_expiry: GaugeVec,
 }
 
 /// Reasons for rejecting a signature: error codes without `auth.`.
@@ -263,6 +266,15 @@ impl ApiMetrics {
                 "palisade_validator_power_ratio",
                 "Share of the voting power that this node's validator has",
             )?,
+            peers_wanted: registry.gauge(
+                "palisade_p2p_peers_wanted",
+                "Fewest peers that this node has when all is well: its sentries, or up to three others",
+            )?,
+            certificate_expiry: registry.float_gauges(
+                "palisade_certificate_expiry_timestamp_seconds",
+                "When a TLS certificate of the API expires, or 0 if it is not in use",
+                &[("certificate", &certificates::NAMES)],
+            )?,
             missed_turns: registry.gauge(
                 "palisade_validator_missed_turns",
                 "Turns to propose that this node's validator has missed among its last 20",
@@ -309,6 +321,13 @@ impl ApiMetrics {
     /// Records why the node has halted, so that Prometheus can scrape it before the process exits.
     pub(crate) fn set_halted(&self, reason: &str) {
         self.halted.with_label_values(&[reason]).set(1);
+    }
+
+    pub(crate) fn set_expiries(&self, expiries: &[Expiry]) {
+        for name in certificates::NAMES {
+            let seconds = expiries.iter().find(|it| it.name == name).map_or(0, |it| it.seconds);
+            self.certificate_expiry.with_label_values(&[name]).set(to_float(seconds));
+        }
     }
 
     /// Recomputes the gauges before a scrape.

@@ -21,17 +21,32 @@ pub fn authority_certificate(name: &str, key: &KeyPair) -> Result<Certificate, E
 
 /// Generates a key, and signs a certificate for it.
 pub fn issue(
-    mut params: CertificateParams,
+    params: CertificateParams,
     authority_name: &str,
     authority_key: &KeyPair,
 ) -> Result<(Certificate, KeyPair), Error> {
+    let key = KeyPair::generate()?;
+    Ok((certify(params, &key, authority_name, authority_key)?, key))
+}
+
+/// Signs a certificate for an existing key.
+pub fn certify(
+    mut params: CertificateParams,
+    key: &KeyPair,
+    authority_name: &str,
+    authority_key: &KeyPair,
+) -> Result<Certificate, Error> {
     params.use_authority_key_identifier_extension = true;
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-    let key = KeyPair::generate()?;
     // Clients that trust the authority's original certificate accept this recreated issuer, because
     // an issued certificate refers only to the authority's key and name.
     let issuer = authority_certificate(authority_name, authority_key)?;
-    Ok((params.signed_by(&key, &issuer, authority_key)?, key))
+    params.signed_by(key, &issuer, authority_key)
+}
+
+/// When a certificate in DER expires, in seconds since 1970. It is not verified.
+pub fn not_after(der: &[u8]) -> Option<u64> {
+    Some(super::credentials::CertificateInfo::parse(der)?.not_after)
 }
 
 /// Parameters of a certificate for the DNS names and IP addresses `hosts`. It is valid from yesterday

@@ -6,6 +6,7 @@ mod administration;
 mod alerts;
 mod audit_verification;
 mod authorization;
+mod certificate_expiry;
 mod command_help;
 mod completions_and_man_pages;
 mod configuration;

@@ -1,5 +1,6 @@
 //! The state of this node: its health checks, whether it is in sync, and whether it takes new jobs.
 
+mod certificates;
 pub(super) mod checks;
 pub(super) mod new_jobs;
 pub(super) mod peer_heights;

@@ -108,6 +108,9 @@ fn start_servers(shared: Arc<ApiState>, listeners: Listeners) -> Result<StartedS
     // The task ends with the runtime of this thread.
     let _disk_watch = actix_web::rt::spawn(shared.clone().watch_disk());
     let _summaries = actix_web::rt::spawn(shared.clone().log_summaries());
+    // A node that was off for months must not serve its expired certificate first.
+    shared.refresh_certificates();
+    let _certificates = actix_web::rt::spawn(shared.clone().watch_certificates());
     let limited = shared.clone();
     let _rate_limits = actix_web::rt::spawn(async move { limited.rate_limits.forget_idle().await });
     let connections = shared.budgets.connections.clone();

@@ -1,0 +1,25 @@
+//! Checks of `palisade doctor` for the TLS certificates of the API.
+
+use palisade_pool::access::x509;
+
+use super::{CheckRow, Verdict};
+use crate::certificates::{Expiry, WARNING_DAYS};
+
+/// A certificate fails the check in its last days, while there is still time to act.
+const FAILURE_DAYS: u64 = 3;
+
+/// Checks the time that is left until a certificate expires.
+pub fn row(expiry: &Expiry) -> CheckRow {
+    let (name, date, days) = (expiry.name, x509::date(expiry.seconds), expiry.days_left());
+    let verdict = match days {
+        Some(WARNING_DAYS..) => Verdict::Pass,
+        Some(FAILURE_DAYS..) => Verdict::Degraded,
+        _ => Verdict::Fail,
+    };
+    let verb = if days.is_some() { "expires" } else { "expired" };
+    let (found, needed) = (
+        format!("the certificate {name} {verb} on {date}"),
+        format!("another {WARNING_DAYS} days"),
+    );
+    CheckRow::new(&format!("tls {name}"), verdict, found, (&needed, &expiry.remedy()))
+}
