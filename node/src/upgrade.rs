@@ -2,9 +2,12 @@
 //!
 //! 1. The operator puts the new binary beside the installed one, as `palisade.next`.
 //! 2. The node stops before the upgrade's height, and writes the approved hashes to its halt file.
-//! 3. Before each start, the service runs [`Installation::switch`] as root.
+//! 3. Before each start, the service runs [`Installation::switch`] as root. The old binary stays, as
+//!    `palisade.previous`.
 //!
 //! A compromised node can forge its halt file, but root then only installs what root has put there.
+
+pub mod trial;
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, Write as _};
@@ -98,6 +101,7 @@ impl Installation {
             (self.next(), halt.upgrade.map(|it| it.binary_hashes).unwrap_or_default());
         let found = match self.next_hash() {
             Some(hash) if approved.contains(&hash) => {
+                self.keep_installed()?;
                 return self.rename(&next, &self.binary).map(|()| Some(hash));
             }
             Some(hash) => format!("has the SHA-256 {hash}"),
@@ -107,6 +111,22 @@ impl Installation {
             ErrorCode::UpgradeNeeded,
             format!("{}; {} {found}", halt.detail, next.display()),
         ))
+    }
+
+    /// The place of the binary that the last switch has replaced.
+    pub fn previous(&self) -> PathBuf {
+        self.binary.with_added_extension("previous")
+    }
+
+    /// A link needs no space, and the installed binary exists at every moment.
+    fn keep_installed(&self) -> Result<(), Problem> {
+        let removed = fs::remove_file(self.previous()).or_else(|error| match error.kind() {
+            io::ErrorKind::NotFound => Ok(()),
+            _ => Err(error),
+        });
+        removed
+            .and_then(|()| fs::hard_link(&self.binary, self.previous()))
+            .map_err(|error| self.unwritable(&error))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> Result<(), Problem> {

@@ -15,7 +15,7 @@ use std::{fs, io};
 
 use palisade_fs::Access;
 use palisade_protocol::digest::ChainId;
-use palisade_protocol::units::Height;
+use palisade_protocol::units::{ByteLen, Height};
 
 use crate::blocks::{BlockLog, BlockReader};
 use crate::file_system::OsFileSystem;
@@ -48,6 +48,33 @@ pub fn back_up(data: &Path, to: &Path, progress: &mut dyn FnMut(u64)) -> Result<
             .map_err(io_error("copy to", &tiles))?;
     }
     Ok(copy.bytes)
+}
+
+/// Copies what a state is rebuilt from, as [`back_up`] does, if `reserve` stays free on the volume of `to`.
+///
+/// # Errors
+/// When too little space is free, or a file cannot be read or written.
+pub fn copy_chain(
+    data: &Path,
+    to: &Path,
+    reserve: ByteLen,
+    progress: &mut dyn FnMut(u64),
+) -> Result<(), HomeError> {
+    let bytes = CHAIN_DATA.iter().map(|name| tree_bytes(&data.join(name))).sum();
+    if !crate::disk::leaves_reserve(to, bytes, reserve) {
+        let text = format!("{} MiB would not leave storage.reserve free", bytes >> 20);
+        return Err(io_error("copy to", to)(io::Error::new(io::ErrorKind::StorageFull, text)));
+    }
+    let mut copy = Copier { bytes: 0, progress };
+    CHAIN_DATA.into_iter().try_for_each(|name| copy.tree(&data.join(name), &to.join(name)))
+}
+
+fn tree_bytes(dir: &Path) -> u64 {
+    let bytes = |entry: fs::DirEntry| match entry.metadata() {
+        Ok(file) if file.is_dir() => tree_bytes(&entry.path()),
+        file => file.map_or(0, |file| file.len()),
+    };
+    fs::read_dir(dir).into_iter().flatten().flatten().map(bytes).sum()
 }
 
 /// The data directory of a stopped node.

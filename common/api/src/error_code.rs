@@ -289,6 +289,7 @@ registry! {
         TxUnknown "tx.unknown" 404 NotFound "Unknown transaction" "It may wait at another node, or have expired. Before you pay again: palisade tx show ID --wait.";
         TxValidUntil "tx.valid_until" 422 Rejected "The transaction would be valid for too long" "Sign it again with a lower `valid_until`; palisade account transfer and other commands compute it.";
         UpgradeNeeded "upgrade.needed" 503 Upgrade "The node needs a newer release" "Get the release, run palisade upgrade prepare FILE, and start the service. Without systemd, start the new binary (docs/operations/upgrades.md).";
+        UpgradeTrialFailed "upgrade.trial_failed" 422 CheckFailed "The release fails on a copy of this node's data" "Tell the other operators. They vote no during the timelock, and afterwards use palisade gov propose cancel-upgrade.";
         UpgradeWrongBinary "upgrade.wrong_binary" 422 Rejected "This is not the binary of the upgrade" "palisade gov status shows the hashes that the validators have approved, and palisade status once the node has stopped.";
         Usage "usage" 400 Usage "Invalid command line" "palisade --help";
         ValidatorUnknown "validator.unknown" 404 NotFound "Unknown validator" "palisade chain validators";

@@ -42,4 +42,5 @@ mod testnet_init;
 mod testnet_names;
 mod tls;
 mod tokenizer_process;
+mod upgrade_trial;
 mod verify;

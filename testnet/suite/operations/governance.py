@@ -133,6 +133,7 @@ def upgrade(ada, bob, cyd, dan):
     decide(ada, [ada, bob, dan])
 
     assert "upgrade.wrong_binary" in bob.host.type("palisade upgrade prepare palisade", code=5)
+    assert "with protocol 2" in ada.follow("upgrades", "Try it first")
     each([ada, bob, dan], lambda it: it.follow("upgrades", "2. Prepare"))
     bob.host.must("echo tampered >> /usr/local/bin/palisade.next")
     for operator, is_unprepared in [(ada, 0), (bob, 1), (cyd, 0)]:
@@ -146,6 +147,7 @@ def upgrade(ada, bob, cyd, dan):
     dan.host.power_off()
 
     wait("the switch", lambda: installed(ada.host) == NEXT_HASH and status(ada.host))
+    ada.host.must("cmp /usr/local/bin/palisade.previous palisade")
     wait("the unit to give up", lambda: bob.host.service("ActiveState") == "inactive")
     assert "exit 74" in bob.host.run("palisade status").stdout
     # Without its halt file the old binary does start, and finds out again.

@@ -2,12 +2,16 @@
 //! that number. So the rules of a block never depend on when an operator has changed the binary: an old
 //! release cannot execute the new blocks, and a new one cannot apply its rules early.
 
+use palisade_protocol::digest::{BlockId, sha256};
+use palisade_protocol::engine::CONFORMANCE_DIGEST;
 use palisade_protocol::events::Event;
 use palisade_protocol::governance::{Action, ProposalState, Upgrade};
-use palisade_protocol::units::Height;
+use palisade_protocol::units::{Height, Round};
 
 use crate::PROTOCOL_VERSION;
-use crate::context::Context;
+use crate::context::{BlockContext, Context};
+use crate::error::BlockInvalid;
+use crate::money::InvariantBroken;
 use crate::state::State;
 
 impl State {
@@ -46,6 +50,41 @@ impl State {
                 .min_by_key(|(due, _)| *due)
                 .map(|(_, upgrade)| upgrade.clone())
         })
+    }
+
+    /// This state after some empty blocks that nobody has signed. If this release has a newer protocol, the
+    /// first block ends the old one. It lets an operator try a release, and is no rule of the chain.
+    ///
+    /// # Errors
+    /// [`BlockInvalid`] if a block fails or an invariant is broken, which indicates a bug.
+    pub fn rehearse_upgrade(&self, blocks: u64) -> Result<Self, BlockInvalid> {
+        let mut state = self.clone();
+        if state.needs_newer_release() {
+            return Err(BlockInvalid::Protocol(state.protocol()));
+        }
+        let upgrade = (state.protocol() < PROTOCOL_VERSION).then(|| Upgrade {
+            height: state.height().plus(2),
+            protocol: PROTOCOL_VERSION,
+            binary_hashes: Vec::new(),
+            conformance: CONFORMANCE_DIGEST,
+        });
+        state.update_governance(|row| row.upgrade = upgrade);
+        for _ in 0..blocks {
+            let (head, round) = (state.head(), Round::ZERO);
+            let roster = state.roster(head.height.next());
+            let builder = roster.and_then(|roster| Some(roster.proposer(round)?.id));
+            let block = BlockContext {
+                height: head.height.next(),
+                time_ms: head.time_ms.saturating_add(state.params().idle_block_interval_ms),
+                id: BlockId(sha256(head.block.as_ref())),
+                builder: builder.ok_or_else(|| InvariantBroken("no proposer".to_owned()))?,
+                round,
+                beacon: sha256(state.beacon().as_ref()),
+            };
+            state = state.apply_checked(block, &[])?.state;
+        }
+        state.check_invariants()?;
+        Ok(state)
     }
 
     pub(crate) fn upgrade_at(&self, height: Height) -> Option<Upgrade> {

@@ -61,3 +61,12 @@ fn an_upgrade_fails_if_its_height_passes_during_the_timelock() {
     assert_eq!(world.state.coming_upgrade(), Some(upgrade_at(Height(30))));
     assert_eq!((world.outcome(proposal), world.state.protocol()), (ProposalState::Failed, 1));
 }
+
+#[test]
+fn a_rehearsal_executes_blocks_that_nobody_has_signed() {
+    let mut world = World::new();
+    world.submit(world.spec("open"));
+    let rehearsed = world.state.rehearse_upgrade(5).unwrap();
+    assert_eq!(rehearsed.height(), world.height().plus(5));
+    assert_eq!(rehearsed.protocol(), palisade_ledger::PROTOCOL_VERSION);
+}
