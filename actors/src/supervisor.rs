@@ -13,7 +13,6 @@ use tokio::sync::watch;
 /// Why the process must end. The exit codes are part of the public interface
 /// (docs/operations/exit-codes.md).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum HaltReason {
     /// An actor panicked, a mailbox had no space for a message that must not be dropped, a thread
     /// is stuck, or a write of data that can be rebuilt failed. A restart recovers.

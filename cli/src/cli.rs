@@ -143,7 +143,7 @@ pub(crate) fn print_version() {
 #[cfg(test)]
 mod tests {
     /// Codes whose remedy is not a `palisade` command.
-    const NO_COMMAND: [&str; 26] = [
+    const NO_COMMAND: [&str; 31] = [
         "api.content_type",
         "api.cross_site",
         "api.head_too_large",
@@ -160,6 +160,11 @@ mod tests {
         "auth.role",
         "file.exists",
         "file.unreadable",
+        "halt.doppelganger",
+        "halt.fork",
+        "halt.invariant",
+        "halt.own_evidence",
+        "halt.sign_state",
         "internal",
         "key.bomb",
         "key.mode",

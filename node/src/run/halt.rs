@@ -83,20 +83,41 @@ pub(crate) fn record(home: &Home, fatal: &Fatal) {
     }
 }
 
-/// Converts the halt reason to the error that is printed on stderr. All reasons but `Durability` and `Upgrade`
-/// share the error code `internal`; the exit code tells them apart. `Durability` keeps the
-/// hint of `storage.failed`, because a full disk may have left no room for `halt.json`.
+/// Converts the halt reason to the error that is printed on stderr. `Durability` keeps the hint of
+/// `storage.failed`, because a full disk may have left no room for `halt.json`.
 pub(crate) fn problem(fatal: &Fatal) -> Problem {
-    let detail = format!("{}: {}", fatal.reason.name(), fatal.detail);
-    let problem = match fatal.reason {
-        HaltReason::Durability => Problem::new(ErrorCode::StorageFailed, detail),
-        HaltReason::Upgrade => Problem::new(ErrorCode::UpgradeNeeded, &fatal.detail),
-        HaltReason::Divergence => Problem::new(ErrorCode::Internal, detail)
-            .hint("Install the release that the other validators run, then palisade node run: it rebuilds its state."),
-        HaltReason::Stuck => Problem::new(ErrorCode::Internal, detail)
-            .hint("A restart recovers: palisade node run. If it happens again, report it with the log."),
-        _ => Problem::new(ErrorCode::Internal, detail)
-            .hint("docs/operations/exit-codes.md says what to do; run/halt.json has the evidence. Do not delete the sign-state."),
+    let code = match fatal.reason {
+        HaltReason::Stuck => ErrorCode::HaltStuck,
+        HaltReason::InvariantBroken => ErrorCode::HaltInvariant,
+        HaltReason::OwnKeyInEvidence => ErrorCode::HaltOwnEvidence,
+        HaltReason::Doppelganger => ErrorCode::HaltDoppelganger,
+        HaltReason::Divergence => ErrorCode::HaltDivergence,
+        HaltReason::Upgrade => ErrorCode::UpgradeNeeded,
+        HaltReason::SignState => ErrorCode::HaltSignState,
+        HaltReason::Durability => ErrorCode::StorageFailed,
+        HaltReason::Fork => ErrorCode::HaltFork,
+        HaltReason::Configuration => ErrorCode::ConfigInvalid,
     };
-    problem.exit(Exit::of(fatal.reason.exit_code()))
+    let detail = match fatal.reason {
+        HaltReason::Upgrade => fatal.detail.clone(),
+        reason => format!("{}: {}", reason.name(), fatal.detail),
+    };
+    Problem::new(code, detail).exit(Exit::of(fatal.reason.exit_code()))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn each_halt_has_a_title_of_its_own_and_the_exit_code_of_its_error() {
+        let mut titles = BTreeSet::from([ErrorCode::Internal.info().title.to_owned()]);
+        for reason in HaltReason::ALL {
+            let problem = problem(&Fatal::new(reason, "detail"));
+            assert_eq!(problem.code.info().exit.code(), reason.exit_code(), "{reason:?}");
+            assert!(titles.insert(problem.title), "{reason:?}");
+        }
+    }
 }
