@@ -78,7 +78,7 @@ groups:
           impact: "No votes, no seats, no income."
           runbook_url: docs/operations/runbooks.md#validator-jailed
       - alert: PalisadeOnlineStakeLow
-        expr: palisade_consensus_online_stake_ratio < 0.75
+        expr: 'palisade_consensus_online_stake_ratio < 0.75 unless on(job, instance) palisade_chain_info{role="seed"}'
         for: 2m
         labels: { incident_level: INC-2, severity: page }
         annotations:
@@ -139,7 +139,7 @@ groups:
           impact: "It votes, but runs no jobs."
           runbook_url: docs/operations/runbooks.md#no-workers
       - alert: PalisadeNoPeers
-        expr: sum without(direction) (palisade_p2p_peers) == 0
+        expr: sum without(direction) (palisade_p2p_peers) == 0 unless palisade_p2p_peers_wanted == 0
         for: 2m
         labels: { incident_level: INC-2, severity: page }
         annotations:
@@ -340,11 +340,11 @@ groups:
           impact: "A full vital mailbox ends the node (69)."
           runbook_url: docs/operations/runbooks.md#mailbox-backlog
       - alert: PalisadeFewPeers
-        expr: sum without(direction) (palisade_p2p_peers) < 3
+        expr: sum without(direction) (palisade_p2p_peers) < palisade_p2p_peers_wanted
         for: 10m
         labels: { incident_level: INC-3, severity: ticket }
         annotations:
-          summary: "Fewer than three peers"
+          summary: "Too few peers, or a sentry is not connected"
           impact: "One more loss may cut it off."
           runbook_url: docs/operations/runbooks.md#few-peers
       - alert: PalisadeDiskFilling

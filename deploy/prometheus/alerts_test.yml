@@ -615,13 +615,16 @@ tests:
     input_series:
       - { series: 'palisade_p2p_peers{job="palisade",instance="alice",direction="inbound"}', values: '1x20' }
       - { series: 'palisade_p2p_peers{job="palisade",instance="alice",direction="outbound"}', values: '1x20' }
+      - { series: 'palisade_p2p_peers_wanted{job="palisade",instance="alice"}', values: '3x20' }
+      - { series: 'palisade_p2p_peers{job="palisade",instance="behind-sentries",direction="outbound"}', values: '2x20' }
+      - { series: 'palisade_p2p_peers_wanted{job="palisade",instance="behind-sentries"}', values: '2x20' }
     alert_rule_test:
       - eval_time: 15m
         alertname: PalisadeFewPeers
         exp_alerts:
           - exp_labels: {"incident_level": "INC-3", "severity": "ticket", "job": "palisade", "instance": "alice"}
             exp_annotations:
-              summary: "Fewer than three peers"
+              summary: "Too few peers, or a sentry is not connected"
               impact: "One more loss may cut it off."
               runbook_url: "docs/operations/runbooks.md#few-peers"
   - name: DiskFilling

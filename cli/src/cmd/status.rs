@@ -27,7 +27,7 @@ const WATCH_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct StatusArgs {
-    /// Exit with code 8 if this node cannot earn rewards.
+    /// Exit with code 8 if a check fails. A validator then cannot earn all its rewards.
     #[arg(long)]
     check: bool,
     /// List every failing check with its remedy, and every worker.
@@ -48,7 +48,7 @@ enum Goal {
 }
 
 /// The checks that can come to pass without this node's operator.
-const PASSING_BY_THEMSELVES: [ErrorCode; 13] = [
+const PASSING_BY_THEMSELVES: [ErrorCode; 15] = [
     ErrorCode::CheckActive,
     ErrorCode::CheckAvailable,
     ErrorCode::CheckBroker,
@@ -58,8 +58,10 @@ const PASSING_BY_THEMSELVES: [ErrorCode; 13] = [
     ErrorCode::CheckDoppelganger,
     ErrorCode::CheckKeys,
     ErrorCode::CheckPeers,
+    ErrorCode::CheckSentries,
     ErrorCode::CheckSigning,
     ErrorCode::CheckSync,
+    ErrorCode::CheckTurns,
     ErrorCode::CheckWatermark,
     ErrorCode::CheckWorkers,
 ];
@@ -262,6 +264,8 @@ fn format_status(status: &Status, with_checks: bool) -> String {
     let mut lines = vec![
         match (status.can_earn, &status.reason) {
             (true, _) => "can earn".to_owned(),
+            (_, None) if !is_validator(status) => format!("healthy, with the role {}", status.role),
+            (_, Some(reason)) if !is_validator(status) => format!("unhealthy: {reason}"),
             (false, Some(reason)) => format!("cannot earn: {reason}"),
             (false, None) => "cannot earn".to_owned(),
         },

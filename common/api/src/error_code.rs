@@ -154,6 +154,7 @@ registry! {
         CheckSigning "check.signing" 503 CheckFailed "None of the last 20 blocks has this validator's signature" "If no other check of palisade status --why fails, the node signs again within 20 blocks; otherwise fix that check.";
         CheckStake "check.stake" 503 CheckFailed "The validator has too little stake to vote" "palisade validator bond AMOUNT";
         CheckSync "check.sync" 503 CheckFailed "The node is not in sync with the chain" "Wait; `palisade status --watch` shows the progress.";
+        CheckTurns "check.turns" 503 CheckFailed "The validator misses its turns to propose a block" "Each miss delays the chain, and many lead to jail. Check that the clock is not ahead (timedatectl), then the load, the disk and the uplink: palisade doctor.";
         CheckVersion "check.version" 503 CheckFailed "Most connected validators run a release for a newer protocol" "palisade gov status shows the upgrade; palisade upgrade prepare FILE puts its release in place.";
         CheckWatermark "check.watermark" 503 CheckFailed "The node has lost the blocks or the log of its last votes" "It signs again once the chain has passed that height: palisade status --until earning. Do not touch the sign-state. If the chain needs this vote, follow docs/operations/chain-stopped.md.";
         CheckWorkers "check.workers" 503 CheckFailed "No worker can take a seat" "Start palisade worker. If one runs, its log says what is wrong, and palisade status on the node's host lists refused workers.";

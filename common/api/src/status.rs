@@ -43,6 +43,8 @@ pub struct Status {
     pub chain_name: String,
     /// Name of the node in its configuration.
     pub moniker: String,
+    /// `validator`, `sentry`, `full`, `client` or `seed`. It determines which checks apply.
+    pub role: String,
     /// The validator that has this node's session key, or takes it over at a later height.
     #[serde(with = "wire")]
     #[schema(required, value_type = Option<wire::ValidatorId>)]
@@ -56,13 +58,13 @@ pub struct Status {
     /// Whether the node signs, and one of the last 20 blocks has its signature.
     pub signing: bool,
     pub sync: SyncStatus,
-    /// Whether all checks pass.
+    /// Whether the node is a validator, and all checks pass.
     pub can_earn: bool,
     /// Whether all checks for voting pass.
     pub votes: bool,
     /// Whether all checks for seats in jobs pass.
     pub seats: bool,
-    /// Error code of the first check that fails.
+    /// Error code of the first check that fails; null if the node is healthy.
     #[serde(deserialize_with = "Option::deserialize")]
     #[schema(required, value_type = Option<String>)]
     pub reason: Option<ErrorCode>,

@@ -97,6 +97,19 @@ pub enum NodeRole {
     Seed,
 }
 
+impl NodeRole {
+    /// The name in `node.toml`.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Validator => "validator",
+            Self::Sentry => "sentry",
+            Self::Full => "full",
+            Self::Client => "client",
+            Self::Seed => "seed",
+        }
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ApiSection {

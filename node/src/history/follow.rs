@@ -15,7 +15,7 @@ use palisade_protocol::units::Height;
 use tokio::sync::watch;
 
 use super::recent::SIGNERS_KEPT;
-use super::{History, rebuild};
+use super::{History, rebuild, turns};
 
 /// Number of heights after which this thread returns freed memory to the system.
 const FREE_MEMORY_INTERVAL: u64 = 8;
@@ -71,6 +71,9 @@ fn add_new_blocks(
             let committed_ms = committed_ms(&stored.block.header);
             history.recent_mut().add(&stored, committed_ms);
         }
+    }
+    if newest.height > *last_added {
+        turns::record(&mut history.recent_mut().turns, &newest);
     }
     // Executing blocks leaves free pages in the heap; return them to the system periodically.
     if last_added.0 / FREE_MEMORY_INTERVAL != newest.height.0 / FREE_MEMORY_INTERVAL {

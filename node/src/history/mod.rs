@@ -13,6 +13,7 @@ mod rebuild;
 mod recent;
 mod statements;
 mod tree;
+mod turns;
 
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
@@ -22,7 +23,7 @@ use palisade_api::{ErrorCode, Problem};
 use palisade_ledger::jobs::JobHead;
 use palisade_protocol::block::Block;
 use palisade_protocol::codec::decode_canonical;
-use palisade_protocol::digest::{ChainId, JobId, TxId};
+use palisade_protocol::digest::{ChainId, JobId, TxId, ValidatorId};
 use palisade_protocol::events::Event;
 use palisade_protocol::evidence::{Equivocation, evidence_id};
 use palisade_protocol::genesis::Genesis;
@@ -42,6 +43,7 @@ use tokio::sync::watch;
 
 pub(crate) use follow::start;
 pub(crate) use light_blocks::state_proof;
+pub(crate) use turns::Turns;
 
 /// How long a request waits for the index to reach a height. Only an overloaded disk needs longer.
 const INDEX_WAIT_MAX: Duration = Duration::from_secs(2);
@@ -144,6 +146,10 @@ impl History {
     /// Difference between the validators' clocks and ours; see [`RecentBlocks::clock_offset_ms`].
     pub(crate) fn clock_offset_ms(&self) -> i64 {
         self.recent().clock_offset_ms()
+    }
+
+    pub(crate) fn turns(&self, validator: &ValidatorId) -> Turns {
+        self.recent().turns.get(validator).copied().unwrap_or_default()
     }
 
     /// Whether a validator signed one of the last `heights` blocks. `is_signer` returns true for

@@ -1,13 +1,14 @@
 //! In-memory data about the last blocks: signers and header times.
 //! [`super::follow`] updates it. The node uses it to report missed signatures and clock drift.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
+use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::keys::PublicKey;
 use palisade_protocol::limits::BLOCK_TIME_STEP_MS_MAX;
 
-use super::StoredBlock;
+use super::{StoredBlock, Turns};
 
 /// Number of blocks whose signers are kept.
 pub(super) const SIGNERS_KEPT: usize = 100;
@@ -24,6 +25,7 @@ pub(super) struct RecentBlocks {
     pub(super) header_ms: u64,
     /// For each of the newest blocks, the header's timestamp minus our clock at the commit.
     offsets_ms: VecDeque<i64>,
+    pub(super) turns: BTreeMap<ValidatorId, Turns>,
 }
 
 impl RecentBlocks {

@@ -347,11 +347,9 @@ impl ApiMetrics {
         self.lag.set(i64::try_from(sync.lag()).unwrap_or(i64::MAX));
         self.commit_age.set(to_float(report.sync.commit_age_ms.unwrap_or(0)) / 1000.0);
         self.chain_time_ahead.set(to_float(chain_time_ahead_ms(snapshot)) / 1000.0);
-        let role = format!("{:?}", shared.config.node.role).to_lowercase();
-        let id = shared.chain.id.to_string();
-        self.chain
-            .with_label_values(&[shared.chain.genesis.chain_name.as_str(), &id, &role])
-            .set(1);
+        self.peers_wanted.set(count(report.peers_wanted));
+        let (role, id) = (shared.config.node.role.name(), shared.chain.id.to_string());
+        self.chain.with_label_values(&[shared.chain.genesis.chain_name.as_str(), &id, role]).set(1);
         self.block_time
             .set(to_float(shared.chain.genesis.params.idle_block_interval_ms.0) / 1000.0);
         self.streams.set(i64::try_from(shared.budgets.connections.streams()).unwrap_or(i64::MAX));

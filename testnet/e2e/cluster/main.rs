@@ -34,6 +34,7 @@ mod joining;
 mod leaving;
 mod leftovers;
 mod link_faults;
+mod missed_turns;
 mod model_distribution;
 mod operator_key;
 mod parallel_payments;

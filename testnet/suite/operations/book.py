@@ -7,6 +7,8 @@ stops at the first error also when a person pastes it into a shell.
 import json
 import re
 import shutil
+import subprocess
+import tempfile
 import urllib.request
 
 from machines import ROOT, Machine, each, say, wait
@@ -127,6 +129,33 @@ def assert_proven(machine, file, source):
 
 def metric(host, name, port=9464):
     return float(re.search(f"(?m)^{name} (.*)", host.must(f"curl -s localhost:{port}/metrics"))[1])
+
+
+def alerts_of(host):
+    """The shipped alerts that Prometheus would fire if the node's metrics stayed as they are for two hours.
+
+    The watchdog always fires, and the free disk space is that of the machine which runs the test.
+    """
+    rules = ROOT / "deploy/prometheus/alerts.yml"
+    used, series = set(re.findall(r"palisade_\w+", rules.read_text())), []
+    for name, labels, value in re.findall(r"(?m)^(\w+)(?:\{(.*)\})? (\S+)$", host.must("curl -s localhost:9464/metrics")):
+        if name in used and "_disk_" not in name:
+            series.append({"series": f'{name}{{job="palisade",instance="a",{labels}}}', "values": f"{value}+0x120"})
+    assert series, host
+    firing = {"expr": 'ALERTS{alertname!="PalisadeWatchdog"}', "eval_time": "2h", "exp_samples": []}
+    tests = [{"interval": "1m", "input_series": series, "promql_expr_test": [firing]}]
+    with tempfile.NamedTemporaryFile("w", suffix=".yml") as file:
+        json.dump({"rule_files": [str(rules)], "tests": tests}, file)
+        file.flush()
+        judged = subprocess.run(["promtool", "test", "rules", file.name], capture_output=True, text=True, check=False)
+    alerts = set(re.findall(r'alertname="(\w+)"', judged.stdout + judged.stderr))
+    assert bool(alerts) == bool(judged.returncode), judged
+    return alerts
+
+
+def assert_healthy(host):
+    wait(f"{host} to pass its checks", lambda: not host.run("palisade status --check").returncode)
+    wait(f"{host} to fire no alert", lambda: not alerts_of(host))
 
 
 def metric_becomes(host, name, value):

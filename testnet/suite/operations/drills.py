@@ -8,6 +8,7 @@ Otherwise it fails unless every block of commands in `docs/operations` that name
 here or by `governance.py`.
 """
 
+import json
 import pathlib
 import re
 import shutil
@@ -124,29 +125,47 @@ def workers(ada, bob, cyd, dan):
     wait("one host", lambda: validators(ada.host)["bob"]["hosts"] == 1)
 
 
-def behind_a_sentry(ada, bob, cyd, dan):
-    """Blocks and jobs depend on Cyd, who has no link to another validator."""
+def behind_sentries(ada, bob, cyd, dan):
+    """Blocks and jobs depend on Cyd, who has no link to another validator. Every role is healthy."""
 
-    def restart_with(host, **settings):
+    def restart_with(host, wait_for="status --until synced", **settings):
         lines = (f"Environment='PALISADE__{key}={value}'\n" for key, value in settings.items())
         host.add_to_unit("role", "[Service]\n" + "".join(lines))
-        host.must("systemctl daemon-reload; systemctl restart palisade; palisade status --until synced")
+        host.must(f"systemctl daemon-reload; systemctl restart palisade; palisade {wait_for}")
 
-    sentry = ada.invite("sentry", BINARY).host
-    restart_with(sentry, NODE__ROLE="sentry", NET__PRIVATE_PEER_IDS=f'["{status(cyd.host)["peer_id"]}"]')
-    address = f"/ip4/{sentry.address}/udp/8640/quic-v1/p2p/{status(sentry)['peer_id']}"
+    sentries = [ada.invite(f"sentry{number}", BINARY).host for number in (1, 2)]
+    for sentry in sentries:
+        restart_with(sentry, NODE__ROLE="sentry", NET__PRIVATE_PEER_IDS=f'["{status(cyd.host)["peer_id"]}"]')
+    addresses = json.dumps([f"/ip4/{it.address}/udp/8640/quic-v1/p2p/{status(it)['peer_id']}" for it in sentries])
     cyd.host.cut_off([ada.host, bob.host, dan.host])
-    restart_with(cyd.host, NET__LISTEN=[], NET__ANNOUNCE=[], NET__PERSISTENT=[], NET__SENTRIES=f'["{address}"]')
+    restart_with(cyd.host, NET__LISTEN=[], NET__ANNOUNCE=[], NET__PERSISTENT=[], NET__SENTRIES=addresses)
+    each([ada.host, cyd.host, *sentries], book.assert_healthy)
+    assert "validator join" not in sentries[0].must("palisade status --why")
+
     each([bob, dan], lambda it: it.host.must("palisade drain --force"))
     dan.host.must("systemctl stop palisade")
     blocks_pass(ada.host, 10)
     run_job(ada)
     assert book.metric(cyd.host, "palisade_sandbox_loaded_models")
     dan.host.must("systemctl start palisade")
+
+    sentries[0].power_off()
+    wait("the alert", lambda: "PalisadeFewPeers" in book.alerts_of(cyd.host))
+    sentries[1].must("systemctl stop palisade")
+    wait("the cause", lambda: "no sentry is connected" in cyd.host.run("palisade status --check").stderr)
+    assert status(cyd.host)["reason"] == "check.sentries"
     cyd.host.cut_off([])
     restart_with(cyd.host)
-    sentry.power_off()
     each([bob, dan], lambda it: it.host.must("palisade drain --off; palisade status --until earning"))
+
+    restart_with(sentries[1], NODE__ROLE="full")
+    book.assert_healthy(sentries[1])
+    restart_with(sentries[1], NODE__ROLE="client", NET__LISTEN=[], NET__ANNOUNCE=[])
+    book.assert_healthy(sentries[1])
+    sentries[1].must("sed -i /^checkpoint/d $PALISADE_HOME/node.toml")
+    restart_with(sentries[1], "health --live", NODE__ROLE="seed", NET__PERSISTENT=[])
+    book.assert_healthy(sentries[1])
+    sentries[1].power_off()
 
 
 def two_crashes_do_not_pause_the_chain(ada, bob, cyd, _):
@@ -353,7 +372,7 @@ DRILLS = [
     offline_key,
     a_new_operator_key,
     workers,
-    behind_a_sentry,
+    behind_sentries,
     two_crashes_do_not_pause_the_chain,
     backup_and_restore,
     mirror_and_refill,
@@ -371,7 +390,7 @@ def main(site):
     by_name = {drill.__name__: drill for drill in DRILLS}
     drills = [by_name[name] for name in SELECTED] or DRILLS
     # An idle chain is as fast as a busy one, so that terms end and blocks are pruned soon.
-    founders = book.found(site, BINARY, "60s", {"idle_block_interval_ms": 500})
+    founders = book.found(site, BINARY, "60s", {"idle_block_interval_ms": 500, "job_record_blocks": 240})
     for drill in drills:
         drill(*founders)
         book.assert_nobody_is_punished(founders[0].host)

@@ -485,6 +485,7 @@ impl FakeState {
             chain_id: self.genesis.chain_id,
             chain_name: self.genesis.chain_name.clone(),
             moniker: "fake".to_owned(),
+            role: "full".to_owned(),
             validator: None,
             standing: None,
             peer_id: String::new(),

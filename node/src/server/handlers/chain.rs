@@ -42,6 +42,7 @@ pub(crate) fn status(shared: &Arc<ApiState>, request: &ApiRequest) -> Result<Sta
         chain_id: shared.chain.id,
         chain_name: shared.chain.genesis.chain_name.clone(),
         moniker: shared.config.node.moniker.clone(),
+        role: shared.config.node.role.name().to_owned(),
         validator,
         standing,
         peer_id: shared.peer_id.clone(),

@@ -5,10 +5,13 @@
 //! seat, as draining does, other code enforces it.
 //!
 //! - voting: `keys`, `sync`, `peers`, `chain_time`, `clock`, `version`, `registered`, `stake`, `active`, `jail`,
-//!   `doppelganger`, `signing`;
+//!   `doppelganger`, `signing`, `turns`;
 //! - seats: `sandbox`, `models` (the processor can run them), `conformance`, `disk`, `quiesce` (the
 //!   node is not draining), `held_slash`, `available`, `registry` and `memory` (the leased models fit).
 //!   A node with workers has `broker` and `workers` instead of the first three.
+//!
+//! Other roles earn nothing. They have only the checks from `sync` to `version`, and `disk`; a seed, which does
+//! not follow the chain, has only `disk`.
 //!
 //! `/readyz` depends only on `sync`, `peers` and the age of the last commit.
 
@@ -30,6 +33,8 @@ use palisade_protocol::units::{Amount, Height};
 use palisade_storage::blobs::capacity_for_models;
 
 use super::sync_state::SyncReport;
+use crate::config::NodeRole;
+use crate::history::Turns;
 use crate::server::api_state::ApiState;
 
 /// Number of recent blocks that are searched for a signature of this node.
@@ -44,6 +49,9 @@ const AHEAD_MS_MIN: i64 = 10_000;
 
 /// Tolerated lead of the chain's time. No header gets further ahead while the validators' clocks are right.
 const CHAIN_TIME_AHEAD_MS_MAX: u64 = 5_000;
+
+/// A node with fewer peers may be cut off by one more loss.
+const PEERS_WANTED: usize = 3;
 
 /// Properties of this host, determined when the node starts.
 #[derive(Clone, Debug)]
@@ -76,15 +84,20 @@ pub(crate) struct HealthReport {
     /// Whether this node has signed one of the last [`SIGNING_BLOCKS`] blocks.
     pub(crate) signing: bool,
     pub(crate) sync: SyncReport,
-    /// Whether the node has a peer, or needs none because the chain has only one validator.
+    /// The number of peers that this node has when all is well; see [`peers_wanted`].
+    pub(crate) peers_wanted: usize,
+    /// Whether the node has a peer, or needs none.
     peers_ok: bool,
+    role: NodeRole,
 }
 
 /// Runs all checks on the state of a snapshot.
 pub(crate) fn run_checks(shared: &ApiState, snapshot: &ChainSnapshot) -> HealthReport {
     let set = snapshot.next_validator_set();
-    let is_only_validator = set.len() <= 1;
-    let peers_ok = is_only_validator || !shared.node.network().peers.is_empty();
+    let (role, sentries) = (shared.config.node.role, shared.config.net.sentries.len());
+    let is_member = shared.validator(snapshot).is_some_and(|own| set.get(&own).is_some());
+    let peers_wanted = peers_wanted(role, sentries, set.len() - usize::from(is_member));
+    let peers_ok = peers_wanted == 0 || !shared.node.network().peers.is_empty();
     let signs =
         !shared.node.is_checking_for_doppelganger() && shared.node.silent_through().is_none();
     let signing = shared.validator(snapshot).filter(|_| signs).is_some_and(|own| {
@@ -95,17 +108,39 @@ pub(crate) fn run_checks(shared: &ApiState, snapshot: &ChainSnapshot) -> HealthR
         checks: Vec::new(),
         signing,
         sync: SyncReport::new(shared, snapshot),
+        peers_wanted,
         peers_ok,
+        role,
     };
+    if role != NodeRole::Validator {
+        if role != NodeRole::Seed {
+            report.add_chain_checks(shared, snapshot);
+        }
+        report.add_disk_check(shared);
+        return report;
+    }
+    report.add_keys_check(shared);
+    report.add_chain_checks(shared, snapshot);
     report.add_voting_checks(shared, snapshot);
     match &shared.pool {
         Some(pool) => report.add_pool_checks(&pool.status()),
         None => report.add_sandbox_checks(shared),
     }
+    report.add_disk_check(shared);
     report.add_seat_checks(shared, snapshot);
     report.add_registry_check(shared, snapshot);
     report.add_memory_check(shared, snapshot);
     report
+}
+
+/// A validator behind sentries connects to all of them and to nobody else, and a seed's connections are
+/// brief. Any other node can count only on one peer for each other validator.
+fn peers_wanted(role: NodeRole, sentries: usize, other_validators: usize) -> usize {
+    match role {
+        NodeRole::Seed => 0,
+        _ if sentries > 0 => sentries,
+        _ => other_validators.min(PEERS_WANTED),
+    }
 }
 
 impl HealthReport {
@@ -120,9 +155,8 @@ impl HealthReport {
         self.checks.push(Check { name, scope, ok, code, detail: detail.into() });
     }
 
-    fn add_voting_checks(&mut self, shared: &ApiState, snapshot: &ChainSnapshot) {
+    fn add_keys_check(&mut self, shared: &ApiState) {
         use CheckScope::Votes;
-        let state = &snapshot.state;
         let has_keys = shared.node.consensus_key().is_some() && shared.node.session_key().is_some();
         let detail = match shared.node.validator_taken_over().filter(|_| !has_keys) {
             Some(_) => "this node's keys are registered, and have yet to take effect",
@@ -139,10 +173,16 @@ impl HealthReport {
         } else {
             self.add(Votes, "keys", ErrorCode::CheckKeys, has_keys, detail);
         }
+    }
+
+    /// Adds the checks of every node that follows the chain.
+    fn add_chain_checks(&mut self, shared: &ApiState, snapshot: &ChainSnapshot) {
+        use CheckScope::Votes;
+        let state = &snapshot.state;
         let (is_synced, (code, detail)) = (self.sync.is_synced(), self.sync.describe());
         self.add(Votes, "sync", code, is_synced, detail);
         let peers = shared.node.network().peers.len();
-        self.add(Votes, "peers", ErrorCode::CheckPeers, self.peers_ok, format!("{peers} peers"));
+        self.add(Votes, "peers", self.sync.no_peers_code, self.peers_ok, format!("{peers} peers"));
         let ahead_ms = chain_time_ahead_ms(snapshot);
         let ok = ahead_ms <= CHAIN_TIME_AHEAD_MS_MAX;
         let detail = match ok {
@@ -156,6 +196,11 @@ impl HealthReport {
         let (ok, detail) =
             check_version(&shared.node.network().peers, shared.reachable_protocol(state));
         self.add(Votes, "version", ErrorCode::CheckVersion, ok, detail);
+    }
+
+    fn add_voting_checks(&mut self, shared: &ApiState, snapshot: &ChainSnapshot) {
+        use CheckScope::Votes;
+        let state = &snapshot.state;
         let own = shared
             .registered_validator(snapshot)
             .and_then(|id| Some((id, state.validators.get(&id)?)));
@@ -176,6 +221,9 @@ impl HealthReport {
             None => (ErrorCode::CheckSigning, format!("last {SIGNING_BLOCKS} blocks")),
         };
         self.add(Votes, "signing", code, self.signing, detail);
+        let turns = own.map(|(id, _)| shared.history.turns(&id)).unwrap_or_default();
+        let (ok, detail) = check_turns(turns, shared.history.clock_offset_ms());
+        self.add(Votes, "turns", ErrorCode::CheckTurns, ok, detail);
     }
 
     /// Adds the voting checks that apply only to a registered validator.
@@ -258,7 +306,7 @@ impl HealthReport {
         self.add(Seats, "conformance", ErrorCode::CheckConformance, ok, detail);
     }
 
-    fn add_seat_checks(&mut self, shared: &ApiState, snapshot: &ChainSnapshot) {
+    fn add_disk_check(&mut self, shared: &ApiState) {
         use CheckScope::Seats;
         let (free, reserve) = (shared.free_disk(), shared.config.storage.reserve);
         // If the free space cannot be determined, the check passes and shows 0 MiB.
@@ -266,6 +314,10 @@ impl HealthReport {
         let free_mib = free.map_or(0, |free| free.0 >> 20);
         let detail = format!("{free_mib} MiB free, storage.reserve is {reserve}");
         self.add(Seats, "disk", ErrorCode::CheckDisk, has_space, detail);
+    }
+
+    fn add_seat_checks(&mut self, shared: &ApiState, snapshot: &ChainSnapshot) {
+        use CheckScope::Seats;
         let draining = shared.is_draining();
         let detail = match (draining, shared.is_drained()) {
             (false, _) => "not draining",
@@ -332,12 +384,17 @@ impl HealthReport {
 
     /// Whether all checks for voting pass.
     pub(crate) fn can_vote(&self) -> bool {
-        self.checks.iter().filter(|check| check.scope == CheckScope::Votes).all(|check| check.ok)
+        self.passes(CheckScope::Votes)
     }
 
     /// Whether all checks for taking seats pass.
     pub(crate) fn can_take_seats(&self) -> bool {
-        self.checks.iter().filter(|check| check.scope == CheckScope::Seats).all(|check| check.ok)
+        self.passes(CheckScope::Seats)
+    }
+
+    fn passes(&self, scope: CheckScope) -> bool {
+        let mut checks = self.checks.iter().filter(|check| check.scope == scope);
+        self.role == NodeRole::Validator && checks.all(|check| check.ok)
     }
 
     /// Whether this node can earn money: it votes and can take seats.
@@ -429,6 +486,20 @@ fn check_clock(offset_ms: i64, block_interval_ms: u64, synced: bool) -> (bool, S
     (!behind && !ahead, detail)
 }
 
+/// Returns whether a validator gets its blocks committed, and a description. It fails after three misses in a
+/// row, and while it keeps missing at the rate that leads to jail. The offset is that of [`check_clock`], which
+/// cannot tell a clock that is a few seconds ahead from slow rounds.
+fn check_turns(turns: Turns, offset_ms: i64) -> (bool, String) {
+    let (newest, missed) = (turns.missed_of_last(3), turns.missed_of_last(20));
+    let ok = newest < 3 && (newest == 0 || missed < 10);
+    let mut detail = format!("missed {missed} of its last {} turns while it voted", turns.count);
+    if !ok && offset_ms < 0 {
+        let seconds = offset_ms.unsigned_abs() / 1_000;
+        detail += &format!("; by this clock, blocks are {seconds} s old when they are committed");
+    }
+    (ok, detail)
+}
+
 /// Returns whether a node that can follow the protocol `own` is recent enough, and a description. Agent
 /// names are unverified, so the check fails only if more than half of the validator peers report a newer one.
 fn check_version(peers: &[PeerInfo], own: u32) -> (bool, String) {
@@ -476,6 +547,35 @@ mod tests {
         assert!(check_clock(-86_400_000, 500, false).0);
         assert!(!check_clock(1_000, 500, false).0);
         assert!(check_clock(i64::MIN, u64::MAX, false).0);
+    }
+
+    #[test]
+    fn a_few_missed_turns_are_tolerated() {
+        let is_ok = |oldest_first: &str| {
+            let turns = oldest_first.chars().fold(Turns::default(), |it, c| it.then(c == 'x'));
+            check_turns(turns, 0).0
+        };
+        for (turns, expected) in [
+            ("", true),
+            ("..xx.xx", true),
+            ("....xxx", false),
+            ("xxx.", true),
+            ("x.x.x.x.x.x.x.x.x.x.", false),
+            ("xxxxxxxxxxxxxxxxxx..", false),
+            ("xxxxxxxxxxxxxxxxx...", true),
+        ] {
+            assert_eq!(is_ok(turns), expected, "{turns}");
+        }
+    }
+
+    #[test]
+    fn a_node_wants_no_more_peers_than_its_topology_gives_it() {
+        use NodeRole::{Full, Seed, Validator};
+        assert_eq!(peers_wanted(Validator, 0, 31), 3);
+        assert_eq!(peers_wanted(Validator, 2, 31), 2);
+        assert_eq!(peers_wanted(Validator, 0, 0), 0);
+        assert_eq!(peers_wanted(Full, 0, 1), 1);
+        assert_eq!(peers_wanted(Seed, 0, 31), 0);
     }
 
     #[test]

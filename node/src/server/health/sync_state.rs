@@ -45,7 +45,10 @@ pub(crate) struct SyncReport {
     height: Height,
     /// Height of the chain according to the peers, at least the node's own.
     highest: Height,
-    has_peers: bool,
+    /// Whether the node has no peer or hears nothing from its sentries, and cannot commit blocks alone.
+    is_cut_off: bool,
+    /// The error for a node without peers: one behind sentries has another remedy.
+    pub(super) no_peers_code: ErrorCode,
     /// The oldest block of the peers, if they lack the next one that this node needs.
     pruned_below: Option<Height>,
     /// Time since the last block, in milliseconds; `None` before the first.
@@ -89,11 +92,28 @@ impl SyncReport {
                     .then(|| format!("no block for {seconds} s: too few validators vote"))
             })
         };
+        let has_sentries = !shared.config.net.sentries.is_empty();
+        // Without peers, a node cannot know whether the others vote. Connections outlast a dead sentry.
+        let is_cut_off = peers.is_empty() && percent_below_quorum.is_some();
+        let are_sentries_silent = has_sentries && !peers.is_empty() && silence_ms > silence_max_ms;
+        let stalled = stalled.map(|reason| match (is_cut_off, has_sentries) {
+            _ if are_sentries_silent => format!(
+                "no vote from the sentries for {} s: they are down, or the chain has stopped",
+                silence_ms / 1_000
+            ),
+            (false, _) => reason,
+            (true, false) => format!("this node has no peers; {reason}"),
+            (true, true) => "no sentry is connected, so this node gets no blocks".to_owned(),
+        });
         Self {
-            state: classify(height, highest, is_tip_known, stalled),
+            state: classify(height, highest, is_tip_known, stalled.clone()),
             height,
             highest,
-            has_peers: !peers.is_empty(),
+            is_cut_off: is_cut_off || (are_sentries_silent && stalled.is_some()),
+            no_peers_code: match has_sentries {
+                true => ErrorCode::CheckSentries,
+                false => ErrorCode::CheckPeers,
+            },
             pruned_below: peer_heights::pruned_below(peers, height).filter(|_| !is_getting_blocks),
             commit_age_ms,
             start_ms: (start_ms > now_ms).then_some(start_ms),
@@ -150,9 +170,8 @@ impl SyncReport {
                 format!("{text}; this node is at {}", self.height)
             }
         };
-        let is_alone = !self.has_peers && (has_no_block || self.state == SyncState::Unknown);
         let code = match &self.state {
-            _ if is_alone => ErrorCode::CheckPeers,
+            _ if self.is_cut_off => self.no_peers_code,
             SyncState::Stalled(_) => ErrorCode::CheckCommitAge,
             _ => ErrorCode::CheckSync,
         };
@@ -270,7 +289,8 @@ mod tests {
                 state: SyncState::Stalled(reason.clone()),
                 height: Height::ZERO,
                 highest: Height::ZERO,
-                has_peers,
+                is_cut_off: !has_peers,
+                no_peers_code: ErrorCode::CheckPeers,
                 commit_age_ms: None,
                 start_ms: None,
                 block_ms: 500,
