@@ -33,10 +33,8 @@ CORES = 0.96
 PERIOD_US = 100_000
 # N workers must give at least this part of N times the jobs of one.
 EFFICIENCY_MIN = 0.85
-# Workers that share one quota may differ from one worker by this factor, which allows for noise.
-SHARED_GAIN_MAX = 1.15
-# A lone pool of any size takes at most one of the two seats of each job, which leaves three hosts for the other.
-LONE_GAIN_MAX = 1.5
+# A control may differ from one worker by this factor, which allows for noise.
+CONTROL_GAIN_MAX = 1.15
 POOL_MS_MAX = 3
 METRICS_PORT = 9616
 CGROUPS = pathlib.Path("/sys/fs/cgroup")
@@ -181,9 +179,8 @@ def scaling(program, model, count, jobs):
             pool.limit()
     if scaled / one < EFFICIENCY_MIN * count:
         yield f"{count} workers gave {scaled / one:.2f} times the jobs of one"
-    for control, rate, gain_max in [("a lone pool", lone, LONE_GAIN_MAX), ("one quota", shared, SHARED_GAIN_MAX)]:
-        if rate / one > gain_max:
-            yield f"{control} gave {rate / one:.2f} times the jobs"
+    if max(lone, shared) / one > CONTROL_GAIN_MAX:
+        yield f"a control gave {max(lone, shared) / one:.2f} times the jobs"
 
 
 def overhead(program):
