@@ -23,7 +23,7 @@ from urllib.request import urlopen
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 CONFIG = "palisade-testnet/default/monitoring/prometheus.yml"
-SECONDS_MAX = 600
+SECONDS_MAX = 120
 # What Grafana inserts for all nodes, a scrape interval of 15 seconds and the last hour.
 VARIABLES = {"job": ".+", "instance": ".+", "__rate_interval": "1m", "__range": "1h"}
 POOL_ALERTS = "ALERTS{alertname=~'.*(Broker|Worker|Pool|Sandbox|Conforming|NodeDown|NotEarning|VersionSkew).*'}"
