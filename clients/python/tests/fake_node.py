@@ -104,6 +104,8 @@ class FakeNode:
         """Connections end without an answer."""
         self.events: list[tuple[int, int, str]] = []
         """Height, index and domain of each event."""
+        self.hosts = [1]
+        """The counted hosts of each validator."""
         self.balance = 1_000_000_000
         self.priority_fee = 700
         """The fee that it suggests."""
@@ -179,6 +181,8 @@ class FakeNode:
                 request.document(ok=True)
             case ["GET", "status"]:
                 request.document(chain_id=chain.genesis.id.hex(), height=self.height)
+            case ["GET", "validators"]:
+                request.document(validators=[{"counted_hosts": hosts} for hosts in self.hosts])
             case ["GET", "genesis"]:
                 request.send(chain.file)
             case ["GET", "accounts", _]:

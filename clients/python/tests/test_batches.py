@@ -38,6 +38,30 @@ def test_jobs_at_once_get_a_nonce_each(node: FakeNode, client: Client) -> None:
     assert sorted(nonce for nonce, _ in node.jobs.values()) == list(range(20))
 
 
+@pytest.mark.parametrize(
+    ("hosts", "parallel", "running"),
+    [([1, 1], None, 16), ([1, 3, 3], None, 24), ([], None, 16), ([256], None, 256), ([3], 5, 5)],
+)
+def test_a_map_runs_more_jobs_at_a_time_on_more_hosts(
+    node: FakeNode,
+    client: Client,
+    monkeypatch: pytest.MonkeyPatch,
+    hosts: list[int],
+    parallel: int | None,
+    running: int,
+) -> None:
+    def interrupt(*_: object) -> None:
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr("palisade.batch.pause", interrupt)
+    node.hosts = hosts
+    with pytest.raises(KeyboardInterrupt) as caught:
+        client.map(MODEL, [IMAGE] * (running + 1), parallel=parallel, fuel_limit=200_000)
+    *sent, last = vars(caught.value)["results"]
+    assert all(isinstance(job, Job) for job in sent)
+    assert last is None
+
+
 def test_a_nonce_is_used_once(node: FakeNode, client: Client) -> None:
     """A node that offers it again would take the same transfer for a retry of the first."""
     old = node.chain.state_proof(account_key(address_of(KEY.public)))

@@ -8,7 +8,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from palisade.errors import MapError, PalisadeError, QueueFullError, resume_hint
 from palisade.jobs import TIMEOUT_SECONDS, Job, Result, announced, pause
 from palisade.models import InputFile
-from palisade.node import Node
+from palisade.node import Node, number, objects
 from palisade.progress import Progress
 from palisade.rows import Group
 
@@ -16,6 +16,19 @@ from palisade.rows import Group
 _FETCHERS = 3
 # Between two attempts to get a job into a full queue.
 _QUEUE_SECONDS = 1
+# Jobs at a time that keep a validator's host busy while others wait for blocks.
+_JOBS_PER_HOST = 8
+# The number of hosts is a node's word, so its effect is bounded.
+_PARALLEL_MIN, _PARALLEL_MAX = 16, 256
+
+
+def default_parallel(node: Node, jobs: int) -> int:
+    """Returns how many of these jobs to run at a time: more when validators have more workers."""
+    if jobs <= _PARALLEL_MIN:
+        return _PARALLEL_MIN
+    validators = objects(node.repeat(lambda: node.transport.get("/v1/validators")), "validators")
+    hosts = max((number(row, "counted_hosts") for row in validators), default=1)
+    return min(max(_JOBS_PER_HOST * hosts, _PARALLEL_MIN), _PARALLEL_MAX)
 
 
 class Batch:

@@ -8,7 +8,7 @@ from functools import lru_cache, partial
 
 from palisade.amount import Amount
 from palisade.arguments import account_bytes, job_bytes, seconds, whole
-from palisade.batch import Batch
+from palisade.batch import Batch, default_parallel
 from palisade.chain_state import newest_checkpoint, refresh_params
 from palisade.confirmation import confirm, confirm_id
 from palisade.errors import after_sending, printable
@@ -198,7 +198,7 @@ class Client:
         model: ModelSource,
         inputs: Iterable[Inputs],
         *,
-        parallel: int = 16,
+        parallel: int | None = None,
         per_job: int = 1,
         outputs: Sequence[str] = (),
         fuel_limit: int | None = None,
@@ -208,6 +208,9 @@ class Client:
         timeout: float | None = None,
     ) -> list[Result]:
         """Runs a model on many inputs, up to `parallel` jobs at a time; results keep their order.
+
+        By default that is 8 for each host that the chain counts for a validator, within 16 to 256.
+        Each running job locks its price.
 
         With `per_job`, that many inputs are joined along their first axis into one job, and its
         outputs are split along theirs. That is much cheaper, and right for a model that treats rows
@@ -221,7 +224,7 @@ class Client:
         errors. After Ctrl-C, the `results` of the `KeyboardInterrupt` have what there is.
         """
         model = self.model(model)
-        parallel = whole("parallel", parallel, 1, U64_MAX)
+        parallel = None if parallel is None else whole("parallel", parallel, 1, U64_MAX)
         jobs = groups(model, inputs, outputs, whole("per_job", per_job, 1, U64_MAX), note)
         options = Options(
             outputs,
@@ -235,6 +238,7 @@ class Client:
         def start(file: InputFile) -> Job:
             return self._submitter.submit(model, file, options)
 
+        parallel = parallel or default_parallel(self._node, len(jobs))
         return Batch(self._node, start, jobs, parallel, timeout).run()
 
     def push(
