@@ -226,6 +226,8 @@ services:
     profiles: [workers]
     entrypoint: [nats-server, --config, nats.conf]
     working_dir: /pool/broker
+    # With more threads, the server spends a quarter of its processor time on waking them.
+    environment: { GOMAXPROCS: "1" }
     # The same as mem_limit, so that the inputs of jobs are never written to swap.
     memswap_limit: 4g
     restart: on-failure

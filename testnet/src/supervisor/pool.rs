@@ -85,6 +85,8 @@ impl PoolProcess {
             .args(["--addr", &self.address.ip().to_string()])
             // JetStream creates a directory there, although it stores nothing.
             .env("TMPDIR", folder)
+            // With more threads, the server spends a quarter of its processor time on waking them.
+            .env("GOMAXPROCS", "1")
             // The times in its log have no zone.
             .env("TZ", "UTC");
         Ok(command)

@@ -14,5 +14,7 @@ while sleep 2; do
     loaded=$mounted
 done &
 
+# With more threads, the server spends a quarter of its processor time on waking them.
+export GOMAXPROCS=1
 # Do not add --store_dir: with it, NATS 2.9 rejects every reload.
 exec nats-server --config nats.conf --addr 0.0.0.0 --port 4222 --http_port 8222
