@@ -28,7 +28,7 @@ pub const HEARTBEAT_MS: u64 = 1_000;
 pub const LEASE_MS: u64 = 3_000;
 /// Maximum number of slots of one worker.
 pub const SLOTS_MAX: u16 = 512;
-/// Seats that a worker may hold besides one for each slot: a trial and a large job.
+/// Seats that a worker may hold besides one for each slot: a trial, a large job, or results on their way.
 pub const EXTRA_CLAIMS: u16 = 2;
 /// Maximum number of models in a [`Catalog`] or a [`Heartbeat`].
 pub const MODELS_MAX: usize = 12_000;

@@ -144,7 +144,7 @@ impl Worker {
     pub async fn run(mut self, drain: impl Future<Output = ()>) {
         let (mut drain, mut ticks) = (pin!(drain), interval(TICK));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        while !self.session.is_draining || !self.intake.seats().is_empty() {
+        while !self.session.is_draining || self.intake.claims().next().is_some() {
             let wait_ms = self.intake.wake_ms().map(|due_ms| due_ms.saturating_sub(self.now_ms()));
             tokio::select! {
                 // A claim must be sent before the first heartbeat that names its seat.
@@ -197,7 +197,7 @@ impl Worker {
             self.tickets.renew(seat.lease.clone());
         }
         if self.heartbeat.is_empty() {
-            let seats = self.intake.seats().keys().copied().collect();
+            let seats = self.intake.claims().collect();
             let heartbeat = self.session.heartbeat(seats, &self.models.borrow());
             self.heartbeat.extend(heartbeat.map(|it| self.link.clone().heartbeat(it).boxed()));
         }

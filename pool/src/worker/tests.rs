@@ -3,9 +3,11 @@
 use std::collections::BTreeSet;
 
 use palisade_actors::execution::workflow::{Attempt, RunOrder};
+use palisade_actors::seat::SeatResult;
+use palisade_protocol::attestation::{Answer, Trace};
 use palisade_protocol::digest::{Address, Digest, JobId};
-use palisade_protocol::job::{DeclineReason, JobParams, JobSpec};
-use palisade_protocol::manifest::ManifestRef;
+use palisade_protocol::job::{DeclineReason, JobParams, JobSpec, Outcome};
+use palisade_protocol::manifest::{CHUNK_BYTES, ManifestRef};
 use palisade_protocol::params::Lane::{self, Large, Long, Short};
 use palisade_protocol::units::{Amount, Fuel, Height};
 use proptest::prelude::*;
@@ -50,6 +52,17 @@ fn ticket(number: u8, lane: Lane) -> Delivery {
     Delivery { lane, order: Box::new(order), lease: number.to_string().as_str().into(), count: 1 }
 }
 
+fn result(output_bytes: usize) -> Result<Box<SeatResult>, DeclineReason> {
+    let answer = Answer {
+        outcome: Outcome::Ok,
+        result_root: Digest::ZERO,
+        output_bytes: u32::try_from(output_bytes).unwrap(),
+        fuel: Fuel(1),
+        trace_hash: Digest::ZERO,
+    };
+    Ok(Box::new(SeatResult { answer, trace: Trace(Digest::ZERO), output: vec![0; output_bytes] }))
+}
+
 /// A worker with two slots that has pulled in every lane.
 fn idle() -> Intake {
     let mut worker = Intake::new(2, 1 << 30);
@@ -62,7 +75,7 @@ fn offer(worker: &mut Intake, ticket: Delivery) -> Vec<Intent> {
 }
 
 #[test]
-fn a_ticket_is_acknowledged_only_when_the_node_has_closed_its_seat() {
+fn a_decline_is_acknowledged_only_when_the_node_has_closed_its_seat() {
     let (mut worker, order) = (idle(), ticket(1, Long).order);
     assert_eq!(offer(&mut worker, ticket(1, Long)), [Claim(job(1))]);
     assert_eq!(worker.step(0, None, Input::Granted(order.clone())), [Run(order, Attempt::Full)]);
@@ -75,6 +88,31 @@ fn a_ticket_is_acknowledged_only_when_the_node_has_closed_its_seat() {
     );
     let closed = worker.step(0, None, Input::Closed(job));
     assert_eq!(closed, [Forget(job), Acknowledge("new".into()), Pull(Long)]);
+}
+
+#[test]
+fn a_small_result_frees_its_slot_at_once_and_keeps_its_claim() {
+    for last in [Input::Closed(job(1)), Input::Lost(job(1))] {
+        let (mut worker, job, end) = (idle(), job(1), result(CHUNK_BYTES));
+        offer(&mut worker, ticket(1, Long));
+        assert_eq!(
+            worker.step(0, None, Input::RunEnded { job, end: end.clone() }),
+            [Deliver { job, end }, Acknowledge("1".into()), Pull(Long)]
+        );
+        let republished = Delivery { lease: "new".into(), ..ticket(1, Long) };
+        assert_eq!(offer(&mut worker, republished), [Acknowledge("new".into()), Pull(Long)]);
+        assert_eq!(Vec::from_iter(worker.claims()), [job]);
+        assert_eq!(worker.step(0, None, last), [Forget(job)]);
+        assert_eq!(worker.claims().count(), 0);
+    }
+}
+
+#[test]
+fn a_longer_result_keeps_its_ticket_while_it_is_sent() {
+    let (mut worker, job, end) = (idle(), job(1), result(CHUNK_BYTES + 1));
+    offer(&mut worker, ticket(1, Long));
+    let ended = worker.step(0, None, Input::RunEnded { job, end: end.clone() });
+    assert_eq!(ended, [Deliver { job, end }]);
 }
 
 #[test]
@@ -152,13 +190,14 @@ proptest! {
     #[test]
     fn every_ticket_is_held_or_answered_and_claims_stay_within_the_nodes_limit(
         slots in 2..5_usize,
-        events in prop::collection::vec((0..5_usize, 0..60_u8), 0..60),
+        events in prop::collection::vec((0..6_usize, 0..60_u8), 0..60),
     ) {
         let (mut worker, mut unanswered) = (Intake::new(slots, 1 << 30), BTreeSet::new());
         for (number, (kind, other)) in (0..).zip(events) {
             let input = match kind {
                 3 => Input::Closed(job(other % (number + 1))),
                 4 => Input::Lost(job(other % (number + 1))),
+                5 => Input::RunEnded { job: job(other % (number + 1)), end: result(1) },
                 lane => {
                     unanswered.insert(u8::to_string(&number));
                     Input::Ticket(ticket(number, Lane::ALL[lane]), Fit::Fits)
@@ -171,7 +210,7 @@ proptest! {
             }
             let held = BTreeSet::from_iter(worker.seats().values().map(|it| it.lease.subject.clone()));
             prop_assert_eq!(&held, &unanswered);
-            prop_assert!(held.len() <= slots + usize::from(EXTRA_CLAIMS));
+            prop_assert!(worker.claims().count() <= slots + usize::from(EXTRA_CLAIMS));
         }
     }
 }

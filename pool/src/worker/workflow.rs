@@ -12,6 +12,10 @@
 //! A pull expires after two seconds and is then made again. That also recovers from a restart of the
 //! broker and from the loss of its stream.
 //!
+//! **Small results.** A result that fits into one message is sent together with the acknowledgement of its
+//! ticket and the next pull. That saves a round trip. The worker keeps the claim and retries until the node
+//! has the result. If it gives up or dies, the node publishes the ticket again.
+//!
 //! **Trials.** A ticket in the short lane for a job of another lane asks for a trial. It is never handed
 //! back, because the job also has a ticket in its own lane.
 #![cfg_attr(
@@ -27,13 +31,14 @@
     )
 )]
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
 use palisade_actors::execution::workflow::{Attempt, RunOrder, SMALL_BYTES_MAX};
 use palisade_actors::seat::SeatResult;
 use palisade_protocol::digest::JobId;
 use palisade_protocol::job::DeclineReason;
+use palisade_protocol::manifest::CHUNK_BYTES;
 use palisade_protocol::params::Lane;
 
 use crate::messages::EXTRA_CLAIMS;
@@ -161,7 +166,10 @@ pub(super) enum Intent {
 pub(super) struct Intake {
     slots: usize,
     input_bytes_max: u64,
+    /// The seats that occupy a slot, and whose tickets are leased.
     seats: BTreeMap<JobId, Delivery>,
+    /// The seats whose small results are on their way to the node.
+    finished: BTreeSet<JobId>,
     /// When the pull or the pause of each lane ends.
     next_pull_ms: BTreeMap<Lane, u64>,
     intents: Vec<Intent>,
@@ -173,6 +181,7 @@ impl Intake {
             slots,
             input_bytes_max: memory_bytes.div_ceil(INPUT_MEMORY_DIVISOR),
             seats: BTreeMap::new(),
+            finished: BTreeSet::new(),
             next_pull_ms: BTreeMap::new(),
             intents: Vec::new(),
         }
@@ -180,6 +189,11 @@ impl Intake {
 
     pub(super) const fn seats(&self) -> &BTreeMap<JobId, Delivery> {
         &self.seats
+    }
+
+    /// The seats that the node has yet to close.
+    pub(super) fn claims(&self) -> impl Iterator<Item = JobId> {
+        self.seats.keys().chain(&self.finished).copied()
     }
 
     /// The time at which [`Input::Wake`] is due.
@@ -203,12 +217,11 @@ impl Intake {
                 let attempt = self.seats.get(&order.job).map(Delivery::attempt);
                 self.intents.extend(attempt.map(|attempt| Intent::Run(order, attempt)));
             }
-            Input::RunEnded { job, end } => match self.seats.get(&job).map(Delivery::attempt) {
-                // A trial has not had the job's time, so it must not blame the client.
-                Some(Attempt::Trial) if end.is_err() => self.intents.push(Intent::GiveBack(job)),
-                Some(_) => self.intents.push(Intent::Deliver { job, end }),
-                None => {}
-            },
+            Input::RunEnded { job, end } => self.run_ended(job, end),
+            Input::Closed(job) | Input::Lost(job) if self.finished.contains(&job) => {
+                self.finished.remove(&job);
+                self.intents.push(Intent::Forget(job));
+            }
             Input::Closed(job) => {
                 if let Some(ticket) = self.seats.remove(&job) {
                     self.intents.extend([Intent::Forget(job), Intent::Acknowledge(ticket.lease)]);
@@ -225,6 +238,7 @@ impl Intake {
         for &lane in Lane::ALL {
             if obstacle.is_none()
                 && self.has_free_slot(lane)
+                && self.may_claim()
                 && !self.next_pull_ms.contains_key(&lane)
             {
                 self.next_pull_ms.insert(lane, now_ms.saturating_add(PULL_EXPIRY_MS));
@@ -234,12 +248,28 @@ impl Intake {
         mem::take(&mut self.intents)
     }
 
+    fn run_ended(&mut self, job: JobId, end: Result<Box<SeatResult>, DeclineReason>) {
+        let Some(attempt) = self.seats.get(&job).map(Delivery::attempt) else { return };
+        // A trial has not had the job's time, so it must not blame the client.
+        if attempt == Attempt::Trial && end.is_err() {
+            return self.intents.push(Intent::GiveBack(job));
+        }
+        let is_small = end.as_ref().is_ok_and(|result| result.output.len() <= CHUNK_BYTES);
+        self.intents.push(Intent::Deliver { job, end });
+        if is_small && let Some(ticket) = self.seats.remove(&job) {
+            self.finished.insert(job);
+            self.intents.push(Intent::Acknowledge(ticket.lease));
+        }
+    }
+
     fn offered(&mut self, now_ms: u64, obstacle: Option<Return>, ticket: Delivery, fit: Fit) {
         let job = ticket.order.job;
         self.next_pull_ms.remove(&ticket.lane);
         if let Some(seat) = self.seats.get_mut(&job).filter(|seat| seat.lane == ticket.lane) {
             // The lease has run out, or the broker has restarted. The run continues.
             *seat = ticket;
+        } else if self.finished.contains(&job) {
+            self.intents.push(Intent::Acknowledge(ticket.lease));
         } else if let Some(reason) = obstacle.or_else(|| self.objection(&ticket, fit)) {
             self.hand_back(now_ms, ticket, reason);
         } else {
@@ -255,7 +285,7 @@ impl Intake {
             self.seats.is_empty() || inputs.fold(0, u64::saturating_add) <= self.input_bytes_max;
         // The pulls of two lanes can count on the same slot. One job then waits, but only for short ones.
         let has_place = self.held(ticket.lane) < self.slots_of(ticket.lane)
-            && self.seats.len() < self.slots.saturating_add(EXTRA_CLAIMS.into())
+            && self.may_claim()
             && !self.seats.contains_key(&ticket.order.job);
         let may_run = !is_trial || ticket.order.spec.file_bytes() <= SMALL_BYTES_MAX;
         match fit {
@@ -281,6 +311,10 @@ impl Intake {
 
     fn pause(&mut self, now_ms: u64, lane: Lane) {
         self.next_pull_ms.insert(lane, now_ms.saturating_add(PULL_PAUSE_MS));
+    }
+
+    fn may_claim(&self) -> bool {
+        self.claims().count() < self.slots.saturating_add(EXTRA_CLAIMS.into())
     }
 
     fn held(&self, lane: Lane) -> usize {
