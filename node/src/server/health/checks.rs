@@ -30,6 +30,7 @@ use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::events::{Availability, JailReason};
 use palisade_protocol::keys::PublicKey;
 use palisade_protocol::units::{Amount, Height};
+use palisade_protocol::validators::ValidatorSet;
 use palisade_storage::blobs::capacity_for_models;
 
 use super::sync_state::SyncReport;
@@ -133,6 +134,13 @@ pub(crate) fn run_checks(shared: &ApiState, snapshot: &ChainSnapshot) -> HealthR
     report
 }
 
+/// Whether `own` is a member of a set in which another validator is a quorum alone. That one does not wait for
+/// votes, so the signature of a healthy `own` may be in no block. The check `turns` still judges it.
+fn is_outrun(set: &ValidatorSet, own: ValidatorId) -> bool {
+    let mut others = set.members().iter().filter(|member| member.id != own);
+    set.get(&own).is_some() && others.any(|member| set.is_quorum(member.power))
+}
+
 /// A validator behind sentries connects to all of them and to nobody else, and a seed's connections are
 /// brief. Any other node can count only on one peer for each other validator.
 fn peers_wanted(role: NodeRole, sentries: usize, other_validators: usize) -> usize {
@@ -214,13 +222,19 @@ impl HealthReport {
         if let Some((id, validator)) = own {
             self.add_validator_checks(shared, snapshot, &id, validator);
         }
-        let (code, detail) = match shared.node.silent_through() {
+        let is_outrun = own.is_some_and(|(id, _)| is_outrun(&snapshot.next_validator_set(), id));
+        let (code, ok, detail) = match shared.node.silent_through() {
             Some(height) => {
-                (ErrorCode::CheckWatermark, format!("signs nothing up to height {height}"))
+                (ErrorCode::CheckWatermark, false, format!("signs nothing up to height {height}"))
             }
-            None => (ErrorCode::CheckSigning, format!("last {SIGNING_BLOCKS} blocks")),
+            None if is_outrun => {
+                (ErrorCode::CheckSigning, true, "another validator commits alone".to_owned())
+            }
+            None => {
+                (ErrorCode::CheckSigning, self.signing, format!("last {SIGNING_BLOCKS} blocks"))
+            }
         };
-        self.add(Votes, "signing", code, self.signing, detail);
+        self.add(Votes, "signing", code, ok, detail);
         let turns = own.map(|(id, _)| shared.history.turns(&id)).unwrap_or_default();
         let (ok, detail) = check_turns(turns, shared.history.clock_offset_ms());
         self.add(Votes, "turns", ErrorCode::CheckTurns, ok, detail);
@@ -524,7 +538,26 @@ fn protocol_of(agent: &str) -> Option<u32> {
 
 #[cfg(test)]
 mod tests {
+    use palisade_protocol::digest::sha256;
+    use palisade_protocol::keys::SecretKey;
+    use palisade_protocol::validators::ValidatorEntry;
+
     use super::*;
+
+    #[test]
+    fn no_signature_is_expected_beside_a_validator_that_commits_alone() {
+        let id = |seed: u8| ValidatorId(sha256(&[seed]));
+        let outrun = |first: u64, second: u64| {
+            let members = [(1, first), (2, second)].map(|(seed, power)| ValidatorEntry {
+                id: id(seed),
+                consensus_key: SecretKey::from_bytes(&[seed; 32]).unwrap().public(),
+                power,
+            });
+            [1, 2, 3].map(|seed| is_outrun(&ValidatorSet::new(members.to_vec()), id(seed)))
+        };
+        assert_eq!(outrun(667, 333), [false, true, false]);
+        assert_eq!(outrun(666, 334), [false, false, false]);
+    }
 
     /// Goal: for each cause of too little stake, the hint names a remedy that works.
     #[test]
