@@ -269,7 +269,11 @@ fn format_status(status: &Status, with_checks: bool) -> String {
             (false, Some(reason)) => format!("cannot earn: {reason}"),
             (false, None) => "cannot earn".to_owned(),
         },
-        format!("height {}  {}  chain {}", status.height, status.sync.name(), status.chain_name),
+        if status.role == NodeRole::Seed.name() {
+            format!("follows no blocks  chain {}", status.chain_name)
+        } else {
+            format!("height {}  {}  chain {}", status.height, status.sync.name(), status.chain_name)
+        },
         format!("{}  {validator}  signing {}", status.moniker, status.signing),
         format!("checkpoint {}", status.checkpoint),
     ];
