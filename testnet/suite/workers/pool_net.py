@@ -98,6 +98,14 @@ class PoolNet(LocalNet):
     def wait_for_availability(self, state):
         wait(f"alice to be {state}", lambda: self.alice()["availability"]["state"] == state)
 
+    def wait_for_model_on_all_workers(self):
+        """A push returns when one worker has the model. Alice loses it if she hears only the others for a moment."""
+
+        def counts():
+            return [worker["models"] for worker in self.json("--home", self.home, "status")["pool"]["workers"]]
+
+        wait("all workers to have the model", lambda: counts() == [1] * len(WORKERS))
+
     def wait_for_log(self, name, text):
         wait(f"{text!r} in the log of {name}", lambda: text in self.palisade("testnet", "logs", name), pause=0.5)
 

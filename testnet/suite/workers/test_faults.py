@@ -66,6 +66,7 @@ def test_seats_outlast_a_crash_of_the_node(pair):
 def test_a_job_waits_until_workers_are_back(pair):
     client = pair.client()
     client.push(ECHO)
+    pair.wait_for_model_on_all_workers()
     pair.fault("kill", *WORKERS)
     pair.wait_for_availability("no_workers")
     job = client.submit(ECHO, np.float32([7]))

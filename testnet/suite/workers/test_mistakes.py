@@ -60,6 +60,7 @@ def test_wrong_broker_address(pair):
 def test_expired_certificate(pair, member, reporter):
     client = pair.client()
     client.push(ECHO)
+    pair.wait_for_model_on_all_workers()
     pair.fault("kill", WORKERS[1])
     expire(pair.home / "pool", member)
     # Certificates are checked when a connection is made.
