@@ -10,13 +10,20 @@ import tempfile
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 
 
+def read_stat(path):
+    """The name of a process or thread, and the fields of proc_pid_stat(5) from the third on. `None` if it has ended."""
+    try:
+        name, fields = path.read_text().split("(", 1)[1].rsplit(")", 1)
+    except OSError:
+        return None
+    return name, fields.split()
+
+
 def process_stats():
-    """The fields of proc_pid_stat(5) from the third on, for each process id."""
-    stats = {}
-    for pid in filter(str.isdigit, os.listdir("/proc")):
-        with contextlib.suppress(OSError):
-            stats[int(pid)] = pathlib.Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()
-    return stats
+    """The fields of `read_stat` for each process id."""
+    paths = (pathlib.Path("/proc", pid, "stat") for pid in os.listdir("/proc") if pid.isdigit())
+    stats = {int(path.parent.name): read_stat(path) for path in paths}
+    return {pid: stat[1] for pid, stat in stats.items() if stat}
 
 
 class LocalNet:

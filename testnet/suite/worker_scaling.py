@@ -16,7 +16,6 @@ import json
 import os
 import pathlib
 import signal
-import statistics
 import subprocess
 import tempfile
 import time
@@ -36,6 +35,7 @@ EFFICIENCY_MIN = 0.85
 # A control may differ from one worker by this factor, which allows for noise.
 CONTROL_GAIN_MAX = 1.15
 POOL_MS_MAX = 3
+SEAT_THREADS = ("slot", "pool")
 METRICS_PORT = 9616
 CGROUPS = pathlib.Path("/sys/fs/cgroup")
 IS_UNIFIED = (CGROUPS / "cgroup.controllers").exists()
@@ -99,7 +99,9 @@ class Pool:
         net.palisade("pool", "add", "replica", "--dir", self.files)
         os.kill(broker["pid"], signal.SIGHUP)
 
-    def grow(self, count):
+    def resize(self, count):
+        while len(self.workers) > count:
+            self.workers.pop()[1].terminate()
         while len(self.workers) < count:
             name = f"{self.node['name']}-{len(self.workers)}"
             group = self.stack.enter_context(Group(self.group.path / name))
@@ -107,13 +109,14 @@ class Pool:
             worker = [self.net.program, "worker", "--broker", self.broker["address"], "--slots", "2", "--threads", "1"]
             worker += ["--credentials", self.files / "workers/replica", "--cache", self.net.folder / name]
             worker += ["--log-filter", "warn", "--metrics", self.metrics_address(len(self.workers))]
-            self.stack.callback(self.stack.enter_context(subprocess.Popen(enter + worker)).terminate)
-            self.workers.append(group)
+            process = self.stack.enter_context(subprocess.Popen(enter + worker))
+            self.stack.callback(process.terminate)
+            self.workers.append((group, process))
 
     def limit(self, *, each=None, together=None):
         self.group.limit(None)
-        for worker in self.workers:
-            worker.limit(each)
+        for group, _ in self.workers:
+            group.limit(each)
         self.group.limit(together)
 
     def metrics_address(self, index):
@@ -144,11 +147,10 @@ def scaling(program, model, count, jobs):
         pools = [Pool(net, *pair, stack) for pair in zip(status["nodes"], status["pool_processes"], strict=True)]
         client = Client.testnet(directory=net.folder)
 
-        def grow(sizes):
-            """Starts workers, and lets them fetch and load the model without a quota."""
+        def resize(sizes):
+            """Starts or stops workers, and lets them fetch and load the model without a quota."""
             for pool, size in zip(pools, sizes, strict=True):
-                pool.grow(size)
-                pool.limit()
+                pool.resize(size)
             wait_until(lambda: list(map(Pool.connected, pools)) == sizes, "all workers have connected")
             wait_until(lambda: declared() == sorted(sizes), "the chain shows all hosts")
             # One job at a time, because all loads at once would overload the machine.
@@ -158,49 +160,80 @@ def scaling(program, model, count, jobs):
             validators = json.loads(get(f"{net.api()}/v1/validators"))["validators"]
             return sorted(row["hosts"] for row in validators if row["availability"]["state"] == "available")
 
-        def measure(title, jobs, one=None, **limit):
+        def measure(title, jobs, parallel=None, **limit):
             for pool in pools:
                 pool.limit(**limit)
             claims, start = sum(map(Pool.claims, pools)), time.monotonic()
-            rate = len(client.map(model, [inputs] * jobs)) / (time.monotonic() - start)
+            try:
+                rate = len(client.map(model, [inputs] * jobs, parallel=parallel)) / (time.monotonic() - start)
+            finally:
+                for pool in pools:
+                    pool.limit()
             runs = (sum(map(Pool.claims, pools)) - claims) / jobs
-            print(f"|{title}|{jobs}|{runs:.2f}|{rate:.2f}|{rate / (one or rate):.2f}|", flush=True)
+            print(f"|{title}|{jobs}|{runs:.2f}|{rate:.2f}|", flush=True)
             return rate
 
-        print(f"|workers, with {quota:.0%} of a core each|jobs|runs for a job|jobs a second|gain|\n" + "|---" * 5 + "|")
-        grow([1] * VALIDATORS)
-        one = measure("1 for each validator", jobs, each=quota)
-        grow([count] + [1] * (VALIDATORS - 1))
-        lone = measure(f"control: {count} for one validator", jobs, one, each=quota)
-        grow([count] * VALIDATORS)
-        shared = measure(f"control: {count} for each validator, in one quota", jobs, one, together=quota)
-        scaled = measure(f"{count} for each validator", count * jobs, one, each=quota)
-        for pool in pools:
-            pool.limit()
+        print(f"|workers, with {quota:.0%} of a core each|jobs|runs for a job|jobs a second|\n" + "|---" * 4 + "|")
+        resize([1] * VALIDATORS)
+        first = measure("1 for each validator", jobs, each=quota)
+        resize([count] + [1] * (VALIDATORS - 1))
+        lone = measure(f"control: {count} for one validator", jobs, each=quota)
+        resize([count] * VALIDATORS)
+        scaled = measure(f"{count} for each validator", count * jobs, each=quota)
+        # These workers declare hosts that they do not have. With more jobs than one host gets, seats would time out.
+        shared = measure(f"control: {count} for each validator, in one quota", jobs, parallel=16, together=quota)
+        # The speed of the machine drifts, so the baseline is measured on both sides of the others.
+        resize([1] * VALIDATORS)
+        one = (first + measure("1 for each validator, again", jobs, each=quota)) / 2
+    print(f"\ngain: {scaled / one:.2f}; for one validator: {lone / one:.2f}; in one quota: {shared / one:.2f}")
     if scaled / one < EFFICIENCY_MIN * count:
         yield f"{count} workers gave {scaled / one:.2f} times the jobs of one"
     if max(lone, shared) / one > CONTROL_GAIN_MAX:
         yield f"a control gave {max(lone, shared) / one:.2f} times the jobs"
 
 
+def seat_seconds(net):
+    """The CPU time so far of all that runs seats: sandboxes, workers, brokers, and the nodes' threads for them."""
+    ticks = 0
+    for pid in net.nodes():
+        threads = [local_net.read_stat(path / "stat") for path in pathlib.Path(f"/proc/{pid}/task").iterdir()]
+        for_seats = [stat for name, stat in filter(None, threads) if name.startswith(SEAT_THREADS)]
+        assert for_seats, f"no thread of the node is named like {SEAT_THREADS}"
+        _, whole = local_net.read_stat(pathlib.Path(f"/proc/{pid}/stat"))
+        ticks += sum(map(int, whole[11:13])) - sum(int(field) for stat in for_seats for field in stat[11:13])
+    return net.cpu_seconds() - ticks / os.sysconf("SC_CLK_TCK")
+
+
 def overhead(program):
-    """Prints the CPU time of a seat with a tiny model, whose own time varies little, and yields a missed limit."""
+    """Prints the CPU time of a seat with a tiny model, whose own time varies little, and yields a missed limit.
+
+    The limit applies to all processes. The other two rows show how much of the difference is the seat's own, and
+    how much comes from blocks: they have a fixed pace, so a run that takes longer on a full machine has more.
+    """
     model = Model.of(local_net.ROOT / "examples/digits/digits.onnx")
     inputs = [np.load(local_net.ROOT / "examples/digits/samples/digit-00.npy")] * 300
+
+    def counters(net):
+        height = json.loads(get(f"{net.api()}/v1/status"))["height"]
+        return np.array([1_000 * seat_seconds(net), 1_000 * net.cpu_seconds(), 100 * height])
+
     with local_net.running(program) as embedded, local_net.running(program, "--workers", "1") as pooled:
         clients = {net: Client.testnet(directory=net.folder) for net in (embedded, pooled)}
-        times = {net: [] for net in clients}
+        costs = {net: [] for net in clients}
         for _ in range(6):
             for net, client in clients.items():
-                before = net.cpu_seconds()
+                before = counters(net)
                 seats = sum(len(result.proof.validators) for result in client.map(model, inputs))
-                times[net].append(1_000 * (net.cpu_seconds() - before) / seats)
+                costs[net].append((counters(net) - before) / seats)
     # The first round uploads and loads the model.
-    alone, pool = (statistics.median(rounds[1:]) for rounds in times.values())
-    print("|a seat, embedded|through the pool|difference|\n" + "|---" * 3 + "|")
-    print(f"|{alone:.1f} ms|{pool:.1f} ms|{pool - alone:.1f} ms|\n", flush=True)
-    if pool - alone > POOL_MS_MAX:
-        yield f"the pool added {pool - alone:.1f} ms to a seat"
+    alone, pool = (np.median(rounds[1:], axis=0) for rounds in costs.values())
+    print("||embedded|through the pool|difference|\n" + "|---" * 4 + "|")
+    titles = ("ms to run a seat", "ms of all processes for each seat", "blocks for 100 seats")
+    for title, first, second in zip(titles, alone, pool, strict=True):
+        print(f"|{title}|{first:.1f}|{second:.1f}|{second - first:.1f}|")
+    print(flush=True)
+    if (added := pool[1] - alone[1]) > POOL_MS_MAX:
+        yield f"the pool added {added:.1f} ms to a seat"
 
 
 def main():
@@ -208,7 +241,7 @@ def main():
     parser.add_argument("palisade", type=pathlib.Path)
     parser.add_argument("folder", type=pathlib.Path)
     parser.add_argument("--workers", type=int, default=4, help="workers for each validator")
-    parser.add_argument("--jobs", type=int, default=64, help="jobs of the measurement with one worker")
+    parser.add_argument("--jobs", type=int, default=96, help="jobs of the measurement with one worker")
     parser.add_argument("--only", choices=["overhead", "scaling"])
     given = parser.parse_args()
     missed = []
