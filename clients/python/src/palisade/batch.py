@@ -8,9 +8,10 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from palisade.errors import MapError, PalisadeError, QueueFullError, resume_hint
 from palisade.jobs import TIMEOUT_SECONDS, Job, Result, announced, pause
 from palisade.models import InputFile
-from palisade.node import Node, number, objects
+from palisade.node import Node, number
 from palisade.progress import Progress
 from palisade.rows import Group
+from palisade.staking import Stake
 
 # Threads that fetch results while further jobs are submitted.
 _FETCHERS = 3
@@ -26,8 +27,7 @@ def default_parallel(node: Node, jobs: int) -> int:
     """Returns how many of these jobs to run at a time: more when validators have more workers."""
     if jobs <= _PARALLEL_MIN:
         return _PARALLEL_MIN
-    validators = objects(node.repeat(lambda: node.transport.get("/v1/validators")), "validators")
-    hosts = max((number(row, "counted_hosts") for row in validators), default=1)
+    hosts = max((number(row, "counted_hosts") for row in Stake(node).validators()), default=1)
     return min(max(_JOBS_PER_HOST * hosts, _PARALLEL_MIN), _PARALLEL_MAX)
 
 
