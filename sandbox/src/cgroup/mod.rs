@@ -25,8 +25,9 @@ pub(crate) use v2::V2;
 
 /// Additional memory for the launcher in a group that it shares with its jobs.
 pub(crate) const LAUNCHER_BYTES: u64 = 8 << 20;
-/// Maximum time to retry the removal of a group that is still busy.
-const REMOVE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Maximum time to retry the removal of a group that is still busy. A killed process leaves its group only
+/// when it gets the processor, which can take many seconds on an overloaded host.
+const REMOVE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The control groups that this host offers.
 #[derive(Debug)]
