@@ -12,7 +12,7 @@ pub enum InjectedFault {
     LateSync,
     /// A timer takes effect even if it was set at an earlier height.
     StaleTimers,
-    /// Messages are sent before the write-ahead log is durable.
+    /// Messages are signed and sent before the write-ahead log is durable.
     SendBeforeDurable,
     /// Messages are processed whatever their height and round.
     NoAdmissionFilter,

@@ -2,20 +2,31 @@
 //! across restarts. CometBFT keeps the same data in `priv_validator_state.json`.
 //!
 //! [`LastSigned`] is a watermark of the last signature. The key signs nothing below it, and at the
-//! watermark only the same digest again. The crate `consensus` checks this before it signs, and
-//! `storage` checks it again before the signature is made durable and may be sent.
+//! watermark only the same digest again. The crate `consensus` checks this before it logs a message,
+//! and `storage` checks it again before the message is durable and may be signed. A remote signer
+//! trusts neither, and has a [`Guard`] of its own.
+
+mod guard;
+mod signable;
 
 use std::cmp::Ordering;
 use std::fmt;
 
+use bincode::{Decode, Encode};
 use thiserror::Error;
 
+pub use self::guard::{Admitted, Guard, GuardError};
+pub use self::signable::Signable;
 use crate::digest::Digest;
 use crate::units::{Height, Round};
 use crate::vote::{Proposal, Vote, VoteKind};
 
+/// Highest watermark that an operator may set. The limit catches typing errors, which matter because a
+/// watermark can never be lowered. One block a second reaches it in 34,000 years.
+pub const FLOOR_MAX: u64 = 1 << 40;
+
 /// The steps of a round at which a validator signs, in order. The discriminants are stored on disk.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub enum Step {
     Propose = 1,
     Prevote = 2,
@@ -45,7 +56,7 @@ impl From<VoteKind> for Step {
 }
 
 /// The position of a signature. A key signs at most one message at each, in ascending order.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub struct SignPoint {
     pub height: Height,
     pub round: Round,
@@ -89,7 +100,7 @@ impl fmt::Display for SignPoint {
 }
 
 /// Identifies a signed message by its position and its signing digest.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct SignMark {
     pub point: SignPoint,
     pub digest: Digest,
@@ -106,7 +117,7 @@ pub struct SignRefused {
 }
 
 /// The last-signed watermark of a key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct LastSigned {
     /// The highest point known to be signed.
     pub point: SignPoint,

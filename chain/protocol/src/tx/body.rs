@@ -262,11 +262,25 @@ impl Heartbeat {
         session: &SecretKey,
         vrf: &VrfSecretKey,
     ) -> Self {
+        let consensus = consensus.sign(&heartbeat_digest(chain, validator, &block));
+        Self::complete(chain, validator, (height, block), consensus, session, vrf)
+    }
+
+    /// As [`Self::sign`], if the consensus key has signed already.
+    #[must_use]
+    pub fn complete(
+        chain: &ChainId,
+        validator: &ValidatorId,
+        (height, block): (Height, BlockId),
+        consensus: Signature,
+        session: &SecretKey,
+        vrf: &VrfSecretKey,
+    ) -> Self {
         let digest = heartbeat_digest(chain, validator, &block);
         Self {
             height,
             block,
-            consensus: consensus.sign(&digest),
+            consensus,
             session: session.sign(&digest),
             vrf: vrf.prove(digest.as_ref()),
         }
@@ -380,6 +394,10 @@ pub struct SubmitEvidence {
 
 /// The digest that each key of a [`Heartbeat`] signs.
 #[must_use]
-fn heartbeat_digest(chain: &ChainId, validator: &ValidatorId, block: &BlockId) -> Digest {
+pub(crate) fn heartbeat_digest(
+    chain: &ChainId,
+    validator: &ValidatorId,
+    block: &BlockId,
+) -> Digest {
     tagged_hash(Tag::Heartbeat, &[chain.as_ref(), validator.as_ref(), block.as_ref()])
 }

@@ -32,7 +32,7 @@ pub struct HostKeys<'a> {
 }
 
 impl Registrant {
-    fn digest(&self, key: &dyn AsRef<[u8]>) -> Digest {
+    pub(crate) fn digest(&self, key: &dyn AsRef<[u8]>) -> Digest {
         let nonce = self.nonce.to_be_bytes();
         let parts = [self.chain.as_ref(), self.operator.as_ref(), &nonce, key.as_ref()];
         tagged_hash(Tag::Possession, &parts)
@@ -47,8 +47,22 @@ impl Registrant {
         self_bond: Amount,
         keys: HostKeys<'_>,
     ) -> RegisterValidator {
-        let (consensus, session) = (self.prove(keys.consensus), self.prove(keys.session));
-        let vrf = self.prove_vrf(keys.vrf);
+        let consensus = self.prove(keys.consensus);
+        self.register_proven(moniker, peer_id, self_bond, consensus, keys.session, keys.vrf)
+    }
+
+    /// As [`Self::register`], if the consensus key has given its proof already.
+    #[must_use]
+    pub fn register_proven(
+        &self,
+        moniker: String,
+        peer_id: String,
+        self_bond: Amount,
+        consensus: NewKey,
+        session: &SecretKey,
+        vrf: &VrfSecretKey,
+    ) -> RegisterValidator {
+        let (session, vrf) = (self.prove(session), self.prove_vrf(vrf));
         RegisterValidator {
             moniker,
             consensus_pk: consensus.key,
