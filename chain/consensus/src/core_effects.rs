@@ -2,7 +2,7 @@
 //!
 //! The core is a coroutine. While `Machine::feed` passes it an input, it yields effects such as
 //! "sign this vote" or "schedule this timeout", and resumes with the result of each. The handlers
-//! here sign, append to the write-ahead log, and queue the [`Effect`]s that the driver performs.
+//! here append to the write-ahead log, and queue the [`Effect`]s that the driver performs.
 
 use arc_malachitebft_core_consensus::{
     LivenessMsg, MisbehaviorEvidence, Resumable, SignedConsensusMsg,
@@ -11,8 +11,7 @@ use arc_malachitebft_core_types::{
     CommitCertificate as CoreCommit, SignedMessage, Timeout, TimeoutKind,
 };
 use arc_malachitebft_signing::VerifierExt;
-use palisade_protocol::signed::Message as _;
-use palisade_protocol::signing::SignMark;
+use palisade_protocol::signing::Signable;
 use palisade_protocol::units::Round;
 use palisade_protocol::vote::{BodyPlace, Certificate};
 
@@ -25,6 +24,7 @@ use crate::effect::{Delivery, Effect, Halt, Outgoing};
 use crate::host::{DeferredWork, Host, Mode};
 use crate::limits::INLINE_BLOCK_BYTES_MAX;
 use crate::message_pool::PoolMessage;
+use crate::signing::UNSIGNED;
 use crate::timers::TimerKind;
 use crate::verifier::{commit_from_core, polka_from_core, poll_once, round_from_core};
 use crate::wal::Record;
@@ -60,11 +60,11 @@ impl Host {
                 self.log_input(&input);
                 r.resume_with(())
             }
-            CoreEffect::SignVote(vote, r) => match self.sign_vote(vote) {
+            CoreEffect::SignVote(vote, r) => match self.prepare_vote(vote) {
                 Some(signed) => r.resume_with(signed),
                 None => CoreResume::Continue,
             },
-            CoreEffect::SignProposal(proposal, r) => match self.sign_proposal(proposal) {
+            CoreEffect::SignProposal(proposal, r) => match self.prepare_proposal(proposal) {
                 Some(signed) => r.resume_with(signed),
                 None => CoreResume::Continue,
             },
@@ -77,7 +77,7 @@ impl Host {
                 r.resume_with(())
             }
             CoreEffect::RepublishVote(vote, r) => {
-                self.broadcast_vote(&vote, Delivery::Again);
+                self.repeat_vote(&vote);
                 r.resume_with(())
             }
             CoreEffect::RepublishRoundCertificate(certificate, r) => {
@@ -122,6 +122,10 @@ impl Host {
         let resume = match effect {
             CoreEffect::VerifySignature(signed, key, r) => {
                 let is_valid = match &signed.message {
+                    // See `signing`. This is no failed verification, for which a relay would be blamed.
+                    own if signed.signature == UNSIGNED && self.is_own(&key) => {
+                        matches!(own, ConsensusMsg::Proposal(_))
+                    }
                     ConsensusMsg::Vote(vote) => {
                         verifier.is_valid_vote(vote, &key, &signed.signature)
                     }
@@ -170,60 +174,27 @@ impl Host {
 
     /// Appends an input of the core to the open batch of the write-ahead log.
     ///
-    /// During replay the inputs come from the log. Only a message that this node signs and that the
-    /// log lacks, because of a crash, is then appended. Nothing is appended once the height is
-    /// decided, because the core signs nothing more there.
+    /// Nothing is appended during replay, when the inputs come from the log, or once the height is
+    /// decided, because the core signs nothing more there. [`Host::log_own`] has logged an own proposal.
     fn log_input(&mut self, input: &CoreInput) {
-        if self.is_decided() {
+        let is_own =
+            matches!(input, CoreInput::Proposal(proposal) if proposal.signature == UNSIGNED);
+        if is_own || self.is_decided() || matches!(self.mode, Mode::Replay { .. }) {
             return;
         }
-        let own_mark = self.own_mark(input);
-        if let Mode::Replay { own: logged, .. } = &self.mode
-            && own_mark.is_none_or(|mark| logged.contains(&mark.point))
-        {
-            return;
-        }
-        let Some(bytes) = to_bytes(input) else {
-            return self.halt(Halt::Invariant("a logged input cannot be encoded"));
-        };
-        self.wal.append(match own_mark {
-            Some(mark) => Record::Own { mark, bytes },
-            None => Record::Input { height: self.height, bytes },
-        });
-    }
-
-    /// Returns the height, round, step and digest of a message that this node signed; `None` for
-    /// any other input.
-    pub(crate) fn own_mark(&self, input: &CoreInput) -> Option<SignMark> {
-        let key = self.key()?;
-        match input {
-            CoreInput::Vote(vote) if vote.address.0 == Some(key) => self.vote_mark(&vote.message),
-            CoreInput::Proposal(proposal) if proposal.address.0 == Some(key) => {
-                self.proposal_mark(&proposal.message)
-            }
-            _ => None,
+        match to_bytes(input) {
+            Some(bytes) => self.wal.append(Record::Input { height: self.height, bytes }),
+            None => self.halt(Halt::Invariant("a logged input cannot be encoded")),
         }
     }
 
-    fn vote_mark(&self, vote: &CoreVote) -> Option<SignMark> {
-        let vote = vote.to_ours()?;
-        let (point, digest) = (vote.point(), vote.signing_digest(&self.chain));
-        Some(SignMark { point, digest })
+    fn prepare_vote(&mut self, vote: CoreVote) -> Option<SignedVote> {
+        self.log_own(Signable::Vote(vote.to_ours()?))?;
+        Some(SignedMessage::new(vote, UNSIGNED))
     }
 
-    fn proposal_mark(&self, proposal: &CoreProposal) -> Option<SignMark> {
-        let proposal = proposal.to_ours()?;
-        let (point, digest) = (proposal.point(), proposal.signing_digest(&self.chain));
-        Some(SignMark { point, digest })
-    }
-
-    fn sign_vote(&mut self, vote: CoreVote) -> Option<SignedVote> {
-        let mark = self.vote_mark(&vote)?;
-        Some(SignedMessage::new(vote, self.sign(mark.point, mark.digest)?))
-    }
-
-    /// Chooses whether the block is inlined, and signs that choice with the proposal.
-    fn sign_proposal(&mut self, mut proposal: CoreProposal) -> Option<SignedProposal> {
+    /// Chooses whether the block is inlined. That choice is signed with the proposal.
+    fn prepare_proposal(&mut self, mut proposal: CoreProposal) -> Option<SignedProposal> {
         let block = self
             .blocks
             .get(self.height, proposal.value.0)
@@ -231,35 +202,24 @@ impl Host {
         if block.is_some_and(|block| block.len() <= INLINE_BLOCK_BYTES_MAX) {
             proposal.place = BodyPlace::Inline;
         }
-        let mark = self.proposal_mark(&proposal)?;
-        Some(SignedMessage::new(proposal, self.sign(mark.point, mark.digest)?))
+        self.log_own(Signable::Proposal(proposal.to_ours()?))?;
+        Some(SignedMessage::new(proposal, UNSIGNED))
     }
 
+    /// Own messages are sent when their signatures arrive. That leaves the proposal of another validator,
+    /// which the core passes on when it locks on it in a late round.
     fn publish(&mut self, message: SignedConsensusMsg<Ctx>) {
-        match message {
-            SignedConsensusMsg::Vote(vote) => self.broadcast_vote(&vote, Delivery::First),
-            SignedConsensusMsg::Proposal(proposal) => {
-                let Some(signed) = our_proposal(&proposal) else {
-                    return;
-                };
-                let block = match signed.message.body {
-                    BodyPlace::Separate => None,
-                    BodyPlace::Inline => self
-                        .blocks
-                        .get(self.height, signed.message.block)
-                        .and_then(|pending| pending.block.clone()),
-                };
-                self.queue_output(PendingOutput::Broadcast(
-                    Outgoing::Proposal(signed, block),
-                    Delivery::First,
-                ));
-            }
+        if let SignedConsensusMsg::Proposal(proposal) = message
+            && let Some(signed) = our_proposal(&proposal).filter(|it| it.signature != UNSIGNED)
+        {
+            let message = self.outgoing_proposal(signed);
+            self.queue_output(PendingOutput::Broadcast(message, Delivery::First));
         }
     }
 
     fn publish_liveness(&mut self, message: LivenessMsg<Ctx>) {
         let certificate = match message {
-            LivenessMsg::Vote(vote) => return self.broadcast_vote(&vote, Delivery::Again),
+            LivenessMsg::Vote(vote) => return self.repeat_vote(&vote),
             LivenessMsg::PolkaCertificate(polka) => polka_from_core(&polka).map(Certificate::Polka),
             LivenessMsg::SkipRoundCertificate(round) => {
                 round_from_core(&round).map(Certificate::Round)
@@ -268,9 +228,9 @@ impl Host {
         self.broadcast_certificate(certificate, Delivery::First);
     }
 
-    fn broadcast_vote(&mut self, vote: &SignedVote, delivery: Delivery) {
-        if let Some(signed) = our_vote(vote) {
-            self.queue_output(PendingOutput::Broadcast(Outgoing::Vote(signed), delivery));
+    fn repeat_vote(&mut self, vote: &SignedVote) {
+        if let Some(signed) = our_vote(vote).filter(|it| it.signature != UNSIGNED) {
+            self.queue_output(PendingOutput::Broadcast(Outgoing::Vote(signed), Delivery::Again));
         }
     }
 
@@ -309,8 +269,8 @@ impl Host {
         if let Some(reason) = self.find_foreign_signature(&certificate) {
             return self.halt(reason);
         }
-        // Our precommit may still be in the open log batch. The commit must wait for that batch.
-        self.wal.close_batch(&mut self.out);
+        // Peers may need our precommit, and the process may end with the commit, as for an upgrade.
+        self.request_signatures();
         self.decided.insert(self.height, certificate.clone());
         self.queue_output(PendingOutput::Commit(block, certificate));
     }

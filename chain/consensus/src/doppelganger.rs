@@ -113,7 +113,7 @@ impl Host {
 
     /// Whether this node's own voting power is a quorum.
     fn is_quorum_alone(&self) -> bool {
-        let set = self.set().zip(self.key());
+        let set = self.set().zip(self.key);
         set.is_some_and(|(set, key)| {
             let power = set.power_of(&key).unwrap_or(0);
             set.roster().set().is_quorum(power)
@@ -128,7 +128,7 @@ impl Host {
         // is silent, the node halts in either case, because a false alarm costs only downtime.
         // Once it signs, it skips those heights.
         let should_check = self.is_silent() || certificate.height >= self.signatures_known_from;
-        let key = self.key().filter(|_| should_check)?;
+        let key = self.key.filter(|_| should_check)?;
         let mut signers = certificate.signatures.iter().map(|part| part.signer);
         signers.find(|signer| *signer == key)?;
         let vote = certificate.vote(key);

@@ -8,7 +8,7 @@ use palisade_protocol::digest::BlockId;
 use palisade_protocol::evidence::Equivocation;
 use palisade_protocol::keys::PublicKey;
 use palisade_protocol::signed::Signed;
-use palisade_protocol::signing::{SignMark, SignPoint, SignRefused};
+use palisade_protocol::signing::{SignMark, SignPoint, SignRefused, Signable};
 use palisade_protocol::units::{Height, Round};
 use palisade_protocol::vote::{Certificate, CommitCertificate, Proposal, Vote};
 use thiserror::Error;
@@ -79,6 +79,9 @@ pub enum Effect {
         sign_mark: Option<SignMark>,
         seq: WalSeq,
     },
+    /// Have this vote or proposal signed, and answer with `Signed`. The log and the sign-state hold it
+    /// already. If the signer refuses or fails, do not answer: the machine continues, and asks again.
+    Sign(Signable),
     /// Append the block to the block log, apply it, then answer `Committed`.
     Commit {
         /// The log batch that the commit depends on. It is durable before this effect is emitted.

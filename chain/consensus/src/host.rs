@@ -1,4 +1,4 @@
-//! [`Host`]: all state of the consensus machine outside Malachite's core, such as the signer,
+//! [`Host`]: all state of the consensus machine outside Malachite's core, such as the watermark,
 //! timers, blocks and the write-ahead log queue.
 //!
 //! It is separate from the core's state so that the handlers in `core_effects` can change it while
@@ -7,9 +7,9 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use palisade_protocol::digest::{BlockId, ChainId, Digest};
-use palisade_protocol::keys::{PublicKey, Signature};
+use palisade_protocol::keys::PublicKey;
 use palisade_protocol::signed::Message as _;
-use palisade_protocol::signing::{LastSigned, SignMark, SignPoint};
+use palisade_protocol::signing::{LastSigned, SignPoint};
 use palisade_protocol::units::{Height, Round};
 use palisade_protocol::vote::CommitCertificate;
 
@@ -23,7 +23,7 @@ use crate::message_pool::{AddResult, MessagePool, PoolMessage};
 use crate::pending_blocks::PendingBlocks;
 use crate::replay::PostponedLog;
 use crate::schedule::ValidatorSchedule;
-use crate::signer::Signer;
+use crate::signing::Unsigned;
 use crate::sync::BlockSync;
 use crate::timers::{TimerKind, Timers, Timing};
 use crate::verifier::CachedVerifier;
@@ -41,8 +41,8 @@ pub(crate) enum DeferredWork {
 #[derive(Debug)]
 pub(crate) enum Mode {
     Replay {
-        /// Height, round and step of each message of this node in the log.
-        own: BTreeSet<SignPoint>,
+        /// The digest of each message of this node in the log.
+        own: BTreeMap<SignPoint, Digest>,
         /// The round for which the core requested a block. The request waits until replay ends.
         build: Option<Round>,
     },
@@ -52,10 +52,12 @@ pub(crate) enum Mode {
 #[derive(Debug)]
 pub(crate) struct Host {
     pub(crate) chain: ChainId,
-    pub(crate) signer: Option<Signer>,
-    /// Replaces `signer` when the next height starts.
-    pub(crate) next_signer: Option<Signer>,
-    /// The last-signed watermark: the highest height, round and step at which this node signed.
+    /// This node's consensus key; `None` for an observer.
+    pub(crate) key: Option<PublicKey>,
+    /// Replaces `key` when the next height starts.
+    pub(crate) next_key: Option<PublicKey>,
+    pub(crate) unsigned: BTreeMap<SignPoint, Unsigned>,
+    /// The last-signed watermark: the highest height, round and step at which this node may have signed.
     pub(crate) last_signed: LastSigned,
     /// From this height on, `last_signed` covers all signatures of this host. If the node started
     /// without a sign-state (the file that records the last signature), this is one above the
@@ -112,7 +114,7 @@ impl Host {
 
     /// Whether this node signs, and therefore logs, at the current height.
     pub(crate) fn logging(&self) -> Logging {
-        if self.signer.is_some() && !self.is_silent() { Logging::On } else { Logging::Off }
+        if self.key.is_some() && !self.is_silent() { Logging::On } else { Logging::Off }
     }
 
     pub(crate) fn is_decided(&self) -> bool {
@@ -136,31 +138,8 @@ impl Host {
         }
     }
 
-    /// This node's consensus key; `None` for an observer.
-    pub(crate) fn key(&self) -> Option<PublicKey> {
-        self.signer.as_ref().map(Signer::public)
-    }
-
     pub(crate) fn is_own(&self, key: &PublicKey) -> bool {
-        self.key().as_ref() == Some(key)
-    }
-
-    /// Signs a digest and raises the last-signed watermark. Halts the machine if the watermark forbids the
-    /// signature.
-    pub(crate) fn sign(&mut self, point: SignPoint, digest: Digest) -> Option<Signature> {
-        let mark = SignMark { point, digest };
-        if let Err(refused) = self.last_signed.advance(&mark) {
-            self.halt(refused.into());
-            return None;
-        }
-        let Some(signer) = &self.signer else {
-            self.halt(Halt::Invariant("an observer was asked to sign"));
-            return None;
-        };
-        let signature = signer.sign(&digest);
-        self.verifier.cache_valid(digest, signer.public(), signature);
-        self.wal.record_signature(mark);
-        Some(signature)
+        self.key.as_ref() == Some(key)
     }
 
     /// Verifies a certificate like [`CommitCertificate::verify`], but uses the signature cache.

@@ -6,14 +6,14 @@ use std::fmt;
 use std::sync::Arc;
 
 use palisade_protocol::digest::{BlockId, ChainId};
+use palisade_protocol::keys::PublicKey;
 use palisade_protocol::roster::Roster;
-use palisade_protocol::signed::Verified;
-use palisade_protocol::signing::LastSigned;
+use palisade_protocol::signed::{Signed, Verified};
+use palisade_protocol::signing::{LastSigned, Signable};
 use palisade_protocol::units::{Height, Round};
 use palisade_protocol::vote::{CommitCertificate, Proposal, RelayedCertificate, Vote};
 
 use crate::effect::WalSeq;
-use crate::signer::Signer;
 use crate::timers::{TimerId, Timing};
 use crate::wal::Record;
 
@@ -98,6 +98,8 @@ pub enum Input {
     /// The answer to `Wal`: all batches up to this one are durable, in the write-ahead log and in
     /// the sign-state (the file that records the last signature).
     Durable(WalSeq),
+    /// The answer to `Sign`. The driver has made the signature itself, or verified it.
+    Signed(Signed<Signable>),
     /// The block of this height is in the block log and applied.
     Committed {
         height: Height,
@@ -142,7 +144,7 @@ pub struct Boot {
     /// Timeouts and block intervals, from the chain's parameters.
     pub timing: Timing,
     /// The consensus key; `None` for an observer, which neither signs nor logs.
-    pub signer: Option<Signer>,
+    pub key: Option<PublicKey>,
     /// The last-signed watermark of the sign-state. If the log does not hold that message, the node
     /// signs nothing up to the end of its height.
     pub last_signed: Option<LastSigned>,

@@ -18,17 +18,17 @@
 //! Reading order: [`input`], [`effect`], [`machine`], then [`message_admission`] (used by the network),
 //! then the private parts: `context` (adapters to the core's types), `host` (state) and `core_effects`
 //! (handlers of the core's effects), `handle/` (one file per kind of input), `wal_queue`
-//! (durability), `block_interval`, `pending_blocks`, `message_pool`, `sync`.
+//! (durability), `signing`, `block_interval`, `pending_blocks`, `message_pool`, `sync`.
 //!
 //! Invariants:
-//! * a signed message is broadcast, and a block committed, only after the log batch that it depends on
+//! * a message is signed, and a block committed, only after the log batch that it depends on
 //!   is durable;
 //! * for each height, round and step one value is signed, across restarts;
 //! * every collection has a bound;
 //! * the same inputs give the same effects: the crate reads no clock, draws no randomness, and
 //!   iterates over no hash map.
 //!
-//! This crate does not validate blocks, send messages or write files; its driver does.
+//! This crate holds no secret key, and does not validate blocks, send messages or write files; its driver does.
 //!
 //! A branch on `InjectedFault` is a deliberate bug, which the simulator enables to test that its
 //! invariant checks detect it. No injected fault is ever active in a node.
@@ -50,7 +50,6 @@ pub mod effect;
 pub mod input;
 pub mod machine;
 pub mod message_admission;
-pub mod signer;
 pub mod sizes;
 pub mod timers;
 pub mod wal;
@@ -69,6 +68,7 @@ mod pending_blocks;
 mod replay;
 mod schedule;
 mod signature_cache;
+mod signing;
 mod sync;
 mod verifier;
 mod wal_queue;
@@ -77,6 +77,5 @@ pub use effect::{Delivery, Effect, Halt, Outgoing, WalSeq};
 pub use input::{BlockValidity, Boot, CertifiedBlock, Input, Load, Peer, ReceivedMessage};
 pub use machine::Machine;
 pub use message_admission::AdmissionWindow;
-pub use signer::Signer;
 pub use timers::{TimerId, TimerKind, Timing};
 pub use wal::Record;

@@ -22,6 +22,8 @@ pub(crate) const CORE_QUEUE_PER_HEIGHT: usize = EARLY_MESSAGES_PER_VALIDATOR * V
 pub(crate) const BLOCKS_PER_HEIGHT: usize = 8;
 /// Pending block ids that are kept per height, with or without the block's bytes.
 pub(crate) const BLOCK_IDS_PER_HEIGHT: usize = 64;
+/// Own messages that wait for their signatures: those of eight rounds.
+pub(crate) const UNSIGNED_MESSAGES_MAX: usize = 24;
 /// Verified signatures in the cache: those of ten rounds of a hundred validators.
 pub(crate) const CACHED_SIGNATURES: usize = 2_048;
 /// How far above the current height decided blocks are queued.

@@ -16,14 +16,12 @@ use crate::block_interval::BlockInterval;
 use crate::context::{
     CoreAddress, CoreError, CoreHeight, CoreInput, CoreSet, CoreState, Ctx, our_round,
 };
-use crate::effect::{Delivery, Effect, Halt, Outgoing};
+use crate::effect::{Effect, Halt};
 use crate::host::{DeferredWork, Host};
 use crate::input::{Boot, Input};
 use crate::limits::{CORE_QUEUE_HEIGHTS, CORE_QUEUE_PER_HEIGHT, POOL_HEIGHTS};
 use crate::message_admission::AdmissionWindow;
-use crate::message_pool::PoolMessage;
 use crate::replay::SigningStart;
-use crate::signer::Signer;
 use crate::timers::TimerKind;
 use crate::wal_queue::{Logging, PendingOutput};
 
@@ -36,7 +34,7 @@ pub struct Machine {
 /// Creates Malachite's core for the current height, which [`Machine::start_height`] then starts.
 fn new_core(host: &Host, set: CoreSet) -> CoreState {
     let params = Params {
-        address: CoreAddress(host.key()),
+        address: CoreAddress(host.key),
         threshold_params: ThresholdParams::default(),
         // With `ProposalOnly`, the core would treat every proposal as valid.
         value_payload: ValuePayload::ProposalAndParts,
@@ -88,15 +86,14 @@ impl Machine {
 
     /// Replaces the consensus key from the next height on. The last-signed watermark stays, so that the new
     /// key signs nothing at a height, round and step where the old one did.
-    pub fn replace_signer(&mut self, signer: Signer) {
-        self.host.next_signer = Some(signer);
+    pub fn replace_key(&mut self, key: PublicKey) {
+        self.host.next_key = Some(key);
     }
 
     /// The consensus key of the next height.
     #[must_use]
     pub fn next_key(&self) -> Option<PublicKey> {
-        let next = self.host.next_signer.as_ref();
-        next.map(Signer::public).or_else(|| self.host.key())
+        self.host.next_key.or(self.host.key)
     }
 
     /// Handles one input. After [`Effect::Halt`] or [`Effect::Fork`] it returns no more effects.
@@ -111,6 +108,7 @@ impl Machine {
             Input::Verdict { height, id, verdict } => self.on_verdict(height, id, verdict),
             Input::Timeout(id) => self.on_timeout(id),
             Input::Durable(seq) => self.host.wal.mark_durable(seq),
+            Input::Signed(signed) => self.on_signed(&signed),
             Input::Committed { height, roster } => self.on_committed(height, roster),
             Input::Status { peer, tip } => self.on_status(&peer, tip),
             Input::BlocksResponse { peer, from, blocks } => {
@@ -196,6 +194,9 @@ impl Machine {
                 break;
             }
         }
+        if !self.host.is_stopped {
+            self.host.request_signatures();
+        }
         self.release_outputs();
         std::mem::take(&mut self.host.out)
     }
@@ -208,8 +209,8 @@ impl Machine {
         };
         host.timers.next_epoch(&mut host.out);
         host.height = height;
-        if let Some(signer) = host.next_signer.take() {
-            host.signer = Some(signer);
+        if let Some(key) = host.next_key.take() {
+            host.key = Some(key);
             // A core's validator address (our key) is fixed, so a new key needs a new core. Queued
             // messages are the only state that the core keeps from one height to the next.
             let core = new_core(host, set.clone());
@@ -239,37 +240,21 @@ impl Machine {
         self.catch_up();
     }
 
-    /// Emits the queued broadcasts and commits whose log batch is durable.
+    /// Emits the queued effects whose log batch is durable.
     fn release_outputs(&mut self) {
         while !self.host.is_stopped
             && let Some((after, output)) = self.host.wal.next_durable_output()
         {
             let effect = match output {
+                PendingOutput::Sign(message) => Effect::Sign(message),
                 PendingOutput::Commit(block, certificate) => {
                     Effect::Commit { after, block, certificate }
                 }
                 PendingOutput::Broadcast(message, delivery) => {
-                    self.pool_own_message(&message, delivery);
                     Effect::Broadcast { after, message, delivery }
                 }
             };
             self.host.out.push(effect);
-        }
-    }
-
-    /// Adds a sent message to the message pool, so that peers can request it.
-    fn pool_own_message(&mut self, message: &Outgoing, delivery: Delivery) {
-        if delivery == Delivery::Again {
-            return;
-        }
-        match message {
-            Outgoing::Vote(vote) => {
-                self.host.add_to_pool(PoolMessage::Vote(vote.clone()));
-            }
-            Outgoing::Proposal(proposal, _) => {
-                self.host.add_to_pool(PoolMessage::Proposal(proposal.clone()));
-            }
-            Outgoing::Certificate(_) => {}
         }
     }
 }

@@ -9,28 +9,30 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use arc_malachitebft_core_types::{Round as CoreRound, Validity};
-use palisade_protocol::digest::BlockId;
+use palisade_protocol::digest::{BlockId, Digest};
 use palisade_protocol::fault_injection::InjectedFault;
 use palisade_protocol::keys::PublicKey;
-use palisade_protocol::signing::{LastSigned, SignPoint, Step};
+use palisade_protocol::signed::Signed;
+use palisade_protocol::signing::{LastSigned, SignPoint, Signable, Step};
 use palisade_protocol::units::{Height, Round};
 
 use crate::block_interval::BlockInterval;
 use crate::context::{CoreInput, CoreProposal, CoreVote, our_proposal, our_vote};
 use crate::core_record::from_bytes;
 use crate::doppelganger::DoppelgangerCheck;
-use crate::effect::{Effect, Halt};
+use crate::effect::{Delivery, Effect, Halt};
 use crate::host::{Host, Mode};
 use crate::input::{Boot, Load};
 use crate::machine::Machine;
 use crate::message_pool::{MessagePool, PoolMessage};
 use crate::pending_blocks::{BlockStatus, PendingBlocks, ProposalInfo};
 use crate::schedule::ValidatorSchedule;
+use crate::signing::UNSIGNED;
 use crate::sync::BlockSync;
 use crate::timers::Timers;
 use crate::verifier::CachedVerifier;
 use crate::wal::Record;
-use crate::wal_queue::{Logging, WalQueue};
+use crate::wal_queue::{Logging, PendingOutput, WalQueue};
 
 /// When the node starts to sign.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -45,8 +47,8 @@ pub(crate) enum SigningStart {
 pub(crate) struct PostponedLog {
     height: Height,
     records: Vec<Record>,
-    /// Height, round and step of each message of this node in `records`.
-    own: BTreeSet<SignPoint>,
+    /// The digest of each message of this node in `records`.
+    own: BTreeMap<SignPoint, Digest>,
 }
 
 /// Builds the machine from `boot`, and replays or postpones its log.
@@ -65,8 +67,9 @@ pub(crate) fn boot(boot: Boot, start: SigningStart) -> Result<(Machine, Vec<Effe
     let committed = LastSigned::end_of(boot.committed);
     let mut host = Host {
         chain: boot.chain,
-        signer: boot.signer,
-        next_signer: None,
+        key: boot.key,
+        next_key: None,
+        unsigned: BTreeMap::new(),
         last_signed: boot.last_signed.map_or(committed, |last| committed.max(last)),
         signatures_known_from: boot.last_signed.map_or(height.next(), |_| height),
         silent_through: Height::ZERO,
@@ -96,11 +99,11 @@ pub(crate) fn boot(boot: Boot, start: SigningStart) -> Result<(Machine, Vec<Effe
     let own = host.recover_last_signed(boot.last_signed.map(|last| last.point), &boot.log);
     let last = host.last_signed.point;
     host.silent_through = silent_through(last, height, &own);
-    if start == SigningStart::AfterDoppelgangerCheck && host.signer.is_some() {
+    if start == SigningStart::AfterDoppelgangerCheck && host.key.is_some() {
         host.doppelganger_check = Some(DoppelgangerCheck::new());
     }
     let mut log = boot.log;
-    if last.height > height && own.contains(&last) {
+    if last.height > height && own.contains_key(&last) {
         let mut records = std::mem::take(&mut log);
         records.retain(|record| record.height() == last.height);
         host.postponed_log = Some(PostponedLog { height: last.height, records, own });
@@ -122,8 +125,8 @@ pub(crate) fn boot(boot: Boot, start: SigningStart) -> Result<(Machine, Vec<Effe
 /// know on which block it is locked. A vote in a later round of that height could break agreement, so
 /// the node does not sign there. If that height is a later one and the log has the message,
 /// [`Host::take_postponed_log`] ends the silence there.
-fn silent_through(last: SignPoint, height: Height, own: &BTreeSet<SignPoint>) -> Height {
-    let is_logged = last.height == height && own.contains(&last);
+fn silent_through(last: SignPoint, height: Height, own: &BTreeMap<SignPoint, Digest>) -> Height {
+    let is_logged = last.height == height && own.contains_key(&last);
     if last.height < height || is_logged { Height::ZERO } else { last.height }
 }
 
@@ -149,7 +152,7 @@ impl Host {
         Some(log)
     }
 
-    /// Raises the watermark to the last message of this node in the log, and returns the points of
+    /// Raises the watermark to the last message of this node in the log, and returns the digests of
     /// all such messages.
     ///
     /// `stored` is the last point in the sign-state. It lags behind the log if the process ended
@@ -159,15 +162,15 @@ impl Host {
         &mut self,
         stored: Option<SignPoint>,
         log: &[Record],
-    ) -> BTreeSet<SignPoint> {
+    ) -> BTreeMap<SignPoint, Digest> {
         let marks = log.iter().filter_map(|record| match record {
             Record::Own { mark, .. } => Some(mark),
             _ => None,
         });
-        let mut own = BTreeSet::new();
+        let mut own = BTreeMap::new();
         for mark in marks {
             self.last_signed = self.last_signed.max((*mark).into());
-            own.insert(mark.point);
+            own.insert(mark.point, mark.digest);
             if stored.is_none_or(|stored| stored < mark.point) {
                 self.wal.record_signature(*mark);
             }
@@ -215,16 +218,16 @@ impl Machine {
         }
     }
 
-    /// Passes the logged inputs of the current height to the core, in order. The core compares each message
-    /// that it would sign with the one in the log, and does not sign it again.
+    /// Passes the logged inputs of the current height to the core, in order. Each message that the core
+    /// derives is compared with the one in the log.
     pub(crate) fn replay(&mut self, log: &[Record]) {
         let Some(LoggedHeight { inputs, blocks }) = self.read_log(log) else {
             return self.host.halt(Halt::Record);
         };
         self.start_height(self.host.height);
-        // Part of Malachite's restart sequence, although vote extensions are disabled.
-        self.core.record_recovered_own_precommit_extensions(&inputs);
-        self.core.index_wal_entries(&inputs);
+        // The core would count an indexed vote as soon as it derives it, which is earlier than before the restart.
+        self.core
+            .index_wal_entries(inputs.iter().filter(|it| matches!(it, CoreInput::Proposal(_))));
         let mut blocks = blocks.into_iter().peekable();
         for (index, input) in inputs.into_iter().enumerate() {
             while let Some((_, id, block)) = blocks.next_if(|(position, ..)| *position <= index) {
@@ -257,7 +260,7 @@ impl Machine {
                     if is_current {
                         // An earlier process may have built a block and ended before it proposed it.
                         // The core would treat two values of one proposer as equivocation.
-                        let is_superseded = own_value(&input, self.host.key())
+                        let is_superseded = own_value(&input, self.host.key)
                             .is_some_and(|(round, id)| built.get(&round) != Some(&id));
                         if !is_superseded {
                             logged.inputs.push(input);
@@ -278,7 +281,7 @@ impl Machine {
             if let Record::Input { height, bytes } = record
                 && *height == self.host.height
             {
-                built.extend(own_value(&from_bytes(*height, bytes)?, self.host.key()));
+                built.extend(own_value(&from_bytes(*height, bytes)?, self.host.key));
             }
         }
         Some(built)
@@ -294,11 +297,15 @@ impl Machine {
         }
     }
 
-    /// Adds a logged vote or proposal to the pool.
+    /// Adds a logged vote or proposal to the pool, if it is signed.
     fn restore_message(&mut self, input: &CoreInput) {
         let message = match input {
-            CoreInput::Vote(vote) => our_vote(vote).map(PoolMessage::Vote),
-            CoreInput::Proposal(proposal) => our_proposal(proposal).map(PoolMessage::Proposal),
+            CoreInput::Vote(vote) if vote.signature != UNSIGNED => {
+                our_vote(vote).map(PoolMessage::Vote)
+            }
+            CoreInput::Proposal(proposal) if proposal.signature != UNSIGNED => {
+                our_proposal(proposal).map(PoolMessage::Proposal)
+            }
             _ => None,
         };
         if let Some(message) = message {
@@ -306,13 +313,26 @@ impl Machine {
         }
     }
 
-    /// Restores the effects that a logged input had on the message pool and the pending blocks.
+    /// Restores the effects that a logged input had on the message pool, the pending blocks and the
+    /// messages that wait for a signature.
     fn restore_state(&mut self, input: &CoreInput) {
         self.restore_message(input);
         let height = self.host.height;
         match input {
+            CoreInput::Vote(vote) if vote.signature != UNSIGNED => {
+                let signed = our_vote(vote).map(|it| Signed {
+                    message: Signable::Vote(it.message),
+                    signature: it.signature,
+                });
+                if let Some(own) = signed.and_then(|signed| self.take_signed(&signed)) {
+                    self.host.queue_output(PendingOutput::Broadcast(own, Delivery::First));
+                }
+            }
             CoreInput::Proposal(proposal) => {
                 if let Some(ours) = proposal.message.to_ours() {
+                    if proposal.signature == UNSIGNED {
+                        self.host.await_signature(ours.point(), Signable::Proposal(ours));
+                    }
                     let (round, pol_round) = (ours.round, ours.pol_round);
                     let info = ProposalInfo { round, pol_round, proposer: ours.signer };
                     self.record_proposal(height, ours.block, info);
@@ -336,11 +356,12 @@ impl Machine {
     /// pending blocks.
     fn go_live(&mut self) {
         let mode = std::mem::replace(&mut self.host.mode, Mode::Live);
+        self.host.retry_signatures(self.round());
         let height = self.host.height;
         if let Mode::Replay { own, build: Some(round) } = mode {
             let point = SignPoint::new(height, round, Step::Propose);
             let is_needed =
-                !own.contains(&point) && round == self.round() && !self.host.is_decided();
+                !own.contains_key(&point) && round == self.round() && !self.host.is_decided();
             if is_needed {
                 self.host.out.push(Effect::Build { height, round });
             }

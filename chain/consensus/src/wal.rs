@@ -6,7 +6,7 @@
 //!             tags: 1 vote, 2 proposal, 3 timeout, 4 verdict, 5 polka
 //! Block:      header ‖ body
 //! ```
-//! The log holds received inputs, the messages that this node signed, and validated blocks. A
+//! The log holds received inputs, the messages of this node, and validated blocks. A
 //! verdict is the result of validating a block. Votes and proposals are stored in their wire format
 //! (`palisade_protocol::envelope`). The encoder is in `core_record.rs`.
 
@@ -25,7 +25,8 @@ pub enum Record {
         height: Height,
         bytes: Vec<u8>,
     },
-    /// A message that this node signed.
+    /// A message that this node is about to have signed, with zeros for its signature. A signed vote
+    /// follows as an `Input`.
     Own { mark: SignMark, bytes: Vec<u8> },
     /// A proposed block. It is logged before its verdict. Otherwise a cluster that loses power
     /// between precommit and commit would be locked on a block that no node has.

@@ -1,6 +1,6 @@
 //! Batches of write-ahead log records, and the outputs that wait until their batch is durable.
 //!
-//! A node must not broadcast a signed message or commit a block before the records that led to it
+//! A node must not have a message signed or commit a block before the records that led to it
 //! are on disk; otherwise it could contradict itself after a crash. The driver writes each batch
 //! and reports when the batch is durable.
 //!
@@ -12,7 +12,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use palisade_protocol::fault_injection::InjectedFault;
-use palisade_protocol::signing::SignMark;
+use palisade_protocol::signing::{SignMark, Signable};
 use palisade_protocol::vote::CommitCertificate;
 
 use crate::effect::{Delivery, Effect, Outgoing, WalSeq};
@@ -28,6 +28,7 @@ pub(crate) enum Logging {
 /// An effect that is held back until its batch is durable.
 #[derive(Debug)]
 pub(crate) enum PendingOutput {
+    Sign(Signable),
     Broadcast(Outgoing, Delivery),
     /// The encoded block and its certificate.
     Commit(Arc<[u8]>, CommitCertificate),
@@ -69,7 +70,7 @@ impl WalQueue {
         }
     }
 
-    /// Notes that this node signed a message. Only the highest mark of a batch is kept, because the
+    /// Notes that this node will sign a message. Only the highest mark of a batch is kept, because the
     /// sign-state (the stored last-signed watermark) needs no other.
     pub(crate) fn record_signature(&mut self, mark: SignMark) {
         if self.sign_mark.is_none_or(|last| last.point < mark.point) {
@@ -95,6 +96,10 @@ impl WalQueue {
     pub(crate) fn queue_output(&mut self, output: PendingOutput, out: &mut Vec<Effect>) {
         let seq = self.close_batch(out);
         self.outputs.push_back((seq, output));
+    }
+
+    pub(crate) const fn last_durable(&self) -> WalSeq {
+        self.last_durable
     }
 
     pub(crate) fn pending_outputs(&self) -> usize {

@@ -13,8 +13,8 @@ use palisade_consensus::{Machine, WalSeq};
 use palisade_protocol::digest::{BlockId, ChainId};
 use palisade_protocol::keys::PublicKey;
 use palisade_protocol::roster::Roster;
-use palisade_protocol::signing::{LastSigned, SignPoint};
-use palisade_protocol::units::Height;
+use palisade_protocol::signing::{Guard, LastSigned, SignPoint};
+use palisade_protocol::units::{Height, TimeMs};
 use palisade_protocol::vote::CommitCertificate;
 
 pub(crate) use journal::{CompletedSync, PendingSync};
@@ -84,6 +84,8 @@ pub(crate) struct Node<A> {
     pub(crate) durable: WalSeq,
     /// The watermark that is durable in the sign-state.
     pub(crate) last_signed: Option<LastSigned>,
+    /// The state of its remote signer, if it uses one.
+    pub(crate) guard: Guard,
     /// The encoded blocks that are durable in the block log, with their certificates.
     pub(crate) blocks: BTreeMap<Height, (Arc<[u8]>, Arc<CommitCertificate>)>,
     /// The validator set and proposer order of each height.
@@ -115,6 +117,7 @@ impl<A> Node<A> {
             pending_syncs: VecDeque::new(),
             durable: WalSeq(0),
             last_signed: None,
+            guard: Guard::new(Height::ZERO, TimeMs(0)),
             blocks: BTreeMap::new(),
             rosters: [(Height(1), first), (Height(2), second)].into(),
             stopped: None,

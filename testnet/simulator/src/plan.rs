@@ -168,6 +168,12 @@ impl Plan {
         self.roles.get(node).copied().unwrap_or(Role::Honest)
     }
 
+    /// Whether the node has a remote signer, as about half of the honest ones do in a run with faults.
+    pub(crate) fn has_remote_signer(&self, node: usize) -> bool {
+        let is_drawn = super::rng::mix(self.seed) >> (node % 64) & 1 == 1;
+        is_drawn && self.profile != Profile::Calm && !self.role(node).is_byzantine()
+    }
+
     pub(crate) fn member_of(&self, node: usize) -> usize {
         self.key_of.get(node).copied().unwrap_or(node)
     }

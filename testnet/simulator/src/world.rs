@@ -10,6 +10,7 @@ mod apps;
 mod deliver;
 mod faults;
 mod perform;
+mod signer;
 mod start;
 mod wire;
 

@@ -93,7 +93,7 @@ impl Machine {
         if height != self.host.height || round != self.round() || self.host.is_decided() {
             return;
         }
-        let Some(proposer) = self.host.key() else {
+        let Some(proposer) = self.host.key else {
             return;
         };
         if !is_block_with_id(&block, &id) {

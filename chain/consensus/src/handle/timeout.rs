@@ -19,6 +19,9 @@ impl Machine {
             | TimerKind::Prevote
             | TimerKind::Precommit
             | TimerKind::Rebroadcast => {
+                if id.kind == TimerKind::Rebroadcast {
+                    self.host.retry_signatures(id.round);
+                }
                 if let Some(timeout) = timeout_of(id.kind, id.round) {
                     self.feed(CoreInput::TimeoutElapsed(timeout));
                 }

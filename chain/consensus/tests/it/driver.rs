@@ -4,7 +4,7 @@
 //! * O1: all nodes commit the same block at a height.
 //! * O2: each commit certificate verifies against the validator set of its height.
 //! * O3: no key signs two values for one height, round and step, even across crashes.
-//! * W: nothing is sent or committed before its write-ahead log records are durable.
+//! * W: nothing is signed, sent or committed before its write-ahead log records are durable.
 //! * A1: each reported equivocation is provable and accuses a byzantine node.
 
 use std::sync::Arc;
@@ -12,7 +12,8 @@ use std::sync::Arc;
 use palisade_consensus::{BlockValidity, Delivery, Effect, Input, Outgoing, WalSeq};
 use palisade_protocol::block::{Block, Body, Header};
 use palisade_protocol::digest::{BlockId, sha256};
-use palisade_protocol::signed::Message;
+use palisade_protocol::signed::{Message, Signed};
+use palisade_protocol::signing::Signable;
 use palisade_protocol::units::{Height, Round, TimeMs};
 use palisade_protocol::vote::{CommitCertificate, VoteKind};
 
@@ -42,6 +43,7 @@ impl World {
                 let delay = 1 + self.draw(self.faults.disk_ms);
                 self.local(node, delay, Local::Durable(seq));
             }
+            Effect::Sign(message) => self.sign(node, message),
             Effect::Broadcast { after, message, delivery } => {
                 self.check_broadcast(node, after, &message, delivery);
                 self.repeated += u64::from(delivery == Delivery::Again);
@@ -78,6 +80,24 @@ impl World {
             Effect::Fork(commits) => self.nodes[node].fork = Some(*commits),
             Effect::Halt(reason) => self.nodes[node].halted = Some(reason),
         }
+    }
+
+    /// Signs as the node itself does, or as its remote signer if the key has one.
+    fn sign(&mut self, node: usize, message: Signable) {
+        let mark = message.mark(&chain()).unwrap();
+        let durable = self.nodes[node].last_signed.expect("W: no sign mark is durable");
+        assert!(durable.point >= mark.point, "W: signed above the sign mark");
+        let Some(delay) = (self.faults.signer_ms)(self.now, node) else { return };
+        let mut keys = std::iter::once(self.nodes[node].index).chain(0..200).map(secret);
+        let key = keys.find(|key| key.public() == message.signer()).unwrap();
+        let signed = Signed::sign(message, &key, &chain());
+        if let Some(guard) = self.guards.get_mut(&message.signer()) {
+            let Ok(admitted) = guard.admit(sha256(&[node as u8]), mark, TimeMs(self.now)) else {
+                return;
+            };
+            *guard = admitted.signed(signed.signature);
+        }
+        self.local(node, delay, Local::Input(Box::new(Input::Signed(signed))));
     }
 
     /// Checks W and O3 for a message that a node broadcasts. `after` is the log batch that it

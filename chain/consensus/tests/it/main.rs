@@ -20,6 +20,7 @@ mod manual_driver;
 mod messages;
 mod node;
 mod properties;
+mod remote_signers;
 mod set_change;
 mod sign_state_ahead;
 mod slow_peers;

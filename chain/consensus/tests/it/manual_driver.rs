@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use palisade_consensus::{BlockValidity, Effect, Input, Machine, ReceivedMessage};
 use palisade_protocol::digest::BlockId;
+use palisade_protocol::signed::Signed;
 use palisade_protocol::signing::LastSigned;
 use palisade_protocol::units::{Height, Round};
 use palisade_protocol::vote::{BodyPlace, VoteKind};
@@ -50,6 +51,9 @@ impl ManualDriver {
                     self.disk.log.extend(records);
                     self.disk.last_signed = last_signed.or(self.disk.last_signed);
                     self.step(Input::Durable(seq));
+                }
+                Effect::Sign(message) => {
+                    self.step(Input::Signed(Signed::sign(message, &secret(OWN), &chain())))
                 }
                 Effect::FetchBlock { id, .. } => self.fetched.push(id),
                 Effect::Validate { height, id, .. } => {

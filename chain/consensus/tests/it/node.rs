@@ -4,9 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use palisade_consensus::effect::ConflictingCommits;
-use palisade_consensus::{
-    Boot, CertifiedBlock, Effect, Halt, Machine, Record, Signer, Timing, WalSeq,
-};
+use palisade_consensus::{Boot, CertifiedBlock, Effect, Halt, Machine, Record, Timing, WalSeq};
 use palisade_protocol::digest::BlockId;
 use palisade_protocol::evidence::Equivocation;
 use palisade_protocol::signing::{LastSigned, SignMark};
@@ -78,7 +76,7 @@ impl Node {
             committed,
             rosters: heights.map(|h| (Height(h), roster(set, Height(h)))).collect(),
             timing: self.timing,
-            signer: (self.role == Role::Validator).then(|| Signer::new(secret(self.index))),
+            key: (self.role == Role::Validator).then(|| secret(self.index).public()),
             last_signed: self.last_signed,
             log: self.log.clone(),
             epoch: self.incarnation << 32,

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use palisade_consensus::Signer;
 use palisade_protocol::keys::PublicKey;
 use palisade_protocol::units::Height;
 use palisade_protocol::validators::{ValidatorEntry, ValidatorSet};
@@ -62,7 +61,7 @@ fn a_key_is_replaced_between_two_heights() {
     assert!(world.run_until(60_000, |w| w.tip(0) == ROTATED_AT.previous()));
     let machine = world.nodes[0].machine.as_mut().unwrap();
     assert_eq!(machine.height(), ROTATED_AT.previous());
-    machine.replace_signer(Signer::new(secret(NEW_KEY)));
+    machine.replace_key(secret(NEW_KEY).public());
     assert_eq!(machine.next_key(), Some(secret(NEW_KEY).public()));
     assert!(world.run_until(60_000, |w| (0..4).all(|n| w.tip(n) >= Height(20))));
     let heights = |key: PublicKey| -> BTreeSet<Height> {

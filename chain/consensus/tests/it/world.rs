@@ -22,7 +22,7 @@ use palisade_protocol::keys::{PublicKey, SecretKey};
 use palisade_protocol::params::Params;
 use palisade_protocol::roster::Roster;
 use palisade_protocol::signed::Signed;
-use palisade_protocol::signing::SignPoint;
+use palisade_protocol::signing::{Guard, SignPoint};
 use palisade_protocol::units::{Height, Round};
 use palisade_protocol::validators::{ValidatorEntry, ValidatorSet};
 use palisade_protocol::vote::{Certificate, CommitCertificate, RelayedCertificate};
@@ -78,6 +78,8 @@ pub(crate) struct Faults {
     pub(crate) set: fn(Height) -> ValidatorSet,
     /// Maximum time until a log batch is durable, in milliseconds.
     pub(crate) disk_ms: u64,
+    /// Time until a signature arrives; `None` while the signer is down.
+    pub(crate) signer_ms: fn(now: u64, node: usize) -> Option<u64>,
 }
 
 impl Default for Faults {
@@ -89,6 +91,7 @@ impl Default for Faults {
             drop_block_request: |_| false,
             set: |_| members(4),
             disk_ms: 8,
+            signer_ms: |_, _| Some(0),
         }
     }
 }
@@ -98,6 +101,8 @@ pub(crate) struct World {
     pub(crate) now: u64,
     pub(crate) nodes: Vec<Node>,
     pub(crate) faults: Faults,
+    /// The remote signers, by their keys.
+    pub(crate) guards: BTreeMap<PublicKey, Guard>,
     /// The block that was committed first at each height (invariant O1).
     pub(crate) ids: BTreeMap<Height, BlockId>,
     /// Running hash of all effects, for comparing runs.
@@ -175,6 +180,7 @@ impl World {
             now: 0,
             nodes: Vec::new(),
             faults,
+            guards: BTreeMap::new(),
             ids: BTreeMap::new(),
             trace: Digest::ZERO,
             not_allowed: 0,

@@ -50,6 +50,7 @@ pub(crate) fn describe(effect: &Effect) -> String {
             let mark = sign_mark.map(|mark| mark.point);
             format!("logs       #{} {} records, mark {mark:?}", seq.0, records.len())
         }
+        Effect::Sign(message) => format!("signs      {:?}", message.point()),
         Effect::Commit { certificate, .. } => {
             let (height, round) = (certificate.height, certificate.round);
             format!("commits    {height}/{round} {}", short_id(&certificate.block))

@@ -82,6 +82,7 @@ impl<A: App> World<A> {
                 }
                 self.start_idle_disk(node);
             }
+            Effect::Sign(message) => self.sign(node, message),
             Effect::Broadcast { after, message, delivery } => {
                 self.broadcast(node, after, &message, delivery);
             }
@@ -274,6 +275,7 @@ fn add_to_digest(trace: &mut Trace, effect: &Effect) {
         Effect::Build { height, round } => trace.update_digest(height.0 << 8 | u64::from(round.0)),
         Effect::RequestBlocks { from, .. } => trace.update_digest(from.0),
         Effect::Equivocation(pair) => trace.update_digest(pair.height().0 << 3),
+        Effect::Sign(_) => trace.update_digest(4),
         Effect::Fork(_) => trace.update_digest(2),
         Effect::Halt(_) => trace.update_digest(3),
     }

@@ -1,7 +1,7 @@
 //! Starts and stops simulated nodes. A start recovers the disk, replays the block log into the app,
 //! boots the consensus machine and announces the node's tip to its peers.
 
-use palisade_consensus::{Boot, Machine, Signer};
+use palisade_consensus::{Boot, Machine};
 use palisade_protocol::keys::SecretKey;
 use palisade_protocol::roster::Roster;
 use palisade_protocol::units::Height;
@@ -114,7 +114,7 @@ impl<A: App> World<A> {
             committed,
             rosters: rosters.map(|(height, roster)| (*height, roster.clone())).collect(),
             timing: self.timing,
-            signer: Some(Signer::new(secret)),
+            key: Some(secret.public()),
             last_signed: Some(recovered.last_signed),
             log: recovered.log.clone(),
             epoch: state.epoch,
@@ -138,7 +138,7 @@ impl<A: App> World<A> {
         if let Some(machine) = state.and_then(|state| state.machine.as_mut())
             && machine.next_key() != Some(secret.public())
         {
-            machine.replace_signer(Signer::new(secret));
+            machine.replace_key(secret.public());
         }
     }
 
