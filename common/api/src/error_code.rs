@@ -151,7 +151,8 @@ registry! {
         CheckReplaced "check.replaced" 503 CheckFailed "Another host has taken over this validator" "Stop this node once the new keys are in effect (palisade validator status). If you have not done this, the operator key is stolen.";
         CheckSandbox "check.sandbox" 503 CheckFailed "The sandbox is not available" "palisade doctor --sandbox";
         CheckSentries "check.sentries" 503 CheckFailed "This validator gets nothing from its sentries" "Run palisade status on each sentry. If they are healthy, compare net.sentries here with their addresses and their net.private_peer_ids; palisade net check.";
-        CheckSigning "check.signing" 503 CheckFailed "None of the last 20 blocks has this validator's signature" "If no other check of palisade status --why fails, the node signs again within 20 blocks; otherwise fix that check.";
+        CheckSigner "check.signer" 503 CheckFailed "The remote signer does not sign" "palisade signer status on the node's host names the cause and the remedy, and so does signer_failed in the node's log. The node keeps following the chain.";
+        CheckSigning "check.signing" 503 CheckFailed "This validator has not voted for 20 blocks" "If no other check of palisade status --why fails, the node signs again within 20 blocks; otherwise fix that check.";
         CheckStake "check.stake" 503 CheckFailed "The validator has too little stake to vote" "palisade validator bond AMOUNT";
         CheckSync "check.sync" 503 CheckFailed "The node is not in sync with the chain" "Wait; `palisade status --watch` shows the progress.";
         CheckTurns "check.turns" 503 CheckFailed "The validator misses its turns to propose a block" "Each miss delays the chain, and many lead to jail. Check that the clock is not ahead (timedatectl), then the load, the disk and the uplink: palisade doctor.";
@@ -218,6 +219,7 @@ registry! {
         KeyMoved "key.moved" 409 SignState "The key was exported and may be in use on another host" "To move the key back, export it on that host and import it here: palisade keys import --role consensus --keystore FILE.";
         KeyPassword "key.password" 403 Refused "The password is wrong" "Try again; nothing was changed.";
         KeyPasswordMissing "key.password_missing" 403 Refused "No password available" "Give --password-file FILE, set $CREDENTIALS_DIRECTORY, or run on a terminal.";
+        KeyRemote "key.remote" 409 Refused "The key is at a remote signer" "This file has only the public key. palisade signer status shows the signer, and palisade signer connect names it.";
         KeyRotating "key.rotating" 409 Refused "The last rotation of this key is not finished" "Keep the node running (palisade node run): it finishes the rotation, or gives it up if the chain has refused it. palisade validator status shows from which height the new key signs.";
         KeyUnknown "key.unknown" 404 NotFound "Unknown key" "palisade keys list shows the keys of this home; palisade keys new or palisade keys import adds one.";
         LockHeld "lock.held" 409 SignState "Another process uses this home" "Stop the process that the detail names, or query it with palisade status.";
@@ -249,6 +251,9 @@ registry! {
         SignStateMalformed "sign_state.malformed" 422 Refused "Malformed export of a consensus key" "Export it again on its former host: palisade keys export NAME --role consensus --to FILE.";
         SignStateMissing "sign_state.missing" 409 SignState "The consensus key has no sign-state" "For a key that has never signed: palisade sign-state init --floor 0. If the sign-state was lost, follow docs/operations/host-died.md.";
         SignStateOtherKey "sign_state.other_key" 409 SignState "The sign-state belongs to another consensus key" "palisade keys list and palisade sign-state show name the keys; nothing was changed.";
+        SignerRefused "signer.refused" 409 Refused "The signer refuses" "Run palisade-signer check on its host, and read its log.";
+        SignerToken "signer.token" 503 Unavailable "The signer cannot use its PKCS#11 token" "Check that the device is connected, and [pkcs11] in signer.toml. palisade-signer check tries it.";
+        SignerUnreachable "signer.unreachable" 503 Unavailable "The signer cannot be reached" "Check that palisade-signer runs, and that the firewalls let the node reach its port. palisade signer status tries again.";
         StakingAlreadyActive "staking.already_active" 422 Rejected "All stake is already active" "Nothing to do: the node activates new stake by itself. `palisade status --why` shows what it waits for.";
         StakingAlreadyOperator "staking.already_operator" 422 Rejected "This account operates a validator already" "palisade validator takeover moves it to this host; palisade validator bond AMOUNT adds to its stake.";
         StakingBadCommission "staking.bad_commission" 422 Rejected "The commission is too high" "palisade validator commission takes 0 to 100 percent.";

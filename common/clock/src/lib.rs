@@ -10,6 +10,7 @@
 
 mod monotonic;
 mod time_of_day;
+pub mod timestamp;
 
 pub use self::monotonic::{Deadline, Stopwatch, now, poll};
 pub use self::time_of_day::{OFFSET_FILE_VARIABLE, file_time, steady_wall, unix_seconds, wall};

@@ -6,7 +6,7 @@
 
 use aes::cipher::{KeyIvInit as _, StreamCipher as _};
 use palisade_api::{ErrorCode, Problem};
-use palisade_protocol::keys::SecretKey;
+use palisade_protocol::keys::{PublicKey, SecretKey};
 use serde::{Deserialize, Serialize};
 use sha3::{Digest as _, Keccak256};
 use zeroize::Zeroizing;
@@ -22,9 +22,9 @@ pub const KEY_FILE_BYTES_MAX: u64 = 16 << 10;
 /// The JSON content of a key file.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Keystore {
-    /// ethers.js writes `Crypto`.
-    #[serde(alias = "Crypto")]
-    crypto: Crypto,
+    /// `None` for a consensus key that is at a remote signer. ethers.js writes `Crypto`.
+    #[serde(alias = "Crypto", skip_serializing_if = "Option::is_none")]
+    crypto: Option<Crypto>,
     id: String,
     version: u32,
     /// Our own metadata, which other tools ignore.
@@ -45,6 +45,18 @@ pub struct KeyLabel {
     pub dev: bool,
     /// The key was moved to another host and must not sign here any more.
     pub moved: bool,
+}
+
+impl KeyLabel {
+    /// The label of a key that is created or imported now.
+    pub fn new(role: KeyRole, key: &SecretKey) -> Self {
+        Self::of_public(role, role.public_text(key))
+    }
+
+    fn of_public(role: KeyRole, public_key: String) -> Self {
+        let created = palisade_clock::timestamp::rfc3339(palisade_clock::unix_seconds());
+        Self { role, public_key, created, dev: false, moved: false }
+    }
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -93,17 +105,27 @@ impl Keystore {
         apply_keystream(&derived, &iv, &mut ciphertext);
         let mac = mac(&derived, &ciphertext);
         Ok(Self {
-            crypto: Crypto {
+            crypto: Some(Crypto {
                 cipher: "aes-128-ctr".to_owned(),
                 cipherparams: CipherParams { iv: hex::encode(iv) },
                 ciphertext: hex::encode(ciphertext),
                 kdf,
                 mac: hex::encode(mac),
-            },
+            }),
             id: uuid(random()?),
             version: 3,
             palisade: Some(label),
         })
+    }
+
+    /// The file that stands for a consensus key at a remote signer. It has only a label.
+    pub fn remote(key: &PublicKey) -> Result<Self, Problem> {
+        let label = KeyLabel::of_public(KeyRole::Consensus, key.to_string());
+        Ok(Self { crypto: None, id: uuid(random()?), version: 3, palisade: Some(label) })
+    }
+
+    pub const fn is_remote(&self) -> bool {
+        self.crypto.is_none()
     }
 
     /// The same key with another label.
@@ -118,7 +140,10 @@ impl Keystore {
         }
         let store: Self = serde_json::from_slice(bytes)
             .map_err(|error| malformed(&format!("not a version 3 key file: {error}")))?;
-        if store.version != 3 || store.crypto.cipher != "aes-128-ctr" {
+        let is_consensus = store.palisade.as_ref().is_some_and(|it| it.role == KeyRole::Consensus);
+        if store.version != 3
+            || !store.crypto.as_ref().map_or(is_consensus, |it| it.cipher == "aes-128-ctr")
+        {
             return Err(malformed("only version 3 with aes-128-ctr is supported"));
         }
         Ok(store)
@@ -126,16 +151,19 @@ impl Keystore {
 
     /// Decrypts the key. A label that names another public key is refused.
     pub fn decrypt(&self, password: &[u8]) -> Result<SecretKey, Problem> {
+        let crypto = self.crypto.as_ref().ok_or_else(|| {
+            Problem::new(ErrorCode::KeyRemote, "this host does not have the consensus key")
+        })?;
         // Holds the ciphertext until the MAC is verified, and is then decrypted in place.
         let mut secret = Zeroizing::new([0_u8; 32]);
-        hex::decode_to_slice(&self.crypto.ciphertext, secret.as_mut())
+        hex::decode_to_slice(&crypto.ciphertext, secret.as_mut())
             .map_err(|_| malformed("the ciphertext is not 32 bytes"))?;
         let mut iv = [0; 16];
-        hex::decode_to_slice(&self.crypto.cipherparams.iv, &mut iv)
+        hex::decode_to_slice(&crypto.cipherparams.iv, &mut iv)
             .map_err(|_| malformed("the iv is not 16 bytes"))?;
-        let derived = self.crypto.kdf.derive(password)?;
+        let derived = crypto.kdf.derive(password)?;
         let expected =
-            hex::decode(&self.crypto.mac).map_err(|_| malformed("the mac is not hexadecimal"))?;
+            hex::decode(&crypto.mac).map_err(|_| malformed("the mac is not hexadecimal"))?;
         if !constant_time_eq(&mac(&derived, secret.as_ref()), &expected) {
             return Err(Problem::new(ErrorCode::KeyPassword, "the MAC does not match"));
         }

@@ -11,7 +11,7 @@ use crate::tree::{Violation, folder, root, violation};
 const PREFIX: &str = "palisade-";
 
 /// Each crate, and the workspace crates that it may depend on.
-const ALLOWED: [(&str, &str); 31] = [
+const ALLOWED: [(&str, &str); 33] = [
     ("primitives", ""),
     ("proof", "primitives"),
     ("protocol", "primitives"),
@@ -27,10 +27,12 @@ const ALLOWED: [(&str, &str); 31] = [
     ("net", "protocol fs clock metrics"),
     ("storage", "protocol fs clock"),
     ("runner", "protocol onnx model-files"),
-    ("actors", "protocol ledger consensus net storage sandbox clock metrics"),
+    ("actors", "protocol ledger consensus net storage sandbox clock metrics api signer-link"),
+    ("signer-link", "protocol clock metrics api keystore"),
+    ("signer", "protocol clock metrics api keystore signer-link"),
     ("pool", "protocol fs clock metrics storage actors api keystore"),
     ("api", "protocol"),
-    ("keystore", "protocol fs api"),
+    ("keystore", "protocol fs clock api"),
     ("sdk", "protocol proof fs clock ledger model-files api keystore"),
     ("constraint", "proof"),
     ("text", "api constraint"),
@@ -38,7 +40,7 @@ const ALLOWED: [(&str, &str); 31] = [
     ("gateway", "protocol proof clock runner metrics api keystore sdk text constraint models"),
     (
         "node",
-        "protocol ledger consensus net storage sandbox onnx-format runner actors pool clock metrics api keystore",
+        "protocol ledger consensus net storage sandbox onnx-format runner actors pool clock metrics api keystore signer-link",
     ),
     (
         "testnet",
@@ -46,7 +48,7 @@ const ALLOWED: [(&str, &str); 31] = [
     ),
     (
         "cli",
-        "protocol proof fs clock ledger net storage sandbox runner actors pool api keystore sdk text models node testnet",
+        "protocol proof fs clock ledger net storage sandbox runner actors pool api keystore sdk text models signer-link node testnet",
     ),
     ("fixtures", "protocol proof clock ledger storage sandbox actors api keystore sdk testnet"),
     ("onnx-fixtures", "onnx onnx-format"),

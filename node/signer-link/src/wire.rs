@@ -1,0 +1,126 @@
+//! The messages between node and signer. The node sends one request, and waits for its response.
+//!
+//! A frame is a length (`u16`, big-endian) and the canonical encoding of a message.
+
+use bincode::{Decode, Encode};
+use palisade_api::{ErrorCode, Problem};
+use palisade_protocol::codec::{Canonical, CodecError, decode_within, encode};
+use palisade_protocol::digest::ChainId;
+use palisade_protocol::keys::{PublicKey, Signature};
+use palisade_protocol::signing::Signable;
+use palisade_protocol::units::Height;
+
+/// Names this version of the messages in the TLS handshake.
+pub(crate) const ALPN: &[u8] = b"palisade-signer/1";
+const FRAME_BYTES_MAX: usize = u16::MAX as usize;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+pub enum Request {
+    Status,
+    /// The signer refuses any chain but its own.
+    Sign(ChainId, Signable),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub enum Response {
+    Status(Status),
+    Signed(Signature),
+    /// The connection stays open.
+    Refused {
+        reason: String,
+        remedy: String,
+    },
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct Status {
+    /// `None` while a chain is being founded. The signer then gives only proofs of possession.
+    pub chain: Option<ChainId>,
+    pub keys: Vec<PublicKey>,
+    /// Nothing was signed above this height.
+    pub height: Height,
+}
+
+impl Canonical for Request {
+    const BYTES_MAX: usize = 256;
+}
+
+impl Canonical for Response {
+    const BYTES_MAX: usize = FRAME_BYTES_MAX;
+}
+
+/// The refusal of a signer that serves another chain than its node, or none yet.
+pub fn other_chain(served: Option<ChainId>, wanted: ChainId) -> Problem {
+    let served = served.map_or_else(|| "no chain yet".to_owned(), |chain| format!("chain {chain}"));
+    Problem::new(ErrorCode::SignerRefused, format!("it serves {served}, and the node asks for {wanted}")).hint(
+        "Set chain in its signer.toml to the hash of the genesis, and restart the signer. While you found a chain, leave it out.",
+    )
+}
+
+/// The refusal of a signer that lacks a key.
+pub fn unknown_key(key: &PublicKey) -> Problem {
+    Problem::new(ErrorCode::KeyUnknown, format!("the signer has no key {key}")).hint(
+        "palisade-signer keys list shows its keys. To replace a lost one, create another, and run palisade validator rotate --role consensus.",
+    )
+}
+
+/// Encodes a message with its length. One that is too long becomes an empty frame, which never decodes.
+pub fn frame(message: &impl Canonical) -> Vec<u8> {
+    let bytes = encode(message);
+    let length = u16::try_from(bytes.len()).unwrap_or(0);
+    [&length.to_be_bytes(), &bytes[..length.into()]].concat()
+}
+
+/// Decodes what follows the length of a frame.
+///
+/// # Errors
+/// If the bytes are too long for a `T`, or are not its canonical encoding.
+pub fn decode<T: Canonical>(bytes: &[u8]) -> Result<T, CodecError> {
+    decode_within::<T, FRAME_BYTES_MAX>(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use palisade_protocol::digest::Digest;
+    use palisade_protocol::keys::SecretKey;
+    use palisade_protocol::units::Round;
+    use palisade_protocol::vote::{Vote, VoteKind};
+
+    use super::*;
+
+    /// Node and signer are upgraded separately, so other bytes need another `ALPN`.
+    #[test]
+    fn frames_keep_their_bytes() {
+        let (signer, chain) =
+            (SecretKey::from_bytes(&[1; 32]).unwrap().public(), ChainId(Digest([0xcc; 32])));
+        let vote = Vote {
+            kind: VoteKind::Precommit,
+            height: Height(7),
+            round: Round(2),
+            block: None,
+            signer,
+        };
+        let status = Status { chain: Some(chain), keys: vec![signer], height: Height(7) };
+        let refused = Response::Refused { reason: "a".into(), remedy: "b".into() };
+        for (bytes, expected) in [
+            (frame(&Request::Status), "0004 00000000".to_owned()),
+            (
+                frame(&Request::Sign(chain, Signable::Vote(vote))),
+                format!(
+                    "005a 00000001 {chain} 00000000 00000001 0000000000000007 00000002 00 {signer}"
+                ),
+            ),
+            (
+                frame(&Response::Status(status)),
+                format!("0056 00000000 01 {chain} 0000000000000001 {signer} 0000000000000007"),
+            ),
+            (
+                frame(&Response::Signed(Signature([0x55; 64]))),
+                format!("0044 00000001 {:5<128}", ""),
+            ),
+            (frame(&refused), "0016 00000002 0000000000000001 61 0000000000000001 62".to_owned()),
+        ] {
+            assert_eq!(hex::encode(bytes), expected.replace(' ', ""));
+        }
+    }
+}
