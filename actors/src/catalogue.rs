@@ -13,7 +13,8 @@ use palisade_protocol::attestation::{Answer, Trace};
 use palisade_protocol::digest::{Digest, EvidenceId, JobId, TxId};
 use palisade_protocol::events::Event;
 use palisade_protocol::job::DeclineReason;
-use palisade_protocol::signed::Verified;
+use palisade_protocol::signed::{Signed, Verified};
+use palisade_protocol::signing::Signable;
 use palisade_protocol::tx::Tx;
 use palisade_protocol::units::{Height, Round};
 use palisade_sandbox::SharedFile;
@@ -87,6 +88,9 @@ messages! {
         /// Whether the chain has work to do, which decides how long the next block interval is.
         /// mempool -> consensus; Vital
         Vital Load(Load),
+        /// If it is dropped, the machine asks again.
+        /// signer -> consensus; Shed
+        Shed Signed(Box<Signed<Signable>>),
         /// `exit` is the exit code, if the failure ends the process.
         /// storage -> consensus; Vital
         Vital WalDurable { seq: WalSeq, outcome: Result<(), String>, exit: Option<u8> },

@@ -57,6 +57,11 @@ impl SeenVotes {
         self.lock().newest.get(key).map(|newest| newest.height)
     }
 
+    /// Whether a key that matches `is_voter` has voted at this height or a later one.
+    pub fn has_voted_since(&self, height: Height, is_voter: impl Fn(&PublicKey) -> bool) -> bool {
+        self.lock().newest.iter().any(|(key, newest)| newest.height >= height && is_voter(key))
+    }
+
     /// Time since any validator has cast a new vote, or since the node started. Rounds that fail have
     /// votes too, so this grows only while too few validators take part.
     #[must_use]

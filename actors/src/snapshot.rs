@@ -9,12 +9,10 @@ use std::sync::Arc;
 use palisade_ledger::State;
 use palisade_protocol::block::Header;
 use palisade_protocol::digest::{BlockId, ValidatorId};
-use palisade_protocol::keys::{PublicKey, SecretKey};
-use palisade_protocol::tx::Heartbeat;
+use palisade_protocol::keys::PublicKey;
 use palisade_protocol::units::Height;
 use palisade_protocol::validators::ValidatorSet;
 use palisade_protocol::vote::CommitCertificate;
-use palisade_protocol::vrf::VrfSecretKey;
 
 /// The chain after a committed block, in memory. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -57,24 +55,6 @@ impl ChainSnapshot {
     #[must_use]
     pub fn session_holder(&self, key: &PublicKey) -> Option<ValidatorId> {
         self.state.session_holder(key)
-    }
-
-    /// Signs a heartbeat over the last block: the proof that the validator's node is online and has
-    /// its keys. Returns `None` if no validator has registered the consensus key, or if there is no
-    /// `header`: before the first block, or until the next one if the block log has lost the last.
-    #[must_use]
-    pub fn heartbeat(
-        &self,
-        consensus: &SecretKey,
-        session: &SecretKey,
-        vrf: &VrfSecretKey,
-    ) -> Option<Heartbeat> {
-        let validator = self.state.key_holder(&consensus.public())?;
-        // Only the header's presence matters: a heartbeat signs the block's height and id.
-        self.header.as_ref()?;
-        let block = (self.height, self.block);
-        let chain = self.state.chain_id();
-        Some(Heartbeat::sign(&chain, &validator, block, consensus, session, vrf))
     }
 
     /// Returns the validator set of the next height. It is fixed in advance, so the result is empty

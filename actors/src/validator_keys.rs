@@ -1,4 +1,4 @@
-//! The validator's secret keys on this host, shared by the actors that sign.
+//! The validator's keys, shared by the actors that sign.
 //!
 //! A validator has a consensus key, a session key and a VRF key. During a key rotation the host
 //! holds the old and the new key of a role, and the state of the chain determines which of them
@@ -7,14 +7,16 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use palisade_consensus::{Machine, Signer};
+use palisade_consensus::Machine;
 use palisade_ledger::staking::Validator;
 use palisade_ledger::{BuilderKeys, State};
 use palisade_protocol::digest::ValidatorId;
-use palisade_protocol::keys::{KeyError, PublicKey, SecretKey};
+use palisade_protocol::keys::{PublicKey, SecretKey, Signature};
+use palisade_protocol::signing::Signable;
 use palisade_protocol::tx::Heartbeat;
 use palisade_protocol::units::Height;
 use palisade_protocol::vrf::{VrfPublicKey, VrfSecretKey};
+use palisade_signer_link::ConsensusKey;
 
 use crate::byzantine::{ByzantineContext, ByzantineSender};
 use crate::snapshot::ChainSnapshot;
@@ -23,18 +25,18 @@ use crate::snapshot::ChainSnapshot;
 /// state.
 const RETIRED_KEY_BLOCKS: u64 = 64;
 
-/// The validator's private keys that are on this host.
+/// The validator's keys that this host can use.
 #[derive(Debug, Default)]
 pub struct NodeKeys {
     /// Signs proposals and votes; `None` on a non-validator.
-    pub consensus: Option<SecretKey>,
+    pub consensus: Option<ConsensusKey>,
     /// Signs blocks, validator transactions and peer proofs; `None` on a non-validator.
     pub session: Option<SecretKey>,
     /// Proves the validator's part of the random beacon; `None` on a non-validator.
     pub vrf: Option<VrfSecretKey>,
-    /// New consensus and session keys of an unfinished rotation. The chain may already use them.
-    pub next: Vec<SecretKey>,
-    /// The VRF key of an unfinished rotation.
+    /// The `next_*` keys are those of an unfinished rotation. The chain may already use them.
+    pub next_consensus: Option<ConsensusKey>,
+    pub next_session: Option<SecretKey>,
     pub next_vrf: Option<VrfSecretKey>,
 }
 
@@ -54,13 +56,12 @@ impl Builder {
 
 #[derive(Debug, Default)]
 struct SecretKeys {
-    /// Consensus and session keys.
-    signing: BTreeMap<PublicKey, Arc<SecretKey>>,
+    consensus: BTreeMap<PublicKey, ConsensusKey>,
+    session: BTreeMap<PublicKey, Arc<SecretKey>>,
     vrf: BTreeMap<VrfPublicKey, Arc<VrfSecretKey>>,
 }
 
-/// The keys of [`NodeKeys`], shared by the actors. The consensus machine has its own copy of the consensus
-/// key.
+/// The keys of [`NodeKeys`], shared by the actors.
 #[derive(Clone, Debug)]
 pub(crate) struct ValidatorKeys {
     /// The consensus key with which the node started. It identifies the validator in the ledger
@@ -84,7 +85,10 @@ impl ValidatorKeys {
         ByzantineContext {
             chain: state.chain_id(),
             validator: self.validator(state),
-            consensus_key: self.consensus(state),
+            consensus_key: match self.consensus(state) {
+                Some(ConsensusKey::Local(key)) => Some(key),
+                _ => None,
+            },
             session_key: self.session(state),
             vrf_key: self.vrf(state),
             sender,
@@ -92,24 +96,27 @@ impl ValidatorKeys {
     }
 
     pub(crate) fn new(keys: NodeKeys) -> Self {
-        let public = |key: &Option<SecretKey>| key.as_ref().map(SecretKey::public);
-        let (consensus, session) = (public(&keys.consensus), public(&keys.session));
         let shared = Self {
-            consensus,
-            session,
+            consensus: keys.consensus.as_ref().map(ConsensusKey::public),
+            session: keys.session.as_ref().map(SecretKey::public),
             vrf: keys.vrf.as_ref().map(VrfSecretKey::public),
             secrets: Arc::default(),
         };
-        shared.add(keys.consensus.into_iter().chain(keys.session));
-        shared.add(keys.next);
+        shared.add_consensus(keys.consensus.into_iter().chain(keys.next_consensus));
+        shared.add_session(keys.session.into_iter().chain(keys.next_session));
         shared.add_vrf(keys.vrf.into_iter().chain(keys.next_vrf));
         shared
     }
 
-    /// Adds consensus or session keys of a rotation.
-    pub(crate) fn add(&self, keys: impl IntoIterator<Item = SecretKey>) {
+    /// Adds consensus keys of a rotation.
+    pub(crate) fn add_consensus(&self, keys: impl IntoIterator<Item = ConsensusKey>) {
+        self.secrets_mut().consensus.extend(keys.into_iter().map(|key| (key.public(), key)));
+    }
+
+    /// Adds session keys of a rotation.
+    pub(crate) fn add_session(&self, keys: impl IntoIterator<Item = SecretKey>) {
         let keys = keys.into_iter().map(|key| (key.public(), Arc::new(key)));
-        self.secrets_mut().signing.extend(keys);
+        self.secrets_mut().session.extend(keys);
     }
 
     /// Adds VRF keys of a rotation.
@@ -130,10 +137,12 @@ impl ValidatorKeys {
         let needed: Vec<_> = std::iter::once(&oldest).chain(later).collect();
         let mut secrets = self.secrets_mut();
         // A key that is not registered waits for the transaction of its rotation.
-        secrets.signing.retain(|key, _| {
+        let is_needed = |key: &PublicKey| {
             state.key_holder(key).is_none()
                 || needed.iter().any(|keys| keys.consensus_pk == *key || keys.session_pk == *key)
-        });
+        };
+        secrets.consensus.retain(|key, _| is_needed(key));
+        secrets.session.retain(|key, _| is_needed(key));
         secrets.vrf.retain(|key, _| {
             !state.is_vrf_key_taken(key) || needed.iter().any(|keys| keys.vrf_pk == *key)
         });
@@ -147,8 +156,12 @@ impl ValidatorKeys {
         self.secrets.write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn secret(&self, public: &PublicKey) -> Option<Arc<SecretKey>> {
-        self.secrets().signing.get(public).cloned()
+    pub(crate) fn find_consensus(&self, public: &PublicKey) -> Option<ConsensusKey> {
+        self.secrets().consensus.get(public).cloned()
+    }
+
+    fn find_session(&self, public: &PublicKey) -> Option<Arc<SecretKey>> {
+        self.secrets().session.get(public).cloned()
     }
 
     /// The validator that has registered this host's consensus key.
@@ -166,15 +179,15 @@ impl ValidatorKeys {
     /// Whether this host lacks the newest consensus key of its validator.
     pub(crate) fn is_replaced(&self, state: &State) -> bool {
         let newest = self.validator(state).and_then(|id| state.keys_at(&id, Height::MAX));
-        newest.is_some_and(|keys| self.secret(&keys.consensus_pk).is_none())
+        newest.is_some_and(|keys| self.find_consensus(&keys.consensus_pk).is_none())
     }
 
     /// Like [`Self::validator`], but returns `None` unless this host has the consensus and session
     /// keys of the next height. A copy of the host that missed a rotation must not serve seats.
     pub(crate) fn serving_validator(&self, state: &State) -> Option<ValidatorId> {
         let row = self.record(state)?;
-        self.secret(&row.consensus_pk)?;
-        self.secret(&row.session_pk)?;
+        self.find_consensus(&row.consensus_pk)?;
+        self.find_session(&row.session_pk)?;
         self.validator(state)
     }
 
@@ -185,15 +198,15 @@ impl ValidatorKeys {
 
     /// Returns the consensus key of the next height, or the startup key if the validator is not
     /// registered. Returns `None` if this host lacks the key, as after a rotation on another host.
-    pub(crate) fn consensus(&self, state: &State) -> Option<Arc<SecretKey>> {
+    pub(crate) fn consensus(&self, state: &State) -> Option<ConsensusKey> {
         let registered = self.record(state).map(|row| row.consensus_pk);
-        self.secret(&registered.or(self.consensus)?)
+        self.find_consensus(&registered.or(self.consensus)?)
     }
 
     /// Returns the session key of the next height, by the rule of [`Self::consensus`].
     pub(crate) fn session(&self, state: &State) -> Option<Arc<SecretKey>> {
         let registered = self.record(state).map(|row| row.session_pk);
-        self.secret(&registered.or(self.session)?)
+        self.find_session(&registered.or(self.session)?)
     }
 
     /// Returns the VRF key of the next height, by the rule of [`Self::consensus`].
@@ -203,30 +216,27 @@ impl ValidatorKeys {
         self.secrets().vrf.get(&public).cloned()
     }
 
-    /// A copy of the consensus key of the next height for the consensus machine.
-    pub(crate) fn signer(&self, state: &State) -> Result<Option<Signer>, KeyError> {
-        let key = self.consensus(state);
-        let copy = key.map(|key| SecretKey::from_bytes(&key.expose()));
-        Ok(copy.transpose()?.map(Signer::new))
-    }
-
     /// Gives the consensus machine the key of the next height if a rotation has replaced the current one.
     /// `state` is the ledger state after the last decided height. If this host lacks the new key,
     /// the machine keeps the old one. That key is no longer in the validator set, so the node only
     /// follows the chain.
     pub(crate) fn update_signer(&self, machine: &mut Machine, state: &State) {
         let next = self.consensus(state).map(|key| key.public());
-        if next.is_none() || next == machine.next_key() {
-            return;
+        if let Some(key) = next.filter(|_| next != machine.next_key()) {
+            tracing::info!(%key, tip = %state.height(), "consensus_key_replaced");
+            machine.replace_key(key);
         }
-        match self.signer(state) {
-            Ok(Some(signer)) => {
-                tracing::info!(key = %signer.public(), tip = %state.height(), "consensus_key_replaced");
-                machine.replace_signer(signer);
-            }
-            Ok(None) => {}
-            Err(error) => tracing::error!(%error, "consensus_key_not_copied"),
-        }
+    }
+
+    /// The keys for a registration or a takeover. A node that replaces another at a remote signer has the
+    /// registered consensus key, but session and VRF keys of its own.
+    pub(crate) fn to_register(
+        &self,
+        state: &State,
+    ) -> Option<(ConsensusKey, Arc<SecretKey>, Arc<VrfSecretKey>)> {
+        let session = self.session(state).or_else(|| self.find_session(&self.session?))?;
+        let vrf = self.vrf(state).or_else(|| self.secrets().vrf.get(&self.vrf?).cloned())?;
+        Some((self.consensus(state)?, session, vrf))
     }
 
     /// The identity and keys that sign the next block.
@@ -238,13 +248,22 @@ impl ValidatorKeys {
         })
     }
 
-    /// Signs a heartbeat over the last block. `None` if the validator is not registered, a key is missing, or
-    /// before the first block.
-    pub(crate) fn heartbeat(&self, snapshot: &ChainSnapshot) -> Option<Heartbeat> {
-        let state = &snapshot.state;
-        let (consensus, session) = (self.consensus(state)?, self.session(state)?);
-        let vrf = self.vrf(state)?;
-        snapshot.heartbeat(&consensus, &session, &vrf)
+    /// Prepares a heartbeat over the last block. Returns the consensus key, what it has to sign, and the
+    /// function that makes the heartbeat from that signature. `None` if the validator is not registered, a key
+    /// is missing, or the node does not have the last block.
+    pub(crate) fn heartbeat(
+        &self,
+        snapshot: &ChainSnapshot,
+    ) -> Option<(ConsensusKey, Signable, impl FnOnce(Signature) -> Heartbeat + use<>)> {
+        snapshot.header.as_ref()?;
+        let (state, height, block) = (&snapshot.state, snapshot.height, snapshot.block);
+        let (chain, key) = (state.chain_id(), self.consensus(state)?);
+        let Builder { id, session, vrf } = self.builder(state)?;
+        let message = Signable::Heartbeat { key: key.public(), validator: id, block };
+        let complete = move |signature| {
+            Heartbeat::complete(&chain, &id, (height, block), signature, &session, &vrf)
+        };
+        Some((key, message, complete))
     }
 }
 
@@ -301,12 +320,20 @@ mod tests {
         let (mut state, _) = chain_of_one();
         let (chain, vrf) = (state.chain_id(), |seed| VrfSecretKey::from_bytes(&[seed; 32]));
         let keys = ValidatorKeys::new(NodeKeys {
-            consensus: Some(secret(1)),
+            consensus: Some(secret(1).into()),
             session: Some(secret(2)),
             vrf: Some(vrf(3)),
-            next: [5, 6, 8].map(secret).into(),
+            next_consensus: Some(secret(5).into()),
+            next_session: Some(secret(6)),
             next_vrf: Some(vrf(7)),
         });
+        keys.add_session([secret(8)]);
+        let held = || {
+            [1, 2, 5, 6, 8].map(|seed| {
+                let key = secret(seed).public();
+                keys.find_consensus(&key).is_some() || keys.find_session(&key).is_some()
+            })
+        };
         let registrant = Registrant { chain, operator: secret(4).public().address(), nonce: 1 };
         let mut tx = Tx {
             version: TX_VERSION,
@@ -327,15 +354,14 @@ mod tests {
         let mut txs = vec![Signed::sign(tx, &secret(4), &chain).to_bytes()];
         let from = palisade_ledger::staking::new_keys_valid_from(Height(1), state.params());
         while state.height() < from.plus(RETIRED_KEY_BLOCKS) {
-            assert_eq!(keys.secrets().signing.len(), 5, "{}", state.height());
+            assert_eq!(held(), [true; 5], "{}", state.height());
             let (body, builder) = (Body(std::mem::take(&mut txs)), keys.builder(&state).unwrap());
             let header = state.header_for(&body, (builder.keys(), Round::ZERO), TimeMs(1));
             let verified = palisade_ledger::verify_body(&state, &body).unwrap();
             state = state.apply(&header, &verified).unwrap().state;
             keys.drop_retired(&state);
         }
-        let is_held = |seed| keys.secret(&secret(seed).public()).is_some();
-        assert_eq!([1, 2, 5, 6, 8].map(is_held), [false, false, true, true, true]);
+        assert_eq!(held(), [false, false, true, true, true]);
         assert!(keys.secrets().vrf.keys().eq([&vrf(7).public()]));
     }
 
@@ -345,7 +371,7 @@ mod tests {
         let (state, id) = chain_of_one();
         let serving = |consensus, session| {
             let keys = NodeKeys {
-                consensus: Some(secret(consensus)),
+                consensus: Some(secret(consensus).into()),
                 session: Some(secret(session)),
                 ..NodeKeys::default()
             };

@@ -51,6 +51,9 @@ pub(crate) enum Command {
     /// Double-signing protection of the consensus key: show, init.
     #[command(subcommand)]
     SignState(cmd::sign_state::SignStateCommand),
+    /// The remote signer that holds this node's consensus key: identity, connect, status.
+    #[command(subcommand)]
+    Signer(cmd::signer::SignerCommand),
     /// This node's validator: join, status, bond, unbond, claim, commission, unjail, rotate, takeover, payout.
     Validator(WithCheckpoint<cmd::validator::ValidatorCommand>),
     /// Delegation: validators, bond, unbond, claim, show.

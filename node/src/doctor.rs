@@ -6,6 +6,7 @@ pub mod deployment;
 pub mod host;
 pub mod pool;
 pub mod production;
+pub mod signer;
 
 /// Result of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -29,7 +29,6 @@ pub mod problem;
 pub mod run;
 mod server;
 pub mod successor;
-pub mod timestamp;
 pub mod tls;
 pub mod upgrade;
 

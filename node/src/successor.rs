@@ -195,7 +195,13 @@ impl<'a> StoppedChain<'a> {
             keys.iter().find(|it| it.label.role == KeyRole::Consensus && !it.label.moved)
             && !data.join(SIGN_STATE).exists()
         {
-            crate::keys::create_sign_state(self.home, &self.lock, successor.id, key.public()?)?;
+            crate::keys::create_sign_state(
+                self.home,
+                &self.lock,
+                successor.id,
+                key.public()?,
+                Height::ZERO,
+            )?;
         }
         file::write_private(&self.home.genesis_file(), &successor.bytes)?;
         HaltFile::remove(self.home);

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use anyhow::Result;
 use nix::errno::Errno;
 use palisade_api::{ErrorCode, Problem};
+use palisade_keystore::format::KeyLabel;
 use palisade_keystore::{KeyRole, file, format};
 use palisade_node::config::{Config, NodeRole, Size, WorkersSection};
 use palisade_node::home::Home;
-use palisade_node::keys::new_label;
 use palisade_node::run::parse_degradations;
 use palisade_pool::access::BrokerAddress;
 use palisade_protocol::digest::{ChainId, Tag, tagged_hash};
@@ -159,7 +159,7 @@ fn new_password(home: &Home) -> Result<String> {
 pub(crate) fn write_client(dir: &Path, name: &str, genesis: &[u8], key: &SecretKey) -> Result<()> {
     let home = new_home(dir, genesis)?;
     let password = new_password(&home)?;
-    let label = new_label(KeyRole::Wallet, key);
+    let label = KeyLabel::new(KeyRole::Wallet, key);
     file::create(&home.keys_dir(), name, key, password.as_bytes(), label)?;
     let mut config = Config::default();
     name.clone_into(&mut config.node.moniker);
@@ -188,7 +188,7 @@ pub(crate) fn write_home(spec: &HomeSpec<'_>) -> Result<()> {
         (KeyRole::Operator, &spec.keys.operator),
     ];
     for (role, key) in keys {
-        let mut label = new_label(role, key);
+        let mut label = KeyLabel::new(role, key);
         label.dev = !has_random_keys;
         file::create(&home.keys_dir(), &spec.name, key, password.as_bytes(), label)?;
     }

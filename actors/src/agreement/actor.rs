@@ -22,7 +22,8 @@ use palisade_ledger::BlockInvalid;
 use palisade_net::{ConsensusEvent, Offence, PeerId};
 use palisade_protocol::codec::encode;
 use palisade_protocol::digest::{BlockId, ChainId};
-use palisade_protocol::signed::Verified;
+use palisade_protocol::signed::{Message as _, Signed, Verified};
+use palisade_protocol::signing::Signable;
 use palisade_protocol::tx::Tx;
 use palisade_protocol::units::{Height, Round};
 use palisade_protocol::vote::CommitCertificate;
@@ -131,6 +132,7 @@ impl ConsensusActor {
                 // `sign_mark` is not needed: storage takes the last-signed watermark from the
                 // records, here and when it opens the log.
                 Effect::Wal { records, seq, .. } => self.append(records, seq),
+                Effect::Sign(message) => self.sign(message),
                 Effect::Commit { block, certificate, .. } => self.commit(&block, certificate),
                 Effect::Broadcast { message, delivery, .. } => self.broadcast(message, delivery),
                 Effect::RequestBlocks { peer, from } => self.fetch_decided_blocks(&peer, from),
@@ -178,6 +180,16 @@ impl ConsensusActor {
         if let Err(error) = self.parts.journal.append(records, seq) {
             self.raise(HaltReason::Stuck, error.to_string());
         }
+    }
+
+    fn sign(&self, message: Signable) {
+        let Some(key) = self.parts.keys.find_consensus(&message.signer()) else { return };
+        let own = self.parts.journal.own.clone();
+        key.request(&self.parts.chain, message, move |signed| {
+            if let Ok(signature) = signed {
+                own.tell(ConsensusMessage::Signed(Box::new(Signed { message, signature })));
+            }
+        });
     }
 
     fn commit(&mut self, block: &Arc<[u8]>, certificate: CommitCertificate) {
@@ -303,7 +315,13 @@ impl ConsensusActor {
         self.parts.refetch.request_next();
         self.parts.seen_votes.add_commit(&certificate);
         let own = self.parts.keys.validator(&applied.state);
-        self.parts.metrics.committed(&executed.block.header, &certificate, applied, own);
+        self.parts.metrics.committed(
+            &executed.block.header,
+            &certificate,
+            applied,
+            own,
+            &self.parts.seen_votes,
+        );
         let snapshot = self.parts.publisher.publish(&executed, certificate, &self.parts.mempool);
         self.parts.snapshot_schedule.committed(&snapshot);
         self.parts.publisher.send_events(&snapshot, &applied.events);
@@ -379,6 +397,7 @@ impl Receive for ConsensusActor {
                 self.build_block(height, round, &txs);
             }
             ConsensusMessage::Load(load) => self.drive([Input::Load(load)]),
+            ConsensusMessage::Signed(signed) => self.drive([Input::Signed(*signed)]),
             ConsensusMessage::WalDurable { seq, outcome, exit } => {
                 self.wal_durable(seq, outcome, exit);
             }

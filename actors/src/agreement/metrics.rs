@@ -10,6 +10,8 @@ use palisade_protocol::units::{Height, Round, TimeMs};
 use palisade_protocol::validators::ValidatorSet;
 use palisade_protocol::vote::CommitCertificate;
 
+use crate::seen_votes::SeenVotes;
+
 /// A validator counts as online for this many blocks after it signed a commit or built a block.
 ///
 /// A certificate holds only the precommits that had arrived at the decision, often a bare quorum,
@@ -65,7 +67,7 @@ impl ConsensusMetrics {
             )?,
             missed_signatures: registry.counter(
                 "palisade_consensus_missed_signatures_total",
-                "Commits without this validator's signature while it was in the set",
+                "Blocks that were committed before this validator had voted, while it was in the set",
             )?,
             last_header_time: None,
             last_seen: BTreeMap::new(),
@@ -84,6 +86,7 @@ impl ConsensusMetrics {
         certificate: &CommitCertificate,
         applied: &AppliedBlock,
         own: Option<ValidatorId>,
+        seen: &SeenVotes,
     ) {
         if let Some(before) = self.last_header_time.replace(header.time_ms) {
             let interval = header.time_ms.saturating_sub(before);
@@ -99,9 +102,9 @@ impl ConsensusMetrics {
             .filter_map(|signature| set.get_by_key(&signature.signer))
             .map(|member| member.id);
         self.update_online_stake(set, header.height, header.builder, signers);
-        // A precommit that arrives after the decision also counts as missed.
+        // A certificate has only the fastest quorum, which often lacks the vote of a healthy validator.
         let own_key = own.and_then(|id| set.get(&id)).map(|member| member.consensus_key);
-        if own_key.is_some_and(|key| certificate.signatures.iter().all(|s| s.signer != key)) {
+        if own_key.is_some_and(|key| seen.height_of(&key) < Some(header.height)) {
             self.missed_signatures.inc();
         }
     }

@@ -118,10 +118,9 @@ pub fn start(mut parts: NodeParts) -> Result<NodeHandle, StartError> {
     let (restored, restore_time) = restore(&mut parts, &storage)?;
     let snapshot = Arc::new(restored.snapshot);
     let keys = ValidatorKeys::new(std::mem::take(&mut parts.keys));
-    let signer = keys.signer(&snapshot.state)?;
+    let key = keys.consensus(&snapshot.state).map(|key| key.public());
     let missing = restored.missing_blocks;
-    let (consensus, views) =
-        core_actors::boot(&mut parts, signer, &snapshot, missing, restore_time)?;
+    let (consensus, views) = core_actors::boot(&mut parts, key, &snapshot, missing, restore_time)?;
 
     let (registry, supervisor) = (&parts.registry, parts.supervisor);
     let metrics = Metrics::new(registry)?;

@@ -4,7 +4,8 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
 
-use palisade_consensus::{AdmissionWindow, Boot, Effect, Halt, Machine, Signer, Timing};
+use palisade_consensus::{AdmissionWindow, Boot, Effect, Halt, Machine, Timing};
+use palisade_protocol::keys::PublicKey;
 use palisade_protocol::units::Height;
 use tokio::sync::watch;
 
@@ -40,7 +41,7 @@ pub(super) struct ConsensusStart {
 /// restoring the state took.
 pub(super) fn boot(
     parts: &mut NodeParts,
-    signer: Option<Signer>,
+    key: Option<PublicKey>,
     snapshot: &Arc<ChainSnapshot>,
     missing: MissingBlocks,
     restore_time: Duration,
@@ -50,7 +51,7 @@ pub(super) fn boot(
         committed: snapshot.height,
         rosters: boot::rosters(&snapshot.state),
         timing: Timing::from(&parts.genesis.params),
-        signer,
+        key,
         last_signed: parts.recovered.last_signed,
         log: boot::wal_records(&mut parts.recovered),
         // Epochs distinguish stale timers. No timer outlives a restart, so they can start at zero.
@@ -63,7 +64,7 @@ pub(super) fn boot(
     let has_signed = boot.last_signed.is_some_and(|last| last.point.height > Height::ZERO);
     let is_wanted = !parts.genesis.is_local() || (parts.doppelganger_check && has_signed);
     let skips_check = !is_wanted || was_down_briefly(parts.recovered.sole_signer_ago, restore_time);
-    let booted = if skips_check || boot.signer.is_none() {
+    let booted = if skips_check || boot.key.is_none() {
         Machine::boot(boot)
     } else {
         tracing::info!("doppelganger_check_started");

@@ -6,16 +6,16 @@ use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use palisade_api::Problem;
 use palisade_net::{NetHandle, NetworkView};
 use palisade_protocol::digest::{Address, ChainId, Digest, TxId, ValidatorId};
 use palisade_protocol::events::Availability;
 use palisade_protocol::keys::{PublicKey, SecretKey};
 use palisade_protocol::signed::{Signed, Verified};
-use palisade_protocol::tx::{
-    Heartbeat, HostKeys, RegisterValidator, Registrant, Tx, UnavailableReason,
-};
+use palisade_protocol::tx::{Heartbeat, RegisterValidator, Registrant, Tx, UnavailableReason};
 use palisade_protocol::units::{Amount, Height};
 use palisade_protocol::vrf::VrfSecretKey;
+use palisade_signer_link::ConsensusKey;
 use palisade_storage::handle::{Storage, StorageHandle};
 use thiserror::Error;
 use tokio::sync::watch;
@@ -214,13 +214,18 @@ impl NodeHandle {
         self.node.keys.validator_taken_over(&self.snapshot().state)
     }
 
-    /// Adds a new consensus or session key for a key rotation. The chain determines the height from
+    /// Adds a new consensus key for a key rotation. The chain determines the height from
     /// which the node signs with it.
-    pub fn add_key(&self, key: SecretKey) {
-        self.node.keys.add([key]);
+    pub fn add_consensus_key(&self, key: ConsensusKey) {
+        self.node.keys.add_consensus([key]);
     }
 
-    /// Adds a new VRF key for a key rotation; see [`Self::add_key`].
+    /// Adds a new session key for a key rotation.
+    pub fn add_session_key(&self, key: SecretKey) {
+        self.node.keys.add_session([key]);
+    }
+
+    /// Adds a new VRF key for a key rotation.
     pub fn add_vrf_key(&self, key: VrfSecretKey) {
         self.node.keys.add_vrf([key]);
     }
@@ -288,26 +293,28 @@ impl NodeHandle {
 
     /// Signs a heartbeat, which shows that a host with the validator's keys has the newest block.
     /// `None` if the node lacks a key, the validator is not registered, or there is no block yet.
+    /// It waits for a remote signer, and returns its error.
     #[must_use]
-    pub fn heartbeat(&self) -> Option<Heartbeat> {
-        self.node.keys.heartbeat(&self.snapshot())
+    pub fn heartbeat(&self) -> Option<Result<Heartbeat, Problem>> {
+        let (key, message, complete) = self.node.keys.heartbeat(&self.snapshot())?;
+        Some(key.sign(&self.node.chain, message).map(complete))
     }
 
     /// Creates the registration of a validator with the keys of this node. Its `self_bond` is zero;
-    /// the operator fills it in before signing. `None` if the node lacks a key.
+    /// the operator fills it in before signing. `None` on a node without validator keys. It waits for a
+    /// remote signer, and returns its error.
     #[must_use]
     pub fn registration(
         &self,
         registrant: &Registrant,
         moniker: String,
-    ) -> Option<RegisterValidator> {
-        let snapshot = self.snapshot();
-        let (keys, state) = (&self.node.keys, &snapshot.state);
-        let (consensus, session) = (keys.consensus(state)?, keys.session(state)?);
-        let vrf = keys.vrf(state)?;
-        let keys = HostKeys { consensus: &consensus, session: &session, vrf: &vrf };
+    ) -> Option<Result<RegisterValidator, Problem>> {
+        let (consensus, session, vrf) = self.node.keys.to_register(&self.snapshot().state)?;
         let peer_id = self.node.net.peer_id().to_string();
-        Some(registrant.register(moniker, peer_id, Amount::ZERO, keys))
+        let register = |proven| {
+            registrant.register_proven(moniker, peer_id, Amount::ZERO, proven, &session, &vrf)
+        };
+        Some(consensus.prove(registrant).map(register))
     }
 
     /// How often the audit log lacked anchored records, including a gap that is not on the chain yet.

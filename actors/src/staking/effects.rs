@@ -106,11 +106,17 @@ impl StakingEffects {
     }
 
     fn activate(&self, snapshot: &ChainSnapshot) {
-        if let Some(heartbeat) = self.submitter.keys.heartbeat(snapshot) {
-            tracing::info!(height = %heartbeat.height, "validator_activation_sent");
-            let body = TxBody::Activate(heartbeat);
-            self.submitter.submit(body, snapshot.height);
-        }
+        let Some((key, message, complete)) = self.submitter.keys.heartbeat(snapshot) else {
+            return;
+        };
+        let (submitter, height) = (self.submitter.clone(), snapshot.height);
+        // Without a signature, the workflow asks again at a later block.
+        key.request(&self.submitter.chain, message, move |signed| {
+            if let Ok(signature) = signed {
+                tracing::info!(%height, "validator_activation_sent");
+                submitter.submit(TxBody::Activate(complete(signature)), height);
+            }
+        });
     }
 
     fn publish(&self, status: ValidatorStatus) {

@@ -45,8 +45,11 @@ fn a_registered_node_votes_after_its_activation() {
     cluster.wait(JOINER, "its own activation", |_| {
         cluster.node(JOINER).validator_status().state == ValidatorState::Active
     });
-    let heartbeat =
-        cluster.node(JOINER).heartbeat().expect("a registered validator can sign a heartbeat");
+    let heartbeat = cluster
+        .node(JOINER)
+        .heartbeat()
+        .expect("a registered validator can sign a heartbeat")
+        .unwrap();
     assert!(cluster.node(0).storage().blocks().id(heartbeat.height) == Some(heartbeat.block));
     cluster.assert_agreement();
 }

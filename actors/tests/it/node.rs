@@ -94,7 +94,7 @@ pub(crate) fn start_node(
     let keys = match index {
         OBSERVER => NodeKeys::default(),
         _ => NodeKeys {
-            consensus: Some(consensus),
+            consensus: Some(consensus.into()),
             session: Some(key(seed, "session")),
             vrf: Some(vrf_key(seed)),
             ..NodeKeys::default()
@@ -104,7 +104,7 @@ pub(crate) fn start_node(
         data: data.clone(),
         chain,
         release: "test".to_owned(),
-        signer: keys.consensus.as_ref().map(SecretKey::public),
+        signer: keys.consensus.as_ref().map(|key| key.public()),
         next_signer: None,
         checkpoint_signer: Some(Box::new(key(seed, "peer"))),
         segments: SegmentSizes::local(),

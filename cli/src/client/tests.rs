@@ -7,7 +7,6 @@ use palisade_api::ErrorCode;
 use palisade_keystore::format::KeyLabel;
 use palisade_keystore::{KeyRole, dev, file};
 use palisade_node::home::Home;
-use palisade_node::keys::new_label;
 use palisade_node::problem::from_error;
 use palisade_protocol::keys::{PublicKey, SecretKey};
 
@@ -20,7 +19,7 @@ const GENESIS: &[u8] = include_bytes!("../../../clients/rust/tests/data/genesis.
 /// Adds a key named `main` with an empty password. Its secret is `byte`, repeated.
 fn add_key(home: &Home, role: KeyRole, byte: u8) -> PublicKey {
     let key = SecretKey::from_bytes(&[byte; 32]).unwrap();
-    let label = KeyLabel { dev: true, ..new_label(role, &key) };
+    let label = KeyLabel { dev: true, ..KeyLabel::new(role, &key) };
     file::create(&home.keys_dir(), "main", &key, b"", label).unwrap();
     key.public()
 }

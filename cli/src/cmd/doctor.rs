@@ -8,7 +8,7 @@ use anyhow::Result;
 use clap::ValueEnum;
 use palisade_actors::compute::POOL_TIER;
 use palisade_api::{ErrorCode, Exit, Problem};
-use palisade_node::doctor::{CheckRow, Verdict, deployment, host, pool, production};
+use palisade_node::doctor::{CheckRow, Verdict, deployment, host, pool, production, signer};
 use serde::Serialize;
 
 use super::Context;
@@ -80,6 +80,7 @@ pub(crate) fn run(context: &Context, args: &DoctorArgs) -> Result<Exit> {
         if let Some(workers) = &config.workers {
             rows.extend(pool::rows(&context.home, workers, status.as_ref()));
         }
+        rows.extend(signer::row(&context.home));
         rows.extend(status.as_ref().map(host::history));
         rows.extend(host::upgrade(&context.home, status));
         rows.extend(host::rows(&context.home, &config));

@@ -7,8 +7,8 @@ use clap::Subcommand;
 use palisade_api::amount::format_pal;
 use palisade_api::governance::{Action, Deadline, Governance, Proposal, ProposalDetails};
 use palisade_api::{ErrorCode, Exit, printable, refuse};
+use palisade_clock::timestamp::rfc3339;
 use palisade_keystore::KeyRole;
-use palisade_node::timestamp::rfc3339;
 use palisade_protocol::tx::{Pause, TxBody, Vote};
 use palisade_protocol::units::Amount;
 

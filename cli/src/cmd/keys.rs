@@ -11,13 +11,14 @@ use anyhow::Result;
 use clap::Subcommand;
 use palisade_api::{ErrorCode, Exit, Problem, refuse};
 use palisade_keystore::file::{self, KeyFile};
-use palisade_keystore::format::Keystore;
+use palisade_keystore::format::{KeyLabel, Keystore};
 use palisade_keystore::{KeyRole, dev, mnemonic, password};
-use palisade_node::keys::new_label;
 use palisade_node::keys::sign_state_file::{self, SignStateFile};
 use palisade_node::keys::transfer::ImportedKey;
-use palisade_node::keys::{rotation, transfer};
-use palisade_protocol::keys::SecretKey;
+use palisade_node::keys::{remote, rotation, transfer};
+use palisade_protocol::keys::{PublicKey, SecretKey};
+use palisade_protocol::units::Height;
+use palisade_signer_link::Endpoint;
 use serde::Serialize;
 use zeroize::Zeroizing;
 
@@ -29,6 +30,7 @@ pub(crate) enum KeysCommand {
     /// Create the keys that a validator's node signs with: consensus, session, vrf and peer.
     ///
     /// Keys that exist are kept. In a home with a genesis, a new consensus key gets its sign-state.
+    /// After `palisade signer connect`, the consensus key is that of the signer.
     Init,
     /// Create a key. For wallets and operators, 24 words are shown once as a backup.
     New {
@@ -113,6 +115,8 @@ struct KeyRow<'a> {
     created: &'a str,
     dev: bool,
     moved: bool,
+    /// The key is at a remote signer.
+    remote: bool,
     file: String,
 }
 
@@ -191,7 +195,7 @@ pub(crate) fn run(context: &Context, command: &KeysCommand) -> Result<Exit> {
 }
 
 fn init(context: &Context) -> Result<Exit> {
-    let (home, dir) = (&context.home, context.home.keys_dir());
+    let dir = context.home.keys_dir();
     let mut roles = vec![KeyRole::Consensus, KeyRole::Session, KeyRole::Vrf, KeyRole::Peer];
     let existing = file::list(&dir)?;
     roles.retain(|role| existing.iter().all(|key| key.label.role != *role));
@@ -200,23 +204,49 @@ fn init(context: &Context) -> Result<Exit> {
     }
     let password = password::read_new(context.global.password_file.as_deref())?;
     // The node opens all its keys with one password.
-    if let Some(key) = existing.iter().find(|key| key.label.role.is_hot() && !key.label.dev) {
+    if let Some(key) = existing
+        .iter()
+        .find(|key| key.label.role.is_hot() && !key.label.dev && !key.store.is_remote())
+    {
         key.decrypt(&password)?;
     }
     for role in roles {
+        if role == KeyRole::Consensus
+            && let Some(endpoint) = remote::endpoint(&dir)?
+        {
+            adopt_remote_key(context, endpoint)?;
+            continue;
+        }
         context.output.progress(&format!("creating the {role} key"));
         let key = palisade_keystore::format::random_key()?;
-        if role == KeyRole::Consensus && home.genesis_file().exists() {
-            palisade_node::keys::create_sign_state(
-                home,
-                &home.lock()?,
-                home.chain()?.id,
-                key.public(),
-            )?;
+        if role == KeyRole::Consensus {
+            create_sign_state(context, key.public(), Height::ZERO)?;
         }
-        file::create(&dir, "main", &key, &password, new_label(role, &key))?;
+        file::create(&dir, "main", &key, &password, KeyLabel::new(role, &key))?;
     }
     list(context)
+}
+
+/// Makes the signer's only key this node's. Another node may have voted with it up to the signer's watermark.
+fn adopt_remote_key(context: &Context, endpoint: Endpoint) -> Result<()> {
+    let status = remote::status(&context.home, endpoint)?;
+    let [key] = status.keys[..] else {
+        let text =
+            format!("it has {} keys, and a new node needs it to have one", status.keys.len());
+        let hint = "On its host, palisade-signer keys new creates a key, and palisade-signer keys erase removes a retired one.";
+        return Err(Problem::new(ErrorCode::SignerRefused, text).hint(hint).into());
+    };
+    create_sign_state(context, key, status.height)?;
+    Ok(file::add(&context.home.keys_dir(), "main", KeyRole::Consensus, &Keystore::remote(&key)?)?)
+}
+
+/// Does nothing in the home of a founder, which has no chain yet.
+fn create_sign_state(context: &Context, key: PublicKey, floor: Height) -> Result<()> {
+    let home = &context.home;
+    if home.genesis_file().exists() {
+        palisade_node::keys::create_sign_state(home, &home.lock()?, home.chain()?.id, key, floor)?;
+    }
+    Ok(())
 }
 
 fn new(context: &Context, role: KeyRole, name: &str) -> Result<Exit> {
@@ -240,7 +270,8 @@ fn save_key(
 ) -> Result<Exit> {
     let password_file = context.global.password_file.as_deref();
     let password = password::read_new(password_file)?;
-    let path = file::create(&context.home.keys_dir(), name, key, &password, new_label(role, key))?;
+    let path =
+        file::create(&context.home.keys_dir(), name, key, &password, KeyLabel::new(role, key))?;
     let key_file = file::load(&path)?;
     let words = words.as_deref().map(String::as_str);
     let document = key_document(&key_file, words)?;
@@ -287,6 +318,7 @@ fn key_row(key_file: &KeyFile) -> Result<KeyRow<'_>> {
         created: &key_file.label.created,
         dev: key_file.label.dev,
         moved: key_file.label.moved,
+        remote: key_file.store.is_remote(),
         file: key_file.path.display().to_string(),
     })
 }
@@ -303,8 +335,14 @@ fn to_line(key_file: &KeyFile) -> Result<String> {
         KeyRole::Wallet | KeyRole::Operator => key_file.public()?.address().to_string(),
         KeyRole::Consensus | KeyRole::Session | KeyRole::Vrf => key_file.label.public_key.clone(),
     };
-    let dev = if key_file.label.dev { dev::WARNING } else { "" };
-    Ok(format!("{:<10} {:<12} {id} {dev}", key_file.label.role.as_str(), key_file.name))
+    let note = if key_file.store.is_remote() {
+        "(at the signer)"
+    } else if key_file.label.dev {
+        dev::WARNING
+    } else {
+        ""
+    };
+    Ok(format!("{:<10} {:<12} {id} {note}", key_file.label.role.as_str(), key_file.name))
 }
 
 fn list(context: &Context) -> Result<Exit> {

@@ -26,6 +26,7 @@ mod registration;
 pub(crate) mod sandbox;
 mod sender;
 pub(crate) mod sign_state;
+pub(crate) mod signer;
 pub(crate) mod stake;
 mod stake_preview;
 pub(crate) mod status;
@@ -125,6 +126,7 @@ pub(crate) fn run(command: Command, context: &Context) -> Result<Exit> {
         Command::Config(command) => config::run(context, &command),
         Command::Keys(command) => keys::run(context, &command),
         Command::SignState(command) => sign_state::run(context, &command),
+        Command::Signer(command) => signer::run(context, &command),
         Command::Validator(group) => run_group(context, &group, validator::run),
         Command::Stake(group) => run_group(context, &group, stake::run),
         Command::Gov(group) => run_group(context, &group, gov::run),

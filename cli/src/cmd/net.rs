@@ -10,10 +10,10 @@ use palisade_api::admin::{Drain, DrainRequest};
 use palisade_api::network::{Ban, Peer, PeerList};
 use palisade_api::status::{Status, SyncStatus};
 use palisade_api::{ErrorCode, Exit, Problem, printable};
+use palisade_clock::timestamp::rfc3339;
 use palisade_net::{JsonPeerStore, PeerStore as _};
 use palisade_node::config::NodeRole;
 use palisade_node::firewall::{self, Firewall, ServicePort, Subnet};
-use palisade_node::timestamp::rfc3339;
 use serde::Serialize;
 
 use super::Context;

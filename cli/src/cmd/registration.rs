@@ -9,14 +9,17 @@ use palisade_api::admin::{Registration, RegistrationRequest};
 use palisade_api::amount::format_pal;
 use palisade_api::{ErrorCode, Problem, refuse};
 use palisade_keystore::{KeyRole, file};
+use palisade_node::keys::remote;
 use palisade_protocol::codec::decode_canonical;
+use palisade_protocol::digest::ChainId;
 use palisade_protocol::genesis::{moniker_is_valid, peer_id_is_valid};
 use palisade_protocol::keys::SecretKey;
 use palisade_protocol::params::Params;
-use palisade_protocol::tx::{HostKeys, RegisterValidator, Registrant};
+use palisade_protocol::tx::{RegisterValidator, Registrant};
 use palisade_protocol::units::Amount;
 use palisade_protocol::vrf::VrfSecretKey;
 use palisade_sdk::Wallet;
+use palisade_signer_link::ConsensusKey;
 
 use super::Context;
 use crate::admin;
@@ -25,18 +28,25 @@ use crate::client::node_client::decrypt;
 /// The decrypted hot keys of a validator, which are stored on the host of its node. Of the peer
 /// key, only the peer id is kept.
 pub(super) struct ValidatorKeys {
-    consensus: SecretKey,
+    consensus: ConsensusKey,
     session: SecretKey,
     vrf: VrfSecretKey,
     pub(super) peer_id: String,
 }
 
 impl ValidatorKeys {
-    /// Decrypts the four hot keys of the home.
-    pub(super) fn open(context: &Context) -> Result<Self> {
+    /// Opens the four hot keys of the home, to register them on this chain.
+    pub(super) fn open(context: &Context, chain: ChainId) -> Result<Self> {
         let open = |role| open_key(context, role);
+        let folder = context.home.keys_dir();
+        let consensus = match file::list(&folder)?.iter().find(|key| key.store.is_remote()) {
+            Some(key) => {
+                remote::open(key, remote::start(&folder, chain, &Default::default())?.as_ref())?
+            }
+            None => open(KeyRole::Consensus)?.into(),
+        };
         Ok(Self {
-            consensus: open(KeyRole::Consensus)?,
+            consensus,
             session: open(KeyRole::Session)?,
             vrf: VrfSecretKey::from_bytes(&open(KeyRole::Vrf)?.expose()),
             peer_id: palisade_node::peer_id::of(&open(KeyRole::Peer)?.public()),
@@ -48,10 +58,16 @@ impl ValidatorKeys {
         registrant: &Registrant,
         moniker: &str,
         self_bond: u64,
-    ) -> RegisterValidator {
-        let keys = HostKeys { consensus: &self.consensus, session: &self.session, vrf: &self.vrf };
-        let peer_id = self.peer_id.clone();
-        registrant.register(moniker.to_owned(), peer_id, Amount(self_bond), keys)
+    ) -> Result<RegisterValidator> {
+        let (proven, peer_id) = (self.consensus.prove(registrant)?, self.peer_id.clone());
+        Ok(registrant.register_proven(
+            moniker.to_owned(),
+            peer_id,
+            Amount(self_bond),
+            proven,
+            &self.session,
+            &self.vrf,
+        ))
     }
 }
 
@@ -65,7 +81,11 @@ pub(super) enum Host<'a> {
 
 impl<'a> Host<'a> {
     /// The keys of this home are opened only if its node is not running, because that needs their password.
-    pub(super) fn find(context: &'a Context, operator: Option<&'a Wallet>) -> Result<Self> {
+    pub(super) fn find(
+        context: &'a Context,
+        operator: Option<&'a Wallet>,
+        chain: ChainId,
+    ) -> Result<Self> {
         let keys = file::list(&context.home.keys_dir())?;
         let is_running = || UnixStream::connect(context.home.admin_socket()).is_ok();
         if keys.iter().all(|key| key.label.role != KeyRole::Consensus) || is_running() {
@@ -73,7 +93,7 @@ impl<'a> Host<'a> {
         }
         let config = context.home.load_config(context.global.config.as_deref())?.config;
         Ok(Self::Local {
-            keys: Box::new(ValidatorKeys::open(context)?),
+            keys: Box::new(ValidatorKeys::open(context, chain)?),
             moniker: config.node.moniker,
         })
     }
@@ -81,7 +101,7 @@ impl<'a> Host<'a> {
     /// The host's keys with their proofs of possession. `self_bond` is zero.
     pub(super) fn registration(&self, registrant: &Registrant) -> Result<RegisterValidator> {
         match self {
-            Self::Local { keys, moniker } => Ok(keys.register(registrant, moniker, 0)),
+            Self::Local { keys, moniker } => keys.register(registrant, moniker, 0),
             Self::Remote { context, operator } => fetch(context, *operator, registrant),
         }
     }

@@ -13,9 +13,8 @@ use clap::Subcommand;
 use palisade_api::{ErrorCode, Exit, refuse};
 use palisade_keystore::{KeyRole, file};
 use palisade_node::keys::sign_state_file::SignStateFile;
-use palisade_node::keys::transfer::HEIGHT_MAX;
 use palisade_node::problem::from_sign_state_error;
-use palisade_protocol::signing::SignPoint;
+use palisade_protocol::signing::{FLOOR_MAX, SignPoint};
 use palisade_protocol::units::Height;
 
 use palisade_storage::file_system::OsFileSystem;
@@ -31,7 +30,7 @@ pub(crate) enum SignStateCommand {
     /// Create a sign-state that forbids signing up to a given height.
     Init {
         /// Height above which no copy of this key has ever signed.
-        #[arg(long, value_parser = clap::value_parser!(u64).range(..=HEIGHT_MAX))]
+        #[arg(long, value_parser = clap::value_parser!(u64).range(..=FLOOR_MAX))]
         floor: u64,
     },
 }

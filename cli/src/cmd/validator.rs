@@ -316,7 +316,7 @@ fn join(context: &Context, node: &NodeClient, args: &JoinArgs) -> Result<Exit> {
     check_synced(node)?;
     check_self_bond(self_bond, &chain.genesis.params, "palisade validator join")?;
     let operator = Sender::with_role(context, node, sender, KeyRole::Operator)?;
-    let host = Host::find(context, operator.wallet())?;
+    let host = Host::find(context, operator.wallet(), operator.chain.id)?;
     // The validator's id and the proofs of possession depend on the nonce.
     let body = |registrant: &Registrant| -> Result<TxBody> {
         let mut body = host.registration(registrant)?;

@@ -152,16 +152,6 @@ impl History {
         self.recent().turns.get(validator).copied().unwrap_or_default()
     }
 
-    /// Whether a validator signed one of the last `heights` blocks. `is_signer` returns true for
-    /// that validator's consensus keys.
-    pub(crate) fn signed_recently(
-        &self,
-        is_signer: impl Fn(&PublicKey) -> bool,
-        heights: usize,
-    ) -> bool {
-        self.recent().last_signers(heights).any(|keys| keys.iter().any(&is_signer))
-    }
-
     /// For each of the last [`SIGNERS_KEPT`] blocks, oldest first, whether a key that matches
     /// `is_signer` signed it.
     pub(crate) fn signed_blocks(&self, is_signer: impl Fn(&PublicKey) -> bool) -> Vec<bool> {

@@ -1,6 +1,8 @@
-//! What only a validator does with its key files: rotating them, and moving them to another host.
+//! What only a validator does with its key files: rotating them, moving them to another host, and
+//! using a remote signer.
 //! The files themselves are the subject of the crate `keystore`.
 
+pub mod remote;
 pub mod rotation;
 pub mod sign_state_file;
 pub mod transfer;
@@ -8,10 +10,8 @@ pub mod transfer;
 use std::sync::Arc;
 
 use palisade_api::Problem;
-use palisade_keystore::KeyRole;
-use palisade_keystore::format::KeyLabel;
 use palisade_protocol::digest::ChainId;
-use palisade_protocol::keys::{PublicKey, SecretKey};
+use palisade_protocol::keys::PublicKey;
 use palisade_protocol::units::Height;
 use palisade_storage::HomeLock;
 use palisade_storage::file_system::OsFileSystem;
@@ -21,25 +21,15 @@ use palisade_storage::sign::slot::SignerIdentity;
 use crate::home::Home;
 use crate::problem::from_sign_state_error;
 
-/// The label of a key that is created or imported now.
-pub fn new_label(role: KeyRole, key: &SecretKey) -> KeyLabel {
-    KeyLabel {
-        role,
-        public_key: role.public_text(key),
-        created: crate::timestamp::rfc3339(palisade_clock::unix_seconds()),
-        dev: false,
-        moved: false,
-    }
-}
-
-/// Creates the sign-state of a key that has never signed on this chain.
+/// Creates the sign-state of a key that has never signed above the height `floor` on this chain.
 pub fn create_sign_state(
     home: &Home,
     lock: &HomeLock,
     chain: ChainId,
     public_key: PublicKey,
+    floor: Height,
 ) -> Result<(), Problem> {
     let (data, identity) = (home.data_dir(), SignerIdentity { chain, public_key });
     let state = StoppedSignState::new(Arc::new(OsFileSystem), &data, identity, lock);
-    state.init(Height::ZERO).map_err(from_sign_state_error)
+    state.init(floor).map_err(from_sign_state_error)
 }

@@ -23,10 +23,13 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use palisade_api::{ErrorCode, Problem};
 use palisade_keystore::KeyRole;
 use palisade_keystore::file::{self, KeyFile};
-use palisade_keystore::format::KeyLabel;
-use palisade_protocol::keys::SecretKey;
+use palisade_keystore::format::{KeyLabel, Keystore};
+use palisade_protocol::keys::{PublicKey, SecretKey};
 use palisade_protocol::units::Height;
+use palisade_signer_link::{Client, ConsensusKey, RemoteSigner};
 use zeroize::Zeroizing;
+
+use super::remote;
 
 /// The keys that a rotation can replace.
 pub(crate) const ROTATED_ROLES: [KeyRole; 3] = [KeyRole::Consensus, KeyRole::Session, KeyRole::Vrf];
@@ -71,14 +74,18 @@ pub fn find_next(keys: &Path, role: KeyRole) -> Result<Option<KeyFile>, Problem>
 pub fn check_finished(keys: &Path) -> Result<(), Problem> {
     for role in ROTATED_ROLES {
         if let Some(next) = find_next(keys, role)? {
-            let (path, until) = (next.path.display(), included_until(keys)?);
-            let text = format!(
-                "{path} is not in use yet; if the chain has refused it, the node erases it at height {until}"
-            );
-            return Err(Problem::new(ErrorCode::KeyRotating, text));
+            return Err(unfinished(keys, &next)?);
         }
     }
     Ok(())
+}
+
+fn unfinished(keys: &Path, next: &KeyFile) -> Result<Problem, Problem> {
+    let (path, until) = (next.path.display(), included_until(keys)?);
+    let text = format!(
+        "{path} is not in use yet; if the chain has refused it, the node erases it at height {until}"
+    );
+    Ok(Problem::new(ErrorCode::KeyRotating, text))
 }
 
 /// Whether keys of a rotation have not replaced their predecessors yet.
@@ -162,6 +169,8 @@ fn sync_parent(path: &Path) -> Result<(), Problem> {
 pub(crate) struct KeyFolder {
     pub path: PathBuf,
     pub password: Zeroizing<Vec<u8>>,
+    /// The remote signer that was connected when the node started.
+    pub signer: Option<RemoteSigner>,
 }
 
 impl fmt::Debug for KeyFolder {
@@ -187,18 +196,62 @@ impl KeyFolder {
             Some(next) => self.decrypt(&next)?,
             None => self.create_next_key(role)?,
         };
-        // An earlier transaction with this key may still be valid for longer.
-        let (path, until) =
-            (next_dir(&self.path).join("until"), until.max(included_until(&self.path)?));
-        file::write_private(&path, until.to_string().as_bytes())?;
+        self.keep_until(until)?;
         Ok(key)
     }
 
-    fn create_next_key(&self, role: KeyRole) -> Result<SecretKey, Problem> {
-        let Some(current) = find(&self.path, role)? else {
-            let text = format!("no {role} key in {}", self.path.display());
-            return Err(Problem::new(ErrorCode::KeyUnknown, text));
+    /// As [`Self::next_key`]. With a remote signer, the next key is one of the signer's for which `is_unused`
+    /// holds, because only its operator creates keys there.
+    pub(crate) fn next_consensus_key(
+        &self,
+        until: Height,
+        is_unused: impl Fn(&PublicKey) -> bool,
+    ) -> Result<ConsensusKey, Problem> {
+        const ROLE: KeyRole = KeyRole::Consensus;
+        if remote::endpoint(&self.path)? != self.signer.as_ref().map(RemoteSigner::endpoint) {
+            return Err(Problem::new(
+                ErrorCode::SignerUnreachable,
+                "the signer has changed since the node started",
+            )
+            .hint("Restart the node, and repeat the command."));
+        }
+        let Some(signer) = &self.signer else { return Ok(self.next_key(ROLE, until)?.into()) };
+        let offered =
+            Client::new(signer.endpoint(), &remote::tls_key(&self.path)?)?.status(None)?.keys;
+        let _guard = lock_next_keys();
+        let key = match find_next(&self.path, ROLE)? {
+            Some(next) if offered.contains(&next.public()?) => next.public()?,
+            Some(next) => return Err(unfinished(&self.path, &next)?),
+            None => {
+                let key = offered.into_iter().find(is_unused).ok_or_else(|| {
+                    Problem::new(ErrorCode::KeyUnknown, "the signer has no unused key")
+                        .hint("Run palisade-signer keys new on its host, and repeat the command.")
+                })?;
+                let dir = next_dir(&self.path);
+                file::add(&dir, &self.current(ROLE)?.name, ROLE, &Keystore::remote(&key)?)?;
+                sync_parent(&dir)?;
+                key
+            }
         };
+        self.keep_until(until)?;
+        Ok(ConsensusKey::Remote(key, signer.clone()))
+    }
+
+    fn keep_until(&self, until: Height) -> Result<(), Problem> {
+        // An earlier transaction with the next keys may still be valid for longer.
+        let until = until.max(included_until(&self.path)?);
+        file::write_private(&next_dir(&self.path).join("until"), until.to_string().as_bytes())
+    }
+
+    fn current(&self, role: KeyRole) -> Result<KeyFile, Problem> {
+        let missing = || {
+            Problem::new(ErrorCode::KeyUnknown, format!("no {role} key in {}", self.path.display()))
+        };
+        find(&self.path, role)?.ok_or_else(missing)
+    }
+
+    fn create_next_key(&self, role: KeyRole) -> Result<SecretKey, Problem> {
+        let current = self.current(role)?;
         // All keys must share one password for the next start. Check that the password in memory
         // still opens the current key, because the operator may have changed it since startup.
         self.decrypt(&current).map_err(|problem| {
@@ -209,11 +262,7 @@ impl KeyFolder {
         let key = palisade_keystore::format::random_key()?;
         // The successor of a development key is random, but keeps the label `dev` and with it the
         // empty password.
-        let label = KeyLabel {
-            public_key: role.public_text(&key),
-            created: crate::timestamp::rfc3339(palisade_clock::unix_seconds()),
-            ..current.label
-        };
+        let label = KeyLabel { dev: current.label.dev, ..KeyLabel::new(role, &key) };
         let password: &[u8] = if label.dev { b"" } else { &self.password };
         let dir = next_dir(&self.path);
         file::create(&dir, &current.name, &key, password, label)?;
@@ -244,7 +293,7 @@ mod tests {
         let key = SecretKey::from_bytes(&[3; 32]).unwrap();
         file::create(path, "main", &key, b"", label(&key, true)).unwrap();
         let (path, password) = (path.to_owned(), Zeroizing::default());
-        (KeyFolder { path, password }, key)
+        (KeyFolder { signer: None, path, password }, key)
     }
 
     /// Goal: concurrent requests do not replace the file of a key that may be registered on the chain.
@@ -268,8 +317,11 @@ mod tests {
         let home = tempfile::tempdir().unwrap();
         let key = SecretKey::from_bytes(&[3; 32]).unwrap();
         file::create(home.path(), "main", &key, b"new", label(&key, false)).unwrap();
-        let folder =
-            KeyFolder { path: home.path().to_owned(), password: Zeroizing::new(b"old".to_vec()) };
+        let folder = KeyFolder {
+            signer: None,
+            path: home.path().to_owned(),
+            password: Zeroizing::new(b"old".to_vec()),
+        };
         let refused = folder.next_key(ROLE, UNTIL).unwrap_err();
         assert_eq!(refused.code, ErrorCode::KeyPassword);
         assert!(!is_unfinished(home.path()));

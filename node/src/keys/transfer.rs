@@ -12,7 +12,7 @@ use anyhow::Result;
 use palisade_api::{ErrorCode, Problem, refuse};
 use palisade_keystore::KeyRole;
 use palisade_keystore::file::{self, KeyFile};
-use palisade_protocol::signing::SignPoint;
+use palisade_protocol::signing::{FLOOR_MAX, SignPoint};
 use palisade_storage::file_system::OsFileSystem;
 use palisade_storage::sign::export::{Imported, SignStateExport, StoppedSignState};
 use palisade_storage::sign::slot::SignerIdentity;
@@ -22,11 +22,6 @@ use super::rotation;
 use super::sign_state_file::{self, ExportedKey};
 use crate::home::Home;
 use crate::problem::from_sign_state_error;
-
-/// Highest height accepted as the last-signed watermark. The limit catches typing errors, which
-/// matter because the watermark can never be lowered. One block a second reaches it in 34,000
-/// years.
-pub const HEIGHT_MAX: u64 = 1 << 40;
 
 /// The result of [`import`].
 #[derive(Debug)]
@@ -76,10 +71,10 @@ pub fn import(
     ExportedKey { store, sign_state }: &ExportedKey,
     confirmed_unused: bool,
 ) -> Result<ImportedKey> {
-    if sign_state.point.height.0 > HEIGHT_MAX {
+    if sign_state.point.height.0 > FLOOR_MAX {
         refuse!(
             ErrorCode::SignStateMalformed,
-            "height {} is above {HEIGHT_MAX}, and the last-signed watermark can never be lowered",
+            "height {} is above {FLOOR_MAX}, and the last-signed watermark can never be lowered",
             sign_state.point.height
         );
     }

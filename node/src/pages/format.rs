@@ -10,7 +10,7 @@ use palisade_api::printable;
 use palisade_protocol::digest::{Address, EvidenceId, JobId, TxId};
 use palisade_protocol::units::{Amount, ByteLen, Fuel, Height, TimeMs};
 
-use crate::timestamp::rfc3339;
+use palisade_clock::timestamp::rfc3339;
 
 /// The CSS class that aligns numbers to the right.
 const NUMBER: Option<&str> = Some("n");

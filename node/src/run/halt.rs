@@ -72,7 +72,7 @@ pub(crate) fn record(home: &Home, fatal: &Fatal) {
         height: fatal.height,
         reason: fatal.reason.name().to_owned(),
         schema: "palisade.halt/1".to_owned(),
-        time: crate::timestamp::rfc3339(palisade_clock::unix_seconds()),
+        time: palisade_clock::timestamp::rfc3339(palisade_clock::unix_seconds()),
         upgrade: fatal.upgrade.as_deref().cloned().map(Into::into),
     };
     let written = serde_json::to_vec(&halt)

@@ -10,7 +10,7 @@ use anyhow::{Result, bail};
 use clap::ColorChoice;
 use palisade_actors::byzantine::Profiles;
 use palisade_actors::compute::Compute;
-use palisade_actors::node::{NodeHandle, NodeKeys, NodeParts, StartError};
+use palisade_actors::node::{NodeHandle, NodeParts, StartError};
 use palisade_actors::supervisor::{Fatal, HaltReason, Supervisor};
 use palisade_api::{ErrorCode, Exit, Problem};
 use palisade_keystore::file;
@@ -85,9 +85,10 @@ pub fn run(home: &Home, options: RunOptions) -> Result<Exit> {
     }
     let lock = home.lock()?;
     halt::HaltFile::remove(home);
-    let (keys, key_folder) = decrypt_keys(home, options.password_file.as_deref(), &config, &chain)?;
-    let sockets = Sockets::open(options.inherited_sockets, &config)?;
     let registry = Registry::new();
+    let (keys, key_folder) =
+        decrypt_keys(home, options.password_file.as_deref(), &config, &chain, &registry)?;
+    let sockets = Sockets::open(options.inherited_sockets, &config)?;
     let (compute, pool, host) = if let Some(workers) = &config.workers {
         let (pool, host) = open_pool(home, workers, &registry)?;
         (Compute::Pool(Arc::new(pool.clone())), Some(pool), host)
@@ -98,7 +99,8 @@ pub fn run(home: &Home, options: RunOptions) -> Result<Exit> {
     let supervisor = Supervisor::new();
     let (storage, recovered) =
         open_store(home, &config, &chain, &keys, lock, &supervisor, &registry)?;
-    let profiles = (options.profiles)(&chain, keys.consensus.as_ref().map(|key| key.public()));
+    let profiles =
+        (options.profiles)(&chain, keys.validator.consensus.as_ref().map(|key| key.public()));
     let started = start(
         home,
         &config,
@@ -177,13 +179,7 @@ fn start(
     let node = palisade_actors::node::start(NodeParts {
         genesis: chain.genesis.clone(),
         net: net_config(config, chain, &keys.peer)?,
-        keys: NodeKeys {
-            consensus: keys.consensus,
-            session: keys.session,
-            vrf: keys.vrf,
-            next: [keys.next_consensus, keys.next_session].into_iter().flatten().collect(),
-            next_vrf: keys.next_vrf,
-        },
+        keys: keys.validator,
         storage,
         recovered,
         snapshot_interval: config.storage.snapshot_interval,

@@ -8,6 +8,7 @@ use anyhow::Result;
 use palisade_actors::compute::POOL_TIER;
 use palisade_actors::engine::sandboxed::{Resources, SandboxEngine};
 use palisade_actors::engine::{ClosedEngine, Engine};
+use palisade_actors::node::NodeKeys;
 use palisade_actors::observer::StorageObserver;
 use palisade_actors::supervisor::{Fatal, HaltReason, Supervisor};
 use palisade_api::{ErrorCode, Exit, Problem, refuse};
@@ -22,6 +23,7 @@ use palisade_protocol::params::Params;
 use palisade_protocol::units::ByteLen;
 use palisade_protocol::vrf::VrfSecretKey;
 use palisade_sandbox::{Degradation, Sandbox, SandboxConfig, Tier};
+use palisade_signer_link::ConsensusKey;
 use palisade_storage::file_system::OsFileSystem;
 use palisade_storage::home::HomeLock;
 use palisade_storage::open::{Recovered, StorageConfig};
@@ -34,20 +36,14 @@ use zeroize::Zeroizing;
 use super::codec::own_runner;
 use crate::config::{Config, NodeRole, SandboxSection, WorkersSection};
 use crate::home::{Chain, Home};
-use crate::keys::rotation;
 use crate::keys::rotation::KeyFolder;
+use crate::keys::{remote, rotation};
 use crate::server::HostInfo;
 
-/// The decrypted keys that the running node signs with. Only a validator has keys other than
-/// `peer`.
+/// The keys that the running node signs with.
 pub(super) struct HotKeys {
-    pub(super) consensus: Option<SecretKey>,
-    pub(super) session: Option<SecretKey>,
-    /// The `next_*` keys are the new keys of an unfinished key rotation.
-    pub(super) next_consensus: Option<SecretKey>,
-    pub(super) next_session: Option<SecretKey>,
-    pub(super) next_vrf: Option<VrfSecretKey>,
-    pub(super) vrf: Option<VrfSecretKey>,
+    /// Empty on a node of another role.
+    pub(super) validator: NodeKeys,
     pub(super) peer: SecretKey,
 }
 
@@ -59,11 +55,14 @@ pub(super) fn decrypt_keys(
     password_file: Option<&Path>,
     config: &Config,
     chain: &Chain,
+    registry: &Registry,
 ) -> Result<(HotKeys, KeyFolder)> {
     let path = home.keys_dir();
     rotation::resume(&path)?;
     let key_files = file::list(&path)?;
-    let mut folder = KeyFolder { path, password: Zeroizing::default() };
+    let is_validator = config.node.role == NodeRole::Validator;
+    let signer = if is_validator { remote::start(&path, chain.id, registry)? } else { None };
+    let mut folder = KeyFolder { path, password: Zeroizing::default(), signer: signer.clone() };
     let mut has_password = false;
     let mut decrypt = |key: Option<&KeyFile>| -> Result<Option<SecretKey>> {
         let Some(key) = key else {
@@ -87,24 +86,20 @@ pub(super) fn decrypt_keys(
         let keys = home.keys_dir();
         refuse!(ErrorCode::KeyUnknown, "no peer key in {}", keys.display());
     };
-    let mut keys = HotKeys {
-        consensus: None,
-        session: None,
-        next_consensus: None,
-        next_session: None,
-        next_vrf: None,
-        vrf: None,
-        peer,
-    };
-    if config.node.role == NodeRole::Validator {
+    let mut keys = NodeKeys::default();
+    if is_validator {
         let next = |role| rotation::find_next(&home.keys_dir(), role);
         let vrf = |key: SecretKey| VrfSecretKey::from_bytes(&key.expose());
         keys.vrf = decrypt(current(KeyRole::Vrf))?.map(vrf);
-        keys.consensus = decrypt(current(KeyRole::Consensus))?;
         keys.session = decrypt(current(KeyRole::Session))?;
-        keys.next_consensus = decrypt(next(KeyRole::Consensus)?.as_ref())?;
         keys.next_session = decrypt(next(KeyRole::Session)?.as_ref())?;
         keys.next_vrf = decrypt(next(KeyRole::Vrf)?.as_ref())?.map(vrf);
+        let mut consensus = |file: Option<&KeyFile>| match file {
+            Some(file) if file.store.is_remote() => Ok(Some(remote::open(file, signer.as_ref())?)),
+            file => decrypt(file).map(|key| key.map(ConsensusKey::from)),
+        };
+        keys.consensus = consensus(current(KeyRole::Consensus))?;
+        keys.next_consensus = consensus(next(KeyRole::Consensus)?.as_ref())?;
         if keys.consensus.is_none() || keys.session.is_none() || keys.vrf.is_none() {
             let text = format!(
                 "a validator needs a consensus, a session and a vrf key in {}",
@@ -120,7 +115,7 @@ pub(super) fn decrypt_keys(
             .into());
         }
     }
-    Ok((keys, folder))
+    Ok((HotKeys { validator: keys, peer }, folder))
 }
 
 /// Parses the setting `sandbox.allow_degraded`: names of sandbox layers that this host may lack.
@@ -228,8 +223,8 @@ pub(super) fn open_store(
         data: home.data_dir(),
         chain: chain.id,
         release: env!("CARGO_PKG_VERSION").to_owned(),
-        signer: keys.consensus.as_ref().map(SecretKey::public),
-        next_signer: keys.next_consensus.as_ref().map(SecretKey::public),
+        signer: keys.validator.consensus.as_ref().map(ConsensusKey::public),
+        next_signer: keys.validator.next_consensus.as_ref().map(ConsensusKey::public),
         checkpoint_signer: Some(Box::new(checkpoint_key)),
         segments: segment_sizes(config, &chain.genesis),
         blob_quota_bytes: config.storage.blobs.0,

@@ -92,6 +92,7 @@ pub fn metric_families() -> Result<Vec<Family>, palisade_metrics::Error> {
     let registry = Registry::new();
     palisade_actors::node::register_metrics(&registry)?;
     palisade_pool::dispatcher::register_metrics(&registry)?;
+    palisade_signer_link::LinkMetrics::new(&registry)?;
     ApiMetrics::new(&registry)?;
     palisade_pool::worker::WorkerMetrics::new(&registry)?;
     Ok(registry.families())

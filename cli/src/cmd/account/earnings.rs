@@ -6,7 +6,7 @@ use anyhow::Result;
 use palisade_api::earnings::{Earning, EarningKind};
 use palisade_api::txs::Heights;
 use palisade_api::{ErrorCode, Exit, Problem};
-use palisade_node::timestamp::{parse_date, rfc3339};
+use palisade_clock::timestamp::{parse_date, rfc3339};
 use palisade_protocol::digest::Address;
 use palisade_protocol::units::{Height, UPAL_PER_PAL};
 use palisade_sdk::{Transport, faulty_node};

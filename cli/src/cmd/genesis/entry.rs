@@ -131,7 +131,9 @@ pub(super) fn run(context: &Context, args: &EntryArgs) -> Result<Exit> {
     check_self_bond(args.self_bond, &rules.params, &command)?;
     let operator =
         args.unsigned.is_none().then(|| open_key(context, KeyRole::Operator)).transpose()?;
-    let keys = ValidatorKeys::open(context)?;
+    let address = operator.as_ref().map(|key| key.public().address()).or(args.from);
+    let registrant = founding::registrant(name, address.context("no operator")?);
+    let keys = ValidatorKeys::open(context, registrant.chain)?;
     let mut peers = Vec::new();
     for address in &args.address {
         let peer = format!("{address}/p2p/{}", keys.peer_id);
@@ -147,9 +149,7 @@ pub(super) fn run(context: &Context, args: &EntryArgs) -> Result<Exit> {
             Err(error) => refuse!(ErrorCode::ApiBadRequest, "--address {error}"),
         }
     }
-    let address = operator.as_ref().map(|key| key.public().address()).or(args.from);
-    let registrant = founding::registrant(name, address.context("no operator")?);
-    let body = keys.register(&registrant, &args.moniker, args.self_bond);
+    let body = keys.register(&registrant, &args.moniker, args.self_bond)?;
     let Some(operator) = operator else {
         let unsigned =
             UnsignedFile::new(name, &registrant, Height::ZERO, &[TxBody::RegisterValidator(body)]);

@@ -65,17 +65,21 @@ pub(super) fn take_over(
     if let Some(from) = row.next_keys_from {
         refuse!(ErrorCode::StakingRotationPending, "new keys take effect at height {from}");
     }
-    let host = Host::find(context, operator.wallet())?;
+    let host = Host::find(context, operator.wallet(), operator.chain.id)?;
     let own =
         host.registration(&Registrant { chain: operator.chain.id, operator: address, nonce: 0 })?;
-    if let Some(holder) = validators.iter().find(|it| it.consensus_pk == own.consensus_pk) {
+    // The consensus key at a remote signer outlives its node.
+    let keeps_consensus_key =
+        row.consensus_pk == own.consensus_pk && row.session_pk != own.session_pk;
+    let holder = validators.iter().find(|it| it.consensus_pk == own.consensus_pk);
+    if let Some(holder) = holder.filter(|_| !keeps_consensus_key) {
         let problem = Problem::new(
             ErrorCode::StakingKeyTaken,
             format!("{} has this node's keys", holder.moniker),
         );
         return Err(problem.hint("A takeover runs on a new host; palisade validator rotate replaces the keys of this one.").into());
     }
-    if row.last_vote >= Some(node.status()?.height.previous()) {
+    if !keeps_consensus_key && row.last_vote >= Some(node.status()?.height.previous()) {
         context.output.progress("warning: the old host still votes");
         if !force {
             quorum::check_without(context, node, row.id)?;
@@ -86,12 +90,14 @@ pub(super) fn take_over(
         let keys = host.registration(registrant)?;
         Ok(TxBody::RotateKey(RotateKey {
             serial: row.rotations.saturating_add(1),
-            consensus: Some(NewKey { key: keys.consensus_pk, proof: keys.consensus_proof }),
+            consensus: (!keeps_consensus_key)
+                .then_some(NewKey { key: keys.consensus_pk, proof: keys.consensus_proof }),
             session: Some(NewKey { key: keys.session_pk, proof: keys.session_proof }),
             vrf: Some(NewVrfKey { key: keys.vrf_pk, proof: keys.vrf_proof }),
         }))
     };
-    operator.send(&[&peer, &keys], |tx, included| print(context, operator, &ROLES, tx, included))
+    let roles = if keeps_consensus_key { &[KeyRole::Session, KeyRole::Vrf][..] } else { &ROLES };
+    operator.send(&[&peer, &keys], |tx, included| print(context, operator, roles, tx, included))
 }
 
 fn print(

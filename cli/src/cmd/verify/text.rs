@@ -1,7 +1,7 @@
 //! The verdict as text for people. It begins and ends with the verifier's own words.
 
 use palisade_api::amount::format_pal;
-use palisade_node::timestamp::rfc3339;
+use palisade_clock::timestamp::rfc3339;
 use palisade_protocol::statement::OUTCOME_OK;
 use palisade_sdk::CheckpointSource;
 use palisade_sdk::proof::report::{

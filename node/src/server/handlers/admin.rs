@@ -58,22 +58,23 @@ pub(crate) fn byzantine(
 
 /// `POST /v1/admin/heartbeat`: signs the newest block with each key of the validator. In an `Unjail`
 /// transaction, this heartbeat is the proof that the node is running.
-pub(crate) fn heartbeat(shared: &Arc<ApiState>, _: &ApiRequest) -> Result<Heartbeat, Problem> {
+pub(crate) async fn heartbeat(shared: Arc<ApiState>, _: ApiRequest) -> Result<Heartbeat, Problem> {
     let unregistered = || {
         Problem::new(
             ErrorCode::CheckRegistered,
             "no validator has this node's keys, or the chain has no block yet",
         )
     };
-    shared.node.heartbeat().map(Heartbeat::from).ok_or_else(unregistered)
+    run_blocking(move || shared.node.heartbeat().ok_or_else(unregistered)?.map(Heartbeat::from))
+        .await
 }
 
 /// `POST /v1/admin/registration`: the encoded body of a transaction that registers this node as a
 /// validator. The caller fills in the stake. The proofs of possession in the body are bound to the
 /// account `operator` and its transaction nonce `nonce`.
-pub(crate) fn registration(
-    shared: &Arc<ApiState>,
-    request: &ApiRequest,
+pub(crate) async fn registration(
+    shared: Arc<ApiState>,
+    request: ApiRequest,
 ) -> Result<Registration, Problem> {
     let body: RegistrationRequest = request.json()?;
     let operator = body.operator.parse::<Address>();
@@ -83,9 +84,9 @@ pub(crate) fn registration(
         nonce: body.nonce,
     };
     let moniker = shared.config.node.moniker.clone();
-    let registration = shared.node.registration(&registrant, moniker);
     let missing = || Problem::new(ErrorCode::CheckKeys, "this node has no validator keys");
-    let registration = encode(&registration.ok_or_else(missing)?);
+    let register = move || shared.node.registration(&registrant, moniker).ok_or_else(missing)?;
+    let registration = encode(&run_blocking(register).await?);
     Ok(Registration { schema: RegistrationSchema, registration })
 }
 
@@ -142,20 +143,24 @@ fn prepare_rotation(shared: &ApiState, body: &RotationRequest) -> Result<Rotatio
         }
         let valid_until = body.valid_until.map_or(next_height.plus(ROTATION_BLOCKS), Height);
         let valid_until = valid_until.min(next_height.plus(VALID_UNTIL_BLOCKS_MAX));
-        let key = shared.key_folder.next_key(role, valid_until)?;
+        let folder = &shared.key_folder;
         let (public, is_registered) = if role == KeyRole::Vrf {
-            let key = VrfSecretKey::from_bytes(&key.expose());
+            let key = VrfSecretKey::from_bytes(&folder.next_key(role, valid_until)?.expose());
             let NewVrfKey { key: public, proof } = registrant.prove_vrf(&key);
             shared.node.add_vrf_key(key);
             rotation.vrf = Some(admin::NewVrfKey { key: public, proof });
             (public.to_string(), state.is_vrf_key_taken(&public))
         } else {
-            let NewKey { key: public, proof } = registrant.prove(&key);
-            shared.node.add_key(key);
-            let member = if role == KeyRole::Consensus {
-                &mut rotation.consensus
+            let (member, NewKey { key: public, proof }) = if role == KeyRole::Consensus {
+                let key = folder
+                    .next_consensus_key(valid_until, |key| state.key_holder(key).is_none())?;
+                shared.node.add_consensus_key(key.clone());
+                (&mut rotation.consensus, key.prove(&registrant)?)
             } else {
-                &mut rotation.session
+                let key = folder.next_key(role, valid_until)?;
+                let proven = registrant.prove(&key);
+                shared.node.add_session_key(key);
+                (&mut rotation.session, proven)
             };
             *member = Some(admin::NewKey { key: public, proof });
             (public.to_string(), state.key_holder(&public).is_some())

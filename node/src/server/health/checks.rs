@@ -5,7 +5,7 @@
 //! seat, as draining does, other code enforces it.
 //!
 //! - voting: `keys`, `sync`, `peers`, `chain_time`, `clock`, `version`, `registered`, `stake`, `active`, `jail`,
-//!   `doppelganger`, `signing`, `turns`;
+//!   `doppelganger`, `signing`, `turns`, and `signer` on a node with a remote one;
 //! - seats: `sandbox`, `models` (the processor can run them), `conformance`, `disk`, `quiesce` (the
 //!   node is not draining), `held_slash`, `available`, `registry` and `memory` (the leased models fit).
 //!   A node with workers has `broker` and `workers` instead of the first three.
@@ -30,7 +30,6 @@ use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::events::{Availability, JailReason};
 use palisade_protocol::keys::PublicKey;
 use palisade_protocol::units::{Amount, Height};
-use palisade_protocol::validators::ValidatorSet;
 use palisade_storage::blobs::capacity_for_models;
 
 use super::sync_state::SyncReport;
@@ -38,8 +37,8 @@ use crate::config::NodeRole;
 use crate::history::Turns;
 use crate::server::api_state::ApiState;
 
-/// Number of recent blocks that are searched for a signature of this node.
-const SIGNING_BLOCKS: usize = 20;
+/// Number of recent blocks at which this node must have voted at least once.
+const SIGNING_BLOCKS: u64 = 20;
 /// Tolerated lag of our clock, well below the one second at which the node's votes are delayed.
 const BEHIND_MS_MAX: i64 = 250;
 /// Tolerated lead of our clock, in block intervals. After failed rounds, a block can be this old
@@ -82,7 +81,7 @@ struct Check {
 #[derive(Clone, Debug)]
 pub(crate) struct HealthReport {
     checks: Vec<Check>,
-    /// Whether this node has signed one of the last [`SIGNING_BLOCKS`] blocks.
+    /// Whether this node has voted at one of the last [`SIGNING_BLOCKS`] blocks.
     pub(crate) signing: bool,
     pub(crate) sync: SyncReport,
     /// The number of peers that this node has when all is well; see [`peers_wanted`].
@@ -103,7 +102,10 @@ pub(crate) fn run_checks(shared: &ApiState, snapshot: &ChainSnapshot) -> HealthR
         !shared.node.is_checking_for_doppelganger() && shared.node.silent_through().is_none();
     let signing = shared.validator(snapshot).filter(|_| signs).is_some_and(|own| {
         let is_own = |key: &PublicKey| snapshot.state.key_holder(key) == Some(own);
-        shared.history.signed_recently(is_own, SIGNING_BLOCKS)
+        shared
+            .node
+            .seen_votes()
+            .has_voted_since(snapshot.height.next().minus(SIGNING_BLOCKS), is_own)
     });
     let mut report = HealthReport {
         checks: Vec::new(),
@@ -132,13 +134,6 @@ pub(crate) fn run_checks(shared: &ApiState, snapshot: &ChainSnapshot) -> HealthR
     report.add_registry_check(shared, snapshot);
     report.add_memory_check(shared, snapshot);
     report
-}
-
-/// Whether `own` is a member of a set in which another validator is a quorum alone. That one does not wait for
-/// votes, so the signature of a healthy `own` may be in no block. The check `turns` still judges it.
-fn is_outrun(set: &ValidatorSet, own: ValidatorId) -> bool {
-    let mut others = set.members().iter().filter(|member| member.id != own);
-    set.get(&own).is_some() && others.any(|member| set.is_quorum(member.power))
 }
 
 /// A validator behind sentries connects to all of them and to nobody else, and a seed's connections are
@@ -181,6 +176,17 @@ impl HealthReport {
         } else {
             self.add(Votes, "keys", ErrorCode::CheckKeys, has_keys, detail);
         }
+        if let Some(signer) = &shared.key_folder.signer {
+            // Anybody can read the detail, so it does not name the address.
+            let failure = signer.problem().map(|problem| problem.title.to_lowercase());
+            self.add(
+                Votes,
+                "signer",
+                ErrorCode::CheckSigner,
+                failure.is_none(),
+                failure.as_deref().unwrap_or("answers"),
+            );
+        }
     }
 
     /// Adds the checks of every node that follows the chain.
@@ -222,13 +228,9 @@ impl HealthReport {
         if let Some((id, validator)) = own {
             self.add_validator_checks(shared, snapshot, &id, validator);
         }
-        let is_outrun = own.is_some_and(|(id, _)| is_outrun(&snapshot.next_validator_set(), id));
         let (code, ok, detail) = match shared.node.silent_through() {
             Some(height) => {
                 (ErrorCode::CheckWatermark, false, format!("signs nothing up to height {height}"))
-            }
-            None if is_outrun => {
-                (ErrorCode::CheckSigning, true, "another validator commits alone".to_owned())
             }
             None => {
                 (ErrorCode::CheckSigning, self.signing, format!("last {SIGNING_BLOCKS} blocks"))
@@ -538,26 +540,7 @@ fn protocol_of(agent: &str) -> Option<u32> {
 
 #[cfg(test)]
 mod tests {
-    use palisade_protocol::digest::sha256;
-    use palisade_protocol::keys::SecretKey;
-    use palisade_protocol::validators::ValidatorEntry;
-
     use super::*;
-
-    #[test]
-    fn no_signature_is_expected_beside_a_validator_that_commits_alone() {
-        let id = |seed: u8| ValidatorId(sha256(&[seed]));
-        let outrun = |first: u64, second: u64| {
-            let members = [(1, first), (2, second)].map(|(seed, power)| ValidatorEntry {
-                id: id(seed),
-                consensus_key: SecretKey::from_bytes(&[seed; 32]).unwrap().public(),
-                power,
-            });
-            [1, 2, 3].map(|seed| is_outrun(&ValidatorSet::new(members.to_vec()), id(seed)))
-        };
-        assert_eq!(outrun(667, 333), [false, true, false]);
-        assert_eq!(outrun(666, 334), [false, false, false]);
-    }
 
     /// Goal: for each cause of too little stake, the hint names a remedy that works.
     #[test]

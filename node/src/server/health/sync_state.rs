@@ -160,7 +160,7 @@ impl SyncReport {
             SyncState::Synced | SyncState::Behind => format!("{} blocks behind", self.lag()),
             SyncState::Unknown if has_no_block => match self.start_ms {
                 Some(start_ms) => {
-                    let start = crate::timestamp::rfc3339(start_ms / 1_000);
+                    let start = palisade_clock::timestamp::rfc3339(start_ms / 1_000);
                     return (ErrorCode::CheckSync, format!("the chain starts at {start}"));
                 }
                 None => "no block yet".to_owned(),

@@ -89,7 +89,7 @@ fn add_node(dir: &NetDir, plan: &mut Plan, name: &str) {
     std::fs::copy(Home::at(dir.home("alice")).config_file(), home.config_file()).unwrap();
     let operator = palisade_keystore::format::random_key().unwrap();
     let key = NodeKeys::make(KeySource::Dev(1), name, operator).unwrap().peer;
-    let mut label = palisade_node::keys::new_label(KeyRole::Peer, &key);
+    let mut label = palisade_keystore::format::KeyLabel::new(KeyRole::Peer, &key);
     label.dev = true;
     palisade_keystore::file::create(&home.keys_dir(), name, &key, b"", label).unwrap();
     let (peer_id, host) = (palisade_node::peer_id::of(&key.public()), plan.nodes.len() + 1);
