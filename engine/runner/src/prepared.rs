@@ -58,14 +58,17 @@ pub fn check_cpu_features() -> Result<(), PrepareError> {
     Ok(())
 }
 
-/// Rejects every processor that is not x86-64.
+/// Accepts every ARM64 processor: all have the instructions that the engine uses.
 ///
 /// # Errors
-/// Always [`PrepareError::UnsupportedCpu`], because it is unknown whether jobs would finish in
-/// time on this architecture.
+/// [`PrepareError::UnsupportedCpu`] on any other architecture, whose results nobody has compared.
 #[cfg(not(target_arch = "x86_64"))]
 pub fn check_cpu_features() -> Result<(), PrepareError> {
-    Err(PrepareError::UnsupportedCpu("x86-64"))
+    if cfg!(target_arch = "aarch64") {
+        Ok(())
+    } else {
+        Err(PrepareError::UnsupportedCpu("x86-64 or ARM64"))
+    }
 }
 
 impl PreparedEngine {

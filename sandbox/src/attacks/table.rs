@@ -22,7 +22,9 @@ const TIOCSTI: i64 = libc::TIOCSTI as i64;
 const TIOCLINUX: i64 = libc::TIOCLINUX as i64;
 const TIOCSCTTY: i64 = libc::TIOCSCTTY as i64;
 // Constants from the kernel's headers, in the types that the calls below take.
+#[cfg(target_arch = "x86_64")]
 const X32_SYSCALL_BIT: i64 = 0x4000_0000;
+#[cfg(target_arch = "x86_64")]
 const I386_GETPID: u32 = 20;
 const ADDR_NO_RANDOMIZE: i64 = 0x0004_0000;
 const KEYCTL_GET_KEYRING_ID: i64 = 0;
@@ -122,7 +124,9 @@ pub(super) const TABLE: &[Attack] = &[
     row("clone3", "clone3, whose flags filters cannot see", |_| {
         probe_call(libc::SYS_clone3, &[0, 0])
     }),
+    #[cfg(target_arch = "x86_64")]
     row("x32", "x32 system call numbers", |_| call_ints(X32_SYSCALL_BIT + libc::SYS_getpid, &[])),
+    #[cfg(target_arch = "x86_64")]
     row("int80", "the 32-bit system call entry", |_| {
         Attempt::from_call(sys::try_int80_syscall(I386_GETPID))
     }),
@@ -159,10 +163,12 @@ pub(super) const TABLE: &[Attack] = &[
         // The kernel rejects invalid flags before it checks privileges or reads the path.
         probe_call(libc::SYS_swapon, &[0, -1])
     }),
+    #[cfg(target_arch = "x86_64")]
     row("iopl", "hardware ports", |_| {
         // I/O privilege level 3 gives access to all ports.
         call_ints(libc::SYS_iopl, &[3])
     }),
+    #[cfg(target_arch = "x86_64")]
     row("ldt", "the local descriptor table", |_| call_ints(libc::SYS_modify_ldt, &[0, 0, 0])),
     row("set_clock", "setting the clock", |_| {
         call(libc::SYS_clock_settime, &[Arg::Int(0), Arg::Bytes(&[0u8; 16])])

@@ -100,7 +100,11 @@ fn install_filters(own_path: &str) {
     let Ok(json) = std::fs::read(std::path::Path::new(own_path).with_extension("json")) else {
         return;
     };
-    let arch = seccompiler::TargetArch::x86_64;
+    let arch = if cfg!(target_arch = "aarch64") {
+        seccompiler::TargetArch::aarch64
+    } else {
+        seccompiler::TargetArch::x86_64
+    };
     let Ok(filters) = seccompiler::compile_from_json(json.as_slice(), arch) else {
         exit(94);
     };

@@ -19,7 +19,11 @@ use super::interpreter::{self, Decision, Syscall};
 /// No rule names this system call number or a higher one, so all of them get the same decision.
 const NUMBERS_END: u32 = 1024;
 /// `AUDIT_ARCH_X86_64` of the kernel's headers: 64-bit x86 calls, little-endian.
+#[cfg(target_arch = "x86_64")]
 pub(crate) const ARCHITECTURE: u32 = 0xc000_003e;
+/// `AUDIT_ARCH_AARCH64`.
+#[cfg(target_arch = "aarch64")]
+pub(crate) const ARCHITECTURE: u32 = 0xc000_00b7;
 const ACTION_MASK: u32 = 0xffff_0000;
 const ALLOW: u32 = libc::SECCOMP_RET_ALLOW;
 

@@ -20,6 +20,7 @@
 //!
 //! The files in `profiles/` have three more lists: `processes` extends `allow` for native jobs with
 //! several tasks, `init` is the filter of a native job's pid 1, and [`seal`] installs `seal`.
+//! A rule with the member `arch` applies only there: ARM64 lacks the older calls, such as `open`.
 
 mod interpreter;
 mod merge;
@@ -27,6 +28,7 @@ mod merge;
 mod tests;
 
 use std::collections::{BTreeSet, HashMap};
+use std::env::consts::ARCH;
 use std::sync::OnceLock;
 
 use seccompiler::{BpfProgram, TargetArch};
@@ -38,9 +40,9 @@ use crate::job::spec::Profile;
 use merge::ProfileParts;
 
 /// Profile of the ONNX runner.
-pub(crate) const RUNNER_JSON: &str = include_str!("../../profiles/x86_64/runner.json");
+pub(crate) const RUNNER_JSON: &str = include_str!("../../profiles/runner.json");
 /// Profile of any other static program.
-pub(crate) const NATIVE_JSON: &str = include_str!("../../profiles/x86_64/native.json");
+pub(crate) const NATIVE_JSON: &str = include_str!("../../profiles/native.json");
 
 /// The JSON source of a profile, to be shown to users.
 #[must_use]
@@ -106,7 +108,25 @@ fn compile_all() -> Result<CompiledFilters, String> {
 
 /// Compiles each list of a profile to a separate filter, keyed by the name of the list.
 fn compile(json: &str) -> Result<HashMap<String, BpfProgram>, String> {
-    seccompiler::compile_from_json(json.as_bytes(), TargetArch::x86_64).map_err(|e| e.to_string())
+    compile_for(json, ARCH)
+}
+
+fn compile_for(json: &str, arch: &str) -> Result<HashMap<String, BpfProgram>, String> {
+    let target = TargetArch::try_from(arch).map_err(|e| e.to_string())?;
+    seccompiler::compile_from_json(rules_of(json, arch)?.to_string().as_bytes(), target)
+        .map_err(|e| e.to_string())
+}
+
+/// The profile without the rules of other architectures, in the format of `seccompiler`.
+fn rules_of(json: &str, arch: &str) -> Result<Value, String> {
+    let mut profile: Value = serde_json::from_str(json).map_err(|e| e.to_string())?;
+    let lists = profile.as_object_mut().into_iter().flat_map(|lists| lists.values_mut());
+    for rules in lists.filter_map(|list| list.get_mut("filter")?.as_array_mut()) {
+        rules.retain_mut(|rule| {
+            rule.as_object_mut().and_then(|it| it.remove("arch")).is_none_or(|only| only == arch)
+        });
+    }
+    Ok(profile)
 }
 
 fn compile_profile(json: &str) -> Result<ProfileFilters, String> {
@@ -125,7 +145,7 @@ fn compile_profile(json: &str) -> Result<ProfileFilters, String> {
 
 /// Returns one filter for each system call that `absent`, `noop` or `allow` decides by its arguments.
 fn argument_rules(json: &str) -> Result<Vec<BpfProgram>, String> {
-    let profile: Value = serde_json::from_str(json).map_err(|e| e.to_string())?;
+    let profile = rules_of(json, ARCH)?;
     let mut programs = argument_rules_in(&profile["absent"])?;
     programs.extend(argument_rules_in(&profile["noop"])?);
     programs.extend(argument_rules_in(&profile["allow"])?);

@@ -30,6 +30,21 @@ fn both_profiles_compile() {
     }
 }
 
+/// A misspelt or needless `arch` would drop a rule unnoticed, also one that forbids a call.
+#[test]
+fn a_rule_is_for_x86_only_if_arm_lacks_its_call() {
+    for json in [RUNNER_JSON, NATIVE_JSON] {
+        compile_for(json, "aarch64").unwrap();
+        for rule in filter_names(json).iter().flat_map(|name| rules(json, name)) {
+            let call = &rule["syscall"];
+            let alone = serde_json::json!({"alone": {"mismatch_action": "allow", "match_action": "trap", "filter": [{"syscall": call}]}});
+            let has_call = compile_for(&alone.to_string(), "aarch64").is_ok();
+            assert_eq!(rule["arch"] == "x86_64", !has_call, "{rule}");
+            assert!(!has_call || rule["arch"].is_null() || call == "ppoll", "{rule}");
+        }
+    }
+}
+
 /// Every rule must explain why it is needed, so that it can be removed once that reason is gone.
 #[test]
 fn every_rule_has_a_comment() {

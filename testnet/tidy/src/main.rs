@@ -84,7 +84,7 @@ fn each_fixture_violates_exactly_one_rule() {
         ),
         (
             "every seccomp entry has its reason",
-            "sandbox/profiles/x86_64/runner.json",
+            "sandbox/profiles/runner.json",
             "{\"allow\":{\"filter\":[{\"syscall\":\"read\"}]}}\n",
         ),
         ("documented installs are pinned", "examples/x.py", "pip install onnx\n"),

@@ -20,6 +20,8 @@ const ELFCLASS64: u8 = 2;
 const ELFDATA2LSB: u8 = 1;
 const E_MACHINE: usize = 18;
 const EM_X86_64: u16 = 62;
+const EM_AARCH64: u16 = 183;
+const OWN_MACHINE: u16 = if cfg!(target_arch = "aarch64") { EM_AARCH64 } else { EM_X86_64 };
 const E_PHOFF: usize = 32;
 const E_PHENTSIZE: usize = 54;
 const E_PHNUM: usize = 56;
@@ -95,7 +97,7 @@ fn file_kind(head: &[u8]) -> FileKind {
         return FileKind::Unknown;
     }
     let is_64_little = head.get(EI_CLASS..=EI_DATA) == Some(&[ELFCLASS64, ELFDATA2LSB]);
-    if !is_64_little || u16_at(head, E_MACHINE) != Some(EM_X86_64) {
+    if !is_64_little || u16_at(head, E_MACHINE) != Some(OWN_MACHINE) {
         return FileKind::OtherCpu;
     }
     linkage(head).unwrap_or(FileKind::Unknown)
