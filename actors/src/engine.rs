@@ -27,7 +27,7 @@ use crate::seat::SeatResult;
 
 pub use blame::EXIT_HOST_FAILED;
 pub use conformance::{EngineStatus, VectorResults, VectorsFailed};
-pub use run_limits::{fuel_limit_for, of_load as load_limits};
+pub use run_limits::{Speed, fuel_limit_for, of_load as load_limits};
 pub use slots::{SlotFiles, TaskEnd};
 
 /// A [`RunOrder`] with its model and input. The files match the hashes in their manifests.

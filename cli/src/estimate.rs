@@ -77,7 +77,7 @@ pub(crate) fn run(
         RunnerResult::Completed { fuel, blob } => ("ok", fuel, Some(blob)),
         RunnerResult::Failed { outcome, fuel, .. } => (outcome.name(), fuel, None),
         RunnerResult::Declined { reason } => return Err(declined(reason, &remark).into()),
-        RunnerResult::Conformance { .. } => {
+        RunnerResult::Conformance { .. } | RunnerResult::Speed { .. } => {
             refuse!(ErrorCode::Internal, "the runner sent an unexpected report")
         }
     };
@@ -106,7 +106,7 @@ fn declined(reason: DeclineReason, remark: &str) -> Problem {
     let text = format!("this host could not finish the run ({name}): {remark}");
     match reason {
         DeclineReason::UnsupportedCpu => Problem::new(ErrorCode::CheckModels, text).hint(
-            "Use a processor with AVX2 and FMA (palisade doctor). To submit a job without a run on this \
+            "Use ARM64, or x86-64 with AVX2 and FMA (palisade doctor). To submit a job without a run on this \
              machine: palisade job submit --no-estimate.",
         ),
         _ => Problem::new(ErrorCode::ModelRefused, text),

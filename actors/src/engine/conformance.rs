@@ -32,7 +32,7 @@ pub enum EngineStatus {
     /// No check has ended yet. Only validators check their engine.
     Unchecked,
     Conforming,
-    /// The vectors have another digest, or the engine cannot run them on this processor.
+    /// The vectors have another digest, or this processor cannot run them, or is too slow for jobs.
     NotConforming(String),
     /// The sandbox cannot be opened, or has failed to run the vectors.
     SandboxFailed(String),

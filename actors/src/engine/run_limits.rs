@@ -1,5 +1,6 @@
 //! The memory and processor time that the sandbox allows for loading a model and for running it.
 
+use std::fmt;
 use std::time::Duration;
 
 use palisade_protocol::engine::{RUN_MS_MIN, RUN_NS_PER_FUEL, load_work, loaded_bytes_max};
@@ -23,6 +24,34 @@ const FUEL_PER_INPUT_BYTE: u64 = 4;
 const TRIAL_MS: u64 = 10;
 /// An unoptimised build computes this many times as slowly.
 const BUILD_FACTOR: u64 = if cfg!(debug_assertions) { 30 } else { 1 };
+
+/// The processor time that this host took for some fuel.
+#[derive(Clone, Copy, Debug)]
+pub struct Speed {
+    pub(super) cpu: Duration,
+    pub(super) fuel: Fuel,
+}
+
+impl Speed {
+    const NS_PER_FUEL_MAX: u64 = RUN_NS_PER_FUEL * BUILD_FACTOR;
+
+    /// Whether honest jobs end within their time limits. A slower host would stop them, and blame their clients.
+    #[must_use]
+    pub fn is_enough(&self) -> bool {
+        self.cpu <= Duration::from_nanos(self.fuel.0.saturating_mul(Self::NS_PER_FUEL_MAX))
+    }
+}
+
+impl fmt::Display for Speed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let nanoseconds = self.cpu.div_duration_f64(Duration::from_nanos(self.fuel.0));
+        write!(
+            f,
+            "{nanoseconds:.1} ns for a unit of fuel, of {} that a job gets",
+            Self::NS_PER_FUEL_MAX
+        )
+    }
+}
 
 /// Limits of a run. `model_bytes` is the length of the loaded model. The wall-clock limit stays at the
 /// maximum, because the run is cancelled when its seat ends.

@@ -13,14 +13,15 @@ use palisade_protocol::digest::Digest;
 use palisade_protocol::engine::{ENGINE_ONNX, loaded_bytes_max};
 use palisade_protocol::job::DeclineReason;
 use palisade_protocol::manifest::ModelManifest;
+use palisade_protocol::units::Fuel;
 use palisade_sandbox::{
-    CancelToken, Input, Profile, Program, RunOutcome, RunSpec, Sandbox, SharedFile, Slot,
+    CancelToken, Input, Profile, Program, RunOutcome, RunReport, RunSpec, Sandbox, SharedFile, Slot,
 };
 
 use crate::byzantine::ByzantineProfile;
 use crate::engine::blame::{EXIT_HOST_FAILED, decline_reason, excuse_lack_of_memory};
 use crate::engine::conformance::{ConformanceCheck, SharedStatus};
-use crate::engine::run_limits;
+use crate::engine::run_limits::{self, Speed};
 use crate::engine::{
     Engine, EngineStatus, RunEnd, RunSlot, SeatWork, VectorResults, VectorsFailed,
 };
@@ -32,6 +33,7 @@ use crate::seat::SeatResult;
 pub const SLOTS_MIN: u16 = 2;
 /// Wall-clock limit of the conformance vectors, which take a fraction of a second.
 const VECTORS_WALL_MS: u64 = 60_000;
+const SPEED_ATTEMPTS: u32 = 3;
 
 /// Encodes and decodes the messages of the runner.
 pub trait RunnerCodec: Send + Sync + fmt::Debug + 'static {
@@ -47,6 +49,12 @@ pub trait RunnerCodec: Send + Sync + fmt::Debug + 'static {
     /// # Errors
     /// The reason to decline the seat, also if the bytes do not decode as a report.
     fn report(&self, engine: u16, stdout: &[u8]) -> Result<SeatResult, DeclineReason>;
+
+    /// Encodes the request to run the model on which a host measures its speed.
+    fn speed_request(&self) -> Vec<u8>;
+
+    /// Decodes the fuel of that run; `None` if it has failed.
+    fn speed_report(&self, stdout: &[u8]) -> Option<Fuel>;
 
     /// Encodes the request to run the conformance vectors.
     fn vectors_request(&self) -> Vec<u8>;
@@ -92,17 +100,44 @@ impl Runner {
         slot: u32,
         cancel: &CancelToken,
     ) -> Result<VectorResults, VectorsFailed> {
+        self.codec
+            .vectors_report(&self.self_test(slot, &self.codec.vectors_request(), cancel)?.stdout)
+    }
+
+    /// Measures this host's speed in a new slot of this index. Other load only ever adds time, so a slow
+    /// result is measured again.
+    ///
+    /// # Errors
+    /// If the sandbox or the engine fails.
+    pub fn measure_speed(&self, slot: u32, cancel: &CancelToken) -> Result<Speed, VectorsFailed> {
+        let measure = || {
+            let run = self.self_test(slot, &self.codec.speed_request(), cancel)?;
+            let fuel = self.codec.speed_report(&run.stdout).ok_or_else(|| {
+                VectorsFailed::Sandbox("the measurement of speed has no result".to_owned())
+            })?;
+            Ok(Speed { cpu: run.usage.cpu, fuel })
+        };
+        (1..SPEED_ATTEMPTS).try_fold(measure()?, |speed: Speed, _| {
+            if speed.is_enough() { Ok(speed) } else { measure() }
+        })
+    }
+
+    fn self_test(
+        &self,
+        slot: u32,
+        request: &[u8],
+        cancel: &CancelToken,
+    ) -> Result<RunReport, VectorsFailed> {
         let failed = |error: &dyn fmt::Display| VectorsFailed::Sandbox(error.to_string());
         let mut slot = self.spawn_slot(slot).map_err(VectorsFailed::Sandbox)?;
-        let request = self.codec.vectors_request();
         let mut spec =
-            self.spec(self.runner_mode, ENGINE_ONNX, &request).map_err(|error| failed(&error))?;
+            self.spec(self.runner_mode, ENGINE_ONNX, request).map_err(|error| failed(&error))?;
         spec.limits.wall_ms = VECTORS_WALL_MS;
         let cpu_ms = spec.limits.cpu_ms;
         let run = slot.run(spec, cancel).map_err(|error| failed(&error))?;
-        let ended = || format!("the run of the conformance vectors ended as {:?}", run.outcome);
+        let ended = || format!("the engine's self-test ended as {:?}", run.outcome);
         match decline_reason(&run, cpu_ms) {
-            None => self.codec.vectors_report(&run.stdout),
+            None => Ok(run),
             Some(DeclineReason::Crashed) => Err(VectorsFailed::Engine(ended())),
             Some(_) => Err(VectorsFailed::Sandbox(ended())),
         }
@@ -145,9 +180,21 @@ impl SandboxEngine {
     ) -> io::Result<Self> {
         let runner = Arc::new(runner);
         let check = conformance.map(|expected| {
-            let runner = runner.clone();
+            let (runner, slot) = (runner.clone(), sandboxes(resources.slots) - 1);
+            // A host is measured only until it has passed, so that jobs cannot make it look slow.
+            let mut is_fast_enough = false;
             ConformanceCheck::start(expected, move |cancel| {
-                runner.run_vectors(sandboxes(resources.slots) - 1, cancel)
+                let results = runner.run_vectors(slot, cancel)?;
+                if !is_fast_enough {
+                    let speed = runner.measure_speed(slot, cancel)?;
+                    if !speed.is_enough() {
+                        return Err(VectorsFailed::Engine(format!(
+                            "this host is too slow: {speed}"
+                        )));
+                    }
+                    is_fast_enough = true;
+                }
+                Ok(results)
             })
         });
         Ok(Self { check: check.transpose()?, runner, resources })

@@ -75,6 +75,7 @@ pub(crate) fn run(context: &Context, args: &DoctorArgs) -> Result<Exit> {
             context.home.api_file().exists().then(|| context.node_client().ok()).flatten();
         let required =
             running.as_ref().and_then(|node| Some(node.transport.governance().ok()?.conformance));
+        rows.extend(sandbox_config.clone().and_then(host::speed));
         rows.extend(sandbox_config.map(|it| host::conformance(&context.home, required, it)));
         let status = running.and_then(|node| super::status::fetch(context, &node).ok());
         if let Some(workers) = &config.workers {

@@ -134,7 +134,7 @@ registry! {
         CheckChainTime "check.chain_time" 503 CheckFailed "The chain's time is ahead of this clock" "If this clock is wrong, synchronise it. Otherwise the validators' clocks were ahead: blocks go on, and the chain's time stands still until the clocks reach it. palisade status --why shows how long.";
         CheckClock "check.clock" 503 CheckFailed "The clock is off" "Synchronise it (chrony, systemd-timesyncd), then palisade status --why.";
         CheckCommitAge "check.commit_age" 503 CheckFailed "No block was committed for too long" "palisade chain validators shows who has voted last; the operators of the missing nodes must start them (docs/operations/chain-stopped.md).";
-        CheckConformance "check.conformance" 503 CheckFailed "This node's engine has failed the conformance check" "Run palisade doctor, and use the release of the chain's protocol version; the node still votes.";
+        CheckConformance "check.conformance" 503 CheckFailed "This node's engine gives other results than the chain requires, or is too slow" "Run palisade doctor. Use the release of the chain's protocol version, or a faster host; the node still votes.";
         CheckDisk "check.disk" 503 CheckFailed "The disk is nearly full" "Free space on the volume of the home's data directory, or lower `storage.reserve` in node.toml; then palisade doctor.";
         CheckDoppelganger "check.doppelganger" 503 CheckFailed "Checking that no other host signs with this node's key" "Nothing to do: the check ends by itself. palisade status --watch.";
         CheckHeldSlash "check.held_slash" 503 CheckFailed "The validator has a held slash" "Find the cause before the hold ends: palisade validator status names the job, and palisade job explain JOB shows the answers. The others can cancel a slash for a fault of the engine (docs/operations/engine-fault.md).";
@@ -142,7 +142,7 @@ registry! {
         CheckKeys "check.keys" 503 CheckFailed "This node lacks the keys with which the chain expects it to sign" "palisade validator status shows whether new keys are about to take effect; palisade keys list shows those of this home.";
         CheckLeft "check.left" 503 CheckFailed "The validator has withdrawn its whole stake and left" "Its keys cannot register again. To return, create a home with new keys: palisade --home NEW init, palisade keys new, then palisade validator join.";
         CheckMemory "check.memory" 503 CheckFailed "This host has too little memory for a model" "A validator gets no seats for that model, and still serves smaller ones. Add memory, or raise the container's limit or `sandbox.memory` in node.toml; palisade doctor shows the longest model that fits.";
-        CheckModels "check.models" 503 CheckFailed "This processor cannot run models" "Use a processor with AVX2 and FMA (palisade doctor); the node still votes.";
+        CheckModels "check.models" 503 CheckFailed "This processor cannot run models" "Use ARM64, or x86-64 with AVX2 and FMA (palisade doctor); the node still votes.";
         CheckPeers "check.peers" 503 CheckFailed "Too few peers" "palisade net check examines net.listen and net.persistent of node.toml.";
         CheckPruned "check.pruned" 503 CheckFailed "The peers no longer have the blocks that this node needs" "Waiting does not help. Get a recent checkpoint from somebody you trust (palisade chain checkpoint), stop the node, run palisade node reset --checkpoint SIZE:ROOT, and start it.";
         CheckQuiesce "check.quiesce" 503 CheckFailed "The node is drained: it takes no new jobs" "palisade drain --off";
@@ -243,7 +243,7 @@ registry! {
         SandboxAttackSucceeded "sandbox.attack_succeeded" 500 CheckFailed "The sandbox did not stop an attack" "Do not run jobs on this host; palisade doctor --sandbox.";
         SandboxFile "sandbox.file" 422 Usage "A file cannot be read or written" "The detail names it; palisade sandbox run --help.";
         SandboxMissing "sandbox.missing" 404 NotFound "Program not found" "Give its path: palisade sandbox run ./PROGRAM.";
-        SandboxProgram "sandbox.program" 422 Usage "The program cannot run in the sandbox" "Use a static x86-64 executable, because the sandbox has no shared libraries. palisade sandbox run --help.";
+        SandboxProgram "sandbox.program" 422 Usage "The program cannot run in the sandbox" "Use a static executable for this processor, because the sandbox has no shared libraries. palisade sandbox run --help.";
         SandboxSpec "sandbox.spec" 422 Usage "Invalid options for the sandbox" "palisade sandbox run --help; palisade sandbox profile native.";
         SandboxTierTooLow "sandbox.tier_too_low" 503 CheckFailed "The sandbox lacks an isolation layer" "palisade doctor --sandbox";
         SignStateExists "sign_state.exists" 409 SignState "The sign-state already exists" "It is never overwritten: palisade sign-state show.";

@@ -29,8 +29,8 @@ const VECTORS: &[(&str, &[u8])] = vectors! {
 const EXPECTED: &str = include_str!("../vectors/expected.txt");
 
 /// Fuel and memory limits for each model, far above what the models need.
-const FUEL_MAX: u64 = 1 << 32;
-const MEMORY_BYTES_MAX: u64 = 1 << 28;
+pub(crate) const FUEL_MAX: u64 = 1 << 32;
+pub(crate) const MEMORY_BYTES_MAX: u64 = 1 << 28;
 
 /// Runs the vectors on this host. Returns a line for each output, and for the samples and the fuel of
 /// each model.

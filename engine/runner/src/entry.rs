@@ -102,6 +102,7 @@ fn perform_task(
         .map_err(|error| unavailable(format!("malformed task: {error}")))?;
     match task {
         RunnerTask::CheckConformance => Ok(prepared.check_conformance()),
+        RunnerTask::MeasureSpeed => Ok(crate::speed::run(engine)),
         RunnerTask::Run(request) => {
             let bundle = read(files.bundle, INPUT_BYTES_MAX)?;
             Ok(prepared.run_loaded(&request, model?, &bundle))

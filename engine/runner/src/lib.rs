@@ -24,6 +24,7 @@ mod prepared;
 pub mod report;
 pub mod request;
 mod run;
+mod speed;
 mod tensor;
 mod trial;
 

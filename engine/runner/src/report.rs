@@ -94,6 +94,8 @@ pub enum RunnerResult {
         /// Digest of all their results.
         digest: Digest,
     },
+    /// The model of `RunnerTask::MeasureSpeed` has run.
+    Speed { fuel: Fuel },
 }
 
 impl RunnerResult {
@@ -142,7 +144,9 @@ impl RunnerReport {
             RunnerResult::Failed { outcome, code, fuel } => {
                 (*outcome, outcome.root(*code)?, 0, *fuel)
             }
-            RunnerResult::Declined { .. } | RunnerResult::Conformance { .. } => return None,
+            RunnerResult::Declined { .. }
+            | RunnerResult::Conformance { .. }
+            | RunnerResult::Speed { .. } => return None,
         };
         let fuel = fuel.rounded_up();
         Some(Answer { outcome, result_root, output_bytes, fuel, trace_hash: self.trace?.hash() })

@@ -47,6 +47,8 @@ pub enum RunnerTask {
     Run(Box<RunRequest>),
     /// Run the [`conformance`](crate::conformance) vectors.
     CheckConformance,
+    /// Run a fixed model, whose time the caller measures.
+    MeasureSpeed,
 }
 
 impl Canonical for RunnerTask {

@@ -232,9 +232,20 @@ def trees(v):
     )
 
 
+def speed(v):
+    """Not a conformance vector: the work of real models in small, on which a host measures its time per fuel."""
+    x = v("Tile", noise(90, 8, 16), ints(16, 16))
+    weights = v("Tile", noise(91, 16, 16, scale=0.05), ints(16, 16))
+    quantized = v("QuantizeLinear", weights, np.array(0.002, F), np.array(0, np.int8))
+    for _ in range(8):
+        x = v("LayerNormalization", v("Gelu", v("MatMul", x, weights)), np.ones(1, F))
+        v("Softmax", x)
+        v("MatMulInteger", v("DynamicQuantizeLinear", x, outputs=3), quantized)
+
+
 def main():
     families = [functions, elementwise, products, windows, reductions, recurrent, layout, quantized, types, control, trees]
-    for family in families:
+    for family in [*families, speed]:
         vector = Vector()
         family(vector)
         vector.save(family.__name__)

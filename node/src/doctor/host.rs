@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use nix::sys::resource::{Resource, getrlimit};
 use palisade_actors::engine::EngineStatus;
+use palisade_actors::engine::sandboxed::Runner;
 use palisade_api::status::Status;
 use palisade_protocol::digest::Digest;
 use palisade_protocol::engine::CONFORMANCE_DIGEST;
@@ -68,7 +69,7 @@ fn processor() -> CheckRow {
     let verdict = Verdict::of(supported.is_ok());
     let found = supported.map_or_else(|error| error.to_string(), |()| "can run models".to_owned());
     let (needed, remedy) = (
-        "x86-64 with AVX2 and FMA",
+        "ARM64, or x86-64 with AVX2 and FMA",
         "use another processor; on this one, the node can vote but not run jobs",
     );
     CheckRow::new("processor", verdict, found, (needed, remedy))
@@ -80,10 +81,8 @@ pub fn conformance(home: &Home, required: Option<Digest>, sandbox: SandboxConfig
     let expected = required
         .or_else(|| Some(home.chain().ok()?.likely_conformance()))
         .unwrap_or(CONFORMANCE_DIGEST);
-    let check = |mut settings: SandboxConfig| -> anyhow::Result<EngineStatus> {
-        // Missing layers have rows of their own, and do not change a result.
-        settings.allow_degraded = Degradation::ALL.to_vec();
-        let runner = own_runner(Sandbox::open(settings)?.0)?;
+    let check = |settings| -> anyhow::Result<EngineStatus> {
+        let runner = open_runner(settings)?;
         Ok(EngineStatus::of(runner.run_vectors(0, &CancelToken::new()?), &expected))
     };
     let status =
@@ -94,6 +93,28 @@ pub fn conformance(home: &Home, required: Option<Digest>, sandbox: SandboxConfig
     );
     let verdict = Verdict::of(status == EngineStatus::Conforming);
     CheckRow::new("conformance", verdict, status.to_string(), (needed, remedy))
+}
+
+/// Measures the host's time per fuel, as a validator and a worker do before they take seats. `None` if the
+/// sandbox or the processor cannot run models, which other rows report.
+pub fn speed(sandbox: SandboxConfig) -> Option<CheckRow> {
+    let speed = open_runner(sandbox).ok()?.measure_speed(0, &CancelToken::new().ok()?).ok()?;
+    let (needed, remedy) = (
+        "jobs end within their time limits, or the host takes no seats",
+        "use a faster processor, without emulation",
+    );
+    Some(CheckRow::new(
+        "speed",
+        Verdict::of(speed.is_enough()),
+        speed.to_string(),
+        (needed, remedy),
+    ))
+}
+
+fn open_runner(mut settings: SandboxConfig) -> anyhow::Result<Runner> {
+    // Missing layers have rows of their own, and do not change a result.
+    settings.allow_degraded = Degradation::ALL.to_vec();
+    Ok(own_runner(Sandbox::open(settings)?.0)?)
 }
 
 /// Checks that the node can follow an upgrade that is coming, or for which it has stopped. `status` is that of

@@ -7,6 +7,7 @@ use palisade_actors::seat::SeatResult;
 use palisade_protocol::codec::{decode_canonical, encode};
 use palisade_protocol::job::DeclineReason;
 use palisade_protocol::manifest::ModelManifest;
+use palisade_protocol::units::Fuel;
 use palisade_runner::{LoadRequest, RunRequest, RunnerReport, RunnerResult, RunnerTask};
 use palisade_sandbox::{Program, Sandbox};
 
@@ -75,6 +76,17 @@ impl RunnerCodec for CanonicalCodec {
             _ => Vec::new(),
         };
         Ok(SeatResult { answer, trace, output })
+    }
+
+    fn speed_request(&self) -> Vec<u8> {
+        encode(&RunnerTask::MeasureSpeed)
+    }
+
+    fn speed_report(&self, stdout: &[u8]) -> Option<Fuel> {
+        match decode_canonical::<RunnerReport>(stdout).ok()?.result {
+            RunnerResult::Speed { fuel } => Some(fuel),
+            _ => None,
+        }
     }
 
     fn vectors_request(&self) -> Vec<u8> {

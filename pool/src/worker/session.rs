@@ -24,7 +24,7 @@ pub(super) enum NotReady {
     Starting,
     #[error("the worker finishes its runs, and then exits")]
     Draining,
-    #[error("{0}; install the node's release on this host, and run palisade doctor --sandbox")]
+    #[error("{0}; check that this host has the node's release, and run palisade doctor --sandbox")]
     Engine(EngineStatus),
     #[error(transparent)]
     Link(LinkError),
