@@ -4,4 +4,5 @@ mod chain;
 mod decisions;
 mod hostile;
 mod jobs;
+mod released;
 mod vectors;
