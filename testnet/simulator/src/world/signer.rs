@@ -4,6 +4,7 @@
 
 use palisade_consensus::Input;
 use palisade_protocol::digest::Digest;
+use palisade_protocol::fault_injection::InjectedFault;
 use palisade_protocol::signed::{Message as _, Signed};
 use palisade_protocol::signing::Signable;
 use palisade_protocol::units::TimeMs;
@@ -31,7 +32,8 @@ impl<A: App> World<A> {
         let Some(key) = keys.find(|key| key.public() == message.signer()) else { return };
         let signature = key.sign(&mark.digest);
         let mut delay = Micros(0);
-        if self.plan.has_remote_signer(node) {
+        // A remote signer refuses the second vote of a node without its log, and O3 would go untested.
+        if self.plan.has_remote_signer(node) && !InjectedFault::LostWal.is_active() {
             let is_stable = self.now >= self.plan.gst;
             let mut is_lost = || !is_stable && self.rng.chance_permille(LOSS_PERMILLE);
             match state.guard.admit(Digest::ZERO, mark, TimeMs(self.now.0 / 1_000)) {

@@ -41,12 +41,12 @@ fn invalid_arguments_are_explained() {
 #[test]
 fn the_report_does_not_depend_on_threads() {
     let document = |threads: &str| -> Value {
-        let args = ["--seeds", "0..3", "--threads", threads, "--output", "json"];
+        let args = ["--seeds", "3..6", "--threads", threads, "--output", "json"];
         let output = simulator(&args);
         let text = String::from_utf8_lossy(&output.stderr);
         assert_eq!(output.status.code(), Some(0), "{text}");
         let first = text.lines().next().unwrap_or_default();
-        assert!(first.starts_with("seeds 0..3, 4 validators"), "{text}");
+        assert!(first.starts_with("seeds 3..6, 4 validators"), "{text}");
         serde_json::from_slice(&output.stdout).unwrap()
     };
     let (one, three) = (document("1"), document("3"));
