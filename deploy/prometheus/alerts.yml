@@ -122,6 +122,14 @@ groups:
           summary: "The engine fails the conformance vectors"
           impact: "The node votes and takes no seats."
           runbook_url: docs/operations/runbooks.md#not-conforming
+      - alert: PalisadeSignerFailing
+        expr: palisade_remote_signer_up == 0
+        for: 1m
+        labels: { incident_level: INC-2, severity: page }
+        annotations:
+          summary: "The remote signer refuses, or cannot be reached"
+          impact: "The validator does not vote."
+          runbook_url: docs/operations/runbooks.md#signer-failing
       - alert: PalisadeBrokerUnreachable
         expr: palisade_pool_broker_connected == 0
         for: 2m
@@ -173,7 +181,7 @@ groups:
         expr: increase(palisade_consensus_missed_signatures_total[10m]) > 5
         labels: { incident_level: INC-3, severity: ticket }
         annotations:
-          summary: "Commits without our signature"
+          summary: "Blocks are committed before this validator has voted"
           impact: "Its votes do not count towards the quorum, so the chain tolerates fewer other faults."
           runbook_url: docs/operations/runbooks.md#missed-signatures
       - alert: PalisadeProposalAwaitsVote

@@ -214,6 +214,19 @@ tests:
               summary: "The engine fails the conformance vectors"
               impact: "The node votes and takes no seats."
               runbook_url: "docs/operations/runbooks.md#not-conforming"
+  - name: SignerFailing
+    interval: 1m
+    input_series:
+      - { series: 'palisade_remote_signer_up{job="palisade",instance="alice"}', values: '1 0 0 0' }
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: PalisadeSignerFailing
+        exp_alerts:
+          - exp_labels: {"incident_level": "INC-2", "severity": "page", "job": "palisade", "instance": "alice"}
+            exp_annotations:
+              summary: "The remote signer refuses, or cannot be reached"
+              impact: "The validator does not vote."
+              runbook_url: "docs/operations/runbooks.md#signer-failing"
   - name: BrokerUnreachable
     interval: 1m
     input_series:
@@ -308,7 +321,7 @@ tests:
         exp_alerts:
           - exp_labels: {"incident_level": "INC-3", "severity": "ticket", "job": "palisade", "instance": "alice"}
             exp_annotations:
-              summary: "Commits without our signature"
+              summary: "Blocks are committed before this validator has voted"
               impact: "Its votes do not count towards the quorum, so the chain tolerates fewer other faults."
               runbook_url: "docs/operations/runbooks.md#missed-signatures"
   - name: ProposalAwaitsVote

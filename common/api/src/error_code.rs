@@ -251,8 +251,8 @@ registry! {
         SignStateMalformed "sign_state.malformed" 422 Refused "Malformed export of a consensus key" "Export it again on its former host: palisade keys export NAME --role consensus --to FILE.";
         SignStateMissing "sign_state.missing" 409 SignState "The consensus key has no sign-state" "For a key that has never signed: palisade sign-state init --floor 0. If the sign-state was lost, follow docs/operations/host-died.md.";
         SignStateOtherKey "sign_state.other_key" 409 SignState "The sign-state belongs to another consensus key" "palisade keys list and palisade sign-state show name the keys; nothing was changed.";
-        SignerRefused "signer.refused" 409 Refused "The signer refuses" "Run palisade-signer check on its host, and read its log.";
-        SignerToken "signer.token" 503 Unavailable "The signer cannot use its PKCS#11 token" "Check that the device is connected, and [pkcs11] in signer.toml. palisade-signer check tries it.";
+        SignerRefused "signer.refused" 409 Refused "The signer refuses" "Run palisade-signer check on its host, and read its log. palisade signer status shows what it has signed last.";
+        SignerToken "signer.token" 503 Unavailable "The signer cannot use its PKCS#11 token" "Check that the device is connected, and [pkcs11] in signer.toml. palisade-signer check tries it on the signer's host, and palisade signer status from the node.";
         SignerUnreachable "signer.unreachable" 503 Unavailable "The signer cannot be reached" "Check that palisade-signer runs, and that the firewalls let the node reach its port. palisade signer status tries again.";
         StakingAlreadyActive "staking.already_active" 422 Rejected "All stake is already active" "Nothing to do: the node activates new stake by itself. `palisade status --why` shows what it waits for.";
         StakingAlreadyOperator "staking.already_operator" 422 Rejected "This account operates a validator already" "palisade validator takeover moves it to this host; palisade validator bond AMOUNT adds to its stake.";

@@ -11,6 +11,7 @@ mod commands;
 mod config;
 mod keys;
 mod metrics;
+mod owner;
 mod server;
 mod service;
 mod sign_state;
@@ -73,7 +74,10 @@ fn main() -> ExitCode {
         Output::Human => log.init(),
         Output::Json => log.json().init(),
     }
-    let Err(problem) = commands::run(&home, output, command) else { return ExitCode::SUCCESS };
+    let Err(problem) = owner::switch_to(&home).and_then(|()| commands::run(&home, output, command))
+    else {
+        return ExitCode::SUCCESS;
+    };
     match output {
         Output::Human => eprintln!("error: {problem}\nnext:  {}", problem.hint),
         Output::Json => eprintln!("{}", problem.to_json_line()),

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;
+use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -57,6 +58,10 @@ pub(crate) fn run(home: &Path, config: &Config, key: &TlsKey) -> Result<(), Prob
     runtime.spawn(Connections { acceptor, permits, orders, metrics }.accept(listener));
     let chain = config.chain.map(tracing::field::display);
     tracing::info!(%address, %metrics_address, identity = %key.identity(), chain, "signer_started");
+    // `Type=notify` of systemd; see sd_notify(3).
+    if let Some(socket) = std::env::var_os("NOTIFY_SOCKET") {
+        UnixDatagram::unbound().and_then(|it| it.send_to(b"READY=1", socket)).ok();
+    }
     while let Some((node, request, reply)) = queue.blocking_recv() {
         drop(reply.send(service.answer(node, request)?));
     }

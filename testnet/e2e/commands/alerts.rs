@@ -1,6 +1,6 @@
 //! Goal: every metric in the alert rules exists, and every alert has a section in the runbooks.
 //! Method: look up the names from the rules in the metrics of a running node. Those of a pool
-//! need a broker, so they are looked up in the reference, which is generated from the code.
+//! or a remote signer need other processes, so they are looked up in the reference, which is generated from the code.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -20,16 +20,18 @@ fn metric_names(rules: &str) -> BTreeSet<String> {
     words.map(str::to_owned).collect()
 }
 
-fn is_of_pool(metric: &str) -> bool {
-    metric.starts_with("palisade_pool_") || metric.starts_with("palisade_worker_")
+fn is_optional(metric: &str) -> bool {
+    ["palisade_pool_", "palisade_worker_", "palisade_remote_signer_"]
+        .iter()
+        .any(|it| metric.starts_with(it))
 }
 
 #[test]
 fn alerts_use_existing_metrics() {
-    let (of_pool, referenced): (Vec<_>, Vec<_>) =
-        metric_names(&read_repo_file(RULES)).into_iter().partition(|name| is_of_pool(name));
+    let (optional, referenced): (Vec<_>, Vec<_>) =
+        metric_names(&read_repo_file(RULES)).into_iter().partition(|name| is_optional(name));
     let reference = read_repo_file("docs/reference/metrics.md");
-    for name in of_pool {
+    for name in optional {
         assert!(reference.contains(&format!("`{name}`")), "the reference lacks {name}");
     }
     assert!(referenced.len() > 20, "{referenced:?}");
@@ -47,7 +49,7 @@ fn alerts_use_existing_metrics() {
     }
     assert!(missing.is_empty(), "the node does not export {missing:?}");
     // A gauge of workers at zero would fire alerts on a node that runs models itself.
-    assert_eq!(node.scrape().lines().find(|line| is_of_pool(line)), None);
+    assert_eq!(node.scrape().lines().find(|line| is_optional(line)), None);
     assert_eq!(node.stop(), Some(0));
 }
 

@@ -52,8 +52,9 @@ def read_blocks():
 
 BLOCKS = read_blocks()
 FOLLOWED = set()
-# The pages of `governance.py`. All others are those of `drills.py`.
+# The pages of `governance.py` and `custody.py`. All others are those of `drills.py`.
 OF_GOVERNANCE = {"delegating", "engine-fault", "governing", "upgrades"}
+OF_CUSTODY = {"signer"}
 
 
 def assert_followed(is_own_page):
@@ -187,7 +188,7 @@ class Operator:
         shutil.copytree(ROOT / "deploy/systemd", self.media, dirs_exist_ok=True)
         self.offline = Machine(site, f"{name}-offline", self.media, networked=False)
         self.offline.install(binary)
-        self.variables, self.host = {"NAME": name}, None
+        self.variables, self.host, self.signer = {"NAME": name}, None, None
         self.address = address_in(self.follow("offline-key", "Create the key"))
         self.variables["OPERATOR"] = self.address
         self.prepare_host()
@@ -204,11 +205,11 @@ class Operator:
         self.follow("systemd", "Install")
         self.follow("systemd", "Store the password")
 
-    def follow(self, page, heading, block=None, *, code=0, worker=None, **variables):
+    def follow(self, page, heading, block=None, *, code=0, worker=None, signer=None, **variables):
         """Runs the blocks of a section, or one of them. Returns what the terminals have shown."""
         blocks, shown = BLOCKS[page, heading], ""
         for place, commands in blocks if block is None else [blocks[block]]:
-            machine = {"offline machine": self.offline, "worker": worker}.get(place, self.host)
+            machine = {"offline machine": self.offline, "worker": worker, "signer": signer}.get(place, self.host)
             shown += machine.type(commands, self.variables | variables, code)
             FOLLOWED.add(commands)
         return shown
@@ -244,13 +245,14 @@ class Operator:
         return self.follow("backup", "Reset", 0).strip()
 
 
-def found(site, binary, retention, rules=(), accounts=(), guardian=None):
+def found(site, binary, retention, rules=(), accounts=(), guardian=None, make_signer=None):
     """Founds a chain of four. `rules` change parameters, and `accounts` are further balances.
 
-    The account `guardian` shares that role with the first founder's client.
+    The account `guardian` shares that role with the first founder's client. `make_signer` gives the last
+    founder a remote signer.
     """
     founders = each(FOUNDERS, lambda name: Operator(site, name, binary, retention))
-    first = founders[0]
+    first, last = founders[0], founders[-1]
     client = address_in(first.follow("founding", "1. Agree on the rules", 0))
     first.variables["CLIENT"] = client
     first.follow("founding", "1. Agree on the rules", 1)
@@ -264,6 +266,9 @@ def found(site, binary, retention, rules=(), accounts=(), guardian=None):
         text += f'\n[guardian]\naddresses = ["{client}", "{guardian}"]\nthreshold = 2\n'
     for founder in founders:
         (founder.media / "rules.toml").write_text(text)
+    if make_signer:
+        last.signer = make_signer(last)
+        last.signer.connect()
     each(founders, lambda founder: founder.follow("founding", "2. Enter"))
     for founder in founders:
         founder.send_file(f"entry-{founder}.json", founders)
@@ -271,6 +276,8 @@ def found(site, binary, retention, rules=(), accounts=(), guardian=None):
     for founder in founders:
         founder.variables["HASH"] = chain
         assert not list(founder.host.home.glob("keys/operator*"))
+    if make_signer:
+        last.signer.follow("4. Name the chain", HEIGHT=0)
     each(founders, lambda founder: founder.follow("founding", "4. Start"))
     say(f"four operators have founded the chain {chain[:12]}")
     return founders

@@ -5,7 +5,7 @@
 
 NEXT is the build with the feature `rehearsal`. If you name drills, only these run; most need `first_job`.
 Otherwise it fails unless every block of commands in `docs/operations` that names its machine was run,
-here or by `governance.py`.
+here, by `governance.py` or by `custody.py`.
 """
 
 import json
@@ -396,7 +396,7 @@ def main(site):
         book.assert_nobody_is_punished(founders[0].host)
         say(f"ok: {drill.__name__}")
     if not SELECTED:
-        book.assert_followed(lambda page: page not in book.OF_GOVERNANCE)
+        book.assert_followed(lambda page: page not in book.OF_GOVERNANCE | book.OF_CUSTODY)
     print(f"drills: {len(drills)} passed, 0 failed")
 
 

@@ -39,7 +39,7 @@ Environment='PALISADE__SANDBOX__ALLOW_DEGRADED=["cgroup"]'
 Environment=PALISADE__API__LISTEN=0.0.0.0:8645 PALISADE__API__ALLOW_PLAIN=true
 Environment='PALISADE__API__AUTHORITIES=["{address}:8645"]'
 """
-WORKER_ADDITIONS = "[Service]\nStandardError=append:/node.log\n"
+LOG_ADDITIONS = "[Service]\nStandardError=append:/node.log\n"
 BROKER_ADDITIONS = "[Service]\nStandardError=append:/broker.log\n"
 
 
@@ -131,7 +131,8 @@ class Machine:
         for target in ["sysinit", "basic", "multi-user"]:
             self.write(f"etc/systemd/system/{target}.target", "[Unit]\nAllowIsolate=yes\n")
         self.add_to_unit("machine", UNIT_ADDITIONS.format(address=self.address))
-        self.add_to_unit("machine", WORKER_ADDITIONS, "palisade-worker")
+        self.add_to_unit("machine", LOG_ADDITIONS, "palisade-worker")
+        self.add_to_unit("machine", LOG_ADDITIONS, "palisade-signer")
         self.add_to_unit("machine", BROKER_ADDITIONS, "palisade-broker")
         self.set_clock(0)
         self.init = None

@@ -5,7 +5,7 @@ The seed decides the faults, their order and their victims. Each kind comes once
 until the time is over. After each, every node must vote again without a person, unless it has
 stopped with a true message. The method is that of Jepsen (https://jepsen.io).
 
-Two of the four validators run their jobs on workers.
+Two of the four validators run their jobs on workers, and two sign through SoftHSM. One does both.
 """
 
 import argparse
@@ -19,6 +19,7 @@ import book
 import clients
 import faults
 import pool_faults
+import signers
 from checker import Checker
 from machines import PASSWORD, Machine, each, isolated, say, wait
 from palisade import Wallet
@@ -69,7 +70,7 @@ def jobs_without_output(checker, load):
 def plan(options):
     """Yields the faults, each with a generator of its own."""
     random, end = Random(options.seed), time.monotonic() + 60 * options.minutes
-    kinds = faults.QUICK + pool_faults.ALL + (faults.SLOW if options.minutes else [])
+    kinds = faults.QUICK + pool_faults.ALL + signers.FAULTS + (faults.SLOW if options.minutes else [])
     kinds = [fault for fault in kinds if options.only in fault.__name__]
     for repetition in itertools.count():
         for fault in random.sample(kinds, len(kinds)):
@@ -83,6 +84,7 @@ def main(site, options):
     balances = {wallet.address: FUNDS for wallet in wallets}
     founders = book.found(site, options.palisade, RETENTION, accounts=balances)
     ada, hosts = founders[0], [founder.host for founder in founders]
+    remote = each(founders[1:3], lambda founder: signers.Signer(founder, options.signer).take_over())
     pools = [Pool(founder, size=2) for founder in founders[2:]]
     checker = Checker(ada.media / "genesis.toml", balances | {ada.variables["CLIENT"]: FUNDS})
     readers = clients.Loops()
@@ -92,7 +94,7 @@ def main(site, options):
 
     times = collections.defaultdict(list)
     for fault, random in plan(options):
-        victims = pools if fault in pool_faults.ALL else hosts
+        victims = pools if fault in pool_faults.ALL else remote if fault in signers.FAULTS else hosts
         if victims is pools:
             failed = jobs_without_output(checker, load)
         say(f"{fault.__name__}: {fault(random.sample(victims, len(victims)), random)}")
@@ -124,6 +126,7 @@ def main(site, options):
 
 parser = argparse.ArgumentParser(description=__doc__)
 parser.add_argument("palisade", type=lambda path: pathlib.Path(path).resolve(), help="the binary")
+parser.add_argument("signer", type=lambda path: pathlib.Path(path).resolve(), help="a dynamic palisade-signer")
 parser.add_argument("--seed", type=int, default=1)
 parser.add_argument("--minutes", type=float, default=0)
 parser.add_argument(

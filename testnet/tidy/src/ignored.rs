@@ -2,8 +2,8 @@
 
 use crate::tree::{Tree, Violation, lines, violation};
 
-/// How the reasons start that the stages `privileged`, `long` and `speed` select.
-const KINDS: [&str; 3] = ["needs ", "long: ", "speed: "];
+/// How the reasons start that the stages `privileged`, `long`, `speed` and `signer` select.
+const KINDS: [&str; 4] = ["needs ", "long: ", "speed: ", "token: "];
 
 pub(crate) fn ignored_tests_have_a_stage(tree: &Tree) -> Vec<Violation> {
     let mut found = Vec::new();

@@ -22,7 +22,15 @@ pub(crate) const OTHER_CHAIN: ChainId = ChainId(Digest([2; 32]));
 pub(crate) const BLOCK: BlockId = BlockId(Digest([3; 32]));
 pub(crate) const PIN: &str = "123456";
 pub(crate) const MODULE: &str = "/usr/lib/softhsm/libsofthsm2.so";
-const HAS_TOKEN: bool = !cfg!(target_feature = "crt-static");
+
+fn program() -> String {
+    std::env::var("PALISADE_SIGNER")
+        .unwrap_or_else(|_| env!("CARGO_BIN_EXE_palisade-signer").to_owned())
+}
+
+fn has_token() -> bool {
+    std::env::var_os("PALISADE_SIGNER").is_some()
+}
 
 pub(crate) struct Signer {
     home: TempDir,
@@ -37,7 +45,7 @@ impl Signer {
         let address = ([127, 90, a, b], 0).into();
         let mut signer = Self { home: TempDir::new().unwrap(), address, process: None };
         write_private(&signer.path("secret"), PIN.as_bytes()).unwrap();
-        if HAS_TOKEN {
+        if has_token() {
             fs::create_dir(signer.path("tokens")).unwrap();
             let config = format!("directories.tokendir = {}", signer.path("tokens").display());
             fs::write(signer.path("softhsm.conf"), config).unwrap();
@@ -52,6 +60,11 @@ impl Signer {
         (signer, key)
     }
 
+    pub(crate) fn with_token() -> (Self, PublicKey) {
+        assert!(has_token(), "PALISADE_SIGNER must name a dynamic build; run `.ci/run signer`");
+        Self::started()
+    }
+
     pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.home.path().join(name)
     }
@@ -61,7 +74,7 @@ impl Signer {
         let mut text = format!("listen = '{}'\nmetrics = '127.0.0.1:0'\n", self.address);
         text += &format!("nodes = ['{first}', '{second}']\nsecret_file = 'secret'\n");
         text.extend(chain.map(|chain| format!("chain = '{chain}'\n")));
-        text.extend(HAS_TOKEN.then(|| format!("[pkcs11]\nmodule = '{MODULE}'\ntoken = 'test'")));
+        text.extend(has_token().then(|| format!("[pkcs11]\nmodule = '{MODULE}'\ntoken = 'test'")));
         fs::write(self.path("signer.toml"), text).unwrap();
     }
 
@@ -74,8 +87,7 @@ impl Signer {
 
     /// The output of a command, or its exit code and error.
     pub(crate) fn run(&self, arguments: &str) -> Result<String, String> {
-        let output =
-            self.command(env!("CARGO_BIN_EXE_palisade-signer"), arguments).output().unwrap();
+        let output = self.command(&program(), arguments).output().unwrap();
         let [stdout, stderr] =
             [output.stdout, output.stderr].map(|it| String::from_utf8(it).unwrap());
         if output.status.success() {
@@ -100,7 +112,7 @@ impl Signer {
 
     pub(crate) fn restart(&mut self) {
         self.kill();
-        let mut command = self.command(env!("CARGO_BIN_EXE_palisade-signer"), "run");
+        let mut command = self.command(&program(), "run");
         self.process =
             Some(command.stderr(File::create(self.path("log")).unwrap()).spawn().unwrap());
         let address = palisade_clock::poll(Duration::from_secs(120), || {

@@ -1,8 +1,7 @@
-//! Tests of the binary over real connections. A static build tests key files. A dynamic one, as in the stage
-//! `signer`, runs the same tests with SoftHSM, and those of `token`.
+//! Tests of the binary over real connections, with key files. If `PALISADE_SIGNER` names a dynamically linked
+//! build, as in the stage `signer`, they test that one with SoftHSM.
 
 mod fixture;
 mod recovery;
 mod requests;
-#[cfg(not(target_feature = "crt-static"))]
 mod token;

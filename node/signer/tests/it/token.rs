@@ -6,8 +6,9 @@ use crate::fixture::{CHAIN, MODULE, PIN, Signer, assert_refused, prevote};
 
 /// Half of a token's signatures have a high S, and about one in 128 has a leading zero.
 #[test]
+#[ignore = "token: needs SoftHSM and a dynamic build"]
 fn a_thousand_signatures_of_the_token_verify() {
-    let (signer, key) = Signer::started();
+    let (signer, key) = Signer::with_token();
     let mut node = signer.client("first");
     for height in 1..=1_000 {
         node.sign(CHAIN, prevote(key, height, None)).unwrap();
@@ -17,8 +18,9 @@ fn a_thousand_signatures_of_the_token_verify() {
 
 /// OpenSC reads the attributes, so that our own code does not judge itself.
 #[test]
+#[ignore = "token: needs SoftHSM and a dynamic build"]
 fn the_key_was_never_outside_the_token() {
-    let (signer, _) = Signer::started();
+    let (signer, _) = Signer::with_token();
     let list = format!("--module {MODULE} --pin {PIN} --list-objects --type privkey");
     let listed =
         String::from_utf8(signer.command("pkcs11-tool", &list).output().unwrap().stdout).unwrap();
@@ -26,8 +28,9 @@ fn the_key_was_never_outside_the_token() {
 }
 
 #[test]
+#[ignore = "token: needs SoftHSM and a dynamic build"]
 fn votes_resume_when_the_token_returns() {
-    let (signer, key) = Signer::started();
+    let (signer, key) = Signer::with_token();
     let mut node = signer.client("first");
     node.sign(CHAIN, prevote(key, 1, None)).unwrap();
     fs::rename(signer.path("tokens"), signer.path("unplugged")).unwrap();
@@ -38,8 +41,9 @@ fn votes_resume_when_the_token_returns() {
 }
 
 #[test]
+#[ignore = "token: needs SoftHSM and a dynamic build"]
 fn a_wrong_pin_is_not_tried_again() {
-    let (mut signer, _) = Signer::started();
+    let (mut signer, _) = Signer::with_token();
     signer.kill();
     fs::write(signer.path("secret"), "654321").unwrap();
     signer.assert_fails("run", "exit status: 6");

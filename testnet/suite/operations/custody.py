@@ -1,0 +1,91 @@
+#!/usr/bin/env python3
+"""Follows `docs/operations/signer.md` through the life of a validator whose key was never on its node.
+
+    python3 custody.py PALISADE SIGNER
+"""
+
+import pathlib
+import sys
+
+import book
+from book import blocks_pass, failing, height, validators
+from machines import isolated, say, wait
+from signers import HOME, UNIT, Signer
+
+BINARY, SIGNER = (pathlib.Path(path).resolve() for path in sys.argv[1:3])
+
+
+def assert_votes(ada):
+    tip = height(ada.host)
+    wait("a vote of Dan", lambda: (validators(ada.host)["dan"]["last_vote"] or 0) > tip + 1)
+
+
+def new_stake_becomes_active(ada, dan):
+    """That takes a heartbeat, which the consensus key signs too."""
+    ada.sign(f"account transfer {dan.address} 2000PAL")
+    ada.host.must("palisade tx send tx.signed --wait")
+    wait("the money", lambda: book.balance(dan.host, dan.address) > 2_000 * book.PAL)
+    dan.sign("validator bond 1000PAL")
+    dan.host.must("palisade tx send tx.signed --wait")
+    wait("its power", lambda: int(validators(ada.host)["dan"]["power"]) == 11_000 * book.PAL)
+    book.assert_healthy(dan.host)
+    assert book.metric(dan.signer.machine, "palisade_signer_height", 9617) > 10
+
+
+def the_key_is_replaced(_, dan):
+    signer, old = dan.signer, dan.signer.key
+    assert "palisade-signer keys new" in signer.follow("6. Move a running validator", 1, code=3)
+    signer.key = signer.follow("Replace the key", 0).strip()
+    for block in (1, 2, 3):
+        signer.follow("6. Move a running validator", block)
+    signer.wait_for_key()
+    signer.follow("Replace the key", 1, OLD_KEY=old)
+
+
+def the_sign_state_is_lost(ada, dan):
+    machine = dan.signer.machine
+    machine.must(f"systemctl stop {UNIT}; rm -r {HOME}/sign-state")
+    assert machine.run(f"systemctl start {UNIT}").returncode and machine.service("ExecMainStatus", UNIT) == "75"
+    wait("the check", lambda: "check.signer" in failing(dan.host))
+    assert "PalisadeSignerFailing" in book.alerts_of(dan.host)
+    assert "Connection refused" in dan.host.run("palisade doctor").stdout
+    assert machine.address not in str(book.status(dan.host)), "the public API names the signer"
+    blocks_pass(dan.host, 2)
+    dan.signer.follow("If the sign-state is lost", HEIGHT=height(ada.host))
+
+
+def the_node_is_lost(ada, dan):
+    before, signer = validators(ada.host)["dan"], dan.signer
+    dan.follow("backup", "Back up", BACKUP="backup")
+    dan.host.power_off()
+    dan.prepare_host()
+    signer.follow("Replace the node", NODE=signer.node_identity())
+    signer.connect()
+    dan.follow("host-died", "1. Run a new node", BACKUP="backup", CHECKPOINT=ada.checkpoint())
+    assert_votes(ada)
+    dan.follow("host-died", "2. Take over")
+    after = validators(ada.host)["dan"]
+    assert after["consensus_pk"] == before["consensus_pk"] and after["session_pk"] != before["session_pk"]
+
+
+def the_signer_is_lost(_, dan):
+    dan.signer.machine.power_off()
+    dan.signer = Signer(dan, SIGNER, "second-signer").take_over()
+
+
+DRILLS = [new_stake_becomes_active, the_key_is_replaced, the_sign_state_is_lost, the_node_is_lost, the_signer_is_lost]
+
+
+def main(site):
+    ada, *_, dan = book.found(site, BINARY, "600s", {"idle_block_interval_ms": 500}, make_signer=lambda it: Signer(it, SIGNER))
+    dan.signer.wait_for_key()
+    for drill in DRILLS:
+        drill(ada, dan)
+        assert_votes(ada)
+        book.assert_nobody_is_punished(ada.host)
+        say(f"ok: {drill.__name__}")
+    book.assert_followed(lambda page: page in book.OF_CUSTODY)
+    print(f"custody: {len(DRILLS)} passed, 0 failed")
+
+
+isolated(main)
