@@ -23,46 +23,15 @@ pub(crate) struct Cli {
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Command {
-    /// Create the home directory of a node.
+    /// Create the home directory of a client or a node.
     Init(cmd::init::InitArgs),
-    /// Create the genesis of a new chain: new, entry, build, check, hash; or of a successor: export, adopt.
-    #[command(subcommand)]
-    Genesis(cmd::genesis::GenesisCommand),
-    /// A node and its data: run, backup, restore, checkpoint, reset.
-    #[command(subcommand)]
-    Node(cmd::node::NodeCommand),
-    /// Run the models of a validator's jobs, as a member of its pool.
-    ///
-    /// A worker needs no home directory and has no key of the chain. After SIGTERM or SIGINT it finishes its jobs
-    /// and exits. A second signal stops it at once, and other workers take over.
-    Worker(cmd::worker::WorkerArgs),
-    /// Show sync, validator and sandbox status.
-    Status(cmd::status::StatusArgs),
-    /// Check liveness or readiness and report it as an exit code.
-    Health(cmd::status::HealthArgs),
-    /// Check whether this host can run a validator.
-    Doctor(cmd::doctor::DoctorArgs),
-    /// Configuration: default, check, show.
-    #[command(subcommand)]
-    Config(cmd::config::ConfigCommand),
     /// Keys: init, new, import, list, show, passwd, export.
     #[command(subcommand)]
     Keys(cmd::keys::KeysCommand),
-    /// Double-signing protection of the consensus key: show, init.
-    #[command(subcommand)]
-    SignState(cmd::sign_state::SignStateCommand),
-    /// The remote signer that holds this node's consensus key: identity, connect, status.
-    #[command(subcommand)]
-    Signer(cmd::signer::SignerCommand),
-    /// This node's validator: join, status, bond, unbond, claim, commission, unjail, rotate, takeover, payout.
-    Validator(WithCheckpoint<cmd::validator::ValidatorCommand>),
     /// Delegation: validators, bond, unbond, claim, show.
     Stake(WithCheckpoint<cmd::stake::StakeCommand>),
     /// Governance: propose, vote, show, list, status, and the guardian's pause.
     Gov(WithCheckpoint<cmd::gov::GovCommand>),
-    /// This host's next release: describe, prepare, switch.
-    #[command(subcommand)]
-    Upgrade(cmd::upgrade::UpgradeCommand),
     /// Jobs: estimate, submit, watch, show, list, explain, cancel.
     Job(WithCheckpoint<cmd::job::JobCommand>),
     /// Models: import, run, put, list, show.
@@ -83,36 +52,17 @@ pub(crate) enum Command {
     Proof(cmd::proof::ProofCommand),
     /// Verify a proof, and show which model gave which answer.
     Verify(Box<cmd::verify::VerifyArgs>),
-    /// Check that the audit log was not changed.
-    #[command(subcommand)]
-    Audit(cmd::audit::AuditCommand),
     /// Chain data: show, params, block, checkpoint, mirror, validators.
     Chain(WithCheckpoint<cmd::chain::ChainCommand>),
-    /// Peer-to-peer network: peers, bans, check, firewall.
-    #[command(subcommand)]
-    Net(cmd::net::NetCommand),
-    /// TLS certificates of the node's API and its administrators: init, rotate, client.
-    #[command(subcommand)]
-    Certs(cmd::certs::CertsCommand),
-    /// Credentials of a validator's broker and workers: init, add, revoke, renew, list.
-    Pool(cmd::pool::PoolArgs),
-    /// Sandbox: run, attack, profile, container-profile.
-    #[command(subcommand)]
-    Sandbox(cmd::sandbox::SandboxCommand),
-    /// Take no new jobs, and wait until the node can be stopped. It keeps voting meanwhile.
-    #[command(alias = "quiesce")]
-    Drain(cmd::net::DrainArgs),
+    #[cfg(node)]
+    #[command(flatten)]
+    Operator(cmd::operator::OperatorCommand),
     /// Explain an error code and what to do about it.
     Explain(cmd::explain::ExplainArgs),
     /// Print a completion script for a shell.
     Completions(cmd::completions::CompletionsArgs),
     /// Write a manual page for every command.
     Man(cmd::man::ManArgs),
-    /// Run local clusters of real node processes.
-    #[command(subcommand)]
-    Testnet(palisade_testnet::cli::TestnetCommand),
-    /// Start a testnet and check eight properties of it, in about a minute.
-    Demo(palisade_testnet::cli::DemoCommand),
 }
 
 /// Whether the arguments ask for `--version` as JSON. clap reports `--version` as an error without
@@ -134,7 +84,8 @@ struct Version {
 pub(crate) fn print_version() {
     let version = env!("CARGO_PKG_VERSION");
     let features = [
-        cfg!(feature = "byzantine").then_some("byzantine"),
+        cfg!(not(node)).then_some("client-only"),
+        cfg!(all(node, feature = "byzantine")).then_some("byzantine"),
         cfg!(feature = "rehearsal").then_some("rehearsal"),
     ];
     let features = features.into_iter().flatten().collect();

@@ -1,29 +1,35 @@
-//! Estimates a job by running it once on this machine, in the same sandbox that validators use.
+//! Estimates a job by running it once on this machine, in the same sandbox that validators use. A binary
+//! without the node has no sandbox, and runs the engine in its own process.
 //!
 //! `palisade job submit` and `palisade model run` call it. The main result is the job's [`Fuel`]:
 //! a deterministic measure of computational cost, comparable to gas.
+
+#[cfg(node)]
+mod sandboxed;
 
 use std::time::Duration;
 
 use anyhow::Result;
 use palisade_api::{ErrorCode, Problem, printable, refuse};
-use palisade_node::modes::EXIT_HOST_FAILED;
-use palisade_protocol::codec::{decode_canonical, encode};
-use palisade_protocol::digest::JobId;
-use palisade_protocol::engine::ENGINE_ONNX;
 use palisade_protocol::job::{DeclineReason, JobParams, Outcome};
 use palisade_protocol::params::Params;
 use palisade_protocol::statement::JobLimits;
 use palisade_protocol::units::Fuel;
-use palisade_runner::{LoadRequest, RunRequest, RunnerReport, RunnerResult, RunnerTask};
-use palisade_sandbox::{
-    CancelToken, Input, Profile, Program, RunOutcome, RunSpec, Sandbox, SandboxConfig, SharedFile,
-    Slot, Usage,
-};
+use palisade_runner::{RunnerReport, RunnerResult};
 use palisade_sdk::{Input as JobInput, Model};
 
 use crate::cmd::Context;
-use crate::cmd::sandbox::TempDir;
+
+/// What the sandbox has measured of a run.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Usage {
+    /// CPU time on this machine, including the start of the engine.
+    pub(crate) cpu: Duration,
+    /// Peak memory.
+    pub(crate) memory_bytes: u64,
+    /// The fuel limit that gives a job enough time.
+    fuel_for_time: Fuel,
+}
 
 /// Result and resource usage of a trial run.
 #[derive(Debug, Default)]
@@ -38,10 +44,8 @@ pub(crate) struct Estimate {
     pub(crate) remark: String,
     /// The output blob, with a salt that is not that of any job.
     pub(crate) blob: Option<Vec<u8>>,
-    /// CPU time on this machine, including the start of the engine.
-    pub(crate) cpu: Duration,
-    /// Peak memory of the sandbox.
-    pub(crate) memory_bytes: u64,
+    /// `None` without a sandbox.
+    pub(crate) usage: Option<Usage>,
 }
 
 impl Estimate {
@@ -81,7 +85,7 @@ pub(crate) fn run(
             refuse!(ErrorCode::Internal, "the runner sent an unexpected report")
         }
     };
-    let for_time = palisade_node::modes::fuel_limit_for(usage.cpu, input.bundle.len() as u64);
+    let for_time = usage.map_or(Fuel(0), |usage| usage.fuel_for_time);
     let fuel_limit = for_time.min(params.job_fuel_max).max(fuel);
     if blob.is_some() && for_time > fuel {
         context.output.notice(&format!(
@@ -89,15 +93,37 @@ pub(crate) fn run(
              stop it, and the client pays all the same"
         ));
     }
-    Ok(Estimate {
-        fuel,
-        fuel_limit,
-        outcome,
-        remark,
-        blob,
-        cpu: usage.cpu,
-        memory_bytes: usage.peak_memory_bytes,
-    })
+    Ok(Estimate { fuel, fuel_limit, outcome, remark, blob, usage })
+}
+
+/// Runs a model within these limits, if this host can.
+pub(crate) fn run_model(
+    context: &Context,
+    model: &Model,
+    input: &JobInput,
+    outputs: &[String],
+    limits: JobLimits,
+) -> Result<(RunnerReport, Option<Usage>)> {
+    palisade_runner::check_memory(model.manifest.file.size).map_err(|error| {
+        Problem::new(ErrorCode::CheckMemory, error).hint(
+            "Use a host with more memory, or a smaller model. To submit a job without a run on this \
+             machine: palisade job submit --no-estimate.",
+        )
+    })?;
+    if let Err(error) = palisade_runner::check_cpu_features() {
+        return Err(declined(DeclineReason::UnsupportedCpu, &error.to_string()).into());
+    }
+    #[cfg(node)]
+    return sandboxed::run(context, model, input, outputs, limits);
+    #[cfg(not(node))]
+    {
+        context.output.progress("running the model once on this machine, without a sandbox");
+        context.output.while_busy("running the model", || {
+            let trial = palisade_runner::Trial::load(model.manifest.clone(), model.file.reader())
+                .map_err(|error| Problem::new(ErrorCode::ModelRefused, error))?;
+            Ok((trial.run_within(&input.manifest, &input.bundle, outputs, limits), None))
+        })
+    }
 }
 
 /// Builds the error for a run that the runner declined, meaning that this host could not finish it.
@@ -111,86 +137,6 @@ fn declined(reason: DeclineReason, remark: &str) -> Problem {
         ),
         _ => Problem::new(ErrorCode::ModelRefused, text),
     }
-}
-
-/// Starts this binary in the sandbox as the runner, the process that executes models, and decodes
-/// its report from stdout.
-pub(crate) fn run_model(
-    context: &Context,
-    model: &Model,
-    input: &JobInput,
-    outputs: &[String],
-    limits: JobLimits,
-) -> Result<(RunnerReport, Usage)> {
-    context.output.progress("running the model once in a sandbox on this machine");
-    let dir = TempDir::new()?;
-    let mut config = SandboxConfig::new(dir.path());
-    // Estimates also work on hosts that lack isolation layers which a validator needs. The model
-    // then runs without those layers, so it is less isolated than on a validator.
-    config.allow_degraded = palisade_sandbox::Degradation::ALL.to_vec();
-    palisade_runner::check_memory(model.manifest.file.size).map_err(|error| {
-        Problem::new(ErrorCode::CheckMemory, error).hint(
-            "Use a host with more memory, or a smaller model. To submit a job without a run on this \
-             machine: palisade job submit --no-estimate.",
-        )
-    })?;
-    if let Err(error) = palisade_runner::check_cpu_features() {
-        return Err(declined(DeclineReason::UnsupportedCpu, &error.to_string()).into());
-    }
-    let (sandbox, _) = Sandbox::open(config)
-        .map_err(|error| palisade_node::problem::from_sandbox_error(&error))?;
-    if let Some(warning) = sandbox.tier().warning() {
-        context.output.progress(&warning);
-    }
-    // Without a user namespace, the sandbox cannot start threads.
-    let can_spawn = !sandbox.tier().has(palisade_sandbox::Degradation::Namespaces);
-    let threads = if can_spawn { palisade_runner::local_threads() } else { 1 };
-    let request = RunnerTask::Run(Box::new(RunRequest {
-        job: JobId::ZERO,
-        model: model.manifest.clone(),
-        input: input.manifest.clone(),
-        outputs: outputs.to_vec(),
-        fuel_limit: limits.fuel,
-        out_bytes: limits.output_bytes,
-        mem_bytes: limits.memory_bytes,
-        threads,
-    }));
-    let mut slot = Slot::spawn(sandbox.slot(0)?)?;
-    let loaded = context.output.while_busy("loading the model", || load(&mut slot, model))?;
-    let inputs = vec![Input::new(&encode(&request))?, loaded.input()?, Input::new(&input.bundle)?];
-    let (runner, cancel) = (spec(palisade_node::modes::RUNNER_MODE, inputs)?, CancelToken::new()?);
-    let run = context.output.while_busy("running the model", || slot.run(runner, &cancel))?;
-    match (run.outcome, decode_canonical::<RunnerReport>(&run.stdout)) {
-        (RunOutcome::Exited(0), Ok(report)) => Ok((report, run.usage)),
-        (outcome, _) => {
-            refuse!(ErrorCode::ModelRefused, "the run ended without a report: {outcome:?}")
-        }
-    }
-}
-
-/// Loads a model within the limits that validators set.
-fn load(slot: &mut Slot, model: &Model) -> Result<SharedFile> {
-    let request = LoadRequest::of(&model.manifest);
-    let (limits, bytes_max) = palisade_node::modes::load_limits(request.file_bytes);
-    let loader = spec(palisade_node::modes::LOADER_MODE, vec![Input::new(&encode(&request))?])?;
-    let (loader, mut file) = (RunSpec { limits, ..loader }, model.file.reader());
-    match slot.convert(loader, &mut file, bytes_max, &CancelToken::new()?)? {
-        (_, Some(loaded)) => Ok(loaded),
-        (run, None) if run.outcome == RunOutcome::Exited(EXIT_HOST_FAILED.into()) => {
-            let text = "the model's file cannot be read, or does not match its root";
-            Err(Problem::new(ErrorCode::ModelRefused, text)
-                .hint("Import it again: palisade model import SOURCE.")
-                .into())
-        }
-        (run, None) => {
-            refuse!(ErrorCode::ModelRefused, "loading the model failed: {}", run.outcome)
-        }
-    }
-}
-
-fn spec(mode: &str, inputs: Vec<Input>) -> Result<RunSpec> {
-    let args = ["palisade", mode, &ENGINE_ONNX.to_string()];
-    Ok(RunSpec { inputs, ..RunSpec::new(Program::current()?, Profile::Runner, &args) })
 }
 
 #[cfg(test)]

@@ -27,6 +27,7 @@ pub(crate) struct Global {
     /// URL of the admin listener of a node on another host, such as https://node.example:8646, for commands that
     /// administer it. By default they use the admin socket in the home.
     #[arg(long, global = true, value_name = "URL")]
+    #[cfg(node)]
     pub(crate) admin_api: Option<String>,
     /// PEM file with the client certificate for --admin-api. The file with its private key has the same name, but
     /// ends in .key.
@@ -37,15 +38,18 @@ pub(crate) struct Global {
     pub(crate) output: Format,
     /// When to colour a node's text log; auto: on a terminal, unless NO_COLOR is set.
     #[arg(long, global = true, value_enum, default_value_t = clap::ColorChoice::Auto)]
+    #[cfg(node)]
     pub(crate) color: clap::ColorChoice,
     /// Log format of a node; taken from the configuration by default.
     #[arg(long, global = true, value_enum, value_name = "FMT")]
+    #[cfg(node)]
     pub(crate) log_format: Option<palisade_node::config::LogFormat>,
     /// Print no progress messages on stderr.
     #[arg(short, long, global = true)]
     pub(crate) quiet: bool,
     /// Make a node log at debug level; twice for trace level.
     #[arg(short, long, global = true, action = clap::ArgAction::Count)]
+    #[cfg(node)]
     pub(crate) verbose: u8,
     /// Name of the wallet or operator key that signs.
     #[arg(long, global = true, value_name = "NAME")]

@@ -6,19 +6,23 @@
 //! ```
 //! Invariants: the helper `modes` run before anything else is set up. Stdout carries data only. A
 //! secret never appears in an argument, the environment or a log.
+//!
+//! Code under `cfg(node)` needs Linux; see `build.rs`.
 #![forbid(unsafe_code)]
 // The doc comments of options are the text of `--help`, which is not Markdown.
 #![allow(rustdoc::bare_urls, rustdoc::invalid_html_tags)]
 
+#[cfg(node)]
 mod admin;
 mod cli;
 mod client;
 mod cmd;
 mod estimate;
 mod global_options;
+#[cfg(node)]
 mod modes;
 mod output;
-#[cfg(test)]
+#[cfg(all(test, node))]
 mod reference;
 mod usage;
 
@@ -29,13 +33,19 @@ use crate::cmd::Context;
 
 fn main() -> ExitCode {
     let args: Vec<OsString> = std::env::args_os().collect();
-    if let Some(code) = modes::run(&args) {
-        return code;
+    if args.get(1).is_some_and(|mode| mode == palisade_text::WORKER_MODE) {
+        return palisade_text::worker_main();
     }
-    // Inherited sockets are found by their descriptors, so take them before any file is opened.
-    cmd::node::take_sockets();
-    modes::set_process_name(&args);
-    palisade_node::panic::install();
+    #[cfg(node)]
+    {
+        if let Some(code) = modes::run(&args) {
+            return code;
+        }
+        // Inherited sockets are found by their descriptors, so take them before any file is opened.
+        cmd::node::take_sockets();
+        modes::set_process_name(&args);
+        palisade_node::panic::install();
+    }
     let cli = match usage::parse(&args) {
         Ok(cli) => cli,
         Err(error) if cli::asks_for_json_version(&error, &args) => {
@@ -48,7 +58,7 @@ fn main() -> ExitCode {
     let exit = match cmd::run(cli.command, &context) {
         Ok(exit) => exit,
         Err(error) => {
-            let problem = context.home.explain_denial(palisade_node::problem::from_error(&error));
+            let problem = context.home.explain_denial(crate::output::from_error(&error));
             context.output.problem(&problem)
         }
     };

@@ -1,5 +1,5 @@
 //! Internal modes in which the binary starts itself as a helper process: the sandbox's launcher and
-//! probe, the loader of a model, the runner of a job, a tokenizer, and the supervisor of a testnet. They
+//! probe, the loader of a model, the runner of a job, and the supervisor of a testnet. They
 //! are matched first in `main`, before the command line parser, threads, logging and the panic hook are set up.
 
 use std::ffi::{CString, OsString};
@@ -24,7 +24,6 @@ pub(crate) fn run(args: &[OsString]) -> Option<ExitCode> {
         palisade_sandbox::PROBE_MODE | LOADER_MODE | RUNNER_MODE => {
             Some(run_sandboxed(args).into())
         }
-        palisade_text::WORKER_MODE => Some(palisade_text::worker_main()),
         SUPERVISOR_MODE => Some(supervise(args)),
         TIED_MODE => {
             let Err(error) = palisade_testnet::supervisor::exec_tied(&args[2..]);

@@ -133,6 +133,14 @@ pub(crate) fn as_text<S: Serializer>(value: &impl Display, to: S) -> Result<S::O
     to.collect_str(value)
 }
 
+/// Extracts the [`Problem`] from an error. Any other error type gets the code `internal`.
+pub(crate) fn from_error(error: &anyhow::Error) -> Problem {
+    match error.downcast_ref::<Problem>() {
+        Some(problem) => problem.clone(),
+        None => Problem::new(ErrorCode::Internal, format!("{error:#}")),
+    }
+}
+
 fn print_stderr(text: &str) {
     drop(writeln!(std::io::stderr().lock(), "{text}"));
 }

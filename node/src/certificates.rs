@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use palisade_api::{ErrorCode, Problem, refuse};
+use palisade_home::Home;
 use palisade_keystore::file::{private_dir, read_private, write_private};
 use palisade_pool::access::x509::{self, authority_certificate, params_valid_for};
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, KeyPair, SanType};
@@ -15,7 +16,6 @@ use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, KeyPair, SanType};
 pub use expiry::{Expiry, NAMES, RENEWAL_DAYS, WARNING_DAYS, expiries};
 pub(crate) use expiry::{of_api, renew};
 
-use crate::home::Home;
 use crate::tls::{self, ClientRole, PEM_BYTES_MAX};
 
 /// Validity of server and client certificates in days.

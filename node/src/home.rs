@@ -1,61 +1,29 @@
-//! The home directory of a node or client, which holds its configuration, genesis file, keys and
-//! data. [`Home`] locates the directory and names its files; [`Chain`] is the parsed genesis file.
-
-mod foreign_files;
+//! What only a node does with its [`Home`].
 
 use std::path::{Path, PathBuf};
 
 use palisade_api::{ErrorCode, Exit, Problem};
-use palisade_keystore::KeyRole;
-use palisade_keystore::file;
-use palisade_protocol::digest::ChainId;
-use palisade_protocol::genesis::Genesis;
+use palisade_home::{Chain, Home};
 use palisade_storage::home::{HomeError, HomeLock};
 
 use crate::config::load::{self, LoadedConfig};
 
-/// The home directory of a node.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Home {
-    root: PathBuf,
-}
-
-/// A chain, defined by its genesis file.
-#[derive(Clone, Debug)]
-pub struct Chain {
-    /// The exact bytes of the file.
-    pub bytes: Vec<u8>,
-    pub genesis: Genesis,
-    pub id: ChainId,
-}
-
-impl Home {
-    /// The home in this directory.
-    pub fn at(root: impl Into<PathBuf>) -> Self {
-        Self { root: root.into() }
-    }
-
-    /// Finds the home: `--home`, else `$PALISADE_HOME`, systemd's `$STATE_DIRECTORY`, or `palisade`
-    /// in XDG's data directory. The directory need not exist.
-    pub fn find(explicit: Option<&Path>) -> Self {
-        if let Some(path) = explicit {
-            return Self::at(path);
-        }
-        for variable in ["PALISADE_HOME", "STATE_DIRECTORY"] {
-            if let Some(path) = std::env::var_os(variable).filter(|path| !path.is_empty()) {
-                return Self::at(path);
-            }
-        }
-        Self::at(file::xdg_dir("XDG_DATA_HOME", ".local/share").join("palisade"))
-    }
-
-    pub fn root(&self) -> &Path {
-        &self.root
-    }
-
+/// The lock and the configuration of a node's home.
+pub trait NodeHome {
     /// Locks the home, so that no other process uses it.
-    pub fn lock(&self) -> Result<HomeLock, Problem> {
-        HomeLock::acquire(&self.root).map_err(|error| {
+    fn lock(&self) -> Result<HomeLock, Problem>;
+
+    /// Whether a process holds the lock, and has no API yet.
+    fn is_starting(&self) -> bool;
+
+    /// Loads the configuration from the first of: the `explicit` file (`--config`), the home's
+    /// `node.toml`, the one in systemd's `$CONFIGURATION_DIRECTORY`, and the defaults.
+    fn load_config(&self, explicit: Option<&Path>) -> Result<LoadedConfig, Problem>;
+}
+
+impl NodeHome for Home {
+    fn lock(&self) -> Result<HomeLock, Problem> {
+        HomeLock::acquire(self.root()).map_err(|error| {
             let problem = match &error {
                 HomeError::Locked { .. } => Problem::new(ErrorCode::LockHeld, &error),
                 _ => Problem::from_storage_error(&error),
@@ -64,68 +32,11 @@ impl Home {
         })
     }
 
-    /// Whether a process holds the lock, and has no API yet.
-    pub fn is_starting(&self) -> bool {
-        !self.api_file().exists() && HomeLock::is_held(&self.root)
+    fn is_starting(&self) -> bool {
+        !self.api_file().exists() && HomeLock::is_held(self.root())
     }
 
-    pub fn config_file(&self) -> PathBuf {
-        self.root.join("node.toml")
-    }
-
-    /// Creates the directories of the home and its genesis file, all private to this user.
-    pub fn create(&self, genesis: &[u8]) -> Result<(), Problem> {
-        for dir in [self.root.clone(), self.keys_dir(), self.run_dir(), self.data_dir()] {
-            file::private_dir(&dir)?;
-        }
-        file::write_private(&self.genesis_file(), genesis)
-    }
-
-    pub fn genesis_file(&self) -> PathBuf {
-        self.root.join("genesis.toml")
-    }
-
-    pub fn keys_dir(&self) -> PathBuf {
-        self.root.join("keys")
-    }
-
-    /// Directory for the certificates that `palisade certs` creates.
-    pub(crate) fn tls_dir(&self) -> PathBuf {
-        self.root.join("tls")
-    }
-
-    /// Certificate of the home's own certificate authority (CA), which TLS clients trust.
-    pub fn authority_file(&self) -> PathBuf {
-        self.tls_dir().join("ca.pem")
-    }
-
-    /// Directory for files about the current run of the node, or about the last one if it has halted.
-    pub(crate) fn run_dir(&self) -> PathBuf {
-        self.root.join("run")
-    }
-
-    pub fn data_dir(&self) -> PathBuf {
-        self.root.join("data")
-    }
-
-    pub fn admin_socket(&self) -> PathBuf {
-        self.run_dir().join("admin.sock")
-    }
-
-    /// File with the URL of the running node's API, which can differ from the configuration if the
-    /// node inherited its listening socket.
-    pub fn api_file(&self) -> PathBuf {
-        self.run_dir().join("api")
-    }
-
-    /// File with the reason why the node halted.
-    pub fn halt_file(&self) -> PathBuf {
-        self.run_dir().join("halt.json")
-    }
-
-    /// Loads the configuration from the first of: the `explicit` file (`--config`), the home's
-    /// `node.toml`, the one in systemd's `$CONFIGURATION_DIRECTORY`, and the defaults.
-    pub fn load_config(&self, explicit: Option<&Path>) -> Result<LoadedConfig, Problem> {
+    fn load_config(&self, explicit: Option<&Path>) -> Result<LoadedConfig, Problem> {
         let from_home = self.config_file();
         let from_service = std::env::var_os("CONFIGURATION_DIRECTORY")
             .map(|dir| PathBuf::from(dir).join("node.toml"));
@@ -137,62 +48,30 @@ impl Home {
         };
         load::load(file.as_deref(), &load::environment())
     }
+}
 
-    /// The peer id of this home's node; `None` without a peer key.
-    pub fn peer_id(&self) -> Result<Option<String>, Problem> {
-        let keys = file::list(&self.keys_dir())?;
-        let peer = keys.iter().find(|key| key.label.role == KeyRole::Peer);
-        let key = peer.map(file::KeyFile::public).transpose()?;
-        Ok(key.map(|key| crate::peer_id::of(&key)))
-    }
-
-    /// Reads the genesis file of this home.
-    pub fn chain(&self) -> Result<Chain, Problem> {
-        Chain::read(&self.genesis_file())
+/// The conformance digest that the chain requires, for callers that do not have its state: a release that
+/// is newer than the genesis is taken to be that of the last upgrade.
+pub(crate) const fn likely_conformance(chain: &Chain) -> palisade_protocol::digest::Digest {
+    if chain.genesis.protocol < palisade_ledger::PROTOCOL_VERSION {
+        palisade_protocol::engine::CONFORMANCE_DIGEST
+    } else {
+        chain.genesis.conformance
     }
 }
 
-impl Chain {
-    /// The conformance digest that the chain requires, for callers that do not have its state: a release that
-    /// is newer than the genesis is taken to be that of the last upgrade.
-    pub(crate) const fn likely_conformance(&self) -> palisade_protocol::digest::Digest {
-        if self.genesis.protocol < palisade_ledger::PROTOCOL_VERSION {
-            palisade_protocol::engine::CONFORMANCE_DIGEST
-        } else {
-            self.genesis.conformance
-        }
-    }
+#[cfg(test)]
+mod tests {
+    use palisade_home::peer_id::of;
+    use palisade_protocol::keys::SecretKey;
 
-    /// Reads a genesis file named on the command line. A missing file is reported as
-    /// `file.unreadable`, whereas [`Self::read`] reports `home.missing`.
-    pub fn from_user_file(path: &Path) -> Result<Self, Problem> {
-        if !path.exists() {
-            let text = format!("{} does not exist", path.display());
-            return Err(Problem::new(ErrorCode::FileUnreadable, text));
+    /// Goal: the result is the same as that of libp2p, which `net` uses.
+    #[test]
+    fn peer_id_matches_libp2p() {
+        for byte in 1..20_u8 {
+            let key = SecretKey::from_bytes(&[byte; 32]).unwrap().public();
+            let node = palisade_net::NodeKey::from_bytes([byte; 32]).unwrap();
+            assert_eq!(of(&key), node.peer_id().to_string());
         }
-        Self::read(path)
-    }
-
-    /// Reads a genesis file.
-    pub fn read(path: &Path) -> Result<Self, Problem> {
-        match path.try_exists() {
-            Ok(true) => {}
-            Ok(false) => {
-                let text = format!("{} does not exist", path.display());
-                return Err(Problem::new(ErrorCode::HomeMissing, text));
-            }
-            // An unreadable home must not look like a missing one: creating a second one could lead
-            // to double signing.
-            Err(error) => {
-                let text = format!("{}: {error}", path.display());
-                return Err(Problem::new(ErrorCode::StorageDenied, text));
-            }
-        }
-        let bytes = file::read_genesis_file(path)
-            .map_err(|problem| Problem::new(ErrorCode::ConfigInvalid, problem.detail))?;
-        let genesis = Genesis::parse(&bytes).map_err(|error| {
-            Problem::new(ErrorCode::ConfigInvalid, format!("{}: {error}", path.display()))
-        })?;
-        Ok(Self { id: ChainId::of_genesis(&bytes), genesis, bytes })
     }
 }

@@ -23,7 +23,6 @@ pub mod keys;
 pub mod modes;
 mod pages;
 pub mod panic;
-pub mod peer_id;
 pub mod port_holder;
 pub mod problem;
 pub mod run;

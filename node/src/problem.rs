@@ -4,14 +4,6 @@ use palisade_api::{ErrorCode, Exit, Problem};
 use palisade_sandbox::SandboxError;
 use palisade_storage::sign::state::SignStateError;
 
-/// Extracts the [`Problem`] from an error. Any other error type gets the code `internal`.
-pub fn from_error(error: &anyhow::Error) -> Problem {
-    match error.downcast_ref::<Problem>() {
-        Some(problem) => problem.clone(),
-        None => Problem::new(ErrorCode::Internal, format!("{error:#}")),
-    }
-}
-
 /// Converts an error from opening the sandbox. The code is `sandbox.tier_too_low` if the host lacks
 /// an isolation layer, such as namespaces.
 pub fn from_sandbox_error(error: &SandboxError) -> Problem {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use anyhow::Result;
 use palisade_api::{ErrorCode, Problem, refuse};
+use palisade_home::{Chain, Home};
 use palisade_keystore::{KeyRole, file};
 use palisade_ledger::State;
 use palisade_protocol::block::Block;
@@ -23,7 +24,7 @@ use palisade_storage::state::{Backend, StateStore};
 use palisade_storage::{HomeLock, history};
 
 use crate::config::Config;
-use crate::home::{Chain, Home};
+use crate::home::NodeHome as _;
 use crate::keys::rotation;
 use crate::run::{HaltFile, segment_sizes};
 

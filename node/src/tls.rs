@@ -7,6 +7,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 use nix::errno::Errno;
 use nix::unistd::{AccessFlags, access};
 use palisade_api::{ErrorCode, Problem};
+use palisade_home::Home;
 use palisade_keystore::file::{check_mode, read_user_file};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject as _;
@@ -18,7 +19,6 @@ use webpki::EndEntityCert;
 
 use crate::certificates::{self, Expiry};
 use crate::config::ApiSection;
-use crate::home::Home;
 
 /// Maximum size of a PEM file.
 pub const PEM_BYTES_MAX: u64 = 1 << 20;

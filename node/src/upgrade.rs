@@ -16,9 +16,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
 use palisade_api::{ErrorCode, Exit, Problem};
+use palisade_home::Home;
 use palisade_protocol::digest::{Digest, sha256};
 
-use crate::home::Home;
 use crate::run::HaltFile;
 
 /// The inode of a file, and the time of its last change in seconds and nanoseconds.

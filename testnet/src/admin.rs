@@ -4,7 +4,7 @@ use std::path::Path;
 
 use palisade_api::Problem;
 use palisade_api::admin::{Byzantine, ByzantineRequest};
-use palisade_node::home::Home;
+use palisade_home::Home;
 use palisade_protocol::units::Height;
 use palisade_sdk::admin_socket;
 

@@ -7,14 +7,12 @@ use anyhow::{Context, Result};
 use palisade_api::Problem;
 use palisade_fs::{Access, parent_dir};
 pub use palisade_sdk::testnet::NETS;
+use palisade_sdk::testnet::check_name;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::error;
 use crate::supervisor::PoolProcessReport;
-
-/// Maximum length of a testnet's name, which is part of paths and messages.
-pub(crate) const NET_NAME_BYTES_MAX: usize = 64;
 
 /// The folder of one testnet, `./palisade-testnet/<name>/`.
 #[derive(Debug, Clone)]
@@ -108,35 +106,6 @@ impl NetDir {
     }
 }
 
-/// Checks that a name is a plain folder name. `flag` is the argument to name in the error.
-///
-/// # Errors
-/// A [`Problem`] with exit code 78.
-pub fn check_name(flag: &str, name: &str) -> Result<(), Problem> {
-    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
-    let has_valid_start = name.bytes().next().is_some_and(|b| b != b'-');
-    if has_valid_start && name.len() <= NET_NAME_BYTES_MAX && name.bytes().all(is_allowed) {
-        return Ok(());
-    }
-    let shown: String = name.chars().take(NET_NAME_BYTES_MAX).collect();
-    let detail = format!("{flag}: {shown:?} is not a valid folder name");
-    let hint = format!(
-        "use 1 to {NET_NAME_BYTES_MAX} characters of a-z, A-Z, 0-9, - and _, not beginning with -, \
-         such as `{flag} {}`",
-        suggest_name(name)
-    );
-    Err(error::config(detail, hint))
-}
-
-/// Suggests a valid name: the last run of allowed characters in `name`, or `default`.
-fn suggest_name(name: &str) -> String {
-    let is_forbidden = |c: char| !(c.is_ascii_alphanumeric() || matches!(c, '-' | '_'));
-    let mut parts = name.split(is_forbidden).map(|part| part.trim_start_matches('-'));
-    let last = parts.rfind(|part| !part.is_empty());
-    let kept = last.map(|part| part.chars().take(NET_NAME_BYTES_MAX).collect());
-    kept.unwrap_or_else(|| "default".to_owned())
-}
-
 /// Replaces a file atomically, and creates its folder if necessary. An error names the path.
 pub(crate) fn write_atomically(path: &Path, bytes: &[u8]) -> Result<()> {
     fs::create_dir_all(parent_dir(path))
@@ -212,6 +181,8 @@ pub struct Account {
 
 #[cfg(test)]
 mod tests {
+    use palisade_sdk::testnet::NET_NAME_BYTES_MAX;
+
     use super::*;
 
     #[test]

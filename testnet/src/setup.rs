@@ -183,7 +183,7 @@ impl<'a> Setup<'a> {
                 KeySource::Random => palisade_keystore::format::random_key()?,
             };
             let keys = NodeKeys::make(self.keys, &name, operator)?;
-            let peer_id = palisade_node::peer_id::of(&keys.peer.public());
+            let peer_id = palisade_home::peer_id::of(&keys.peer.public());
             let ip = match &self.addresses {
                 Addresses::Slot(slot) => loopback_ip(*slot, index),
                 Addresses::Given(ips) => ips.get(index).cloned().with_context(|| {

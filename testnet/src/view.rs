@@ -17,7 +17,7 @@ use palisade_api::jobs::JobState;
 use palisade_api::status::{Status, SyncStatus};
 use palisade_api::validators::{AvailabilityState, Validator, ValidatorState};
 use palisade_api::{Exit, Problem};
-use palisade_node::home::Home;
+use palisade_home::Home;
 use palisade_protocol::digest::Address;
 use palisade_protocol::units::Height;
 use palisade_sdk::Transport;

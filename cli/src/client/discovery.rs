@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use palisade_api::{ErrorCode, refuse};
+use palisade_home::{Chain, Home};
 use palisade_keystore::file::read_user_file;
-use palisade_node::home::{Chain, Home};
 use palisade_sdk::CheckpointSource;
-use palisade_storage::paths::HISTORY;
-use palisade_testnet::files::{NETS, check_name};
+use palisade_sdk::testnet::{NETS, check_name};
 
+use super::settings;
 use crate::global_options::Global;
 
 /// Maximum size of the file in which a running node writes its API URL.
@@ -30,8 +30,7 @@ pub(super) fn known_nodes(global: &Global, home: &Home) -> Result<Vec<String>> {
         return Ok(vec![String::from_utf8_lossy(&bytes).into_owned()]);
     }
     if home.config_file().exists() {
-        let config = home.load_config(global.config.as_deref())?.config;
-        return Ok(vec![config.api.url(config.api.listen)]);
+        return Ok(vec![settings::load(global, home)?.api_url]);
     }
     if global.home.as_ref().is_some_and(|dir| !dir.exists()) {
         refuse!(ErrorCode::HomeMissing, "{} does not exist", home.root().display());
@@ -61,10 +60,13 @@ pub(super) fn default_source(global: &Global, home: &Home) -> Option<CheckpointS
     if !home.genesis_file().exists() {
         return CheckpointSource::testnet(&testnet_dir(global).ok()?).ok();
     }
-    if home.data_dir().join(HISTORY).exists() || home.admin_socket().exists() {
+    #[cfg(node)]
+    if home.data_dir().join(palisade_storage::paths::HISTORY).exists()
+        || home.admin_socket().exists()
+    {
         return Some(CheckpointSource::own_node(home.admin_socket()));
     }
-    home.load_config(global.config.as_deref()).ok()?.config.node.checkpoint?.parse().ok()
+    settings::load(global, home).ok()?.checkpoint?.parse().ok()
 }
 
 /// The folder of the testnet that `--net` names. A name that is a path is rejected, so that the

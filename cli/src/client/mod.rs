@@ -4,5 +4,6 @@
 pub(crate) mod checkpoint;
 pub(crate) mod discovery;
 pub(crate) mod node_client;
+mod settings;
 #[cfg(test)]
 mod tests;

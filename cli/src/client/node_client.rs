@@ -11,8 +11,9 @@ use std::sync::{Arc, Mutex, Once, PoisonError};
 use anyhow::Result;
 use palisade_api::status::Status;
 use palisade_api::{ErrorCode, Problem, printable, refuse};
+use palisade_home::{Chain, Home};
 use palisade_keystore::{KeyRole, dev, file, password};
-use palisade_node::home::{Chain, Home};
+#[cfg(node)]
 use palisade_protocol::digest::Address;
 use palisade_protocol::keys::{PublicKey, SecretKey};
 use palisade_sdk::{CheckpointSource, Client, Options, ProvenJob, Tls, Transport, Wallet};
@@ -135,6 +136,7 @@ impl NodeClient {
     }
 
     /// As [`Self::signer`] for the operator, in a home that may also have the key of its `successor`.
+    #[cfg(node)]
     pub(crate) fn operator_other_than(&self, chain: &Chain, successor: Address) -> Result<Wallet> {
         let mut others = file::list(&self.home.keys_dir())?;
         others.retain(|key_file| {
@@ -234,7 +236,7 @@ fn password_file(global: &Global, home: &Home) -> Result<Option<PathBuf>> {
     if global.password_file.is_some() || !home.config_file().exists() {
         return Ok(global.password_file.clone());
     }
-    let configured = home.load_config(global.config.as_deref())?.config.keys;
+    let configured = super::settings::load(global, home)?;
     Ok(configured.password_file.map(|path| home.root().join(path)))
 }
 

@@ -4,15 +4,15 @@
 
 use clap::Parser as _;
 use palisade_api::ErrorCode;
+use palisade_home::Home;
 use palisade_keystore::format::KeyLabel;
 use palisade_keystore::{KeyRole, dev, file};
-use palisade_node::home::Home;
-use palisade_node::problem::from_error;
 use palisade_protocol::keys::{PublicKey, SecretKey};
 
 use crate::cli::Cli;
 use crate::client::discovery::default_source;
 use crate::client::node_client::NodeClient;
+use crate::output::from_error;
 
 const GENESIS: &[u8] = include_bytes!("../../../clients/rust/tests/data/genesis.toml");
 

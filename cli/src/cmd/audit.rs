@@ -10,10 +10,9 @@ use clap::{Args, Subcommand};
 use palisade_api::audit::{AuditAnchor, AuditGap};
 use palisade_api::validators::Validator;
 use palisade_api::{ErrorCode, Exit, Problem, printable, refuse};
+use palisade_home::peer_id;
 use palisade_keystore::{KeyRole, file};
 use palisade_node::keys::rotation;
-use palisade_node::peer_id;
-use palisade_node::problem::from_error;
 use palisade_protocol::audit::Anchor;
 use palisade_protocol::digest::ChainId;
 use palisade_protocol::keys::PublicKey;
@@ -21,6 +20,7 @@ use palisade_storage::audit::verify::{AuditFault, AuditVerdict, ExpectedLog, ver
 use serde::Serialize;
 
 use super::Context;
+use crate::output::from_error;
 
 /// Number of attempts to verify the log. While a node is writing, its log can briefly end with an
 /// incomplete record.

@@ -8,6 +8,7 @@ use anyhow::Result;
 use clap::Subcommand;
 use palisade_api::{ErrorCode, Exit, refuse};
 use palisade_node::certificates::{Authority, LEAF_DAYS, parse_host, previous_names};
+use palisade_node::home::NodeHome as _;
 use palisade_node::tls::ClientRole;
 use serde::Serialize;
 

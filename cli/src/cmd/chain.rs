@@ -10,8 +10,7 @@ use palisade_api::blocks::Block;
 use palisade_api::chain::ChainParams;
 use palisade_api::validators::{Validator, ValidatorState};
 use palisade_api::{ErrorCode, Exit, printable, refuse};
-use palisade_node::home::Chain;
-use palisade_node::problem::from_error;
+use palisade_home::Chain;
 use palisade_protocol::digest::ChainId;
 use palisade_protocol::history::Checkpoint;
 use palisade_protocol::units::Height;
@@ -20,6 +19,7 @@ use serde_json::Value;
 
 use super::Context;
 use crate::client::node_client::NodeClient;
+use crate::output::from_error;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum ChainCommand {

@@ -9,6 +9,7 @@ use clap::ValueEnum;
 use palisade_actors::compute::POOL_TIER;
 use palisade_api::{ErrorCode, Exit, Problem};
 use palisade_node::doctor::{CheckRow, Verdict, deployment, host, pool, production, signer};
+use palisade_node::home::NodeHome as _;
 use serde::Serialize;
 
 use super::Context;

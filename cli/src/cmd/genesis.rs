@@ -11,16 +11,14 @@ mod entry;
 mod successor;
 mod summary;
 
-use std::fs::OpenOptions;
-use std::io::{ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 use clap::{Subcommand, ValueEnum};
 use palisade_api::amount::parse_amount;
 use palisade_api::{ErrorCode, Exit, Problem, refuse};
+use palisade_home::Chain;
 use palisade_keystore::file::read_genesis_file;
-use palisade_node::home::Chain;
 use palisade_protocol::digest::ChainId;
 use palisade_protocol::genesis::{GenesisAccount, GenesisValidator, founding};
 use palisade_protocol::params::Params;
@@ -28,10 +26,9 @@ use palisade_protocol::units::Amount;
 use serde::Serialize;
 
 use self::summary::print_summary;
-use super::Context;
+use super::{Context, write_new};
 
 pub(crate) use self::entry::Founder;
-pub(super) use self::entry::entry_text;
 
 /// Parameters that a new rules file starts with.
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -216,18 +213,4 @@ fn build(context: &Context, rules: &Path, entries: &[PathBuf], to: &Path) -> Res
 fn invalid_rules(path: &Path, error: &dyn std::fmt::Display) -> Problem {
     Problem::new(ErrorCode::ConfigInvalid, format!("{}: {error}", path.display()))
         .hint("correct it, then palisade genesis build; palisade genesis new writes valid rules")
-}
-
-/// Creates a file with default permissions. Fails if the file exists.
-pub(super) fn write_new(path: &Path, bytes: &[u8]) -> Result<()> {
-    let file = OpenOptions::new().write(true).create_new(true).open(path);
-    match file.and_then(|mut file| file.write_all(bytes)) {
-        Ok(()) => Ok(()),
-        Err(error) if error.kind() == ErrorKind::AlreadyExists => {
-            refuse!(ErrorCode::FileExists, "{}", path.display())
-        }
-        Err(error) => {
-            refuse!(ErrorCode::FileUnreadable, "cannot write {}: {error}", path.display())
-        }
-    }
 }

@@ -152,7 +152,7 @@ fn submit(
             return Ok(Exit::Ok);
         };
         context.output.event(&document, &format!("submitted {id}"));
-        let in_doubt = |error| job.in_doubt(palisade_node::problem::from_error(&error));
+        let in_doubt = |error| job.in_doubt(crate::output::from_error(&error));
         let ended = watch::wait(context, &client, id).map_err(in_doubt)?;
         match client.resubmit(&wallet, &order, &job, ended.proven())? {
             Some(next) => job = next,

@@ -4,6 +4,8 @@
 //! random and have no backup. Wallet and operator keys are derived from a mnemonic.
 
 mod import;
+#[cfg(node)]
+mod validator;
 
 use std::path::{Path, PathBuf};
 
@@ -13,17 +15,11 @@ use palisade_api::{ErrorCode, Exit, Problem, refuse};
 use palisade_keystore::file::{self, KeyFile};
 use palisade_keystore::format::{KeyLabel, Keystore};
 use palisade_keystore::{KeyRole, dev, mnemonic, password};
-use palisade_node::keys::sign_state_file::{self, SignStateFile};
-use palisade_node::keys::transfer::ImportedKey;
-use palisade_node::keys::{remote, rotation, transfer};
-use palisade_protocol::keys::{PublicKey, SecretKey};
-use palisade_protocol::units::Height;
-use palisade_signer_link::Endpoint;
+use palisade_protocol::keys::SecretKey;
 use serde::Serialize;
 use zeroize::Zeroizing;
 
 use super::Context;
-use super::sign_state::describe;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum KeysCommand {
@@ -31,6 +27,7 @@ pub(crate) enum KeysCommand {
     ///
     /// Keys that exist are kept. In a home with a genesis, a new consensus key gets its sign-state.
     /// After `palisade signer connect`, the consensus key is that of the signer.
+    #[cfg(node)]
     Init,
     /// Create a key. For wallets and operators, 24 words are shown once as a backup.
     New {
@@ -65,6 +62,7 @@ pub(crate) enum KeysCommand {
         private_key_file: Option<PathBuf>,
         /// Confirm that no other host used the consensus key since it was exported from here.
         #[arg(long, requires = "keystore")]
+        #[cfg(node)]
         unused: bool,
     },
     /// List the home's keys.
@@ -146,7 +144,8 @@ struct FileWritten {
 
 pub(crate) fn run(context: &Context, command: &KeysCommand) -> Result<Exit> {
     match command {
-        KeysCommand::Init => init(context),
+        #[cfg(node)]
+        KeysCommand::Init => validator::init(context),
         KeysCommand::New { role, name } => new(context, *role, name),
         KeysCommand::Import {
             role,
@@ -155,16 +154,16 @@ pub(crate) fn run(context: &Context, command: &KeysCommand) -> Result<Exit> {
             index,
             keystore,
             private_key_file,
+            #[cfg(node)]
             unused,
         } => {
             // A consensus key from `keys export` carries its double-signing protection state. Any
             // other key file is imported below as a bare key; see `import::from_keystore`.
+            #[cfg(node)]
             if *role == KeyRole::Consensus
                 && let Some(path) = keystore
-                && let Some(exported) = sign_state_file::read(path)?
+                && validator::import_exported(context, name, path, *unused)?
             {
-                let imported = transfer::import(&context.home, name, path, &exported, *unused)?;
-                print_imported(context, &imported);
                 return Ok(Exit::Ok);
             }
             let key = match (mnemonic_file, keystore, private_key_file) {
@@ -192,61 +191,6 @@ pub(crate) fn run(context: &Context, command: &KeysCommand) -> Result<Exit> {
         }
         KeysCommand::Export { name, role, to } => export(context, name, *role, to),
     }
-}
-
-fn init(context: &Context) -> Result<Exit> {
-    let dir = context.home.keys_dir();
-    let mut roles = vec![KeyRole::Consensus, KeyRole::Session, KeyRole::Vrf, KeyRole::Peer];
-    let existing = file::list(&dir)?;
-    roles.retain(|role| existing.iter().all(|key| key.label.role != *role));
-    if roles.is_empty() {
-        return list(context);
-    }
-    let password = password::read_new(context.global.password_file.as_deref())?;
-    // The node opens all its keys with one password.
-    if let Some(key) = existing
-        .iter()
-        .find(|key| key.label.role.is_hot() && !key.label.dev && !key.store.is_remote())
-    {
-        key.decrypt(&password)?;
-    }
-    for role in roles {
-        if role == KeyRole::Consensus
-            && let Some(endpoint) = remote::endpoint(&dir)?
-        {
-            adopt_remote_key(context, endpoint)?;
-            continue;
-        }
-        context.output.progress(&format!("creating the {role} key"));
-        let key = palisade_keystore::format::random_key()?;
-        if role == KeyRole::Consensus {
-            create_sign_state(context, key.public(), Height::ZERO)?;
-        }
-        file::create(&dir, "main", &key, &password, KeyLabel::new(role, &key))?;
-    }
-    list(context)
-}
-
-/// Makes the signer's only key this node's. Another node may have voted with it up to the signer's watermark.
-fn adopt_remote_key(context: &Context, endpoint: Endpoint) -> Result<()> {
-    let status = remote::status(&context.home, endpoint)?;
-    let [key] = status.keys[..] else {
-        let text =
-            format!("it has {} keys, and a new node needs it to have one", status.keys.len());
-        let hint = "On its host, palisade-signer keys new creates a key, and palisade-signer keys erase removes a retired one.";
-        return Err(Problem::new(ErrorCode::SignerRefused, text).hint(hint).into());
-    };
-    create_sign_state(context, key, status.height)?;
-    Ok(file::add(&context.home.keys_dir(), "main", KeyRole::Consensus, &Keystore::remote(&key)?)?)
-}
-
-/// Does nothing in the home of a founder, which has no chain yet.
-fn create_sign_state(context: &Context, key: PublicKey, floor: Height) -> Result<()> {
-    let home = &context.home;
-    if home.genesis_file().exists() {
-        palisade_node::keys::create_sign_state(home, &home.lock()?, home.chain()?.id, key, floor)?;
-    }
-    Ok(())
 }
 
 fn new(context: &Context, role: KeyRole, name: &str) -> Result<Exit> {
@@ -314,7 +258,7 @@ fn key_row(key_file: &KeyFile) -> Result<KeyRow<'_>> {
         address: public.map(|key| key.address().to_string()),
         peer_id: public
             .filter(|_| role == KeyRole::Peer)
-            .map(|key| palisade_node::peer_id::of(&key)),
+            .map(|key| palisade_home::peer_id::of(&key)),
         created: &key_file.label.created,
         dev: key_file.label.dev,
         moved: key_file.label.moved,
@@ -331,7 +275,7 @@ fn key_document<'a>(key_file: &'a KeyFile, words: Option<&'a str>) -> Result<Key
 /// Formats a key as a line of text, with the id by which it is known on the network.
 fn to_line(key_file: &KeyFile) -> Result<String> {
     let id = match key_file.label.role {
-        KeyRole::Peer => palisade_node::peer_id::of(&key_file.public()?),
+        KeyRole::Peer => palisade_home::peer_id::of(&key_file.public()?),
         KeyRole::Wallet | KeyRole::Operator => key_file.public()?.address().to_string(),
         KeyRole::Consensus | KeyRole::Session | KeyRole::Vrf => key_file.label.public_key.clone(),
     };
@@ -372,7 +316,8 @@ fn change_password(
         }
         // The node opens all hot keys with one password, so the operator changes each in turn. This
         // command cannot reach the pending keys of an unfinished rotation.
-        rotation::check_finished(&context.home.keys_dir())?;
+        #[cfg(node)]
+        palisade_node::keys::rotation::check_finished(&context.home.keys_dir())?;
     }
     let password_file = context.global.password_file.as_deref();
     // Without `--password-file`, a development key is opened with the empty password.
@@ -391,8 +336,9 @@ fn change_password(
 
 fn export(context: &Context, name: &str, role: KeyRole, to: &Path) -> Result<Exit> {
     let key_file = find(context, name, Some(role))?;
+    #[cfg(node)]
     if role == KeyRole::Consensus {
-        return export_consensus_key(context, &key_file, to);
+        return validator::export_consensus_key(context, &key_file, to);
     }
     if role.is_hot() {
         let text =
@@ -410,59 +356,4 @@ fn export(context: &Context, name: &str, role: KeyRole, to: &Path) -> Result<Exi
     let document = FileWritten { schema: "palisade.key-export/1", file: to.display().to_string() };
     context.output.document(&document, || format!("written to {}", to.display()));
     Ok(Exit::Ok)
-}
-
-#[derive(Serialize)]
-struct ConsensusKeyExport {
-    schema: &'static str,
-    file: String,
-    sign_state: SignStateFile,
-}
-
-fn export_consensus_key(context: &Context, key: &KeyFile, to: &Path) -> Result<Exit> {
-    let sign_state = transfer::export(&context.home, key, to)?;
-    let file = to.display();
-    let document = ConsensusKeyExport {
-        schema: "palisade.key-export/1",
-        file: file.to_string(),
-        sign_state: SignStateFile::of(&sign_state),
-    };
-    context.output.document(&document, || {
-        format!(
-            "written to {file}; the key signs nothing here any more\n{}\nnext, on the new host: \
-             palisade keys import --role consensus --keystore {file}",
-            describe(&sign_state)
-        )
-    });
-    Ok(Exit::Ok)
-}
-
-#[derive(Serialize)]
-struct ConsensusKeyImport {
-    schema: &'static str,
-    public_key: String,
-    raised: bool,
-    attestations_added: usize,
-    /// Ids of jobs.
-    conflicts: Vec<String>,
-    sign_state: SignStateFile,
-}
-
-fn print_imported(context: &Context, ImportedKey { merged, raised, sign_state }: &ImportedKey) {
-    let public_key = sign_state.identity.public_key;
-    let document = ConsensusKeyImport {
-        schema: "palisade.key-import/1",
-        public_key: public_key.to_string(),
-        raised: *raised,
-        attestations_added: merged.attestations_added,
-        conflicts: merged.conflicts.iter().map(ToString::to_string).collect(),
-        sign_state: SignStateFile::of(sign_state),
-    };
-    context.output.document(&document, || {
-        let kept = match merged.conflicts.len() {
-            0 => String::new(),
-            count => format!("\n{count} jobs have a different attestation here, which was kept"),
-        };
-        format!("{public_key} signs here from now on; {}{kept}", describe(sign_state))
-    });
 }

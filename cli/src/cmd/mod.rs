@@ -2,14 +2,20 @@
 //! [`run`] dispatches to them. A command prints through its [`Context`] and returns the exit code.
 
 pub(crate) mod account;
+#[cfg(node)]
 pub(crate) mod audit;
+#[cfg(node)]
 pub(crate) mod certs;
 pub(crate) mod chain;
 pub(crate) mod completions;
+#[cfg(node)]
 pub(crate) mod config;
+#[cfg(node)]
 pub(crate) mod doctor;
+mod entry_file;
 pub(crate) mod evidence;
 pub(crate) mod explain;
+#[cfg(node)]
 pub(crate) mod genesis;
 pub(crate) mod gov;
 pub(crate) mod init;
@@ -17,34 +23,50 @@ pub(crate) mod job;
 pub(crate) mod keys;
 pub(crate) mod man;
 pub(crate) mod model;
+#[cfg(node)]
 pub(crate) mod net;
+#[cfg(node)]
 pub(crate) mod node;
+#[cfg(node)]
+pub(crate) mod operator;
+#[cfg(node)]
 pub(crate) mod pool;
 pub(crate) mod proof;
+#[cfg(node)]
 mod quorum;
+#[cfg(node)]
 mod registration;
+#[cfg(node)]
 pub(crate) mod sandbox;
 mod sender;
+#[cfg(node)]
 pub(crate) mod sign_state;
+#[cfg(node)]
 pub(crate) mod signer;
 pub(crate) mod stake;
 mod stake_preview;
+#[cfg(node)]
 pub(crate) mod status;
+#[cfg(node)]
 pub(crate) mod testnet;
 pub(crate) mod tx;
 mod unsigned;
+#[cfg(node)]
 pub(crate) mod upgrade;
+#[cfg(node)]
 pub(crate) mod validator;
 pub(crate) mod verify;
+#[cfg(node)]
 pub(crate) mod worker;
 
-use std::io::IsTerminal as _;
+use std::fs::OpenOptions;
+use std::io::{ErrorKind, IsTerminal as _, Write as _};
+use std::path::Path;
 
 use anyhow::Result;
 use palisade_api::txs::Heights;
 use palisade_api::{ErrorCode, Exit, refuse};
-use palisade_node::config::load::LoadedConfig;
-use palisade_node::home::Home;
+use palisade_home::Home;
 use palisade_sdk::CheckpointSource;
 
 use crate::cli::Command;
@@ -72,15 +94,6 @@ impl Context {
     fn with_checkpoint(&self, arg: &CheckpointArg) -> Result<Self> {
         let checkpoint = arg.or_from_environment().map(|text| text.parse()).transpose()?;
         Ok(Self { checkpoint, ..self.clone() })
-    }
-
-    /// Loads the configuration and checks it, also against the home's chain if there is one.
-    pub(crate) fn checked_config(&self) -> Result<LoadedConfig> {
-        let loaded = self.home.load_config(self.global.config.as_deref())?;
-        let has_chain = self.home.genesis_file().exists();
-        let chain = has_chain.then(|| self.home.chain()).transpose()?;
-        loaded.check(chain.as_ref().map(|chain| &*chain.genesis.chain_name))?;
-        Ok(loaded)
     }
 
     /// Asks for confirmation on the terminal, unless `yes` is set.
@@ -117,20 +130,9 @@ impl Context {
 pub(crate) fn run(command: Command, context: &Context) -> Result<Exit> {
     match command {
         Command::Init(args) => init::run(context, &args),
-        Command::Genesis(command) => genesis::run(context, &command),
-        Command::Node(command) => node::run(context, &command),
-        Command::Worker(args) => worker::run(context, args),
-        Command::Status(args) => status::run(context, &args),
-        Command::Health(args) => status::health(context, &args),
-        Command::Doctor(args) => doctor::run(context, &args),
-        Command::Config(command) => config::run(context, &command),
         Command::Keys(command) => keys::run(context, &command),
-        Command::SignState(command) => sign_state::run(context, &command),
-        Command::Signer(command) => signer::run(context, &command),
-        Command::Validator(group) => run_group(context, &group, validator::run),
         Command::Stake(group) => run_group(context, &group, stake::run),
         Command::Gov(group) => run_group(context, &group, gov::run),
-        Command::Upgrade(command) => upgrade::run(context, &command),
         Command::Job(group) => run_group(context, &group, job::run),
         Command::Model(group) => run_group(context, &group, model::run),
         Command::Account(group) => run_group(context, &group, account::run),
@@ -140,18 +142,12 @@ pub(crate) fn run(command: Command, context: &Context) -> Result<Exit> {
         Command::Slash(command) => evidence::slashes(context, &command),
         Command::Proof(command) => proof::run(context, &command),
         Command::Verify(args) => verify::run(context, &args),
-        Command::Audit(command) => audit::run(context, &command),
         Command::Chain(group) => run_group(context, &group, chain::run),
-        Command::Net(command) => net::run(context, &command),
-        Command::Pool(args) => pool::run(context, &args),
-        Command::Certs(command) => certs::run(context, &command),
-        Command::Sandbox(command) => sandbox::run(context, &command),
-        Command::Drain(args) => net::drain(context, &args),
+        #[cfg(node)]
+        Command::Operator(command) => operator::run(command, context),
         Command::Explain(args) => explain::run(context, &args),
         Command::Completions(args) => completions::run(context, &args),
         Command::Man(args) => man::run(context, &args),
-        Command::Testnet(command) => testnet::run(context, command),
-        Command::Demo(command) => testnet::demo(context, command),
     }
 }
 
@@ -161,4 +157,18 @@ fn run_group<C: clap::Subcommand>(
     run: fn(&Context, &C) -> Result<Exit>,
 ) -> Result<Exit> {
     run(&context.with_checkpoint(&group.checkpoint)?, &group.command)
+}
+
+/// Creates a file with default permissions. Fails if the file exists.
+fn write_new(path: &Path, bytes: &[u8]) -> Result<()> {
+    let file = OpenOptions::new().write(true).create_new(true).open(path);
+    match file.and_then(|mut file| file.write_all(bytes)) {
+        Ok(()) => Ok(()),
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => {
+            refuse!(ErrorCode::FileExists, "{}", path.display())
+        }
+        Err(error) => {
+            refuse!(ErrorCode::FileUnreadable, "cannot write {}: {error}", path.display())
+        }
+    }
 }

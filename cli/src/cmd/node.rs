@@ -9,10 +9,11 @@ use anyhow::Result;
 use clap::Subcommand;
 use palisade_actors::byzantine::{NoProfiles, Profiles};
 use palisade_api::{ErrorCode, Exit, Problem, refuse};
+use palisade_home::{Chain, Home};
 use palisade_keystore::file;
 use palisade_node::config::checkpoint::with_checkpoint;
 use palisade_node::config::load::LoadedConfig;
-use palisade_node::home::{Chain, Home};
+use palisade_node::home::NodeHome as _;
 use palisade_node::run::{self, InheritedSockets, RunOptions};
 use palisade_protocol::history::Checkpoint;
 use palisade_protocol::keys::PublicKey;
@@ -23,6 +24,7 @@ use palisade_storage::{HomeLock, history, snapshots};
 use serde::Serialize;
 
 use super::Context;
+use super::init::fetch_checkpoint;
 
 /// Time between two reports on the progress of a copy.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
@@ -219,15 +221,6 @@ pub(super) fn progress(context: &Context) -> impl FnMut(u64) {
             reported = palisade_clock::now();
         }
     }
-}
-
-/// A URL is asked only once, and the configuration gets its answer.
-pub(super) fn fetch_checkpoint(
-    context: &Context,
-    source: Option<&CheckpointSource>,
-) -> Result<Option<Checkpoint>> {
-    let tls = crate::client::node_client::tls(&context.global, &context.home);
-    source.map(|source| Ok(source.clone().with_tls(tls).fetch()?)).transpose()
 }
 
 fn print_checkpoint(context: &Context) -> Result<Exit> {

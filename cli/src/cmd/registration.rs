@@ -9,6 +9,7 @@ use palisade_api::admin::{Registration, RegistrationRequest};
 use palisade_api::amount::format_pal;
 use palisade_api::{ErrorCode, Problem, refuse};
 use palisade_keystore::{KeyRole, file};
+use palisade_node::home::NodeHome as _;
 use palisade_node::keys::remote;
 use palisade_protocol::codec::decode_canonical;
 use palisade_protocol::digest::ChainId;
@@ -49,7 +50,7 @@ impl ValidatorKeys {
             consensus,
             session: open(KeyRole::Session)?,
             vrf: VrfSecretKey::from_bytes(&open(KeyRole::Vrf)?.expose()),
-            peer_id: palisade_node::peer_id::of(&open(KeyRole::Peer)?.public()),
+            peer_id: palisade_home::peer_id::of(&open(KeyRole::Peer)?.public()),
         })
     }
 

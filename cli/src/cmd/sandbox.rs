@@ -9,6 +9,7 @@ mod temp_dir;
 use anyhow::Result;
 use clap::{Subcommand, ValueEnum};
 use palisade_api::Exit;
+use palisade_node::home::NodeHome as _;
 use palisade_sandbox::SandboxConfig;
 use serde::Deserialize;
 

@@ -5,10 +5,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use palisade_api::{ErrorCode, Exit, Problem};
+use palisade_home::Chain;
 use palisade_keystore::KeyRole;
-use palisade_node::home::Chain;
-use palisade_node::problem::from_error;
-use palisade_protocol::digest::Address;
+use palisade_protocol::digest::{Address, ValidatorId};
 use palisade_protocol::limits::VALID_UNTIL_BLOCKS_MAX;
 use palisade_protocol::tx::{Registrant, TxBody};
 use palisade_protocol::units::Height;
@@ -18,6 +17,7 @@ use super::Context;
 use super::account::IncludedTx;
 use super::unsigned::UnsignedFile;
 use crate::client::node_client::NodeClient;
+use crate::output::from_error;
 
 const NAME_THE_SIGNER: &str = "Name the account that will sign: --from ADDRESS.";
 
@@ -108,6 +108,7 @@ impl<'a> Sender<'a> {
     }
 
     /// The last height of a transaction that is signed offline.
+    #[cfg(node)]
     pub(super) const fn valid_until(&self) -> Option<Height> {
         match &self.signer {
             Signer::Key(_) => None,
@@ -166,10 +167,28 @@ impl<'a> Sender<'a> {
     }
 }
 
+#[cfg_attr(not(node), expect(unused_variables, reason = "only a node has a consensus key"))]
 pub(super) fn own_operator(context: &Context, node: &NodeClient) -> Result<Address> {
-    let Some(id) = super::validator::own_id(context, node, &node.status()?)? else {
+    #[cfg(node)]
+    let own = super::validator::own_id(context, node, &node.status()?)?;
+    #[cfg(not(node))]
+    let own = node.status()?.validator;
+    let Some(id) = own else {
         let problem = Problem::new(ErrorCode::Usage, "no validator has this node's keys");
         return Err(problem.hint(NAME_THE_SIGNER).into());
     };
     Ok(node.transport.validator(&id.to_text())?.validator.operator)
+}
+
+/// Bounds the time that a false nonce costs [`has_registered`], to seconds.
+const NONCES_SEARCHED: u64 = 10_000_000;
+
+/// Whether an account has registered this validator before it came to its nonce. The id shows that, so a node
+/// cannot pass off another's validator as the operator's own.
+pub(super) fn has_registered(
+    id: ValidatorId,
+    Registrant { chain, operator, nonce }: &Registrant,
+) -> bool {
+    (0..NONCES_SEARCHED.min(*nonce))
+        .any(|earlier| ValidatorId::derive(chain, operator, earlier) == id)
 }

@@ -12,6 +12,7 @@ use anyhow::Result;
 use clap::Subcommand;
 use palisade_api::{ErrorCode, Exit, refuse};
 use palisade_keystore::{KeyRole, file};
+use palisade_node::home::NodeHome as _;
 use palisade_node::keys::sign_state_file::SignStateFile;
 use palisade_node::problem::from_sign_state_error;
 use palisade_protocol::signing::{FLOOR_MAX, SignPoint};

@@ -10,6 +10,7 @@ use palisade_api::{ErrorCode, Exit, Problem, printable, refuse};
 use palisade_node::certificates::{self, Expiry};
 use palisade_node::config::NodeRole;
 use palisade_node::doctor::{self, Verdict};
+use palisade_node::home::NodeHome as _;
 use palisade_node::run::HaltFile;
 use palisade_sdk::{faulty_node, parse_response};
 use serde::Serialize;

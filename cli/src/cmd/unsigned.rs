@@ -11,7 +11,6 @@ use palisade_api::amount::{format_pal, format_rate};
 use palisade_api::governance::Action;
 use palisade_api::{ErrorCode, Exit, Problem, printable, refuse};
 use palisade_keystore::file::{self, read_user_file};
-use palisade_node::problem::from_error;
 use palisade_protocol::codec::{decode_canonical, encode};
 use palisade_protocol::digest::{Address, ChainId, ValidatorId};
 use palisade_protocol::genesis::founding;
@@ -23,9 +22,11 @@ use palisade_protocol::units::Height;
 use serde::{Deserialize, Serialize};
 
 use super::Context;
-use super::genesis::{entry_text, write_new};
-use super::validator::has_registered;
+use super::entry_file::entry_text;
+use super::sender::has_registered;
+use super::write_new;
 use crate::client::node_client::decrypt;
+use crate::output::from_error;
 
 const SCHEMA: &str = "palisade.unsigned-tx/1";
 const FILE_BYTES_MAX: u64 = 2 * SIGNED_TX_BYTES_MAX as u64;
@@ -78,10 +79,12 @@ impl UnsignedFile {
         }
     }
 
+    #[cfg(node)]
     pub(super) fn with_peers(self, peers: Vec<String>) -> Self {
         Self { peers, ..self }
     }
 
+    #[cfg(node)]
     pub(super) fn awaiting_consent(self, new_operator: Address) -> Self {
         Self { new_operator: Some(new_operator.to_string()), ..self }
     }

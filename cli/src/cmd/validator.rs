@@ -14,8 +14,8 @@ use palisade_api::validators::{
 };
 use palisade_api::{ErrorCode, Exit, Problem, refuse};
 use palisade_clock::Deadline;
+use palisade_home::Chain;
 use palisade_keystore::{KeyRole, file};
-use palisade_node::home::Chain;
 use palisade_node::keys::rotation;
 use palisade_protocol::digest::{Address, ValidatorId};
 use palisade_protocol::events::JailReason;
@@ -31,15 +31,13 @@ use super::Context;
 use super::account::{IncludedTx, address_of};
 use super::chain::labelled_lines;
 use super::registration::{self, Host, check_self_bond};
-use super::sender::{Sender, SenderArgs};
+use super::sender::{Sender, SenderArgs, has_registered};
 use super::stake::{self, UnbondArgs};
 use super::stake_preview::{self, ForceArgs};
 use crate::admin;
 use crate::client::node_client::NodeClient;
 
 const SCHEMA: &str = "palisade.validator/1";
-/// Bounds the time that a false nonce costs [`has_registered`], to seconds.
-const NONCES_SEARCHED: u64 = 10_000_000;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum ValidatorCommand {
@@ -223,16 +221,6 @@ fn parse_percent(text: &str) -> Result<u16, &'static str> {
     let bps = format!("{whole}{fraction:0<2}").parse().ok();
     bps.filter(|bps| !whole.is_empty() && fraction.len() <= 2 && *bps <= COMMISSION_BPS_MAX)
         .ok_or("expected 0 to 100, with at most two decimals")
-}
-
-/// Whether an account has registered this validator before it came to its nonce. The id shows that, so a node
-/// cannot pass off another's validator as the operator's own.
-pub(super) fn has_registered(
-    id: ValidatorId,
-    Registrant { chain, operator, nonce }: &Registrant,
-) -> bool {
-    (0..NONCES_SEARCHED.min(*nonce))
-        .any(|earlier| ValidatorId::derive(chain, operator, earlier) == id)
 }
 
 /// The id of the sender's validator; of one that has exited only if it has no other.

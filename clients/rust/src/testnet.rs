@@ -11,6 +11,8 @@ use crate::{CheckpointSource, Client, Options, Result, Transport};
 
 /// The folder, below the working directory, that has a folder for each testnet.
 pub const NETS: &str = "palisade-testnet";
+/// Maximum length of a testnet's name, which is part of paths and messages.
+pub const NET_NAME_BYTES_MAX: usize = 64;
 /// Maximum size of `endpoints.json`.
 const ENDPOINTS_BYTES_MAX: u64 = 1 << 20;
 
@@ -23,6 +25,35 @@ struct Endpoints {
 #[derive(Deserialize)]
 struct Endpoint {
     api: String,
+}
+
+/// Checks that a name is a plain folder name. `flag` is the argument to name in the error.
+///
+/// # Errors
+/// A [`Problem`] with exit code 78.
+pub fn check_name(flag: &str, name: &str) -> Result<()> {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
+    let has_valid_start = name.bytes().next().is_some_and(|b| b != b'-');
+    if has_valid_start && name.len() <= NET_NAME_BYTES_MAX && name.bytes().all(is_allowed) {
+        return Ok(());
+    }
+    let shown: String = name.chars().take(NET_NAME_BYTES_MAX).collect();
+    let detail = format!("{flag}: {shown:?} is not a valid folder name");
+    let hint = format!(
+        "use 1 to {NET_NAME_BYTES_MAX} characters of a-z, A-Z, 0-9, - and _, not beginning with -, \
+         such as `{flag} {}`",
+        suggest_name(name)
+    );
+    Err(Problem::new(ErrorCode::TestnetConfig, detail).hint(hint))
+}
+
+/// Suggests a valid name: the last run of allowed characters in `name`, or `default`.
+fn suggest_name(name: &str) -> String {
+    let is_forbidden = |c: char| !(c.is_ascii_alphanumeric() || matches!(c, '-' | '_'));
+    let mut parts = name.split(is_forbidden).map(|part| part.trim_start_matches('-'));
+    let last = parts.rfind(|part| !part.is_empty());
+    let kept = last.map(|part| part.chars().take(NET_NAME_BYTES_MAX).collect());
+    kept.unwrap_or_else(|| "default".to_owned())
 }
 
 impl Client {

@@ -31,7 +31,13 @@ pub struct WorkerOptions {
 
 impl Default for WorkerOptions {
     fn default() -> Self {
-        Self { program: "/proc/self/exe".into(), cpu_time: Duration::from_secs(5) }
+        // This link still works after the binary was replaced.
+        let program = if cfg!(target_os = "linux") {
+            "/proc/self/exe".into()
+        } else {
+            std::env::current_exe().unwrap_or_default()
+        };
+        Self { program, cpu_time: Duration::from_secs(5) }
     }
 }
 
@@ -163,7 +169,9 @@ impl Worker {
             io::ErrorKind::UnexpectedEof | io::ErrorKind::BrokenPipe => {
                 let signal = self.process.wait().ok().and_then(|status| status.signal());
                 match signal.map(Signal::try_from) {
-                    Some(Ok(Signal::SIGKILL)) => "exceeded its CPU time, or was killed",
+                    Some(Ok(Signal::SIGKILL | Signal::SIGXCPU)) => {
+                        "exceeded its CPU time, or was killed"
+                    }
                     Some(Ok(Signal::SIGABRT | Signal::SIGSEGV)) => "exceeded its memory or stack",
                     _ => "crashed",
                 }

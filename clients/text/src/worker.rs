@@ -6,9 +6,6 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
-use nix::sys::signal::{SigEvent, SigevNotify, Signal};
-use nix::sys::timer::{Expiration, Timer, TimerSetTimeFlags};
-use nix::time::ClockId;
 use serde::Serialize;
 
 use crate::Pipeline;
@@ -29,18 +26,17 @@ pub fn worker_main() -> ExitCode {
 }
 
 fn serve() -> io::Result<()> {
+    #[cfg(target_os = "linux")]
     nix::sys::prctl::set_name(c"palisade-text")?;
     let mut input = io::stdin().lock();
     let setup: Setup = wire::read(&mut input, REQUEST_BYTES_MAX)?;
+    // On macOS, the address space of every process is far above any useful limit.
+    #[cfg(target_os = "linux")]
     lower_limit(Resource::RLIMIT_AS, setup.memory_bytes)?;
     lower_limit(Resource::RLIMIT_STACK, STACK_BYTES)?;
     // A core dump would put prompts on disk.
     lower_limit(Resource::RLIMIT_CORE, 0)?;
-    // Unlike `RLIMIT_CPU`, a timer can start again for each request.
-    let kill = SigEvent::new(SigevNotify::SigevSignal { signal: Signal::SIGKILL, si_value: 0 });
-    let mut timer = Timer::new(ClockId::CLOCK_PROCESS_CPUTIME_ID, kill)?;
-    let mut allow =
-        |time: Duration| timer.set(Expiration::OneShot(time.into()), TimerSetTimeFlags::empty());
+    let mut allow = cpu_timer()?;
 
     allow(LOAD_CPU_TIME)?;
     let loaded = Pipeline::new(&wire::read_frame(&mut input, REQUEST_BYTES_MAX)?, setup.settings);
@@ -65,6 +61,29 @@ fn serve() -> io::Result<()> {
             Request::IsUsualSplit(row) => reply(Ok(pipeline.is_usual_split(&row))),
         }?;
     }
+}
+
+/// Returns a function that lets this process use so much more CPU time before it is killed.
+#[cfg(target_os = "linux")]
+fn cpu_timer() -> nix::Result<impl FnMut(Duration) -> nix::Result<()>> {
+    use nix::sys::signal::{SigEvent, SigevNotify, Signal};
+    use nix::sys::timer::{Expiration, Timer, TimerSetTimeFlags};
+
+    let kill = SigEvent::new(SigevNotify::SigevSignal { signal: Signal::SIGKILL, si_value: 0 });
+    let mut timer = Timer::new(nix::time::ClockId::CLOCK_PROCESS_CPUTIME_ID, kill)?;
+    Ok(move |time: Duration| {
+        timer.set(Expiration::OneShot(time.into()), TimerSetTimeFlags::empty())
+    })
+}
+
+/// macOS has no POSIX timers. The soft `RLIMIT_CPU` does the same with `SIGXCPU`, in whole seconds.
+#[cfg(not(target_os = "linux"))]
+fn cpu_timer() -> nix::Result<impl FnMut(Duration) -> nix::Result<()>> {
+    let (_, hard) = getrlimit(Resource::RLIMIT_CPU)?;
+    Ok(move |time: Duration| {
+        let used = Duration::from(nix::time::ClockId::CLOCK_PROCESS_CPUTIME_ID.now()?);
+        setrlimit(Resource::RLIMIT_CPU, ((used + time).as_secs() + 1).min(hard), hard)
+    })
 }
 
 fn lower_limit(resource: Resource, limit: u64) -> nix::Result<()> {

@@ -19,7 +19,6 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use prometheus::core::{Collector, Desc, MetricVec, MetricVecBuilder};
-use prometheus::process_collector::ProcessCollector;
 use prometheus::proto::MetricFamily;
 use prometheus::{HistogramOpts, Opts};
 
@@ -78,14 +77,18 @@ impl Registry {
         Self::default()
     }
 
-    /// Adds Prometheus' standard `process_*` metrics of this process.
+    /// Adds Prometheus' standard `process_*` metrics of this process. Only Linux has them.
     pub fn add_process_metrics(&self) -> Result<(), Error> {
-        let process = ProcessCollector::for_self();
-        for description in process.desc() {
-            let is_counter = description.fq_name.ends_with("_total");
-            self.describe(if is_counter { Kind::Counter } else { Kind::Gauge }, description);
+        #[cfg(target_os = "linux")]
+        {
+            let process = prometheus::process_collector::ProcessCollector::for_self();
+            for description in process.desc() {
+                let is_counter = description.fq_name.ends_with("_total");
+                self.describe(if is_counter { Kind::Counter } else { Kind::Gauge }, description);
+            }
+            self.collectors.register(Box::new(process))?;
         }
-        self.collectors.register(Box::new(process))
+        Ok(())
     }
 
     /// Creates a counter.

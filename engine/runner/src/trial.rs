@@ -9,6 +9,7 @@ use palisade_protocol::digest::JobId;
 use palisade_protocol::job::JobParams;
 use palisade_protocol::manifest::{InputManifest, ModelManifest};
 use palisade_protocol::params::Params;
+use palisade_protocol::statement::JobLimits;
 
 use crate::{
     ENGINE_ONNX, LoadRequest, RunRequest, RunnerReport, check_cpu_features, check_memory, load,
@@ -52,14 +53,31 @@ impl Trial {
         params: &Params,
     ) -> RunnerReport {
         let JobParams { out_bytes, mem_bytes, .. } = JobParams::of(params);
+        let limits = JobLimits {
+            fuel: params.job_fuel_max,
+            output_bytes: out_bytes,
+            memory_bytes: mem_bytes,
+        };
+        self.run_within(input, bundle, outputs, limits)
+    }
+
+    /// Runs the model within the limits of a job.
+    #[must_use]
+    pub fn run_within(
+        &self,
+        input: &InputManifest,
+        bundle: &[u8],
+        outputs: &[String],
+        limits: JobLimits,
+    ) -> RunnerReport {
         let request = RunRequest {
             job: JobId::ZERO,
             model: self.manifest.clone(),
             input: input.clone(),
             outputs: outputs.to_vec(),
-            fuel_limit: params.job_fuel_max,
-            out_bytes,
-            mem_bytes,
+            fuel_limit: limits.fuel,
+            out_bytes: limits.output_bytes,
+            mem_bytes: limits.memory_bytes,
             threads: local_threads(),
         };
         let model = match &self.model {

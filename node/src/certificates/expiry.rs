@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Result;
+use palisade_home::Home;
 use palisade_keystore::file::write_private;
 use palisade_pool::access::x509;
 use rcgen::KeyPair;
@@ -13,7 +14,6 @@ use webpki::{EndEntityCert, KeyUsage};
 
 use super::{AUTHORITY_NAME, Authority, previous_names, read_text, server_params};
 use crate::config::ApiSection;
-use crate::home::Home;
 use crate::tls::{self, ClientRole};
 
 /// The node renews its certificate this long before it expires, as ACME clients do.

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use palisade_api::Problem;
+use palisade_home::{Chain, Home};
 use palisade_keystore::{KeyRole, file};
 use palisade_protocol::digest::ChainId;
 use palisade_storage::file_system::OsFileSystem;
@@ -14,7 +15,6 @@ use palisade_storage::sign::slot::SignerIdentity;
 
 use super::{CheckRow, Verdict, host};
 use crate::config::{Config, NodeRole};
-use crate::home::{Chain, Home};
 
 /// All rows of the checklist. `expected_chain` comes from `--genesis-hash`, and `sandbox` holds the
 /// results of the sandbox checks.

@@ -9,6 +9,7 @@ use nix::sys::resource::{Resource, getrlimit};
 use palisade_actors::engine::EngineStatus;
 use palisade_actors::engine::sandboxed::Runner;
 use palisade_api::status::Status;
+use palisade_home::Home;
 use palisade_protocol::digest::Digest;
 use palisade_protocol::engine::CONFORMANCE_DIGEST;
 use palisade_protocol::params::Params;
@@ -19,7 +20,6 @@ use palisade_storage::disk;
 use super::{CheckRow, Verdict};
 use crate::config::values::{Size, parse_multiaddr};
 use crate::config::{Config, NodeRole, StorageSection};
-use crate::home::Home;
 use crate::port_holder::Transport;
 use crate::run::codec::own_runner;
 use crate::run::describe_port_owner;
@@ -79,7 +79,7 @@ fn processor() -> CheckRow {
 /// the running node says is `required`, or else that of the home's genesis or of this release.
 pub fn conformance(home: &Home, required: Option<Digest>, sandbox: SandboxConfig) -> CheckRow {
     let expected = required
-        .or_else(|| Some(home.chain().ok()?.likely_conformance()))
+        .or_else(|| Some(crate::home::likely_conformance(&home.chain().ok()?)))
         .unwrap_or(CONFORMANCE_DIGEST);
     let check = |settings| -> anyhow::Result<EngineStatus> {
         let runner = open_runner(settings)?;

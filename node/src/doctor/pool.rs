@@ -3,11 +3,11 @@
 use palisade_api::pool::WorkerPool;
 use palisade_api::printable;
 use palisade_api::status::Status;
+use palisade_home::Home;
 use palisade_pool::access::{Authority, Member, probe, x509};
 
 use super::{CheckRow, Verdict};
 use crate::config::WorkersSection;
-use crate::home::Home;
 
 /// For how many days before a certificate expires the operator is warned.
 const RENEWAL_DAYS: u64 = 14;

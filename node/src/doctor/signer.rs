@@ -1,8 +1,8 @@
 //! The check of a remote signer.
 
 use super::{CheckRow, Verdict};
-use crate::home::Home;
 use crate::keys::remote;
+use palisade_home::Home;
 
 /// `None` if no signer is connected.
 pub fn row(home: &Home) -> Option<CheckRow> {

@@ -10,6 +10,7 @@ pub mod transfer;
 use std::sync::Arc;
 
 use palisade_api::Problem;
+use palisade_home::Home;
 use palisade_protocol::digest::ChainId;
 use palisade_protocol::keys::PublicKey;
 use palisade_protocol::units::Height;
@@ -18,7 +19,6 @@ use palisade_storage::file_system::OsFileSystem;
 use palisade_storage::sign::export::StoppedSignState;
 use palisade_storage::sign::slot::SignerIdentity;
 
-use crate::home::Home;
 use crate::problem::from_sign_state_error;
 
 /// Creates the sign-state of a key that has never signed above the height `floor` on this chain.

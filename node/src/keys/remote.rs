@@ -12,6 +12,7 @@ use std::fmt::Display;
 use std::path::Path;
 
 use palisade_api::{ErrorCode, Problem};
+use palisade_home::Home;
 use palisade_keystore::KeyRole;
 use palisade_keystore::file::{self, KeyFile};
 use palisade_metrics::Registry;
@@ -21,7 +22,6 @@ use palisade_signer_link::wire::Status;
 use palisade_signer_link::{Client, ConsensusKey, Endpoint, LinkMetrics, RemoteSigner};
 
 use super::rotation;
-use crate::home::Home;
 
 const ENDPOINT_FILE: &str = "signer.toml";
 const ENDPOINT_BYTES_MAX: u64 = 4_096;

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use anyhow::Result;
 use palisade_api::{ErrorCode, Problem, refuse};
+use palisade_home::Home;
 use palisade_keystore::KeyRole;
 use palisade_keystore::file::{self, KeyFile};
 use palisade_protocol::signing::{FLOOR_MAX, SignPoint};
@@ -20,7 +21,7 @@ use palisade_storage::sign::state::SignStateError;
 
 use super::rotation;
 use super::sign_state_file::{self, ExportedKey};
-use crate::home::Home;
+use crate::home::NodeHome as _;
 use crate::problem::from_sign_state_error;
 
 /// The result of [`import`].

@@ -6,10 +6,10 @@ use std::time::Duration;
 use palisade_actors::supervisor::{Fatal, HaltReason};
 use palisade_api::governance::Upgrade;
 use palisade_api::{ErrorCode, Exit, Problem};
+use palisade_home::Home;
 use palisade_keystore::file::write_private;
 use serde::{Deserialize, Serialize};
 
-use crate::home::Home;
 use crate::upgrade::own_hash;
 
 /// How long a halted node keeps serving metrics: three scrapes at the 15 s interval of

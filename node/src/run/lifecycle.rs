@@ -13,6 +13,8 @@ use palisade_actors::compute::Compute;
 use palisade_actors::node::{NodeHandle, NodeParts, StartError};
 use palisade_actors::supervisor::{Fatal, HaltReason, Supervisor};
 use palisade_api::{ErrorCode, Exit, Problem};
+use palisade_home::peer_id;
+use palisade_home::{Chain, Home};
 use palisade_keystore::file;
 use palisade_metrics::Registry;
 use palisade_net::JsonPeerStore;
@@ -29,9 +31,8 @@ use super::sockets::{self, InheritedSockets, Sockets};
 use super::{finish_rotation, halt, notify};
 use crate::config::{Config, LogFormat};
 use crate::history::{self, History};
-use crate::home::{Chain, Home};
+use crate::home::NodeHome as _;
 use crate::keys::rotation::KeyFolder;
-use crate::peer_id;
 use crate::server::{
     self, ApiMetrics, ApiState, Budgets, FrameCache, HostInfo, Listeners, ModelSummaries,
     RateLimits,

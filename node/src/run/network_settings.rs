@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use palisade_actors::node::StartError;
 use palisade_actors::supervisor::{Fatal, HaltReason};
+use palisade_home::Chain;
 use palisade_net::NodeKey;
 use palisade_protocol::keys::SecretKey;
 use palisade_protocol::units::TimeMs;
 
 use crate::config::{Config, LimitsSection, NodeRole};
-use crate::home::Chain;
 
 /// Shortest time without a new block after which a node looks for other peers.
 const STALL_LIMIT_MIN: Duration = Duration::from_secs(5);

@@ -12,6 +12,7 @@ use palisade_actors::node::NodeKeys;
 use palisade_actors::observer::StorageObserver;
 use palisade_actors::supervisor::{Fatal, HaltReason, Supervisor};
 use palisade_api::{ErrorCode, Exit, Problem, refuse};
+use palisade_home::{Chain, Home};
 use palisade_keystore::file::KeyFile;
 use palisade_keystore::{KeyRole, file, password};
 use palisade_metrics::Registry;
@@ -35,7 +36,6 @@ use zeroize::Zeroizing;
 
 use super::codec::own_runner;
 use crate::config::{Config, NodeRole, SandboxSection, WorkersSection};
-use crate::home::{Chain, Home};
 use crate::keys::rotation::KeyFolder;
 use crate::keys::{remote, rotation};
 use crate::server::HostInfo;
@@ -177,7 +177,7 @@ pub(super) fn open_sandbox(
         Ok((sandbox, _)) => {
             let tier = sandbox.tier().to_string();
             let is_validator = config.node.role == NodeRole::Validator;
-            let conformance = is_validator.then_some(chain.likely_conformance());
+            let conformance = is_validator.then_some(crate::home::likely_conformance(chain));
             let engine = start_engine(sandbox, config.sandbox.resources(), conformance)?;
             Ok((engine, HostInfo { tier, sandbox_error: None, cpu_error, data }))
         }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, Result, ensure};
 use palisade_api::{ErrorCode, Problem};
+use palisade_home::Home;
 use palisade_ledger::{PROTOCOL_VERSION, State};
 use palisade_protocol::block::Block;
 use palisade_protocol::genesis::Genesis;
@@ -19,7 +20,6 @@ use palisade_storage::paths::{BLOCKS, SNAPSHOTS};
 use palisade_storage::snapshots::SnapshotStore;
 
 use crate::config::Config;
-use crate::home::Home;
 use crate::run::segment_sizes;
 
 /// A snapshot with fewer blocks after it is used only if there is no older one.

@@ -7,12 +7,13 @@ use anyhow::Result;
 use palisade_api::Problem;
 use palisade_protocol::genesis::is_local_name;
 use palisade_protocol::units::TimeMs;
+use palisade_sdk::testnet::check_name;
 use serde::Serialize;
 
 use super::{manifest_of, print_document};
 use crate::cli::{Context, InitArgs, KeysFrom};
 use crate::error;
-use crate::files::{NetDir, check_name};
+use crate::files::NetDir;
 use crate::home::KeySource;
 use crate::manifest::default_names;
 use crate::plan::Plan;

@@ -11,7 +11,7 @@ use crate::tree::{Violation, folder, root, violation};
 const PREFIX: &str = "palisade-";
 
 /// Each crate, and the workspace crates that it may depend on.
-const ALLOWED: [(&str, &str); 33] = [
+const ALLOWED: [(&str, &str); 34] = [
     ("primitives", ""),
     ("proof", "primitives"),
     ("protocol", "primitives"),
@@ -33,6 +33,7 @@ const ALLOWED: [(&str, &str); 33] = [
     ("pool", "protocol fs clock metrics storage actors api keystore"),
     ("api", "protocol"),
     ("keystore", "protocol fs clock api"),
+    ("home", "protocol api keystore"),
     ("sdk", "protocol proof fs clock ledger model-files api keystore"),
     ("constraint", "proof"),
     ("text", "api constraint"),
@@ -40,15 +41,15 @@ const ALLOWED: [(&str, &str); 33] = [
     ("gateway", "protocol proof clock runner metrics api keystore sdk text constraint models"),
     (
         "node",
-        "protocol ledger consensus net storage sandbox onnx-format runner actors pool clock metrics api keystore signer-link",
+        "protocol ledger consensus net storage sandbox onnx-format runner actors pool clock metrics api keystore home signer-link",
     ),
     (
         "testnet",
-        "protocol proof fs clock ledger net storage actors pool metrics api keystore sdk node",
+        "protocol proof fs clock ledger net storage actors pool metrics api keystore home sdk node",
     ),
     (
         "cli",
-        "protocol proof fs clock ledger net storage sandbox runner actors pool api keystore sdk text models signer-link node testnet",
+        "protocol proof fs clock ledger net storage sandbox runner actors pool api keystore home sdk text models signer-link node testnet",
     ),
     ("fixtures", "protocol proof clock ledger storage sandbox actors api keystore sdk testnet"),
     ("onnx-fixtures", "onnx onnx-format"),

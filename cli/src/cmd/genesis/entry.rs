@@ -18,16 +18,15 @@ use palisade_node::config::values::parse_multiaddr;
 use palisade_protocol::digest::Address;
 use palisade_protocol::genesis::{GenesisValidator, founding};
 use palisade_protocol::limits::SIGNED_TX_BYTES_MAX;
-use palisade_protocol::signed::Signed;
-use palisade_protocol::tx::{Tx, TxBody};
+use palisade_protocol::tx::TxBody;
 use palisade_protocol::units::Height;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::{Context, invalid_rules, write_new};
+use crate::cmd::entry_file::{EntryFile, SCHEMA, entry_text};
 use crate::cmd::registration::{ValidatorKeys, check_self_bond, open_key};
 use crate::cmd::unsigned::UnsignedFile;
 
-const SCHEMA: &str = "palisade.genesis-entry/1";
 /// Maximum size of an entry file: a transaction in hexadecimal digits and some addresses.
 const ENTRY_BYTES_MAX: u64 = 2 * SIGNED_TX_BYTES_MAX as u64 + 4_096;
 
@@ -54,18 +53,6 @@ pub(crate) struct EntryArgs {
     /// With --unsigned: the operator's address.
     #[arg(long, value_name = "ADDRESS", requires = "unsigned")]
     from: Option<Address>,
-}
-
-/// The JSON of an entry file.
-#[derive(Debug, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct EntryFile {
-    schema: String,
-    /// Signed registration in hexadecimal digits. Only this field goes into the genesis.
-    registration: String,
-    /// Addresses ending in the peer id from the registration. They need no signature, because the
-    /// handshake fails if the node at an address has a different peer id.
-    peers: Vec<String>,
 }
 
 /// An entry file whose signature was verified.
@@ -113,13 +100,6 @@ struct EntryWritten<'a> {
     operator: String,
     self_bond: String,
     peers: &'a [String],
-}
-
-/// The content of an entry file.
-pub(in crate::cmd) fn entry_text(registration: &Signed<Tx>, peers: Vec<String>) -> Result<String> {
-    let registration = hex::encode(registration.to_bytes());
-    let entry = EntryFile { schema: SCHEMA.to_owned(), registration, peers };
-    Ok(serde_json::to_string_pretty(&entry)? + "\n")
 }
 
 /// Creates and writes the entry of this home's validator.

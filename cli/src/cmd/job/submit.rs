@@ -8,9 +8,8 @@ use std::sync::OnceLock;
 use anyhow::Result;
 use palisade_api::amount::{format_pal, parse_amount};
 use palisade_api::{ErrorCode, Exit, Problem, printable, refuse};
+use palisade_home::Chain;
 use palisade_models::Store;
-use palisade_node::home::Chain;
-use palisade_node::problem::from_error;
 use palisade_protocol::engine::{ENGINE_ONNX, ENGINE_PROBE};
 use palisade_protocol::params::Params;
 use palisade_protocol::units::{Amount, Fuel};
@@ -26,6 +25,7 @@ use crate::client::node_client::NodeClient;
 use crate::cmd::account::IncludedTx;
 use crate::cmd::{Context, model};
 use crate::estimate::{self, Estimate};
+use crate::output::from_error;
 
 /// The command that explains the arguments, used as a hint in errors.
 const HELP: &str = "palisade job submit --help";
@@ -207,6 +207,11 @@ impl<'a> Request<'a> {
 impl TrialRun for Request<'_> {
     /// Runs are deterministic, so after a failed one the client would pay validators for the same failure.
     fn fuel(&self, order: &JobOrder<'_>, params: &Params) -> Result<Fuel, Problem> {
+        if cfg!(not(node)) && order.model.file.is_empty() {
+            let text = "this binary has no sandbox, so it does not run a model from the network";
+            return Err(Problem::new(ErrorCode::CheckSandbox, text)
+                .hint("Give the model's file, or add --no-estimate."));
+        }
         let download = || Model::download(&self.transport, &order.model.root());
         let downloaded = order.model.file.is_empty().then(download).transpose()?;
         let model = downloaded.as_ref().unwrap_or(order.model);

@@ -66,8 +66,8 @@ struct RunDocument<'a> {
     /// The limit that the formula in the model's card gives for this input.
     #[serde(skip_serializing_if = "Option::is_none")]
     fuel_limit: Option<u64>,
-    cpu_ms: u128,
-    memory_bytes: u64,
+    cpu_ms: Option<u128>,
+    memory_bytes: Option<u64>,
     /// What a job pays each of its seats, in upal.
     seat_price: String,
 }
@@ -119,8 +119,8 @@ pub(super) fn run(context: &Context, args: &RunArgs) -> Result<Exit> {
         fuel: estimate.fuel.0,
         fuel_limit: Card::from_bytes(&model.manifest.card)
             .and_then(|card| Some(card.fuel.limit(&input.manifest.inputs)?.0)),
-        cpu_ms: estimate.cpu.as_millis(),
-        memory_bytes: estimate.memory_bytes,
+        cpu_ms: estimate.usage.map(|usage| usage.cpu.as_millis()),
+        memory_bytes: estimate.usage.map(|usage| usage.memory_bytes),
         seat_price: price.to_string(),
     };
     context.output.document(&document, || {
@@ -181,7 +181,8 @@ fn format_outputs(tensors: &[OutputTensor], files: &[String]) -> String {
 }
 
 fn format_usage(estimate: &Estimate) -> String {
-    let (fuel, cpu) = (estimate.fuel, estimate.cpu.as_millis());
-    let memory = estimate.memory_bytes >> 20;
-    format!("{fuel} fuel, {cpu} ms of one core, {memory} MiB of memory")
+    let measured = estimate.usage.map(|it| {
+        format!(", {} ms of one core, {} MiB of memory", it.cpu.as_millis(), it.memory_bytes >> 20)
+    });
+    format!("{} fuel{}", estimate.fuel, measured.unwrap_or_default())
 }

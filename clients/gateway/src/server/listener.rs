@@ -31,6 +31,7 @@ const BACKLOG: i32 = 4096;
 const STOP_SECONDS: u64 = 30;
 /// What actix and TLS each buffer for a client that does not read, and what the kernel does.
 const WRITE_BUFFER_BYTES: usize = 8 << 10;
+#[cfg(target_os = "linux")]
 const UNSENT_BYTES_MAX: u32 = 128 << 10;
 
 /// One thread moves the bytes of all connections. Handlers have their own.
@@ -101,8 +102,10 @@ pub(super) fn start(
 
 /// Raises the limit on open files, and leaves half of them to jobs and the state directory.
 fn capacity() -> io::Result<usize> {
-    let (_, files) = getrlimit(Resource::RLIMIT_NOFILE)?;
-    setrlimit(Resource::RLIMIT_NOFILE, files, files)?;
+    let (_, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
+    // macOS reports no hard limit, but refuses more than its `OPEN_MAX`.
+    let files = if cfg!(target_os = "macos") { hard.min(10_240) } else { hard };
+    setrlimit(Resource::RLIMIT_NOFILE, files, hard)?;
     Ok(usize::try_from(files / 2).unwrap_or(usize::MAX).min(CONNECTIONS_MAX))
 }
 
@@ -113,6 +116,7 @@ async fn serve(
     http: &impl Service<(PacedStream, Option<SocketAddr>)>,
 ) -> Option<()> {
     socket.set_nodelay(true).ok()?;
+    #[cfg(target_os = "linux")]
     SockRef::from(&socket).set_tcp_notsent_lowat(UNSENT_BYTES_MAX).ok()?;
     let stream: Box<dyn ActixStream> = match tls {
         None => Box::new(socket),

@@ -2,7 +2,10 @@
 //!
 //! [`vectorised`] and its variants call a closure inside a `#[target_feature]` function, so the
 //! compiler vectorises the inlined loops. [`PairSums`] wraps the intrinsics of 8-bit products.
-#![expect(unsafe_code, reason = "no safe way to call code for a processor found at run time")]
+#![cfg_attr(
+    target_arch = "x86_64",
+    expect(unsafe_code, reason = "no safe way to call code for a processor found at run time")
+)]
 
 /// A set of vector instructions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -5,9 +5,9 @@ use palisade_fixtures::client::get;
 use palisade_fixtures::cluster::Cluster;
 use palisade_fixtures::machine::busy;
 use palisade_fixtures::signing::key;
+use palisade_home::Home;
 use palisade_keystore::KeyRole;
 use palisade_node::config::{Config, NodeRole};
-use palisade_node::home::Home;
 use palisade_testnet::address_slot::SLOTS;
 use palisade_testnet::files::NetDir;
 use palisade_testnet::home::{KeySource, NodeKeys};
@@ -92,7 +92,7 @@ fn add_node(dir: &NetDir, plan: &mut Plan, name: &str) {
     let mut label = palisade_keystore::format::KeyLabel::new(KeyRole::Peer, &key);
     label.dev = true;
     palisade_keystore::file::create(&home.keys_dir(), name, &key, b"", label).unwrap();
-    let (peer_id, host) = (palisade_node::peer_id::of(&key.public()), plan.nodes.len() + 1);
+    let (peer_id, host) = (palisade_home::peer_id::of(&key.public()), plan.nodes.len() + 1);
     plan.nodes.push(PlannedNode {
         name: name.to_owned(),
         validator: String::new(),

@@ -12,19 +12,3 @@ pub fn of(key: &PublicKey) -> String {
     bytes.extend_from_slice(key.as_bytes());
     bs58::encode(bytes).into_string()
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use palisade_protocol::keys::SecretKey;
-
-    /// Goal: the result is the same as that of libp2p, which `net` uses.
-    #[test]
-    fn peer_id_matches_libp2p() {
-        for byte in 1..20_u8 {
-            let key = SecretKey::from_bytes(&[byte; 32]).unwrap().public();
-            let node = palisade_net::NodeKey::from_bytes([byte; 32]).unwrap();
-            assert_eq!(of(&key), node.peer_id().to_string());
-        }
-    }
-}
