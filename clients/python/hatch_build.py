@@ -1,4 +1,4 @@
-"""Makes the wheel for x86-64 Linux, if PALISADE_WHEEL_PREFIX names a folder with the binaries.
+"""Makes the wheel for Linux, if PALISADE_WHEEL_PREFIX names a folder with the binaries.
 
 `deploy/release/release.sh` prepares that folder. Without the variable, the wheel is pure Python.
 """
@@ -14,7 +14,8 @@ class BinariesHook(BuildHookInterface):
     def initialize(self, _version: str, build_data: dict[str, Any]) -> None:
         if prefix := os.environ.get("PALISADE_WHEEL_PREFIX"):
             # The binaries are static, so they run with any C library.
-            build_data["tag"] = "py3-none-manylinux_2_17_x86_64.musllinux_1_1_x86_64"
+            arch = os.environ["PALISADE_WHEEL_ARCH"]
+            build_data["tag"] = f"py3-none-manylinux_2_17_{arch}.musllinux_1_1_{arch}"
             build_data["pure_python"] = False
             programs = sorted(Path(prefix, "bin").iterdir())
             build_data["shared_scripts"] = {str(program): program.name for program in programs}

@@ -33,5 +33,5 @@ RUN cargo build --release --locked --package palisade-cli --package palisade-gat
 
 FROM base AS palisade
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
-COPY --from=build /src/target/x86_64-unknown-linux-gnu/release/palisade \
-    /src/target/x86_64-unknown-linux-gnu/release/palisade-gateway /usr/local/bin/
+COPY --from=build /src/target/*-unknown-linux-gnu/release/palisade \
+    /src/target/*-unknown-linux-gnu/release/palisade-gateway /usr/local/bin/

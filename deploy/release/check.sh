@@ -93,18 +93,22 @@ step "pure wheel: the same answer without binaries"
 "$dist/palisade" testnet down >/dev/null
 
 step "archive"
-enter_with archive "$dist"/*-linux.tar.gz
+enter_with archive "$dist/palisade-$version"-*-linux.tar.gz
 documented "The archive" sh >steps.sh
 bash -e steps.sh
 same_binaries palisade-*/bin
 cmp "$dist/verify.html" palisade-*/share/palisade/verify.html
 
 step "Debian package: a node in a container"
-enter_with debian "$dist"/*.deb
+enter_with debian "$dist"/palisade_*.deb
+cp "$dist"/palisade-signer_*.deb .
 documented "The Debian package" sh >steps.sh
 cat >>steps.sh <<'END'
+apt-get install --yes ./palisade-signer_*.deb
+id palisade-signer
+palisade-signer identity
 systemd-analyze verify --man=no /lib/systemd/system/palisade*
-for unit in palisade palisade-broker palisade-worker; do test "$(systemctl is-enabled $unit)" = disabled; done
+for unit in palisade palisade-broker palisade-worker palisade-signer; do test "$(systemctl is-enabled $unit)" = disabled; done
 test -s /usr/share/palisade/verify.html
 palisade testnet init --dir /net --names alice --addr 127.0.0.1 --keys random
 export PALISADE_HOME=/net/nodes/alice

@@ -1,20 +1,28 @@
 #!/usr/bin/env bash
 # Builds the files of a release (docs/internals/releasing.md). It publishes nothing.
 #
-#   deploy/release/release.sh                       both steps, into target/dist
-#   deploy/release/release.sh build                 compiles the binaries, and prints their folder
-#   deploy/release/release.sh package BINARIES OUT  packs the two binaries of a folder into a new one
+#   deploy/release/release.sh                       all steps, into target/dist
+#   deploy/release/release.sh build                 compiles the static binaries, and prints their folder
+#   deploy/release/release.sh signer                compiles the signer into the same folder
+#   deploy/release/release.sh package BINARIES OUT  packs the three binaries of a folder into a new one
 #
+# ARCH is x86_64 or aarch64, by default that of this host. For the other one, install Debian's cross gcc and
+# qemu-user, and let RUSTC name a compiler that has its standard library.
 # PYTHON names a Python that has hatchling. Without it, the pinned version is installed in a venv.
 set -euo pipefail
 shopt -s inherit_errexit
 export LC_ALL=C.UTF-8 TZ=UTC
 umask 022
 
-TRIPLE=x86_64-unknown-linux-gnu
+ARCH=${ARCH:-$(uname -m)}
+TRIPLE=$ARCH-unknown-linux-gnu
+declare -A DEBIAN_ARCH=([x86_64]=amd64 [aarch64]=arm64)
+EMULATOR=()
+[ "$ARCH" = "$(uname -m)" ] || EMULATOR=("qemu-$ARCH")
 PROGRAMS=(palisade palisade-gateway)
 # Without the default feature, there are no byzantine profiles and no demo.
 SELECTION=(--locked --target "$TRIPLE" --package palisade-cli --package palisade-gateway --no-default-features)
+SIGNER=(--locked --target "$TRIPLE" --package palisade-signer)
 # Mozilla's list. The bundle in /etc/ssl would add the private authorities of this host.
 AUTHORITIES=/usr/share/ca-certificates/mozilla
 
@@ -30,19 +38,25 @@ fail() { printf 'release: %s\n' "$*" >&2 && exit 1; }
 version_in() { sed -n '/^version = /{s/.*"\(.*\)"/\1/p;q}' "$1"; }
 absolute() { (cd "$caller" && realpath -m "$1"); }
 
-build() {
+build() { compile +crt-static "${SELECTION[@]}"; }
+# It loads the library of an HSM, which a static binary cannot.
+build_signer() { compile -crt-static "${SIGNER[@]}"; }
+
+# Takes the kind of linking, and then cargo's options.
+compile() {
     # Other flags than those of `cargo build`: in one folder, each would replace the other's work.
-    local folder=$target/dist-build commit registry map
+    local folder=$target/dist-build linking=$1 rustc=${RUSTC:-rustc} commit registry map
+    shift
     step "binaries"
     # Also unpacks the sources, whose folders must exist below.
-    cargo tree --quiet "${SELECTION[@]}" >/dev/null
+    cargo tree --quiet "$@" >/dev/null
 
     # Panic messages and C's __FILE__ name source files. Of several matching prefixes, the last counts.
-    commit=$(rustc -vV | sed -n 's/^commit-hash: //p')
-    local maps=("$root=/palisade" "$folder=/target" "$(rustc --print sysroot)/lib/rustlib/src/rust=/rustc/$commit")
+    commit=$("$rustc" -vV | sed -n 's/^commit-hash: //p')
+    local maps=("$root=/palisade" "$folder=/target" "$("$rustc" --print sysroot)/lib/rustlib/src/rust=/rustc/$commit")
     for registry in "${CARGO_HOME:-$HOME/.cargo}"/registry/src/*/; do maps+=("${registry%/}=/crates"); done
     # These flags replace those of .cargo/config.toml.
-    local rust_flags=-Ctarget-feature=+crt-static c_flags=
+    local rust_flags=-Ctarget-feature=$linking$'\x1f'-Clinker=$ARCH-linux-gnu-gcc c_flags=
     for map in "${maps[@]}"; do
         [[ $map != *[[:space:]]* ]] || fail "CFLAGS cannot hold a path with a space: ${map%=*}"
         rust_flags+=$'\x1f'--remap-path-prefix=$map
@@ -51,17 +65,20 @@ build() {
 
     # The linker strips, so that the build id does not depend on what is removed.
     CARGO_ENCODED_RUSTFLAGS=$rust_flags CFLAGS=$c_flags CARGO_INCREMENTAL=0 CARGO_PROFILE_RELEASE_STRIP=symbols \
-        cargo build --release --target-dir "$folder" "${SELECTION[@]}" >&2
+        cargo build --release --target-dir "$folder" "$@" >&2
     echo "$folder/$TRIPLE/release"
 }
+
+install_program() { install -D --strip --strip-program="$ARCH-linux-gnu-strip" "$@"; }
+palisade() { "${EMULATOR[@]}" "$prefix/bin/palisade" "$@"; }
 
 # Fills `$prefix` with bin/ and share/. Every package takes its files from there, so that a binary has
 # one hash: validators vote on it in an upgrade.
 lay_out() {
     local binaries=$1 share=$prefix/share program
     step "files, bill of materials and licences"
-    for program in "${PROGRAMS[@]}"; do install -D --strip "$binaries/$program" "$prefix/bin/$program"; done
-    [ "$("$prefix/bin/palisade" --version)" = "palisade $version" ] || fail "the binary is not of version $version"
+    for program in "${PROGRAMS[@]}"; do install_program "$binaries/$program" "$prefix/bin/$program"; done
+    [ "$(palisade --version)" = "palisade $version" ] || fail "the binary is not of version $version"
     install -Dm644 -t "$share/palisade/digits" examples/digits/{digits.onnx,README.md}
     install -Dm644 -t "$share/palisade/digits/samples" examples/digits/samples/*
     install -Dm644 -t "$share/palisade" clients/web/verify.html
@@ -69,20 +86,33 @@ lay_out() {
     # Not in /etc/apparmor.d, where the parser of Debian 12 would reject it at every boot.
     install -Dm644 -t "$share/palisade/apparmor" deploy/apparmor/palisade
     mkdir -p "$share"/{bash-completion/completions,zsh/vendor-completions,fish/vendor_completions.d}
-    "$prefix/bin/palisade" man "$share/man/man1" >/dev/null
-    "$prefix/bin/palisade" completions bash >"$share/bash-completion/completions/palisade"
-    "$prefix/bin/palisade" completions zsh >"$share/zsh/vendor-completions/_palisade"
-    "$prefix/bin/palisade" completions fish >"$share/fish/vendor_completions.d/palisade.fish"
+    palisade man "$share/man/man1" >/dev/null
+    palisade completions bash >"$share/bash-completion/completions/palisade"
+    palisade completions zsh >"$share/zsh/vendor-completions/_palisade"
+    palisade completions fish >"$share/fish/vendor_completions.d/palisade.fish"
     "$PYTHON" deploy/release/sbom.py "$out/palisade-$version.cdx.json" "$share/palisade/THIRD-PARTY.txt" \
         "${SELECTION[@]}"
 }
 
-archive() {
-    local name=palisade-$version-x86_64-linux
-    step "archive"
+# The signer runs on a host of its own, so it has its own packages.
+lay_out_signer() {
+    install_program "$1/palisade-signer" "$signer/palisade-signer"
+    install -m644 -t "$signer" deploy/signer/* LICENSE
+    "$PYTHON" deploy/release/sbom.py "$out/palisade-signer-$version.cdx.json" "$signer/THIRD-PARTY.txt" "${SIGNER[@]}"
+}
+
+archives() {
+    local name=palisade-$version-$ARCH-linux
+    step "archives"
     cp -r "$prefix" "$work/$name"
     install -m644 LICENSE "$work/$name"
     install -Dm644 -t "$work/$name/systemd" deploy/systemd/*
+    archive "$name"
+    archive "${signer##*/}"
+}
+
+archive() {
+    local name=$1
     tar --create --directory "$work" --sort=name --mtime="@$SOURCE_DATE_EPOCH" --owner=0 --group=0 \
         --numeric-owner --format=gnu "$name" | gzip --no-name >"$out/$name.tar.gz"
 }
@@ -91,7 +121,7 @@ wheels() (
     step "wheels"
     cd clients/python
     PALISADE_WHEEL_PREFIX='' "$PYTHON" -m hatchling build --target wheel --directory "$out"
-    PALISADE_WHEEL_PREFIX=$prefix "$PYTHON" -m hatchling build --target wheel --directory "$out"
+    PALISADE_WHEEL_PREFIX=$prefix PALISADE_WHEEL_ARCH=$ARCH "$PYTHON" -m hatchling build --target wheel --directory "$out"
 )
 
 debian_package() (
@@ -101,11 +131,15 @@ debian_package() (
     cp -r "$root/deploy/release/debian" .
     cp -r "$prefix" usr
     for unit in "$root"/deploy/systemd/*; do sed s,/usr/local/bin/,/usr/bin/, "$unit" >"units/${unit##*/}"; done
+    cp -r "$signer" signer
+    sed -i s,/usr/local/bin/,/usr/bin/, signer/palisade-signer.service
+    mv signer/palisade-signer.{service,sysusers} debian
     cp "$root/CHANGELOG.md" NEWS.md
     printf 'palisade (%s) stable; urgency=medium\n\n  * NEWS.md.gz lists the changes.\n\n -- %s  %s\n' "$version" \
         "$(sed -n 's/^Maintainer: //p' debian/control)" "$(date -R -d "@$SOURCE_DATE_EPOCH")" >debian/changelog
     find . -exec touch -d "@$SOURCE_DATE_EPOCH" {} +
-    dpkg-buildpackage --build=binary --no-sign --no-pre-clean >"$work/log" 2>&1 || fail "$(<"$work/log")"
+    dpkg-buildpackage --build=binary --no-sign --no-pre-clean --no-check-builddeps \
+        --host-arch "${DEBIAN_ARCH[$ARCH]}" >"$work/log" 2>&1 || fail "$(<"$work/log")"
     mv ../*.deb "$out"
 )
 
@@ -118,7 +152,7 @@ image() {
     cat "$AUTHORITIES"/*.crt >"$context/deploy/docker/certs/ca-certificates.crt"
     install -Dm644 -t "$context/deploy/docker/skeleton/licenses" LICENSE "$prefix/share/palisade/THIRD-PARTY.txt"
     docker build --quiet --file "$context/deploy/docker/Dockerfile" --target prebuilt --build-arg BINARIES=bin \
-        --label "org.opencontainers.image.version=$version" --tag "$tag" "$context" >/dev/null
+        --platform "linux/${DEBIAN_ARCH[$ARCH]}" --label "org.opencontainers.image.version=$version" --tag "$tag" "$context" >/dev/null
     docker save "$tag" | gzip --no-name >"$out/palisade-$version-image.tar.gz"
     docker image rm "$tag" >/dev/null
 }
@@ -129,7 +163,7 @@ package() {
     mkdir "$out"
     work=$(mktemp -d)
     trap 'wait; rm -rf "$work"' EXIT
-    prefix=$work/prefix
+    prefix=$work/prefix signer=$work/palisade-signer-$version-$ARCH-linux
     if [ -z "${PYTHON:-}" ]; then
         PYTHON=$work/venv/bin/python
         python3 -m venv "$work/venv"
@@ -137,10 +171,11 @@ package() {
     fi
 
     lay_out "$1"
+    lay_out_signer "$1"
     # Docker mostly waits for the disk.
     image &
     local imaging=$!
-    archive
+    archives
     wheels
     debian_package
     wait $imaging
@@ -161,10 +196,12 @@ case ${1:-all}:$# in
 all:0)
     check_tools
     binaries=$(build)
+    build_signer >/dev/null
     rm -rf "$target/dist"
     package "$binaries" "$target/dist"
     ;;
 build:1) build ;;
+signer:1) build_signer ;;
 package:3)
     check_tools
     package "$(absolute "$2")" "$(absolute "$3")"

@@ -6,6 +6,7 @@ the options of the build. Neither file has a time or a path in it.
 """
 
 import json
+import os
 import re
 import subprocess
 import sys
@@ -42,7 +43,7 @@ def linked_crates(options):
 def toolchain():
     """Returns the libraries that the compilers link, in the form of Cargo's packages."""
     libraries = [
-        ("rust-std", output("rustc", "--version").split()[1], "MIT OR Apache-2.0"),
+        ("rust-std", output(os.environ.get("RUSTC", "rustc"), "--version").split()[1], "MIT OR Apache-2.0"),
         ("glibc", output("getconf", "GNU_LIBC_VERSION").split()[1], "LGPL-2.1-or-later"),
         (
             "libgcc",

@@ -29,7 +29,7 @@ securityContext:
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: { type: RuntimeDefault }
 imagePullSecrets: {{ toJson (first .).Values.images.pullSecrets }}
-nodeSelector: {{ merge (dict "kubernetes.io/os" "linux" "kubernetes.io/arch" "amd64") $values.nodeSelector | toJson }}
+nodeSelector: {{ merge (dict "kubernetes.io/os" "linux") $values.nodeSelector (dict "kubernetes.io/arch" "amd64") | toJson }}
 tolerations: {{ toJson $values.tolerations }}
 {{- end }}
 
