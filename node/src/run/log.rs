@@ -33,13 +33,19 @@ impl LogFilter {
     }
 }
 
-/// Modules that log each malformed request. They are off, because clients could flood the log.
-const CLIENT_TRIGGERED: [&str; 2] = ["actix_http::h1::dispatcher", "actix_http::h1::decoder"];
+/// Modules that would flood the log.
+const SILENCED: [&str; 3] = [
+    // These log each malformed request of a client.
+    "actix_http::h1::dispatcher",
+    "actix_http::h1::decoder",
+    // It calls each own vote invalid that still waits for its signature (ADR 109).
+    "arc_malachitebft_core_consensus::handle::vote",
+];
 
-/// Builds the requested filter and turns off each [`CLIENT_TRIGGERED`] module that it does not
+/// Builds the requested filter and turns off each [`SILENCED`] module that it does not
 /// name. An invalid filter is replaced by `info`.
 fn build_filter(requested: &str) -> EnvFilter {
-    let off = CLIENT_TRIGGERED
+    let off = SILENCED
         .iter()
         .filter(|target| !requested.contains(*target))
         .filter_map(|target| format!("{target}=off").parse().ok());
