@@ -7,6 +7,7 @@ use clap::Subcommand;
 use palisade_api::{ErrorCode, Exit, Problem};
 use palisade_keystore::{KeyRole, file};
 use palisade_node::keys::remote;
+use palisade_node::keys::rotation::find_next;
 use palisade_signer_link::Endpoint;
 use palisade_signer_link::tls::Identity;
 use palisade_signer_link::wire::Status;
@@ -75,7 +76,16 @@ pub(crate) fn run(context: &Context, command: &SignerCommand) -> Result<Exit> {
                     .hint("palisade signer connect IP:PORT --identity HEX")
             })?;
             let status = remote::status(home, endpoint)?;
-            remote::check_keys(&keys, &status)?;
+            if let Err(problem) = remote::check(&keys, &status) {
+                let next =
+                    find_next(&keys, KeyRole::Consensus)?.map(|it| it.public()).transpose()?;
+                if problem.code != ErrorCode::KeyUnknown
+                    || !next.is_some_and(|key| status.keys.contains(&key))
+                {
+                    return Err(problem.into());
+                }
+                context.output.progress("warning: the signer lacks the current key, so the validator does not vote until the rotation takes effect");
+            }
             print(context, endpoint.address, &status)?;
         }
     }
@@ -85,7 +95,7 @@ pub(crate) fn run(context: &Context, command: &SignerCommand) -> Result<Exit> {
 fn print(context: &Context, address: SocketAddr, status: &Status) -> Result<()> {
     let folder = context.home.keys_dir();
     let current = file::list(&folder)?.into_iter().find(|key| key.label.role == KeyRole::Consensus);
-    let next = palisade_node::keys::rotation::find_next(&folder, KeyRole::Consensus)?;
+    let next = find_next(&folder, KeyRole::Consensus)?;
     let [current, next] = [current, next].map(|file| file.map(|file| file.label.public_key));
     let keys: Vec<String> = status.keys.iter().map(ToString::to_string).collect();
     let mut text = format!("signer {address}, watermark at height {}", status.height);
@@ -99,7 +109,7 @@ fn print(context: &Context, address: SocketAddr, status: &Status) -> Result<()> 
     if current.is_none() {
         text += "\nnext: palisade keys init";
     } else if !in_use && next.is_none() {
-        text += "\nnext: palisade validator rotate --role consensus moves the validator to a key of this signer";
+        text += "\nnext: after a restart of the node, palisade validator rotate --role consensus moves the validator to a key of this signer";
     }
     let (chain_id, height) = (status.chain.map(|chain| chain.to_string()), status.height.0);
     let document = SignerStatus {

@@ -90,7 +90,7 @@ pub(crate) enum ValidatorCommand {
     },
     /// Return from jail after the jail term. The node must be running.
     Unjail(SenderArgs),
-    /// Replace the consensus, session and VRF keys with new ones that the running node generates.
+    /// Replace the consensus, session and VRF keys with new ones from the running node or its signer.
     Rotate {
         /// Replace only this key. `peer` generates no key: it publishes the peer id of the running
         /// node, after you have replaced its key file.

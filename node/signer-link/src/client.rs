@@ -5,7 +5,6 @@ use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::time::Duration;
 
-use palisade_api::printable;
 use palisade_api::{ErrorCode, Problem};
 use palisade_protocol::digest::ChainId;
 use palisade_protocol::keys::Signature;
@@ -78,9 +77,7 @@ impl Client {
         let (stream, response) = answered.map_err(|error| self.explain(&error))?;
         self.stream = Some(stream);
         match response {
-            Response::Refused { reason, remedy } => {
-                Err(Problem::new(ErrorCode::SignerRefused, reason).hint(printable(&remedy)))
-            }
+            Response::Refused(refusal) => Err(refusal.into()),
             response => Ok(response),
         }
     }

@@ -140,8 +140,8 @@ impl Link {
     }
 
     fn probe(&mut self) {
-        let problem = self.client.status(Some(self.chain)).err();
-        self.record(problem);
+        let status = self.client.status(Some(self.chain));
+        self.record(status.map_or_else(Some, |status| status.refusal.map(Problem::from)));
     }
 
     /// Logs only changes. They are told by the remedy, because the reason may name each new height.

@@ -3,7 +3,7 @@
 //! A frame is a length (`u16`, big-endian) and the canonical encoding of a message.
 
 use bincode::{Decode, Encode};
-use palisade_api::{ErrorCode, Problem};
+use palisade_api::{ErrorCode, Problem, printable};
 use palisade_protocol::codec::{Canonical, CodecError, decode_within, encode};
 use palisade_protocol::digest::ChainId;
 use palisade_protocol::keys::{PublicKey, Signature};
@@ -26,10 +26,19 @@ pub enum Response {
     Status(Status),
     Signed(Signature),
     /// The connection stays open.
-    Refused {
-        reason: String,
-        remedy: String,
-    },
+    Refused(Refusal),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct Refusal {
+    pub reason: String,
+    pub remedy: String,
+}
+
+impl From<Refusal> for Problem {
+    fn from(refusal: Refusal) -> Self {
+        Self::new(ErrorCode::SignerRefused, refusal.reason).hint(printable(&refusal.remedy))
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -39,6 +48,10 @@ pub struct Status {
     pub keys: Vec<PublicKey>,
     /// Nothing was signed above this height.
     pub height: Height,
+    /// The key of the last vote.
+    pub voting: Option<PublicKey>,
+    /// Why the last vote of the asking node was refused, if that was within a minute.
+    pub refusal: Option<Refusal>,
 }
 
 impl Canonical for Request {
@@ -53,7 +66,7 @@ impl Canonical for Response {
 pub fn other_chain(served: Option<ChainId>, wanted: ChainId) -> Problem {
     let served = served.map_or_else(|| "no chain yet".to_owned(), |chain| format!("chain {chain}"));
     Problem::new(ErrorCode::SignerRefused, format!("it serves {served}, and the node asks for {wanted}")).hint(
-        "Set chain in its signer.toml to the hash of the genesis, and restart the signer. While you found a chain, leave it out.",
+        "Stop the signer, set chain in its signer.toml to the hash of the genesis, run palisade-signer floor HEIGHT, and start it. Only while there is no genesis yet, leave chain out.",
     )
 }
 
@@ -100,8 +113,14 @@ mod tests {
             block: None,
             signer,
         };
-        let status = Status { chain: Some(chain), keys: vec![signer], height: Height(7) };
-        let refused = Response::Refused { reason: "a".into(), remedy: "b".into() };
+        let status = Status {
+            chain: Some(chain),
+            keys: vec![signer],
+            height: Height(7),
+            voting: Some(signer),
+            refusal: None,
+        };
+        let refused = Response::Refused(Refusal { reason: "a".into(), remedy: "b".into() });
         for (bytes, expected) in [
             (frame(&Request::Status), "0004 00000000".to_owned()),
             (
@@ -112,7 +131,9 @@ mod tests {
             ),
             (
                 frame(&Response::Status(status)),
-                format!("0056 00000000 01 {chain} 0000000000000001 {signer} 0000000000000007"),
+                format!(
+                    "0079 00000000 01 {chain} 0000000000000001 {signer} 0000000000000007 01 {signer} 00"
+                ),
             ),
             (
                 frame(&Response::Signed(Signature([0x55; 64]))),

@@ -27,11 +27,14 @@ pub(crate) enum Command {
     /// Consensus keys: new, list, erase.
     #[command(subcommand)]
     Keys(KeysCommand),
-    /// Create the sign-state, or raise its watermark. The signer must be stopped.
+    /// Set the height above which the signer votes, and create the sign-state if there is none. The signer must be stopped.
     Floor {
-        /// Nothing is signed up to and including this height. It can never be lowered.
+        /// Nothing is signed up to and including this height.
         #[arg(value_parser = clap::value_parser!(u64).range(..=FLOOR_MAX))]
         height: u64,
+        /// Correct a floor that was too high. After a lost sign-state, it must still cover every earlier vote.
+        #[arg(long)]
+        lower: bool,
     },
     /// Check the configuration and the sign-state, and measure how long a signature takes.
     Check {
@@ -47,13 +50,13 @@ pub(crate) enum Command {
 pub(crate) enum KeysCommand {
     /// Generate a key, and print its public key.
     New,
-    /// List the public keys.
+    /// List the public keys: the one that is voting, those that are retired, and those that are unused.
     List,
     /// Destroy a key for good. Erase a retired key: it can still have the validator slashed.
     Erase {
         /// The public key, as `keys list` prints it.
         key: PublicKey,
-        /// Also erase the key that has signed the last vote.
+        /// Also erase a key that is not retired.
         #[arg(long)]
         force: bool,
     },
@@ -67,7 +70,7 @@ enum Document {
     #[serde(rename = "palisade.signer-key/1")]
     Key { public_key: String },
     #[serde(rename = "palisade.signer-keys/1")]
-    Keys { keys: Vec<String>, voting: Option<String> },
+    Keys { keys: Vec<String>, voting: Option<String>, retired: Vec<String> },
     #[serde(rename = "palisade.signer-floor/1")]
     Floor { height: u64 },
     #[serde(rename = "palisade.signer-check/1")]
@@ -84,7 +87,9 @@ pub(crate) fn run(home: &Path, output: Output, command: Command) -> Result<(), P
             (Document::Identity { identity }, identity.to_string())
         }
         Command::Keys(command) => manage_keys(home, &Config::load(home)?, &command)?,
-        Command::Floor { height } => raise_floor(home, &Config::load(home)?, Height(height))?,
+        Command::Floor { height, lower } => {
+            set_floor(home, &Config::load(home)?, Height(height), lower)?
+        }
         Command::Check { signatures } => check(home, &Config::load(home)?, signatures)?,
         Command::Run => return server::run(home, &Config::load(home)?, &tls_key()?),
     };
@@ -98,7 +103,8 @@ fn manage_keys(
 ) -> Result<(Document, String), Problem> {
     let mut keys = keys::open(home, config)?;
     let record = config.chain.map(|chain| sign_state::find(home, chain)).transpose()?;
-    let voting = record.flatten().and_then(|record| record.key);
+    let used = record.flatten().map(|record| record.keys).unwrap_or_default();
+    let (voting, retired) = (used.first().copied(), used.get(1..).unwrap_or_default());
     match *command {
         KeysCommand::New => {
             let key = keys.generate()?;
@@ -106,14 +112,23 @@ fn manage_keys(
         }
         KeysCommand::List => {
             let keys = keys.list()?;
-            let line = |key: &PublicKey| if Some(*key) == voting { format!("{key} voting") } else { key.to_string() };
+            let line = |key: &PublicKey| match used.iter().position(|used| used == key) {
+                Some(0) => format!("{key} voting"),
+                Some(_) => format!("{key} retired"),
+                None => format!("{key} unused"),
+            };
             let text = keys.iter().map(line).collect::<Vec<_>>().join("\n");
+            let retired = retired.iter().filter(|key| keys.contains(key)).map(PublicKey::to_string).collect();
             let keys = keys.iter().map(PublicKey::to_string).collect();
-            Ok((Document::Keys { keys, voting: voting.map(|key| key.to_string()) }, text))
+            Ok((Document::Keys { keys, voting: voting.map(|key| key.to_string()), retired }, text))
         }
         KeysCommand::Erase { key, force } if Some(key) == voting && !force => {
             Err(Problem::new(ErrorCode::SignerRefused, format!("{key} has signed the last vote"))
                 .hint("Wait until its successor votes. If the validator no longer uses this signer, add --force."))
+        }
+        KeysCommand::Erase { key, force } if !force && !retired.contains(&key) && keys.list()?.contains(&key) => {
+            Err(Problem::new(ErrorCode::SignerRefused, format!("{key} is not retired, and may be about to vote"))
+                .hint("Run palisade signer status on the node. If it calls this key neither current nor next, add --force."))
         }
         KeysCommand::Erase { key, .. } => {
             keys.erase(&key)?;
@@ -122,22 +137,27 @@ fn manage_keys(
     }
 }
 
-fn raise_floor(home: &Path, config: &Config, floor: Height) -> Result<(Document, String), Problem> {
+fn set_floor(
+    home: &Path,
+    config: &Config,
+    floor: Height,
+    may_lower: bool,
+) -> Result<(Document, String), Problem> {
     let chain = config.chain.ok_or_else(|| invalid("chain is not set"))?;
     let (file, old) = (SignState::lock(home, chain)?, sign_state::find(home, chain)?);
-    if let Some(height) =
-        old.as_ref().map(|it| it.guard.watermark().height).filter(|it| *it > floor)
-    {
-        return Err(Problem::new(
-            ErrorCode::SignStateExists,
-            format!("the watermark is at height {height}"),
-        )
-        .hint("It can only be raised; nothing was changed."));
+    let (watermark, voted, keys) = old.map_or((Height::ZERO, Height::ZERO, Vec::new()), |old| {
+        (old.guard.watermark().height, old.voted, old.keys)
+    });
+    let refuse = |text: String, hint| Err(Problem::new(ErrorCode::SignerRefused, text).hint(hint));
+    if floor < voted {
+        return refuse(format!("it has voted at height {voted}"), "Give at least that height.");
     }
-    file.store(&Record {
-        guard: Guard::new(floor, palisade_clock::wall()),
-        key: old.and_then(|it| it.key),
-    })?;
+    if floor < watermark && !may_lower {
+        let hint =
+            "If that was mistyped, and no vote above the new floor was ever signed, add --lower.";
+        return refuse(format!("the floor is at height {watermark}"), hint);
+    }
+    file.store(&Record { guard: Guard::new(floor, palisade_clock::wall()), voted, keys })?;
     Ok((Document::Floor { height: floor.0 }, format!("nothing up to height {floor} may be signed")))
 }
 

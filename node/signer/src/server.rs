@@ -101,8 +101,13 @@ impl Connections {
         socket.set_nodelay(true).ok();
         match timeout(HANDSHAKE_TIMEOUT, self.acceptor.accept(socket).into_fallible()).await {
             Ok(Ok(stream)) => drop(tokio::spawn(self.serve(stream))),
-            Ok(Err((_, mut socket))) => {
+            Ok(Err((error, mut socket))) => {
                 self.metrics.failed_handshakes.inc();
+                // Anybody can cause these, so they are logged ever less often.
+                let count = self.metrics.failed_handshakes.get();
+                if let (true, Ok(from)) = (count.is_power_of_two(), socket.peer_addr()) {
+                    tracing::warn!(%from, %error, count, "handshake_failed");
+                }
                 // Closing with unread data would reset the connection, and the node could miss the alert.
                 timeout(HANDSHAKE_TIMEOUT, tokio::io::copy(&mut socket, &mut tokio::io::sink()))
                     .await

@@ -1,25 +1,32 @@
 //! Answers one request at a time, so that no two can pass the watermark together.
 
+use std::collections::BTreeMap;
 use std::path::Path;
+use std::time::Duration;
 
 use palisade_api::{ErrorCode, Problem};
-use palisade_protocol::digest::ChainId;
+use palisade_clock::Deadline;
+use palisade_protocol::digest::{ChainId, Digest};
 use palisade_protocol::keys::Signature;
 use palisade_protocol::signed::Message as _;
-use palisade_protocol::signing::{GuardError, Signable};
+use palisade_protocol::signing::{GuardError, SignPoint, SignRefused, Signable};
 use palisade_protocol::units::Height;
 use palisade_signer_link::tls::Identity;
-use palisade_signer_link::wire::{Request, Response, Status, other_chain};
+use palisade_signer_link::wire::{Refusal, Request, Response, Status, other_chain};
 
 use crate::config::Config;
 use crate::keys::{self, Keys};
 use crate::metrics::Metrics;
 use crate::sign_state::{self, Record, SignState};
 
+const REFUSAL_KEPT: Duration = Duration::from_secs(60);
+
 pub(crate) struct Service {
     keys: Box<dyn Keys>,
     /// `None` while the signer has no chain.
     state: Option<(SignState, Record)>,
+    /// The nodes whose last vote was refused.
+    refusals: BTreeMap<Digest, (Refusal, Deadline)>,
     metrics: Metrics,
 }
 
@@ -31,14 +38,17 @@ impl Service {
             file.store(&record).map(|()| (file, record))
         };
         let state = config.chain.map(open).transpose()?;
-        Ok(Self { state, keys: keys::open(home, config)?, metrics })
+        Ok(Self { state, keys: keys::open(home, config)?, refusals: BTreeMap::new(), metrics })
     }
 
     /// # Errors
     /// If the signer must exit: a write has failed, or the PIN is wrong.
     pub(crate) fn answer(&mut self, node: Identity, request: Request) -> Result<Response, Problem> {
+        self.refusals.retain(|_, (_, expiry)| !expiry.passed());
+        let is_vote = matches!(request, Request::Sign(_, message) if message.point().is_some());
+        let earlier = if is_vote { self.refusals.remove(&node.0) } else { None };
         let response = match request {
-            Request::Status => self.status().map(Response::Status),
+            Request::Status => self.status(node).map(Response::Status),
             Request::Sign(chain, message) => self.sign(node, chain, message).map(Response::Signed),
         };
         self.metrics.height.set(i64::try_from(self.height().0).unwrap_or(i64::MAX));
@@ -47,8 +57,14 @@ impl Service {
                 return Err(problem);
             }
             self.metrics.refusals.inc();
-            tracing::warn!(%node, reason = problem.detail, "request_refused");
-            Ok(Response::Refused { reason: problem.detail, remedy: problem.hint })
+            let refusal = Refusal { reason: problem.detail, remedy: problem.hint };
+            if earlier.is_none_or(|(earlier, _)| earlier.remedy != refusal.remedy) {
+                tracing::warn!(%node, reason = refusal.reason, "request_refused");
+            }
+            if is_vote {
+                self.refusals.insert(node.0, (refusal.clone(), Deadline::after(REFUSAL_KEPT)));
+            }
+            Ok(Response::Refused(refusal))
         })
     }
 
@@ -60,8 +76,14 @@ impl Service {
         self.state.as_ref().map_or(Height::ZERO, |(_, record)| record.guard.watermark().height)
     }
 
-    fn status(&mut self) -> Result<Status, Problem> {
-        Ok(Status { chain: self.chain(), keys: self.keys.list()?, height: self.height() })
+    fn status(&mut self, node: Identity) -> Result<Status, Problem> {
+        Ok(Status {
+            chain: self.chain(),
+            keys: self.keys.list()?,
+            height: self.height(),
+            voting: self.state.as_ref().and_then(|(_, record)| record.keys.first().copied()),
+            refusal: self.refusals.get(&node.0).map(|(refusal, _)| refusal.clone()),
+        })
     }
 
     fn sign(
@@ -87,13 +109,20 @@ impl Service {
             return Ok(signature);
         }
         let signature = sign()?;
-        *record = Record { guard: admitted.signed(signature), key: Some(key) };
+        record.add_vote(key, admitted.signed(signature));
         file.store(record)?;
         Ok(signature)
     }
 }
 
 fn explain(error: GuardError) -> Problem {
+    if let GuardError::Watermark(SignRefused { requested, last }) = error
+        && last == SignPoint::end_of(last.height)
+    {
+        let reason =
+            format!("refused to sign at {requested}: the floor is at height {}", last.height);
+        return Problem::new(ErrorCode::SignerRefused, reason).hint("The node votes when the chain has passed the floor. If that was mistyped, stop the signer, and run palisade-signer floor HEIGHT --lower.");
+    }
     Problem::new(ErrorCode::SignerRefused, error).hint(match error {
         GuardError::Watermark(_) => "The node votes again when the chain has passed the signer's watermark. Do not touch the sign-state.",
         GuardError::OtherNode { .. } => "Run only one node. After a replacement, the new one votes from the next height on.",

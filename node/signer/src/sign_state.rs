@@ -13,19 +13,32 @@ use palisade_protocol::codec::{Canonical, decode_canonical, encode};
 use palisade_protocol::digest::{ChainId, Digest, sha256};
 use palisade_protocol::keys::PublicKey;
 use palisade_protocol::signing::Guard;
+use palisade_protocol::units::Height;
 
 const FORMAT: &[u8] = b"palisade-signer/sign-state/1";
 const FILE_BYTES_MAX: u64 = 4_096;
+const KEYS_MAX: usize = 8;
 
 #[derive(Clone, Encode, Decode)]
 pub(crate) struct Record {
     pub(crate) guard: Guard,
-    /// The key of the last vote, which must not be erased by mistake.
-    pub(crate) key: Option<PublicKey>,
+    /// The height of the last vote. Unlike the guard's watermark, it is never just an operator's floor.
+    pub(crate) voted: Height,
+    /// The last keys that have voted, the newest first.
+    pub(crate) keys: Vec<PublicKey>,
 }
 
 impl Canonical for Record {
-    const BYTES_MAX: usize = Guard::BYTES_MAX + 1 + PublicKey::LEN;
+    const BYTES_MAX: usize = Guard::BYTES_MAX + 8 + 8 + KEYS_MAX * PublicKey::LEN;
+}
+
+impl Record {
+    pub(crate) fn add_vote(&mut self, key: PublicKey, guard: Guard) {
+        (self.voted, self.guard) = (guard.watermark().height, guard);
+        self.keys.retain(|earlier| *earlier != key);
+        self.keys.insert(0, key);
+        self.keys.truncate(KEYS_MAX);
+    }
 }
 
 /// The only writer of a home's sign-state.

@@ -8,10 +8,10 @@ use palisade_home::Home;
 pub fn row(home: &Home) -> Option<CheckRow> {
     let found = remote::endpoint(&home.keys_dir()).transpose()?.and_then(|endpoint| {
         let status = remote::status(home, endpoint)?;
-        remote::check_keys(&home.keys_dir(), &status)?;
+        remote::check(&home.keys_dir(), &status)?;
         Ok(format!("{}, watermark at height {}", endpoint.address, status.height))
     });
-    let needed = "it answers, serves this chain, and has this node's key";
+    let needed = "it answers, serves this chain, and signs this node's votes";
     Some(match found {
         Ok(found) => {
             CheckRow::new("signer", Verdict::Pass, found, (needed, "palisade signer status"))

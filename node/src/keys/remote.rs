@@ -57,8 +57,8 @@ pub fn status(home: &Home, endpoint: Endpoint) -> Result<Status, Problem> {
     Client::new(endpoint, &tls_key(&home.keys_dir())?)?.status(chain.map(|chain| chain.id))
 }
 
-/// Fails if the signer lacks a key for which this node relies on it, now or after a rotation.
-pub fn check_keys(keys: &Path, status: &Status) -> Result<(), Problem> {
+/// Fails if the signer lacks a key for which this node relies on it, now or after a rotation, or refuses its votes.
+pub fn check(keys: &Path, status: &Status) -> Result<(), Problem> {
     let files = file::list(keys)?.into_iter().chain(rotation::find_next(keys, KeyRole::Consensus)?);
     for file in files.filter(|file| file.store.is_remote()) {
         let key = file.public()?;
@@ -66,7 +66,7 @@ pub fn check_keys(keys: &Path, status: &Status) -> Result<(), Problem> {
             return Err(palisade_signer_link::wire::unknown_key(&key));
         }
     }
-    Ok(())
+    status.refusal.clone().map_or(Ok(()), |refusal| Err(refusal.into()))
 }
 
 /// Starts the thread that talks to the signer; `None` if none is connected.

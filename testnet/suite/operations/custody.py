@@ -54,6 +54,13 @@ def the_sign_state_is_lost(ada, dan):
     dan.signer.follow("If the sign-state is lost", HEIGHT=height(ada.host))
 
 
+def the_floor_is_mistyped(ada, dan):
+    set_floor = lambda floor: dan.signer.machine.must(f"systemctl stop {UNIT} && {UNIT} floor {floor} && systemctl start {UNIT}")
+    set_floor(5_000_000)
+    wait("the remedy", lambda: "--lower" in dan.host.run("palisade signer status 2>&1").stdout)
+    set_floor(f"{height(ada.host) + 2} --lower")
+
+
 def the_node_is_lost(ada, dan):
     before, signer = validators(ada.host)["dan"], dan.signer
     dan.follow("backup", "Back up", BACKUP="backup")
@@ -73,7 +80,7 @@ def the_signer_is_lost(_, dan):
     dan.signer = Signer(dan, SIGNER, "second-signer").take_over()
 
 
-DRILLS = [new_stake_becomes_active, the_key_is_replaced, the_sign_state_is_lost, the_node_is_lost, the_signer_is_lost]
+DRILLS = [new_stake_becomes_active, the_key_is_replaced, the_sign_state_is_lost, the_floor_is_mistyped, the_node_is_lost, the_signer_is_lost]
 
 
 def main(site):
@@ -84,6 +91,7 @@ def main(site):
         assert_votes(ada)
         book.assert_nobody_is_punished(ada.host)
         say(f"ok: {drill.__name__}")
+    assert "invalid signature" not in ada.host.log() + dan.host.log(), "a node warns of its own votes"
     book.assert_followed(lambda page: page in book.OF_CUSTODY)
     print(f"custody: {len(DRILLS)} passed, 0 failed")
 

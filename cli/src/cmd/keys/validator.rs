@@ -53,13 +53,19 @@ pub(super) fn init(context: &Context) -> Result<Exit> {
     list(context)
 }
 
-/// Makes the signer's only key this node's. Another node may have voted with it up to the signer's watermark.
+/// Makes the signer's voting key, or its only one, this node's. Another node may have voted with it up to the signer's watermark.
 fn adopt_remote_key(context: &Context, endpoint: Endpoint) -> Result<()> {
     let status = remote::status(&context.home, endpoint)?;
-    let [key] = status.keys[..] else {
-        let text =
-            format!("it has {} keys, and a new node needs it to have one", status.keys.len());
-        let hint = "On its host, palisade-signer keys new creates a key, and palisade-signer keys erase removes a retired one.";
+    let voting = status.voting.filter(|key| status.keys.contains(key));
+    let ((Some(key), _) | (None, &[key])) = (voting, &status.keys[..]) else {
+        let (text, hint) = if status.keys.is_empty() {
+            ("it has no key", "Run palisade-signer keys new on its host.")
+        } else {
+            (
+                "it has several keys, and none has voted",
+                "On its host, remove all but the validator's with palisade-signer keys erase.",
+            )
+        };
         return Err(Problem::new(ErrorCode::SignerRefused, text).hint(hint).into());
     };
     create_sign_state(context, key, status.height)?;

@@ -61,10 +61,10 @@ fn without_its_sign_state_the_signer_needs_a_floor() {
     fs::remove_file(&path).unwrap();
     signer.assert_fails("run", "palisade-signer floor");
     signer.run("floor 7").unwrap();
-    signer.assert_fails("floor 6", "can only be raised");
+    signer.assert_fails("floor 6", "add --lower");
     signer.restart();
     let mut node = signer.client("first");
-    assert_refused(node.sign(CHAIN, vote(key, Prevote, (7, 3), None)), "already signed");
+    assert_refused(node.sign(CHAIN, vote(key, Prevote, (7, 3), None)), "the floor is at height");
     node.sign(CHAIN, prevote(key, 8, None)).unwrap();
 }
 
@@ -74,4 +74,24 @@ fn a_signature_that_cannot_be_stored_is_not_sent() {
     fs::remove_dir_all(signer.path("sign-state")).unwrap();
     signer.client("first").sign(CHAIN, prevote(key, 1, None)).unwrap_err();
     assert_eq!(signer.process.take().unwrap().wait().unwrap().code(), Some(76));
+}
+
+#[test]
+fn a_mistyped_floor_is_reported_and_can_be_lowered_to_the_last_vote() {
+    let (mut signer, key) = Signer::started();
+    let mut node = signer.client("first");
+    node.sign(CHAIN, prevote(key, 5, None)).unwrap();
+    signer.kill();
+    signer.run("floor 5000000").unwrap();
+    signer.restart();
+    assert_refused(node.sign(CHAIN, prevote(key, 6, None)), "the floor is at");
+    assert!(node.status(None).unwrap().refusal.unwrap().remedy.contains("--lower"));
+    assert_eq!(signer.client("second").status(None).unwrap().refusal, None);
+    signer.kill();
+    signer.assert_fails("floor 4 --lower", "it has voted at height 5");
+    signer.run("floor 5 --lower").unwrap();
+    signer.restart();
+    assert_refused(node.sign(CHAIN, prevote(key, 5, Some(BLOCK))), "the floor is at");
+    node.sign(CHAIN, prevote(key, 6, None)).unwrap();
+    assert_eq!(node.status(None).unwrap().refusal, None);
 }

@@ -130,7 +130,10 @@ fn keys_share_the_watermark_and_change_while_the_signer_runs() {
     assert!(status.unwrap().keys.contains(&new));
     assert_refused(node.sign(CHAIN, prevote(new, 1, None)), "already signed");
     signer.assert_fails(&format!("keys erase {old}"), "has signed the last vote");
+    signer.assert_fails(&format!("keys erase {new}"), "is not retired");
     node.sign(CHAIN, prevote(new, 2, None)).unwrap();
+    assert_eq!(node.status(None).unwrap().voting, Some(new));
+    assert!(signer.run("keys list").unwrap().contains(&format!("{old} retired")));
     signer.run(&format!("keys erase {old}")).unwrap();
     assert_refused(node.sign(CHAIN, prevote(old, 3, None)), "has no key");
     node.sign(CHAIN, prevote(new, 3, None)).unwrap();
