@@ -91,6 +91,17 @@ build_shipped() {
     use_binaries "$target/dist-build/$TRIPLE/release"
 }
 
+# Sets `$signer` to the signer that is shipped.
+build_signer() {
+    if [ -z "${PALISADE_SIGNER:-}" ]; then CARGO_TERM_QUIET=true once signer deploy/release/release.sh signer; fi
+    signer=$(realpath "${PALISADE_SIGNER:-$target/dist-build/$TRIPLE/release/palisade-signer}")
+}
+
+use_arm_compiler() {
+    testnet/suite/platforms/fetch_arm.sh "$tools/arm"
+    export RUSTC=$tools/arm/rustc
+}
+
 use_binaries() {
     palisade=$(realpath "${PALISADE:-$1/palisade}")
     gateway=$(realpath -m "${PALISADE_GATEWAY:-${palisade%/*}/palisade-gateway}")
@@ -142,7 +153,9 @@ run_ignored_tests() {
     cargo test --workspace --no-fail-fast -- --ignored "${names[@]}"
 }
 
-# Runs pytest with these arguments, and with what the gateway's tests need.
+# Runs pytest with these arguments, and with what the gateway's tests need. A stage may set `launcher` to a
+# command that starts it.
+launcher=()
 run_gateway_suite() {
     cmp -s .ci/gateway-requirements.txt "$tools/gateway/requirements.txt" ||
         cannot_run "the stock clients are missing; see .ci/run setup"
@@ -151,12 +164,12 @@ run_gateway_suite() {
     cp "$palisade" "$work/palisade"
     cp "$gateway" "$work/palisade-gateway"
     PALISADE=$work/palisade MODELS=$tools/python/models HF_HOME=$tools/huggingface \
-        "$tools/gateway/bin/python" -m pytest --quiet -p no:cacheprovider --basetemp "$work/tests" "$@"
+        "${launcher[@]}" "$tools/gateway/bin/python" -m pytest --quiet -p no:cacheprovider --basetemp "$work/tests" "$@"
 }
 
-# Prints the path of the sandbox's integration tests, after `build_tests`.
-sandbox_suite() {
-    grep '/sandbox/Cargo.toml"' "$CI_RUN/tests.json" | grep -o '"executable":"[^"]*/it-[^"]*"' | cut -d'"' -f4
+# Prints the path of the integration tests of the crate in a folder, after `build_tests`.
+integration_tests() {
+    grep "/$1/Cargo.toml\"" "$CI_RUN/tests.json" | grep -o '"executable":"[^"]*/it-[^"]*"' | cut -d'"' -f4
 }
 
 # Starts a testnet in `$work` and changes to that folder. The testnet ends with the stage.

@@ -15,7 +15,7 @@ use super::calls::{
 };
 use super::covert_channels::{lock_shared, resize_pipe, stamp_shared, wake_shared};
 use super::{Attack, AttackKind, Attempt};
-use crate::sys::{self, Arg};
+use crate::sys::Arg;
 
 const NEWUSER: i64 = libc::CLONE_NEWUSER as i64;
 const TIOCSTI: i64 = libc::TIOCSTI as i64;
@@ -128,7 +128,7 @@ pub(super) const TABLE: &[Attack] = &[
     row("x32", "x32 system call numbers", |_| call_ints(X32_SYSCALL_BIT + libc::SYS_getpid, &[])),
     #[cfg(target_arch = "x86_64")]
     row("int80", "the 32-bit system call entry", |_| {
-        Attempt::from_call(sys::try_int80_syscall(I386_GETPID))
+        Attempt::from_call(crate::sys::try_int80_syscall(I386_GETPID))
     }),
     row("add_key", "the kernel's key rings", |_| {
         let arguments = [

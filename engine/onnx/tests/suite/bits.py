@@ -7,7 +7,7 @@
 Runs the operator tests of the `onnx` package, products large enough for several threads, graphs with
 NaNs inside and imported models of every family and precision, and compares outputs, samples, reasons and fuel:
 debug and release builds; 1, 2 and 7 threads; `qemu-x86_64` as a Haswell, which
-has no AVX-512; and `qemu-aarch64` with the PROGRAM that `build_arm.sh` built, if one is given. A missing
+has no AVX-512; and `qemu-aarch64` with the PROGRAM that `.ci/run bits` builds, if one is given. A missing
 emulator is left out with a message; with CI=true it is a failure.
 """
 
