@@ -25,34 +25,34 @@ pub(crate) struct Cli {
 pub(crate) enum Command {
     /// Create the home directory of a client or a node.
     Init(cmd::init::InitArgs),
-    /// Keys: init, new, import, list, show, passwd, export.
+    /// Create, import and export keys.
     #[command(subcommand)]
     Keys(cmd::keys::KeysCommand),
-    /// Delegation: validators, bond, unbond, claim, show.
+    /// Delegate stake to a validator, and claim its rewards.
     Stake(WithCheckpoint<cmd::stake::StakeCommand>),
-    /// Governance: propose, vote, show, list, status, and the guardian's pause.
+    /// Propose changes to the chain, vote on them, or pause jobs.
     Gov(WithCheckpoint<cmd::gov::GovCommand>),
-    /// Jobs: estimate, submit, watch, show, list, explain, cancel.
+    /// Pay validators to run a model, and follow your jobs.
     Job(WithCheckpoint<cmd::job::JobCommand>),
-    /// Models: import, run, put, list, show.
+    /// Import models, try them on this machine, and publish them.
     Model(WithCheckpoint<cmd::model::ModelCommand>),
-    /// Accounts, their balances and transactions: show, txs, transfer.
+    /// Show balances, transactions and earnings, or send PAL.
     Account(WithCheckpoint<cmd::account::AccountCommand>),
     /// Request funds from the faucet of a local chain.
     Faucet(cmd::account::FaucetArgs),
-    /// Transactions: show, sign, simulate, send.
+    /// Sign a transaction offline, send it, or check its status.
     Tx(WithCheckpoint<cmd::tx::TxCommand>),
-    /// Evidence: list, show, submit.
+    /// Inspect or report evidence of double signing.
     Evidence(WithCheckpoint<cmd::evidence::EvidenceCommand>),
     /// List the slashes on the chain.
     #[command(subcommand)]
     Slash(cmd::evidence::SlashCommand),
-    /// Proofs of jobs, to send to others: fetch, update, redact.
+    /// Download the proof of a job, and prepare it for its recipient.
     #[command(subcommand)]
     Proof(cmd::proof::ProofCommand),
     /// Verify a proof, and show which model gave which answer.
     Verify(Box<cmd::verify::VerifyArgs>),
-    /// Chain data: show, params, block, checkpoint, mirror, validators.
+    /// Inspect blocks, validators, parameters and checkpoints.
     Chain(WithCheckpoint<cmd::chain::ChainCommand>),
     #[cfg(node)]
     #[command(flatten)]

@@ -321,7 +321,7 @@ groups:
         labels: { incident_level: INC-3, severity: ticket }
         annotations:
           summary: "Peers are over their quotas"
-          impact: "A flood; finality goes on."
+          impact: "The node is being flooded; blocks are still finalised."
           runbook_url: docs/operations/runbooks.md#rate-limit-surge
       - alert: PalisadeInvalidMessageSurge
         expr: 'sum without(topic, direction, outcome) (rate(palisade_p2p_messages_total{outcome=~"rejected|malformed"}[5m])) > 1'

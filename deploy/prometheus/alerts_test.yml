@@ -565,7 +565,7 @@ tests:
           - exp_labels: {"incident_level": "INC-3", "severity": "ticket", "job": "palisade", "instance": "alice"}
             exp_annotations:
               summary: "Peers are over their quotas"
-              impact: "A flood; finality goes on."
+              impact: "The node is being flooded; blocks are still finalised."
               runbook_url: "docs/operations/runbooks.md#rate-limit-surge"
   - name: InvalidMessageSurge
     interval: 1m

@@ -25,7 +25,7 @@ use crate::output::from_error;
 pub(crate) enum ChainCommand {
     /// Show height, state root and the distribution of the money supply.
     Show,
-    /// Show the consensus parameters from genesis.
+    /// Show the chain's current parameters.
     Params,
     /// Show a block, by default the latest.
     Block {

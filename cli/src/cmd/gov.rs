@@ -45,7 +45,7 @@ pub(crate) enum GovCommand {
     Status,
     /// Ask for a pause of new jobs, as one of the guardian's addresses. Signed with the wallet's key.
     ///
-    /// The pause begins when enough addresses have asked, and uses up the role.
+    /// The pause begins when enough addresses have requested it. A guardian can pause only once.
     Pause(SenderArgs),
 }
 

@@ -61,7 +61,7 @@ pub(crate) enum JobCommand {
         #[arg(long, default_value_t = 20)]
         limit: u8,
     },
-    /// Tell the story of a job: calls, attestations, disputes, payments, and what it waits for.
+    /// Show a job's timeline: who ran it, their answers and payments, and what it waits for.
     Explain(JobArg),
     /// Cancel a job that has not started.
     Cancel(JobArg),

@@ -14,10 +14,10 @@ use crate::client::checkpoint::WithCheckpoint;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum OperatorCommand {
-    /// Create the genesis of a new chain: new, entry, build, check, hash; or of a successor: export, adopt.
+    /// Create the genesis of a new chain, or of the successor to a stopped one.
     #[command(subcommand)]
     Genesis(genesis::GenesisCommand),
-    /// A node and its data: run, backup, restore, checkpoint, reset.
+    /// Run a node, and back up, restore or reset its data.
     #[command(subcommand)]
     Node(node::NodeCommand),
     /// Run the models of a validator's jobs, as a member of its pool.
@@ -31,32 +31,32 @@ pub(crate) enum OperatorCommand {
     Health(status::HealthArgs),
     /// Check whether this host can run a validator.
     Doctor(doctor::DoctorArgs),
-    /// Configuration: default, check, show.
+    /// Print or check a node's configuration.
     #[command(subcommand)]
     Config(config::ConfigCommand),
-    /// Double-signing protection of the consensus key: show, init.
+    /// Inspect or create the record that prevents double signing.
     #[command(subcommand)]
     SignState(sign_state::SignStateCommand),
-    /// The remote signer that holds this node's consensus key: identity, connect, status.
+    /// Connect this node to a remote signer that holds its consensus key.
     #[command(subcommand)]
     Signer(signer::SignerCommand),
-    /// This node's validator: join, status, bond, unbond, claim, commission, unjail, rotate, takeover, payout.
+    /// Register this node as a validator, and manage its stake and keys.
     Validator(WithCheckpoint<validator::ValidatorCommand>),
-    /// This host's next release: describe, prepare, switch.
+    /// Try the next release, and prepare this host to switch to it.
     #[command(subcommand)]
     Upgrade(upgrade::UpgradeCommand),
     /// Check that the audit log was not changed.
     #[command(subcommand)]
     Audit(audit::AuditCommand),
-    /// Peer-to-peer network: peers, bans, check, firewall.
+    /// Inspect peers and network settings, or generate firewall rules.
     #[command(subcommand)]
     Net(net::NetCommand),
-    /// TLS certificates of the node's API and its administrators: init, rotate, client.
+    /// Issue TLS certificates for the node's API and its administrators.
     #[command(subcommand)]
     Certs(certs::CertsCommand),
-    /// Credentials of a validator's broker and workers: init, add, revoke, renew, list.
+    /// Issue and revoke the credentials of a validator's broker and workers.
     Pool(pool::PoolArgs),
-    /// Sandbox: run, attack, profile, container-profile.
+    /// Run a program in the sandbox, attack the sandbox, or print its rules.
     #[command(subcommand)]
     Sandbox(sandbox::SandboxCommand),
     /// Take no new jobs, and wait until the node can be stopped. It keeps voting meanwhile.

@@ -24,9 +24,9 @@ const SCHEMA: &str = "palisade.stake/1";
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum StakeCommand {
-    /// List the validators with what a delegator compares: commission, stake and missed turns.
+    /// List the validators with their commission, stake and missed turns.
     Validators,
-    /// Delegate stake. It shares the validator's rewards of blocks, and a slash for double signing.
+    /// Delegate stake. It shares the validator's block rewards, and any slash for double signing.
     Bond {
         /// Id of the validator, palval1...; on a local chain also its moniker.
         validator: String,
@@ -45,7 +45,7 @@ pub(crate) enum StakeCommand {
         #[command(flatten)]
         args: UnbondArgs,
     },
-    /// Have the rewards of a delegation paid out. Bond and unbond do that too.
+    /// Pay out the rewards of a delegation. Bond and unbond do that too.
     Claim {
         /// Id of the validator.
         validator: String,

@@ -63,9 +63,9 @@ pub(crate) enum ValidatorCommand {
     },
     /// Withdraw stake. It remains slashable until the unbonding period ends.
     Unbond(UnbondArgs),
-    /// Have the rewards of the operator's own stake paid to the payout address.
+    /// Pay the rewards of the operator's own stake to the payout address.
     Claim(SenderArgs),
-    /// Set the operator's part of the rewards of blocks.
+    /// Set the operator's share of the block rewards.
     ///
     /// A lower commission applies at once, and a higher one after the unbonding period.
     Commission {
@@ -88,7 +88,7 @@ pub(crate) enum ValidatorCommand {
         #[command(flatten)]
         sender: SenderArgs,
     },
-    /// Return from jail after the jail term. The node must be running.
+    /// Return from jail after the jail period. The node must be running.
     Unjail(SenderArgs),
     /// Replace the consensus, session and VRF keys with new ones from the running node or its signer.
     Rotate {
@@ -123,7 +123,7 @@ pub(crate) enum ValidatorCommand {
         #[command(flatten)]
         sender: SenderArgs,
     },
-    /// Have the validator's earnings paid to another account than the operator's.
+    /// Pay the validator's earnings to an account other than the operator's.
     Payout {
         /// Address of the account.
         to: String,

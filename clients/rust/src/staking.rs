@@ -119,7 +119,7 @@ impl Client {
         Ok(row.map(|row| row.operator))
     }
 
-    /// Delegates stake. It shares the validator's rewards of blocks, and a slash for double signing.
+    /// Delegates stake. It shares the validator's block rewards, and any slash for double signing.
     pub fn bond(
         &self,
         wallet: &Wallet,

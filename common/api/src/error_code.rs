@@ -131,7 +131,7 @@ registry! {
         CheckActive "check.active" 503 CheckFailed "The validator's stake is not active yet" "Keep the node running: it activates its stake by itself. palisade validator status shows when.";
         CheckAvailable "check.available" 503 CheckFailed "The chain shows the validator as unavailable for jobs" "Keep the node running. Its next report makes it available, if no other check of palisade status --why fails.";
         CheckBroker "check.broker" 503 CheckFailed "The node cannot use the broker of its workers" "palisade doctor on the node's host names the cause and the remedy. The node keeps voting.";
-        CheckChainTime "check.chain_time" 503 CheckFailed "The chain's time is ahead of this clock" "If this clock is wrong, synchronise it. Otherwise the validators' clocks were ahead: blocks go on, and the chain's time stands still until the clocks reach it. palisade status --why shows how long.";
+        CheckChainTime "check.chain_time" 503 CheckFailed "The chain's time is ahead of this clock" "If this clock is wrong, synchronise it. Otherwise the validators' clocks were ahead: blocks continue, and the chain's time stands still until the clocks reach it. palisade status --why shows how long.";
         CheckClock "check.clock" 503 CheckFailed "The clock is off" "Synchronise it (chrony, systemd-timesyncd), then palisade status --why.";
         CheckCommitAge "check.commit_age" 503 CheckFailed "No block was committed for too long" "palisade chain validators shows who has voted last; the operators of the missing nodes must start them (docs/operations/chain-stopped.md).";
         CheckConformance "check.conformance" 503 CheckFailed "This node's engine gives other results than the chain requires, or is too slow" "Run palisade doctor. Use the release of the chain's protocol version, or a faster host; the node still votes.";
@@ -205,7 +205,7 @@ registry! {
         JobNotPaid "job.not_paid" 422 JobFailed "The job ended without a result" "palisade job show JOB";
         JobNotQueued "job.not_queued" 422 Rejected "The job cannot be cancelled" "Only a job that has not started can be. palisade job show JOB shows its state and what it costs.";
         JobNotYours "job.not_yours" 422 Rejected "The job belongs to another client" "palisade job show JOB shows its client; select that key with --key.";
-        JobPaused "job.paused" 422 Rejected "New jobs are paused" "palisade gov status shows until when. Results, refunds and transfers go on.";
+        JobPaused "job.paused" 422 Rejected "New jobs are paused" "palisade gov status shows until when. Results, refunds and transfers continue.";
         JobPriceLimit "job.price_limit" 422 Rejected "The job costs more than the limit allows" "The job was not sent. palisade job estimate shows its price; raise the limit, or lower the fuel limit or the priority fee.";
         JobQueueFull "job.queue_full" 422 Rejected "The queue of jobs is full" "Nothing was charged. Try again later, or outbid the queue: palisade job submit --priority-fee auto.";
         JobUnknown "job.unknown" 404 NotFound "Unknown job" "palisade job list";
@@ -261,7 +261,7 @@ registry! {
         StakingDelegationLimit "staking.delegation_limit" 422 Rejected "The validator does not accept this much delegation" "Bond less, or choose another validator: palisade stake validators.";
         StakingEarnsNothing "staking.earns_nothing" 409 Rejected "This stake would earn nothing" "Nothing was paid. Choose an active validator (palisade stake validators), or add --force.";
         StakingGone "staking.gone" 422 Rejected "The validator has left" "To delegate, choose another: palisade stake validators. Its operator can return from a home with new keys: palisade --home NEW init, palisade keys new, then palisade validator join.";
-        StakingJailed "staking.jailed" 422 Rejected "The jail term has not ended" "palisade validator status shows when it ends.";
+        StakingJailed "staking.jailed" 422 Rejected "The jail period has not ended" "palisade validator status shows when it ends.";
         StakingKeySerial "staking.key_serial" 422 Rejected "The validator's keys have changed" "Another host has rotated them: palisade validator status shows the current keys.";
         StakingKeyTaken "staking.key_taken" 422 Rejected "One of these keys was registered before" "A key can be registered only once. Create a home with new keys: palisade --home NEW init, palisade keys new, then palisade validator join; the operator's key can be the same.";
         StakingNoRewards "staking.no_rewards" 422 Rejected "There is nothing to claim" "Rewards accrue when the validator builds a block: palisade stake show.";

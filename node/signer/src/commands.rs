@@ -24,7 +24,7 @@ const SIGNATURE_MS_MAX: f64 = 160.0;
 pub(crate) enum Command {
     /// Print the identity that a node must pin. It is created at the first use.
     Identity,
-    /// Consensus keys: new, list, erase.
+    /// Create, list and erase consensus keys.
     #[command(subcommand)]
     Keys(KeysCommand),
     /// Set the height above which the signer votes, and create the sign-state if there is none. The signer must be stopped.

@@ -203,7 +203,7 @@ pub struct ClaimRewards {
     pub validator: ValidatorId,
 }
 
-/// Sets the operator's part of the rewards of blocks. A lower one applies at once, and a higher one after
+/// Sets the operator's share of the block rewards. A lower one applies at once, and a higher one after
 /// the unbonding period.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct SetCommission {

@@ -18,7 +18,7 @@ pub(crate) struct ExportArgs {
     /// Name of the successor chain: a-z, 0-9 and -.
     #[arg(long)]
     name: String,
-    /// Monikers or ids of the validators that do not go on. Their stake returns to its owners.
+    /// Monikers or ids of the validators to leave out. Their stake returns to its owners.
     #[arg(long, value_name = "VALIDATOR", value_delimiter = ',')]
     without: Vec<String>,
     /// File to write the genesis to.

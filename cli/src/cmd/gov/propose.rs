@@ -58,7 +58,7 @@ pub(crate) enum ProposeCommand {
         /// How many of them must ask for a pause.
         #[arg(long, default_value_t = 2)]
         threshold: u8,
-        /// Its term; by default the longest, guardian_blocks_max.
+        /// Length of the appointment in blocks; by default the maximum, guardian_blocks_max.
         #[arg(long)]
         blocks: Option<u64>,
         #[command(flatten)]
