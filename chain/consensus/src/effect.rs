@@ -128,7 +128,7 @@ pub enum Halt {
     #[error(transparent)]
     SignRefused(#[from] SignRefused),
     /// Another host signs with our key, or this host's log was replaced by an older one.
-    #[error("this node's key {key} signed at {found:?}, but not on this host")]
+    #[error("this node's key {key} signed at {found}, but not on this host")]
     OwnKeyElsewhere { key: PublicKey, found: SignPoint },
     /// A quorum committed a block that our ledger rejects.
     #[error("block {block} at height {height} has a commit certificate, but is invalid here")]

@@ -51,11 +51,11 @@ tx_errors! {
     StaleNonce { nonce: u64, expected: u64 } = "tx.stale_nonce", "nonce {nonce} was used; the next is {expected}";
     NonceGap { nonce: u64, expected: u64 } = "tx.nonce_gap", "nonce {nonce} is too far ahead of {expected}";
     SessionNonce { nonce: u64 } = "tx.session_nonce", "a transaction signed with a session key must have nonce 0, not {nonce}";
-    SessionFee { fee: Amount } = "tx.session_fee", "a transaction signed with a session key must have fee 0, not {fee}";
+    SessionFee { fee: Amount } = "tx.session_fee", "a transaction signed with a session key must have fee 0, not {fee} upal";
     Expired { valid_until: Height, height: Height } = "tx.expired", "the transaction expired after height {valid_until}; the next height is {height}";
     TooFarAhead { valid_until: Height, latest: Height } = "tx.valid_until", "valid_until is {valid_until}, but must be at most {latest}";
-    FeeTooLow { fee: Amount, needed: Amount } = "tx.fee_too_low", "the fee {fee} is below the minimum of {needed}";
-    InsufficientBalance { balance: Amount, needed: Amount } = "tx.insufficient_balance", "insufficient balance: {balance} available, {needed} needed";
+    FeeTooLow { fee: Amount, needed: Amount } = "tx.fee_too_low", "the fee of {fee} upal is below the minimum of {needed}";
+    InsufficientBalance { balance: Amount, needed: Amount } = "tx.insufficient_balance", "insufficient balance: {balance} upal available, {needed} needed";
     WrongKey { kind: &'static str } = "tx.wrong_key", "{kind} cannot be signed by this kind of key";
     UnknownSession = "tx.unknown_session", "no validator holds this session key";
     ZeroAmount = "tx.zero_amount", "the amount must not be zero";
@@ -68,7 +68,7 @@ tx_errors! {
     BadPossession = "staking.bad_possession", "a possession proof does not verify";
     BadMoniker = "staking.bad_moniker", "the moniker must have 1 to 32 bytes and no control characters";
     BadPeerId = "staking.bad_peer_id", "the peer id is not base58 text";
-    BelowMinBond { bonded: Amount, needed: Amount } = "staking.below_min_bond", "the bond {bonded} is below the minimum of {needed}";
+    BelowMinBond { bonded: Amount, needed: Amount } = "staking.below_min_bond", "the bond of {bonded} upal is below the minimum of {needed}";
     UnknownValidator = "staking.unknown_validator", "no validator has this id";
     NotBonded { bonded: Shares, asked: Shares } = "staking.not_bonded", "cannot unbond {asked} shares: this account has {bonded} bonded to the validator";
     DelegationLimit { amount: Amount, accepted: Amount } = "staking.delegation_limit", "the validator accepts {accepted} upal of further delegation, not {amount}";
@@ -99,7 +99,7 @@ tx_errors! {
     UnknownEngine { engine: u16 } = "job.unknown_engine", "engine {engine} is not available on this chain";
     BadParams { what: &'static str } = "job.bad_params", "{what}";
     FuelLimit { fuel: u64, max: u64 } = "job.fuel_limit", "the fuel limit must be a multiple of 100000 from 100000 to {max}, not {fuel}";
-    PriceTooLow { price: Amount, needed: Amount } = "job.price_too_low", "the max price {price} is below the required {needed}";
+    PriceTooLow { price: Amount, needed: Amount } = "job.price_too_low", "the max price of {price} upal is below the required {needed}";
     BadExpiry { expiry: Height, first: Height, last: Height } = "job.bad_expiry", "the expiry height must be {first} to {last}, not {expiry}";
     BadSponsor = "job.bad_sponsor", "the sponsor's signature does not verify";
     UnknownJob { job: JobId } = "job.unknown", "no live job {job}";

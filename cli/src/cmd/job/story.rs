@@ -70,7 +70,7 @@ impl Story<'_> {
             JobEvent::Called { validators, .. } => self.call(validators),
             JobEvent::Contested { .. } => {
                 self.needs_more = true;
-                "dispute: answers differ, so one needs more than half of the stake".to_owned()
+                "dispute: answers differ, so one needs more than half of the voting power".to_owned()
             }
             JobEvent::Final { answer, .. } => format!("final: {}", describe(answer)),
             JobEvent::Settled { .. } => "settled".to_owned(),

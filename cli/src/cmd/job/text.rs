@@ -29,17 +29,17 @@ fn holders(job: &Job, is_chosen: impl Fn(&Seat) -> bool) -> String {
     names_of(job, job.seats.iter().filter(|seat| is_chosen(seat)).map(|seat| seat.validator))
 }
 
-/// The share of the stake that has attested the final or leading answer.
+/// The share of the voting power that has attested the final or leading answer.
 fn attested_share(job: &Job) -> String {
     stake_share(job.attested_stake, job.total_stake)
 }
 
-/// A share of the stake in percent, rounded down to a tenth.
+/// A share of the voting power in percent, rounded down to a tenth.
 pub(super) fn stake_share(part: Amount, total: Amount) -> String {
     let tenths = u128::from(part.0) * 1_000 / u128::from(total.0.max(1));
     match (tenths / 10, tenths % 10) {
-        (whole, 0) => format!("{whole} % of the stake"),
-        (whole, tenth) => format!("{whole}.{tenth} % of the stake"),
+        (whole, 0) => format!("{whole} % of the voting power"),
+        (whole, tenth) => format!("{whole}.{tenth} % of the voting power"),
     }
 }
 
@@ -263,7 +263,7 @@ pub(super) mod tests {
         (job.seats[2].state, job.attested_stake) = (SeatState::Attested, Amount(1));
         assert_eq!(
             state_line(&job),
-            "running on alice and bob; 16.6 % of the stake has attested, and it takes at least two validators with more than a third"
+            "running on alice and bob; 16.6 % of the voting power has attested, and it takes at least two validators with more than a third"
         );
         assert_eq!(cost_line(&job), "at most 0.03 PAL, which is locked");
         assert!(!format_job(&job, &[]).contains("null"));
@@ -276,7 +276,7 @@ pub(super) mod tests {
         (job.seats[0].answer, job.seats[1].wrong) = (Some(ANSWER), true);
         assert_eq!(
             attesters_line(&job).unwrap(),
-            "attested by alice, with 50 % of the stake; bob attested a wrong result"
+            "attested by alice, with 50 % of the voting power; bob attested a wrong result"
         );
         job.answer = Some(Answer { outcome: Outcome::FuelExhausted, ..ANSWER });
         assert_eq!(state_line(&job), "final, but the run ended as fuel_exhausted");
