@@ -47,6 +47,7 @@ def the_sign_state_is_lost(ada, dan):
     machine.must(f"systemctl stop {UNIT}; rm -r {HOME}/sign-state")
     assert machine.run(f"systemctl start {UNIT}").returncode and machine.service("ExecMainStatus", UNIT) == "75"
     wait("the check", lambda: "check.signer" in failing(dan.host))
+    assert not book.status(dan.host)["signing"]
     assert "PalisadeSignerFailing" in book.alerts_of(dan.host)
     assert "Connection refused" in dan.host.run("palisade doctor").stdout
     assert machine.address not in str(book.status(dan.host)), "the public API names the signer"

@@ -98,8 +98,9 @@ pub(crate) fn run_checks(shared: &ApiState, snapshot: &ChainSnapshot) -> HealthR
     let is_member = shared.validator(snapshot).is_some_and(|own| set.get(&own).is_some());
     let peers_wanted = peers_wanted(role, sentries, set.len() - usize::from(is_member));
     let peers_ok = peers_wanted == 0 || !shared.node.network().peers.is_empty();
-    let signs =
-        !shared.node.is_checking_for_doppelganger() && shared.node.silent_through().is_none();
+    let signs = !shared.node.is_checking_for_doppelganger()
+        && shared.node.silent_through().is_none()
+        && shared.key_folder.signer.as_ref().is_none_or(|signer| signer.problem().is_none());
     let signing = shared.validator(snapshot).filter(|_| signs).is_some_and(|own| {
         let is_own = |key: &PublicKey| snapshot.state.key_holder(key) == Some(own);
         shared
