@@ -38,15 +38,21 @@ fail() { printf 'release: %s\n' "$*" >&2 && exit 1; }
 version_in() { sed -n '/^version = /{s/.*"\(.*\)"/\1/p;q}' "$1"; }
 absolute() { (cd "$caller" && realpath -m "$1"); }
 
-build() { compile +crt-static "${SELECTION[@]}"; }
-# It loads the library of an HSM, which a static binary cannot.
-build_signer() { compile -crt-static "${SIGNER[@]}"; }
+build() { compile dist-build +crt-static "${SELECTION[@]}"; }
 
-# Takes the kind of linking, and then cargo's options.
+# It loads the library of an HSM, which a static binary cannot.
+build_signer() {
+    local compiled binaries=$target/dist-build/$TRIPLE/release
+    compiled=$(compile dist-signer -crt-static "${SIGNER[@]}")
+    install -D -t "$binaries" "$compiled/palisade-signer"
+    echo "$binaries"
+}
+
+# Takes a folder in `target`, the kind of linking, and then cargo's options. Builds with different flags
+# need different folders, or each would replace the other's work.
 compile() {
-    # Other flags than those of `cargo build`: in one folder, each would replace the other's work.
-    local folder=$target/dist-build linking=$1 rustc=${RUSTC:-rustc} commit registry map
-    shift
+    local folder=$target/$1 linking=$2 rustc=${RUSTC:-rustc} commit registry map
+    shift 2
     step "binaries"
     # Also unpacks the sources, whose folders must exist below.
     cargo tree --quiet "$@" >/dev/null
