@@ -4,8 +4,9 @@
 //! to a node on another host over TLS, with the client certificate from `--cert`.
 
 use anyhow::Result;
+use palisade_api::admin::CHANGE_RESPONSE_TIMEOUT;
 use palisade_api::{ErrorCode, Problem};
-use palisade_sdk::{Wallet, admin_socket};
+use palisade_sdk::{Timeouts, Wallet, admin_socket};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -58,7 +59,8 @@ fn remote_node(context: &Context) -> Result<Option<NodeClient>> {
         return Err(problem.hint(hint).into());
     }
     let global = Global { api: global.admin_api.clone(), ..global.clone() };
-    NodeClient::new(&global, &context.home).map(Some)
+    let timeouts = Timeouts { answer: CHANGE_RESPONSE_TIMEOUT, ..Timeouts::default() };
+    NodeClient::with_timeouts(&global, &context.home, timeouts).map(Some)
 }
 
 /// Replaces the default hint of an error, which is written for the public API, with advice for the

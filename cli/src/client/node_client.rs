@@ -16,7 +16,9 @@ use palisade_keystore::{KeyRole, dev, file, password};
 #[cfg(node)]
 use palisade_protocol::digest::Address;
 use palisade_protocol::keys::{PublicKey, SecretKey};
-use palisade_sdk::{CheckpointSource, Client, Options, ProvenJob, Tls, Transport, Wallet};
+use palisade_sdk::{
+    CheckpointSource, Client, Options, ProvenJob, Timeouts, Tls, Transport, Wallet,
+};
 
 use super::discovery::{default_source, known_nodes, local_chain};
 
@@ -44,8 +46,13 @@ pub(crate) struct NodeClient {
 impl NodeClient {
     /// Creates a client for the nodes that the options, the home or a testnet name.
     pub(crate) fn new(global: &Global, home: &Home) -> Result<Self> {
+        Self::with_timeouts(global, home, Timeouts::default())
+    }
+
+    pub(crate) fn with_timeouts(global: &Global, home: &Home, timeouts: Timeouts) -> Result<Self> {
         let output = Output { format: global.output, quiet: global.quiet };
         let mut options = Options {
+            timeouts,
             tls: tls(global, home),
             progress: Some(Arc::new(move |text| output.progress(text))),
             ..Options::default()

@@ -10,6 +10,7 @@ use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::time::Duration;
 
+use palisade_api::admin::CHANGE_RESPONSE_TIMEOUT;
 use palisade_api::{ErrorCode, Problem, refuse};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -18,20 +19,27 @@ use crate::Result;
 use crate::transport::parse_response;
 
 const RESPONSE_BYTES_MAX: u64 = 1 << 20;
+const READ_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Sends a `GET` request and parses the response.
 pub fn get<T: DeserializeOwned>(socket: &Path, path: &str) -> Result<T> {
-    request(socket, "GET", path, "")
+    request(socket, "GET", path, "", READ_TIMEOUT)
 }
 
 /// Sends a `POST` request with a JSON body, and parses the response.
 pub fn post<T: DeserializeOwned>(socket: &Path, path: &str, body: &impl Serialize) -> Result<T> {
     let body =
         serde_json::to_string(body).map_err(|error| Problem::new(ErrorCode::Internal, error))?;
-    request(socket, "POST", path, &body)
+    request(socket, "POST", path, &body, CHANGE_RESPONSE_TIMEOUT)
 }
 
-fn request<T: DeserializeOwned>(socket: &Path, method: &str, path: &str, body: &str) -> Result<T> {
+fn request<T: DeserializeOwned>(
+    socket: &Path,
+    method: &str,
+    path: &str,
+    body: &str,
+    timeout: Duration,
+) -> Result<T> {
     let unreachable = |error: std::io::Error| {
         let text = format!("no node runs in this home: {}: {error}", socket.display());
         Problem::new(ErrorCode::ApiUnreachable, text).hint(
@@ -40,7 +48,7 @@ fn request<T: DeserializeOwned>(socket: &Path, method: &str, path: &str, body: &
         )
     };
     let mut stream = connect(socket).map_err(unreachable)?;
-    stream.set_read_timeout(Some(Duration::from_secs(15))).map_err(unreachable)?;
+    stream.set_read_timeout(Some(timeout)).map_err(unreachable)?;
     let request = format!(
         "{method} {path} HTTP/1.1\r\nHost: admin\r\nConnection: close\r\n\
          Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",

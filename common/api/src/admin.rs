@@ -1,6 +1,8 @@
 //! Requests and responses of the routes under `/v1/admin`, which only the admin listener serves
 //! (docs/operations/administration.md).
 
+use std::time::Duration;
+
 use palisade_protocol::digest::BlockId;
 use palisade_protocol::keys::{PublicKey, Signature};
 use palisade_protocol::tx;
@@ -11,6 +13,12 @@ use utoipa::ToSchema;
 
 use crate::network::Ban;
 use crate::wire::{self, Wire, names, schema_tag};
+
+/// How long a node works on a request for a change. A key rotation runs scrypt six times, which is slow
+/// by design.
+pub const CHANGE_TIMEOUT: Duration = Duration::from_secs(40);
+/// How long a client waits for the response to such a request.
+pub const CHANGE_RESPONSE_TIMEOUT: Duration = CHANGE_TIMEOUT.saturating_add(Duration::from_secs(5));
 
 schema_tag!(ByzantineSchema = "palisade.byzantine/1");
 schema_tag!(HeartbeatSchema = "palisade.heartbeat/1");

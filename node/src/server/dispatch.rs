@@ -20,6 +20,7 @@ use actix_web::http::header::{ACCEPT, ALLOW, CONTENT_LENGTH, HOST, HeaderMap, He
 use actix_web::http::{StatusCode, Uri};
 use actix_web::{HttpRequest, HttpResponse, web};
 use futures::FutureExt as _;
+use palisade_api::admin::CHANGE_TIMEOUT;
 use palisade_api::auth::NODE_HEADER;
 use palisade_api::endpoints::Method;
 use palisade_api::{ErrorCode, Problem};
@@ -242,7 +243,9 @@ async fn call_handler(
     let _permit = shared.budgets.handlers.acquire(route).await?;
     let handler = (route.handler)(shared.clone(), request());
     let too_long = |_| Problem::new(ErrorCode::ApiTimeout, "the handler took too long");
-    Ok(tokio::time::timeout(HANDLER_TIMEOUT, handler).await.map_err(too_long)??.into_http())
+    let is_change = route.listener == ListenerKind::Admin && route.method != Method::GET;
+    let limit = if is_change { CHANGE_TIMEOUT } else { HANDLER_TIMEOUT };
+    Ok(tokio::time::timeout(limit, handler).await.map_err(too_long)??.into_http())
 }
 
 /// Reserves the memory of a response until it is sent. The error is the number of bytes that it

@@ -2,15 +2,20 @@
 //! records the changes. The admin TLS listener completes the handshake only with clients that have
 //! an operator or auditor certificate of this node.
 
+use std::io::Write as _;
 use std::time::Duration;
 
+use nix::sys::stat::Mode;
+use nix::unistd::{mkdir, mkfifo};
 use palisade_clock::poll;
 use palisade_fixtures::command::{assert_fails, stdout};
 use palisade_fixtures::http::{connect_from, http_exchange};
 use palisade_fixtures::node::{account, home, make_home};
 use palisade_fixtures::secure_node::{Caller, SecureNode, home_with_certificates};
 use palisade_fixtures::tls_client::wrap_in_tls;
+use palisade_home::Home;
 use palisade_protocol::keys::SecretKey;
+use palisade_sdk::admin_socket;
 use serde_json::{Value, json};
 
 #[test]
@@ -50,6 +55,34 @@ fn running_node_is_administered_over_its_socket() {
         text.contains("POST /v1/admin/log-level").then_some(())
     });
     assert!(recorded.is_some(), "the audit log lacks the change");
+}
+
+/// Goal: a rotation succeeds on a slow host. Method: `keys/next/until` is a pipe, which delays the
+/// node for longer than it and its client allow for a query.
+#[test]
+fn slow_rotation_does_not_time_out() {
+    let key = SecretKey::from_bytes(&[7; 32]).unwrap();
+    let node = SecureNode::start(&key, &key);
+    let home = Home::at(home(node.node.dir.path()));
+    let until = home.keys_dir().join("next/until");
+    mkdir(until.parent().unwrap(), Mode::S_IRWXU).unwrap();
+    mkfifo(&until, Mode::S_IRUSR | Mode::S_IWUSR).unwrap();
+    let writer = std::thread::spawn(move || {
+        let mut pipe = std::fs::File::create(until).unwrap();
+        std::thread::sleep(Duration::from_secs(16));
+        pipe.write_all(b"0").unwrap();
+    });
+    let operator = node.node.account("operator-alice").0.public().address().to_string();
+    let request = json!({"operator": operator, "nonce": 0, "roles": ["session"]});
+    let response = poll(Duration::from_secs(60), || {
+        let response =
+            admin_socket::post::<Value>(&home.admin_socket(), "/v1/admin/rotation", &request);
+        // Until it has its first block, the node refuses the request and creates no key.
+        let has_key = std::fs::read_dir(home.keys_dir().join("next")).unwrap().count() > 1;
+        has_key.then_some(response)
+    });
+    assert!(response.unwrap().unwrap()["session"]["key"].is_string());
+    writer.join().unwrap();
 }
 
 /// Goal: the node abandons a key rotation that the chain never includes, so that it does not block

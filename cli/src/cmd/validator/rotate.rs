@@ -42,6 +42,7 @@ pub(super) fn rotate(context: &Context, operator: &Sender<'_>, role: Option<&str
             roles: roles.clone(),
             valid_until: operator.valid_until().map(|height| height.0),
         };
+        context.output.progress("the node creates the new keys");
         let prepared = admin::post(context, operator.wallet(), "/v1/admin/rotation", &request)?;
         Ok(TxBody::RotateKey(checked_body(prepared, &roles, registrant)?))
     };
