@@ -152,7 +152,7 @@ registry! {
         CheckSandbox "check.sandbox" 503 CheckFailed "The sandbox is not available" "palisade doctor --sandbox";
         CheckSentries "check.sentries" 503 CheckFailed "This validator gets nothing from its sentries" "Run palisade status on each sentry. If they are healthy, compare net.sentries here with their addresses and their net.private_peer_ids; palisade net check.";
         CheckSigner "check.signer" 503 CheckFailed "The remote signer does not sign" "palisade signer status on the node's host names the cause and the remedy, and so does signer_failed in the node's log. The node keeps following the chain.";
-        CheckSigning "check.signing" 503 CheckFailed "This validator has not voted for 20 blocks" "If no other check of palisade status --why fails, the node signs again within 20 blocks; otherwise fix that check.";
+        CheckSigning "check.signing" 503 CheckFailed "This validator is not signing blocks" "If no other check of palisade status --why fails, the node signs again within 20 blocks; otherwise fix that check.";
         CheckStake "check.stake" 503 CheckFailed "The validator has too little stake to vote" "palisade validator bond AMOUNT";
         CheckSync "check.sync" 503 CheckFailed "The node is not in sync with the chain" "Wait; `palisade status --watch` shows the progress.";
         CheckTurns "check.turns" 503 CheckFailed "The validator misses its turns to propose a block" "Each miss delays the chain, and many lead to jail. Check that the clock is not ahead (timedatectl), then the load, the disk and the uplink: palisade doctor.";
