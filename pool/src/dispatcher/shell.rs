@@ -1,13 +1,18 @@
 //! The dispatcher's event loop: it feeds the workflow and performs its intents. It never waits for the
 //! broker, so seats are declined in time while that is down or frozen.
+//!
+//! Most of a small seat's cost in the pool is waking threads. So two kinds of messages that nobody waits
+//! for are deferred, at most until the next tick.
 
+use std::collections::BTreeSet;
+use std::mem;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_nats::{Message, Subject, Subscriber};
 use futures::{FutureExt as _, StreamExt as _};
 use palisade_actors::compute::NodeLink;
-use palisade_protocol::digest::Digest;
+use palisade_protocol::digest::{Digest, JobId};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::unconstrained;
 use tokio::time::{MissedTickBehavior, interval};
@@ -18,7 +23,9 @@ use super::stream::{self, StreamEvent};
 use super::workflow::{Dispatch, Input, Intent, TICK_MS, WorkerId};
 use super::{Dispatcher, Published};
 use crate::access::Connection;
-use crate::messages::{self, Data, InlineInput, MessageError, Refusal, Reply, Request};
+use crate::messages::{
+    self, Data, EXTRA_CLAIMS, InlineInput, MessageError, Refusal, Reply, Request,
+};
 use crate::subjects;
 
 /// The most that the time between two steps counts. During a longer gap this process did not run, and
@@ -34,6 +41,10 @@ pub(super) struct Shell {
     published: watch::Sender<Published>,
     replace_stream: Arc<Notify>,
     stream_problem: Option<String>,
+    /// Runs whose start the jobs actor does not know yet. It needs that only for a gauge.
+    started: BTreeSet<JobId>,
+    /// The reply addresses of results that are confirmed together with the next message.
+    unconfirmed: Vec<Subject>,
     /// The workflow's time, and when it was last advanced.
     uptime: Duration,
     stepped_at: Instant,
@@ -50,6 +61,8 @@ impl Shell {
             published: dispatcher.published.clone(),
             replace_stream: Arc::default(),
             stream_problem: Some("the node is connecting to the broker".to_owned()),
+            started: BTreeSet::new(),
+            unconfirmed: Vec::new(),
             uptime: Duration::ZERO,
             stepped_at: palisade_clock::now(),
         }
@@ -75,6 +88,8 @@ impl Shell {
                 Some(event) = events.recv() => self.stream_changed(event),
                 _ = ticks.tick() => {
                     self.step(Input::Tick, None);
+                    self.confirm_results();
+                    mem::take(&mut self.started).into_iter().for_each(|job| self.node.run_started(job));
                     self.publish_status();
                 }
             }
@@ -118,20 +133,25 @@ impl Shell {
 
     fn step(&mut self, input: Input, reply_to: Option<&Subject>) {
         let now = palisade_clock::now();
-        self.uptime += (now - std::mem::replace(&mut self.stepped_at, now)).min(STEP_MAX);
+        self.uptime += (now - mem::replace(&mut self.stepped_at, now)).min(STEP_MAX);
         let now_ms = u64::try_from(self.uptime.as_millis()).unwrap_or(u64::MAX);
         for intent in self.workflow.step(now_ms, input) {
             self.perform(intent, reply_to);
         }
     }
 
-    fn perform(&self, intent: Intent, reply_to: Option<&Subject>) {
+    fn perform(&mut self, intent: Intent, reply_to: Option<&Subject>) {
         match intent {
             Intent::Publish(lane, ticket) => {
                 let subject = subjects::ticket(lane, &ticket.order.job);
                 self.send(subject.into(), messages::encode(&*ticket));
             }
             Intent::Reply(reply) => self.reply(reply, reply_to),
+            // The worker counts the seat among its claims until the confirmation arrives.
+            Intent::Confirm if self.unconfirmed.len() < EXTRA_CLAIMS.into() => {
+                self.unconfirmed.extend(reply_to.cloned());
+            }
+            Intent::Confirm => self.reply(Reply::Closed, reply_to),
             Intent::Read(read) => {
                 let (blobs, client) = (self.node.blobs().clone(), self.connection.client().clone());
                 if reply_to.is_some_and(|to| !self.files.try_send(blobs, read, client, to.clone()))
@@ -141,7 +161,7 @@ impl Shell {
             }
             Intent::Started(job) => {
                 self.metrics.claims.inc();
-                self.node.run_started(job);
+                self.started.insert(job);
             }
             Intent::Ended { job, end } => {
                 match &end {
@@ -152,6 +172,7 @@ impl Shell {
                         self.metrics.abandoned.inc();
                     }
                 }
+                self.started.remove(&job);
                 self.node.run_ended(job, end);
             }
             Intent::Audit { worker, action, subject } => {
@@ -169,7 +190,7 @@ impl Shell {
         }
     }
 
-    fn reply(&self, mut reply: Reply, to: Option<&Subject>) {
+    fn reply(&mut self, mut reply: Reply, to: Option<&Subject>) {
         match &mut reply {
             Reply::Refused(refusal) => {
                 self.metrics.refusals.with_label_values(&[refusal.label()]).inc()
@@ -187,8 +208,19 @@ impl Shell {
         }
     }
 
+    fn send(&mut self, subject: Subject, payload: Vec<u8>) {
+        self.confirm_results();
+        self.enqueue(subject, payload);
+    }
+
+    fn confirm_results(&mut self) {
+        for subject in mem::take(&mut self.unconfirmed) {
+            self.enqueue(subject, messages::encode(&Reply::Closed));
+        }
+    }
+
     /// Drops the message if it cannot be queued at once. Workers retry, and tickets are published again.
-    fn send(&self, subject: Subject, payload: Vec<u8>) {
+    fn enqueue(&self, subject: Subject, payload: Vec<u8>) {
         if self.connection.is_connected() {
             // Tokio would otherwise make a long burst yield although the queue has capacity.
             unconstrained(self.connection.client().publish(subject, payload.into())).now_or_never();

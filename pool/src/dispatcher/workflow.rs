@@ -98,6 +98,8 @@ pub(super) enum Intent {
     Publish(Lane, Box<Ticket>),
     /// Answer the request of this step. The shell adds a small input to a grant.
     Reply(Reply),
+    /// Answer the request of this step with [`Reply::Closed`], which may wait: the worker has freed its slot.
+    Confirm,
     /// Answer the request of this step from the disk.
     Read(Read),
     Started(JobId),

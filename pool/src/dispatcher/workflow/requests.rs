@@ -4,7 +4,7 @@ use palisade_protocol::digest::JobId;
 use palisade_protocol::job::{Blame, DeclineReason};
 
 use super::results::Progress;
-use super::{Dispatch, Intent, Read, WorkerId};
+use super::{Dispatch, Intent, Read, WorkerId, count};
 use crate::messages::{
     Ask, FileId, Heartbeat, MODELS_MAX, Refusal, Reply, ResultPart, SLOTS_MAX, Welcome,
 };
@@ -17,7 +17,13 @@ impl Dispatch {
             // The node may have restarted, and will know the worker after its next heartbeat.
             _ if !self.roster.workers.contains_key(worker) => Reply::Busy,
             Ask::Read { file, offset } => return self.read(worker, file, offset),
-            Ask::Finish(part) => self.finish(worker, part)?,
+            Ask::Finish(part) => {
+                let is_small = count(part.output.0.len()) == u64::from(part.answer.output_bytes);
+                match self.finish(worker, part)? {
+                    Reply::Closed if is_small => return Ok(Intent::Confirm),
+                    reply => reply,
+                }
+            }
             Ask::Decline { job, reason } => self.decline(worker, job, reason),
             Ask::GiveBack(job) => self.give_back(worker, job),
         };

@@ -136,6 +136,7 @@ impl Pool {
         let intents = self.step(Input::Asked(id, Box::new(ask)));
         let mut replies = intents.into_iter().filter_map(|intent| match intent {
             Intent::Reply(reply) => Some(reply),
+            Intent::Confirm => Some(Reply::Closed),
             Intent::Read(_) => Some(Reply::Chunk { size: 0, bytes: Data(Vec::new()) }),
             _ => None,
         });
