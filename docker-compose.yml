@@ -224,7 +224,8 @@ services:
   broker:
     <<: *tools
     profiles: [workers]
-    entrypoint: [nats-server, --config, nats.conf]
+    # With exact timers, Go's runtime wakes a monitor thread several times for each message.
+    entrypoint: [sh, -c, "echo 5000000 >/proc/self/timerslack_ns; exec nats-server --config nats.conf"]
     working_dir: /pool/broker
     # With more threads, the server spends a quarter of its processor time on waking them.
     environment: { GOMAXPROCS: "1" }

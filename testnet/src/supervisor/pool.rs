@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result};
+use nix::sys::prctl::set_timerslack;
 use palisade_node::modes::TIED_MODE;
 use palisade_pool::access::BROKER_CONFIG_FILE;
 
@@ -23,6 +24,8 @@ const METRICS_PORT_BASE: u16 = 9616;
 /// Slots of a worker. The ledger counts two slots as one host. With the default, every worker would
 /// offer all processors of the machine that they share.
 const WORKER_SLOTS: &str = "2";
+/// With exact timers, Go's runtime wakes a monitor thread several times for each message.
+const BROKER_TIMER_SLACK_NS: u64 = 5_000_000;
 
 /// A broker or a worker.
 pub(super) struct PoolProcess {
@@ -69,11 +72,15 @@ impl PoolProcess {
     pub(super) fn start(&mut self, dir: &NetDir, namespace: Option<&NetNamespace>) -> Result<()> {
         let folder = std::path::absolute(dir.home(&self.process.name))?;
         std::fs::create_dir_all(&folder).with_context(|| folder.display().to_string())?;
-        let command = match self.role {
-            PoolRole::Broker => self.broker_command(dir, &folder)?,
-            PoolRole::Worker => self.worker_command(dir, &folder),
-        };
-        self.process.spawn(command, dir, namespace)
+        if self.role == PoolRole::Worker {
+            return self.process.spawn(self.worker_command(dir, &folder), dir, namespace);
+        }
+        let command = self.broker_command(dir, &folder)?;
+        // A child inherits this thread's timer slack. Zero restores the default.
+        set_timerslack(BROKER_TIMER_SLACK_NS)?;
+        let spawned = self.process.spawn(command, dir, namespace);
+        set_timerslack(0)?;
+        spawned
     }
 
     fn broker_command(&self, dir: &NetDir, folder: &Path) -> Result<Command> {

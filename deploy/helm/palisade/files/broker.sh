@@ -16,5 +16,7 @@ done &
 
 # With more threads, the server spends a quarter of its processor time on waking them.
 export GOMAXPROCS=1
+# With exact timers, Go's runtime wakes a monitor thread several times for each message.
+echo 5000000 >/proc/self/timerslack_ns || true
 # Do not add --store_dir: with it, NATS 2.9 rejects every reload.
 exec nats-server --config nats.conf --addr 0.0.0.0 --port 4222 --http_port 8222
