@@ -35,6 +35,7 @@ EFFICIENCY_MIN = 0.85
 # A control may differ from one worker by this factor, which allows for noise.
 CONTROL_GAIN_MAX = 1.15
 POOL_MS_MAX = 3
+OVERHEAD_ROUNDS = 24
 SEAT_THREADS = ("slot", "pool")
 METRICS_PORT = 9616
 CGROUPS = pathlib.Path("/sys/fs/cgroup")
@@ -209,9 +210,11 @@ def overhead(program):
 
     The limit applies to all processes. The other two rows show how much of the difference is the seat's own, and
     how much comes from blocks: they have a fixed pace, so a run that takes longer on a full machine has more.
+
+    The machine's speed drifts by as much as the difference, so the two testnets take many short turns.
     """
     model = Model.of(local_net.ROOT / "examples/digits/digits.onnx")
-    inputs = [np.load(local_net.ROOT / "examples/digits/samples/digit-00.npy")] * 300
+    inputs = [np.load(local_net.ROOT / "examples/digits/samples/digit-00.npy")] * 100
 
     def counters(net):
         height = json.loads(get(f"{net.api()}/v1/status"))["height"]
@@ -220,19 +223,20 @@ def overhead(program):
     with local_net.running(program) as embedded, local_net.running(program, "--workers", "1") as pooled:
         clients = {net: Client.testnet(directory=net.folder) for net in (embedded, pooled)}
         costs = {net: [] for net in clients}
-        for _ in range(6):
+        for _ in range(1 + OVERHEAD_ROUNDS):
             for net, client in clients.items():
                 before = counters(net)
                 seats = sum(len(result.proof.validators) for result in client.map(model, inputs))
                 costs[net].append((counters(net) - before) / seats)
     # The first round uploads and loads the model.
-    alone, pool = (np.median(rounds[1:], axis=0) for rounds in costs.values())
-    print("||embedded|through the pool|difference|\n" + "|---" * 4 + "|")
+    alone, pool = (np.array(rounds[1:]).T for rounds in costs.values())
+    print("||embedded|through the pool|difference|standard error|\n" + "|---" * 5 + "|")
     titles = ("ms to run a seat", "ms of all processes for each seat", "blocks for 100 seats")
     for title, first, second in zip(titles, alone, pool, strict=True):
-        print(f"|{title}|{first:.1f}|{second:.1f}|{second - first:.1f}|")
+        error = np.std(second - first, ddof=1) / np.sqrt(OVERHEAD_ROUNDS)
+        print(f"|{title}|{first.mean():.1f}|{second.mean():.1f}|{np.mean(second - first):.1f}|{error:.1f}|")
     print(flush=True)
-    if (added := pool[1] - alone[1]) > POOL_MS_MAX:
+    if (added := np.mean(pool[1] - alone[1])) > POOL_MS_MAX:
         yield f"the pool added {added:.1f} ms to a seat"
 
 
