@@ -22,6 +22,12 @@ def hashes(items):
     return struct.pack(">Q", len(items)) + b"".join(items)
 
 
+def decode(message):
+    """Returns the name of the node's reply or refusal, and its fields."""
+    reply = message.split(b"\n", 1)[1]
+    return (REPLIES[reply[3]], reply[4:]) if reply[3] else (REFUSALS[reply[7]], reply[8:])
+
+
 class HostileWorker:
     """Within `with`, it sends heartbeats, pretends to have all models, and renews all its leases."""
 
@@ -74,22 +80,23 @@ class HostileWorker:
         """Returns the reply and its own reply address. A status of the broker gives an empty reply."""
         with self.lock:
             self.publish(subject, body, f"inbox.{self.name}.{next(self.numbers)}")
-            while True:
-                verb, *fields = self.reader.readline().decode().split()
-                assert verb != "-ERR", fields
-                if verb == "PING":
-                    self.socket.sendall(b"PONG\r\n")
-                elif verb in ("MSG", "HMSG"):
-                    payload = self.reader.read(int(fields[-1]) + 2)[:-2]
-                    return (payload, fields[2]) if verb == "MSG" else (b"", None)
+            return self.receive()
+
+    def receive(self):
+        while True:
+            verb, *fields = self.reader.readline().decode().split()
+            assert verb != "-ERR", fields
+            if verb == "PING":
+                self.socket.sendall(b"PONG\r\n")
+            elif verb in ("MSG", "HMSG"):
+                payload = self.reader.read(int(fields[-1]) + 2)[:-2]
+                return (payload, fields[2]) if verb == "MSG" else (b"", None)
 
     def encode(self, kind, body):
         return self.release + b"\n" + struct.pack(">QI", 1, kind) + body
 
     def send(self, message):
-        """Returns the name of the node's reply or refusal, and its fields."""
-        reply = self.request(f"ask.{self.name}.node", message)[0].split(b"\n", 1)[1]
-        return (REPLIES[reply[3]], reply[4:]) if reply[3] else (REFUSALS[reply[7]], reply[8:])
+        return decode(self.request(f"ask.{self.name}.node", message)[0])
 
     def heartbeat(self):
         with self.lock:
@@ -119,7 +126,17 @@ class HostileWorker:
         return self.send(self.encode(READ, struct.pack(">I32sQ", INPUT_FILE, job, 0)))[0]
 
     def finish(self, job, outcome, output=b""):
+        return self.send(self.result(job, outcome, output))[0]
+
+    def finish_at_once(self, jobs, outcome):
+        """Sends all results before it reads the replies, which the node may delay."""
+        with self.lock:
+            for job in jobs:
+                self.publish(f"ask.{self.name}.node", self.result(job, outcome), f"inbox.{self.name}.results")
+            return [decode(self.receive()[0])[0] for _ in jobs]
+
+    def result(self, job, outcome, output=b""):
         """With `MODEL_TRAP` and no output, the result is consistent and only a run could refute it."""
         trace, root = bytes(32), tagged("outcome", struct.pack(">BI", outcome, 0))
         answer = struct.pack(">B32sIQ32s", outcome, root, len(output), 0, tagged("trace-hash", trace))
-        return self.send(self.encode(FINISH, job + answer + trace + struct.pack(">QQ", 0, len(output)) + output))[0]
+        return self.encode(FINISH, job + answer + trace + struct.pack(">QQ", 0, len(output)) + output)

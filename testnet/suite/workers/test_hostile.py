@@ -75,7 +75,8 @@ def test_wrong_answers_are_slashed_once_and_the_audit_log_names_the_worker(new_n
         claimed = [job for job in iter(liar.pull, None) if liar.claim(job) == "granted"]
         # After the first lie, alice gets no further seats.
         if len(claimed) >= 2:
-            lies.update(job.hex() for job in claimed if liar.finish(job, MODEL_TRAP) == "closed")
+            replies = zip(claimed, liar.finish_at_once(claimed, MODEL_TRAP), strict=True)
+            lies.update(job.hex() for job, reply in replies if reply == "closed")
             net.wait_for_blocks(10)
         return net.alice()["held_slashes"]
 
