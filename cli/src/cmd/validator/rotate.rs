@@ -42,8 +42,9 @@ pub(super) fn rotate(context: &Context, operator: &Sender<'_>, role: Option<&str
             roles: roles.clone(),
             valid_until: operator.valid_until().map(|height| height.0),
         };
-        context.output.progress("the node creates the new keys");
-        let prepared = admin::post(context, operator.wallet(), "/v1/admin/rotation", &request)?;
+        let prepared = context.output.while_busy("the node creates the new keys", || {
+            admin::post(context, operator.wallet(), "/v1/admin/rotation", &request)
+        })?;
         Ok(TxBody::RotateKey(checked_body(prepared, &roles, registrant)?))
     };
     operator.send(&[&body], |tx, included| print(context, operator, &roles, tx, included))
