@@ -198,7 +198,7 @@ async fn handle(
     if let Some(signature) = &signature {
         signature.check_body(&body)?;
     }
-    if admin_role.is_some() && route.method != Method::GET {
+    if is_admin_change(route) {
         record_change(request, &caller, &body, shared);
     }
     let header_text = |name: &str| headers.get(name)?.to_str().ok().map(str::to_owned);
@@ -234,6 +234,10 @@ async fn handle(
     Err(Budget::Responses.exhausted().into())
 }
 
+fn is_admin_change(route: &Route) -> bool {
+    route.listener == ListenerKind::Admin && route.method != Method::GET
+}
+
 /// Waits for a permit, and calls the handler of a route.
 async fn call_handler(
     route: &Route,
@@ -243,8 +247,7 @@ async fn call_handler(
     let _permit = shared.budgets.handlers.acquire(route).await?;
     let handler = (route.handler)(shared.clone(), request());
     let too_long = |_| Problem::new(ErrorCode::ApiTimeout, "the handler took too long");
-    let is_change = route.listener == ListenerKind::Admin && route.method != Method::GET;
-    let limit = if is_change { CHANGE_TIMEOUT } else { HANDLER_TIMEOUT };
+    let limit = if is_admin_change(route) { CHANGE_TIMEOUT } else { HANDLER_TIMEOUT };
     Ok(tokio::time::timeout(limit, handler).await.map_err(too_long)??.into_http())
 }
 
