@@ -29,7 +29,10 @@ def new_stake_becomes_active(ada, dan):
     dan.host.must("palisade tx send tx.signed --wait")
     wait("its power", lambda: int(validators(ada.host)["dan"]["power"]) == 11_000 * book.PAL)
     book.assert_healthy(dan.host)
-    assert book.metric(dan.signer.machine, "palisade_signer_height", 9617) > 10
+    assert_votes(ada)
+    voted = validators(ada.host)["dan"]["last_vote"]
+    watermark = book.metric(dan.signer.machine, "palisade_signer_height", 9617)
+    assert voted <= watermark, f"Dan has voted at height {voted}, but his signer reports {watermark}"
 
 
 def the_key_is_replaced(_, dan):
