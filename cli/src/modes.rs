@@ -89,7 +89,7 @@ fn load_model(engine: Option<&OsString>) -> u8 {
         return Exit::Usage.code();
     };
     // Weights that were written must go back to the system. If this fails, loading only takes more memory.
-    let _is_small = palisade_node::heap::keep_small();
+    let _is_small = palisade_heap::keep_small();
     let mut out = io::BufWriter::new(io::stdout().lock());
     exit_code(palisade_runner::entry::load(engine, task.into(), io::stdin().lock(), &mut out, seal))
 }
@@ -98,7 +98,7 @@ fn load_model(engine: Option<&OsString>) -> u8 {
 /// inherited file descriptors, in this order, and the report is written to stdout.
 fn run_job(engine: Option<&OsString>) -> u8 {
     // If this fails, models only run more slowly.
-    let _kept = palisade_node::heap::keep_for_tensors();
+    let _kept = palisade_heap::keep_for_tensors();
     let mut files = palisade_sandbox::inherited().into_iter();
     let (Some(engine), Some(task)) = (engine_number(engine), files.next()) else {
         return Exit::Usage.code();

@@ -11,12 +11,12 @@
 //!
 //! It is not a program: `cli` parses the command line. The crate `ledger` has the rules of the
 //! chain, `consensus` the BFT agreement, and `actors` the work of a running validator.
+#![forbid(unsafe_code)]
 
 pub mod certificates;
 pub mod config;
 pub mod doctor;
 pub mod firewall;
-pub mod heap;
 mod history;
 pub mod home;
 pub mod keys;

@@ -91,7 +91,7 @@ pub(crate) fn run(context: &Context, command: &NodeCommand) -> Result<Exit> {
 
 fn run_node(context: &Context, die_with: Option<u32>) -> Result<Exit> {
     // Limit the freed memory that the allocator retains. A failure only costs memory.
-    let _succeeded = palisade_node::heap::keep_small();
+    let _succeeded = palisade_heap::keep_small();
     let sockets =
         INHERITED_SOCKETS.lock().ok().and_then(|mut sockets| sockets.take()).unwrap_or_default();
     let global = &context.global;

@@ -12,13 +12,13 @@
 //! against the limits, before any node sees it. A request that is refused costs nothing.
 //!
 //! It is not a service for others: whoever has the token spends its one wallet and reads its proofs.
+#![forbid(unsafe_code)]
 
 mod catalog;
 mod cohere;
 mod error;
 mod generation;
 mod health;
-mod heap;
 mod huggingface;
 mod inference;
 mod json;
@@ -64,7 +64,7 @@ fn main() -> ExitCode {
     if std::env::args_os().nth(1).is_some_and(|mode| mode == palisade_text::WORKER_MODE) {
         return palisade_text::worker_main();
     }
-    heap::keep_small();
+    palisade_heap::keep_small();
     let options = Options::parse();
     let log = tracing_subscriber::fmt().with_writer(std::io::stderr).with_target(false);
     // actix logs every malformed request, which anybody can send.

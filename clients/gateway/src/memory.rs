@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use crate::error::{Code, Refusal, Result};
-use crate::{heap, lock};
+use crate::lock;
 
 const BYTES_MAX: usize = 448 << 20;
 /// A request is small while it holds no more than this.
@@ -114,7 +114,7 @@ impl Reservation {
     /// Replaces the estimates by what the request really holds.
     pub(crate) fn set(&self, bytes: usize) {
         if self.bytes.load(Relaxed) > bytes + SMALL_BYTES_MAX {
-            heap::trim();
+            palisade_heap::trim();
         }
         let mut budget = lock(&self.memory.0);
         budget.reserved = budget.reserved + bytes - self.bytes.swap(bytes, Relaxed);

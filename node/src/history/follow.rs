@@ -77,7 +77,7 @@ fn add_new_blocks(
     }
     // Executing blocks leaves free pages in the heap; return them to the system periodically.
     if last_added.0 / FREE_MEMORY_INTERVAL != newest.height.0 / FREE_MEMORY_INTERVAL {
-        let _released = crate::heap::trim();
+        let _released = palisade_heap::trim();
     }
     *last_added = newest.height;
     while !history.index().wait_for(newest.height, STOP_CHECK_INTERVAL) {

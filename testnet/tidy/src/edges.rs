@@ -11,7 +11,7 @@ use crate::tree::{Violation, folder, root, violation};
 const PREFIX: &str = "palisade-";
 
 /// Each crate, and the workspace crates that it may depend on.
-const ALLOWED: [(&str, &str); 34] = [
+const ALLOWED: [(&str, &str); 35] = [
     ("primitives", ""),
     ("proof", "primitives"),
     ("protocol", "primitives"),
@@ -21,6 +21,7 @@ const ALLOWED: [(&str, &str); 34] = [
     ("model-files", "protocol onnx-format"),
     ("clock", "protocol"),
     ("fs", ""),
+    ("heap", ""),
     ("metrics", ""),
     ("ledger", "protocol"),
     ("consensus", "protocol"),
@@ -38,10 +39,10 @@ const ALLOWED: [(&str, &str); 34] = [
     ("constraint", "proof"),
     ("text", "api constraint"),
     ("models", "text constraint protocol proof fs onnx-format model-files runner api keystore sdk"),
-    ("gateway", "protocol proof clock runner metrics api keystore sdk text constraint models"),
+    ("gateway", "protocol proof clock heap runner metrics api keystore sdk text constraint models"),
     (
         "node",
-        "protocol ledger consensus net storage sandbox onnx-format runner actors pool clock metrics api keystore home signer-link",
+        "protocol ledger consensus net storage sandbox onnx-format runner actors pool clock metrics api keystore home heap signer-link",
     ),
     (
         "testnet",
@@ -49,7 +50,7 @@ const ALLOWED: [(&str, &str); 34] = [
     ),
     (
         "cli",
-        "protocol proof fs clock ledger net storage sandbox runner actors pool api keystore home sdk text models signer-link node testnet",
+        "protocol proof fs clock ledger net storage sandbox runner actors pool api keystore home sdk text models heap signer-link node testnet",
     ),
     ("fixtures", "protocol proof clock ledger storage sandbox actors api keystore sdk testnet"),
     ("onnx-fixtures", "onnx onnx-format"),

@@ -76,7 +76,9 @@ pub(crate) fn folder(name: &str) -> String {
         "onnx" | "onnx-format" | "onnx-fixtures" | "model-files" | "runner" => {
             format!("engine/{name}")
         }
-        "api" | "keystore" | "metrics" | "clock" | "fs" | "home" => format!("common/{name}"),
+        "api" | "keystore" | "metrics" | "clock" | "fs" | "heap" | "home" => {
+            format!("common/{name}")
+        }
         "signer" | "signer-link" => format!("node/{name}"),
         "gateway" | "models" | "text" | "constraint" => format!("clients/{name}"),
         "fixtures" => "testnet/e2e/fixtures".to_owned(),

@@ -1,13 +1,16 @@
-//! Tunes how much freed memory glibc's allocator retains. A node returns it to the system early. A
-//! runner, the sandboxed process that executes a model, keeps it for the next tensors.
+//! Tunes how much freed memory glibc's allocator retains. A node or gateway returns it to the system
+//! early. A runner, the sandboxed process that executes a model, keeps it for the next tensors.
 //!
 //! By default, glibc gives each busy thread its own arena. It also raises its mmap threshold when a
 //! large buffer is freed, so later buffers of that size come from an arena, which seldom shrinks.
 //! With these defaults, a node holds twice the memory it uses after a burst of full blocks. See
 //! ADR 17.
 //!
-//! This module needs `unsafe` because neither std nor nix wraps `mallopt` and `malloc_trim`.
+//! With another C library, as on macOS, these functions do nothing and return `false`.
+//!
+//! This crate needs `unsafe` because neither std nor nix wraps `mallopt` and `malloc_trim`.
 #![allow(unsafe_code)]
+#![cfg_attr(not(target_env = "gnu"), allow(dead_code))]
 
 /// Number of arenas. Our threads seldom allocate at the same time, and each further arena adds
 /// fragmentation.
@@ -22,11 +25,14 @@ const RUNNER_MAPPED_BYTES_MIN: i32 = 32 << 20;
 /// The trim threshold of a runner: half of the memory that it may use in addition to its tensors.
 const RUNNER_UNUSED_TOP_BYTES_MAX: i32 = 64 << 20;
 
-/// Configures the allocator of a node to retain little freed memory. Call it before other threads
+/// Configures the allocator of a server to retain little freed memory. Call it before other threads
 /// are started.
 ///
 /// Returns whether the allocator accepted every option.
 pub fn keep_small() -> bool {
+    #[cfg(not(target_env = "gnu"))]
+    return false;
+    #[cfg(target_env = "gnu")]
     set_options(&[
         (libc::M_ARENA_MAX, ARENAS),
         (libc::M_MMAP_THRESHOLD, MAPPED_BYTES_MIN),
@@ -39,12 +45,16 @@ pub fn keep_small() -> bool {
 ///
 /// Returns whether the allocator accepted every option.
 pub fn keep_for_tensors() -> bool {
+    #[cfg(not(target_env = "gnu"))]
+    return false;
+    #[cfg(target_env = "gnu")]
     set_options(&[
         (libc::M_MMAP_THRESHOLD, RUNNER_MAPPED_BYTES_MIN),
         (libc::M_TRIM_THRESHOLD, RUNNER_UNUSED_TOP_BYTES_MAX),
     ])
 }
 
+#[cfg(target_env = "gnu")]
 fn set_options(options: &[(i32, i32)]) -> bool {
     options
         .iter()
@@ -57,11 +67,17 @@ fn set_options(options: &[(i32, i32)]) -> bool {
 ///
 /// Returns whether any page was returned.
 pub fn trim() -> bool {
+    #[cfg(not(target_env = "gnu"))]
+    return false;
+    #[cfg(target_env = "gnu")]
     // SAFETY: malloc_trim(3) takes only an integer and holds the allocator's lock.
-    unsafe { libc::malloc_trim(0) == 1 }
+    unsafe {
+        libc::malloc_trim(0) == 1
+    }
 }
 
 #[cfg(test)]
+#[cfg(target_env = "gnu")]
 mod tests {
     use std::process::Command;
 
@@ -94,7 +110,7 @@ mod tests {
     /// threshold was set.
     #[test]
     fn large_buffers_never_move_into_the_heap() {
-        run_isolated("heap::tests::large_buffers_never_move_into_the_heap", || {
+        run_isolated("tests::large_buffers_never_move_into_the_heap", || {
             assert!(keep_small());
             drop(Vec::<u8>::with_capacity(LARGE));
             let before = mapped_bytes();
@@ -108,7 +124,7 @@ mod tests {
     /// own mapping in a node must come from the heap.
     #[test]
     fn runners_reuse_large_buffers() {
-        run_isolated("heap::tests::runners_reuse_large_buffers", || {
+        run_isolated("tests::runners_reuse_large_buffers", || {
             assert!(keep_for_tensors());
             let before = mapped_bytes();
             let buffer = Vec::<u8>::with_capacity(LARGE);
@@ -128,7 +144,7 @@ mod tests {
     #[test]
     fn free_pages_are_returned() {
         const BUFFER_BYTES: usize = 64 << 10;
-        run_isolated("heap::tests::free_pages_are_returned", || {
+        run_isolated("tests::free_pages_are_returned", || {
             let mut buffers: Vec<Option<Vec<u8>>> =
                 (0..1024).map(|_| Some(vec![1; BUFFER_BYTES])).collect();
             buffers.iter_mut().step_by(2).for_each(|buffer| *buffer = None);
