@@ -1,6 +1,6 @@
 # Four validators that trust each other no further than the rules, a client that pays for a job, and a gateway.
 #
-#   cargo build --release -p palisade-cli -p palisade-gateway
+#   cargo build --release
 #                                the image takes these binaries; nothing is pulled or downloaded
 #   docker compose up --build    four validators, a job that is paid for, and the gateway
 #   docker compose down -v       ends the net and forgets it, keys included
@@ -169,11 +169,11 @@ services:
       - gateway:/home/palisade
       - ./examples:/examples:ro
 
-  # Pays with the client's wallet. Its token: docker compose exec gateway palisade-gateway token
+  # Pays with the client's wallet. Its token: docker compose exec gateway palisade gateway token
   gateway:
     <<: *sealed
-    entrypoint: [/usr/local/bin/palisade-gateway]
     command:
+      - gateway
       # Plain HTTP inside the network `edge` and, published, on the host's loopback.
       - --listen=0.0.0.0:8650
       - --allow-plain

@@ -36,6 +36,12 @@ pub(crate) enum Command {
     Job(WithCheckpoint<cmd::job::JobCommand>),
     /// Import models, try them on this machine, and publish them.
     Model(WithCheckpoint<cmd::model::ModelCommand>),
+    /// Serve verified answers to OpenAI clients and others.
+    ///
+    /// Serves imported models through the APIs of OpenAI, Hugging Face and Cohere, and the Open Inference
+    /// Protocol. Every answer is a paid job, and is verified before it is returned. Without a home, this
+    /// uses the testnet in the working directory and its development account.
+    Gateway(Box<cmd::gateway::GatewayArgs>),
     /// Show balances, transactions and earnings, or send PAL.
     Account(WithCheckpoint<cmd::account::AccountCommand>),
     /// Request funds from the faucet of a local chain.

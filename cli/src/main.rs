@@ -1,4 +1,4 @@
-//! The binary `palisade`: the node, the command line client and the internal helper processes.
+//! The binary `palisade`: the node, the command line client, the gateway and the helper processes.
 //!
 //! ```text
 //! main -> modes (launcher, runner, probe, supervisor)     helper processes, matched first
@@ -44,7 +44,6 @@ fn main() -> ExitCode {
         // Inherited sockets are found by their descriptors, so take them before any file is opened.
         cmd::node::take_sockets();
         modes::set_process_name(&args);
-        palisade_node::panic::install();
     }
     let cli = match usage::parse(&args) {
         Ok(cli) => cli,
@@ -54,6 +53,11 @@ fn main() -> ExitCode {
         }
         Err(error) => return usage::report(&error, &args),
     };
+    // In the gateway, a panic ends only its request.
+    #[cfg(node)]
+    if !matches!(cli.command, cli::Command::Gateway(_)) {
+        palisade_node::panic::install();
+    }
     let context = Context::new(cli.global);
     let exit = match cmd::run(cli.command, &context) {
         Ok(exit) => exit,

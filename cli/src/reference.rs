@@ -44,10 +44,11 @@ fn command_section(command: &Command, parent: &str) -> String {
         let usage = command.clone().render_usage().to_string();
         text += &format!("\n```text\n{}\n```\n", usage.trim_start_matches("Usage: "));
     }
-    // `--checkpoint` is global only within its group of commands, where it is listed once.
-    let lists_checkpoint = parent == "palisade" || parent == "palisade proof";
-    let is_listed =
-        |arg: &&Arg| !arg.is_global_set() || lists_checkpoint && arg.get_id() == "checkpoint";
+    // These are global only within their group of commands, where they are listed once.
+    let of_group =
+        |arg: &Arg| ["checkpoint", "token_file", "state_dir"].contains(&arg.get_id().as_str());
+    let is_group = parent == "palisade" || parent == "palisade proof";
+    let is_listed = |arg: &&Arg| !arg.is_global_set() || is_group && of_group(arg);
     text += &argument_table(command.get_arguments().filter(is_listed));
     if let Some(more) = command.get_after_long_help().or(command.get_after_help()) {
         text += &format!("\n```text\n{more}\n```\n");

@@ -1,4 +1,4 @@
-# The image of the two static binaries, without a shell or a C library.
+# The image of the static binary, without a shell or a C library.
 #
 #   docker build -f deploy/docker/Dockerfile -t palisade:local .
 #       builds the binaries from this tree in a Rust image, then makes the image.
@@ -23,15 +23,14 @@ HEALTHCHECK --interval=5s --timeout=5s --start-period=120s CMD ["/usr/local/bin/
 
 FROM base AS prebuilt
 ARG BINARIES=target/x86_64-unknown-linux-gnu/release
-COPY ${BINARIES}/palisade ${BINARIES}/palisade-gateway /usr/local/bin/
+COPY ${BINARIES}/palisade /usr/local/bin/
 
 FROM rust:1.95-bookworm AS build
 WORKDIR /src
 COPY . .
 # Operators' binaries have no byzantine profiles: the feature `byzantine` is off.
-RUN cargo build --release --locked --package palisade-cli --package palisade-gateway --no-default-features
+RUN cargo build --release --locked --package palisade-cli --no-default-features
 
 FROM base AS palisade
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
-COPY --from=build /src/target/*-unknown-linux-gnu/release/palisade \
-    /src/target/*-unknown-linux-gnu/release/palisade-gateway /usr/local/bin/
+COPY --from=build /src/target/*-unknown-linux-gnu/release/palisade /usr/local/bin/

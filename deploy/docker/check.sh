@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
 # What deploy/ promises about containers, tried on this machine's Docker engine:
 #
-#   deploy/docker/check.sh BINARY GATEWAY SUITE TESTBED
+#   deploy/docker/check.sh BINARY SUITE TESTBED
 #
 # SUITE and TESTBED are the sandbox's integration tests and their launcher. `.ci/run containers`
-# builds all four and calls this script.
+# builds all three and calls this script.
 #
-# 1 the image builds from the binaries alone; 2 `doctor` in a default container says what is missing,
+# 1 the image builds from the binary alone; 2 `doctor` in a default container says what is missing,
 # and the demo passes there without a flag (BINARY needs the default features for that);
 # 3 every attack is blocked, and 4 the sandbox's own suite passes, in a container started exactly as
 # docker-compose.yml says; 5 `up` brings four validators past height 20 and a paid job; 6 with the profile
@@ -14,9 +14,8 @@
 # Nothing is pulled. Exit 3: there is no engine or no Compose here, nothing was checked.
 set -euo pipefail
 binary=$(realpath "${1:?which binary}")
-gateway=$(realpath "${2:?which gateway}")
-suite=$(realpath "${3:?which suite}")
-testbed=$(realpath "${4:?which testbed}")
+suite=$(realpath "${2:?which suite}")
+testbed=$(realpath "${3:?which testbed}")
 cd "$(dirname "$0")/../.."
 
 if ! docker version >/dev/null 2>&1; then
@@ -56,7 +55,6 @@ step "image from $binary"
 mkdir -p "$context/deploy/docker"
 cp -a deploy/docker/{skeleton,certs} "$context/deploy/docker/"
 cp "$binary" "$context/palisade"
-cp "$gateway" "$context/palisade-gateway"
 docker build --quiet --file deploy/docker/Dockerfile --target prebuilt --build-arg BINARIES=. \
     --tag "$project" "$context" >/dev/null
 
@@ -139,7 +137,7 @@ if [ "$code" != 6 ] || ! grep -q auth.role "$context/asked"; then
 fi
 
 step "the gateway gives a verified answer"
-token=$("${compose[@]}" -p "$project" exec -T gateway palisade-gateway token)
+token=$("${compose[@]}" -p "$project" exec -T gateway palisade gateway token)
 pixels=$(printf '0,%.0s' {1..63})0
 curl --silent --show-error --fail-with-body --noproxy '*' --header "Authorization: Bearer $token" \
     --data '{"inputs":[{"name":"image","datatype":"FP32","shape":[1,1,8,8],"data":['"$pixels"']}]}' \

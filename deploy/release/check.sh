@@ -40,9 +40,8 @@ documented() {
         in_section && in_block' "$root/docs/start/install.md" | grep . || fail "the install page has no $2 under \"$1\""
 }
 
-same_binaries() {
+same_binary() {
     cmp "$dist/palisade" "$1/palisade"
-    cmp "$dist/palisade-gateway" "$1/palisade-gateway"
 }
 
 # Makes a folder with one file of the release, and changes to it.
@@ -77,7 +76,7 @@ grep 'output label .* = 4$' log || fail "no answer: $(<log)"
 echo "$seconds s"
 [ $seconds -le $ANSWER_SECONDS_MAX ] || fail "that is more than $ANSWER_SECONDS_MAX s"
 .venv/bin/python example.py | grep '^\[4\]' || fail "the documented Python gave no answer"
-same_binaries .venv/bin
+same_binary .venv/bin
 cmp "$dist/verify.html" .venv/share/palisade/verify.html
 api=$(.venv/bin/palisade --output json testnet endpoints | python3 -c 'import json, sys; print(json.load(sys.stdin)["api"])')
 .venv/bin/palisade verify proof.json --checkpoint "$api" >log 2>&1 || fail "not proven: $(<log)"
@@ -96,7 +95,7 @@ step "archive"
 enter_with archive "$dist/palisade-$version"-*-linux.tar.gz
 documented "The archive" sh >steps.sh
 bash -e steps.sh
-same_binaries palisade-*/bin
+same_binary palisade-*/bin
 cmp "$dist/verify.html" palisade-*/share/palisade/verify.html
 
 step "Debian package: a node in a container"
@@ -116,24 +115,24 @@ $(sed -n 's/^ExecStart=//p' /lib/systemd/system/palisade.service) &
 until palisade status --output json | grep -qE '"height":([3-9]|[1-9][0-9])'; do kill -0 $! && sleep 0.5 || exit; done
 kill $!
 wait $!
-cp /usr/bin/palisade /usr/bin/palisade-gateway /tmp
+cp /usr/bin/palisade /tmp
 dpkg --purge palisade
 test ! -e /usr/bin/palisade
 END
 docker import "$debian" "$name" >/dev/null
 docker run --name "$name" --network none --volume "$PWD:/release:ro" --workdir /release "$name" \
     timeout 120 bash -ex steps.sh >log 2>&1 || fail "in the container: $(tail -40 log)"
-for program in palisade palisade-gateway; do docker cp "$name:/tmp/$program" . >/dev/null; done
-same_binaries .
+docker cp "$name:/tmp/palisade" . >/dev/null
+same_binary .
 docker rm "$name" >/dev/null
 
 step "image"
 enter_with image "$dist"/*-image.tar.gz
 documented "The container image" sh >steps.sh
 bash -e steps.sh
-docker run --name "$name" --entrypoint palisade-gateway "palisade:$version" --help >/dev/null
+docker run --name "$name" "palisade:$version" gateway --help >/dev/null
 docker export "$name" | tar --extract usr/local/bin etc/ssl/certs
-same_binaries usr/local/bin
+same_binary usr/local/bin
 grep -q 'BEGIN CERTIFICATE' etc/ssl/certs/ca-certificates.crt || fail "the image has no certificate authorities"
 
 step "Debian package: lintian"

@@ -2,9 +2,9 @@
 # Builds the files of a release (docs/internals/releasing.md). It publishes nothing.
 #
 #   deploy/release/release.sh                       all steps, into target/dist
-#   deploy/release/release.sh build                 compiles the static binaries, and prints their folder
+#   deploy/release/release.sh build                 compiles the static binary, and prints its folder
 #   deploy/release/release.sh signer                compiles the signer into the same folder
-#   deploy/release/release.sh package BINARIES OUT  packs the three binaries of a folder into a new one
+#   deploy/release/release.sh package BINARIES OUT  packs the two binaries of a folder into a new one
 #
 # ARCH is x86_64 or aarch64, by default that of this host. For the other one, install Debian's cross gcc and
 # qemu-user, and let RUSTC name a compiler that has its standard library.
@@ -19,9 +19,8 @@ TRIPLE=$ARCH-unknown-linux-gnu
 declare -A DEBIAN_ARCH=([x86_64]=amd64 [aarch64]=arm64)
 EMULATOR=()
 [ "$ARCH" = "$(uname -m)" ] || EMULATOR=("qemu-$ARCH")
-PROGRAMS=(palisade palisade-gateway)
 # Without the default feature, there are no byzantine profiles and no demo.
-SELECTION=(--locked --target "$TRIPLE" --package palisade-cli --package palisade-gateway --no-default-features)
+SELECTION=(--locked --target "$TRIPLE" --package palisade-cli --no-default-features)
 SIGNER=(--locked --target "$TRIPLE" --package palisade-signer)
 # Mozilla's list. The bundle in /etc/ssl would add the private authorities of this host.
 AUTHORITIES=/usr/share/ca-certificates/mozilla
@@ -81,17 +80,16 @@ palisade() { "${EMULATOR[@]}" "$prefix/bin/palisade" "$@"; }
 # Fills `$prefix` with bin/ and share/. Every package takes its files from there, so that a binary has
 # one hash: validators vote on it in an upgrade.
 lay_out() {
-    local binaries=$1 share=$prefix/share program
+    local binaries=$1 share=$prefix/share
     step "files, bill of materials and licences"
-    for program in "${PROGRAMS[@]}"; do install_program "$binaries/$program" "$prefix/bin/$program"; done
+    install_program "$binaries/palisade" "$prefix/bin/palisade"
     [ "$(palisade --version)" = "palisade $version" ] || fail "the binary is not of version $version"
     install -Dm644 -t "$share/palisade/digits" examples/digits/{digits.onnx,README.md}
     install -Dm644 -t "$share/palisade/digits/samples" examples/digits/samples/*
     install -Dm644 -t "$share/palisade" clients/web/verify.html
-    install -Dm644 -t "$share/man/man1" deploy/release/palisade-gateway.1
     # Not in /etc/apparmor.d, where the parser of Debian 12 would reject it at every boot.
     install -Dm644 -t "$share/palisade/apparmor" deploy/apparmor/palisade
-    mkdir -p "$share"/{bash-completion/completions,zsh/vendor-completions,fish/vendor_completions.d}
+    mkdir -p "$share"/{man/man1,bash-completion/completions,zsh/vendor-completions,fish/vendor_completions.d}
     palisade man "$share/man/man1" >/dev/null
     palisade completions bash >"$share/bash-completion/completions/palisade"
     palisade completions zsh >"$share/zsh/vendor-completions/_palisade"

@@ -23,7 +23,7 @@ def call(path, body=None):
     except urllib.error.HTTPError as error:
         sys.exit(f"no decision: {error.read().decode()}")
     except urllib.error.URLError as error:
-        sys.exit(f"no decision: {error.reason}; is palisade-gateway running?")
+        sys.exit(f"no decision: {error.reason}; is palisade gateway running?")
 
 
 def moderate(case, post):
@@ -46,5 +46,5 @@ if __name__ == "__main__":
     parser.add_argument("post")
     arguments = parser.parse_args()
     if not {"GATEWAY_URL", "GATEWAY_TOKEN"} <= os.environ.keys():
-        parser.error("set GATEWAY_URL, and GATEWAY_TOKEN to the output of `palisade-gateway token`")
+        parser.error("set GATEWAY_URL, and GATEWAY_TOKEN to the output of `palisade gateway token`")
     moderate(arguments.case, arguments.post)

@@ -177,10 +177,10 @@ class Run:
         assert len(tokens) == ANSWER_TOKENS and tokens.min() >= 0, tokens
         print({key: ran[key] for key in ("fuel", "cpu_ms", "memory_bytes", "seat_price")})
 
-    def as_paid_job(self, net, gateway):
+    def as_paid_job(self, net):
         self.memory.watched |= dict.fromkeys(net.nodes(), "node")
         print("rent:", self.palisade("push", "model", "push", NAME)["rent"], "upal")
-        with self.started("gateway", gateway, "--listen", "127.0.0.1:0") as process:
+        with self.started("gateway", self.program, "gateway", "--listen", "127.0.0.1:0") as process:
             with step("start of the gateway"):
                 address = json.loads(process.stdout.readline())
             prompt = " ".join(f"w{token}" for token in PROMPT)
@@ -220,7 +220,6 @@ def ask(gateway, path, body=None):
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("program", type=pathlib.Path)
-    parser.add_argument("--gateway", type=pathlib.Path, help="by default the one beside the program")
     parser.add_argument("--shape", choices=SHAPES, default="small")
     parser.add_argument("--precision", choices=["int8", "int4"], default="int8")
     parser.add_argument("--local", action="store_true")
@@ -240,7 +239,7 @@ def main():
         else:
             with local_net.running(program) as net:
                 run.folder = net.folder
-                run.as_paid_job(net, (args.gateway or program.with_name("palisade-gateway")).resolve())
+                run.as_paid_job(net)
         run.check_memory(weights_mib)
 
 

@@ -78,8 +78,19 @@ impl NodeClient {
 
     /// The SDK's client, which verifies the answers of the nodes against this chain.
     pub(crate) fn client(&self, chain: &Chain) -> Client {
+        let source = self.checkpoint.clone().or_else(|| default_source(&self.global, &self.home));
+        self.client_trusting(chain, source)
+    }
+
+    /// As [`Self::client`], for a chain that is not [`Self::chain`]. The home or the testnet in the
+    /// working directory is no source of checkpoints for it.
+    pub(crate) fn client_of_other_chain(&self, chain: &Chain) -> Client {
+        self.client_trusting(chain, self.checkpoint.clone())
+    }
+
+    fn client_trusting(&self, chain: &Chain, source: Option<CheckpointSource>) -> Client {
         let client = Client::new(self.transport.clone(), chain.genesis.clone());
-        match self.checkpoint.clone().or_else(|| default_source(&self.global, &self.home)) {
+        match source {
             Some(source) => client.with_checkpoint(source.with_tls(tls(&self.global, &self.home))),
             None => client,
         }

@@ -15,6 +15,7 @@ pub(crate) mod doctor;
 mod entry_file;
 pub(crate) mod evidence;
 pub(crate) mod explain;
+pub(crate) mod gateway;
 #[cfg(node)]
 pub(crate) mod genesis;
 pub(crate) mod gov;
@@ -135,6 +136,7 @@ pub(crate) fn run(command: Command, context: &Context) -> Result<Exit> {
         Command::Gov(group) => run_group(context, &group, gov::run),
         Command::Job(group) => run_group(context, &group, job::run),
         Command::Model(group) => run_group(context, &group, model::run),
+        Command::Gateway(args) => gateway::run(context, &args),
         Command::Account(group) => run_group(context, &group, account::run),
         Command::Faucet(args) => account::faucet(context, &args),
         Command::Tx(group) => run_group(context, &group, tx::run),

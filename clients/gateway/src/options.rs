@@ -1,4 +1,4 @@
-//! The command line, and what follows from it.
+//! The options of `palisade gateway`, except those that choose the nodes and the wallet.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -6,16 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use palisade_api::amount::parse_amount;
-use palisade_api::{ErrorCode, Problem, refuse};
+use palisade_api::{ErrorCode, Problem};
 use palisade_keystore::file::{self, as_file_problem, read_user_file};
 use palisade_keystore::format::random;
 use palisade_protocol::genesis::Genesis;
 use palisade_protocol::units::Amount;
-use palisade_sdk::testnet::{NETS, node_urls};
-use palisade_sdk::{
-    CheckpointSource, Client, PriorityFee, Progress, Result, Timeouts, Tls, Transport, Wallet,
-    user_state_dir,
-};
+use palisade_sdk::{PriorityFee, Result, user_state_dir};
 use rustls::ServerConfig;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -26,17 +22,11 @@ use crate::payer::{DAY_SECONDS, Limits, Retention};
 const LOCAL_DAILY_LIMIT: u64 = 100_000_000;
 const TOKEN_BYTES_MIN: usize = 16;
 const TOKEN_BYTES_MAX: u64 = 1024;
-const HELP: &str = "palisade-gateway --help";
+const HELP: &str = "palisade gateway --help";
 
-/// Serve imported models to clients of the OpenAI API and the Open Inference Protocol. Every answer is a
-/// paid job, and is verified before it is returned.
-///
-/// Without options, this uses the testnet in the working directory and its development account.
-#[derive(clap::Parser, Debug)]
-#[command(name = "palisade-gateway", version, disable_help_subcommand = true)]
-pub(crate) struct Options {
-    #[command(subcommand)]
-    pub(crate) command: Option<Command>,
+/// What a gateway serves, and how much it may spend.
+#[derive(clap::Args, Debug)]
+pub struct Options {
     /// Address to listen on. Any but loopback needs --tls-cert or --allow-plain.
     #[arg(long, default_value = "127.0.0.1:8650", value_name = "ADDRESS")]
     pub(crate) listen: SocketAddr,
@@ -82,47 +72,6 @@ pub(crate) struct Options {
     /// Delete stored proofs, with their inputs and text, after this time.
     #[arg(long, default_value_t = 30, value_name = "DAYS", value_parser = clap::value_parser!(u32).range(1..))]
     keep_days: u32,
-    /// Name of the testnet under ./palisade-testnet.
-    #[arg(long, default_value = "default", value_name = "NAME")]
-    net: String,
-    /// URLs of nodes, separated by commas; the testnet's by default.
-    #[arg(long, value_delimiter = ',', value_name = "URL")]
-    api: Vec<String>,
-    /// How long to wait for nodes that are down or withhold a result, before answering 503.
-    #[arg(long, default_value_t = Timeouts::default().retry.as_secs(), value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=86_400))]
-    node_timeout: u64,
-    /// PEM file with the CA certificates to trust for the nodes, instead of the system's.
-    #[arg(long, value_name = "FILE")]
-    ca: Option<PathBuf>,
-    /// Genesis file of the chain; the testnet's by default.
-    #[arg(long, value_name = "FILE")]
-    genesis: Option<PathBuf>,
-    /// A checkpoint to start from, or the https:// address of a trusted source of checkpoints; the
-    /// testnet's nodes by default.
-    #[arg(long, env = "PALISADE_CHECKPOINT", value_name = "SIZE:ROOT|URL")]
-    checkpoint: Option<String>,
-    /// Key file of the wallet that pays. On a local chain, the development account client-0 by default.
-    #[arg(long, value_name = "FILE")]
-    wallet: Option<PathBuf>,
-    /// File with the password of --wallet, mode 0600.
-    #[arg(long, requires = "wallet", value_name = "FILE")]
-    password_file: Option<PathBuf>,
-    /// Format of what is printed once the gateway listens.
-    #[arg(long, value_enum, default_value_t, value_name = "FMT")]
-    pub(crate) output: Format,
-}
-
-#[derive(clap::Subcommand, Debug)]
-pub(crate) enum Command {
-    /// Print the bearer token, and create it if there is none.
-    Token,
-}
-
-#[derive(Clone, Copy, Debug, Default, clap::ValueEnum)]
-pub(crate) enum Format {
-    #[default]
-    Human,
-    Json,
 }
 
 impl Options {
@@ -134,7 +83,11 @@ impl Options {
         self.token_file.clone().unwrap_or_else(|| self.state_dir().join("token"))
     }
 
-    pub(crate) fn token(&self) -> Result<String> {
+    /// Reads the bearer token. Without `--token-file`, creates one if there is none.
+    ///
+    /// # Errors
+    /// If others may read the file, or if it holds no valid token.
+    pub fn token(&self) -> Result<String> {
         let path = self.token_path();
         if self.token_file.is_none() && !path.exists() {
             file::private_dir(&self.state_dir())?;
@@ -148,60 +101,6 @@ impl Options {
             return Err(invalid(&path, &why));
         }
         Ok(String::from_utf8_lossy(token).into_owned())
-    }
-
-    pub(crate) fn client(&self) -> Result<Client> {
-        let testnet = Path::new(NETS).join(&self.net);
-        let no_testnet = |problem: Problem| {
-            problem
-                .hint("Start one with palisade testnet up --detach, or give --api and --genesis.")
-        };
-        let urls = match &self.api[..] {
-            [] => node_urls(&testnet).map_err(no_testnet)?,
-            urls => urls.to_vec(),
-        };
-        let path = self.genesis.clone().unwrap_or_else(|| testnet.join("genesis.toml"));
-        let bytes = file::read_genesis_file(&path);
-        let bytes = bytes.map_err(|problem| problem.hint("Give the chain's file as --genesis."))?;
-        let genesis = Genesis::parse(&bytes).map_err(|error| invalid(&path, &error))?;
-        let tls =
-            Tls { authority: self.ca.clone(), system_roots: self.ca.is_none(), ..Tls::default() };
-        let source = match &self.checkpoint {
-            Some(source) => Some(source.parse::<CheckpointSource>()?.with_tls(tls.clone())),
-            // A testnet that happens to be in the working directory says nothing about another chain.
-            None if self.genesis.is_some() => None,
-            None => CheckpointSource::testnet(&testnet).ok(),
-        };
-        let timeouts =
-            Timeouts { retry: Duration::from_secs(self.node_timeout), ..Timeouts::default() };
-        let log: Progress = Arc::new(|text: &str| tracing::info!("{text}"));
-        let options = palisade_sdk::Options {
-            timeouts,
-            tls,
-            progress: Some(log),
-            ..palisade_sdk::Options::default()
-        };
-        let client = Client::new(Transport::new(&urls, options)?, genesis);
-        Ok(match source {
-            Some(source) => client.with_checkpoint(source),
-            None => client,
-        })
-    }
-
-    pub(crate) fn wallet(&self, genesis: &Genesis) -> Result<Wallet> {
-        let Some(path) = &self.wallet else {
-            return if genesis.is_local() {
-                Wallet::dev("client-0")
-            } else {
-                Err(needed("--wallet"))
-            };
-        };
-        let key_file = file::load(path)?;
-        if key_file.label.dev && !genesis.is_local() {
-            refuse!(ErrorCode::KeyDev, "{} on a chain that is not local", key_file.name);
-        }
-        let password = palisade_keystore::password::read(self.password_file.as_deref())?;
-        key_file.decrypt(&password).map(Wallet::new)
     }
 
     /// The names of the allowed models; none stands for all.

@@ -7,28 +7,34 @@ mod exchange;
 mod listener;
 mod stream;
 
-use std::io::{self, Write as _};
+use std::io;
 use std::net::TcpListener;
+use std::path::PathBuf;
 use std::sync::Arc;
 
-use palisade_api::amount::format_pal;
 use palisade_api::{ErrorCode, Problem};
+use palisade_protocol::digest::Address;
+use palisade_protocol::units::Amount;
 use rustls::ServerConfig;
 use tokio::signal::unix::{SignalKind, signal};
 
 use self::dispatch::Shared;
 use crate::Gateway;
-use crate::options::{Format, Options};
+use crate::options::Options;
 
-/// What `--output json` prints.
-#[derive(serde::Serialize)]
-struct Started<'a> {
-    schema: &'static str,
-    url: &'a str,
-    token_file: String,
-    account: String,
-    daily_limit: String,
-    models: Vec<String>,
+/// What a gateway reports once it listens.
+#[derive(Debug)]
+pub struct Started {
+    /// The address of the gateway, such as `http://127.0.0.1:8650`.
+    pub url: String,
+    /// The file with the bearer token.
+    pub token_file: PathBuf,
+    /// The account that pays.
+    pub account: Address,
+    /// The most that it spends in a day.
+    pub daily_limit: Amount,
+    /// The names of the models that it serves.
+    pub models: Vec<String>,
 }
 
 /// Serves until SIGINT, or until SIGTERM and the end of the open requests. Jobs that are still running
@@ -38,6 +44,7 @@ pub(crate) fn run(
     options: &Options,
     token: &str,
     tls: Option<ServerConfig>,
+    announce: &dyn Fn(&Started),
 ) -> Result<(), Problem> {
     let socket = TcpListener::bind(options.listen).map_err(|error| {
         Problem::new(ErrorCode::PortTaken, format!("{}: {error}", options.listen))
@@ -53,7 +60,13 @@ pub(crate) fn run(
         let scheme = if tls.is_some() { "https" } else { "http" };
         let url = format!("{scheme}://{}", socket.local_addr()?);
         let server = listener::start(Shared::new(gateway.clone(), token), socket, tls)?;
-        announce(&gateway, options, &url);
+        announce(&Started {
+            url,
+            token_file: options.token_path(),
+            account: gateway.payer.account(),
+            daily_limit: gateway.payer.limits().daily,
+            models: gateway.catalog.list().into_iter().map(|model| model.name).collect(),
+        });
         let handle = server.handle();
         actix_web::rt::spawn(async move {
             terminate.recv().await;
@@ -65,33 +78,4 @@ pub(crate) fn run(
         }
     });
     served.map_err(|error| Problem::new(ErrorCode::Internal, error))
-}
-
-fn announce(gateway: &Gateway, options: &Options, url: &str) {
-    let (account, limit) = (gateway.payer.account(), gateway.payer.limits().daily);
-    let models: Vec<String> = gateway.catalog.list().into_iter().map(|model| model.name).collect();
-    let token = options.token_path().display().to_string();
-    let text = match options.output {
-        Format::Json => serde_json::to_string(&Started {
-            schema: "palisade.gateway/1",
-            url,
-            token_file: token,
-            account: account.to_string(),
-            daily_limit: limit.to_string(),
-            models,
-        })
-        .expect("all keys are strings"),
-        Format::Human => {
-            let models = match models.join(", ") {
-                none if none.is_empty() => "none yet; palisade model import SOURCE".to_owned(),
-                names => names,
-            };
-            format!(
-                "pays    from {account}, up to {} a day\nmodels  {models}\n\
-                 next:   export OPENAI_BASE_URL={url}/v1 OPENAI_API_KEY=$(cat {token})",
-                format_pal(limit.0)
-            )
-        }
-    };
-    drop(writeln!(std::io::stdout(), "{text}"));
 }

@@ -164,7 +164,7 @@ impl ImportDocument<'_> {
             Some(Task::Reranking) => "/v2/rerank".to_owned(),
         };
         lines.push(format!("the gateway serves it at POST {route}"));
-        lines.join("\n") + "\nnext: palisade-gateway"
+        lines.join("\n") + "\nnext: palisade gateway"
     }
 }
 

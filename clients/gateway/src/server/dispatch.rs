@@ -131,7 +131,7 @@ impl Shared {
         let value = http.headers().get(AUTHORIZATION).map_or(&[][..], HeaderValue::as_bytes);
         let (scheme, token) = value.split_at_checked("Bearer ".len()).unwrap_or_default();
         if !scheme.eq_ignore_ascii_case(b"Bearer ") || sha256(token) != self.token_hash {
-            let text = "send Authorization: Bearer TOKEN; palisade-gateway token prints the token";
+            let text = "send Authorization: Bearer TOKEN; palisade gateway token prints the token";
             return Err(Refusal::new(Code::InvalidApiKey, text));
         }
         let connections = http.app_data::<Rc<Connections>>().expect("set by the listener");

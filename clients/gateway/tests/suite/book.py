@@ -9,7 +9,7 @@ import sys
 from harness import ROOT
 
 # The fixtures have started these programs, on free ports.
-STARTED = re.compile(r"^(palisade testnet (up|down)\b.*|palisade-gateway( &)?)$", re.M)
+STARTED = re.compile(r"^(palisade testnet (up|down)\b.*|palisade gateway( &)?)$", re.M)
 
 
 def blocks(page, language):

@@ -42,8 +42,7 @@ class Palisade:
 
 class Gateway:
     def __init__(self, palisade, *options):
-        program = palisade.program.with_name("palisade-gateway")
-        command = [program, "--listen", "127.0.0.1:0", "--output", "json", *options]
+        command = [palisade.program, "gateway", "--listen", "127.0.0.1:0", "--output", "json", *options]
         self.process = subprocess.Popen(command, cwd=palisade.folder, stdout=subprocess.PIPE)
         started = json.loads(self.process.stdout.readline())
         self.url, self.account = started["url"], started["account"]

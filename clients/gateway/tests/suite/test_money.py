@@ -421,8 +421,7 @@ def test_only_allowed_models_and_requests_within_their_limit_are_paid(start, min
 
 
 def test_other_addresses_than_loopback_need_tls(palisade, start, tmp_path):
-    program = type(palisade)(palisade.program.with_name("palisade-gateway"), palisade.folder)
-    assert program.fails("--listen", "0.0.0.0:0")["code"] == "config.plain"
+    assert palisade.fails("gateway", "--listen", "0.0.0.0:0")["code"] == "config.plain"
     cert, key = tmp_path / "cert.pem", tmp_path / "key.pem"
     request = ["openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-subj", "/CN=gateway"]
     subprocess.run([*request, "-addext", "subjectAltName=IP:127.0.0.1", "-out", cert, "-keyout", key], check=True, capture_output=True)

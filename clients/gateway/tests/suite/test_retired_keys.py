@@ -93,5 +93,4 @@ def test_a_gateway_pays_only_on_the_chain_of_its_checkpoint(palisade, start):
         refused = gateway.classify()
         assert (refused.status_code, gateway.metric("jobs_signed_total")) == (503, 0) and "checkpoint" in refused.text
     assert label(start("--checkpoint", true).classify()) == LABEL
-    program = Palisade(palisade.program.with_name("palisade-gateway"), palisade.folder)
-    assert program.fails("--checkpoint", "http://example.org")["code"] == "checkpoint.invalid"
+    assert palisade.fails("gateway", "--checkpoint", "http://example.org")["code"] == "checkpoint.invalid"

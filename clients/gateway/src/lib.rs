@@ -1,5 +1,5 @@
 //! A local server that speaks the APIs of OpenAI, Hugging Face and Cohere and the Open Inference Protocol,
-//! pays for a job for each request, and answers only with what is proven.
+//! pays for a job for each request, and answers only with what is proven. `palisade gateway` runs it.
 //!
 //! ```text
 //! server -> routes -> a protocol's handler -> catalog: the model, its text and its trial runs
@@ -40,17 +40,17 @@ mod server;
 mod trial;
 
 use std::io::IsTerminal as _;
-use std::process::ExitCode;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use clap::Parser as _;
 use palisade_api::{ErrorCode, Problem};
+use palisade_sdk::{Client, Wallet};
 
 use crate::catalog::Catalog;
 use crate::generation::Automata;
 use crate::metrics::Metrics;
-use crate::options::{Command, Options};
+pub use crate::options::Options;
 use crate::payer::Payer;
+pub use crate::server::Started;
 
 /// What all requests share.
 struct Gateway {
@@ -60,32 +60,25 @@ struct Gateway {
     metrics: Metrics,
 }
 
-fn main() -> ExitCode {
-    if std::env::args_os().nth(1).is_some_and(|mode| mode == palisade_text::WORKER_MODE) {
-        return palisade_text::worker_main();
-    }
+/// Runs the gateway until a signal stops it, and calls `announce` once it listens. It pays from `wallet`,
+/// through the nodes of `client`. It also sets up the log and the allocator of the process.
+///
+/// # Errors
+/// If an option does not suit the chain, or if the address or the state directory cannot be used.
+pub fn serve(
+    options: &Options,
+    client: Client,
+    wallet: Wallet,
+    announce: &dyn Fn(&Started),
+) -> Result<(), Problem> {
     palisade_heap::keep_small();
-    let options = Options::parse();
     let log = tracing_subscriber::fmt().with_writer(std::io::stderr).with_target(false);
     // actix logs every malformed request, which anybody can send.
     let log = log.with_env_filter("warn,palisade=info,actix_http=off");
     log.with_ansi(std::io::stderr().is_terminal()).init();
-    let result = match &options.command {
-        None => serve(&options),
-        Some(Command::Token) => options.token().map(|token| println!("{token}")),
-    };
-    let Err(problem) = result else {
-        return ExitCode::SUCCESS;
-    };
-    eprintln!("error: {problem}\nnext:  {}\n{}", problem.hint, problem.to_json_line());
-    ExitCode::from(problem.exit_code)
-}
-
-fn serve(options: &Options) -> Result<(), Problem> {
-    let (tls, client) = (options.tls()?, options.client()?);
+    let tls = options.tls()?;
     let limits = options.limits(client.genesis())?;
     let models = options.models(client.genesis())?;
-    let wallet = options.wallet(client.genesis())?;
     let token = options.token()?;
     let metrics = Metrics::new().map_err(|error| Problem::new(ErrorCode::Internal, error))?;
     let catalog = Catalog::open(models)?;
@@ -95,6 +88,7 @@ fn serve(options: &Options) -> Result<(), Problem> {
         options,
         &token,
         tls,
+        announce,
     )
 }
 
