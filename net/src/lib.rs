@@ -42,8 +42,6 @@ mod penalties;
 mod rate_limits;
 mod requests;
 mod start;
-#[cfg(feature = "test-utils")]
-pub mod test_utils;
 
 pub use libp2p::{Multiaddr, PeerId};
 

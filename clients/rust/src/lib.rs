@@ -12,8 +12,6 @@ mod payments;
 mod registry;
 mod sources;
 mod staking;
-#[cfg(feature = "test-utils")]
-pub mod test_utils;
 pub mod testnet;
 mod transport;
 mod trust;

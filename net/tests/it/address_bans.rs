@@ -4,8 +4,8 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use palisade_net::test_utils::support::{Node, Transport, config, poll, stranger};
-use palisade_net::test_utils::world::{World, lock};
+use palisade_net_fixtures::support::{Node, Transport, config, poll, stranger};
+use palisade_net_fixtures::world::{World, lock};
 
 /// Starts a node that exempts no address from bans.
 fn start_host(world: Arc<World>) -> Node {

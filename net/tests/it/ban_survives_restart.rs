@@ -1,7 +1,7 @@
 //! Goal: a ban still holds after a restart of the node, until it is lifted.
 
-use palisade_net::test_utils::support::{Node, Transport, config, poll, stranger};
-use palisade_net::test_utils::world::lock;
+use palisade_net_fixtures::support::{Node, Transport, config, poll, stranger};
+use palisade_net_fixtures::world::lock;
 
 #[test]
 fn banned_peer_is_refused_after_a_restart() {

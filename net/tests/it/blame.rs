@@ -8,12 +8,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use palisade_net::test_utils::support::{
+use palisade_net::{Ban, Clock, Config, ConsensusEvent, Rate, Topic};
+use palisade_net_fixtures::support::{
     Node, Transport, block, config, member, node_key, proposal, stranger, vote,
 };
-use palisade_net::test_utils::transfers::{bundle, forged, transfer};
-use palisade_net::test_utils::world::{World, lock};
-use palisade_net::{Ban, Clock, Config, ConsensusEvent, Rate, Topic};
+use palisade_net_fixtures::transfers::{bundle, forged, transfer};
+use palisade_net_fixtures::world::{World, lock};
 use palisade_protocol::envelope::{seal_proposal, seal_vote};
 use palisade_protocol::units::Height;
 

@@ -2,8 +2,8 @@
 //! Method: the addresses are chosen before the nodes start, so that each has the other as a static
 //! peer. The test repeats the race five times.
 
-use palisade_net::test_utils::support::{Node, Transport, config, node_key, vote};
 use palisade_net::{Config, Multiaddr};
+use palisade_net_fixtures::support::{Node, Transport, config, node_key, vote};
 
 /// A QUIC address with a free port, on a loopback IP that only this node and attempt use.
 fn address(seed: u8, attempt: u8) -> Multiaddr {

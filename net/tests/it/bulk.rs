@@ -1,14 +1,14 @@
 //! Goal: proposed blocks, decided blocks, snapshot offers and chunks of blobs (model and job files)
 //! are fetched completely, and every request ends with a response or a failure.
 
-use palisade_net::test_utils::support::{
-    Node, Transport, chain, cluster, config, header, next, stranger,
-};
-use palisade_net::test_utils::world::lock;
 use palisade_net::{
     BlobAccess, BlobRequest, CHUNK_BYTES, ChunkEvent, ConsensusEvent, DecidedBlock, FetchFailure,
     PeerId,
 };
+use palisade_net_fixtures::support::{
+    Node, Transport, chain, cluster, config, header, next, stranger,
+};
+use palisade_net_fixtures::world::lock;
 use palisade_protocol::codec::decode_canonical;
 use palisade_protocol::digest::{BlockId, sha256};
 use palisade_protocol::light_client::{CheckpointBlock, LightBlock};
@@ -147,7 +147,7 @@ fn blobs_are_fetched_in_chunks_with_the_access_of_the_requester() {
     other.fetch_chunk(&host, request);
     assert_eq!(next_chunk(&mut other).outcome, Err(FetchFailure::NotHeld));
     let accesses = lock(&host.world.accesses).clone();
-    let proved = BlobAccess::Peer(vec![palisade_net::test_utils::support::validator(2)]);
+    let proved = BlobAccess::Peer(vec![palisade_net_fixtures::support::validator(2)]);
     assert_eq!(accesses, [proved.clone(), proved, BlobAccess::Peer(Vec::new())]);
 }
 

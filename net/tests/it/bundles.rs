@@ -6,12 +6,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use palisade_net::test_utils::support::{
+use palisade_net::{Rate, Topic, TxPrecheck};
+use palisade_net_fixtures::support::{
     Node, Transport, cluster, config, consensus_key, next, stranger,
 };
-use palisade_net::test_utils::transfers::{bundle, forged, transfer};
-use palisade_net::test_utils::world::{World, lock};
-use palisade_net::{Rate, Topic, TxPrecheck};
+use palisade_net_fixtures::transfers::{bundle, forged, transfer};
+use palisade_net_fixtures::world::{World, lock};
 
 use crate::forged_envelopes::host_and_stranger;
 

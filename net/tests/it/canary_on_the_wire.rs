@@ -2,9 +2,9 @@
 //! two nodes communicate through a relay that records every byte. The test searches the recording
 //! for a canary, a known string that was sent as gossip and as a blob.
 
-use palisade_net::test_utils::support::{Node, Transport, block, config, next, proposal};
-use palisade_net::test_utils::world::lock;
 use palisade_net::{BlobRequest, ConsensusEvent, Multiaddr};
+use palisade_net_fixtures::support::{Node, Transport, block, config, next, proposal};
+use palisade_net_fixtures::world::lock;
 use palisade_protocol::digest::sha256;
 
 use crate::relay::{Relay, socket_address};

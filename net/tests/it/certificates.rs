@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use palisade_net::test_utils::support::{Node, Transport, chain, config, session_key, vote};
 use palisade_net::{Config, Rate};
+use palisade_net_fixtures::support::{Node, Transport, chain, config, session_key, vote};
 use palisade_protocol::digest::{BlockId, sha256};
 use palisade_protocol::signed::Signed;
 use palisade_protocol::units::{Height, Round};

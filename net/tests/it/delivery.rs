@@ -3,12 +3,12 @@
 
 use std::time::Duration;
 
-use palisade_net::test_utils::raw::{Raw, Reply, frame};
-use palisade_net::test_utils::support::{
-    Node, Transport, block_on, cluster, config, next, stranger, validator,
-};
 use palisade_net::{
     Config, FetchFailure, InputMessage, InputPush, OutputRequest, Rate, RateLimits, RequestProtocol,
+};
+use palisade_net_fixtures::raw::{Raw, Reply, frame};
+use palisade_net_fixtures::support::{
+    Node, Transport, block_on, cluster, config, next, stranger, validator,
 };
 use palisade_protocol::digest::{Digest, JobId, sha256};
 
@@ -97,7 +97,7 @@ fn a_node_connects_to_a_validator_on_demand() {
     let host = Node::start(config(1, Transport::Quic));
     let world = Node::connect(stranger(50, Transport::Quic), &host).stop();
     host.wait_for_peers(0);
-    palisade_net::test_utils::world::lock(&world.known)
+    palisade_net_fixtures::world::lock(&world.known)
         .iter_mut()
         .for_each(|known| known.is_anchor = false);
     let config = Config { role: palisade_net::Role::Seed, ..stranger(50, Transport::Quic) };

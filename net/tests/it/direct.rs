@@ -5,11 +5,11 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use palisade_net::test_utils::support::{
+use palisade_net::{Admission, ConsensusEvent, Multiaddr};
+use palisade_net_fixtures::support::{
     Node, Transport, block, chain, cluster, config, next, poll, proposal, session_key, vote,
 };
-use palisade_net::test_utils::world::lock;
-use palisade_net::{Admission, ConsensusEvent, Multiaddr};
+use palisade_net_fixtures::world::lock;
 use palisade_protocol::signed::Signed;
 use palisade_protocol::tx::{KeyKind, TX_VERSION, Transfer, Tx, TxBody};
 use palisade_protocol::units::{Amount, Height};

@@ -5,9 +5,9 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use palisade_net::test_utils::support::{Node, Transport, config};
-use palisade_net::test_utils::world::World;
 use palisade_net::{Config, Direction, Multiaddr, Role};
+use palisade_net_fixtures::support::{Node, Transport, config};
+use palisade_net_fixtures::world::World;
 
 /// Configuration of node `seed`, which announces that it listens on `127.95.{network}.{host}`.
 fn node_config(seed: u8, network: u8, host: u8, static_peers: Vec<Multiaddr>) -> Config {

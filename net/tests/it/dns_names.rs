@@ -5,9 +5,9 @@ use std::net::{Ipv4Addr, UdpSocket};
 use std::sync::{Arc, Mutex};
 
 use palisade_net::Multiaddr;
-use palisade_net::test_utils::name_server;
-use palisade_net::test_utils::support::{Node, Transport, config};
-use palisade_net::test_utils::world::lock;
+use palisade_net_fixtures::name_server;
+use palisade_net_fixtures::support::{Node, Transport, config};
+use palisade_net_fixtures::world::lock;
 
 const OLD_IP: Ipv4Addr = Ipv4Addr::new(127, 94, 0, 1);
 const NEW_IP: Ipv4Addr = Ipv4Addr::new(127, 94, 0, 2);

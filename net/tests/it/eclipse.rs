@@ -4,15 +4,13 @@
 use std::time::Duration;
 
 use libp2p::multiaddr::Protocol;
-use palisade_net::test_utils::raw::{Raw, Reply, frame, hello, protocol_name, record};
-use palisade_net::test_utils::support::{
-    Node, Transport, chain, config, member, node_secret, vote,
-};
-use palisade_net::test_utils::world::World;
 use palisade_net::{
     Clock, Config, Direction, KnownPeer, Multiaddr, NetworkView, RequestProtocol, Role,
     ValidatorIdentity,
 };
+use palisade_net_fixtures::raw::{Raw, Reply, frame, hello, protocol_name, record};
+use palisade_net_fixtures::support::{Node, Transport, chain, config, member, node_secret, vote};
+use palisade_net_fixtures::world::World;
 use palisade_protocol::keys::SecretKey;
 use palisade_protocol::units::Height;
 use tokio::runtime::Runtime;

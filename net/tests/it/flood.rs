@@ -2,9 +2,9 @@
 //! arrive. Method: a node with raised rate limits publishes well-formed transactions as fast as it
 //! can.
 
-use palisade_net::test_utils::support::{Node, Transport, cluster_of, config, stranger, vote};
-use palisade_net::test_utils::transfers::transfer;
 use palisade_net::{CommandError, Config, Rate, RateLimits, Topic};
+use palisade_net_fixtures::support::{Node, Transport, cluster_of, config, stranger, vote};
+use palisade_net_fixtures::transfers::transfer;
 use palisade_protocol::units::Height;
 
 /// Raises the rate limits for transactions, which an honest node also applies to its own messages.

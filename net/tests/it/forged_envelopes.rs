@@ -4,10 +4,10 @@
 
 use std::time::Duration;
 
-use palisade_net::test_utils::support::{Node, Transport, config, poll, stranger, vote};
-use palisade_net::test_utils::transfers::forge;
-use palisade_net::test_utils::world::lock;
 use palisade_net::{Admission, Clock, Config, ConsensusEvent, Rate, Topic};
+use palisade_net_fixtures::support::{Node, Transport, config, poll, stranger, vote};
+use palisade_net_fixtures::transfers::forge;
+use palisade_net_fixtures::world::lock;
 use palisade_protocol::envelope::seal_vote;
 use palisade_protocol::units::Height;
 

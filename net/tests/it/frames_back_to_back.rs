@@ -2,8 +2,8 @@
 //! applies its size limit to its whole read buffer, and silently drops frames that exceed it
 //! together. `PAYLOAD_BYTES_MAX` must therefore stay well below that limit.
 
-use palisade_net::test_utils::support::{Node, Transport, block, config, proposal};
 use palisade_net::{Config, ConsensusEvent, PAYLOAD_BYTES_MAX};
+use palisade_net_fixtures::support::{Node, Transport, block, config, proposal};
 use palisade_protocol::block::HEADER_BYTES;
 use palisade_protocol::digest::BlockId;
 use palisade_protocol::envelope::seal_proposal;

@@ -2,12 +2,12 @@
 //! send no handshake, and verifies the `PeerProof` with which a peer claims to belong to a
 //! validator.
 
-use palisade_net::test_utils::raw::Raw;
-use palisade_net::test_utils::support::{
+use palisade_net::{Clock, Config, PROOF_LIFETIME_MS_MAX, PeerProof, RequestProtocol, Role};
+use palisade_net_fixtures::raw::Raw;
+use palisade_net_fixtures::support::{
     Node, Transport, block_on, chain, config, node_key, poll, proof, session_key, stranger,
     validator,
 };
-use palisade_net::{Clock, Config, PROOF_LIFETIME_MS_MAX, PeerProof, RequestProtocol, Role};
 use palisade_protocol::digest::{ChainId, Digest};
 
 /// Another chain whose id has the same prefix, so that protocol names agree and only the handshake
@@ -114,7 +114,7 @@ fn proof_counts_once_its_validator_is_admitted() {
     let host = Node::start(config(1, Transport::Quic));
     let guest = Node::join(config(20, Transport::Quic), &host);
     host.wait("the handshake", |view| view.peers.len() == 1 && view.peers[0].validator.is_none());
-    host.handle.set_validators(vec![palisade_net::test_utils::support::member(20)]).unwrap();
+    host.handle.set_validators(vec![palisade_net_fixtures::support::member(20)]).unwrap();
     host.wait("the peer has its validator", |view| view.peers[0].validator == Some(validator(20)));
     host.handle.set_validators(Vec::new()).unwrap();
     host.wait("the peer has lost its validator", |view| view.peers[0].validator.is_none());
@@ -127,7 +127,7 @@ fn proof_counts_once_its_validator_is_admitted() {
 fn a_validator_cannot_prove_to_be_another() {
     let host = Node::start(config(1, Transport::Quic));
     let mut guest = config(2, Transport::Quic);
-    let (key, peer) = (palisade_net::test_utils::support::session_key(2), guest.node_key.peer_id());
+    let (key, peer) = (palisade_net_fixtures::support::session_key(2), guest.node_key.peer_id());
     let (chain, now) = (guest.chain, guest.clock.unix_ms());
     guest.proof =
         Some(palisade_net::PeerProof::sign(&key, &chain, Role::Sentry, validator(3), peer, now));

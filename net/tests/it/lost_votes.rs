@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use palisade_net::test_utils::support::{Node, Transport, cluster, config, vote};
-use palisade_net::test_utils::world::lock;
 use palisade_net::{Clock, Rate};
+use palisade_net_fixtures::support::{Node, Transport, cluster, config, vote};
+use palisade_net_fixtures::world::lock;
 use palisade_protocol::envelope::seal_vote;
 use palisade_protocol::units::{Height, Round};
 

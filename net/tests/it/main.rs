@@ -1,5 +1,5 @@
 //! Integration tests of the `net` crate over real sockets on loopback, one file for each subject.
-//! The test peers are in `palisade_net::test_utils`.
+//! The test peers are in `palisade_net_fixtures`.
 
 mod address_bans;
 mod ban_survives_restart;

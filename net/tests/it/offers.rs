@@ -2,10 +2,10 @@
 //! receiver lacks. Goal: known offered messages are not verified again, and an offered proposal
 //! without its block does not make the complete proposal count as a duplicate.
 
-use palisade_net::test_utils::raw::{Raw, Reply, frame};
-use palisade_net::test_utils::support::{Node, Transport, block, block_on, config, proposal, vote};
-use palisade_net::test_utils::world::lock;
 use palisade_net::{ConsensusEvent, RequestProtocol};
+use palisade_net_fixtures::raw::{Raw, Reply, frame};
+use palisade_net_fixtures::support::{Node, Transport, block, block_on, config, proposal, vote};
+use palisade_net_fixtures::world::lock;
 use palisade_protocol::envelope::{seal_certificate, seal_proposal, seal_vote};
 
 use crate::certificates::certificate;

@@ -2,8 +2,8 @@
 //! handshake. The first two kinds lower the score of their sender.
 
 use palisade_net::RequestProtocol;
-use palisade_net::test_utils::raw::{Raw, Reply, frame};
-use palisade_net::test_utils::support::{Node, Transport, block_on, config};
+use palisade_net_fixtures::raw::{Raw, Reply, frame};
+use palisade_net_fixtures::support::{Node, Transport, block_on, config};
 
 #[test]
 fn oversize_length_prefix_closes_the_stream() {

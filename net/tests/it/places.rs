@@ -2,9 +2,9 @@
 //! nothing to sign. A node evicts an inbound connection when a new peer arrives at its connection
 //! limit.
 
-use palisade_net::test_utils::support::{Node, Transport, config, next, stranger};
-use palisade_net::test_utils::transfers::transfer;
 use palisade_net::{ConsensusEvent, Topic};
+use palisade_net_fixtures::support::{Node, Transport, config, next, stranger};
+use palisade_net_fixtures::transfers::transfer;
 
 use crate::forged_envelopes::connect_stranger;
 

@@ -4,10 +4,10 @@
 
 use std::net::Ipv4Addr;
 
-use palisade_net::test_utils::raw::{Raw, Reply, frame, record};
-use palisade_net::test_utils::support::{Node, Transport, block_on, chain, config};
-use palisade_net::test_utils::world::{World, lock};
 use palisade_net::{Clock, KnownPeer, PeerRecord, RequestProtocol};
+use palisade_net_fixtures::raw::{Raw, Reply, frame, record};
+use palisade_net_fixtures::support::{Node, Transport, block_on, chain, config};
+use palisade_net_fixtures::world::{World, lock};
 use palisade_protocol::digest::{ChainId, sha256};
 use palisade_protocol::keys::{PublicKey, SecretKey};
 

@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use palisade_net::test_utils::raw::{Raw, Reply, frame, hello};
-use palisade_net::test_utils::support::{Node, Transport, block_on, config};
 use palisade_net::{Clock, Config, ConsensusEvent, Rate, RateLimits, RequestProtocol, Topic};
+use palisade_net_fixtures::raw::{Raw, Reply, frame, hello};
+use palisade_net_fixtures::support::{Node, Transport, block_on, config};
 use palisade_protocol::units::{Height, Round};
 
 /// A well-formed request of this protocol. Most consist of zeros of the right length.

@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use palisade_net::test_utils::support::{Node, Transport, WAIT_TIMEOUT, config, vote};
 use palisade_net::{Clock, Config, Multiaddr, Topic};
+use palisade_net_fixtures::support::{Node, Transport, WAIT_TIMEOUT, config, vote};
 
 use crate::relay::{Relay, socket_address};
 

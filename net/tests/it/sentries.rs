@@ -5,14 +5,14 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use palisade_net::test_utils::support::{
-    Node, Transport, chain, config, member, next, node_key, session_key, stranger, validator, vote,
-};
-use palisade_net::test_utils::world::lock;
 use palisade_net::{
     BlobRequest, Clock, Config, ConsensusEvent, PeerProof, Rate, RateLimits, RequestLimits, Role,
     Topic,
 };
+use palisade_net_fixtures::support::{
+    Node, Transport, chain, config, member, next, node_key, session_key, stranger, validator, vote,
+};
+use palisade_net_fixtures::world::lock;
 use palisade_protocol::digest::{JobId, sha256};
 
 // Key seeds of the three nodes.

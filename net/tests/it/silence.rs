@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use palisade_net::test_utils::support::{Node, Transport, config, poll, vote};
+use palisade_net_fixtures::support::{Node, Transport, config, poll, vote};
 
 #[test]
 fn silent_validator_is_redialled_while_others_publish() {

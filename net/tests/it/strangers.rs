@@ -3,15 +3,15 @@
 
 use std::time::Duration;
 
-use palisade_net::test_utils::raw::{Raw, frame};
-use palisade_net::test_utils::support::{
-    Node, Transport, chain, config, next, node_key, poll, session_key, stranger, validator,
-};
-use palisade_net::test_utils::world::lock;
 use palisade_net::{
     BlobRequest, CHUNK_BYTES, Clock, Config, DecidedBlock, FetchFailure, PeerProof, RateLimits,
     RequestProtocol, Role,
 };
+use palisade_net_fixtures::raw::{Raw, frame};
+use palisade_net_fixtures::support::{
+    Node, Transport, chain, config, next, node_key, poll, session_key, stranger, validator,
+};
+use palisade_net_fixtures::world::lock;
 use palisade_protocol::digest::{JobId, sha256};
 use tokio::runtime::Runtime;
 

@@ -2,7 +2,7 @@
 //! Method: two or four nodes on loopback.
 
 use palisade_net::ConsensusEvent;
-use palisade_net::test_utils::support::{Node, Transport, block, cluster, config, proposal, vote};
+use palisade_net_fixtures::support::{Node, Transport, block, cluster, config, proposal, vote};
 
 /// Publishes a vote from each node, and checks that each node receives the votes of all others.
 fn assert_votes_are_exchanged(nodes: &mut [Node]) {
@@ -64,7 +64,7 @@ fn peer_table_names_role_and_validator() {
     let view = nodes[0].handle.view();
     let row = &view.peers[0];
     assert_eq!(row.peer, nodes[1].handle.peer_id());
-    assert_eq!(row.validator, Some(palisade_net::test_utils::support::validator(2)));
+    assert_eq!(row.validator, Some(palisade_net_fixtures::support::validator(2)));
     assert_eq!(row.role, palisade_net::Role::Validator);
     assert_eq!(row.standing, "open");
     nodes[0].wait_count("p2p_peers", &[], 1.0);

@@ -11,7 +11,7 @@ use palisade_clock::Stopwatch;
 use palisade_fixtures::cli::{Cli, CommandOutput};
 use palisade_fixtures::cluster::{WAIT_TIMEOUT, poll};
 use palisade_fixtures::machine::light;
-use palisade_net::test_utils::name_server;
+use palisade_net_fixtures::name_server;
 use serde_json::Value;
 
 use crate::hosts::{Hosts, NAME_SERVER};

@@ -11,12 +11,10 @@ use palisade_fixtures::command::{assert_contains, assert_fails, palisade, proble
 use palisade_protocol::digest::{Address, Digest, JobId};
 use palisade_protocol::tx::{CancelJob, TxBody};
 use palisade_protocol::units::Height;
-use palisade_sdk::test_utils::chain::output;
-use palisade_sdk::test_utils::example::{self, GENESIS, agreed, contested, genesis};
-use palisade_sdk::test_utils::fake_node::{
-    self, FakeNode, SharedChain, example_file, example_model,
-};
 use palisade_sdk::{SignedTx, Wallet, read_proof};
+use palisade_sdk_fixtures::chain::output;
+use palisade_sdk_fixtures::example::{self, GENESIS, agreed, contested, genesis};
+use palisade_sdk_fixtures::fake_node::{self, FakeNode, SharedChain, example_file, example_model};
 use serde_json::{Value, json};
 
 const WALLET: &str = "the user's own file";

@@ -10,8 +10,8 @@ use palisade_fixtures::command::{
 };
 use palisade_fixtures::paths::binary;
 use palisade_sdk::read_proof;
-use palisade_sdk::test_utils::example::{GENESIS, agreed};
-use palisade_sdk::test_utils::fake_node::{FakeNode, SharedChain};
+use palisade_sdk_fixtures::example::{GENESIS, agreed};
+use palisade_sdk_fixtures::fake_node::{FakeNode, SharedChain};
 use serde::Deserialize;
 use serde_json::Value;
 

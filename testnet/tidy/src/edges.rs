@@ -11,7 +11,7 @@ use crate::tree::{Violation, folder, root, violation};
 const PREFIX: &str = "palisade-";
 
 /// Each crate, and the workspace crates that it may depend on.
-const ALLOWED: [(&str, &str); 35] = [
+const ALLOWED: &[(&str, &str)] = &[
     ("primitives", ""),
     ("proof", "primitives"),
     ("protocol", "primitives"),
@@ -54,6 +54,8 @@ const ALLOWED: [(&str, &str); 35] = [
     ),
     ("fixtures", "protocol proof clock ledger storage sandbox actors api keystore sdk testnet"),
     ("onnx-fixtures", "onnx onnx-format"),
+    ("net-fixtures", "protocol metrics net"),
+    ("sdk-fixtures", "protocol proof ledger api keystore sdk"),
     ("tidy", ""),
     ("simulator", "protocol clock ledger consensus storage actors"),
 ];
@@ -168,7 +170,7 @@ fn forbidden_edges(edges: &BTreeMap<String, BTreeSet<String>>) -> Vec<Violation>
 /// The edges that the architecture forbids by name cannot enter [`ALLOWED`] unnoticed.
 #[test]
 fn forbidden_dependencies_are_reported() {
-    let all = ALLOWED.map(|(name, _)| name).join(" ");
+    let all = ALLOWED.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(" ");
     let all_but_format = all.replace("onnx-format ", "");
     let forbidden = [
         ("node", "testnet"),

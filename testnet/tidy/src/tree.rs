@@ -82,6 +82,8 @@ pub(crate) fn folder(name: &str) -> String {
         "signer" | "signer-link" => format!("node/{name}"),
         "gateway" | "models" | "text" | "constraint" => format!("clients/{name}"),
         "fixtures" => "testnet/e2e/fixtures".to_owned(),
+        "net-fixtures" => "net/fixtures".to_owned(),
+        "sdk-fixtures" => "clients/rust/fixtures".to_owned(),
         "sdk" => "clients/rust".to_owned(),
         "simulator" | "e2e" | "tidy" => format!("testnet/{name}"),
         _ => name.to_owned(),

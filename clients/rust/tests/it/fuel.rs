@@ -9,8 +9,8 @@ use palisade_protocol::params::Params;
 use palisade_protocol::signed::Signed;
 use palisade_protocol::tx::{Tx, TxBody};
 use palisade_protocol::units::{Amount, Fuel};
-use palisade_sdk::test_utils::example::genesis;
 use palisade_sdk::{Charge, Client, JobOrder, Result, TrialRun};
+use palisade_sdk_fixtures::example::genesis;
 
 use crate::jobs::with_order;
 use crate::paying_once::{commit_rejected, reject_next};

@@ -9,10 +9,10 @@ use std::time::Duration;
 use palisade_api::ErrorCode;
 use palisade_protocol::genesis::Genesis;
 use palisade_protocol::units::Fuel;
-use palisade_sdk::test_utils::chain::output;
-use palisade_sdk::test_utils::example::{agreed, genesis};
-use palisade_sdk::test_utils::fake_node::{StreamFault, example_file, example_model, problem};
 use palisade_sdk::{Client, Input, JobOrder, JobResult, ProvenJob, Timeouts, Transport, Wallet};
+use palisade_sdk_fixtures::chain::output;
+use palisade_sdk_fixtures::example::{agreed, genesis};
+use palisade_sdk_fixtures::fake_node::{StreamFault, example_file, example_model, problem};
 use serde_json::json;
 
 use crate::payments::{Net, wallet};

@@ -7,10 +7,10 @@ use palisade_protocol::digest::{JobId, TxId};
 use palisade_protocol::genesis::Genesis;
 use palisade_protocol::statement::Statement;
 use palisade_protocol::units::Amount;
-use palisade_sdk::test_utils::chain::output;
-use palisade_sdk::test_utils::example::{self, GENESIS, agreed, contested};
-use palisade_sdk::test_utils::fake_node::{FakeNode, example_model, json_response, problem};
 use palisade_sdk::{Client, JobResult, Model, Transport, Wallet};
+use palisade_sdk_fixtures::chain::output;
+use palisade_sdk_fixtures::example::{self, GENESIS, agreed, contested};
+use palisade_sdk_fixtures::fake_node::{FakeNode, example_model, json_response, problem};
 use serde_json::json;
 
 use crate::jobs::with_order;

@@ -3,9 +3,9 @@
 
 use palisade_api::ErrorCode;
 use palisade_protocol::units::Amount;
-use palisade_sdk::test_utils::example;
-use palisade_sdk::test_utils::fake_node::{FakeNode, json_response, problem};
 use palisade_sdk::{Charge, Client};
+use palisade_sdk_fixtures::example;
+use palisade_sdk_fixtures::fake_node::{FakeNode, json_response, problem};
 use serde_json::json;
 
 use crate::jobs::{run, with_order};

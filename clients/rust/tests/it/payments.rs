@@ -10,9 +10,9 @@ use palisade_api::{ErrorCode, Exit, Problem};
 use palisade_protocol::digest::Address;
 use palisade_protocol::tx::{Transfer, TxBody};
 use palisade_protocol::units::{Amount, Height};
-use palisade_sdk::test_utils::example::{agreed, genesis};
-use palisade_sdk::test_utils::fake_node::{FakeNode, SharedChain, problem};
 use palisade_sdk::{Client, Options, SignedTx, Timeouts, Transport, Wallet};
+use palisade_sdk_fixtures::example::{agreed, genesis};
+use palisade_sdk_fixtures::fake_node::{FakeNode, SharedChain, problem};
 
 pub(crate) const PAYEE: Address = Address([7; 20]);
 

@@ -3,8 +3,8 @@
 
 use palisade_api::ErrorCode;
 use palisade_protocol::units::Amount;
-use palisade_sdk::test_utils::fake_node::{FakeNode, FakeState};
 use palisade_sdk::{JobOrder, PriorityFee};
+use palisade_sdk_fixtures::fake_node::{FakeNode, FakeState};
 use serde_json::json;
 
 use crate::jobs::{run_many, with_order};

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use palisade_api::ErrorCode;
 use palisade_protocol::units::{Amount, Fuel};
-use palisade_sdk::test_utils::example::genesis;
-use palisade_sdk::test_utils::fake_node::FakeNode;
 use palisade_sdk::{Charge, JobOrder, LeaseOrder, Model, PriorityFee, Timeouts};
+use palisade_sdk_fixtures::example::genesis;
+use palisade_sdk_fixtures::fake_node::FakeNode;
 use serde_json::{Value, json};
 
 use crate::jobs::{run, with_order};

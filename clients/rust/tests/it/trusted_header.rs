@@ -7,10 +7,10 @@ use std::path::PathBuf;
 use palisade_api::ErrorCode;
 use palisade_protocol::genesis::Genesis;
 use palisade_protocol::units::TimeMs;
-use palisade_sdk::test_utils::chain::Chain;
-use palisade_sdk::test_utils::example::{self, agreed, genesis};
-use palisade_sdk::test_utils::fake_node::{FakeNode, SharedChain};
 use palisade_sdk::{Client, Transport};
+use palisade_sdk_fixtures::chain::Chain;
+use palisade_sdk_fixtures::example::{self, agreed, genesis};
+use palisade_sdk_fixtures::fake_node::{FakeNode, SharedChain};
 
 use crate::jobs::run;
 use crate::payments::Net;

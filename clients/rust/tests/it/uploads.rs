@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use palisade_api::{ErrorCode, Problem};
 use palisade_protocol::digest::sha256;
 use palisade_protocol::manifest::CHUNK_BYTES;
-use palisade_sdk::test_utils::fake_node::{FakeNode, Response, example_model};
 use palisade_sdk::{LeaseOrder, Model};
+use palisade_sdk_fixtures::fake_node::{FakeNode, Response, example_model};
 use serde_json::json;
 
 use crate::payments::{Net, wallet};

@@ -8,10 +8,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use palisade_api::ErrorCode;
 use palisade_protocol::history::Checkpoint;
 use palisade_sdk::proof::{Proof, Report};
-use palisade_sdk::test_utils::chain::Chain;
-use palisade_sdk::test_utils::example::{self, agreed, contested};
-use palisade_sdk::test_utils::fake_node::{FakeNode, SharedChain, problem};
 use palisade_sdk::{CheckpointSource, Verifier};
+use palisade_sdk_fixtures::chain::Chain;
+use palisade_sdk_fixtures::example::{self, agreed, contested};
+use palisade_sdk_fixtures::fake_node::{FakeNode, SharedChain, problem};
 
 use crate::jobs::run;
 use crate::payments::Net;

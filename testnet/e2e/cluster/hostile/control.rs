@@ -2,8 +2,8 @@
 //! not send such messages. Each test checks that the honest validators are unharmed.
 
 use libp2p::StreamProtocol;
-use palisade_net::test_utils::raw::{Raw, Reply, frame, hello};
-use palisade_net::test_utils::support::{block_on, chain};
+use palisade_net_fixtures::raw::{Raw, Reply, frame, hello};
+use palisade_net_fixtures::support::{block_on, chain};
 
 use super::honest::{HonestNet, honest_net};
 

@@ -16,13 +16,13 @@ use palisade_fixtures::cluster::{Cluster, JOB_GENESIS, NAMES, WAIT_TIMEOUT, poll
 use palisade_fixtures::generated_chain;
 use palisade_fixtures::machine::busy;
 use palisade_metrics::Registry;
-use palisade_net::test_utils::raw::{Raw, frame, protocol_name, record};
-use palisade_net::test_utils::support::{Node, Transport, chain, next, stranger};
-use palisade_net::test_utils::world::{World, lock};
 use palisade_net::{
     BlobAccess, BlobRequest, Blobs, Chunk, Clock, Config, Multiaddr, NodeInterface,
     RequestProtocol, Role,
 };
+use palisade_net_fixtures::raw::{Raw, frame, protocol_name, record};
+use palisade_net_fixtures::support::{Node, Transport, chain, next, stranger};
+use palisade_net_fixtures::world::{World, lock};
 use palisade_protocol::codec::decode_canonical;
 use palisade_protocol::digest::{Digest, JobId, ValidatorId, sha256};
 use palisade_protocol::keys::SecretKey;

@@ -3,9 +3,9 @@
 
 use palisade_clock::poll;
 use palisade_fixtures::cluster::WAIT_TIMEOUT;
-use palisade_net::test_utils::support::{Node, chain};
-use palisade_net::test_utils::transfers::{bundle, forge, transfer_until};
 use palisade_net::{ConsensusEvent, Topic};
+use palisade_net_fixtures::support::{Node, chain};
+use palisade_net_fixtures::transfers::{bundle, forge, transfer_until};
 use palisade_protocol::digest::{BlockId, sha256};
 use palisade_protocol::envelope::seal_vote;
 use palisade_protocol::keys::{PublicKey, SecretKey};

@@ -11,7 +11,7 @@ use palisade_fixtures::machine::{Share, busy, light};
 use palisade_fixtures::memory::memory_kib;
 use palisade_fixtures::metrics::metric;
 use palisade_net::Multiaddr;
-use palisade_net::test_utils::support::{Node, Transport, set_chain, stranger};
+use palisade_net_fixtures::support::{Node, Transport, set_chain, stranger};
 use palisade_protocol::keys::{PublicKey, SecretKey};
 use palisade_testnet::address_slot::SLOTS;
 use palisade_testnet::files::NetDir;

@@ -4,8 +4,8 @@
 use std::net::{Ipv4Addr, SocketAddr};
 
 use libp2p::StreamProtocol;
-use palisade_net::test_utils::raw::{Raw, Reply, frame, hello};
-use palisade_net::test_utils::support::{block_on, poll};
+use palisade_net_fixtures::raw::{Raw, Reply, frame, hello};
+use palisade_net_fixtures::support::{block_on, poll};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 

@@ -14,11 +14,9 @@ use palisade_fixtures::cluster::{Cluster, NAMES};
 use palisade_fixtures::machine::busy;
 use palisade_fixtures::metrics::metric;
 use palisade_fixtures::paths::example;
-use palisade_net::test_utils::raw::{Raw, Reply, frame, hello, protocol_name};
-use palisade_net::test_utils::support::{
-    Node, block_on, chain, consensus_key, node_key, session_key,
-};
 use palisade_net::{PeerProof, RequestProtocol, Role, Topic};
+use palisade_net_fixtures::raw::{Raw, Reply, frame, hello, protocol_name};
+use palisade_net_fixtures::support::{Node, block_on, chain, consensus_key, node_key, session_key};
 use palisade_protocol::digest::{Digest, ValidatorId, sha256};
 use palisade_protocol::keys::SecretKey;
 use palisade_protocol::result::Dtype;

@@ -2,9 +2,9 @@
 //! reading, and false claims about their height.
 
 use libp2p::{Multiaddr, StreamProtocol};
-use palisade_net::test_utils::raw::{Raw, Reply, frame, hello};
-use palisade_net::test_utils::support::{block_on, chain, vote};
 use palisade_net::{RequestProtocol, Topic};
+use palisade_net_fixtures::raw::{Raw, Reply, frame, hello};
+use palisade_net_fixtures::support::{block_on, chain, vote};
 
 use super::honest::honest_net;
 
