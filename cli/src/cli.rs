@@ -92,6 +92,7 @@ pub(crate) fn print_version() {
     let features = [
         cfg!(not(node)).then_some("client-only"),
         cfg!(all(node, feature = "byzantine")).then_some("byzantine"),
+        cfg!(feature = "test-hooks").then_some("test-hooks"),
         cfg!(feature = "rehearsal").then_some("rehearsal"),
     ];
     let features = features.into_iter().flatten().collect();

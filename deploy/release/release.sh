@@ -68,9 +68,10 @@ compile() {
         c_flags+=" -ffile-prefix-map=$map"
     done
 
-    # The linker strips, so that the build id does not depend on what is removed.
+    # The linker strips, so that the build id does not depend on what is removed. Cargo would hash the
+    # path of the compiler's wrapper, which only tests need, into the names of symbols.
     CARGO_ENCODED_RUSTFLAGS=$rust_flags CFLAGS=$c_flags CARGO_INCREMENTAL=0 CARGO_PROFILE_RELEASE_STRIP=symbols \
-        cargo build --release --target-dir "$folder" "$@" >&2
+        RUSTC_WORKSPACE_WRAPPER='' cargo build --release --target-dir "$folder" "$@" >&2
     echo "$folder/$TRIPLE/release"
 }
 

@@ -52,7 +52,7 @@ impl SandboxConfig {
     }
 
     /// Activates only some layers, so that tests can check that the self-test then fails.
-    #[cfg(feature = "attack-suite")]
+    #[cfg(feature = "test-hooks")]
     #[must_use]
     pub fn with_layers(mut self, layers: Layers) -> Self {
         self.layers = layers;

@@ -1,7 +1,7 @@
 //! Fault injection: deliberate bugs that tests switch on, to show that the simulator's invariant
 //! checks detect them. The affected code branches on [`InjectedFault::is_active`].
 //!
-//! Without the feature `fault_injection`, no fault can be injected and `is_active` is always false.
+//! Without the feature `test-hooks`, no fault can be injected and `is_active` is always false.
 
 /// A deliberate bug. The three groups of variants are in consensus, the ledger and the actors.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -52,7 +52,7 @@ pub enum InjectedFault {
     EarlyTrace,
 }
 
-#[cfg(feature = "fault_injection")]
+#[cfg(feature = "test-hooks")]
 mod active {
     use std::cell::Cell;
 
@@ -88,10 +88,10 @@ mod active {
     }
 }
 
-#[cfg(feature = "fault_injection")]
+#[cfg(feature = "test-hooks")]
 pub use active::FaultGuard;
 
-#[cfg(not(feature = "fault_injection"))]
+#[cfg(not(feature = "test-hooks"))]
 impl InjectedFault {
     /// Whether this fault is active on this thread: never without the feature.
     #[inline]

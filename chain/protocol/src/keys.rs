@@ -6,7 +6,7 @@
 //! Two libraries are used (ADR 15). libsecp256k1 verifies, because it is twice as fast as
 //! `k256`. `k256` signs, so that secret keys are never passed to C code.
 //!
-//! The feature `simulated` adds fake keys for the simulator, in the module of that name.
+//! The feature `test-hooks` adds fake keys for the simulator, in the module of that name.
 
 use std::fmt;
 use std::ops::Mul as _;
@@ -22,7 +22,7 @@ use thiserror::Error;
 
 use crate::digest::{Address, Digest, Tag, tagged_hash};
 
-#[cfg(feature = "simulated")]
+#[cfg(feature = "test-hooks")]
 pub mod simulated;
 
 /// Why bytes are not a key.
@@ -55,7 +55,7 @@ impl PublicKey {
     /// # Errors
     /// [`KeyError::PublicKey`] if they are not.
     pub fn from_bytes(bytes: [u8; 33]) -> Result<Self, KeyError> {
-        #[cfg(feature = "simulated")]
+        #[cfg(feature = "test-hooks")]
         if simulated::is_key(&bytes) {
             return Ok(Self(bytes));
         }
@@ -73,7 +73,7 @@ impl PublicKey {
 
     /// Whether the first byte is that of a compressed point. The other bytes are not checked.
     pub(crate) fn has_prefix(bytes: &[u8; 33]) -> bool {
-        #[cfg(feature = "simulated")]
+        #[cfg(feature = "test-hooks")]
         if simulated::is_key(bytes) {
             return true;
         }
@@ -90,7 +90,7 @@ impl PublicKey {
     /// # Errors
     /// [`BadSignature`] if the signature is malformed or does not match.
     pub fn verify(&self, digest: &Digest, signature: &Signature) -> Result<(), BadSignature> {
-        #[cfg(feature = "simulated")]
+        #[cfg(feature = "test-hooks")]
         if simulated::is_key(&self.0) {
             return simulated::verify(self, digest, signature);
         }
@@ -186,7 +186,7 @@ pub struct SecretKey(Secret);
 
 enum Secret {
     Curve(SigningKey),
-    #[cfg(feature = "simulated")]
+    #[cfg(feature = "test-hooks")]
     Simulated(PublicKey),
 }
 
@@ -213,7 +213,7 @@ impl SecretKey {
     pub fn expose(&self) -> zeroize::Zeroizing<[u8; 32]> {
         zeroize::Zeroizing::new(match &self.0 {
             Secret::Curve(key) => key.to_bytes().into(),
-            #[cfg(feature = "simulated")]
+            #[cfg(feature = "test-hooks")]
             Secret::Simulated(_) => [0; 32],
         })
     }
@@ -223,7 +223,7 @@ impl SecretKey {
     pub fn public(&self) -> PublicKey {
         match &self.0 {
             Secret::Curve(key) => public_key_of(key),
-            #[cfg(feature = "simulated")]
+            #[cfg(feature = "test-hooks")]
             Secret::Simulated(public) => *public,
         }
     }
@@ -233,7 +233,7 @@ impl SecretKey {
     pub fn sign(&self, digest: &Digest) -> Signature {
         match &self.0 {
             Secret::Curve(key) => sign_with(key, digest),
-            #[cfg(feature = "simulated")]
+            #[cfg(feature = "test-hooks")]
             Secret::Simulated(public) => simulated::sign(public, digest),
         }
     }
@@ -248,7 +248,7 @@ impl SecretKey {
                 let shared = point.mul(**key.as_nonzero_scalar()).to_affine();
                 Some(zeroize::Zeroizing::new(shared.x().into()))
             }
-            #[cfg(feature = "simulated")]
+            #[cfg(feature = "test-hooks")]
             Secret::Simulated(_) => None,
         }
     }

@@ -10,7 +10,7 @@
 //! relies on this property. Section numbers refer to the RFC. Operations on secret values take
 //! constant time.
 //!
-//! The feature `simulated` adds fake keys for the simulator, in the module of that name.
+//! The feature `test-hooks` adds fake keys for the simulator, in the module of that name.
 
 use std::fmt;
 use std::ops::{Add, Mul, Neg};
@@ -26,7 +26,7 @@ use sha2::{Digest as _, Sha512};
 use thiserror::Error;
 use zeroize::Zeroizing;
 
-#[cfg(feature = "simulated")]
+#[cfg(feature = "test-hooks")]
 mod simulated;
 
 /// Number of the cipher suite (section 5.5): the first byte of the three kinds of hash below.
@@ -71,7 +71,7 @@ enum Secret {
         prefix: Zeroizing<[u8; 32]>,
         public: VrfPublicKey,
     },
-    #[cfg(feature = "simulated")]
+    #[cfg(feature = "test-hooks")]
     Simulated(VrfPublicKey),
 }
 
@@ -81,7 +81,7 @@ impl VrfPublicKey {
     /// # Errors
     /// [`BadVrfKey`] if they are not.
     pub fn from_bytes(bytes: [u8; 32]) -> Result<Self, BadVrfKey> {
-        #[cfg(feature = "simulated")]
+        #[cfg(feature = "test-hooks")]
         if simulated::is_key(&bytes) {
             return Ok(Self(bytes));
         }
@@ -102,7 +102,7 @@ impl VrfPublicKey {
     /// # Errors
     /// [`BadVrfProof`] if the proof is malformed, or was made for another key or alpha.
     pub fn verify(&self, alpha: &[u8], proof: &VrfProof) -> Result<VrfOutput, BadVrfProof> {
-        #[cfg(feature = "simulated")]
+        #[cfg(feature = "test-hooks")]
         if simulated::is_key(&self.0) {
             return simulated::verify(self, alpha, proof);
         }
@@ -156,7 +156,7 @@ impl VrfSecretKey {
     pub const fn public(&self) -> VrfPublicKey {
         match &self.0 {
             Secret::Curve { public, .. } => *public,
-            #[cfg(feature = "simulated")]
+            #[cfg(feature = "test-hooks")]
             Secret::Simulated(public) => *public,
         }
     }
@@ -166,7 +166,7 @@ impl VrfSecretKey {
     pub fn prove(&self, alpha: &[u8]) -> VrfProof {
         let (scalar, prefix, public) = match &self.0 {
             Secret::Curve { scalar, prefix, public } => (scalar, prefix, public),
-            #[cfg(feature = "simulated")]
+            #[cfg(feature = "test-hooks")]
             Secret::Simulated(public) => return simulated::prove(public, alpha),
         };
         // An invalid proof, returned only if none of 256 hashes is a point, which does not occur in

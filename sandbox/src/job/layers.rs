@@ -19,7 +19,7 @@ impl Layers {
         Layers { namespaces: false, landlock: true, seccomp: true };
 
     /// Any combination of layers. Only for tests.
-    #[cfg(feature = "attack-suite")]
+    #[cfg(feature = "test-hooks")]
     #[must_use]
     pub const fn only(namespaces: bool, landlock: bool, seccomp: bool) -> Layers {
         Layers { namespaces, landlock, seccomp }

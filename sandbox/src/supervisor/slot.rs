@@ -64,7 +64,7 @@ impl SlotConfig {
     }
 
     /// Uses another launcher binary. Only for tests.
-    #[cfg(feature = "attack-suite")]
+    #[cfg(feature = "test-hooks")]
     #[must_use]
     pub fn with_launcher(mut self, launcher: impl Into<PathBuf>) -> Self {
         self.launcher = launcher.into();
@@ -72,7 +72,7 @@ impl SlotConfig {
     }
 
     /// Uses no control group. Only for tests.
-    #[cfg(feature = "attack-suite")]
+    #[cfg(feature = "test-hooks")]
     #[must_use]
     pub fn without_cgroup(mut self) -> Self {
         self.cgroups = Arc::new(Cgroups::None);
@@ -81,7 +81,7 @@ impl SlotConfig {
     }
 
     /// Activates only some layers. Only for tests.
-    #[cfg(feature = "attack-suite")]
+    #[cfg(feature = "test-hooks")]
     #[must_use]
     pub fn with_layers(mut self, layers: Layers) -> Self {
         self.layers = layers;

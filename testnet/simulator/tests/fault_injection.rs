@@ -86,7 +86,7 @@ fn faults_of_the_ledger_and_the_workflows_are_noticed() {
     assert_detected_as_documented(&LEDGER_AND_WORKFLOWS, heading, run_ledger_layer);
 }
 
-/// Compiling with the feature `fault_injection` must cause no violation while no fault is enabled.
+/// Compiling with the feature `test-hooks` must cause no violation while no fault is enabled.
 #[test]
 fn without_a_fault_nothing_is_noticed() {
     let violation = |layer: Layer, seed| layer(seed, SETUP, Tracing::Off).violation;

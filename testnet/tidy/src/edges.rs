@@ -1,5 +1,5 @@
 //! Checks the dependencies between the workspace's crates against an allowlist, that the SDK stays
-//! light, and that the binary is built without the simulator's features.
+//! light, that the shipped binary has no hooks for tests, and that the tests reuse the binary's build.
 //!
 //! Crates are named without the prefix `palisade-`.
 
@@ -66,14 +66,17 @@ const NODE_ONLY: [&str; 4] = ["libp2p", "actix", "sled", "async-nats"];
 /// The crates that run models. The SDK only reads their files.
 const ENGINE: [&str; 2] = ["onnx", "runner"];
 
-/// Features of `protocol` that accept forged signatures or break rules on request.
-const SIMULATOR_ONLY: [&str; 2] = ["simulated", "fault_injection"];
+/// Cargo's options for the binary that is shipped, for `cargo run`, and for `cargo test`.
+const SHIPPED: &str = "--package palisade-cli --no-default-features --edges normal,build";
+const RUN: &str = "--edges normal,build";
+const TEST: &str = "--workspace --edges normal,build,dev";
 
 pub(crate) fn check() -> Vec<Violation> {
     let mut found = forbidden_edges(&edges());
     found.extend(node_only_dependencies("sdk"));
     found.extend(engine_dependencies("sdk"));
-    found.extend(simulator_features("cli"));
+    found.extend(test_hooks(SHIPPED));
+    found.extend(compiled_again(RUN, TEST));
     if dependency_tree("node").lines().any(|line| line.starts_with("tokenizers ")) {
         found.push(manifest_violation("node", "a validator runs no tokenizer".into()));
     }
@@ -93,9 +96,9 @@ fn cargo(args: &str) -> String {
 }
 
 /// A line for each package that is compiled when the crate `name` is built on its own. It starts
-/// with the package's name, and has its features after a `|`.
+/// with the package's name.
 fn dependency_tree(name: &str) -> String {
-    let options = "--all-features --edges normal,build --prefix none --format {p}|{f}";
+    let options = "--all-features --edges normal,build --prefix none";
     cargo(&format!("tree --package {PREFIX}{name} {options}"))
 }
 
@@ -117,16 +120,23 @@ fn engine_dependencies(name: &str) -> Vec<Violation> {
         .collect()
 }
 
-/// Reports each [`SIMULATOR_ONLY`] feature that is enabled when the crate `name` is built on its own.
-fn simulator_features(name: &str) -> Vec<Violation> {
-    let tree = dependency_tree(name);
-    let line = tree.lines().find(|line| line.starts_with("palisade-protocol "));
-    let (_, features) = line.and_then(|line| line.rsplit_once('|')).expect("protocol is there");
-    SIMULATOR_ONLY
-        .into_iter()
-        .filter(|feature| features.split([',', ' ']).any(|enabled| enabled == *feature))
-        .map(|feature| manifest_violation(name, format!("{name} is built with protocol/{feature}")))
-        .collect()
+/// Each package that Cargo compiles with these options, followed by its features.
+fn compiled(options: &str) -> BTreeSet<String> {
+    let tree = cargo(&format!("tree {options} --prefix none --format {{p}}|{{f}}"));
+    tree.lines().map(|line| line.trim_end_matches(" (*)").to_owned()).collect()
+}
+
+/// Reports each package that has the feature `test-hooks` in a build.
+fn test_hooks(options: &str) -> Vec<Violation> {
+    let found = compiled(options).into_iter().filter(|package| package.contains("test-hooks"));
+    found.map(|package| manifest_violation("cli", format!("would ship {package}"))).collect()
+}
+
+/// Reports each package of the first build that has other features in the second.
+fn compiled_again(first: &str, second: &str) -> Vec<Violation> {
+    let reason = |package| format!("the tests change the features of {package}");
+    let changed = &compiled(first) - &compiled(second);
+    changed.into_iter().map(|package| violation("Cargo.toml", 1, reason(package))).collect()
 }
 
 /// The members of a workspace, as `cargo metadata` describes them.
@@ -207,7 +217,12 @@ fn direct_and_indirect_engine_dependencies_are_reported() {
 }
 
 #[test]
-fn simulator_features_are_reported() {
-    let found = simulator_features("simulator");
-    assert_eq!(found.len(), SIMULATOR_ONLY.len(), "{found:?}");
+fn test_hooks_are_reported() {
+    assert!(test_hooks(RUN).iter().any(|found| found.reason.contains("palisade-protocol")));
+}
+
+#[test]
+fn changed_features_are_reported() {
+    let found = compiled_again(SHIPPED, TEST);
+    assert!(found.iter().any(|found| found.reason.contains("palisade-protocol")), "{found:?}");
 }

@@ -8,6 +8,7 @@
 mod actors;
 mod dashboards;
 mod edges;
+mod hooks;
 mod ignored;
 mod installs;
 mod links;
@@ -23,7 +24,7 @@ type Check = fn(&Tree) -> Vec<Violation>;
 
 /// The rules by name. `edges` and `orphans` are checked separately, because they ask Cargo, and
 /// `dashboards` has its own test.
-const RULES: [(&str, Check); 10] = [
+const RULES: [(&str, Check); 11] = [
     ("actix stays in actors and node", actors::actix_only_in_actors_and_node),
     ("actix's send family stays in the mailbox", actors::sends_only_in_mailbox),
     ("workflows are pure", actors::workflows_are_pure),
@@ -33,6 +34,7 @@ const RULES: [(&str, Check); 10] = [
     ("links lead somewhere", links::link_targets_exist),
     ("every seccomp entry has its reason", promises::syscalls_have_comments),
     ("documented installs are pinned", installs::pip_installs_are_pinned),
+    ("only tests use hooks", hooks::only_tests_use_hooks),
     ("every ignored test has a stage", ignored::ignored_tests_have_a_stage),
 ];
 
@@ -53,7 +55,7 @@ fn the_tree_is_tidy() {
 /// rule.
 #[test]
 fn each_fixture_violates_exactly_one_rule() {
-    let fixtures: [(&str, &str, &str); 13] = [
+    let fixtures: [(&str, &str, &str); 14] = [
         ("actix stays in actors and node", "net/src/x.rs", "use actix::prelude::*;\n"),
         (
             "actix's send family stays in the mailbox",
@@ -89,6 +91,7 @@ fn each_fixture_violates_exactly_one_rule() {
         ),
         ("documented installs are pinned", "examples/x.py", "pip install onnx\n"),
         ("documented installs are pinned", "x.md", "`pip install -c .ci/requirements.txt none`\n"),
+        ("only tests use hooks", "node/src/x.rs", "fn f() { SimulatedKeyScope::enter(); }\n"),
         ("every ignored test has a stage", "net/src/x.rs", "#[ignore = \"flaky\"]\nfn f() {}\n"),
         ("every ignored test has a stage", "net/src/x.rs", "#[ignore = \"needs root\"]\n#[test]\n"),
     ];
