@@ -356,7 +356,7 @@ fn neither_a_relay_nor_a_validator_without_a_seat_sees_grant_or_output() {
 
 #[test]
 #[ignore = "speed: a job takes at most ten more blocks"]
-fn a_hostile_relay_delays_no_job() {
+fn speed_a_hostile_relay_delays_no_job() {
     let delay_blocks = fetch_through_a_hostile_relay();
     assert!(delay_blocks <= 10, "{delay_blocks}");
 }

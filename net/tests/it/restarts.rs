@@ -144,7 +144,7 @@ fn replace_an_old_connection() -> Duration {
 
 #[test]
 #[ignore = "speed: gossip works again within 20 s"]
-fn gossip_does_not_wait_for_the_old_connection_to_time_out() {
+fn speed_gossip_does_not_wait_for_the_old_connection_to_time_out() {
     let times = [
         restart_within_a_second(),
         restart_dialled_peer_after(0),

@@ -104,7 +104,7 @@ fn check_chunks_served_at_once(uplink_bytes_per_second: u32, model_chunks: usize
 /// Method: each stranger requests 12 MiB of blocks, and its runtime stops before the responses come.
 #[test]
 #[ignore = "speed: disconnected within 12 s, before a timeout has the same effect"]
-fn strangers_that_do_not_read_are_disconnected_when_their_responses_pile_up() {
+fn speed_strangers_that_do_not_read_are_disconnected_when_their_responses_pile_up() {
     let clock = Clock::manual();
     let mut config = Config { clock: clock.clone(), ..config(1, Transport::Noise) };
     config.limits.sync.response_bytes = config.limits.sync.response_bytes.times(2);
@@ -155,7 +155,7 @@ fn a_sentry_relays_true_pieces_among_silent_and_lying_strangers() {
 
 #[test]
 #[ignore = "speed: three searches take less than the timeout of one request"]
-fn silent_and_lying_strangers_do_not_hold_up_the_relay_of_a_sentry() {
+fn speed_silent_and_lying_strangers_do_not_hold_up_the_relay_of_a_sentry() {
     let took = relay_among_hostile_strangers();
     assert!(took < RequestProtocol::Blob.timeout(), "a silent stranger was waited for: {took:?}");
 }

@@ -47,7 +47,7 @@ fn wrong_credentials_and_addresses_name_their_remedy() {
 
 #[test]
 #[ignore = "long: starts nats-server"]
-fn a_broker_with_a_wrong_certificate_is_refused_with_the_remedy() {
+fn long_a_broker_with_a_wrong_certificate_is_refused_with_the_remedy() {
     let pool = Pool::new();
     let check = |cause, remedy| {
         let _broker = pool.start_broker();
@@ -65,7 +65,7 @@ fn a_broker_with_a_wrong_certificate_is_refused_with_the_remedy() {
 
 #[test]
 #[ignore = "long: starts nats-server"]
-fn a_connection_to_the_broker_recovers_from_each_fault_without_a_restart() {
+fn long_a_connection_to_the_broker_recovers_from_each_fault_without_a_restart() {
     let (mut pool, runtime) = (Pool::new(), Runtime::new().unwrap());
     // With a name, the connection also passes the relay.
     let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();

@@ -41,7 +41,7 @@ fn create_queue_with_a_ticket(node: &mut RawClient) {
 
 #[test]
 #[ignore = "long: starts nats-server"]
-fn a_worker_may_use_only_its_own_subjects() {
+fn long_a_worker_may_use_only_its_own_subjects() {
     let pool = Pool::new();
     let _broker = pool.start_broker();
     let mut worker = pool.raw_client("workers/a");
@@ -76,7 +76,7 @@ fn a_worker_may_use_only_its_own_subjects() {
 /// Goal: a worker cannot use that to speak for another worker, or to create a stream that records others.
 #[test]
 #[ignore = "long: starts nats-server"]
-fn a_foreign_reply_subject_forges_no_request() {
+fn long_a_foreign_reply_subject_forges_no_request() {
     let pool = Pool::new();
     let _broker = pool.start_broker();
     let (mut node, mut worker) = (node_of(&pool), pool.raw_client("workers/a"));
@@ -96,7 +96,7 @@ fn a_foreign_reply_subject_forges_no_request() {
 
 #[test]
 #[ignore = "long: starts nats-server"]
-fn the_broker_refuses_a_stream_on_disk_even_after_a_reload() {
+fn long_the_broker_refuses_a_stream_on_disk_even_after_a_reload() {
     let mut pool = Pool::new();
     let broker = pool.start_broker();
     create_queue_with_a_ticket(&mut node_of(&pool));
@@ -117,7 +117,7 @@ fn the_broker_refuses_a_stream_on_disk_even_after_a_reload() {
 
 #[test]
 #[ignore = "long: starts nats-server"]
-fn a_revoked_worker_is_cut_off_even_if_its_name_is_added_again() {
+fn long_a_revoked_worker_is_cut_off_even_if_its_name_is_added_again() {
     let mut pool = Pool::new();
     let broker = pool.start_broker();
     let member = Member::Worker(name("a"));

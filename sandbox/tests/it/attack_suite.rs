@@ -71,7 +71,7 @@ fn host_unchanged_after_attack_suite() {
 /// The other tests accept a weaker sandbox. This one fails if the host has lost any layer.
 #[test]
 #[ignore = "needs root, control groups and Linux 6.12"]
-fn the_attack_suite_is_blocked_at_the_full_tier() {
+fn as_root_the_attack_suite_is_blocked_at_the_full_tier() {
     Degradation::ALL.into_iter().for_each(setup::require);
     assert_operations_are_blocked();
 }

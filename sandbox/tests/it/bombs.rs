@@ -24,7 +24,7 @@ fn bombs_have_typed_outcomes() {
 
 #[test]
 #[ignore = "needs root and control groups"]
-fn a_control_group_names_the_limit_that_a_bomb_reached() {
+fn as_root_a_control_group_names_the_limit_that_a_bomb_reached() {
     setup::require(Degradation::Cgroup);
     let mut slot = setup::slot();
     for (profile, name, outcome) in [
@@ -54,7 +54,7 @@ fn a_job_is_not_killed_before_its_wall_clock_limit() {
 
 #[test]
 #[ignore = "speed: killed within 100 ms of the wall-clock limit"]
-fn a_job_is_killed_soon_after_its_wall_clock_limit() {
+fn speed_a_job_is_killed_soon_after_its_wall_clock_limit() {
     let ran = sleep_until_killed(300);
     assert!(ran < Duration::from_millis(400), "{ran:?}");
 }
@@ -79,7 +79,7 @@ fn a_spinning_job_is_killed_at_its_cpu_limit() {
 /// The kernel enforces the limit by sampled ticks, which overestimate the CPU time on a busy machine.
 #[test]
 #[ignore = "speed: a job gets 750 ms of a CPU limit of 1 s"]
-fn a_spinning_job_gets_most_of_its_cpu_limit() {
+fn speed_a_spinning_job_gets_most_of_its_cpu_limit() {
     for profile in setup::profiles() {
         let used = spin_until_killed(profile, 1_000);
         assert!(used >= Duration::from_millis(750), "{profile:?}: {used:?}");
@@ -102,7 +102,7 @@ fn a_daemon_dies_with_its_job() {
 /// The kernel's own limit counts whole seconds.
 #[test]
 #[ignore = "speed: a CPU limit of 50 ms is enforced within 900 ms"]
-fn a_runner_is_stopped_at_a_cpu_limit_of_milliseconds() {
+fn speed_a_runner_is_stopped_at_a_cpu_limit_of_milliseconds() {
     let used = spin_until_killed(Profile::Runner, 50);
     assert!(used < Duration::from_millis(900), "{used:?}");
 }

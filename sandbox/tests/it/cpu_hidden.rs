@@ -14,7 +14,7 @@ fn hide_cpu_spec(pattern: &str) -> RunSpec {
 
 #[test]
 #[ignore = "needs root and control groups"]
-fn five_cpu_hiding_patterns_are_charged() {
+fn as_root_five_cpu_hiding_patterns_are_charged() {
     setup::require(Degradation::Cgroup);
     let mut slot = setup::slot();
     let patterns = ["unwaited", "session", "double_fork", "killed_parent", "two_children"];

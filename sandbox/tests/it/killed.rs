@@ -91,7 +91,7 @@ fn killing_the_node_kills_launcher_and_job() {
 
 #[test]
 #[ignore = "speed: a job ends within 1 s of its launcher or node"]
-fn a_job_ends_soon_after_its_launcher_or_node() {
+fn speed_a_job_ends_soon_after_its_launcher_or_node() {
     let delays: Vec<_> = setup::profiles().map(kill_a_launcher).chain([kill_a_node()]).collect();
     assert!(delays.iter().all(|delay| *delay < KILL_DELAY_MAX), "{delays:?}");
 }
@@ -148,7 +148,7 @@ fn spin(time: Duration) {
 /// later each time.
 #[test]
 #[ignore = "needs root"]
-fn launcher_killed_at_any_moment_leaves_nothing() {
+fn as_root_launcher_killed_at_any_moment_leaves_nothing() {
     const INDEX: u32 = 500;
     let config = setup::sandbox().slot(INDEX).unwrap();
     let uid = config.uid().expect("only under root does a slot have a user of its own");
@@ -202,7 +202,7 @@ fn kill_a_busy_node(after: Duration) -> Duration {
 
 #[test]
 #[ignore = "needs root"]
-fn node_killed_at_any_moment_leaves_nothing() {
+fn as_root_node_killed_at_any_moment_leaves_nothing() {
     for round in 0..8 {
         kill_a_busy_node(Duration::from_micros(500 * round));
     }
@@ -210,7 +210,7 @@ fn node_killed_at_any_moment_leaves_nothing() {
 
 #[test]
 #[ignore = "speed: the processes of a busy node end within 1 s of it (as root)"]
-fn the_processes_of_a_busy_node_end_soon_after_it() {
+fn speed_the_processes_of_a_busy_node_end_soon_after_it() {
     let delay = kill_a_busy_node(Duration::from_millis(2));
     assert!(delay < KILL_DELAY_MAX, "{delay:?}");
 }

@@ -35,7 +35,7 @@ fn two_hundred_concurrent_starts_leave_nothing() {
 
 #[test]
 #[ignore = "long: 10,000 jobs, to find rare leaks"]
-fn ten_thousand_sequential_starts_leave_nothing() {
+fn long_ten_thousand_sequential_starts_leave_nothing() {
     let text = churn("10000", "0");
     assert!(text.contains("10000 ran, nothing left"), "{text}");
 }

@@ -5,12 +5,11 @@
 use palisade_api::ErrorCode;
 use palisade_fixtures::cli::Cli;
 use palisade_fixtures::cluster::Cluster;
-use palisade_fixtures::machine::light;
 use palisade_fixtures::sandbox::ALLOW_DEGRADED;
 
 #[test]
 fn allow_degraded_is_written_to_node_configs() {
-    let net = Cluster::start("waived", light(), &["--allow-degraded", "cgroup"]);
+    let net = Cluster::start("waived", &["--allow-degraded", "cgroup"]);
     for node in ["alice", "mallory"] {
         let config = std::fs::read_to_string(net.file(&format!("nodes/{node}/node.toml"))).unwrap();
         let setting = config.lines().find(|line| line.starts_with("allow_degraded"));
@@ -28,7 +27,6 @@ fn allow_degraded_is_written_to_node_configs() {
 /// Starts a testnet where no user namespace can be created, and then runs the shell code `then`.
 /// `allow_degraded` overrides the nodes' setting. Returns the warnings that were printed.
 fn warnings_without_namespaces(allow_degraded: Option<&str>, then: &str) -> Vec<String> {
-    let _share = light();
     let cli = Cli::new();
     let mut script = cli.script(&format!(
         "unshare --user --map-root-user bash -ec '

@@ -70,7 +70,7 @@ fn jobs_go_on_while_validators_are_away() {
 
 #[test]
 #[ignore = "speed: a job takes at most ten more blocks"]
-fn a_dead_validator_delays_no_job() {
+fn speed_a_dead_validator_delays_no_job() {
     let net = start_net();
     let jobs = Jobs::new(&net);
     let mut usual: Vec<u64> = jobs.run(BATCH).iter().map(|job| jobs.blocks(job)).collect();

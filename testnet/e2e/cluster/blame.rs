@@ -24,7 +24,7 @@ fn assert_failed(net: &Cluster, job: &Job, code: &str, reason: DeclineReason) {
 
 #[test]
 fn a_model_that_computes_and_then_fragments_the_heap_is_charged() {
-    let net = Cluster::with_jobs_busy("fragment");
+    let net = Cluster::with_jobs("fragment");
     let files =
         JobFiles::read("demo/fragment.onnx", read_array(&example("demo/spin-x.npy")).unwrap());
     net.register(&files.model, &files.file);

@@ -137,7 +137,7 @@ fn double_proposal_is_slashed_and_tombstoned() {
 /// continues.
 #[test]
 fn flooding_validator_is_quarantined() {
-    let net = Cluster::up_busy("flood");
+    let net = Cluster::up("flood");
     net.wait("height >= 3 && agree");
     let faulty = net.validator_id(FAULTY);
     enable_profile(&net, "flood");

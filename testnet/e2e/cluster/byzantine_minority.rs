@@ -6,7 +6,6 @@ use palisade_api::validators::AvailabilityState;
 use palisade_fixtures::cli::arg;
 use palisade_fixtures::client::{Client, DIGITS_FUEL, JobFiles};
 use palisade_fixtures::cluster::Cluster;
-use palisade_fixtures::machine::busy;
 use palisade_protocol::codec::encode;
 
 /// Method: the attacker's model and inputs are only on its own node, which serves them slowly. Honest
@@ -84,7 +83,7 @@ fn a_third_that_lies_is_outvoted_and_slashed_while_one_of_six_is_drained() {
         [node.dave]
         [node.mallory]
         [node.oscar]"#;
-    let net = Cluster::of_manifest("third", busy(), manifest);
+    let net = Cluster::of_manifest("third", manifest);
     net.wait("height >= 2 && agree && all(signing, validators)");
     let (client, digits) = (Client::new(&net, "client-0"), JobFiles::digits(&net));
     net.cli.json(&["--home", arg(&net.file("nodes/dave")), "drain"]);

@@ -41,7 +41,7 @@ fn restart_node_during(profile: &'static str) -> (Cluster, u64, u64) {
 /// before its round begins.
 #[test]
 #[ignore = "long: 90 blocks, most of them with a validator down"]
-fn blocks_for_future_rounds_are_not_fetched() {
+fn long_blocks_for_future_rounds_are_not_fetched() {
     let (net, first, last) = restart_node_during("heavy-proposals");
     let alice_metric = |name, labels: &_| metric(&net.endpoint("alice").metrics, name, labels);
     let received = alice_metric("p2p_bytes_total", &[("direction", "in")]);
@@ -55,7 +55,7 @@ fn blocks_for_future_rounds_are_not_fetched() {
 /// The faulty validator answers each sync request late and with only one block.
 #[test]
 #[ignore = "long: 90 blocks, most of them with a validator down"]
-fn node_catches_up_despite_a_slow_sync_peer() {
+fn long_node_catches_up_despite_a_slow_sync_peer() {
     restart_node_during("slow-sync");
 }
 
@@ -63,7 +63,7 @@ fn node_catches_up_despite_a_slow_sync_peer() {
 /// lag behind and skip the block interval. Blocks must not come faster than that interval.
 #[test]
 #[ignore = "long: 90 blocks, most of them with a validator down"]
-fn early_certificates_do_not_shorten_the_block_interval() {
+fn long_early_certificates_do_not_shorten_the_block_interval() {
     let (net, first, last) = restart_node_during("hurried-pace");
     let interval = net.genesis().params.block_interval_ms.0;
     let time_ms = |height| net.block("alice", height).time_ms.0;

@@ -7,7 +7,6 @@ use std::time::Duration;
 use palisade_api::blocks::Block;
 use palisade_fixtures::cli::{list, number, parse, text};
 use palisade_fixtures::cluster::{Cluster, NAMES};
-use palisade_fixtures::machine::light;
 use palisade_testnet::files::Endpoints;
 
 /// Maximum time until the first block, on two cores. Debug builds are several times slower.
@@ -73,7 +72,7 @@ fn transfer_is_exact_on_every_node() {
 
 #[test]
 fn stopped_testnet_resumes() {
-    let mut net = Cluster::start("resume", light(), &["--monitoring"]);
+    let mut net = Cluster::start("resume", &["--monitoring"]);
     net.wait("height >= 3");
     let (block, last_height) = (net.block("carol", 2), net.height("carol"));
     assert_eq!(net.testnet("down", &[])["was_up"], true);
@@ -100,7 +99,7 @@ fn stopped_testnet_resumes() {
 
 #[test]
 #[ignore = "speed: the first block within 5 s, or 15 s in a debug build"]
-fn a_new_testnet_commits_soon() {
-    let net = Cluster::start("first-commit", light(), &["--monitoring"]);
+fn speed_a_new_testnet_commits_soon() {
+    let net = Cluster::start("first-commit", &["--monitoring"]);
     assert!(net.started_in <= FIRST_COMMIT_MAX, "first commit after {:?}", net.started_in);
 }

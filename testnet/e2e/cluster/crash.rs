@@ -7,10 +7,9 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use palisade_fixtures::cli::{Cli, number, text};
 use palisade_fixtures::cluster::{Cluster, NAMES};
-use palisade_fixtures::machine::busy;
 
-/// Number of kills in the long test. Debug builds are slower, so they do fewer.
-const MANY_KILLS: usize = if cfg!(debug_assertions) { 12 } else { 30 };
+/// Number of kills in the long test.
+const MANY_KILLS: usize = 30;
 /// Paying accounts. Each thread has its own, so that no thread waits for the nonce of another.
 const CLIENTS: [&str; 3] = ["client-1", "client-2", "client-3"];
 
@@ -27,12 +26,12 @@ fn killed_nodes_lose_nothing_and_sign_nothing_twice() {
 
 #[test]
 #[ignore = "long: kills each node at least three times"]
-fn repeatedly_killed_nodes_lose_nothing() {
+fn long_repeatedly_killed_nodes_lose_nothing() {
     kill_during_payments(MANY_KILLS);
 }
 
 fn kill_during_payments(kills: usize) {
-    let net = Cluster::start("crash", busy(), &["--doppelganger-check"]);
+    let net = Cluster::start("crash", &["--doppelganger-check"]);
     let faucet = net.account("faucet").address.clone();
     let apis: Vec<(&str, String)> = NAMES.iter().map(|node| (*node, net.api(node))).collect();
     let genesis = net.file("genesis.toml");

@@ -7,7 +7,6 @@ use std::process::Stdio;
 use palisade_api::ErrorCode;
 use palisade_fixtures::cli::{CommandOutput, list, parse, text};
 use palisade_fixtures::cluster::Cluster;
-use palisade_fixtures::machine::light;
 
 #[test]
 fn damaged_testnet_can_be_used_and_stopped() {
@@ -29,7 +28,7 @@ fn damaged_testnet_can_be_used_and_stopped() {
 /// If two commands create a testnet of the same name at once, one succeeds and the other reports
 /// that the name is taken.
 fn create_twice_concurrently() -> Cluster {
-    let mut net = Cluster::planned("damage", light());
+    let mut net = Cluster::planned("damage");
     let up = || {
         let mut command = net.cli.command(&["testnet", "up", "--detach", "--name", "damage"]);
         let command = command.stdout(Stdio::piped()).stderr(Stdio::piped());

@@ -8,7 +8,6 @@ use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use palisade_fixtures::cli::Cli;
 use palisade_fixtures::cluster::poll;
-use palisade_fixtures::machine::light;
 
 const TUTORIAL: &str = include_str!("../../../docs/tutorials/found-a-network.md");
 
@@ -24,8 +23,7 @@ impl Drop for ProcessGroup {
 
 #[test]
 #[ignore = "long: creates encrypted keys, and waits for the doppelganger check"]
-fn tutorial_commands_start_a_chain() {
-    let _share = light();
+fn long_tutorial_commands_start_a_chain() {
     let cli = Cli::new();
     let blocks = TUTORIAL.split("```sh\n").skip(1);
     let commands: String = blocks.map(|block| block.split("```").next().unwrap()).collect();

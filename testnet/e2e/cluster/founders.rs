@@ -10,7 +10,6 @@ use std::time::Duration;
 use palisade_clock::Stopwatch;
 use palisade_fixtures::cli::{Cli, CommandOutput};
 use palisade_fixtures::cluster::{WAIT_TIMEOUT, poll};
-use palisade_fixtures::machine::light;
 use palisade_net_fixtures::name_server;
 use serde_json::Value;
 
@@ -181,7 +180,7 @@ fn founders_survive_faults_of_their_network() {
 
 #[test]
 #[ignore = "speed: new blocks within 10 s after each fault; needs root and ip"]
-fn founders_recover_soon() {
+fn speed_founders_recover_soon() {
     let [after_timeouts, others @ ..] = disturb_the_network();
     assert!(after_timeouts < REDIAL_INTERVAL + RECOVERY_TIME, "{after_timeouts:?}");
     assert!(others.iter().all(|took| *took < RECOVERY_TIME), "{others:?}");
@@ -189,7 +188,6 @@ fn founders_recover_soon() {
 
 /// Returns the time of the recovery from each fault.
 fn disturb_the_network() -> [Duration; 4] {
-    let _share = light();
     let (hosts, socket) = Hosts::new(&ADDRESSES);
     name_server::start(socket, || BOOTNODE);
     let mut network = Network::create(hosts);

@@ -7,7 +7,6 @@ use std::net::TcpListener;
 use palisade_fixtures::cli::{Cli, arg, number, text};
 use palisade_fixtures::client::Client;
 use palisade_fixtures::cluster::Cluster;
-use palisade_fixtures::machine::light;
 use palisade_protocol::digest::Address;
 use palisade_protocol::keys::{SecretKey, Signature};
 use palisade_protocol::limits::{NONCE_AHEAD_MAX, SIGNED_TX_BYTES_MAX, VALID_UNTIL_BLOCKS_MAX};
@@ -167,7 +166,6 @@ fn cli_reports_the_same_errors(net: &Cluster, client: &Client) {
 /// anything is written or started.
 #[test]
 fn invalid_manifests_are_reported_with_line() {
-    let _share = light();
     let cli = Cli::new();
     let valid = "chain_name = \"palisade-local-1\"\n[genesis]\nblock_time = \"500ms\"\nseat_base = 5\n\
                  [node.alice]\nstake = \"1000 PAL\"\n[node.bob]\n[node.carol]\n[node.mallory]\n\
@@ -239,7 +237,6 @@ fn invalid_configuration_is_reported_with_line() {
 /// If a port is in use, the error names the port and the process that holds it, and no node starts.
 #[test]
 fn occupied_port_is_reported_with_its_process() {
-    let _share = light();
     let cli = Cli::new();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port().to_string();

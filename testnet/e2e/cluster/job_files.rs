@@ -75,7 +75,7 @@ fn jobs_for_models_that_were_never_uploaded_are_refused() {
 
 #[test]
 #[ignore = "long: two calls wait for the inputs"]
-fn jobs_without_inputs_are_charged_and_another_job_passes_them() {
+fn long_jobs_without_inputs_are_charged_and_another_job_passes_them() {
     let net = Cluster::with_network_rules("missing-inputs", "", &[]);
     let (client, digits) = (Client::new(&net, "client-2"), JobFiles::digits(&net));
     let balance = net.balance("alice", "client-2");

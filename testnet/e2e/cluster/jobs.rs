@@ -187,13 +187,13 @@ const ATTACKS: [(&str, &str, &[&str]); 6] = [
 /// No attack succeeds, its client pays for it, and no validator is penalized.
 #[test]
 fn hostile_models_are_contained() {
-    assert_contained(&Cluster::with_jobs_busy("hostile"), &ATTACKS);
+    assert_contained(&Cluster::with_jobs("hostile"), &ATTACKS);
 }
 
 #[test]
 #[ignore = "long: four validators spin until their time is over"]
-fn a_spinning_model_is_stopped_and_charged() {
-    let net = Cluster::with_jobs_busy("spin");
+fn long_a_spinning_model_is_stopped_and_charged() {
+    let net = Cluster::with_jobs("spin");
     assert_contained(&net, &[("spin", "10000000", &["cpu_limit"])]);
 }
 

@@ -13,7 +13,6 @@ use nix::unistd::Pid;
 use palisade_clock::{Stopwatch, poll};
 use palisade_fixtures::cli::number;
 use palisade_fixtures::cluster::{Cluster, WAIT_TIMEOUT};
-use palisade_fixtures::machine::light;
 
 /// Time within which all child processes must exit after their parent was killed.
 const ORPHAN_EXIT_TIME: Duration = Duration::from_secs(2);
@@ -63,7 +62,7 @@ fn killed_supervisor_stops_all_nodes() {
 
 #[test]
 #[ignore = "speed: the nodes exit within 2 s"]
-fn nodes_exit_soon_after_their_supervisor() {
+fn speed_nodes_exit_soon_after_their_supervisor() {
     let took = kill_the_supervisor();
     assert!(took < ORPHAN_EXIT_TIME, "{took:?}");
 }
@@ -101,7 +100,7 @@ fn start_on_random_ports(name: &'static str) -> Cluster {
         socket.local_addr().unwrap().port().to_string()
     };
     let (api, metrics) = (free_port(), free_port());
-    Cluster::start(name, light(), &["--api-port", &api, "--metrics-port", &metrics])
+    Cluster::start(name, &["--api-port", &api, "--metrics-port", &metrics])
 }
 
 fn plan(net: &Cluster) -> serde_json::Value {

@@ -6,14 +6,13 @@ use std::time::Duration;
 use palisade_clock::Stopwatch;
 use palisade_fixtures::cli::number;
 use palisade_fixtures::cluster::{Cluster, NAMES};
-use palisade_fixtures::machine::light;
 
 /// Time within which a healed testnet must commit blocks again.
 const RECOVERY_TIME: Duration = Duration::from_secs(10);
 
 /// Starts a testnet that supports link faults.
 fn start_in_namespaces(name: &'static str, block_time: &str) -> Cluster {
-    let mut net = Cluster::planned(name, light());
+    let mut net = Cluster::planned(name);
     net.start_again(&["--netns", "--block-time", block_time]);
     net.wait("height >= 3 && agree");
     net
@@ -32,7 +31,7 @@ fn a_split_network_halts_and_recovers() {
 
 #[test]
 #[ignore = "speed: new blocks within 10 s; needs root"]
-fn a_healed_network_recovers_soon() {
+fn speed_a_healed_network_recovers_soon() {
     let took = split_and_heal();
     assert!(took < RECOVERY_TIME, "{took:?}");
 }

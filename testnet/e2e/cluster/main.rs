@@ -1,7 +1,7 @@
 //! End-to-end tests with real node processes, driven through the command line and the public API.
 //!
 //! Every test has its own directory and testnet, which is always stopped at the end. Tests run side by
-//! side (`palisade_fixtures::machine`). They wait for conditions instead of sleeping, and check exact error codes and
+//! side. They wait for conditions instead of sleeping, and check exact error codes and
 //! amounts.
 //!
 //! Most modules test one scenario or kind of fault. What they share is in `palisade_fixtures`.

@@ -9,7 +9,7 @@ use crate::extra_node::ExtraNode;
 
 #[test]
 #[ignore = "long: several rounds must time out"]
-fn a_validator_whose_clock_is_ahead_fails_its_check() {
+fn long_a_validator_whose_clock_is_ahead_fails_its_check() {
     let net = Cluster::up("missed-turns");
     net.wait("height >= 2 && all(signing, validators)");
     net.testnet("fault", &["kill", "mallory"]);

@@ -39,7 +39,7 @@ fn is_holder(net: &Cluster, client: &Client, node: &str, root: &Digest) -> bool 
 /// Method: the model is large enough that the uploads overlap.
 #[test]
 fn parallel_submissions_of_one_large_new_model_all_succeed() {
-    let net = Cluster::with_jobs_busy("parallel-uploads");
+    let net = Cluster::with_jobs("parallel-uploads");
     let (model, input) = (net.cli.path("large.onnx"), example("digits/samples/digit-00.npy"));
     std::fs::write(&model, padded_digits(8).file).unwrap();
     let submit = || net.submit(&["--model", arg(&model), "--input", arg(&input)]).id;
@@ -53,7 +53,7 @@ fn parallel_submissions_of_one_large_new_model_all_succeed() {
 /// command line of another account sends the rest.
 #[test]
 fn an_upload_resumes_after_its_client_and_its_node_have_died() {
-    let net = Cluster::with_jobs_busy("resumed-upload");
+    let net = Cluster::with_jobs("resumed-upload");
     let (client, files) = (Client::new(&net, "client-1"), padded_digits(10));
     let (root, model) = (files.model.root(), net.cli.path("digits.onnx"));
     let offer = || client.post(&format!("/v1/blobs/manifests?lease={root}"), &encode(&files.model));
@@ -78,7 +78,7 @@ fn an_upload_resumes_after_its_client_and_its_node_have_died() {
 /// Method: one copy of the model takes alice's uplink more than twice the wait for a file.
 #[test]
 #[ignore = "long: the model takes a minute"]
-fn the_first_job_of_a_large_model_over_a_slow_uplink_blames_nobody() {
+fn long_the_first_job_of_a_large_model_over_a_slow_uplink_blames_nobody() {
     let net = Cluster::with_network_rules("slow-uplink", "", &[]);
     restart_with(&net, "alice", ("net", "uplink"), "1MiB");
     let (model, input) = (net.cli.path("large.onnx"), example("digits/samples/digit-00.npy"));
@@ -95,7 +95,7 @@ fn the_first_job_of_a_large_model_over_a_slow_uplink_blames_nobody() {
 
 #[test]
 #[ignore = "long: two restarts"]
-fn a_validator_reports_a_lost_model_and_fetches_it_again_when_it_has_space() {
+fn long_a_validator_reports_a_lost_model_and_fetches_it_again_when_it_has_space() {
     let net = Cluster::with_jobs("lost-model");
     let (client, files) = (Client::new(&net, "client-0"), padded_digits(2));
     let root = files.model.root();

@@ -20,8 +20,8 @@ const AMOUNT: u64 = 1_000_000;
 
 #[test]
 #[ignore = "long: 120 payments, each by a process of its own"]
-fn parallel_payments_are_made_once_each() {
-    let net = Cluster::with_jobs_busy("payments");
+fn long_parallel_payments_are_made_once_each() {
+    let net = Cluster::with_jobs("payments");
     net.wait("height >= 6 && agree");
     let before = net.balance("bob", "client-1");
     let started = AtomicUsize::new(0);

@@ -11,7 +11,7 @@ const AHEAD: &str = "mallory";
 
 #[test]
 #[ignore = "long: 100 blocks"]
-fn a_timestamp_that_is_ahead_does_not_raise_the_reward_of_its_block() {
+fn long_a_timestamp_that_is_ahead_does_not_raise_the_reward_of_its_block() {
     let net = Cluster::up("clock-ahead");
     net.wait("height >= 2 && all(signing, validators)");
     net.testnet("fault", &["kill", AHEAD]);

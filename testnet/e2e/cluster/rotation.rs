@@ -8,7 +8,6 @@ use palisade_api::jobs::JobState;
 use palisade_fixtures::cli::{CommandOutput, arg, list, number, text};
 use palisade_fixtures::client::{Client, JobFiles};
 use palisade_fixtures::cluster::Cluster;
-use palisade_fixtures::machine::light;
 use palisade_protocol::keys::SecretKey;
 use palisade_testnet::home::{KeySource, NodeKeys};
 
@@ -117,7 +116,7 @@ fn jobs_settle_during_a_rotation() {
 
 #[test]
 #[ignore = "speed: at most two rounds time out"]
-fn rotation_under_load_costs_at_most_two_rounds() {
+fn speed_rotation_under_load_costs_at_most_two_rounds() {
     let failed_rounds = rotate_under_load();
     assert!(failed_rounds <= 2, "{failed_rounds} rounds failed");
 }
@@ -128,7 +127,7 @@ fn rotate_under_load() -> u64 {
     let genesis = "[genesis]\npropose_timeout_ms = 3_000";
     let manifest = MANIFEST.replace("[genesis]", genesis);
     let manifest = manifest.replace(&format!("[node.{OFFLINE}]\n"), "");
-    let net = Cluster::of_manifest("loaded", light(), &manifest);
+    let net = Cluster::of_manifest("loaded", &manifest);
     net.wait("height >= 6 && agree");
     let (client, digits) = (Client::new(&net, "client-0"), JobFiles::digits(&net));
     let mut jobs = vec![client.submit_digits(&digits)];
@@ -146,7 +145,7 @@ fn rotate_under_load() -> u64 {
 
 #[test]
 fn rotation_misses_no_block_and_old_key_stays_slashable() {
-    let net = Cluster::of_manifest("rotation", light(), MANIFEST);
+    let net = Cluster::of_manifest("rotation", MANIFEST);
     net.wait("height >= 6 && agree");
     let before = keys(&net);
     net.testnet("fault", &["kill", OFFLINE]);

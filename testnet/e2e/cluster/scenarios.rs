@@ -3,7 +3,6 @@
 //! not. Invalid manifests are tested in `invalid_input`.
 
 use palisade_fixtures::cli::{Cli, CommandOutput, arg, list, number, text};
-use palisade_fixtures::machine::light;
 use serde_json::Value;
 
 /// The first two expectations hold, and the last three fail.
@@ -47,7 +46,6 @@ fn run(cli: &Cli, flags: &[&str]) -> CommandOutput {
 
 #[test]
 fn scenario_reports_each_expectation() {
-    let _share = light();
     let cli = Cli::new();
     let ran = run(&cli, &["--keep"]);
     let status = cli.run(&["testnet", "status", "--name", "run"]);

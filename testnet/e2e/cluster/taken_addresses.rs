@@ -3,13 +3,12 @@
 
 use palisade_clock::poll;
 use palisade_fixtures::cluster::{Cluster, WAIT_TIMEOUT};
-use palisade_fixtures::machine::light;
 use palisade_testnet::address_slot::AddressSlot;
 use palisade_testnet::files::NetDir;
 
 #[test]
 fn a_testnet_moves_away_from_taken_addresses() {
-    let mut net = Cluster::start("moving", light(), &[]);
+    let mut net = Cluster::start("moving", &[]);
     net.wait("height >= 2");
     let address = net.endpoint("bob").p2p.clone();
     let height = net.height("alice");

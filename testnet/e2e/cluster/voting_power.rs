@@ -6,7 +6,6 @@ use palisade_api::validators::ValidatorState;
 use palisade_fixtures::cli::{arg, text};
 use palisade_fixtures::cluster::Cluster;
 use palisade_fixtures::command::assert_contains;
-use palisade_fixtures::machine::light;
 use palisade_fixtures::metrics::metric;
 use palisade_protocol::units::Amount;
 use palisade_sdk::{StakeCheck, Wallet};
@@ -22,7 +21,7 @@ fn two_validators(name: &'static str) -> Cluster {
         node.alice.stake = "300 PAL"
         node.bob.stake = "200 PAL"
     "#;
-    let net = Cluster::of_manifest(name, light(), manifest);
+    let net = Cluster::of_manifest(name, manifest);
     net.wait("height >= 2 && agree");
     net
 }

@@ -8,7 +8,6 @@ use palisade_api::jobs::SeatState;
 use palisade_fixtures::cli::arg;
 use palisade_fixtures::client::get;
 use palisade_fixtures::cluster::{Cluster, JOB_GENESIS, WAIT_TIMEOUT};
-use palisade_fixtures::machine::light;
 use palisade_fixtures::metrics::metric;
 use palisade_fixtures::paths::example;
 use palisade_testnet::net::connect;
@@ -22,7 +21,7 @@ fn workers_run_paid_jobs_and_a_killed_one_loses_none() {
     let manifest = format!(
         "chain_name = \"palisade-local-1\"\nworkers = 2\n[genesis]\n{JOB_GENESIS}[node.alice]"
     );
-    let net = Cluster::of_manifest("workers", light(), &manifest);
+    let net = Cluster::of_manifest("workers", &manifest);
     let alice = net.endpoint("alice");
     let pool_metric = |name: &str| metric(&alice.metrics, &format!("pool_{name}"), &[]);
     assert_eq!(pool_metric("workers"), 2.0, "`up` waits for the workers");

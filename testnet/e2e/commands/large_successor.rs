@@ -23,7 +23,7 @@ fn start(dir: tempfile::TempDir) -> Node {
 
 #[test]
 #[ignore = "long: a million accounts"]
-fn a_chain_with_a_million_accounts_has_a_successor() {
+fn long_a_chain_with_a_million_accounts_has_a_successor() {
     let dir = tempfile::tempdir().unwrap();
     make_home(dir.path());
     let succeeds = |dir: &std::path::Path, line: &str| {

@@ -248,7 +248,7 @@ fn longest_delay_ms(server: &Node, snapshot: u64) -> u64 {
 
 #[test]
 #[ignore = "long: generates 5,000 blocks and 10,000 accounts"]
-fn a_node_joins_a_long_chain_by_a_snapshot() {
+fn long_a_node_joins_a_long_chain_by_a_snapshot() {
     let blocks = env_number("PALISADE_TEST_BLOCKS", JOINED_BLOCKS);
     let accounts = env_number("PALISADE_TEST_ACCOUNTS", JOINED_ACCOUNTS);
     let server = Node::start_in(home_with_chain_and_accounts(blocks, accounts), &[]);

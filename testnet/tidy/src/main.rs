@@ -9,7 +9,6 @@ mod actors;
 mod dashboards;
 mod edges;
 mod hooks;
-mod ignored;
 mod installs;
 mod links;
 mod lints;
@@ -24,7 +23,7 @@ type Check = fn(&Tree) -> Vec<Violation>;
 
 /// The rules by name. `edges` and `orphans` are checked separately, because they ask Cargo, and
 /// `dashboards` has its own test.
-const RULES: [(&str, Check); 11] = [
+const RULES: [(&str, Check); 10] = [
     ("actix stays in actors and node", actors::actix_only_in_actors_and_node),
     ("actix's send family stays in the mailbox", actors::sends_only_in_mailbox),
     ("workflows are pure", actors::workflows_are_pure),
@@ -35,7 +34,6 @@ const RULES: [(&str, Check); 11] = [
     ("every seccomp entry has its reason", promises::syscalls_have_comments),
     ("documented installs are pinned", installs::pip_installs_are_pinned),
     ("only tests use hooks", hooks::only_tests_use_hooks),
-    ("every ignored test has a stage", ignored::ignored_tests_have_a_stage),
 ];
 
 #[test]
@@ -55,7 +53,7 @@ fn the_tree_is_tidy() {
 /// rule.
 #[test]
 fn each_fixture_violates_exactly_one_rule() {
-    let fixtures: [(&str, &str, &str); 14] = [
+    let fixtures: [(&str, &str, &str); 12] = [
         ("actix stays in actors and node", "net/src/x.rs", "use actix::prelude::*;\n"),
         (
             "actix's send family stays in the mailbox",
@@ -92,8 +90,6 @@ fn each_fixture_violates_exactly_one_rule() {
         ("documented installs are pinned", "examples/x.py", "pip install onnx\n"),
         ("documented installs are pinned", "x.md", "`pip install -c .ci/requirements.txt none`\n"),
         ("only tests use hooks", "node/src/x.rs", "fn f() { SimulatedKeyScope::enter(); }\n"),
-        ("every ignored test has a stage", "net/src/x.rs", "#[ignore = \"flaky\"]\nfn f() {}\n"),
-        ("every ignored test has a stage", "net/src/x.rs", "#[ignore = \"needs root\"]\n#[test]\n"),
     ];
     for (expected, path, text) in fixtures {
         let tree = Tree::of_files([(path, text)]);

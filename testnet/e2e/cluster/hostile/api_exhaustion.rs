@@ -20,7 +20,7 @@ use palisade_protocol::tx::{Transfer, Tx, TxBody};
 use palisade_protocol::units::{Amount, Fuel};
 use palisade_sdk::npy;
 
-use super::honest::{HonestNet, busy_net};
+use super::honest::HonestNet;
 use super::honest_jobs::settle_during;
 use super::witness::{ResponseTimes, get, head, response_time};
 
@@ -223,7 +223,7 @@ fn a_signed_request_is_accepted_by_one_node(net: &HonestNet, client: &Client) {
 
 #[test]
 fn all_attacks_at_once_cost_bounded_memory() {
-    let net = busy_net();
+    let net = HonestNet::start();
     a_signed_request_is_accepted_by_one_node(&net, &Client::new(&net.cluster, "client-2"));
     let all_at_once = attacks(&net).pop().unwrap();
     settle_during(&net.cluster, || memory_is_bounded(&net, &[all_at_once]));
@@ -233,8 +233,8 @@ fn all_attacks_at_once_cost_bounded_memory() {
 /// Nonces expire, so only a machine that is fast enough can crowd their table.
 #[test]
 #[ignore = "speed: a p95 of 300 ms, ten more blocks for a job, 11,000 requests in a minute"]
-fn clients_cannot_exhaust_memory_or_nonces() {
-    let net = busy_net();
+fn speed_clients_cannot_exhaust_memory_or_nonces() {
+    let net = HonestNet::start();
     let client = Client::new(&net.cluster, "client-2");
     let keys = funded_keys(&net, &client);
     // The signatures of the first attack are valid for a minute.

@@ -13,7 +13,7 @@ use palisade_protocol::codec::encode;
 use palisade_protocol::digest::{Digest, sha256};
 use palisade_protocol::manifest::{CHUNK_BYTES, FileDigest, ModelKind};
 
-use super::honest::{HonestNet, busy_net, honest_net};
+use super::honest::HonestNet;
 use super::witness::{ResponseTimes, get, head, run_attack};
 
 /// Whether the node has closed a connection. Discards the data that it sent before.
@@ -51,7 +51,7 @@ fn open_connections(api: &str, source: &str, count: usize, text: &str) -> Vec<Tc
 
 #[test]
 fn silent_and_slow_clients_are_disconnected() {
-    stay_silent_or_slow(&honest_net());
+    stay_silent_or_slow(&HonestNet::start());
 }
 
 fn stay_silent_or_slow(net: &HonestNet) -> ResponseTimes {
@@ -70,7 +70,7 @@ fn stay_silent_or_slow(net: &HonestNet) -> ResponseTimes {
 
 #[test]
 fn event_streams_are_limited_per_address() {
-    open_many_event_streams(&honest_net());
+    open_many_event_streams(&HonestNet::start());
 }
 
 fn open_many_event_streams(net: &HonestNet) -> ResponseTimes {
@@ -109,7 +109,7 @@ pub(crate) fn upload_public_file(net: &HonestNet, account: &str, file: &[u8]) ->
 
 #[test]
 fn clients_that_never_read_cost_bounded_memory() {
-    never_read(&busy_net());
+    never_read(&HonestNet::start());
 }
 
 fn never_read(net: &HonestNet) -> ResponseTimes {
@@ -140,7 +140,7 @@ fn never_read(net: &HonestNet) -> ResponseTimes {
 /// sends its body is still served.
 #[test]
 fn unfinished_requests_do_not_block_other_clients() {
-    leave_requests_unfinished(&busy_net());
+    leave_requests_unfinished(&HonestNet::start());
 }
 
 fn leave_requests_unfinished(net: &HonestNet) -> ResponseTimes {
@@ -163,8 +163,8 @@ fn leave_requests_unfinished(net: &HonestNet) -> ResponseTimes {
 
 #[test]
 #[ignore = "speed: a p95 of 300 ms for another client"]
-fn attacks_on_connections_do_not_slow_down_other_clients() {
-    let net = busy_net();
+fn speed_attacks_on_connections_do_not_slow_down_other_clients() {
+    let net = HonestNet::start();
     open_many_event_streams(&net).assert_within_limit();
     stay_silent_or_slow(&net).assert_within_limit();
     leave_requests_unfinished(&net).assert_within_limit();

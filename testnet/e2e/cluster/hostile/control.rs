@@ -5,7 +5,7 @@ use libp2p::StreamProtocol;
 use palisade_net_fixtures::raw::{Raw, Reply, frame, hello};
 use palisade_net_fixtures::support::{block_on, chain};
 
-use super::honest::{HonestNet, honest_net};
+use super::honest::HonestNet;
 
 // Field numbers of gossipsub's protobuf message `RPC`.
 const SUBSCRIPTIONS: u8 = 1;
@@ -74,7 +74,7 @@ fn send_gossip(net: &HonestNet, from: &str, streams: Vec<Vec<u8>>) {
 /// with a topic name of 17 KiB.
 #[test]
 fn malformed_and_oversized_rpcs_do_no_harm() {
-    let net = honest_net();
+    let net = HonestNet::start();
     let ids: Vec<u8> = (0..100_000u32).flat_map(|id| field(IHAVE_IDS, &id.to_be_bytes())).collect();
     let ihave = [field(IHAVE_TOPIC, &consensus_topic()), ids].concat();
     let huge_ihave = control_rpc(IHAVE, &ihave);
@@ -87,7 +87,7 @@ fn malformed_and_oversized_rpcs_do_no_harm() {
 /// Announces messages that it never delivers, and requests messages that do not exist.
 #[test]
 fn ihave_and_iwant_floods_do_no_harm() {
-    let net = honest_net();
+    let net = HonestNet::start();
     let ids = |from: u32| -> Vec<u8> {
         let ids = from..from + 1_000;
         ids.flat_map(|id| field(IHAVE_IDS, &[&id.to_be_bytes()[..], &[7; 16]].concat())).collect()
@@ -109,7 +109,7 @@ fn ihave_and_iwant_floods_do_no_harm() {
 /// Joins the mesh of a topic ten thousand times, and subscribes to a thousand unknown topics.
 #[test]
 fn graft_and_subscription_floods_do_no_harm() {
-    let net = honest_net();
+    let net = HonestNet::start();
     let graft = control_rpc(GRAFT, &field(GRAFT_TOPIC, &consensus_topic()));
     let grafts = graft.repeat(10_000);
     let topics: Vec<u8> = (0..1_000u32)

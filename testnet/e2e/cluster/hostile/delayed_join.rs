@@ -14,7 +14,6 @@ use palisade_clock::{Stopwatch, wall};
 use palisade_fixtures::client::get;
 use palisade_fixtures::cluster::{Cluster, JOB_GENESIS, NAMES, WAIT_TIMEOUT, poll};
 use palisade_fixtures::generated_chain;
-use palisade_fixtures::machine::busy;
 use palisade_metrics::Registry;
 use palisade_net::{
     BlobAccess, BlobRequest, Blobs, Chunk, Clock, Config, Multiaddr, NodeInterface,
@@ -54,7 +53,7 @@ const JOIN_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// Starts four validators on a generated chain.
 fn long_net() -> Cluster {
-    let mut cluster = Cluster::planned(NET_NAME, busy());
+    let mut cluster = Cluster::planned(NET_NAME);
     let sections = NAMES.map(|name| format!("[node.{name}]\n")).concat();
     let manifest = format!("chain_name = \"palisade-local-1\"\n[genesis]\n{JOB_GENESIS}{sections}");
     let (dir, manifest) = (NetDir::at(cluster.file("")), Manifest::parse(&manifest).unwrap());
@@ -215,7 +214,7 @@ fn assert_answers_name_their_heights(api: &str) {
 /// configured with that seed and with three hostile peers, which therefore answer first.
 #[test]
 #[ignore = "speed: the join takes at most 30 s, and a job at most ten more blocks"]
-fn hostile_peers_and_a_flooded_seed_do_not_delay_a_join() {
+fn speed_hostile_peers_and_a_flooded_seed_do_not_delay_a_join() {
     let net = long_net();
     let offer = true_offer(&net);
     // Four chunks are requested at a time, so the first peer sends one per second.

@@ -14,14 +14,14 @@ use palisade_protocol::manifest::{CHUNK_BYTES, FileDigest, ManifestRef, ModelKin
 use palisade_protocol::units::Fuel;
 
 use super::clients::upload_public_file;
-use super::honest::{HonestNet, busy_net, honest_net};
+use super::honest::HonestNet;
 use super::honest_jobs::{JobDelay, settle_during};
 use super::witness::{ResponseTimes, get, head, run_attack};
 
 /// Unsigned uploads are rejected before their body is sent, so they use no memory.
 #[test]
 fn unsigned_uploads_are_rejected_before_their_body() {
-    upload_without_signature(&honest_net());
+    upload_without_signature(&HonestNet::start());
 }
 
 fn upload_without_signature(net: &HonestNet) -> ResponseTimes {
@@ -39,7 +39,7 @@ fn upload_without_signature(net: &HonestNet) -> ResponseTimes {
 
 #[test]
 fn upload_quotas_are_per_account() {
-    exceed_upload_quota(&busy_net());
+    exceed_upload_quota(&HonestNet::start());
 }
 
 fn exceed_upload_quota(net: &HonestNet) -> ResponseTimes {
@@ -71,7 +71,7 @@ fn exceed_upload_quota(net: &HonestNet) -> ResponseTimes {
 /// A job with an invalid signature is rejected before its files are looked up.
 #[test]
 fn a_forged_job_causes_no_file_lookup() {
-    submit_forged_job(&honest_net());
+    submit_forged_job(&HonestNet::start());
 }
 
 fn submit_forged_job(net: &HonestNet) -> ResponseTimes {
@@ -97,7 +97,7 @@ fn submit_forged_job(net: &HonestNet) -> ResponseTimes {
 /// that copies it to the output.
 #[test]
 fn a_client_cannot_use_the_input_of_another_client() {
-    let net = honest_net();
+    let net = HonestNet::start();
     let digits = JobFiles::digits(&net.cluster);
     let (owner, thief) =
         (Client::new(&net.cluster, "client-0"), Client::new(&net.cluster, "client-1"));
@@ -115,7 +115,7 @@ fn a_client_cannot_use_the_input_of_another_client() {
 /// serve the real chunks would be penalized.
 #[test]
 fn a_manifest_with_false_chunk_hashes_penalizes_no_peer() {
-    let net = honest_net();
+    let net = HonestNet::start();
     let digits = JobFiles::digits(&net.cluster);
     let client = Client::new(&net.cluster, "client-1");
     let mut forged = digits.model.clone();
@@ -135,12 +135,12 @@ fn manifests_publish_no_input_and_harm_only_their_senders() {
 
 #[test]
 #[ignore = "speed: a job takes at most ten more blocks"]
-fn false_manifests_delay_no_job() {
+fn speed_false_manifests_delay_no_job() {
     send_false_manifests().assert_within_limit();
 }
 
 fn send_false_manifests() -> JobDelay {
-    let net = busy_net();
+    let net = HonestNet::start();
     let cluster = &net.cluster;
     let digits = JobFiles::digits(cluster);
     let (owner, thief) = (Client::new(cluster, "client-2"), Client::new(cluster, "client-1"));
@@ -195,8 +195,8 @@ fn send_false_manifests() -> JobDelay {
 
 #[test]
 #[ignore = "speed: a p95 of 300 ms for another client"]
-fn attacks_on_uploads_do_not_slow_down_other_clients() {
-    let net = busy_net();
+fn speed_attacks_on_uploads_do_not_slow_down_other_clients() {
+    let net = HonestNet::start();
     upload_without_signature(&net).assert_within_limit();
     submit_forged_job(&net).assert_within_limit();
     exceed_upload_quota(&net).assert_within_limit();

@@ -13,7 +13,7 @@ use palisade_protocol::signed::Signed;
 use palisade_protocol::units::{Height, Round};
 use palisade_protocol::vote::{Vote, VoteKind};
 
-use super::honest::{HonestNet, busy_net, honest_net};
+use super::honest::HonestNet;
 
 /// Encodes a prevote that names `signer` and is signed with `key`. The signature is invalid unless
 /// `key` belongs to `signer`. Different values of `block` give different block ids.
@@ -45,7 +45,7 @@ fn forwarded_invalid(net: &HonestNet) -> f64 {
 /// Votes with invalid signatures. Their sender is banned, and none of them is forwarded.
 #[test]
 fn invalid_vote_signatures_get_the_sender_banned() {
-    let net = honest_net();
+    let net = HonestNet::start();
     let attacker = net.connect_peer(70, "127.184.1.1");
     let labels = [("reason", "bad_signature")];
     let bans = net.metric("alice", "p2p_bans_total", &labels);
@@ -63,7 +63,7 @@ fn invalid_vote_signatures_get_the_sender_banned() {
 /// valid ones, each time together with a new valid transaction. No forgery is forwarded.
 #[test]
 fn forged_copies_of_transactions_are_not_forwarded() {
-    let net = honest_net();
+    let net = HonestNet::start();
     let forwarded_before = forwarded_invalid(&net);
     let expiry = Height(net.height() + 500);
     let good = |seed| transfer_until(expiry, seed, 0);
@@ -84,7 +84,7 @@ fn forged_copies_of_transactions_are_not_forwarded() {
 /// Sends old votes of honest validators again and again, which does not lead to a ban.
 #[test]
 fn replayed_votes_cause_no_ban() {
-    let net = honest_net();
+    let net = HonestNet::start();
     let mut attacker = net.connect_peer(71, "127.184.2.1");
     let received = (0..20).map(|_| {
         attacker.next("a vote", |event| match event {
@@ -112,7 +112,7 @@ fn replayed_votes_cause_no_ban() {
 /// A peer relays a thousand conflicting votes of one validator. Only this validator is slashed.
 #[test]
 fn conflicting_votes_slash_only_their_signer() {
-    let net = honest_net();
+    let net = HonestNet::start();
     let attacker = net.connect_peer(72, "127.184.3.1");
     let (key, height) = (HonestNet::faulty_key(), net.height());
     for block in 0..1_000 {
@@ -127,7 +127,7 @@ fn conflicting_votes_slash_only_their_signer() {
 /// applies, and the chain continues.
 #[test]
 fn flood_keeps_finality() {
-    let net = busy_net();
+    let net = HonestNet::start();
     let attacker = net.connect_peer(76, "127.184.6.1");
     let labels = [("topic", "tx")];
     let limited_before = net.metric("alice", "p2p_rate_limited_total", &[]);

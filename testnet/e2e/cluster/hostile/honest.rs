@@ -7,7 +7,6 @@ use palisade_api::evidence::Slash;
 use palisade_api::validators::ValidatorState;
 use palisade_fixtures::cli::{list, number, text};
 use palisade_fixtures::cluster::{Cluster, JOB_GENESIS, NAMES, STAKE, WAIT_TIMEOUT, poll};
-use palisade_fixtures::machine::{Share, busy, light};
 use palisade_fixtures::memory::memory_kib;
 use palisade_fixtures::metrics::metric;
 use palisade_net::Multiaddr;
@@ -52,19 +51,10 @@ pub(crate) fn connect_stranger(cluster: &Cluster, seed: u8, from: &str) -> Node 
     node
 }
 
-/// Starts a testnet for an attack that needs little CPU time.
-pub(crate) fn honest_net() -> HonestNet {
-    HonestNet::start(light())
-}
-
-/// Starts a testnet for an attack that needs much CPU time.
-pub(crate) fn busy_net() -> HonestNet {
-    HonestNet::start(busy())
-}
-
 impl HonestNet {
-    fn start(share: Share) -> Self {
-        let mut cluster = Cluster::planned(NET_NAME, share);
+    /// Starts a testnet to attack.
+    pub(crate) fn start() -> Self {
+        let mut cluster = Cluster::planned(NET_NAME);
         let sections = NAMES.map(|name| format!("[node.{name}]\n")).concat();
         let faulty = format!("[node.{FAULTY}]\nstake = \"{FAULTY_STAKE}\"\n");
         let manifest = format!(

@@ -42,7 +42,7 @@
 //! | 26 | banned, then the node restarts | `net: ban_survives_restart::banned_peer_is_refused_after_a_restart` |
 //! | 27 | invented identities | `net: peer_score::tests::a_full_table_keeps_the_worst_scores`, `rate_limits::token_bucket::tests::pruning_forgets_idle_keys` |
 //! | 28 | a flood during honest voting | `net: flood::other_messages_arrive_during_a_flood` |
-//! | 29 | validators that are only registered; many peers that request public data, or never respond | `stakeless_peers::registered_validators_get_no_privileges`, `stakeless_peers::peers_without_stake_get_no_privileges_and_delay_no_job` |
+//! | 29 | validators that are only registered; many peers that request public data, or never respond | `stakeless_peers::registered_validators_get_no_privileges`, `stakeless_peers::speed_peers_without_stake_get_no_privileges_and_delay_no_job` |
 
 mod api_exhaustion;
 mod clients;

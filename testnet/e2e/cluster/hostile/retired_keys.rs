@@ -85,7 +85,7 @@ fn retired_keys_cannot_forge_a_proof() {
 
 #[test]
 #[ignore = "speed: a job takes at most ten more blocks"]
-fn rotations_delay_no_job() {
+fn speed_rotations_delay_no_job() {
     let net = Cluster::with_jobs("rotations");
     let (_, delay) = settle_during(&net, || rotate_all(&net));
     delay.assert_within_limit();

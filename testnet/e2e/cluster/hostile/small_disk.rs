@@ -75,7 +75,7 @@ fn uploads_leave_the_reserve_of_a_small_disk_free() {
 
 #[test]
 #[ignore = "speed: a job takes at most ten more blocks; needs root"]
-fn uploads_to_a_small_disk_delay_no_job() {
+fn speed_uploads_to_a_small_disk_delay_no_job() {
     fill_a_small_disk().assert_within_limit();
 }
 
@@ -83,7 +83,7 @@ fn fill_a_small_disk() -> JobDelay {
     unshare(CloneFlags::CLONE_NEWNS).expect("root may create a mount namespace");
     let private = MsFlags::MS_REC | MsFlags::MS_PRIVATE;
     mount(None::<&str>, "/", None::<&str>, private, None::<&str>).unwrap();
-    let net = Cluster::with_jobs_busy("small-disk");
+    let net = Cluster::with_jobs("small-disk");
     net.testnet("fault", &["kill", "alice"]);
     let disk = SmallDisk::mount(net.file("nodes/alice/data"));
     let file = net.file("nodes/alice/node.toml");

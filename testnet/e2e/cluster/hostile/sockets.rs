@@ -9,7 +9,7 @@ use palisade_net_fixtures::support::{block_on, poll};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 
-use super::honest::{HonestNet, honest_net, socket_addr};
+use super::honest::{HonestNet, socket_addr};
 
 const REFUSED_METRIC: &str = "p2p_connections_refused_total";
 
@@ -29,7 +29,7 @@ async fn connect(from: Ipv4Addr, to: SocketAddr) -> Option<TcpStream> {
 /// connect, and every socket is closed.
 #[test]
 fn silent_and_slow_sockets_are_closed() {
-    let net = honest_net();
+    let net = HonestNet::start();
     let target = socket_addr(&net.tcp_address());
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let sockets: Vec<_> = (0..200u8)
@@ -69,7 +69,7 @@ fn silent_and_slow_sockets_are_closed() {
 /// Of sixteen identities at four addresses of one subnet, at most eight get a connection.
 #[test]
 fn connections_from_one_subnet_are_limited() {
-    let net = honest_net();
+    let net = HonestNet::start();
     let before = refused_by_address_limit(&net);
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let mut connections = Vec::new();
@@ -95,7 +95,7 @@ fn connections_from_one_subnet_are_limited() {
 /// Connects fifty times and disconnects immediately.
 #[test]
 fn rapid_reconnects_are_refused() {
-    let net = honest_net();
+    let net = HonestNet::start();
     let target = socket_addr(&net.tcp_address());
     let before = refused_by_address_limit(&net);
     block_on(async {
@@ -112,7 +112,7 @@ fn rapid_reconnects_are_refused() {
 /// restarted validator can still reconnect.
 #[test]
 fn a_validator_reconnects_despite_throwaway_identities() {
-    let net = honest_net();
+    let net = HonestNet::start();
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let mut connections = Vec::new();
     for number in 0..62 {

@@ -11,7 +11,6 @@ use palisade_api::validators::ValidatorStateDetail;
 use palisade_fixtures::cli::{arg, list, text};
 use palisade_fixtures::client::Client;
 use palisade_fixtures::cluster::{Cluster, NAMES};
-use palisade_fixtures::machine::busy;
 use palisade_fixtures::metrics::metric;
 use palisade_fixtures::paths::example;
 use palisade_net::{PeerProof, RequestProtocol, Role, Topic};
@@ -44,7 +43,7 @@ fn registered_validators_get_no_privileges() {
 
 #[test]
 #[ignore = "speed: a job takes at most ten more blocks"]
-fn peers_without_stake_get_no_privileges_and_delay_no_job() {
+fn speed_peers_without_stake_get_no_privileges_and_delay_no_job() {
     let net = start_net();
     let (_, delay) = settle_during(&net, || registered_validators_are_strangers(&net));
     delay.assert_within_limit();
@@ -61,7 +60,7 @@ fn start_net() -> Cluster {
         funds.collect::<String>(),
         NAMES.map(|name| format!("[node.{name}]\n")).concat(),
     );
-    let net = Cluster::of_manifest("stakeless", busy(), &manifest);
+    let net = Cluster::of_manifest("stakeless", &manifest);
     net.wait("height >= 2 && agree && all(signing, validators)");
     net
 }

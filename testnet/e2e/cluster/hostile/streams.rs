@@ -6,7 +6,7 @@ use palisade_net::{RequestProtocol, Topic};
 use palisade_net_fixtures::raw::{Raw, Reply, frame, hello};
 use palisade_net_fixtures::support::{block_on, chain, vote};
 
-use super::honest::honest_net;
+use super::honest::HonestNet;
 
 fn source_address(ip: &str) -> Option<Multiaddr> {
     Some(format!("/ip4/{ip}/udp/0/quic-v1").parse().unwrap())
@@ -21,7 +21,7 @@ fn protocol(kind: RequestProtocol) -> StreamProtocol {
 /// attacker, which has only so many streams.
 #[test]
 fn a_request_flood_gets_the_peer_disconnected() {
-    let net = honest_net();
+    let net = HonestNet::start();
     block_on(async {
         let address = net.quic_address();
         let connected =
@@ -45,7 +45,7 @@ fn a_request_flood_gets_the_peer_disconnected() {
 /// On six request protocols, sends a length prefix of 32 bytes followed by only three bytes.
 #[test]
 fn truncated_requests_fail() {
-    let net = honest_net();
+    let net = HonestNet::start();
     let kinds = [
         RequestProtocol::Voteset,
         RequestProtocol::Block,
@@ -72,7 +72,7 @@ fn truncated_requests_fail() {
 /// Completes the handshake and then stops polling its swarm, so it reads no more messages.
 #[test]
 fn a_peer_that_never_reads_does_no_harm() {
-    let net = honest_net();
+    let net = HonestNet::start();
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let meshsub = StreamProtocol::new("/meshsub/1.1.0");
     let mut raw = runtime
@@ -88,7 +88,7 @@ fn a_peer_that_never_reads_does_no_harm() {
 /// Claims a height far ahead of all others, without having its blocks.
 #[test]
 fn a_false_height_claim_does_no_harm() {
-    let net = honest_net();
+    let net = HonestNet::start();
     let mut claim = hello();
     // In the handshake message, the height follows the version, chain id, instance id and role.
     claim[2 + 32 + 8 + 1..][..8].copy_from_slice(&(1u64 << 63).to_be_bytes());

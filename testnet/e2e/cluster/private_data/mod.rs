@@ -142,7 +142,7 @@ impl MarkedJob {
 
 #[test]
 #[ignore = "long: searches the disks and all routes of nine nodes"]
-fn marked_data_is_only_where_it_is_allowed_and_nowhere_after_its_retention() {
+fn long_marked_data_is_only_where_it_is_allowed_and_nowhere_after_its_retention() {
     let (mut net, clock) = (network::start(), Stopwatch::start());
     let step = |name: &str| println!("{:5.1} s  {name}", clock.seconds());
     step(&format!("the testnet took {:.1?} to start", net.started_in));

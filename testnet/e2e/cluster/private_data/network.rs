@@ -3,7 +3,6 @@
 use palisade_fixtures::cli::list;
 use palisade_fixtures::client::get;
 use palisade_fixtures::cluster::Cluster;
-use palisade_fixtures::machine::busy;
 use palisade_fixtures::signing::key;
 use palisade_home::Home;
 use palisade_keystore::KeyRole;
@@ -31,7 +30,7 @@ pub(super) fn nodes() -> impl Iterator<Item = &'static str> {
 }
 
 pub(super) fn start() -> Cluster {
-    let mut net = Cluster::planned(NET_NAME, busy());
+    let mut net = Cluster::planned(NET_NAME);
     let sections = VALIDATORS.map(|name| format!("[node.{name}]\n")).concat();
     let manifest = format!("chain_name = \"palisade-local-1\"\n[genesis]\n{GENESIS}{sections}");
     let (dir, manifest) = (NetDir::at(net.file("")), Manifest::parse(&manifest).unwrap());
