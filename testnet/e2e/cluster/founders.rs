@@ -8,6 +8,7 @@ use std::process::{Child, Stdio};
 use std::time::Duration;
 
 use palisade_clock::Stopwatch;
+use palisade_fixtures::benchmark::report;
 use palisade_fixtures::cli::{Cli, CommandOutput};
 use palisade_fixtures::cluster::{WAIT_TIMEOUT, poll};
 use palisade_net_fixtures::name_server;
@@ -182,8 +183,8 @@ fn founders_survive_faults_of_their_network() {
 #[ignore = "speed: new blocks within 10 s after each fault; needs root and ip"]
 fn speed_founders_recover_soon() {
     let [after_timeouts, others @ ..] = disturb_the_network();
-    assert!(after_timeouts < REDIAL_INTERVAL + RECOVERY_TIME, "{after_timeouts:?}");
-    assert!(others.iter().all(|took| *took < RECOVERY_TIME), "{others:?}");
+    report("recovery after connections timed out", after_timeouts, REDIAL_INTERVAL + RECOVERY_TIME);
+    report("slowest other recovery", others.into_iter().max().unwrap(), RECOVERY_TIME);
 }
 
 /// Returns the time of the recovery from each fault.

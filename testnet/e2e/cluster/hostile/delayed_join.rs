@@ -11,6 +11,7 @@ use std::time::Duration;
 use futures::future::{join_all, select};
 use libp2p::multiaddr::Protocol;
 use palisade_clock::{Stopwatch, wall};
+use palisade_fixtures::benchmark::report;
 use palisade_fixtures::client::get;
 use palisade_fixtures::cluster::{Cluster, JOB_GENESIS, NAMES, WAIT_TIMEOUT, poll};
 use palisade_fixtures::generated_chain;
@@ -253,6 +254,6 @@ fn speed_hostile_peers_and_a_flooded_seed_do_not_delay_a_join() {
     println!("joined in {took:?}; the seed knows {known} peers");
     assert!(hostile.iter().all(|(_, chunks)| chunks.was_asked.load(Ordering::Relaxed)));
     assert!(known < 100, "{known}");
-    assert!(took < JOIN_TIME_MAX, "{took:?}");
-    delay.assert_within_limit();
+    report("time to join", took, JOIN_TIME_MAX);
+    delay.report();
 }

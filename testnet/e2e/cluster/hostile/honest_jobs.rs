@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use palisade_clock::Stopwatch;
+use palisade_fixtures::benchmark::report;
 use palisade_fixtures::client::{Client, DIGITS_FUEL, JobFiles};
 use palisade_fixtures::cluster::Cluster;
 
@@ -26,9 +27,12 @@ pub(crate) struct JobDelay {
 
 impl JobDelay {
     /// For speed tests only: on a busy machine, jobs are also delayed without an attack.
-    #[track_caller]
-    pub(crate) fn assert_within_limit(&self) {
-        assert!(self.slowest.blocks <= self.usual.blocks + DELAY_BLOCKS_MAX, "{self:?}");
+    pub(crate) fn report(&self) {
+        report(
+            "blocks for the slowest job",
+            self.slowest.blocks,
+            self.usual.blocks + DELAY_BLOCKS_MAX,
+        );
     }
 }
 

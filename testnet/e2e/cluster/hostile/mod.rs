@@ -4,8 +4,8 @@
 //! the attackers know. It runs one attack and then makes the same checks
 //! ([`honest::HonestNet::check_unharmed`]): the chain continues, no honest validator is banned,
 //! disconnected, jailed or slashed, and their memory has not grown much. During attacks on an API,
-//! another client must get its responses ([`witness`]). Limits on response times and on the delay of
-//! jobs ([`honest_jobs`]) are asserted only by the tests that are ignored with the reason `speed`.
+//! another client must get its responses ([`witness`]). Response times and the delay of
+//! jobs ([`honest_jobs`]) are reported by the tests whose names start with `speed_`.
 //!
 //! Attackers use loopback addresses outside `127.77` to `127.99`, which belong to testnets.
 //!
