@@ -9,13 +9,10 @@ target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 built=$target/$TRIPLE
 
 # Where `setup` installs. Outside the clone, so that the next clone finds it.
-tools=${CI_TOOLS:-${XDG_CACHE_HOME:-$HOME/.cache}/palisade-ci}
+tools=$CI_TOOLS
 export PATH=$tools/bin:$PATH:/usr/sbin
 python=$tools/python/bin/python
-compiled=$tools/compiled
 export PYTHONPYCACHEPREFIX=$tools/python/bytecode PYTHONPATH=$root/clients/python/src
-# A fresh clone is built once, and incremental compilation only makes that slower.
-if [ "${CI:-}" = true ]; then export CARGO_INCREMENTAL=0; fi
 
 work=$(mktemp -d)
 testnet_is_up=
@@ -79,16 +76,16 @@ once() {
     fi
 }
 
-# Sets `$palisade` and `$gateway` to the binaries that the README builds.
-build_release() {
-    if [ -z "${PALISADE:-}" ]; then once release cargo build --release --quiet; fi
-    use_binaries "$built/release"
+# Sets `$palisade` to the binary that the README builds.
+build_binary() {
+    if [ -z "${PALISADE:-}" ]; then once binary cargo build --quiet; fi
+    palisade=$(realpath "${PALISADE:-$built/debug/palisade}")
 }
 
-# Sets `$palisade` and `$gateway` to the binaries that are shipped.
+# Sets `$palisade` to the binary that is shipped.
 build_shipped() {
     if [ -z "${PALISADE:-}" ]; then CARGO_TERM_QUIET=true once shipped deploy/release/release.sh build; fi
-    use_binaries "$target/dist-build/$TRIPLE/release"
+    palisade=$(realpath "${PALISADE:-$target/dist-build/$TRIPLE/release/palisade}")
 }
 
 # Sets `$signer` to the signer that is shipped.
@@ -102,34 +99,36 @@ use_arm_compiler() {
     export RUSTC=$tools/arm/rustc
 }
 
-use_binaries() {
-    palisade=$(realpath "${PALISADE:-$1/palisade}")
-    gateway=$(realpath -m "${PALISADE_GATEWAY:-${palisade%/*}/palisade-gateway}")
-}
-
-# Sets `$next` to the imaginary next release, to which the drills upgrade. Of the crates that differ, only the
-# ledger is optimised. Cargo writes it in place of the release, which the last build links there again.
+# Sets `$next` to the imaginary next release, to which the drills upgrade. Cargo writes it in place of the
+# README's binary, which the last build links there again.
 build_next() {
     if [ -z "${PALISADE_NEXT:-}" ]; then once next build_rehearsal; fi
-    next=$(realpath "${PALISADE_NEXT:-$built/release/palisade-next}")
+    next=$(realpath "${PALISADE_NEXT:-$built/debug/palisade-next}")
 }
 build_rehearsal() {
-    cargo build --release --quiet --bin palisade --features palisade-cli/rehearsal \
-        --config=profile.release.package.palisade-{actors,node,sdk,testnet,cli}.opt-level=0
-    cp "$built/release/palisade" "$built/release/palisade-next"
-    cargo build --release --quiet
+    cargo build --quiet --features palisade-cli/rehearsal
+    cp "$built/debug/palisade" "$built/debug/palisade-next"
+    cargo build --quiet
 }
 
-# These two name the default members too. That keeps the features of all other dependencies, which
-# are then not compiled again.
-#
-# `$built/release/simulator` has features that the node must not have. It never runs `net`.
+# Builds `$built/release/simulator`. It never runs `net`.
 build_simulator() {
-    once simulator cargo build --release --quiet --package=palisade-{cli,gateway,simulator} --bin simulator \
+    once simulator cargo build --release --quiet --package palisade-simulator \
         --config profile.release.package.palisade-net.opt-level=0
 }
-# `$built/release/examples/run` is the engine for the Python suites.
-build_engine() { once engine cargo build --release --quiet --package=palisade-{cli,gateway,onnx} --example run; }
+
+# Sets `$engine` to the program with which the Python suites run the engine.
+build_engine() {
+    build_tests
+    engine=$built/debug/examples/run
+}
+
+# Sets `$debug_engine` to that program with debug assertions and little optimisation.
+build_debug_engine() {
+    cargo build --quiet --package palisade-onnx --example run --target-dir "$target/debug-engine" \
+        --config=profile.dev.package.palisade-onnx.{opt-level=1,debug-assertions=true}
+    debug_engine=$target/debug-engine/$TRIPLE/debug/examples/run
+}
 
 # Builds what `cargo test --workspace` runs, and with it all binaries and examples in `$built/debug`.
 # Stages take their programs from this build: fewer packages would mean other features, and so
@@ -139,18 +138,10 @@ list_tests() {
     cargo test --workspace --no-run --quiet --message-format=json-render-diagnostics >"$CI_RUN/tests.json"
 }
 
-# Prints the names of the ignored tests whose reason starts with `$1`. The tidy test checks that each
-# reason is of a kind that a stage runs, and that the function follows it directly.
-ignored_tests() {
-    git -C "$root" grep --untracked -h -A1 "^ *#\[ignore = \"$1" -- '*.rs' |
-        sed -nE 's/^ *(async )?fn (\w+).*/\2/p'
-}
-
+# Runs the ignored tests that this profile of .config/nextest.toml selects.
 run_ignored_tests() {
-    local names
-    mapfile -t names < <(ignored_tests "$1")
-    [ ${#names[@]} != 0 ] || fail "no ignored test has a reason that starts with \"$1\""
-    cargo test --workspace --no-fail-fast -- --ignored "${names[@]}"
+    need cargo-nextest
+    cargo nextest run --workspace --cargo-quiet --run-ignored only --profile "$1"
 }
 
 # Runs pytest with these arguments, and with what the gateway's tests need. A stage may set `launcher` to a
@@ -159,11 +150,8 @@ launcher=()
 run_gateway_suite() {
     cmp -s .ci/gateway-requirements.txt "$tools/gateway/requirements.txt" ||
         cannot_run "the stock clients are missing; see .ci/run setup"
-    build_release
-    # The tests look for the gateway beside `palisade`.
-    cp "$palisade" "$work/palisade"
-    cp "$gateway" "$work/palisade-gateway"
-    PALISADE=$work/palisade MODELS=$tools/python/models HF_HOME=$tools/huggingface \
+    build_binary
+    PALISADE=$palisade MODELS=$tools/python/models HF_HOME=$tools/huggingface \
         "${launcher[@]}" "$tools/gateway/bin/python" -m pytest --quiet -p no:cacheprovider --basetemp "$work/tests" "$@"
 }
 
