@@ -4,6 +4,7 @@
 //! Crates are named without the prefix `palisade-`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::process::Command;
 
 use crate::tree::{Violation, folder, root, violation};
@@ -77,6 +78,7 @@ pub(crate) fn check() -> Vec<Violation> {
     found.extend(engine_dependencies("sdk"));
     found.extend(test_hooks(SHIPPED));
     found.extend(compiled_again(RUN, TEST));
+    found.extend(dependencies_in_folder("actors", "node"));
     if dependency_tree("node").lines().any(|line| line.starts_with("tokenizers ")) {
         found.push(manifest_violation("node", "a validator runs no tokenizer".into()));
     }
@@ -107,6 +109,21 @@ fn node_only_dependencies(name: &str) -> Vec<Violation> {
     let tree = dependency_tree(name);
     let found = NODE_ONLY.iter().filter(|start| tree.lines().any(|line| line.starts_with(*start)));
     found.map(|other| manifest_violation(name, format!("{name} depends on {other}"))).collect()
+}
+
+/// Reports each crate in the top-level folder `top` that the crate `name` depends on, directly or not.
+fn dependencies_in_folder(name: &str, top: &str) -> Vec<Violation> {
+    let (tree, top_path) = (dependency_tree(name), root().join(top));
+    let mut found = Vec::new();
+    for package in packages("Cargo.toml") {
+        let other = package["name"].as_str().expect("a name");
+        let manifest = Path::new(package["manifest_path"].as_str().expect("a path"));
+        let is_dependency = tree.lines().any(|line| line.split(' ').next() == Some(other));
+        if is_dependency && manifest.starts_with(&top_path) {
+            found.push(manifest_violation(name, format!("{name} depends on {other} in {top}/")));
+        }
+    }
+    found
 }
 
 /// Reports each crate of the [`ENGINE`] that is compiled for the crate `name` or for its tests.
@@ -208,6 +225,12 @@ fn forbidden_dependencies_are_reported() {
 fn node_only_dependencies_are_reported() {
     let found = node_only_dependencies("node");
     assert_eq!(found.len(), NODE_ONLY.len(), "{found:?}");
+}
+
+#[test]
+fn dependencies_in_a_folder_and_in_its_subfolders_are_reported() {
+    assert_eq!(dependencies_in_folder("cli", "node").len(), 1);
+    assert_eq!(dependencies_in_folder("clock", "chain").len(), 2, "protocol and primitives");
 }
 
 #[test]

@@ -76,10 +76,10 @@ pub(crate) fn folder(name: &str) -> String {
         "onnx" | "onnx-format" | "onnx-fixtures" | "model-files" | "runner" => {
             format!("engine/{name}")
         }
-        "api" | "keystore" | "metrics" | "clock" | "fs" | "heap" | "home" => {
+        "api" | "keystore" | "metrics" | "clock" | "fs" | "heap" | "home" | "signer-link" => {
             format!("common/{name}")
         }
-        "signer" | "signer-link" => format!("node/{name}"),
+        "signer" => format!("node/{name}"),
         "gateway" | "models" | "text" | "constraint" => format!("clients/{name}"),
         "fixtures" => "testnet/e2e/fixtures".to_owned(),
         "net-fixtures" => "net/fixtures".to_owned(),
