@@ -15,6 +15,7 @@ use std::fmt;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
+use palisade_executor::SeatResult;
 use palisade_net::{ConsensusEvent, DecidedBlock};
 use palisade_protocol::block::Block;
 use palisade_protocol::digest::{BlockId, ChainId, Digest, JobId, ValidatorId};
@@ -24,8 +25,6 @@ use palisade_protocol::tx::{Report, Tx};
 use palisade_protocol::units::Height;
 use palisade_protocol::vote::{Proposal, RelayedCertificate, Vote};
 use palisade_protocol::vrf::VrfSecretKey;
-
-pub use crate::seat::SeatResult;
 
 /// A consensus message for the network. Honest nodes use this type as well.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -9,6 +9,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use palisade_consensus::{Load, TimerId, WalSeq};
+use palisade_executor::{ModelKey, RunEnd, RunOrder, SeatResult};
 use palisade_protocol::attestation::{Answer, Trace};
 use palisade_protocol::digest::{Digest, EvidenceId, JobId, TxId};
 use palisade_protocol::events::Event;
@@ -22,11 +23,8 @@ use tokio::sync::oneshot;
 
 use crate::blob_fetch::Artifact;
 use crate::blob_fetch::job_files::NamedInput;
-use crate::engine::RunEnd;
-use crate::execution::workflow::{ModelKey, RunOrder};
 use crate::mailbox::{ActorMessage, MessageClass};
 use crate::mempool::AdmissionResult;
-use crate::seat::SeatResult;
 use crate::snapshot::ChainSnapshot;
 
 /// Declares the message enum of one actor and implements `ActorMessage` for it. Each variant is

@@ -1,13 +1,9 @@
-//! Runs models in the sandbox for a node or a worker, and decides which run gets the next free slot.
+//! Connects a node to `palisade_executor`, which runs its models: either in the execution actor, or on
+//! a pool of workers.
 
 pub(crate) mod actor;
-pub mod capacity;
-pub mod executor;
-pub mod metrics;
-mod model_memory;
-mod reservations;
+mod backend;
+pub(crate) mod pool_link;
 pub(crate) mod stored_files;
-pub mod workflow;
 
-#[cfg(test)]
-mod tests;
+pub use backend::BackendChoice;

@@ -7,7 +7,7 @@
 //!      each block    v              |
 //!          staking  escrow  jobs  evidence      jobs <---> execution, blob fetch
 //! ```
-//! An actor changes its own state only. The *domain actors* (staking, escrow, jobs, execution and
+//! An actor changes its own state only. The *domain actors* (staking, escrow, jobs and
 //! evidence) each have a `workflow.rs`, a pure reducer from inputs to *intents* (requests for I/O).
 //! `actor.rs` handles messages and `effects.rs` performs the intents; a small actor does both in one
 //! file. A *validator transaction* is one that the node itself signs, with its *session key*: a
@@ -36,7 +36,7 @@
 //! after it.
 //!
 //! Not in this crate: the rules of transactions and blocks (`ledger`), the BFT algorithm
-//! (`consensus`), and encodings (`protocol`).
+//! (`consensus`), the scheduling and running of models (`executor`), and encodings (`protocol`).
 #![forbid(unsafe_code)]
 
 pub mod agreement;
@@ -45,9 +45,7 @@ pub mod audit;
 pub mod blob_fetch;
 pub mod byzantine;
 mod catalogue;
-pub mod compute;
 pub mod database_rows;
-pub mod engine;
 pub mod escrow;
 pub mod evidence;
 pub mod execution;
@@ -58,7 +56,6 @@ pub mod mempool;
 pub mod network;
 pub mod node;
 pub mod observer;
-pub mod seat;
 pub mod seen_votes;
 pub mod snapshot;
 pub mod staking;
@@ -67,4 +64,5 @@ pub mod supervisor;
 pub mod timers;
 mod unlimited_sender;
 mod validator_keys;
+pub mod validator_tx;
 pub mod verified_txs;

@@ -17,9 +17,9 @@ use crate::anchors::AnchorStatus;
 use crate::byzantine::ByzantineSwitch;
 use crate::catalogue::MempoolMessage;
 use crate::mailbox::Outbox;
-use crate::seat;
 use crate::snapshot::ChainSnapshot;
 use crate::validator_keys::ValidatorKeys;
+use crate::validator_tx::sign_validator_tx;
 
 /// Number of blocks after which a validator transaction expires.
 ///
@@ -54,9 +54,7 @@ impl Submitter {
         let session = self.session()?;
         let anchor = self.anchors.borrow().update.clone();
         // The mempool takes a `Verified` transaction, which only `verify` can create.
-        seat::sign_validator_tx(&session, &self.chain, body, valid_until, anchor)
-            .verify(&self.chain)
-            .ok()
+        sign_validator_tx(&session, &self.chain, body, valid_until, anchor).verify(&self.chain).ok()
     }
 
     /// The session key of the next height.

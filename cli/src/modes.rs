@@ -10,9 +10,8 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use palisade_api::Exit;
-use palisade_node::modes::{
-    EXIT_HOST_FAILED, LOADER_MODE, RUNNER_MODE, SUPERVISOR_MODE, TIED_MODE,
-};
+use palisade_executor::{EXIT_HOST_FAILED, LOADER_MODE, RUNNER_MODE};
+use palisade_node::modes::{SUPERVISOR_MODE, TIED_MODE};
 use palisade_runner::entry::{AttackResult, RunnerFiles};
 use palisade_sandbox::attacks::Attempt;
 

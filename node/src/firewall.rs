@@ -285,8 +285,7 @@ fn clients() -> Chain {
 /// the node runs as root. Otherwise they run as the node's user, and this chain does not stop them.
 fn output(config: &Config) -> Chain {
     let first = config.sandbox.uid_base;
-    let last = first
-        .saturating_add(palisade_actors::engine::sandboxed::sandboxes(config.sandbox.slots) - 1);
+    let last = first.saturating_add(palisade_executor::sandboxes(config.sandbox.slots) - 1);
     let parts = [Part::of_users(first, last), Part::reject()];
     Chain {
         name: "output",

@@ -15,8 +15,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{Builder, JoinHandle};
 
-use palisade_actors::compute::{Backend, NodeLink, Offer, Pool, Requirements};
-use palisade_actors::execution::workflow::RunOrder;
+use palisade_executor::{Backend, NodeLink, Offer, Pool, Requirements, RunOrder};
 use palisade_metrics::Registry;
 use palisade_protocol::digest::JobId;
 use palisade_protocol::job::DeclineReason;
@@ -54,7 +53,7 @@ struct Published {
 struct Running {
     /// The thread exits when this sender is dropped.
     inputs: mpsc::Sender<Input>,
-    node: NodeLink,
+    node: Arc<dyn NodeLink>,
     thread: JoinHandle<()>,
 }
 
@@ -130,7 +129,7 @@ impl Backend for Dispatcher {
 }
 
 impl Pool for Dispatcher {
-    fn start(&self, node: NodeLink) -> io::Result<()> {
+    fn start(&self, node: Arc<dyn NodeLink>) -> io::Result<()> {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .thread_name("pool-files")
             .enable_all()

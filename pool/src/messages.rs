@@ -9,7 +9,7 @@
 use std::fmt;
 
 use bincode::{Decode, Encode};
-use palisade_actors::execution::workflow::RunOrder;
+use palisade_executor::RunOrder;
 use palisade_protocol::attestation::{Answer, Trace};
 use palisade_protocol::codec::{self, Canonical, CodecError};
 use palisade_protocol::digest::{Digest, JobId};

@@ -4,12 +4,11 @@
 //! loaded models. Consumes: requests of the jobs actor to start and stop runs, and the slots' reports.
 //! Emits: the results of runs to the jobs actor.
 
+use palisade_executor::{Executor, Progress, TaskEnd, abnormal_end};
 use palisade_protocol::digest::sha256;
 
-use super::executor::{Executor, Progress, abnormal_end};
 use crate::audit::AuditTrail;
 use crate::catalogue::{ExecutionMessage, JobsMessage};
-use crate::engine::TaskEnd;
 use crate::mailbox::{Outbox, Receive};
 
 #[derive(Debug)]

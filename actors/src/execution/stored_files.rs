@@ -2,15 +2,14 @@
 
 use std::io::Read;
 
+use palisade_executor::{RunOrder, SlotFiles};
 use palisade_protocol::codec::decode_canonical;
 use palisade_protocol::digest::{Digest, JobId};
 use palisade_protocol::manifest::{InputManifest, ModelManifest};
 use palisade_storage::blobs::BlobClass;
 use palisade_storage::handle::StorageHandle;
 
-use super::workflow::RunOrder;
 use crate::blob_fetch::Inputs;
-use crate::engine::SlotFiles;
 
 pub(crate) struct StoredFiles {
     pub(crate) storage: StorageHandle,

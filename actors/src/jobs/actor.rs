@@ -7,14 +7,13 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use palisade_executor::{Capacity, Requirements};
 use palisade_ledger::State;
 use palisade_protocol::digest::{Digest, ValidatorId};
 use palisade_protocol::params::Params;
 
 use crate::blob_fetch::Artifact;
 use crate::catalogue::{DomainEvents, JobsMessage};
-use crate::compute::Requirements;
-use crate::execution::capacity::Capacity;
 use crate::jobs::effects::JobsEffects;
 use crate::jobs::host::Host;
 use crate::jobs::view::ChainView;

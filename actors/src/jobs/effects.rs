@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use palisade_executor::{Backend, SeatResult};
 use palisade_net::NetHandle;
 use palisade_protocol::attestation::Support;
 use palisade_protocol::digest::{JobId, ValidatorId};
@@ -14,12 +15,10 @@ use palisade_storage::{JournalError, QueueError, Reply};
 
 use crate::blob_fetch::{Artifact, Inputs};
 use crate::catalogue::JobsMessage;
-use crate::compute::Backend;
 use crate::jobs::fetches::FetchRequests;
 use crate::jobs::metrics::JobsMetrics;
 use crate::jobs::workflow::{Input, Intent};
 use crate::mailbox::Outbox;
-use crate::seat::SeatResult;
 use crate::snapshot::ChainSnapshot;
 use crate::submitter::Submitter;
 use crate::timers::{TimerKey, Timers};

@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use palisade_executor::Backend;
 use palisade_protocol::tx::{HostStatus, UnavailableReason};
-
-use crate::compute::Backend;
 
 /// The reasons for which this host wants no seats, shared by the node's handle and the jobs actor.
 #[derive(Clone, Debug)]

@@ -1,6 +1,7 @@
 //! The [`Input`]s that the jobs workflow ([`super::workflow`]) consumes, and the [`Intent`]s that
 //! it returns for the actor to perform.
 
+use palisade_executor::{RunOrder, SeatResult};
 use palisade_protocol::attestation::{Answer, Trace};
 use palisade_protocol::digest::{Address, JobId};
 use palisade_protocol::job::DeclineReason;
@@ -9,8 +10,6 @@ use palisade_protocol::units::Height;
 
 use super::view::ChainView;
 use crate::blob_fetch::Artifact;
-use crate::execution::workflow::RunOrder;
-use crate::seat::SeatResult;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Input {

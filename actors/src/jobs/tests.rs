@@ -5,6 +5,7 @@ mod availability;
 mod reports;
 mod seats;
 
+use palisade_executor::{RunOrder, SeatResult};
 use palisade_protocol::attestation::{Answer, Trace};
 use palisade_protocol::digest::{Address, Digest, JobId, ValidatorId, sha256};
 use palisade_protocol::engine::ENGINE_ONNX;
@@ -18,8 +19,6 @@ use palisade_protocol::units::{Amount, Fuel, Height, TimeMs};
 use super::view::{ChainView, ModelChanges, SeatTask, SeatView};
 use super::workflow::{Input, Intent, Jobs};
 use crate::blob_fetch::Artifact;
-use crate::execution::workflow::RunOrder;
-use crate::seat::SeatResult;
 
 const VALIDATOR: ValidatorId = ValidatorId(Digest([1; 32]));
 /// The height at which all jobs start.
@@ -27,13 +26,13 @@ const START: u64 = 10;
 const DEADLINE: u64 = 40;
 
 /// Ids ascend with their numbers.
-pub(crate) fn job(number: u16) -> JobId {
+fn job(number: u16) -> JobId {
     let mut id = [0; 32];
     id[..2].copy_from_slice(&number.to_be_bytes());
     JobId(Digest(id))
 }
 
-pub(crate) fn order(number: u16, lane: Lane, deadline: u64) -> RunOrder {
+fn order(number: u16, lane: Lane, deadline: u64) -> RunOrder {
     let spec = JobSpec {
         model: ManifestRef::new(1, sha256(b"model")),
         engine: ENGINE_ONNX,

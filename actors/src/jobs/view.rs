@@ -14,6 +14,7 @@
 
 use std::collections::BTreeSet;
 
+use palisade_executor::RunOrder;
 use palisade_ledger::State;
 use palisade_ledger::jobs::{JobHead, Seat, SeatState};
 use palisade_protocol::digest::{Digest, JobId, ValidatorId};
@@ -23,7 +24,6 @@ use palisade_protocol::limits::{HOSTS_MAX, REPORT_MODELS_MAX, SLACK_BLOCKS_MIN};
 use palisade_protocol::units::{Height, TimeMs};
 
 use crate::blob_fetch::SLOW_DIVISOR;
-use crate::execution::workflow::RunOrder;
 
 /// Blocks that each attester has to reveal the trace before the next one sends it too.
 const REVEAL_TURN_BLOCKS: u64 = 3;

@@ -33,6 +33,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
+use palisade_executor::SeatResult;
 use palisade_protocol::attestation::{Answer, Trace};
 use palisade_protocol::digest::JobId;
 use palisade_protocol::events::Availability;
@@ -45,7 +46,6 @@ use super::assignment::{Assignment, Stage};
 pub use super::interface::{Input, Intent};
 use super::view::{ChainView, ModelChanges, SeatTask, SeatView};
 use crate::blob_fetch::Artifact;
-use crate::seat::SeatResult;
 
 /// Maximum number of reports between two blocks.
 const REPORTS_PER_HEIGHT: u8 = 3;

@@ -33,8 +33,8 @@ use crate::blob_fetch::Inputs;
 use crate::blob_fetch::actor::BlobFetchActor;
 use crate::blob_fetch::saved_inputs::InputSaver;
 use crate::byzantine::{ByzantineSwitch, Profiles};
-use crate::compute::Compute;
 use crate::evidence::actor::EvidenceActor;
+use crate::execution::BackendChoice;
 use crate::feed::EventFeed;
 use crate::jobs::host::Host;
 use crate::mailbox::inbound_queue;
@@ -72,7 +72,7 @@ pub struct NodeParts {
     pub net: palisade_net::Config,
     /// Persistent bans and addresses of peers.
     pub peer_store: Arc<dyn PeerStore>,
-    pub compute: Compute,
+    pub backend: BackendChoice,
     /// Byzantine profiles, for local test networks.
     pub profiles: Arc<dyn Profiles>,
     pub registry: Registry,
@@ -165,9 +165,9 @@ pub fn start(mut parts: NodeParts) -> Result<NodeHandle, StartError> {
         snapshots: views.snapshots,
         window: views.window,
         seen_votes: SeenVotes::new(),
-        host: Host::new(parts.compute.backend(&actors.execution, &storage)),
-        engine: parts.compute.engine(),
-        compute: parts.compute,
+        host: Host::new(parts.backend.connect(&actors.execution, &storage)),
+        engine: parts.backend.engine(),
+        backend: parts.backend,
         byzantine: byzantine.clone(),
         chain: parts.genesis.chain_id,
         keys,
@@ -240,7 +240,7 @@ fn start_actors(
     let mempool = core_actors::mempool(node, startup);
     let consensus = core_actors::consensus(node, startup, consensus);
 
-    if let Compute::Pool(pool) = &node.compute {
+    if let BackendChoice::Pool(pool) = &node.backend {
         pool.start(node.link())?;
     }
     let (system, arbiters) = ActorSystem::start()?;

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
+use palisade_executor::{Executor, MemoryPolicy};
 use palisade_protocol::events::Domain;
 use palisade_protocol::units::Height;
 use palisade_storage::state::ActorId;
@@ -18,7 +19,6 @@ use crate::evidence::actor::EvidenceActor;
 use crate::evidence::effects::EvidenceEffects;
 use crate::evidence::workflow::Evidence;
 use crate::execution::actor::ExecutionActor;
-use crate::execution::executor::{Executor, MemoryPolicy};
 use crate::execution::stored_files::StoredFiles;
 use crate::feed::{EventFeed, HeightEvents};
 use crate::jobs::actor::JobsActor;

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use palisade_api::Problem;
+use palisade_executor::{Capacity, DigestFault, EngineStatus};
 use palisade_net::{NetHandle, NetworkView};
 use palisade_protocol::digest::{Address, ChainId, Digest, TxId, ValidatorId};
 use palisade_protocol::events::Availability;
@@ -26,8 +27,7 @@ use crate::audit::AuditTrail;
 use crate::blob_fetch::saved_inputs::InputSaver;
 use crate::byzantine::UnknownProfile;
 use crate::catalogue::{JobsMessage, MempoolMessage};
-use crate::compute::Compute;
-use crate::engine::EngineStatus;
+use crate::execution::BackendChoice;
 use crate::feed::EventFeed;
 use crate::jobs::view::ChainView;
 use crate::mailbox::AskError;
@@ -238,7 +238,7 @@ impl NodeHandle {
 
     /// The memory and the cores of this host.
     #[must_use]
-    pub fn capacity(&self) -> crate::execution::capacity::Capacity {
+    pub fn capacity(&self) -> Capacity {
         self.node.engine.capacity()
     }
 
@@ -340,7 +340,10 @@ impl NodeHandle {
         self.node.byzantine.set(profile)?;
         // The check knows no heights, so the profile applies to it at once.
         let selected = self.node.byzantine.at(Height(u64::MAX));
-        self.node.engine.check_again(selected.map(|(profile, _)| profile));
+        let fault = selected.map(|(profile, _)| -> DigestFault {
+            Box::new(move |digest| profile.conformance(digest))
+        });
+        self.node.engine.check_again(fault);
         Ok(())
     }
 
@@ -377,7 +380,7 @@ impl NodeHandle {
         };
         self.finish_drain();
         let node = &self.node;
-        if let Compute::Pool(pool) = &node.compute {
+        if let BackendChoice::Pool(pool) = &node.backend {
             pool.shut_down();
         }
         drop(saver);

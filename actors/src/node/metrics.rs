@@ -1,5 +1,6 @@
 //! Registration of the actors' metrics.
 
+use palisade_executor::ExecutorMetrics;
 use palisade_metrics::{Error, IntGauge, Registry};
 
 use crate::agreement::metrics::ConsensusMetrics;
@@ -8,7 +9,6 @@ use crate::audit::AuditTrail;
 use crate::blob_fetch::registry::RegistryMetrics;
 use crate::escrow::EscrowMetrics;
 use crate::evidence::effects::EvidenceMetrics;
-use crate::execution::metrics::ExecutionMetrics;
 use crate::jobs::metrics::JobsMetrics;
 use crate::mailbox::MailboxMetrics;
 use crate::mempool::actor::MempoolMetrics;
@@ -23,7 +23,7 @@ pub(super) struct Metrics {
     pub(super) staking: StakingMetrics,
     pub(super) escrow: EscrowMetrics,
     pub(super) jobs: JobsMetrics,
-    pub(super) execution: ExecutionMetrics,
+    pub(super) execution: ExecutorMetrics,
     pub(super) evidence: EvidenceMetrics,
     pub(super) registry: RegistryMetrics,
     pub(super) audit_gaps: IntGauge,
@@ -39,7 +39,7 @@ impl Metrics {
             staking: StakingMetrics::new(registry)?,
             escrow: EscrowMetrics::new(registry)?,
             jobs: JobsMetrics::new(registry)?,
-            execution: ExecutionMetrics::new(registry)?,
+            execution: ExecutorMetrics::new(registry)?,
             evidence: EvidenceMetrics::new(registry)?,
             registry: RegistryMetrics::new(registry)?,
             audit_gaps: Anchoring::register_gauge(registry)?,

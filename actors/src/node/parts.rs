@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use palisade_consensus::AdmissionWindow;
+use palisade_executor::{Engine, NodeLink};
 use palisade_net::NetHandle;
 use palisade_protocol::digest::ChainId;
 use palisade_storage::handle::StorageHandle;
@@ -15,8 +16,8 @@ use crate::anchors::AnchorStatus;
 use crate::audit::AuditTrail;
 use crate::blob_fetch::Inputs;
 use crate::byzantine::ByzantineSwitch;
-use crate::compute::{Compute, NodeLink};
-use crate::engine::Engine;
+use crate::execution::BackendChoice;
+use crate::execution::pool_link::PoolLink;
 use crate::feed::EventFeed;
 use crate::jobs::host::Host;
 use crate::mempool::MutedAccounts;
@@ -50,7 +51,7 @@ pub(super) struct Node {
     pub(super) inputs: Inputs,
     pub(super) outputs: Outputs,
     pub(super) routes: Routes,
-    pub(super) compute: Compute,
+    pub(super) backend: BackendChoice,
     pub(super) engine: Arc<dyn Engine>,
     pub(super) host: Host,
     pub(super) audit: AuditTrail,
@@ -60,13 +61,13 @@ pub(super) struct Node {
 }
 
 impl Node {
-    pub(super) fn link(&self) -> NodeLink {
-        NodeLink {
+    pub(super) fn link(&self) -> Arc<dyn NodeLink> {
+        Arc::new(PoolLink {
             jobs: self.actors.jobs.clone(),
             inputs: self.inputs.clone(),
             storage: self.storage.clone(),
             audit: self.audit.clone(),
-        }
+        })
     }
 
     pub(super) fn submitter(&self) -> Submitter {

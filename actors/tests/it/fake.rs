@@ -4,9 +4,7 @@
 use std::io::Read;
 use std::sync::{Arc, Condvar, Mutex};
 
-use palisade_actors::engine::{Engine, RunEnd, RunSlot, SeatWork};
-use palisade_actors::execution::capacity::Capacity;
-use palisade_actors::seat::SeatResult;
+use palisade_executor::{Capacity, Engine, RunEnd, RunSlot, SeatResult, SeatWork};
 use palisade_protocol::attestation::{Answer, TraceHasher};
 use palisade_protocol::job::{DeclineReason, JobSecret, Outcome};
 use palisade_protocol::manifest::ModelManifest;

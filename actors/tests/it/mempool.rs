@@ -7,7 +7,7 @@ use palisade_actors::agreement::block_executor::BlockExecutor;
 use palisade_actors::jobs::view::ChainView;
 use palisade_actors::mempool::AdmissionResult;
 use palisade_actors::mempool::admission::{Offered, TxAdmission, TxSource};
-use palisade_actors::seat::sign_validator_tx;
+use palisade_actors::validator_tx::sign_validator_tx;
 use palisade_actors::verified_txs::VerifiedTxs;
 use palisade_ledger::{BuilderKeys, State};
 use palisade_protocol::digest::{Digest, sha256};

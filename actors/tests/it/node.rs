@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use palisade_actors::byzantine::Profiles;
-use palisade_actors::compute::Compute;
+use palisade_actors::execution::BackendChoice;
 use palisade_actors::node::{NodeHandle, NodeKeys, NodeParts, StartError};
 use palisade_actors::observer::StorageObserver;
 use palisade_actors::supervisor::Supervisor;
@@ -130,7 +130,7 @@ pub(crate) fn start_node(
         checkpoint,
         net,
         peer_store: Arc::new(JsonPeerStore::new(&data)),
-        compute: Compute::Embedded(Arc::new(engine)),
+        backend: BackendChoice::Embedded(Arc::new(engine)),
         profiles: profiles.clone(),
         registry: registry.clone(),
         supervisor,

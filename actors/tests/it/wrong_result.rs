@@ -1,7 +1,8 @@
 //! Goal: a wrong attestation does not become the result. Its validator, and no other, has a slash
 //! held and then executed, and its node raises an alert.
 
-use palisade_actors::byzantine::{ByzantineProfile, SeatResult};
+use palisade_actors::byzantine::ByzantineProfile;
+use palisade_executor::SeatResult;
 use palisade_protocol::digest::JobId;
 use palisade_protocol::events::{Event, Offence};
 use palisade_protocol::result::root_of_blob;

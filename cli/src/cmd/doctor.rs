@@ -6,8 +6,8 @@
 
 use anyhow::Result;
 use clap::ValueEnum;
-use palisade_actors::compute::POOL_TIER;
 use palisade_api::{ErrorCode, Exit, Problem};
+use palisade_executor::POOL_TIER;
 use palisade_node::doctor::{CheckRow, Verdict, deployment, host, pool, production, signer};
 use palisade_node::home::NodeHome as _;
 use serde::Serialize;

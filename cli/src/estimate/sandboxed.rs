@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use palisade_api::{ErrorCode, Problem, refuse};
-use palisade_node::modes::EXIT_HOST_FAILED;
+use palisade_executor::{EXIT_HOST_FAILED, LOADER_MODE, RUNNER_MODE, fuel_limit_for, load_limits};
 use palisade_protocol::codec::{decode_canonical, encode};
 use palisade_protocol::digest::JobId;
 use palisade_protocol::engine::ENGINE_ONNX;
@@ -54,13 +54,12 @@ pub(super) fn run(
     let mut slot = Slot::spawn(sandbox.slot(0)?)?;
     let loaded = context.output.while_busy("loading the model", || load(&mut slot, model))?;
     let inputs = vec![Input::new(&encode(&request))?, loaded.input()?, Input::new(&input.bundle)?];
-    let (runner, cancel) = (spec(palisade_node::modes::RUNNER_MODE, inputs)?, CancelToken::new()?);
+    let (runner, cancel) = (spec(RUNNER_MODE, inputs)?, CancelToken::new()?);
     let run = context.output.while_busy("running the model", || slot.run(runner, &cancel))?;
     match (run.outcome, decode_canonical::<RunnerReport>(&run.stdout)) {
         (RunOutcome::Exited(0), Ok(report)) => {
             let (cpu, memory_bytes) = (run.usage.cpu, run.usage.peak_memory_bytes);
-            let fuel_for_time =
-                palisade_node::modes::fuel_limit_for(cpu, input.bundle.len() as u64);
+            let fuel_for_time = fuel_limit_for(cpu, input.bundle.len() as u64);
             Ok((report, Some(Usage { cpu, memory_bytes, fuel_for_time })))
         }
         (outcome, _) => {
@@ -72,8 +71,8 @@ pub(super) fn run(
 /// Loads a model within the limits that validators set.
 fn load(slot: &mut Slot, model: &Model) -> Result<SharedFile> {
     let request = LoadRequest::of(&model.manifest);
-    let (limits, bytes_max) = palisade_node::modes::load_limits(request.file_bytes);
-    let loader = spec(palisade_node::modes::LOADER_MODE, vec![Input::new(&encode(&request))?])?;
+    let (limits, bytes_max) = load_limits(request.file_bytes);
+    let loader = spec(LOADER_MODE, vec![Input::new(&encode(&request))?])?;
     let (loader, mut file) = (RunSpec { limits, ..loader }, model.file.reader());
     match slot.convert(loader, &mut file, bytes_max, &CancelToken::new()?)? {
         (_, Some(loaded)) => Ok(loaded),

@@ -6,8 +6,8 @@
 use std::net::{IpAddr, SocketAddr};
 
 use actix_web::http::uri::Authority;
-use palisade_actors::engine::sandboxed::SLOTS_MIN;
 use palisade_api::{ErrorCode, Problem};
+use palisade_executor::SLOTS_MIN;
 use palisade_net::{Multiaddr, NODE_ADDRESSES_MAX};
 use palisade_protocol::engine::THREADS_MAX;
 use palisade_protocol::genesis::{is_local_name, moniker_is_valid};

@@ -16,8 +16,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 
 use palisade_actors::agreement::snapshot_schedule::SNAPSHOT_INTERVAL;
-use palisade_actors::engine::sandboxed::Resources;
-use palisade_actors::execution::capacity::Capacity;
+use palisade_executor::{Capacity, Resources};
 use palisade_pool::access::BrokerAddress;
 use palisade_protocol::engine::THREADS_MAX;
 use palisade_protocol::history::{BadCheckpoint, Checkpoint};

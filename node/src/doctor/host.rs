@@ -6,9 +6,8 @@ use std::net::{TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 
 use nix::sys::resource::{Resource, getrlimit};
-use palisade_actors::engine::EngineStatus;
-use palisade_actors::engine::sandboxed::Runner;
 use palisade_api::status::Status;
+use palisade_executor::{EngineStatus, Runner};
 use palisade_home::Home;
 use palisade_protocol::digest::Digest;
 use palisade_protocol::engine::CONFORMANCE_DIGEST;
@@ -21,7 +20,6 @@ use super::{CheckRow, Verdict};
 use crate::config::values::{Size, parse_multiaddr};
 use crate::config::{Config, NodeRole, StorageSection};
 use crate::port_holder::Transport;
-use crate::run::codec::own_runner;
 use crate::run::describe_port_owner;
 
 /// Minimum limit of open files. With fewer, a node may have to reject peers.
@@ -114,7 +112,7 @@ pub fn speed(sandbox: SandboxConfig) -> Option<CheckRow> {
 fn open_runner(mut settings: SandboxConfig) -> anyhow::Result<Runner> {
     // Missing layers have rows of their own, and do not change a result.
     settings.allow_degraded = Degradation::ALL.to_vec();
-    Ok(own_runner(Sandbox::open(settings)?.0)?)
+    Ok(Runner::new(Sandbox::open(settings)?.0)?)
 }
 
 /// Checks that the node can follow an upgrade that is coming, or for which it has stopped. `status` is that of

@@ -1,8 +1,8 @@
 //! Explorer page for the sandbox in which this node runs models.
 
 use maud::{Markup, html};
-use palisade_actors::compute::POOL_TIER;
 use palisade_api::sandbox::Sandbox;
+use palisade_executor::POOL_TIER;
 
 use super::format::Text;
 use super::table::{cell, fields, table};

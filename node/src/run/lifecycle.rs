@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use anyhow::{Result, bail};
 use clap::ColorChoice;
 use palisade_actors::byzantine::Profiles;
-use palisade_actors::compute::Compute;
+use palisade_actors::execution::BackendChoice;
 use palisade_actors::node::{NodeHandle, NodeParts, StartError};
 use palisade_actors::supervisor::{Fatal, HaltReason, Supervisor};
 use palisade_api::{ErrorCode, Exit, Problem};
@@ -90,12 +90,12 @@ pub fn run(home: &Home, options: RunOptions) -> Result<Exit> {
     let (keys, key_folder) =
         decrypt_keys(home, options.password_file.as_deref(), &config, &chain, &registry)?;
     let sockets = Sockets::open(options.inherited_sockets, &config)?;
-    let (compute, pool, host) = if let Some(workers) = &config.workers {
+    let (backend, pool, host) = if let Some(workers) = &config.workers {
         let (pool, host) = open_pool(home, workers, &registry)?;
-        (Compute::Pool(Arc::new(pool.clone())), Some(pool), host)
+        (BackendChoice::Pool(Arc::new(pool.clone())), Some(pool), host)
     } else {
         let (engine, host) = open_sandbox(home, &config, &chain)?;
-        (Compute::Embedded(engine), None, host)
+        (BackendChoice::Embedded(engine), None, host)
     };
     let supervisor = Supervisor::new();
     let (storage, recovered) =
@@ -108,7 +108,7 @@ pub fn run(home: &Home, options: RunOptions) -> Result<Exit> {
         &chain,
         keys,
         (storage, recovered),
-        (compute, profiles),
+        (backend, profiles),
         (&registry, &supervisor),
     );
     let (node, peer_id) = started.map_err(|error| start_problem(home, error))?;
@@ -169,7 +169,7 @@ fn start(
     chain: &Chain,
     keys: HotKeys,
     (storage, recovered): (Storage, Recovered),
-    (compute, profiles): (Compute, Arc<dyn Profiles>),
+    (backend, profiles): (BackendChoice, Arc<dyn Profiles>),
     (registry, supervisor): (&Registry, &Supervisor),
 ) -> Result<(NodeHandle, String), StartError> {
     let peer = peer_id::of(&keys.peer.public());
@@ -187,7 +187,7 @@ fn start(
         doppelganger_check: config.node.local_doppelganger_check,
         checkpoint,
         peer_store: Arc::new(JsonPeerStore::new(home.data_dir())),
-        compute,
+        backend,
         profiles,
         registry: registry.clone(),
         supervisor: supervisor.clone(),

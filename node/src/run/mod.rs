@@ -10,7 +10,6 @@
 //! Before it exits, it keeps serving metrics for 45 s, so that Prometheus can raise an alert. With
 //! `HaltReason::Stuck` it does not wait, because systemd restarts it.
 
-pub(crate) mod codec;
 mod finish_rotation;
 mod halt;
 mod lifecycle;

@@ -5,13 +5,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::Result;
-use palisade_actors::compute::POOL_TIER;
-use palisade_actors::engine::sandboxed::{Resources, SandboxEngine};
-use palisade_actors::engine::{ClosedEngine, Engine};
 use palisade_actors::node::NodeKeys;
 use palisade_actors::observer::StorageObserver;
 use palisade_actors::supervisor::{Fatal, HaltReason, Supervisor};
 use palisade_api::{ErrorCode, Exit, Problem, refuse};
+use palisade_executor::{ClosedEngine, Engine, POOL_TIER, Resources, Runner, SandboxEngine};
 use palisade_home::{Chain, Home};
 use palisade_keystore::file::KeyFile;
 use palisade_keystore::{KeyRole, file, password};
@@ -34,7 +32,6 @@ use palisade_storage::state::Backend;
 use palisade_storage::{OpenError, Storage};
 use zeroize::Zeroizing;
 
-use super::codec::own_runner;
 use crate::config::{Config, NodeRole, SandboxSection, WorkersSection};
 use crate::keys::rotation::KeyFolder;
 use crate::keys::{remote, rotation};
@@ -158,7 +155,7 @@ pub(super) fn start_engine(
         // so the job could not start another one.
         resources.capacity.threads_max = 1;
     }
-    Ok(Arc::new(SandboxEngine::start(own_runner(sandbox)?, resources, conformance)?))
+    Ok(Arc::new(SandboxEngine::start(Runner::new(sandbox)?, resources, conformance)?))
 }
 
 /// Opens the sandbox. Returns the engine that runs jobs, and the facts about this host that the

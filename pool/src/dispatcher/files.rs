@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_nats::{Client, Subject};
+use palisade_executor::{NodeLink, StoredFile};
 use palisade_protocol::manifest::CHUNK_BYTES;
-use palisade_storage::blobs::{BlobClass, BlobStore};
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
@@ -45,22 +45,27 @@ impl FileServer {
     /// Replies in the background. Returns false if too many reads wait.
     pub(super) fn try_send(
         &self,
-        blobs: BlobStore,
+        node: Arc<dyn NodeLink>,
         read: Read,
         client: Client,
         to: Subject,
     ) -> bool {
-        let (class, turns) = match read.file {
-            FileId::Model(_) | FileId::ModelManifest(_) => (BlobClass::Model, &self.models),
-            FileId::Input(_) | FileId::InputManifest(_) => (BlobClass::Input, &self.inputs),
+        let (stored, turns) = match read.file {
+            FileId::Model(_) | FileId::ModelManifest(_) => {
+                (StoredFile::Model(read.root), &self.models)
+            }
+            FileId::Input(_) | FileId::InputManifest(_) => {
+                (StoredFile::Input(read.root), &self.inputs)
+            }
         };
         let Ok(place) = turns.waiting.clone().try_acquire_owned() else { return false };
         let reading = turns.reading.clone();
         tokio::spawn(async move {
             let _place = place;
             let _turn = timeout(TIMEOUT, reading.acquire()).await.ok()?;
-            let reply =
-                move || messages::encode(&chunk(&blobs, class, read).unwrap_or(Reply::Missing));
+            let reply = move || {
+                messages::encode(&chunk(node.as_ref(), stored, read).unwrap_or(Reply::Missing))
+            };
             client.publish(to, spawn_blocking(reply).await.ok()?.into()).await.ok()?;
             client.flush().await.ok()
         });
@@ -68,12 +73,16 @@ impl FileServer {
     }
 }
 
-fn chunk(blobs: &BlobStore, class: BlobClass, Read { file, root, offset }: Read) -> Option<Reply> {
+fn chunk(
+    node: &dyn NodeLink,
+    stored: StoredFile,
+    Read { file, offset, .. }: Read,
+) -> Option<Reply> {
     if matches!(file, FileId::Model(_) | FileId::Input(_)) {
-        let chunk = blobs.chunk(class, root, offset).ok()?;
-        return Some(Reply::Chunk { size: chunk.size, bytes: Data(chunk.bytes) });
+        let (size, bytes) = node.read_chunk(stored, offset)?;
+        return Some(Reply::Chunk { size, bytes: Data(bytes) });
     }
-    let manifest = blobs.manifest(class, root).ok()?;
+    let manifest = node.read_manifest(stored)?;
     let bytes = manifest.get(usize::try_from(offset).ok()?..)?.chunks(CHUNK_BYTES).next()?;
     Some(Reply::Chunk { size: manifest.len() as u64, bytes: Data(bytes.to_vec()) })
 }

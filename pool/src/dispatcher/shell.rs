@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 
 use async_nats::{Message, Subject, Subscriber};
 use futures::{FutureExt as _, StreamExt as _};
-use palisade_actors::compute::NodeLink;
-use palisade_protocol::digest::{Digest, JobId};
+use palisade_executor::NodeLink;
+use palisade_protocol::digest::JobId;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::unconstrained;
 use tokio::time::{MissedTickBehavior, interval};
@@ -35,7 +35,7 @@ const STEP_MAX: Duration = Duration::from_millis(2 * TICK_MS);
 pub(super) struct Shell {
     workflow: Dispatch,
     connection: Connection,
-    node: NodeLink,
+    node: Arc<dyn NodeLink>,
     files: FileServer,
     metrics: Metrics,
     published: watch::Sender<Published>,
@@ -51,7 +51,11 @@ pub(super) struct Shell {
 }
 
 impl Shell {
-    pub(super) fn new(dispatcher: &Dispatcher, connection: Connection, node: NodeLink) -> Self {
+    pub(super) fn new(
+        dispatcher: &Dispatcher,
+        connection: Connection,
+        node: Arc<dyn NodeLink>,
+    ) -> Self {
         Self {
             workflow: Dispatch::new(dispatcher.settings.hosts_max),
             connection,
@@ -153,9 +157,8 @@ impl Shell {
             }
             Intent::Confirm => self.reply(Reply::Closed, reply_to),
             Intent::Read(read) => {
-                let (blobs, client) = (self.node.blobs().clone(), self.connection.client().clone());
-                if reply_to.is_some_and(|to| !self.files.try_send(blobs, read, client, to.clone()))
-                {
+                let (node, client) = (self.node.clone(), self.connection.client().clone());
+                if reply_to.is_some_and(|to| !self.files.try_send(node, read, client, to.clone())) {
                     self.reply(Reply::Busy, reply_to);
                 }
             }
@@ -178,7 +181,7 @@ impl Shell {
             Intent::Audit { worker, action, subject } => {
                 // The actor of a record has at most 64 bytes.
                 let actor = format!("worker:{worker:.57}");
-                self.node.audit().record(&actor, action, subject, Digest::ZERO);
+                self.node.audit(&actor, action, subject);
             }
             Intent::LogRefusal { worker, refusal } => {
                 tracing::warn!(worker, reason = refusal.label(), %refusal, "worker_refused");

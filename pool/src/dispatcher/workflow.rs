@@ -38,9 +38,7 @@ mod trials;
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
-use palisade_actors::compute::{Offer, Requirements};
-use palisade_actors::execution::workflow::RunOrder;
-use palisade_actors::seat::SeatResult;
+use palisade_executor::{Offer, Requirements, RunOrder, SeatResult};
 use palisade_protocol::digest::{Digest, JobId};
 use palisade_protocol::job::DeclineReason;
 use palisade_protocol::params::Lane;

@@ -9,11 +9,11 @@ use std::{fmt, io};
 use futures::future::{AbortHandle, Abortable, BoxFuture, abortable};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _, TryFutureExt as _};
-use palisade_actors::engine::{Engine, TaskEnd};
-use palisade_actors::execution::executor::{Executor, MemoryPolicy, Progress};
-use palisade_actors::execution::metrics::ExecutionMetrics;
-use palisade_actors::execution::workflow::{Attempt, EXTRA_SANDBOXES, ModelKey, RunOrder};
 use palisade_clock::Stopwatch;
+use palisade_executor::workflow::EXTRA_SANDBOXES;
+use palisade_executor::{
+    Attempt, Engine, Executor, ExecutorMetrics, MemoryPolicy, ModelKey, Progress, RunOrder, TaskEnd,
+};
 use palisade_metrics::Registry;
 use palisade_protocol::digest::JobId;
 use tokio::sync::{mpsc, watch};
@@ -114,7 +114,7 @@ impl Worker {
         // The executor never has more tasks than this, so sending fails only at the exit.
         let (report, task_ends) = mpsc::channel(engine.slots() + usize::from(EXTRA_SANDBOXES));
         let report = move |end| drop(report.try_send(end));
-        let metrics = ExecutionMetrics::new(&registry).map_err(io::Error::other)?;
+        let metrics = ExecutorMetrics::new(&registry).map_err(io::Error::other)?;
         let limits = CacheLimits {
             total_bytes: parts.cache_bytes,
             model_bytes: capacity.loaded_bytes_max(),

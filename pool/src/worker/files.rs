@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 use std::io::Read;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use palisade_actors::engine::SlotFiles;
-use palisade_actors::execution::workflow::RunOrder;
+use palisade_executor::{RunOrder, SlotFiles};
 use palisade_protocol::digest::{Digest, JobId};
 use palisade_protocol::manifest::{InputManifest, ModelManifest};
 

@@ -4,9 +4,8 @@
 use std::time::Duration;
 
 use async_nats::Subject;
-use palisade_actors::execution::workflow::RunOrder;
-use palisade_actors::seat::SeatResult;
 use palisade_clock::Deadline;
+use palisade_executor::{RunOrder, SeatResult};
 use palisade_protocol::codec::decode_canonical;
 use palisade_protocol::digest::{Digest, JobId, sha256};
 use palisade_protocol::job::DeclineReason;

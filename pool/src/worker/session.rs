@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use palisade_actors::engine::{Engine, EngineStatus};
 use palisade_clock::Deadline;
+use palisade_executor::{Engine, EngineStatus};
 use palisade_protocol::digest::{Digest, JobId};
 use palisade_protocol::engine::CONFORMANCE_DIGEST;
 use thiserror::Error;
@@ -126,7 +126,7 @@ impl Session {
 
 #[cfg(test)]
 mod tests {
-    use palisade_actors::engine::ClosedEngine;
+    use palisade_executor::ClosedEngine;
 
     use super::*;
 

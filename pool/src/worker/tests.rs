@@ -2,8 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use palisade_actors::execution::workflow::{Attempt, RunOrder};
-use palisade_actors::seat::SeatResult;
+use palisade_executor::{Attempt, RunOrder, SeatResult};
 use palisade_protocol::attestation::{Answer, Trace};
 use palisade_protocol::digest::{Address, Digest, JobId};
 use palisade_protocol::job::{DeclineReason, JobParams, JobSpec, Outcome};

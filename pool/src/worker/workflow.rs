@@ -34,8 +34,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
-use palisade_actors::execution::workflow::{Attempt, RunOrder, SMALL_BYTES_MAX};
-use palisade_actors::seat::SeatResult;
+use palisade_executor::workflow::SMALL_BYTES_MAX;
+use palisade_executor::{Attempt, RunOrder, SeatResult};
 use palisade_protocol::digest::JobId;
 use palisade_protocol::job::DeclineReason;
 use palisade_protocol::manifest::CHUNK_BYTES;

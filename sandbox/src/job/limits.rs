@@ -65,7 +65,7 @@ impl Limits {
     #[must_use]
     pub fn ceiling(profile: Profile) -> Self {
         // CPU time and memory cover the largest job that the protocol allows; see
-        // `actors/src/engine/run_limits.rs`.
+        // `engine/executor/src/run_limits.rs`.
         let runner = Limits {
             wall_ms: 21_600_000,
             cpu_ms: 18_000_000,

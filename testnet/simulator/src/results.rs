@@ -1,6 +1,6 @@
 //! Results of simulated jobs. No model runs: output and trace are hashes of the job's id.
 
-use palisade_actors::seat::SeatResult;
+use palisade_executor::SeatResult;
 use palisade_protocol::attestation::{Answer, Trace, TraceHasher};
 use palisade_protocol::digest::{JobId, sha256};
 use palisade_protocol::job::{JobSecret, JobSpec, Outcome};

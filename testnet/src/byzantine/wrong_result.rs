@@ -1,7 +1,8 @@
 //! Byzantine profiles that attest wrong results. Each is deterministic, so validators with the same
 //! profile agree with each other.
 
-use palisade_actors::byzantine::{ByzantineProfile, SeatResult};
+use palisade_actors::byzantine::ByzantineProfile;
+use palisade_executor::SeatResult;
 use palisade_protocol::attestation::Trace;
 use palisade_protocol::digest::{Digest, JobId, sha256};
 use palisade_protocol::job::Outcome;

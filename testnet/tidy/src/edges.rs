@@ -1,5 +1,6 @@
-//! Checks the dependencies between the workspace's crates against an allowlist, that the SDK stays
-//! light, that the shipped binary has no hooks for tests, and that the tests reuse the binary's build.
+//! Checks the dependencies between the workspace's crates against an allowlist, that the SDK and the
+//! pool stay light, that the shipped binary has no hooks for tests, and that the tests reuse the
+//! binary's build.
 //!
 //! Crates are named without the prefix `palisade-`.
 
@@ -29,10 +30,14 @@ const ALLOWED: &[(&str, &str)] = &[
     ("net", "protocol fs clock metrics"),
     ("storage", "protocol fs clock"),
     ("runner", "protocol onnx model-files"),
-    ("actors", "protocol ledger consensus net storage sandbox clock metrics api signer-link"),
+    ("executor", "protocol metrics sandbox runner"),
+    (
+        "actors",
+        "protocol ledger consensus net storage sandbox executor clock metrics api signer-link",
+    ),
     ("signer-link", "protocol clock metrics api keystore"),
     ("signer", "protocol clock metrics api keystore signer-link"),
-    ("pool", "protocol fs clock metrics storage actors api keystore"),
+    ("pool", "protocol fs clock metrics executor api keystore"),
     ("api", "protocol"),
     ("keystore", "protocol fs clock api"),
     ("home", "protocol api keystore"),
@@ -43,26 +48,29 @@ const ALLOWED: &[(&str, &str)] = &[
     ("gateway", "protocol proof clock heap runner metrics api keystore sdk text constraint models"),
     (
         "node",
-        "protocol ledger consensus net storage sandbox onnx-format runner actors pool clock metrics api keystore home heap signer-link",
+        "protocol ledger consensus net storage sandbox onnx-format runner executor actors pool clock metrics api keystore home heap signer-link",
     ),
     (
         "testnet",
-        "protocol proof fs clock ledger net storage actors pool metrics api keystore home sdk node",
+        "protocol proof fs clock ledger net storage executor actors pool metrics api keystore home sdk node",
     ),
     (
         "cli",
-        "protocol proof fs clock ledger net storage sandbox runner actors pool api keystore home sdk text models gateway heap signer-link node testnet",
+        "protocol proof fs clock ledger net storage sandbox runner executor actors pool api keystore home sdk text models gateway heap signer-link node testnet",
     ),
     ("fixtures", "protocol proof clock ledger storage sandbox actors api keystore sdk testnet"),
     ("onnx-fixtures", "onnx onnx-format"),
     ("net-fixtures", "protocol metrics net"),
     ("sdk-fixtures", "protocol proof ledger api keystore sdk"),
     ("tidy", ""),
-    ("simulator", "protocol clock ledger consensus storage actors"),
+    ("simulator", "protocol clock ledger consensus storage executor actors"),
 ];
 
 /// What a client must not have to compile: packages whose names start with one of these.
 const NODE_ONLY: [&str; 4] = ["libp2p", "actix", "sled", "async-nats"];
+
+/// What the pool of workers must not have to compile, in the same form.
+const NOT_IN_POOL: [&str; 3] = ["palisade-actors", "libp2p", "sled"];
 
 /// The crates that run models. The SDK only reads their files.
 const ENGINE: [&str; 2] = ["onnx", "runner"];
@@ -74,7 +82,8 @@ const TEST: &str = "--workspace --edges normal,build,dev";
 
 pub(crate) fn check() -> Vec<Violation> {
     let mut found = forbidden_edges(&edges());
-    found.extend(node_only_dependencies("sdk"));
+    found.extend(dependencies_among("sdk", &NODE_ONLY));
+    found.extend(dependencies_among("pool", &NOT_IN_POOL));
     found.extend(engine_dependencies("sdk"));
     found.extend(test_hooks(SHIPPED));
     found.extend(compiled_again(RUN, TEST));
@@ -104,10 +113,10 @@ fn dependency_tree(name: &str) -> String {
     cargo(&format!("tree --package {PREFIX}{name} {options}"))
 }
 
-/// Reports each of [`NODE_ONLY`] that the crate `name` depends on, directly or not.
-fn node_only_dependencies(name: &str) -> Vec<Violation> {
+/// Reports each of the `forbidden` packages that the crate `name` depends on, directly or not.
+fn dependencies_among(name: &str, forbidden: &[&str]) -> Vec<Violation> {
     let tree = dependency_tree(name);
-    let found = NODE_ONLY.iter().filter(|start| tree.lines().any(|line| line.starts_with(*start)));
+    let found = forbidden.iter().filter(|start| tree.lines().any(|line| line.starts_with(*start)));
     found.map(|other| manifest_violation(name, format!("{name} depends on {other}"))).collect()
 }
 
@@ -205,6 +214,7 @@ fn forbidden_dependencies_are_reported() {
         ("consensus", "ledger"),
         ("net", "storage"),
         ("runner", "sandbox"),
+        ("executor", "node actors net storage pool"),
         ("sandbox", all.as_str()),
         ("onnx-format", all.as_str()),
         ("onnx", all_but_format.as_str()),
@@ -223,8 +233,10 @@ fn forbidden_dependencies_are_reported() {
 
 #[test]
 fn node_only_dependencies_are_reported() {
-    let found = node_only_dependencies("node");
-    assert_eq!(found.len(), NODE_ONLY.len(), "{found:?}");
+    for forbidden in [NODE_ONLY.as_slice(), &NOT_IN_POOL] {
+        let found = dependencies_among("node", forbidden);
+        assert_eq!(found.len(), forbidden.len(), "{found:?}");
+    }
 }
 
 #[test]

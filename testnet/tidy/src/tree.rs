@@ -73,7 +73,7 @@ pub(crate) fn is_comment(line: &str) -> bool {
 pub(crate) fn folder(name: &str) -> String {
     match name {
         "primitives" | "proof" | "protocol" | "ledger" | "consensus" => format!("chain/{name}"),
-        "onnx" | "onnx-format" | "onnx-fixtures" | "model-files" | "runner" => {
+        "onnx" | "onnx-format" | "onnx-fixtures" | "model-files" | "runner" | "executor" => {
             format!("engine/{name}")
         }
         "api" | "keystore" | "metrics" | "clock" | "fs" | "heap" | "home" | "signer-link" => {

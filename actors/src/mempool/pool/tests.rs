@@ -15,7 +15,7 @@ use palisade_protocol::signed::Signed;
 use palisade_protocol::tx::{HostStatus, Report, SubmitEvidence, Transfer};
 
 use super::*;
-use crate::seat::sign_validator_tx;
+use crate::validator_tx::sign_validator_tx;
 
 /// A new account that can pay for every transaction of these tests.
 const RICH: AccountView = AccountView { nonce: 0, balance: Amount(1_000_000) };

@@ -17,12 +17,11 @@
 
 use std::path::PathBuf;
 
-use palisade_actors::compute::{Backend, Offer};
-use palisade_actors::execution::capacity::Capacity;
 use palisade_actors::snapshot::ChainSnapshot;
 use palisade_api::ErrorCode;
 use palisade_api::amount::format_pal;
 use palisade_api::status::{self, CheckScope};
+use palisade_executor::{Backend, Capacity, Offer};
 use palisade_ledger::staking::Validator;
 use palisade_net::PeerInfo;
 use palisade_pool::status::PoolStatus;

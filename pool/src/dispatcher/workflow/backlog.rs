@@ -6,7 +6,8 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use palisade_actors::execution::workflow::{RunOrder, SPARE_WORK_DIVISOR};
+use palisade_executor::RunOrder;
+use palisade_executor::workflow::SPARE_WORK_DIVISOR;
 use palisade_protocol::digest::{Digest, JobId};
 use palisade_protocol::params::Lane;
 use palisade_protocol::units::Height;

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use palisade_actors::seat::SeatResult;
+use palisade_executor::SeatResult;
 use palisade_protocol::digest::JobId;
 use palisade_protocol::job::{JobSpec, Outcome};
 use palisade_protocol::limits::{FUEL_STEP, OUTPUT_BYTES_MAX};

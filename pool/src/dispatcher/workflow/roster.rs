@@ -2,8 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use palisade_actors::compute::Offer;
-use palisade_actors::engine::sandboxed::SLOTS_MIN;
+use palisade_executor::{Offer, SLOTS_MIN};
 use palisade_protocol::digest::{Digest, JobId};
 use palisade_protocol::tx::{HostStatus, UnavailableReason};
 

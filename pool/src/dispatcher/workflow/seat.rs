@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use palisade_actors::execution::workflow::RunOrder;
+use palisade_executor::RunOrder;
 use palisade_protocol::digest::Digest;
 use palisade_protocol::engine::{RUN_NS_PER_FUEL, load_work};
 use palisade_protocol::params::Lane;

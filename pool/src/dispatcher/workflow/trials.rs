@@ -5,7 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use palisade_actors::execution::workflow::{RunOrder, SMALL_BYTES_MAX};
+use palisade_executor::RunOrder;
+use palisade_executor::workflow::SMALL_BYTES_MAX;
 use palisade_protocol::digest::{Address, JobId};
 use palisade_protocol::params::Lane;
 

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use palisade_actors::jobs::view::{ChainView, SeatTask, SeatView};
-use palisade_actors::seat::SeatResult;
+use palisade_executor::SeatResult;
 use palisade_ledger::State;
 use palisade_ledger::jobs::{JobHead, Seat, SeatState};
 use palisade_protocol::attestation::Answer;

@@ -5,7 +5,8 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use palisade_actors::execution::workflow::{Attempt, Execution, Input, Intent, ModelKey, RunOrder};
+use palisade_executor::workflow::{Input, Intent, Scheduler};
+use palisade_executor::{Attempt, ModelKey, RunOrder};
 use palisade_protocol::digest::JobId;
 use palisade_protocol::engine::load_work;
 use palisade_protocol::job::DeclineReason;
@@ -23,7 +24,7 @@ pub(super) struct Run {
 }
 
 pub(super) struct Machine {
-    execution: Execution,
+    execution: Scheduler,
     ordered: BTreeMap<JobId, Run>,
     /// The loads and runs in progress: the time at which each ends, and the message that says so.
     busy: Vec<(u64, Input)>,
@@ -34,7 +35,7 @@ pub(super) struct Machine {
 impl Machine {
     pub(super) fn new(hosts: u16) -> Self {
         Self {
-            execution: Execution::new(hosts.into()),
+            execution: Scheduler::new(hosts.into()),
             ordered: BTreeMap::new(),
             busy: Vec::new(),
             now: 0,

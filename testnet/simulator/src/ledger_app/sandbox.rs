@@ -1,7 +1,7 @@
 //! A stand-in for the sandbox. No model runs: the result of a job follows from its id and `JobKind`,
 //! and the duration and failures of a run are drawn at random.
 
-use palisade_actors::seat::SeatResult;
+use palisade_executor::SeatResult;
 use palisade_protocol::attestation::Answer;
 use palisade_protocol::digest::{JobId, sha256};
 use palisade_protocol::job::{DeclineReason, JobSpec, Outcome};

@@ -1,8 +1,7 @@
 //! Misbehaviour of byzantine validators in jobs. Such a validator runs the production workflows, and
 //! its `SeatFault` alters their results, its reports or its blocks.
 
-use palisade_actors::execution::workflow::RunOrder;
-use palisade_actors::seat::SeatResult;
+use palisade_executor::{RunOrder, SeatResult};
 use palisade_ledger::State;
 use palisade_ledger::jobs::{Phase, SeatState};
 use palisade_protocol::digest::ValidatorId;

@@ -15,11 +15,11 @@ use palisade_actors::blob_fetch::Artifact;
 use palisade_actors::escrow::workflow::{self as escrow, Escrow};
 use palisade_actors::evidence::pairs;
 use palisade_actors::evidence::workflow::{self as evidence, Evidence};
-use palisade_actors::execution::workflow::{self as execution, Execution};
 use palisade_actors::jobs::view::ChainView;
 use palisade_actors::jobs::workflow::{self as jobs, Jobs};
-use palisade_actors::seat::SeatResult;
 use palisade_actors::staking::workflow::{self as staking, Committed, Staking, ValidatorStatus};
+use palisade_executor::SeatResult;
+use palisade_executor::workflow::{self as execution, Scheduler};
 use palisade_ledger::State;
 use palisade_protocol::digest::{Digest, EvidenceId, JobId};
 use palisade_protocol::events::{Domain, Event};
@@ -75,7 +75,7 @@ pub(super) struct Workflows {
     staking: Staking,
     escrow: Escrow,
     jobs: Jobs,
-    execution: Execution,
+    execution: Scheduler,
     evidence: Evidence,
     attestations: Attestations,
     pairs: StoredPairs,
@@ -111,7 +111,7 @@ impl Workflows {
             staking: Staking::new(start),
             escrow: Escrow::new(start),
             jobs: Jobs::new(),
-            execution: Execution::new(plan.slots),
+            execution: Scheduler::new(plan.slots),
             evidence: Evidence::new(None, start),
             attestations: Attestations::read(files.records(ATTESTATIONS_FILE)),
             pairs: StoredPairs::read(files.records(PAIRS_FILE)),

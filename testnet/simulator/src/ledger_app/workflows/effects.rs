@@ -7,8 +7,8 @@
 use palisade_actors::blob_fetch::Artifact;
 use palisade_actors::evidence::pairs;
 use palisade_actors::evidence::workflow as evidence;
-use palisade_actors::execution::workflow as execution;
 use palisade_actors::jobs::workflow as jobs;
+use palisade_executor::{Attempt, workflow as execution};
 use palisade_protocol::codec::encode;
 use palisade_protocol::digest::JobId;
 use palisade_protocol::job::DeclineReason;
@@ -126,12 +126,12 @@ impl LedgerApp {
                 queue.push_back(WorkflowMessage::Execution(loaded));
             }
             execution::Intent::Unload(_) => {}
-            execution::Intent::Start(order, execution::Attempt::Trial) => {
+            execution::Intent::Start(order, Attempt::Trial) => {
                 let (job, end) = (order.job, Err(DeclineReason::CpuLimit));
                 queue
                     .push_back(WorkflowMessage::Execution(execution::Input::RunEnded { job, end }));
             }
-            execution::Intent::Start(order, execution::Attempt::Full) => {
+            execution::Intent::Start(order, Attempt::Full) => {
                 let job = order.job;
                 let (duration_ms, end) = sandbox::run(&job, &order.spec, &workflows.plan, cx.rng);
                 cx.log(|| format!("runs job {job} for {duration_ms} ms"));

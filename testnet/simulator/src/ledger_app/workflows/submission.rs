@@ -2,7 +2,7 @@
 //! heartbeats) with the session key, and submits them to the node's mempool.
 
 use palisade_actors::mempool::admission::TxSource;
-use palisade_actors::seat;
+use palisade_actors::validator_tx::sign_validator_tx;
 use palisade_protocol::tx::{Heartbeat, Report, Statement, TxBody};
 
 use crate::app::Context;
@@ -75,7 +75,7 @@ impl LedgerApp {
     pub(super) fn submit(&mut self, shared: &ClusterState, cx: &mut Context<'_>, body: TxBody) {
         let (state, chain) = (self.executor.state(), shared.genesis.chain_id);
         let until = state.height().plus(VALIDITY_BLOCKS);
-        let signed = seat::sign_validator_tx(&self.workflows.session, &chain, body, until, None);
+        let signed = sign_validator_tx(&self.workflows.session, &chain, body, until, None);
         // The mempool takes only `Verified` transactions. A fresh signature always passes.
         let Ok(tx) = signed.verify(&chain) else {
             return;

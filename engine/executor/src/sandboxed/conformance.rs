@@ -7,87 +7,23 @@
 //! Jobs can exhaust the memory or the processors of a host, and must not be able to take its validator
 //! out of service in that way. So a check that ends without a digest counts only if no job ran beside it.
 
+use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, TryRecvError, channel};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::{Builder, JoinHandle};
 use std::time::Duration;
-use std::{fmt, io};
 
 use palisade_protocol::digest::Digest;
-use palisade_protocol::job::DeclineReason;
 use palisade_sandbox::CancelToken;
 
-use crate::byzantine::ByzantineProfile;
+use crate::engine::{DigestFault, EngineStatus, VectorResults, VectorsFailed};
 
 /// Time between two checks.
 const INTERVAL: Duration = Duration::from_secs(10 * 60);
 /// Time until the next check if the sandbox has failed, which a short overload can cause.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 const LOG_TARGET: &str = "sandbox";
-
-/// Whether this host's engine may run jobs.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum EngineStatus {
-    /// No check has ended yet. Only validators check their engine.
-    Unchecked,
-    Conforming,
-    /// The vectors have another digest, or this processor cannot run them, or is too slow for jobs.
-    NotConforming(String),
-    /// The sandbox cannot be opened, or has failed to run the vectors.
-    SandboxFailed(String),
-}
-
-impl EngineStatus {
-    /// Judges a run of the vectors. `expected` is the digest that the chain requires.
-    #[must_use]
-    pub fn of(results: Result<VectorResults, VectorsFailed>, expected: &Digest) -> Self {
-        match results {
-            Ok(results) if results.digest == *expected => Self::Conforming,
-            Ok(VectorResults { digest, remark }) => Self::NotConforming(format!(
-                "the conformance vectors have the digest {digest}, the chain requires {expected}; {remark}"
-            )),
-            Err(VectorsFailed::Engine(why)) => Self::NotConforming(why),
-            Err(VectorsFailed::Sandbox(why)) => Self::SandboxFailed(why),
-        }
-    }
-
-    /// The reason to decline every run; `None` unless a check has failed.
-    #[must_use]
-    pub const fn decline_reason(&self) -> Option<DeclineReason> {
-        match self {
-            Self::Unchecked | Self::Conforming => None,
-            Self::NotConforming(_) => Some(DeclineReason::NotConforming),
-            Self::SandboxFailed(_) => Some(DeclineReason::Unavailable),
-        }
-    }
-}
-
-impl fmt::Display for EngineStatus {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Unchecked => f.write_str("the conformance vectors have not run yet"),
-            Self::Conforming => f.write_str("the conformance vectors have the required digest"),
-            Self::NotConforming(why) => f.write_str(why),
-            Self::SandboxFailed(why) => write!(f, "the sandbox has failed: {why}"),
-        }
-    }
-}
-
-/// What the conformance vectors gave on this host.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct VectorResults {
-    pub digest: Digest,
-    /// Which results differ from those that this release expects.
-    pub remark: String,
-}
-
-/// Why the conformance vectors gave no digest.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum VectorsFailed {
-    Engine(String),
-    Sandbox(String),
-}
 
 /// The newest run of the vectors, and the digest that it must have, which an upgrade can change.
 #[derive(Debug)]
@@ -153,8 +89,8 @@ impl SharedStatus {
     }
 }
 
-/// Asks for a check at once. The profile falsifies this and all later checks.
-type CheckRequest = Option<Arc<dyn ByzantineProfile>>;
+/// Asks for a check at once. The fault falsifies this and all later checks.
+type CheckRequest = Option<DigestFault>;
 
 /// Handle of the thread that checks. Dropping it ends the thread.
 #[derive(Debug)]
@@ -182,10 +118,10 @@ impl ConformanceCheck {
         Ok(Self { status, cancel, thread: Some((sender, thread)) })
     }
 
-    pub(super) fn repeat(&self, profile: CheckRequest) {
+    pub(super) fn repeat(&self, fault: CheckRequest) {
         if let Some((requests, _)) = &self.thread {
             // The thread receives for as long as this sender exists.
-            requests.send(profile).ok();
+            requests.send(fault).ok();
         }
     }
 }
@@ -212,14 +148,14 @@ impl Checker {
         self,
         mut run_vectors: impl FnMut(&CancelToken) -> Result<VectorResults, VectorsFailed>,
     ) {
-        let mut profile: CheckRequest = None;
+        let mut fault: CheckRequest = None;
         loop {
             let ended_before = self.status.tasks.ended.load(Ordering::SeqCst);
             let mut results = run_vectors(&self.cancel);
             let is_disturbed =
                 results.is_err() && self.status.tasks.begun.load(Ordering::SeqCst) > ended_before;
-            if let (Ok(results), Some(profile)) = (&mut results, &profile) {
-                results.digest = profile.conformance(results.digest);
+            if let (Ok(results), Some(fault)) = (&mut results, &fault) {
+                results.digest = fault(results.digest);
             }
             let previous = self.status.get();
             if !is_disturbed {
@@ -244,7 +180,7 @@ impl Checker {
                 _ => INTERVAL,
             };
             match waiting.or_else(|_| self.requests.recv_timeout(pause)) {
-                Ok(next) => profile = next,
+                Ok(next) => fault = next,
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return,
             }
@@ -255,6 +191,8 @@ impl Checker {
 #[cfg(test)]
 mod tests {
     use std::sync::mpsc::{SyncSender, sync_channel};
+
+    use palisade_protocol::job::DeclineReason;
 
     use super::*;
 
@@ -332,20 +270,10 @@ mod tests {
     }
 
     #[test]
-    fn a_byzantine_profile_can_falsify_the_digest() {
-        #[derive(Debug)]
-        struct OtherEngine;
-        impl ByzantineProfile for OtherEngine {
-            fn name(&self) -> &'static str {
-                "other-engine"
-            }
-            fn conformance(&self, _: Digest) -> Digest {
-                OTHER
-            }
-        }
+    fn an_injected_fault_can_falsify_the_digest() {
         let check = ConformanceCheck::start(EXPECTED, |_| found(EXPECTED)).unwrap();
         assert_eq!(check.status.checked(), EngineStatus::Conforming);
-        check.repeat(Some(Arc::new(OtherEngine)));
+        check.repeat(Some(Box::new(|_| OTHER)));
         let falsified = next_status(&check, &EngineStatus::Conforming);
         assert!(matches!(falsified, EngineStatus::NotConforming(_)));
         check.repeat(None);

@@ -8,12 +8,12 @@ use palisade_protocol::job::JobSpec;
 use palisade_protocol::units::Fuel;
 use palisade_sandbox::{Limits, Profile};
 
-use crate::execution::capacity::Allowance;
-use crate::execution::workflow::Attempt;
+use crate::capacity::Allowance;
+use crate::seat::Attempt;
 
 /// Memory of a process in addition to tensors and model: the encoded input and output, and overhead of
 /// the allocator. With less, the sandbox could kill runs that the engine would end with a result.
-pub(super) const PROCESS_MEMORY_BYTES: u64 = 128 << 20;
+pub(crate) const PROCESS_MEMORY_BYTES: u64 = 128 << 20;
 /// Memory for the graph, per byte of a loaded model: decoded, and in the form that its operators use.
 const GRAPH_COPIES: u64 = 3;
 /// The rest of a larger model is weights, which are not copied.
@@ -28,8 +28,8 @@ const BUILD_FACTOR: u64 = if cfg!(debug_assertions) { 30 } else { 1 };
 /// The processor time that this host took for some fuel.
 #[derive(Clone, Copy, Debug)]
 pub struct Speed {
-    pub(super) cpu: Duration,
-    pub(super) fuel: Fuel,
+    pub(crate) cpu: Duration,
+    pub(crate) fuel: Fuel,
 }
 
 impl Speed {
@@ -79,7 +79,7 @@ pub fn fuel_limit_for(cpu: Duration, input_bytes: u64) -> Fuel {
 
 /// Limits of the loader of a file of this length, and the most bytes that it may write.
 #[must_use]
-pub fn of_load(file_bytes: u64) -> (Limits, u64) {
+pub fn load_limits(file_bytes: u64) -> (Limits, u64) {
     let cpu_ms = load_work(file_bytes).0.saturating_mul(RUN_NS_PER_FUEL) / 1_000_000;
     let loaded = loaded_bytes_max(file_bytes);
     // An image also holds padding and the nodes, which the engine does not count.
@@ -87,7 +87,7 @@ pub fn of_load(file_bytes: u64) -> (Limits, u64) {
 }
 
 /// Adapts limits to what this host can give.
-pub(super) fn within(limits: Limits, allowance: Allowance) -> Limits {
+pub(crate) fn within(limits: Limits, allowance: Allowance) -> Limits {
     let memory_bytes = limits.memory_bytes.min(allowance.memory_bytes);
     Limits { cores: allowance.threads.into(), memory_bytes, ..limits }
 }
@@ -112,7 +112,7 @@ mod tests {
     use palisade_protocol::params::{Lane, Params};
 
     use super::*;
-    use crate::jobs::tests::order;
+    use crate::seat::fixtures::order;
 
     fn spec(fuel: u64, input_bytes: u64) -> JobSpec {
         let mut spec = order(1, Lane::Long, 1).spec;
@@ -128,7 +128,7 @@ mod tests {
     fn the_time_of_a_run_follows_its_fuel_limit_and_that_of_a_load_its_file() {
         let run = |fuel, input_bytes| run_ms(&spec(fuel, input_bytes));
         assert_eq!([run(1, 0), run(100_000_000, 0), run(1, 50_000_000)], [30, 500, 1_001]);
-        let load = |bytes| of_load(bytes).0.cpu_ms / BUILD_FACTOR;
+        let load = |bytes| load_limits(bytes).0.cpu_ms / BUILD_FACTOR;
         assert_eq!([load(1), load(50_000_000)], [250, 5_250]);
     }
 
@@ -152,7 +152,7 @@ mod tests {
     fn the_sandbox_allows_the_memory_and_the_threads_of_the_largest_job() {
         let (ceiling, mut largest) = (Limits::ceiling(Profile::Runner), spec(1, 0));
         largest.params.mem_bytes = JOB_MEM_BYTES_MAX;
-        let (load, image_bytes) = of_load(MODEL_BYTES_MAX);
+        let (load, image_bytes) = load_limits(MODEL_BYTES_MAX);
         assert!(load.memory_bytes < ceiling.memory_bytes);
         assert!(of_run(&largest, Attempt::Full, image_bytes).memory_bytes < ceiling.memory_bytes);
         assert!(u64::from(THREADS_MAX) <= ceiling.tasks);

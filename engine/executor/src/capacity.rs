@@ -8,7 +8,7 @@ use palisade_protocol::engine::THREADS_MAX;
 use palisade_protocol::limits::MODEL_BYTES_MAX;
 use palisade_protocol::params::{Lane, Params};
 
-use super::model_memory::loaded_bytes_of_lane;
+use crate::model_memory::loaded_bytes_of_lane;
 
 /// Memory for the node itself, unless that is more than a quarter of the host's.
 const NODE_BYTES: u64 = 512 << 20;

@@ -1,5 +1,9 @@
-//! Performs the intents of the execution workflow on the slot threads, and keeps the loaded models.
+//! Performs the intents of the scheduler on the slot threads, and keeps the loaded models.
 //! The execution actor of a node owns an [`Executor`], and so does a worker.
+
+mod metrics;
+mod reservations;
+mod slots;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,13 +13,15 @@ use palisade_protocol::digest::JobId;
 use palisade_protocol::job::DeclineReason;
 use palisade_sandbox::SharedFile;
 
-use super::capacity::{Allowance, Capacity};
-use super::metrics::ExecutionMetrics;
-use super::reservations::Reservations;
-use super::workflow::{Attempt, Execution, Input, Intent, ModelKey, RunOrder};
-use crate::engine::slots::Slots;
-use crate::engine::{Engine, RunEnd, SlotFiles, TaskEnd, run_limits};
-use crate::seat::SeatResult;
+pub use self::metrics::ExecutorMetrics;
+use self::reservations::Reservations;
+use self::slots::Slots;
+pub use self::slots::{SlotFiles, TaskEnd};
+use crate::capacity::{Allowance, Capacity};
+use crate::engine::{Engine, RunEnd};
+use crate::run_limits;
+use crate::seat::{Attempt, ModelKey, RunOrder, SeatResult};
+use crate::workflow::{Input, Intent, Scheduler};
 
 /// How the sandboxes of a host divide the memory that its loaded models leave.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,7 +48,7 @@ enum Task {
 
 /// Loads models and runs jobs on this host. No method blocks.
 pub struct Executor {
-    workflow: Execution,
+    workflow: Scheduler,
     slots: Slots,
     capacity: Capacity,
     models: BTreeMap<ModelKey, SharedFile>,
@@ -50,7 +56,7 @@ pub struct Executor {
     runs: BTreeMap<JobId, (Box<RunOrder>, Attempt)>,
     /// Only with [`MemoryPolicy::Reserve`].
     reservations: Option<Reservations<Task>>,
-    metrics: ExecutionMetrics,
+    metrics: ExecutorMetrics,
 }
 
 impl fmt::Debug for Executor {
@@ -68,14 +74,14 @@ impl Executor {
         engine: &Arc<dyn Engine>,
         files: Arc<dyn SlotFiles>,
         policy: MemoryPolicy,
-        metrics: ExecutionMetrics,
+        metrics: ExecutorMetrics,
         report: impl Fn(TaskEnd) + Send + Sync + 'static,
     ) -> io::Result<Self> {
         metrics.set_host(engine.slots(), &engine.tier());
         // One share for each slot, and one for a large job.
         let shares = engine.slots() as u64 + 1;
         Ok(Self {
-            workflow: Execution::new(engine.slots()),
+            workflow: Scheduler::new(engine.slots()),
             slots: Slots::start(engine, &files, Arc::new(report))?,
             capacity: engine.capacity(),
             models: BTreeMap::new(),
@@ -132,7 +138,7 @@ impl Executor {
 
     /// The state of the queue and of the loaded models.
     #[must_use]
-    pub const fn workflow(&self) -> &Execution {
+    pub const fn workflow(&self) -> &Scheduler {
         &self.workflow
     }
 
@@ -276,7 +282,8 @@ fn buffer_bytes(order: &RunOrder) -> u64 {
 
 /// Describes the end of a run that started and gave no answer, unless this node cancelled it. The
 /// chain shows the answers, and runs are cancelled whenever others decide the job first.
-pub(super) fn abnormal_end(run: &RunEnd) -> Option<String> {
+#[must_use]
+pub fn abnormal_end(run: &RunEnd) -> Option<String> {
     let reason = run.result.as_ref().err()?;
     let is_abnormal = !matches!(run.outcome, "cancelled" | "setup_failed");
     is_abnormal.then(|| format!("{} {}", run.outcome, reason.name()))

@@ -21,7 +21,7 @@ use std::collections::BTreeSet;
 
 use palisade_protocol::params::counted_bytes;
 
-use super::workflow::ModelKey;
+use crate::seat::ModelKey;
 
 /// Padding and the graph may add this part of a file's length without counting as expansion.
 const OVERHEAD_DIVISOR: u64 = 8;
@@ -35,29 +35,29 @@ fn expansion_allowance(file_bytes: u64) -> u64 {
 }
 
 /// The most memory that the models take which fit a lane with this memory for files.
-pub(super) fn loaded_bytes_of_lane(file_bytes: u64) -> u64 {
+pub(crate) fn loaded_bytes_of_lane(file_bytes: u64) -> u64 {
     let overhead = file_bytes.div_ceil(OVERHEAD_DIVISOR);
     file_bytes.saturating_add(overhead).saturating_add(expansion_allowance(file_bytes))
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct ModelSize {
-    pub(super) file_bytes: u64,
+pub(crate) struct ModelSize {
+    pub(crate) file_bytes: u64,
     /// Zero until the model has been loaded once.
-    pub(super) loaded_bytes: u64,
+    pub(crate) loaded_bytes: u64,
 }
 
 /// Takes models in the order of their importance.
 #[derive(Debug)]
-pub(super) struct ModelMemory {
+pub(crate) struct ModelMemory {
     free_for_files: u64,
     free_for_expansion: u64,
-    pub(super) kept: BTreeSet<ModelKey>,
+    pub(crate) kept: BTreeSet<ModelKey>,
 }
 
 impl ModelMemory {
     /// `file_bytes` is the lane's memory as the ledger counts it.
-    pub(super) fn new(file_bytes: u64) -> Self {
+    pub(crate) fn new(file_bytes: u64) -> Self {
         Self {
             free_for_files: file_bytes,
             free_for_expansion: expansion_allowance(file_bytes),
@@ -74,7 +74,7 @@ impl ModelMemory {
     }
 
     /// Keeps a model even if it does not fit.
-    pub(super) fn keep(&mut self, model: ModelKey, size: ModelSize) {
+    pub(crate) fn keep(&mut self, model: ModelKey, size: ModelSize) {
         if self.kept.insert(model) {
             let (file, expansion) = Self::cost(size);
             self.free_for_files = self.free_for_files.saturating_sub(file);
@@ -83,7 +83,7 @@ impl ModelMemory {
     }
 
     /// Keeps a model if it fits or is the first.
-    pub(super) fn try_keep(&mut self, model: ModelKey, size: ModelSize) {
+    pub(crate) fn try_keep(&mut self, model: ModelKey, size: ModelSize) {
         let (file, expansion) = Self::cost(size);
         if self.kept.is_empty()
             || file <= self.free_for_files && expansion <= self.free_for_expansion

@@ -3,23 +3,15 @@
 //! The jobs actor sees both as a [`Backend`]. The pool is implemented in `palisade-pool`, and reaches
 //! the node only through a [`NodeLink`].
 
-mod embedded;
-mod link;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::{fmt, io};
 
 use palisade_protocol::digest::{Digest, JobId};
+use palisade_protocol::job::DeclineReason;
 use palisade_protocol::tx::HostStatus;
-use palisade_storage::handle::StorageHandle;
 
-use crate::catalogue::ExecutionMessage;
-use crate::engine::{Engine, EngineStatus, RunSlot};
-use crate::execution::workflow::RunOrder;
-use crate::mailbox::Outbox;
-
-pub use link::NodeLink;
+use crate::seat::{RunOrder, SeatResult};
 
 /// The sandbox tier that a node with a pool shows, since it has no sandbox itself.
 pub const POOL_TIER: &str = "workers";
@@ -70,61 +62,41 @@ pub trait Pool: Backend {
     ///
     /// # Errors
     /// If its thread cannot be started.
-    fn start(&self, node: NodeLink) -> io::Result<()>;
+    fn start(&self, node: Arc<dyn NodeLink>) -> io::Result<()>;
 
     /// Blocks until it no longer uses its [`NodeLink`].
     fn shut_down(&self);
 }
 
-/// The backend that a node is configured with.
-#[derive(Clone, Debug)]
-pub enum Compute {
-    Embedded(Arc<dyn Engine>),
-    Pool(Arc<dyn Pool>),
+/// A file on the node's disk, named by the root of its manifest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StoredFile {
+    Model(Digest),
+    Input(Digest),
 }
 
-impl Compute {
-    /// The engine on the node's own host.
-    pub(crate) fn engine(&self) -> Arc<dyn Engine> {
-        match self {
-            Self::Embedded(engine) => engine.clone(),
-            Self::Pool(_) => Arc::new(NoSandbox),
-        }
-    }
+/// The part of a node that its pool may use: the files of seats, the jobs actor and the audit log.
+/// It gives no access to keys or to the network.
+pub trait NodeLink: Send + Sync + fmt::Debug {
+    /// Reports that a worker has taken a seat.
+    fn run_started(&self, job: JobId);
 
-    pub(crate) fn backend(
-        &self,
-        execution: &Outbox<ExecutionMessage>,
-        storage: &StorageHandle,
-    ) -> Arc<dyn Backend> {
-        match self {
-            Self::Embedded(engine) => Arc::new(embedded::Embedded {
-                engine: engine.clone(),
-                execution: execution.clone(),
-                storage: storage.clone(),
-            }),
-            Self::Pool(pool) => pool.clone(),
-        }
-    }
-}
+    /// Reports the result of a seat, or the reason to decline it.
+    fn run_ended(&self, job: JobId, end: Result<Box<SeatResult>, DeclineReason>);
 
-#[derive(Debug)]
-struct NoSandbox;
+    /// Has the jobs actor read the pool's status and offer again.
+    fn host_changed(&self);
 
-impl Engine for NoSandbox {
-    fn slots(&self) -> usize {
-        0
-    }
+    /// The encoded manifest and the bundle of an input, if it is in memory and not a [`StoredFile`].
+    fn small_input(&self, job: &JobId) -> Option<(Vec<u8>, Vec<u8>)>;
 
-    fn slot(&self, _: u32) -> Result<Box<dyn RunSlot>, String> {
-        Err("this node runs models on its workers".to_owned())
-    }
+    /// Reads the encoded manifest of a file; `None` if it is missing or damaged. Blocks.
+    fn read_manifest(&self, file: StoredFile) -> Option<Vec<u8>>;
 
-    fn tier(&self) -> String {
-        POOL_TIER.to_owned()
-    }
+    /// Returns the length of the whole file and the chunk that starts at `offset`, both in bytes;
+    /// `None` if there is no such chunk, or it is damaged. Blocks.
+    fn read_chunk(&self, file: StoredFile, offset: u64) -> Option<(u64, Vec<u8>)>;
 
-    fn status(&self) -> EngineStatus {
-        EngineStatus::Unchecked
-    }
+    /// Appends a record to the audit log. `actor` has at most 64 bytes.
+    fn audit(&self, actor: &str, action: &'static str, subject: String);
 }

@@ -22,7 +22,7 @@ const OUTCOMES: [&str; 12] = [
 
 /// The `palisade_sandbox_*` metrics of a node or worker.
 #[derive(Clone, Debug)]
-pub struct ExecutionMetrics {
+pub struct ExecutorMetrics {
     executions: IntCounterVec,
     seconds: Histogram,
     setup: Histogram,
@@ -35,7 +35,7 @@ pub struct ExecutionMetrics {
     pub(super) model_bytes: IntGauge,
 }
 
-impl ExecutionMetrics {
+impl ExecutorMetrics {
     /// # Errors
     /// If the metrics are registered already.
     pub fn new(registry: &Registry) -> Result<Self, palisade_metrics::Error> {

@@ -32,18 +32,21 @@
     )
 )]
 
+#[cfg(test)]
+mod tests;
+
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
-use palisade_protocol::digest::{Address, Digest, JobId};
+use palisade_protocol::digest::{Address, JobId};
 use palisade_protocol::engine::{DEADLINE_FACTOR, RUN_NS_PER_FUEL};
-use palisade_protocol::job::{DeclineReason, JobSpec};
+use palisade_protocol::job::DeclineReason;
 use palisade_protocol::params::Lane;
-use palisade_protocol::units::{Fuel, Height};
+use palisade_protocol::units::Height;
 
-use super::model_memory::{ModelMemory, ModelSize, loaded_bytes_of_lane};
-use crate::seat::SeatResult;
+use crate::model_memory::{ModelMemory, ModelSize, loaded_bytes_of_lane};
+use crate::seat::{Attempt, ModelKey, RunOrder, SeatResult};
 
 /// Sandboxes that can be busy besides the slots: a trial, a large job and three loaders.
 pub const EXTRA_SANDBOXES: u16 = 5;
@@ -55,47 +58,6 @@ pub const SPARE_WORK_DIVISOR: u64 = 5;
 const _: () = assert!(
     2 * RUN_NS_PER_FUEL * (SPARE_WORK_DIVISOR + 1) <= 3 * DEADLINE_FACTOR * SPARE_WORK_DIVISOR
 );
-
-/// An order to run the model of a job.
-#[derive(Clone, Debug, PartialEq, Eq, bincode::Encode, bincode::Decode)]
-pub struct RunOrder {
-    pub job: JobId,
-    /// The client that submitted the job.
-    pub client: Address,
-    pub spec: JobSpec,
-    pub lane: Lane,
-    pub work: Fuel,
-    /// The priority fee for each unit of work, as the ledger ranks it.
-    pub priority: u64,
-    /// The bytes of model files that the chain's rules expect the lane to keep loaded.
-    pub model_memory: u64,
-    /// The last height at which a block can include the seat's entry.
-    pub deadline: Height,
-}
-
-/// A model as one engine loads it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct ModelKey {
-    pub engine: u16,
-    pub root: Digest,
-}
-
-impl ModelKey {
-    /// The model of a job.
-    #[must_use]
-    pub fn of(spec: &JobSpec) -> Self {
-        Self { engine: spec.engine, root: spec.model_root() }
-    }
-}
-
-/// How much processor time a run gets.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Attempt {
-    /// A few milliseconds. If they do not suffice, the job waits for a full attempt.
-    Trial,
-    /// The time for its fuel limit.
-    Full,
-}
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Input {
@@ -173,14 +135,14 @@ struct LaneModels {
 
 #[derive(Clone, Copy, Debug)]
 struct LastUse {
-    /// The value of [`Execution::steps`] when a load or a run last started.
+    /// The value of [`Scheduler::steps`] when a load or a run last started.
     step: u64,
     file_bytes: u64,
 }
 
 /// The runs and models of this host. After a restart, the jobs actor orders the runs again.
 #[derive(Clone, Debug, Default)]
-pub struct Execution {
+pub struct Scheduler {
     slots: usize,
     queued: BTreeMap<Turn, Job>,
     running: BTreeMap<JobId, Run>,
@@ -192,7 +154,7 @@ pub struct Execution {
     intents: Vec<Intent>,
 }
 
-impl Execution {
+impl Scheduler {
     /// `slots` is the number of full attempts of short and long jobs at once.
     #[must_use]
     pub fn new(slots: usize) -> Self {

@@ -1,17 +1,9 @@
 //! Interface to the engine that runs the models of this validator's seats.
 //!
-//! A slot loads or runs one model at a time on its own thread (`slots`). The executor requests that,
-//! and `sandboxed` performs it as long as the engine passes the check in `conformance`.
-
-mod blame;
-mod conformance;
-pub(crate) mod run_limits;
-pub mod sandboxed;
-pub(crate) mod slots;
+//! The executor calls it from its slot threads. `sandboxed` implements it, and tests have their own.
 
 use std::fmt;
 use std::io::Read;
-use std::sync::Arc;
 
 use palisade_protocol::attestation::{Answer, TraceHasher};
 use palisade_protocol::digest::Digest;
@@ -20,15 +12,8 @@ use palisade_protocol::manifest::{InputManifest, ModelManifest};
 use palisade_protocol::units::Fuel;
 use palisade_sandbox::{CancelToken, SharedFile};
 
-use crate::byzantine::ByzantineProfile;
-use crate::execution::capacity::{Allowance, Capacity};
-use crate::execution::workflow::{Attempt, RunOrder};
-use crate::seat::SeatResult;
-
-pub use blame::EXIT_HOST_FAILED;
-pub use conformance::{EngineStatus, VectorResults, VectorsFailed};
-pub use run_limits::{Speed, fuel_limit_for, of_load as load_limits};
-pub use slots::{SlotFiles, TaskEnd};
+use crate::capacity::{Allowance, Capacity};
+use crate::seat::{Attempt, RunOrder, SeatResult};
 
 /// A [`RunOrder`] with its model and input. The files match the hashes in their manifests.
 #[derive(Clone)]
@@ -104,6 +89,72 @@ impl RunEnd {
     }
 }
 
+/// Whether this host's engine may run jobs.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum EngineStatus {
+    /// No check has ended yet. Only validators check their engine.
+    Unchecked,
+    Conforming,
+    /// The vectors have another digest, or this processor cannot run them, or is too slow for jobs.
+    NotConforming(String),
+    /// The sandbox cannot be opened, or has failed to run the vectors.
+    SandboxFailed(String),
+}
+
+impl EngineStatus {
+    /// Judges a run of the vectors. `expected` is the digest that the chain requires.
+    #[must_use]
+    pub fn of(results: Result<VectorResults, VectorsFailed>, expected: &Digest) -> Self {
+        match results {
+            Ok(results) if results.digest == *expected => Self::Conforming,
+            Ok(VectorResults { digest, remark }) => Self::NotConforming(format!(
+                "the conformance vectors have the digest {digest}, the chain requires {expected}; {remark}"
+            )),
+            Err(VectorsFailed::Engine(why)) => Self::NotConforming(why),
+            Err(VectorsFailed::Sandbox(why)) => Self::SandboxFailed(why),
+        }
+    }
+
+    /// The reason to decline every run; `None` unless a check has failed.
+    #[must_use]
+    pub const fn decline_reason(&self) -> Option<DeclineReason> {
+        match self {
+            Self::Unchecked | Self::Conforming => None,
+            Self::NotConforming(_) => Some(DeclineReason::NotConforming),
+            Self::SandboxFailed(_) => Some(DeclineReason::Unavailable),
+        }
+    }
+}
+
+impl fmt::Display for EngineStatus {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Unchecked => f.write_str("the conformance vectors have not run yet"),
+            Self::Conforming => f.write_str("the conformance vectors have the required digest"),
+            Self::NotConforming(why) => f.write_str(why),
+            Self::SandboxFailed(why) => write!(f, "the sandbox has failed: {why}"),
+        }
+    }
+}
+
+/// What the conformance vectors gave on this host.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct VectorResults {
+    pub digest: Digest,
+    /// Which results differ from those that this release expects.
+    pub remark: String,
+}
+
+/// Why the conformance vectors gave no digest.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum VectorsFailed {
+    Engine(String),
+    Sandbox(String),
+}
+
+/// Changes the digest of the conformance vectors, so that a testnet can imitate a faulty engine.
+pub type DigestFault = Box<dyn Fn(Digest) -> Digest + Send>;
+
 /// Loads or runs one model at a time, always on the thread that created it.
 pub trait RunSlot {
     /// Checks a model's file against its manifest, and converts it to the form that runs use. Blocks
@@ -155,9 +206,9 @@ pub trait Engine: Send + Sync + fmt::Debug + 'static {
         let _ = conformance;
     }
 
-    /// Repeats the conformance check soon. From now on, `profile` may falsify the digest.
-    fn check_again(&self, profile: Option<Arc<dyn ByzantineProfile>>) {
-        let _ = profile;
+    /// Repeats the conformance check soon. From now on, `fault` may falsify the digest.
+    fn check_again(&self, fault: Option<DigestFault>) {
+        let _ = fault;
     }
 }
 

@@ -1,8 +1,5 @@
-//! The result of a seat, and the signing of validator transactions.
+//! The signing of validator transactions.
 
-use std::fmt;
-
-use palisade_protocol::attestation::{Answer, Trace};
 use palisade_protocol::audit::AnchorUpdate;
 use palisade_protocol::codec::{Canonical, encode};
 use palisade_protocol::digest::ChainId;
@@ -10,22 +7,6 @@ use palisade_protocol::keys::SecretKey;
 use palisade_protocol::signed::Signed;
 use palisade_protocol::tx::{KeyKind, TX_VERSION, Tx, TxBody};
 use palisade_protocol::units::{Amount, Height};
-
-/// Result of running a seat's model.
-#[derive(Clone, PartialEq, Eq)]
-pub struct SeatResult {
-    pub answer: Answer,
-    /// Secret until the job is final.
-    pub trace: Trace,
-    /// The output blob, which only the client may read. Empty unless the outcome is `Ok`.
-    pub output: Vec<u8>,
-}
-
-impl fmt::Debug for SeatResult {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SeatResult").field("answer", &self.answer).finish_non_exhaustive()
-    }
-}
 
 /// Signs a validator transaction, which uses the session key and has nonce and fee zero. It
 /// needs no nonce, because the ledger rejects a repetition. `anchor` is left out if the
@@ -56,6 +37,7 @@ pub fn sign_validator_tx(
 
 #[cfg(test)]
 mod tests {
+    use palisade_protocol::attestation::Answer;
     use palisade_protocol::audit::Anchor;
     use palisade_protocol::digest::{Digest, JobId};
     use palisade_protocol::job::Outcome;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use palisade_protocol::job::DeclineReason;
 use palisade_sandbox::{RunOutcome, RunReport};
 
-use super::run_limits::PROCESS_MEMORY_BYTES;
+use crate::run_limits::PROCESS_MEMORY_BYTES;
 
 /// The signals that a process brings upon itself: SIGILL, SIGTRAP, SIGABRT, SIGBUS, SIGFPE and SIGSEGV.
 /// As process 1 of its namespace a runner survives SIGABRT, and `abort()` then ends it with SIGSEGV.

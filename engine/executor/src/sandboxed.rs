@@ -1,83 +1,62 @@
 //! The engine that runs models in the sandbox. Each run starts a *runner*: a sandboxed process of
 //! the node's own binary, with a hidden subcommand that executes one model. A *loader* is such a
 //! process too, and prepares a model for all runners.
-//!
-//! This crate does not depend on the `runner` crate, so the binary passes in a [`RunnerCodec`] that
-//! encodes requests to the runner and decodes its reports.
+
+mod blame;
+mod codec;
+mod conformance;
 
 use std::io::Read;
 use std::sync::Arc;
 use std::{fmt, io};
 
+use palisade_protocol::codec::encode;
 use palisade_protocol::digest::Digest;
 use palisade_protocol::engine::{ENGINE_ONNX, loaded_bytes_max};
 use palisade_protocol::job::DeclineReason;
 use palisade_protocol::manifest::ModelManifest;
-use palisade_protocol::units::Fuel;
+use palisade_runner::{LoadRequest, RunnerTask};
 use palisade_sandbox::{
     CancelToken, Input, Profile, Program, RunOutcome, RunReport, RunSpec, Sandbox, SharedFile, Slot,
 };
 
-use crate::byzantine::ByzantineProfile;
-use crate::engine::blame::{EXIT_HOST_FAILED, decline_reason, excuse_lack_of_memory};
-use crate::engine::conformance::{ConformanceCheck, SharedStatus};
-use crate::engine::run_limits::{self, Speed};
+pub use self::blame::EXIT_HOST_FAILED;
+use self::blame::{decline_reason, excuse_lack_of_memory};
+use self::conformance::{ConformanceCheck, SharedStatus};
+use crate::capacity::{Allowance, Capacity};
 use crate::engine::{
-    Engine, EngineStatus, RunEnd, RunSlot, SeatWork, VectorResults, VectorsFailed,
+    DigestFault, Engine, EngineStatus, RunEnd, RunSlot, SeatWork, VectorResults, VectorsFailed,
 };
-use crate::execution::capacity::{Allowance, Capacity};
-use crate::execution::workflow::{Attempt, EXTRA_SANDBOXES};
-use crate::seat::SeatResult;
+use crate::run_limits::{self, Speed};
+use crate::seat::Attempt;
+use crate::workflow::EXTRA_SANDBOXES;
 
+/// Mode `__loader ENGINE`: loads one model inside the sandbox.
+pub const LOADER_MODE: &str = "__loader";
+/// Mode `__runner ENGINE`: runs one job inside the sandbox.
+pub const RUNNER_MODE: &str = "__runner";
 /// Minimum number of slots, because one is kept for short jobs.
 pub const SLOTS_MIN: u16 = 2;
 /// Wall-clock limit of the conformance vectors, which take a fraction of a second.
 const VECTORS_WALL_MS: u64 = 60_000;
 const SPEED_ATTEMPTS: u32 = 3;
 
-/// Encodes and decodes the messages of the runner.
-pub trait RunnerCodec: Send + Sync + fmt::Debug + 'static {
-    /// Encodes the request to load a model, which is the loader's input.
-    fn load_request(&self, model: &ModelManifest) -> Vec<u8>;
-
-    /// Encodes the request, which is the runner's first input.
-    fn request(&self, work: &SeatWork, threads: u16) -> Vec<u8>;
-
-    /// Decodes the report that the runner wrote to `stdout`. The report must name the engine
-    /// version of the job, `engine`.
-    ///
-    /// # Errors
-    /// The reason to decline the seat, also if the bytes do not decode as a report.
-    fn report(&self, engine: u16, stdout: &[u8]) -> Result<SeatResult, DeclineReason>;
-
-    /// Encodes the request to run the model on which a host measures its speed.
-    fn speed_request(&self) -> Vec<u8>;
-
-    /// Decodes the fuel of that run; `None` if it has failed.
-    fn speed_report(&self, stdout: &[u8]) -> Option<Fuel>;
-
-    /// Encodes the request to run the conformance vectors.
-    fn vectors_request(&self) -> Vec<u8>;
-
-    /// Decodes the report on the conformance vectors.
-    ///
-    /// # Errors
-    /// If the report has no digest.
-    fn vectors_report(&self, stdout: &[u8]) -> Result<VectorResults, VectorsFailed>;
-}
-
 /// How runners are started.
 #[derive(Debug)]
 pub struct Runner {
-    pub sandbox: Sandbox,
-    pub program: Program,
-    /// The hidden subcommands of `program` that load and run models.
-    pub loader_mode: &'static str,
-    pub runner_mode: &'static str,
-    pub codec: Box<dyn RunnerCodec>,
+    sandbox: Sandbox,
+    program: Program,
 }
 
 impl Runner {
+    /// Uses this process's own binary, which must handle [`LOADER_MODE`] and [`RUNNER_MODE`].
+    ///
+    /// # Errors
+    /// If the binary cannot be opened.
+    pub fn new(sandbox: Sandbox) -> io::Result<Self> {
+        Ok(Self { sandbox, program: Program::current()? })
+    }
+
     fn spawn_slot(&self, index: u32) -> Result<Slot, String> {
         let config = self.sandbox.slot(index).map_err(|error| error.to_string())?;
         Slot::spawn(config).map_err(|error| error.to_string())
@@ -100,8 +79,7 @@ impl Runner {
         slot: u32,
         cancel: &CancelToken,
     ) -> Result<VectorResults, VectorsFailed> {
-        self.codec
-            .vectors_report(&self.self_test(slot, &self.codec.vectors_request(), cancel)?.stdout)
+        codec::vectors_report(&self.self_test(slot, &RunnerTask::CheckConformance, cancel)?.stdout)
     }
 
     /// Measures this host's speed in a new slot of this index. Other load only ever adds time, so a slow
@@ -111,8 +89,8 @@ impl Runner {
     /// If the sandbox or the engine fails.
     pub fn measure_speed(&self, slot: u32, cancel: &CancelToken) -> Result<Speed, VectorsFailed> {
         let measure = || {
-            let run = self.self_test(slot, &self.codec.speed_request(), cancel)?;
-            let fuel = self.codec.speed_report(&run.stdout).ok_or_else(|| {
+            let run = self.self_test(slot, &RunnerTask::MeasureSpeed, cancel)?;
+            let fuel = codec::speed_report(&run.stdout).ok_or_else(|| {
                 VectorsFailed::Sandbox("the measurement of speed has no result".to_owned())
             })?;
             Ok(Speed { cpu: run.usage.cpu, fuel })
@@ -125,13 +103,13 @@ impl Runner {
     fn self_test(
         &self,
         slot: u32,
-        request: &[u8],
+        task: &RunnerTask,
         cancel: &CancelToken,
     ) -> Result<RunReport, VectorsFailed> {
         let failed = |error: &dyn fmt::Display| VectorsFailed::Sandbox(error.to_string());
         let mut slot = self.spawn_slot(slot).map_err(VectorsFailed::Sandbox)?;
         let mut spec =
-            self.spec(self.runner_mode, ENGINE_ONNX, request).map_err(|error| failed(&error))?;
+            self.spec(RUNNER_MODE, ENGINE_ONNX, &encode(task)).map_err(|error| failed(&error))?;
         spec.limits.wall_ms = VECTORS_WALL_MS;
         let cpu_ms = spec.limits.cpu_ms;
         let run = slot.run(spec, cancel).map_err(|error| failed(&error))?;
@@ -230,9 +208,9 @@ impl Engine for SandboxEngine {
         }
     }
 
-    fn check_again(&self, profile: Option<Arc<dyn ByzantineProfile>>) {
+    fn check_again(&self, fault: Option<DigestFault>) {
         if let Some(check) = &self.check {
-            check.repeat(profile);
+            check.repeat(fault);
         }
     }
 }
@@ -247,8 +225,8 @@ impl SandboxSlot {
     /// Describes the runner process for this work: arguments, limits and inputs.
     fn spec(&self, work: &SeatWork) -> io::Result<RunSpec> {
         let (job, model) = (&work.order.spec, &work.loaded_model);
-        let request = self.runner.codec.request(work, work.allowance.threads);
-        let mut spec = self.runner.spec(self.runner.runner_mode, job.engine, &request)?;
+        let request = codec::run_request(work);
+        let mut spec = self.runner.spec(RUNNER_MODE, job.engine, &request)?;
         spec.inputs.extend([model.input()?, Input::new(&work.bundle)?]);
         let limits = run_limits::of_run(job, work.attempt, model.bytes());
         spec.limits = run_limits::within(limits, work.allowance);
@@ -280,10 +258,10 @@ impl RunSlot for SandboxSlot {
             tracing::warn!(%error, "load_refused");
             DeclineReason::Unavailable
         };
-        let (runner, (limits, bytes_max)) = (&self.runner, run_limits::of_load(model.file.size));
+        let (limits, bytes_max) = run_limits::load_limits(model.file.size);
         let limits = run_limits::within(limits, Allowance { threads: 1, memory_bytes: free_bytes });
         let bytes_max = bytes_max.min(free_bytes);
-        let spec = runner.spec(runner.loader_mode, engine, &runner.codec.load_request(model));
+        let spec = self.runner.spec(LOADER_MODE, engine, &encode(&LoadRequest::of(model)));
         let cpu_ms = limits.cpu_ms;
         let spec = RunSpec { limits, ..spec.map_err(|error| refused(&error))? };
         let (load, loaded) =
@@ -321,7 +299,7 @@ impl RunSlot for SandboxSlot {
         };
         self.renew_after_crash(&run.outcome);
         let result = match decline_reason(&run, cpu_ms) {
-            None => self.runner.codec.report(work.order.spec.engine, &run.stdout),
+            None => codec::run_report(work.order.spec.engine, &run.stdout),
             Some(reason) => Err(excuse_lack_of_memory(
                 reason,
                 work.allowance.memory_bytes,

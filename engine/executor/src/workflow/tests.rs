@@ -1,13 +1,14 @@
-//! Tests of the execution workflow. Jobs, models and clients are named by numbers.
+//! Tests of the scheduler. Jobs, models and clients are named by numbers.
 
 use palisade_protocol::digest::{Address, sha256};
 use palisade_protocol::job::DeclineReason::{self, CpuLimit};
 use palisade_protocol::manifest::ManifestRef;
 use palisade_protocol::params::Lane::{self, Long, Short};
 
-use super::workflow::Attempt::{self, Full, Trial};
-use super::workflow::{Execution, Input, Intent, ModelKey, RunOrder};
-use crate::jobs::tests::{job, order};
+use super::{Input, Intent, Scheduler};
+use crate::seat::Attempt::{self, Full, Trial};
+use crate::seat::fixtures::{job, order};
+use crate::seat::{ModelKey, RunOrder};
 
 const FAILURE: DeclineReason = DeclineReason::MemoryLimit;
 const MIB: u64 = 1 << 20;
@@ -55,15 +56,15 @@ fn report(number: u16, reason: DeclineReason) -> Intent {
 }
 
 /// An idle host that has loaded the models 1 and [`LARGE`].
-fn warm(slots: usize) -> Execution {
-    let mut execution = Execution::new(slots);
+fn warm(slots: usize) -> Scheduler {
+    let mut execution = Scheduler::new(slots);
     serve(&mut execution, Long, 1, 1);
     serve(&mut execution, Long, LARGE, 100);
     execution
 }
 
 /// Runs a job on an idle host, and returns whether its model had to be loaded.
-fn serve(execution: &mut Execution, lane: Lane, model: u8, loaded_mib: u64) -> bool {
+fn serve(execution: &mut Scheduler, lane: Lane, model: u8, loaded_mib: u64) -> bool {
     let intents = execution.step(Input::Run(with_model(order(0, lane, 0), model)));
     let is_cold = intents.contains(&Intent::Load(key(model)));
     if is_cold {
@@ -85,7 +86,7 @@ fn assert_starts<const N: usize>(slots: usize, steps: [(Input, Option<u16>); N])
     }
 }
 
-fn assert_steps<const N: usize>(mut execution: Execution, steps: [(Input, Vec<Intent>); N]) {
+fn assert_steps<const N: usize>(mut execution: Scheduler, steps: [(Input, Vec<Intent>); N]) {
     for (index, (input, expected)) in steps.into_iter().enumerate() {
         assert_eq!(execution.step(input), expected, "step {index}");
     }
@@ -169,7 +170,7 @@ fn a_large_model_that_does_not_fit_is_loaded_after_the_running_job() {
         (Input::Run(large(3, LARGE)), vec![]),
         (ended(1), vec![report(1, FAILURE), Intent::Unload(first), Intent::Load(second)]),
     ];
-    assert_steps(Execution::new(2), steps);
+    assert_steps(Scheduler::new(2), steps);
 }
 
 #[test]
@@ -277,7 +278,7 @@ fn a_model_without_room_waits_for_its_turn() {
 
 #[test]
 fn cycling_through_large_models_leaves_those_of_the_other_lane_loaded() {
-    let mut execution = Execution::new(2);
+    let mut execution = Scheduler::new(2);
     assert!(serve(&mut execution, Short, LARGE, 100));
     for model in [101, 102, 103, 101] {
         assert!(serve(&mut execution, Long, model, 100), "{model}");
@@ -296,7 +297,7 @@ fn models_that_expand_push_out_only_each_other() {
 
 #[test]
 fn a_model_that_exceeds_its_lane_is_unloaded_before_another_lane_loads() {
-    let mut execution = Execution::new(2);
+    let mut execution = Scheduler::new(2);
     serve(&mut execution, Short, LARGE, 1_000);
     assert!(!serve(&mut execution, Short, LARGE, 1_000));
     assert_steps(

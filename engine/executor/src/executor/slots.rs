@@ -17,9 +17,10 @@ use palisade_protocol::job::DeclineReason;
 use palisade_protocol::manifest::{InputManifest, ModelManifest};
 use palisade_sandbox::{CancelToken, SharedFile};
 
+use crate::capacity::Allowance;
 use crate::engine::{Engine, RunEnd, RunSlot, SeatWork};
-use crate::execution::capacity::Allowance;
-use crate::execution::workflow::{Attempt, EXTRA_SANDBOXES, ModelKey, RunOrder};
+use crate::seat::{Attempt, ModelKey, RunOrder};
+use crate::workflow::EXTRA_SANDBOXES;
 
 /// Maximum time to wait for the slot threads at shutdown. A slot gives its launcher one second to end.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
@@ -59,7 +60,7 @@ enum Task {
 }
 
 /// Starts and stops tasks on the slot threads.
-pub(crate) struct Slots {
+pub(super) struct Slots {
     /// Set to `None` at shutdown: the threads end when this sender is dropped.
     tasks: Option<SyncSender<(Task, CancelToken)>>,
     /// Closed when the last thread has ended. Never receives a value.
@@ -74,7 +75,7 @@ pub(crate) struct Slots {
 impl Slots {
     /// Starts the threads. Dropping `Self` ends them, and waits until their launchers and control groups
     /// are removed.
-    pub(crate) fn start(
+    pub(super) fn start(
         engine: &Arc<dyn Engine>,
         files: &Arc<dyn SlotFiles>,
         report: Report,
@@ -99,14 +100,14 @@ impl Slots {
         Ok(Self { tasks: Some(tasks), ended, running, loads, report })
     }
 
-    pub(crate) fn start_load(&self, model: ModelKey, free_bytes: u64) {
+    pub(super) fn start_load(&self, model: ModelKey, free_bytes: u64) {
         if !self.queue(Task::Load { model, free_bytes }, self.loads.clone()) {
             let end = Err(DeclineReason::Unavailable);
             (self.report)(TaskEnd::Load { model, end });
         }
     }
 
-    pub(crate) fn start_run(
+    pub(super) fn start_run(
         &mut self,
         order: Box<RunOrder>,
         attempt: Attempt,
@@ -128,24 +129,24 @@ impl Slots {
         self.tasks.as_ref().is_some_and(|tasks| tasks.try_send((task, cancel)).is_ok())
     }
 
-    pub(crate) fn stop(&mut self, job: &JobId) {
+    pub(super) fn stop(&mut self, job: &JobId) {
         if let Some((cancel, _)) = self.running.remove(job) {
             cancel.cancel();
         }
     }
 
     /// Forgets a run whose end was reported.
-    pub(crate) fn ended(&mut self, job: &JobId) {
+    pub(super) fn ended(&mut self, job: &JobId) {
         self.running.remove(job);
     }
 
     /// The number of threads of each run.
-    pub(crate) fn threads(&self) -> impl Iterator<Item = u16> {
+    pub(super) fn threads(&self) -> impl Iterator<Item = u16> {
         self.running.values().map(|(_, threads)| *threads)
     }
 
     /// Number of runs that are queued or in progress, without those that were stopped.
-    pub(crate) fn running(&self) -> usize {
+    pub(super) fn running(&self) -> usize {
         self.running.len()
     }
 }

@@ -1,0 +1,49 @@
+//! Runs the models of a validator's jobs on one host. A node without workers owns an [`Executor`], and
+//! so does each worker.
+//!
+//! ```text
+//!  RunOrder ──▶ Executor ──▶ slot thread ──▶ sandbox ──▶ runner ──▶ SeatResult
+//!                  │              ▲
+//!              Scheduler      SlotFiles (models and inputs)
+//! ```
+//! A *seat* is a validator's duty to run one job. A *slot* is a thread that loads or runs one model at
+//! a time. The modules are listed in reading order, and each imports only those before it.
+//!
+//! | module | contains |
+//! |---|---|
+//! | `seat` | the order to run a job, and its result |
+//! | `model_memory`, `capacity`, `run_limits` | the memory, cores and time that models and runs get |
+//! | [`workflow`] | the pure scheduler: which model is loaded, and which run is next |
+//! | `engine` | the interface through which a slot runs a model, which tests replace |
+//! | `sandboxed` | its real implementation, with the conformance check |
+//! | `executor` | performs the scheduler's decisions on the slots |
+//! | `backend` | the interface between a node and its executors, on its own host or on workers |
+//!
+//! This crate knows nothing of actors, the network or the node's storage.
+#![forbid(unsafe_code)]
+
+mod backend;
+mod capacity;
+mod engine;
+mod executor;
+mod model_memory;
+mod run_limits;
+mod sandboxed;
+mod seat;
+pub mod workflow;
+
+pub use backend::{Backend, NodeLink, Offer, POOL_TIER, Pool, Requirements, StoredFile};
+pub use capacity::{Allowance, Capacity};
+pub use engine::{
+    ClosedEngine, DigestFault, Engine, EngineStatus, RunEnd, RunSlot, SeatWork, VectorResults,
+    VectorsFailed,
+};
+pub use executor::{
+    Executor, ExecutorMetrics, MemoryPolicy, Progress, SlotFiles, TaskEnd, abnormal_end,
+};
+pub use run_limits::{Speed, fuel_limit_for, load_limits};
+pub use sandboxed::{
+    EXIT_HOST_FAILED, LOADER_MODE, RUNNER_MODE, Resources, Runner, SLOTS_MIN, SandboxEngine,
+    sandboxes,
+};
+pub use seat::{Attempt, ModelKey, RunOrder, SeatResult};

@@ -1,0 +1,108 @@
+//! The order to run the job of a seat, and its result.
+
+use std::fmt;
+
+use palisade_protocol::attestation::{Answer, Trace};
+use palisade_protocol::digest::{Address, Digest, JobId};
+use palisade_protocol::job::JobSpec;
+use palisade_protocol::params::Lane;
+use palisade_protocol::units::{Fuel, Height};
+
+/// An order to run the model of a job.
+#[derive(Clone, Debug, PartialEq, Eq, bincode::Encode, bincode::Decode)]
+pub struct RunOrder {
+    pub job: JobId,
+    /// The client that submitted the job.
+    pub client: Address,
+    pub spec: JobSpec,
+    pub lane: Lane,
+    pub work: Fuel,
+    /// The priority fee for each unit of work, as the ledger ranks it.
+    pub priority: u64,
+    /// The bytes of model files that the chain's rules expect the lane to keep loaded.
+    pub model_memory: u64,
+    /// The last height at which a block can include the seat's entry.
+    pub deadline: Height,
+}
+
+/// A model as one engine loads it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ModelKey {
+    pub engine: u16,
+    pub root: Digest,
+}
+
+impl ModelKey {
+    /// The model of a job.
+    #[must_use]
+    pub fn of(spec: &JobSpec) -> Self {
+        Self { engine: spec.engine, root: spec.model_root() }
+    }
+}
+
+/// How much processor time a run gets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Attempt {
+    /// A few milliseconds. If they do not suffice, the job waits for a full attempt.
+    Trial,
+    /// The time for its fuel limit.
+    Full,
+}
+
+/// Result of running a seat's model.
+#[derive(Clone, PartialEq, Eq)]
+pub struct SeatResult {
+    pub answer: Answer,
+    /// Secret until the job is final.
+    pub trace: Trace,
+    /// The output blob, which only the client may read. Empty unless the outcome is `Ok`.
+    pub output: Vec<u8>,
+}
+
+impl fmt::Debug for SeatResult {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SeatResult").field("answer", &self.answer).finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod fixtures {
+    use palisade_protocol::digest::sha256;
+    use palisade_protocol::engine::ENGINE_ONNX;
+    use palisade_protocol::job::JobParams;
+    use palisade_protocol::manifest::ManifestRef;
+    use palisade_protocol::units::Amount;
+
+    use super::*;
+
+    /// Ids ascend with their numbers.
+    pub(crate) fn job(number: u16) -> JobId {
+        let mut id = [0; 32];
+        id[..2].copy_from_slice(&number.to_be_bytes());
+        JobId(Digest(id))
+    }
+
+    pub(crate) fn order(number: u16, lane: Lane, deadline: u64) -> RunOrder {
+        let spec = JobSpec {
+            model: ManifestRef::new(1, sha256(b"model")),
+            engine: ENGINE_ONNX,
+            input: ManifestRef::new(1, sha256(&number.to_be_bytes())),
+            input_proof: Digest::ZERO,
+            params: JobParams::default(),
+            fuel_limit: Fuel(1),
+            max_price: Amount(1),
+            priority_fee: Amount::ZERO,
+            expiry: Height(99),
+        };
+        RunOrder {
+            job: job(number),
+            client: Address([1; 20]),
+            spec,
+            lane,
+            work: Fuel(100),
+            priority: 0,
+            model_memory: 256 << 20,
+            deadline: Height(deadline),
+        }
+    }
+}
