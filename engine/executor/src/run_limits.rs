@@ -22,8 +22,6 @@ const GRAPH_BYTES_MAX: u64 = 2 << 30;
 const FUEL_PER_INPUT_BYTE: u64 = 4;
 /// Processor time of a trial. A small model takes a few milliseconds, most of them to start.
 const TRIAL_MS: u64 = 10;
-/// An unoptimised build computes this many times as slowly.
-const BUILD_FACTOR: u64 = if cfg!(debug_assertions) { 30 } else { 1 };
 
 /// The processor time that this host took for some fuel.
 #[derive(Clone, Copy, Debug)]
@@ -33,23 +31,17 @@ pub struct Speed {
 }
 
 impl Speed {
-    const NS_PER_FUEL_MAX: u64 = RUN_NS_PER_FUEL * BUILD_FACTOR;
-
     /// Whether honest jobs end within their time limits. A slower host would stop them, and blame their clients.
     #[must_use]
     pub fn is_enough(&self) -> bool {
-        self.cpu <= Duration::from_nanos(self.fuel.0.saturating_mul(Self::NS_PER_FUEL_MAX))
+        self.cpu <= Duration::from_nanos(self.fuel.0.saturating_mul(RUN_NS_PER_FUEL))
     }
 }
 
 impl fmt::Display for Speed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let nanoseconds = self.cpu.div_duration_f64(Duration::from_nanos(self.fuel.0));
-        write!(
-            f,
-            "{nanoseconds:.1} ns for a unit of fuel, of {} that a job gets",
-            Self::NS_PER_FUEL_MAX
-        )
+        write!(f, "{nanoseconds:.1} ns for a unit of fuel, of {RUN_NS_PER_FUEL} that a job gets")
     }
 }
 
@@ -69,7 +61,7 @@ pub(crate) fn of_run(spec: &JobSpec, attempt: Attempt, model_bytes: u64) -> Limi
 /// It is 0 for a run within the time that every job gets.
 #[must_use]
 pub fn fuel_limit_for(cpu: Duration, input_bytes: u64) -> Fuel {
-    let nanoseconds = u64::try_from(cpu.as_nanos()).unwrap_or(u64::MAX) / BUILD_FACTOR;
+    let nanoseconds = u64::try_from(cpu.as_nanos()).unwrap_or(u64::MAX);
     if nanoseconds <= RUN_MS_MIN * 1_000_000 {
         return Fuel(0);
     }
@@ -99,7 +91,7 @@ fn graph_memory(model_bytes: u64) -> u64 {
 fn limits(cpu_ms: u64, memory_bytes: u64) -> Limits {
     let ceiling = Limits::ceiling(Profile::Runner);
     Limits {
-        cpu_ms: cpu_ms.saturating_mul(BUILD_FACTOR).min(ceiling.cpu_ms),
+        cpu_ms: cpu_ms.min(ceiling.cpu_ms),
         memory_bytes: memory_bytes.saturating_add(PROCESS_MEMORY_BYTES).min(ceiling.memory_bytes),
         ..ceiling
     }
@@ -121,20 +113,20 @@ mod tests {
     }
 
     fn run_ms(spec: &JobSpec) -> u64 {
-        of_run(spec, Attempt::Full, 0).cpu_ms.div_ceil(BUILD_FACTOR)
+        of_run(spec, Attempt::Full, 0).cpu_ms
     }
 
     #[test]
     fn the_time_of_a_run_follows_its_fuel_limit_and_that_of_a_load_its_file() {
         let run = |fuel, input_bytes| run_ms(&spec(fuel, input_bytes));
         assert_eq!([run(1, 0), run(100_000_000, 0), run(1, 50_000_000)], [30, 500, 1_001]);
-        let load = |bytes| load_limits(bytes).0.cpu_ms / BUILD_FACTOR;
+        let load = |bytes| load_limits(bytes).0.cpu_ms;
         assert_eq!([load(1), load(50_000_000)], [250, 5_250]);
     }
 
     #[test]
     fn the_fuel_limit_for_a_slow_run_allows_twice_its_time() {
-        let limit = |ms, input| fuel_limit_for(Duration::from_millis(ms * BUILD_FACTOR), input).0;
+        let limit = |ms, input| fuel_limit_for(Duration::from_millis(ms), input).0;
         for input_bytes in [0, 1_000_000] {
             assert_eq!(run_ms(&spec(limit(700, input_bytes), input_bytes)), 1_400);
         }
