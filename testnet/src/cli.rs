@@ -112,18 +112,6 @@ pub enum TestnetCommand {
     },
     /// Submit jobs from the development account client-0.
     Submit(SubmitArgs),
-    /// Run a scenario: start the testnet of a manifest, inject its faults and check its
-    /// expectations.
-    Run {
-        /// Manifest file, as described in docs/reference/manifest.md.
-        file: PathBuf,
-        /// Keep the testnet running afterwards.
-        #[arg(long)]
-        keep: bool,
-        /// Name of the testnet; an existing one of this name is replaced.
-        #[arg(long, default_value = "run")]
-        name: String,
-    },
     /// Switch a node to byzantine behaviour, or back to normal.
     Byzantine {
         #[command(flatten)]
@@ -333,7 +321,6 @@ impl TestnetCommand {
                 cmd::assert::assert(&net_args, &expressions, &timeout, context)
             }
             Self::Submit(args) => cmd::submit::run(&args, context),
-            Self::Run { file, keep, name } => cmd::run::run(&file, keep, &name, context),
             Self::Byzantine { net_args, node, profile, from_height } => {
                 cmd::fault::byzantine(&net_args, &node, &profile, from_height, context)
             }

@@ -1,7 +1,7 @@
 //! Local testnets of real node processes, with fault injection and checks.
 //!
 //! ```text
-//!   cli ─ cmd/…            palisade testnet up|down|status|wait|assert|submit|run|byzantine|fault
+//!   cli ─ cmd/…            palisade testnet up|down|status|wait|assert|submit|byzantine|fault
 //!   demo/…                 palisade demo: eight checks
 //!        │
 //!   net_lock               lock for creating, starting and removing a testnet

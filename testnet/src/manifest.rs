@@ -1,12 +1,11 @@
-//! The manifest: a TOML file that describes the nodes, genesis, load, faults and expectations of a
-//! testnet (docs/reference/manifest.md).
+//! The manifest: a TOML file that describes the nodes and the genesis of a testnet
+//! (docs/reference/manifest.md).
 //!
-//! `testnet up -f` and `testnet run` read it. It uses the terms of CometBFT's end-to-end test
-//! manifests where possible.
+//! `testnet up -f` reads it. It uses the terms of CometBFT's end-to-end test manifests where
+//! possible.
 
 mod fund;
 mod params;
-mod perturb;
 mod workers;
 mod zones;
 
@@ -19,13 +18,10 @@ use palisade_protocol::units::Amount;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use crate::expect::{Expr, KnownNames, parse};
-use crate::models::Model;
 use crate::plan::Isolation;
 use crate::quantity::{amount, duration_ms};
 
 pub use self::params::Preset;
-pub use self::perturb::Perturbation;
 
 /// Default names of the first nodes, in this order.
 const NODE_NAMES: [&str; 16] = [
@@ -83,7 +79,7 @@ pub struct Manifest {
     /// Whether the nodes get network namespaces, which link faults and zones need.
     #[serde(default)]
     pub mode: Isolation,
-    /// Allows byzantine, late and perturbed nodes to hold a third of the stake or more.
+    /// Allows byzantine and late nodes to hold a third of the stake or more.
     #[serde(default)]
     pub allow_unsafe: bool,
     /// Makes validators run the doppelganger check when they restart, as on a chain that is not local.
@@ -95,9 +91,6 @@ pub struct Manifest {
     /// Balances at genesis, and chain parameters.
     #[serde(default)]
     pub genesis: GenesisSection,
-    /// Jobs that are submitted during a `testnet run`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub load: Option<LoadSection>,
     /// Delays between zones in each direction, such as `eu = { us = "80ms" }`.
     #[serde(default)]
     pub zones: BTreeMap<String, BTreeMap<String, String>>,
@@ -109,9 +102,6 @@ pub struct Manifest {
     /// `NODE_NAMES` come first, in that order, and the others follow alphabetically.
     #[serde(default)]
     pub order: Vec<String>,
-    /// Conditions that a `testnet run` checks.
-    #[serde(default)]
-    pub expect: Vec<ExpectSection>,
 }
 
 const fn default_seed() -> u64 {
@@ -137,16 +127,7 @@ pub struct GenesisSection {
     pub params: BTreeMap<String, toml::Value>,
 }
 
-/// The section `[load]`: jobs that are submitted continuously.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct LoadSection {
-    pub jobs_per_s: u32,
-    /// `demo/echo`, `demo/spin` or `demo/digits`.
-    pub model: String,
-}
-
-/// A section `[node.NAME]`: stake, faults and behaviour of one node.
+/// A section `[node.NAME]`: stake and behaviour of one node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NodeSection {
@@ -162,9 +143,6 @@ pub struct NodeSection {
     /// Height that the chain must reach before the node is started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start_at: Option<u64>,
-    /// Faults that a `testnet run` injects one after the other, 10 seconds apart.
-    #[serde(default)]
-    pub perturb: Vec<Perturbation>,
     /// Byzantine profile of the node, at most one.
     #[serde(default)]
     pub byzantine: Vec<ByzantineSection>,
@@ -181,25 +159,6 @@ pub struct ByzantineSection {
     pub from_height: u64,
 }
 
-/// A section `[[expect]]`: a condition and when it must be true.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct ExpectSection {
-    /// The expression that must be true, such as `agree`.
-    pub that: String,
-    /// Maximum time until the expression is true; `60s` by default. With `always`, it is instead
-    /// the minimum time for which the expression is checked.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub within: Option<String>,
-    /// The expression must be true at every check until the end of the run. An unknown result is
-    /// ignored while a node is down or recovering from an injected fault.
-    #[serde(default)]
-    pub always: bool,
-    /// First height at which the expression is checked.
-    #[serde(default)]
-    pub from_height: u64,
-}
-
 impl Manifest {
     /// Creates the manifest for honest nodes with these names and the local parameters.
     #[must_use]
@@ -212,11 +171,9 @@ impl Manifest {
             doppelganger_check: false,
             workers: None,
             genesis: GenesisSection::default(),
-            load: None,
             zones: BTreeMap::new(),
             node: names.iter().map(|name| (name.clone(), NodeSection::default())).collect(),
             order: names.to_vec(),
-            expect: Vec::new(),
         }
     }
 
@@ -263,20 +220,6 @@ impl Manifest {
         }
     }
 
-    /// The expectations with their parsed expressions.
-    ///
-    /// # Errors
-    /// [`ManifestError`] with the column of the first mistake.
-    pub(crate) fn expectations(&self) -> Result<Vec<(ExpectSection, Expr)>, ManifestError> {
-        let names = KnownNames { nodes: self.names() };
-        let parsed = self.expect.iter().map(|expect| {
-            parse(&expect.that, &names).map(|expression| (expect.clone(), expression)).map_err(
-                |error| invalid_value(format!("expect `{}`", expect.that), error.to_string()),
-            )
-        });
-        parsed.collect()
-    }
-
     fn check(&self) -> Result<(), ManifestError> {
         if !is_local_name(&self.chain_name) {
             let reason = "a testnet's chain name starts with palisade-local- or palisade-dev-";
@@ -296,22 +239,7 @@ impl Manifest {
             ));
         }
         self.link_delays()?;
-        self.check_faulty_stake()?;
-        if let Some(load) = &self.load
-            && Model::by_name(&load.model).is_none()
-        {
-            let reason = format!("no model `{}`: demo/echo, demo/spin or demo/digits", load.model);
-            return Err(invalid_value("load.model", reason));
-        }
-        for expect in &self.expect {
-            if let Some(within) = &expect.within {
-                duration_ms(within).ok_or_else(|| {
-                    let reason = format!("`{within}` is not a duration such as 60s");
-                    invalid_value("expect.within", reason)
-                })?;
-            }
-        }
-        self.expectations().map(drop)
+        self.check_faulty_stake()
     }
 
     /// Checks the number of nodes and their names, which are also names of folders.
@@ -367,7 +295,6 @@ impl Manifest {
                 "a node can have only one profile",
             ));
         }
-        self.check_perturbations(name)?;
         for section in &node.byzantine {
             let known = crate::byzantine::PROFILE_NAMES;
             // A build without the feature `byzantine` has no names to check against.
@@ -382,21 +309,19 @@ impl Manifest {
         Ok(())
     }
 
-    /// Checks that byzantine, late and perturbed nodes together have less than a third of the
+    /// Checks that byzantine and late nodes together have less than a third of the
     /// stake. Otherwise the nodes could commit different blocks, or none.
     fn check_faulty_stake(&self) -> Result<(), ManifestError> {
         let (mut faulty, mut total) = (0_u128, 0_u128);
-        let perturbed = self.perturbed_nodes();
         for (name, node) in &self.node {
             let stake = u128::from(self.stake(name)?.0);
-            let is_unavailable = node.start_at.is_some() || perturbed.contains(name);
-            faulty += if is_unavailable || !node.byzantine.is_empty() { stake } else { 0 };
+            faulty += if node.start_at.is_some() || !node.byzantine.is_empty() { stake } else { 0 };
             total += stake;
         }
         if self.allow_unsafe || faulty * 3 < total {
             return Ok(());
         }
-        let reason = "a third of the stake or more is byzantine, late or perturbed; \
+        let reason = "a third of the stake or more is byzantine or late; \
                       set `allow_unsafe = true` if this is intended";
         Err(invalid_value("node", reason))
     }
@@ -429,9 +354,6 @@ mod tests {
         [node.carol]
         [node.mallory]
         byzantine = [{ profile = "wrong-result", from_height = 10 }]
-        [[expect]]
-        that = "slashed(mallory, wrong_result) && agree"
-        within = "60s"
     "#;
 
     #[test]
@@ -470,10 +392,6 @@ mod tests {
         assert!(error_for("[node.bob]", "[node.bob]\nstart_at = 9").contains("third of the stake"));
         assert!(error_for("seat_base", "seat_bas").contains("did you mean `seat_base`"));
         assert!(error_for("[genesis]", "[genesys]").contains("genesys"));
-        assert!(error_for("slashed(mallory", "slashed(malory").contains("did you mean `mallory`"));
-        assert!(error_for("\"60s\"", "\"soon\"").contains("is not a duration"));
-        let load = "[load]\njobs_per_s = 1\nmodel = \"demo/ecko\"\n[node.bob]";
-        assert!(error_for("[node.bob]", load).contains("demo/echo"));
         assert!(
             error_for("\"1000 PAL\"\n        [node.alice]", "\"x\"\n        [node.alice]")
                 .contains("genesis.fund.client-0: `x` is not an amount")
@@ -485,7 +403,7 @@ mod tests {
         }
     }
 
-    const EXAMPLE_WITH_LINK_FAULTS: &str = r#"
+    const EXAMPLE_WITH_ZONES: &str = r#"
         chain_name = "palisade-local-1"
         mode = "netns"
         [zones]
@@ -494,14 +412,13 @@ mod tests {
         zone = "eu"
         [node.bob]
         zone = "us"
-        perturb = ["disconnect", { partition = [] }, { delay = "200ms" }, { loss = "5%" }]
         [node.carol]
         [node.mallory]
     "#;
 
     #[test]
     fn zones_delay_their_links_in_both_directions() {
-        let manifest = Manifest::parse(EXAMPLE_WITH_LINK_FAULTS).unwrap();
+        let manifest = Manifest::parse(EXAMPLE_WITH_ZONES).unwrap();
         let delays = manifest.link_delays().unwrap();
         let rows = delays.iter().map(|link| (&*link.from, &*link.to, link.ms));
         let rows: Vec<(&str, &str, u64)> = rows.collect();
@@ -512,22 +429,18 @@ mod tests {
 
     #[test]
     fn a_zone_can_delay_the_links_between_its_own_nodes() {
-        let text = EXAMPLE_WITH_LINK_FAULTS.replace("us = ", "eu = ").replace("\"us\"", "\"eu\"");
+        let text = EXAMPLE_WITH_ZONES.replace("us = ", "eu = ").replace("\"us\"", "\"eu\"");
         assert_eq!(Manifest::parse(&text).unwrap().link_delays().unwrap().len(), 2);
     }
 
     #[test]
     fn errors_name_the_invalid_link_setting() {
         for (from, to, reason) in [
-            ("\"netns\"", "\"process\"", "link faults need `mode = \"netns\"`"),
+            ("\"netns\"", "\"process\"", "zones need `mode = \"netns\"`"),
             ("\"us\"", "\"asia\"", "node.bob.zone: no zone `asia`"),
             ("\"80ms\"", "\"soon\"", "zones: `soon` is not a delay"),
-            ("\"200ms\"", "\"1m\"", "node.bob.perturb: `1m` is not a delay"),
-            ("\"5%\"", "\"5\"", "node.bob.perturb: `5` is not a rate"),
-            ("[]", "[\"carl\"]", "node.bob.perturb: no node `carl`"),
-            ("[]", "[\"carol\"]", "a third of the stake"),
         ] {
-            let error = Manifest::parse(&EXAMPLE_WITH_LINK_FAULTS.replace(from, to)).unwrap_err();
+            let error = Manifest::parse(&EXAMPLE_WITH_ZONES.replace(from, to)).unwrap_err();
             assert!(error.to_string().contains(reason), "{error}");
         }
     }

@@ -211,7 +211,7 @@ impl Net {
     ///
     /// # Errors
     /// If the list cannot be read.
-    pub(crate) fn byzantine_nodes(&self) -> Result<Vec<String>> {
+    fn byzantine_nodes(&self) -> Result<Vec<String>> {
         Ok(self.dir.read(BYZANTINE_NODES_FILE)?.unwrap_or_default())
     }
 

@@ -19,7 +19,7 @@ use crate::setup::Setup;
 
 /// Entries that a testnet's folder can have. A folder that lacks `plan.json` or `nodes` counts as a
 /// testnet, and may be removed, only if it has nothing but these entries and temporary files.
-const NET_ENTRIES: [&str; 19] = [
+const NET_ENTRIES: [&str; 18] = [
     "accounts.json",
     "audit",
     "audit-tampered",
@@ -34,7 +34,6 @@ const NET_ENTRIES: [&str; 19] = [
     "nodes",
     "plan.json",
     "proof.json",
-    "run.json",
     // Written by the demo of earlier releases.
     "secret.txt",
     "supervisor.lock",

@@ -1,5 +1,5 @@
-//! Runs commands of the `palisade` binary in child processes, as a user would. The demo,
-//! `testnet submit` and the load of `testnet run` submit their jobs this way, because the binary
+//! Runs commands of the `palisade` binary in child processes, as a user would. The demo and
+//! `testnet submit` submit their jobs this way, because the binary
 //! measures the fuel of a job in its sandbox.
 
 use std::path::{Path, PathBuf};

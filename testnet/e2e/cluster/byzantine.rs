@@ -133,6 +133,26 @@ fn double_proposal_is_slashed_and_tombstoned() {
     check_equivocation(&net, "double-proposal", Offence::DoubleProposal);
 }
 
+/// The profile comes from the manifest, and an honest node restarts meanwhile without being punished.
+#[test]
+fn double_vote_is_tombstoned_while_an_honest_node_restarts() {
+    let manifest = r#"
+        chain_name = "palisade-local-1"
+        [genesis]
+        block_time = "250ms"
+        [node.alice]
+        [node.bob]
+        [node.carol]
+        [node.mallory]
+        byzantine = [{ profile = "double-vote", from_height = 6 }]
+    "#;
+    let net = Cluster::of_manifest("double-vote-restart", manifest);
+    net.testnet("fault", &["restart", "bob"]);
+    net.wait("tombstoned(mallory) && restarts(bob) == 1 && all(up, honest)");
+    wait_for_blocks(&net, 3);
+    net.assert_holds(&["supply_conserved", "none(slashed, honest)"]);
+}
+
 /// Peers quarantine a validator that floods them, but it is neither banned nor slashed. The chain
 /// continues.
 #[test]

@@ -169,17 +169,14 @@ fn invalid_manifests_are_reported_with_line() {
     let cli = Cli::new();
     let valid = "chain_name = \"palisade-local-1\"\n[genesis]\nblock_time = \"500ms\"\nseat_base = 5\n\
                  [node.alice]\nstake = \"1000 PAL\"\n[node.bob]\n[node.carol]\n[node.mallory]\n\
-                 byzantine = [{ profile = \"wrong-result\" }]\n\
-                 [[expect]]\nthat = \"slashed(mallory, wrong_result)\"\n";
+                 byzantine = [{ profile = \"wrong-result\" }]\n";
     // Text to replace, its replacement, and words that the error must contain.
-    let cases: [(&str, &str, &[&str]); 8] = [
+    let cases: [(&str, &str, &[&str]); 6] = [
         ("[genesis]", "[genesys]", &["genesys", "2"]),
         ("wrong-result", "wrong-resul", &["wrong-resul", "did you mean `wrong-result`"]),
         ("palisade-local-1", "mainnet", &["palisade-local-"]),
         ("\"1000 PAL\"", "\"0 PAL\"", &["alice", "bond"]),
         ("seat_base", "seat_bas", &["did you mean `seat_base`"]),
-        ("slashed(mallory", "slashed(malory", &["malory", "did you mean `mallory`"]),
-        ("wrong_result)", "wrong_reslt)", &["wrong_reslt", "wrong_result"]),
         ("[node.bob]", "[node.bob]\nstart_at = 9", &["third of the stake"]),
     ];
     for (from, to, expected_words) in cases {
@@ -190,8 +187,6 @@ fn invalid_manifests_are_reported_with_line() {
         for word in expected_words {
             assert!(message.contains(word), "{to}: {word} is not in {message:?}");
         }
-        let run = cli.run(&["testnet", "run", arg(&file), "--name", "wrong"]);
-        assert_eq!(run.assert_error(78, "testnet.config"), message, "{to}: `run` says the same");
         assert!(!cli.path("palisade-testnet/wrong").exists(), "{to}: something was written");
     }
     let missing = cli.run(&["testnet", "up", "--detach", "-f", "nowhere.toml"]);

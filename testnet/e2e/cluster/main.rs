@@ -45,7 +45,6 @@ mod recovery;
 mod rejected_jobs;
 mod rewards;
 mod rotation;
-mod scenarios;
 mod taken_addresses;
 mod voting_power;
 mod workers;

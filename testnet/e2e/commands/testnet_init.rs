@@ -121,7 +121,7 @@ fn a_missing_broker_is_reported_before_a_testnet_is_created() {
     let dir = tempfile::tempdir().unwrap();
     let manifest = "chain_name = \"palisade-local-1\"\n[node.alice]\nworkers = 1";
     std::fs::write(dir.path().join("net.toml"), manifest).unwrap();
-    for line in ["testnet up --workers 1 --name pool", "testnet run net.toml --name pool"] {
+    for line in ["testnet up --workers 1 --name pool", "testnet up -f net.toml --name pool"] {
         let output = palisade(dir.path()).args(line.split(' ')).env("PATH", dir.path()).output();
         let problem = assert_fails(&output.unwrap(), "testnet.unavailable", 4);
         assert_contains(&problem.hint, "apt install nats-server");

@@ -40,7 +40,7 @@ fn testnet_commands_reject_paths_as_names() {
     let dir = tempfile::tempdir().unwrap();
     let work = make_work_dir(dir.path());
     let before = tree(dir.path());
-    let commands: [&[&str]; 14] = [
+    let commands: [&[&str]; 13] = [
         &["up", "--detach"],
         &["up", "--detach", "--fresh"],
         &["down", "--purge"],
@@ -51,7 +51,6 @@ fn testnet_commands_reject_paths_as_names() {
         &["wait", "agree"],
         &["assert", "agree"],
         &["submit"],
-        &["run", "net.toml"],
         &["byzantine", "alice", "off"],
         &["fault", "kill", "alice"],
         &["up", "--detach", "-f", "net.toml"],

@@ -6,7 +6,6 @@ pub(crate) mod fault;
 pub(crate) mod files;
 pub(crate) mod init;
 pub(crate) mod logs;
-pub(crate) mod run;
 pub(crate) mod status;
 pub(crate) mod submit;
 pub(crate) mod up;

@@ -161,7 +161,7 @@ fn manifest(args: &UpArgs) -> Result<Manifest> {
 ///
 /// # Errors
 /// If the file cannot be read or is invalid, or needs byzantine profiles that this build lacks.
-pub(crate) fn read_manifest(path: &std::path::Path) -> Result<Manifest> {
+fn read_manifest(path: &std::path::Path) -> Result<Manifest> {
     let text = std::fs::read_to_string(path).map_err(|error| {
         let detail = format!("{}: {error}", path.display());
         match error.kind() {

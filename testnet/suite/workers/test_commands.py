@@ -51,14 +51,3 @@ def test_a_testnet_resumes_at_other_addresses_without_its_revoked_worker(pair):
     labels = {"job": "palisade-worker", "instance": WORKERS[0]}
     (address,) = next(target["targets"] for target in targets if target["labels"] == labels)
     assert "palisade_worker_ready 1" in fetch(f"http://{address}/metrics")
-
-
-def test_a_scenario_with_workers(new_net, tmp_path):
-    (tmp_path / "net.toml").write_text("""
-        chain_name = "palisade-local-1"
-        workers = 1
-        node = { alice = {} }
-        load = { jobs_per_s = 1, model = "demo/digits" }
-        expect = [{ that = "jobs(paid) >= 2 && metric(alice, pool_results_total) >= 2", within = "120s" }]
-    """)
-    assert new_net.json("testnet", "run", "net.toml", "--name", "default")["ok"]
