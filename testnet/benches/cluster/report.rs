@@ -109,7 +109,7 @@ impl Report {
                 cpu / bound
             ),
             "user and system time of the node's processes; the bound is 7 signature checks, n = 4. A header brings a VRF \
-             proof and its builder's signature to check besides (ADR 33 and 34)",
+             proof and its builder's signature to check besides (ADR 34 and 41)",
         );
         self.row(
             "memory of an idle validator",
