@@ -73,8 +73,7 @@ pub fn serve(
 ) -> Result<(), Problem> {
     palisade_heap::keep_small();
     let log = tracing_subscriber::fmt().with_writer(std::io::stderr).with_target(false);
-    // actix logs every malformed request, which anybody can send.
-    let log = log.with_env_filter("warn,palisade=info,actix_http=off");
+    let log = log.with_env_filter("warn,palisade=info");
     log.with_ansi(std::io::stderr().is_terminal()).init();
     let tls = options.tls()?;
     let limits = options.limits(client.genesis())?;

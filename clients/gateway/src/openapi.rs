@@ -1,6 +1,6 @@
 //! The OpenAPI document, generated from the types that the handlers read and write.
 
-use actix_web::http::Method;
+use palisade_http::Method;
 use utoipa::openapi::path::{Operation, ParameterBuilder, ParameterIn};
 use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityScheme};
 use utoipa::openapi::{self, Content, HeaderBuilder, Ref, RefOr, Required, ResponseBuilder};

@@ -1,9 +1,6 @@
 //! [`Request`]: what a handler knows about an HTTP request besides its body.
 
-use actix_web::HttpRequest;
-use actix_web::http::header::HeaderMap;
-use actix_web::web::Query;
-use percent_encoding::percent_decode_str;
+use palisade_http::header::HeaderMap;
 use serde::de::DeserializeOwned;
 
 use crate::error::{Refusal, Result};
@@ -20,13 +17,14 @@ pub(crate) struct Request {
 }
 
 impl Request {
-    pub(crate) fn new(http: &HttpRequest, attempt: Option<Attempt>, memory: Reservation) -> Self {
-        // Clients send the slash of a model's name as it is, or as %2F.
-        let decode = |(name, value): (&str, &str)| {
-            (name.to_owned(), percent_decode_str(value).decode_utf8_lossy().into_owned())
-        };
-        let path = http.match_info().iter().map(decode).collect();
-        let (headers, query) = (http.headers().clone(), http.query_string().to_owned());
+    pub(crate) fn new(
+        http: &palisade_http::Request,
+        path: Vec<(String, String)>,
+        attempt: Option<Attempt>,
+        memory: Reservation,
+    ) -> Self {
+        let (headers, query) =
+            (http.headers.clone(), http.uri.query().unwrap_or_default().to_owned());
         Self { headers, path, query, attempt, memory }
     }
 
@@ -40,7 +38,7 @@ impl Request {
     }
 
     pub(crate) fn query<T: DeserializeOwned>(&self) -> Result<T> {
-        let query = Query::from_query(&self.query).map(Query::into_inner);
+        let query = serde_urlencoded::from_str(&self.query);
         query.map_err(|error| Refusal::invalid("query", format!("{:.300}", error.to_string())))
     }
 

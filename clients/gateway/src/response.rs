@@ -1,7 +1,6 @@
 //! [`Response`]: what a handler answers.
 
-use actix_web::HttpResponseBuilder;
-use actix_web::http::StatusCode;
+use palisade_http::{Body, StatusCode};
 use palisade_protocol::digest::JobId;
 use serde::Serialize;
 
@@ -51,12 +50,16 @@ impl Response {
         }
     }
 
-    pub(crate) fn head(&self) -> HttpResponseBuilder {
-        let mut http = HttpResponseBuilder::new(self.status);
-        for (name, value) in &self.headers {
-            http.insert_header((*name, value.as_str()));
+    /// `on_last_piece` is as in [`Body::notifying`].
+    pub(crate) fn into_http(
+        self,
+        on_last_piece: Box<dyn FnOnce() + Send>,
+    ) -> palisade_http::Response {
+        let body = Body::notifying(self.body, on_last_piece);
+        let mut http = palisade_http::response(self.status, self.content_type, body);
+        for (name, value) in self.headers {
+            http.headers_mut().insert(name, value.parse().expect("no header has a caller's text"));
         }
-        http.content_type(self.content_type);
         http
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use actix_web::http::Method;
+use palisade_http::Method;
 use serde::de::DeserializeOwned;
 
 use crate::error::Result;
@@ -55,7 +55,7 @@ pub(crate) enum Handler {
 
 pub(crate) struct Route {
     pub(crate) method: Method,
-    /// In actix's syntax.
+    /// `{name}` matches one segment of the path. One `{name:.+}` may match several.
     pub(crate) pattern: &'static str,
     /// The label in metrics.
     pub(crate) name: &'static str,

@@ -1,18 +1,18 @@
-//! The HTTP server: its start and its stop. [`dispatch`] takes a request to its handler, and the other
-//! modules bound what a connection can take.
+//! The HTTP server: its limits, its start and its stop. [`dispatch`] takes a request to its handler.
 
-mod connections;
+mod body;
 mod dispatch;
-mod exchange;
-mod listener;
-mod stream;
+mod router;
 
 use std::io;
 use std::net::TcpListener;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use palisade_api::{ErrorCode, Problem};
+use palisade_http::{Admission, Connections, Limits, Listener, Socket};
 use palisade_protocol::digest::Address;
 use palisade_protocol::units::Amount;
 use rustls::ServerConfig;
@@ -20,7 +20,15 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use self::dispatch::Shared;
 use crate::Gateway;
+use crate::memory::Memory;
 use crate::options::Options;
+
+const CONNECTIONS_MAX: usize = 768;
+/// How long a client may take for a head, or for the next MiB of a body.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
+/// How long it may take for that MiB while another request waits for memory.
+const STALL_TIMEOUT: Duration = Duration::from_secs(2);
+const STALL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What a gateway reports once it listens.
 #[derive(Debug)]
@@ -54,12 +62,19 @@ pub(crate) fn run(
     let (for_sweeper, for_follower) = (gateway.clone(), gateway.clone());
     std::thread::spawn(move || for_sweeper.payer.sweep_for_ever());
     std::thread::spawn(move || for_follower.payer.catch_up_for_ever());
-    let served: io::Result<()> = actix_web::rt::System::new().block_on(async {
+    let internal = |error: io::Error| Problem::new(ErrorCode::Internal, error);
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(internal)?;
+    let served = runtime.block_on(async {
         let mut interrupt = signal(SignalKind::interrupt())?;
         let mut terminate = signal(SignalKind::terminate())?;
         let scheme = if tls.is_some() { "https" } else { "http" };
         let url = format!("{scheme}://{}", socket.local_addr()?);
-        let server = listener::start(Shared::new(gateway.clone(), token), socket, tls)?;
+        let connections = Connections::new(limits()?);
+        let shared = Arc::new(Shared::new(gateway.clone(), token));
+        tokio::spawn(close_stalled_transfers(connections.clone(), shared.memory.clone()));
+        let server = Listener::new(Socket::Tcp(socket, tls.map(Arc::new)), connections)
+            .start(Arc::new(move |http, body| Box::pin(shared.clone().handle(http, body))))?;
         announce(&Started {
             url,
             token_file: options.token_path(),
@@ -67,15 +82,52 @@ pub(crate) fn run(
             daily_limit: gateway.payer.limits().daily,
             models: gateway.catalog.list().into_iter().map(|model| model.name).collect(),
         });
-        let handle = server.handle();
-        actix_web::rt::spawn(async move {
+        let terminated = async {
             terminate.recv().await;
-            handle.stop(true).await;
-        });
+            server.stop();
+            tokio::task::spawn_blocking(|| server.join()).await.map_err(io::Error::other)
+        };
         tokio::select! {
-            stopped = server => stopped,
+            stopped = terminated => stopped,
             _ = interrupt.recv() => Ok(()),
         }
     });
-    served.map_err(|error| Problem::new(ErrorCode::Internal, error))
+    // A SIGINT that follows a SIGTERM must not wait for the server either.
+    runtime.shutdown_background();
+    served.map_err(internal)
+}
+
+/// Raises the limit on open files, and leaves half of them to jobs and the state directory.
+fn limits() -> io::Result<Limits> {
+    let (_, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
+    // macOS reports no hard limit, but refuses more than its `OPEN_MAX`.
+    let files = if cfg!(target_os = "macos") { hard.min(10_240) } else { hard };
+    setrlimit(Resource::RLIMIT_NOFILE, files, hard)?;
+    Ok(Limits {
+        connections_max: usize::try_from(files / 2).unwrap_or(usize::MAX).min(CONNECTIONS_MAX),
+        admission: Admission::Always,
+        head_bytes_max: 16 << 10,
+        headers_max: 96,
+        // Stock clients send their whole body before they read an error.
+        discarded_bytes_max: u64::MAX,
+        progress_bytes: 1 << 20,
+        // An answer must not count as delivered to a client that has hung up.
+        allows_half_close: false,
+        opening_timeout: IDLE_TIMEOUT,
+        idle_timeout: IDLE_TIMEOUT,
+        stall_timeout: IDLE_TIMEOUT,
+        handler_timeout: Duration::MAX,
+        response_timeout: Duration::MAX,
+        stop_timeout: Duration::from_secs(30),
+    })
+}
+
+/// While requests wait for memory, takes it from clients that send or read slowly.
+async fn close_stalled_transfers(connections: Connections, memory: Memory) {
+    loop {
+        tokio::time::sleep(STALL_CHECK_INTERVAL).await;
+        if memory.was_short_within(STALL_CHECK_INTERVAL) {
+            connections.close_stalled(STALL_TIMEOUT);
+        }
+    }
 }

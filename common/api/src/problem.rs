@@ -39,7 +39,7 @@ pub struct ProblemResponse {
     #[serde(flatten)]
     pub problem: Problem,
     /// The `x-request-id` of the response, which the node's log has as well. Missing if there are
-    /// too many connections or headers: then no request was read.
+    /// too many connections: then no request was read.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub request_id: Option<String>,

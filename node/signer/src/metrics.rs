@@ -2,9 +2,11 @@
 
 use std::io;
 use std::net::TcpListener;
+use std::sync::Arc;
 
-use actix_web::dev::Server;
-use actix_web::{App, HttpResponse, HttpServer, web};
+use palisade_http::{
+    Body, Connections, Limits, Listener, Method, Request, Response, Socket, StatusCode, response,
+};
 use palisade_metrics::{DEFAULT_BUCKETS, Histogram, IntCounter, IntGauge, Registry};
 use prometheus::{TEXT_FORMAT, TextEncoder};
 
@@ -43,17 +45,26 @@ impl Metrics {
         })
     }
 
-    /// Creates the server, which runs when it is polled.
-    pub(crate) fn server(&self, listener: TcpListener) -> io::Result<Server> {
-        let registry = web::Data::new(self.registry.clone());
-        let app =
-            move || App::new().app_data(registry.clone()).route("/metrics", web::get().to(scrape));
-        let server = HttpServer::new(app).workers(1).max_connections(CONNECTIONS_MAX);
-        Ok(server.disable_signals().listen(listener)?.run())
+    /// Starts the server, which runs until the process ends.
+    pub(crate) fn serve(&self, socket: TcpListener) -> io::Result<()> {
+        let registry = self.registry.clone();
+        let limits = Limits { connections_max: CONNECTIONS_MAX, ..Limits::default() };
+        let listener = Listener::new(Socket::Tcp(socket, None), Connections::new(limits));
+        listener.start(Arc::new(move |request, _| {
+            Box::pin(std::future::ready(scrape(&request, &registry)))
+        }))?;
+        Ok(())
     }
 }
 
-async fn scrape(registry: web::Data<Registry>) -> io::Result<HttpResponse> {
-    let text = TextEncoder::new().encode_to_string(&registry.gather()).map_err(io::Error::other)?;
-    Ok(HttpResponse::Ok().content_type(TEXT_FORMAT).body(text))
+fn scrape(request: &Request, registry: &Registry) -> Response {
+    if request.method != Method::GET || request.uri.path() != "/metrics" {
+        return response(StatusCode::NOT_FOUND, "text/plain", Body::new("use GET /metrics\n"));
+    }
+    match TextEncoder::new().encode_to_string(&registry.gather()) {
+        Ok(page) => response(StatusCode::OK, TEXT_FORMAT, Body::new(page)),
+        Err(error) => {
+            response(StatusCode::INTERNAL_SERVER_ERROR, "text/plain", Body::new(error.to_string()))
+        }
+    }
 }

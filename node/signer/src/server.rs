@@ -51,7 +51,7 @@ pub(crate) fn run(home: &Path, config: &Config, key: &TlsKey) -> Result<(), Prob
     let runtime = runtime.map_err(internal)?;
     let (listener, address) = runtime.block_on(bind("listen", config.listen))?;
     let (scrapes, metrics_address) = runtime.block_on(bind("metrics", config.metrics))?;
-    runtime.spawn(scrapes.into_std().and_then(|it| metrics.server(it)).map_err(internal)?);
+    scrapes.into_std().and_then(|socket| metrics.serve(socket)).map_err(internal)?;
     let (orders, mut queue) = mpsc::channel(AUTHENTICATED_MAX);
     let acceptor = key.server_config(config.nodes.clone())?.into();
     let permits = Arc::new(Semaphore::new(AUTHENTICATED_MAX));

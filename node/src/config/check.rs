@@ -5,9 +5,9 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use actix_web::http::uri::Authority;
 use palisade_api::{ErrorCode, Problem};
 use palisade_executor::SLOTS_MIN;
+use palisade_http::uri::Authority;
 use palisade_net::{Multiaddr, NODE_ADDRESSES_MAX};
 use palisade_protocol::engine::THREADS_MAX;
 use palisade_protocol::genesis::{is_local_name, moniker_is_valid};

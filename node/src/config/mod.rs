@@ -288,10 +288,8 @@ pub enum LogFormat {
 }
 
 /// Libraries that log every message at `info` or `debug`. They are limited to warnings.
-const NOISY_LIBRARIES: [&str; 10] = [
+const NOISY_LIBRARIES: [&str; 8] = [
     "arc_malachitebft",
-    "actix_server",
-    "actix_http",
     "libp2p",
     "multistream_select",
     "yamux",

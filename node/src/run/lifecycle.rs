@@ -238,7 +238,7 @@ fn api_state(home: &Home, parts: ApiParts, sockets: &Sockets) -> Result<Arc<ApiS
     Ok(Arc::new(ApiState {
         certificate: Certificate::open(home, &config.api)?,
         rate_limits: RateLimits::new(chain.genesis.is_local(), config.limits.tx_factor),
-        budgets: Budgets::default(),
+        budgets: Budgets::new(&config, &chain),
         plaintext_exposed: sockets.plaintext_exposed(&config),
         models: ModelSummaries::default(),
         metrics: ApiMetrics::new(&parts.registry)?,

@@ -34,10 +34,7 @@ impl LogFilter {
 }
 
 /// Modules that would flood the log.
-const SILENCED: [&str; 3] = [
-    // These log each malformed request of a client.
-    "actix_http::h1::dispatcher",
-    "actix_http::h1::decoder",
+const SILENCED: [&str; 1] = [
     // It calls each own vote invalid that still waits for its signature (ADR 109).
     "arc_malachitebft_core_consensus::handle::vote",
 ];
@@ -120,9 +117,6 @@ mod tests {
                     target: "arc_malachitebft_core_consensus::handle", tracing::Level::INFO
                 ));
                 assert!(!tracing::event_enabled!(target: "libp2p_swarm", tracing::Level::INFO));
-                assert!(
-                    !tracing::event_enabled!(target: "actix_server::server", tracing::Level::INFO)
-                );
                 assert!(tracing::event_enabled!(target: "libp2p_swarm", tracing::Level::WARN));
                 let own =
                     tracing::event_enabled!(target: "palisade_actors::jobs", tracing::Level::DEBUG);
@@ -131,23 +125,23 @@ mod tests {
         }
     }
 
-    /// Goal: malformed requests add nothing to the log at any level. Method: as above.
+    /// Goal: silenced modules add nothing to the log at any level. Method: as above.
     #[test]
-    fn malformed_requests_are_not_logged() {
+    fn silenced_modules_log_only_if_named() {
         use tracing_subscriber::layer::SubscriberExt as _;
         use tracing_subscriber::registry;
         for (requested, shown) in [
             (default_filter("info").as_str(), false),
             ("trace", false),
-            ("info,actix_http=warn", false),
-            ("info,actix_http::h1::dispatcher=error", true),
+            ("info,arc_malachitebft=warn", false),
+            ("info,arc_malachitebft_core_consensus::handle::vote=error", true),
         ] {
             tracing::subscriber::with_default(registry().with(build_filter(requested)), || {
                 let found = tracing::event_enabled!(
-                    target: "actix_http::h1::dispatcher", tracing::Level::ERROR
+                    target: "arc_malachitebft_core_consensus::handle::vote", tracing::Level::ERROR
                 );
                 assert_eq!(found, shown, "{requested}");
-                assert!(tracing::event_enabled!(target: "actix_server", tracing::Level::WARN));
+                assert!(tracing::event_enabled!(target: "libp2p_swarm", tracing::Level::WARN));
                 assert!(tracing::event_enabled!(target: "palisade::run", tracing::Level::INFO));
             });
         }

@@ -93,7 +93,7 @@ async fn start(options: &WorkerOptions) -> Result<Worker> {
         options.metrics.map(|address| sockets::bind("--metrics", address)).transpose()?;
     let metrics = listener.as_ref().map(std::net::TcpListener::local_addr).transpose()?;
     if let Some(listener) = listener {
-        tokio::spawn(server::worker_server(listener, registry.clone(), health.subscribe())?);
+        server::serve_worker(listener, registry.clone(), health.subscribe())?;
     }
     // The self-test takes seconds under a small CPU quota, and probes must be answered meanwhile.
     let (section, dir) = (options.sandbox.clone(), options.cache.join("sandbox"));

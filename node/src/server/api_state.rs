@@ -7,6 +7,7 @@ use palisade_actors::node::NodeHandle;
 use palisade_actors::snapshot::ChainSnapshot;
 use palisade_api::auth::UsedNonces;
 use palisade_home::{Chain, Home};
+use palisade_http::Connections;
 use palisade_metrics::Registry;
 use palisade_pool::dispatcher::Dispatcher;
 use palisade_protocol::digest::ValidatorId;
@@ -15,9 +16,9 @@ use super::handlers::events::FrameCache;
 use super::handlers::models::ModelSummaries;
 use super::health::checks::HostInfo;
 use super::limits::concurrency_limits::ConcurrencyLimits;
+use super::limits::connections;
 use super::limits::rate_limits::RateLimits;
 use super::metrics::ApiMetrics;
-use super::transport::connections::Connections;
 use crate::config::Config;
 use crate::history::History;
 use crate::keys::rotation::KeyFolder;
@@ -71,9 +72,12 @@ pub(crate) struct Budgets {
     pub(crate) handlers: ConcurrencyLimits,
 }
 
-impl Default for Budgets {
-    fn default() -> Self {
-        Self { connections: Connections::public(), handlers: ConcurrencyLimits::default() }
+impl Budgets {
+    pub(crate) fn new(config: &Config, chain: &Chain) -> Self {
+        Self {
+            connections: connections::for_tcp(connections::PUBLIC_MAX, config, &chain.genesis),
+            handlers: ConcurrencyLimits::default(),
+        }
     }
 }
 

@@ -10,37 +10,33 @@
 //! The body is read last, and only if the caller is authorized. The signature covers a digest of
 //! the body, which is compared afterwards.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use actix_web::body::{BodySize, MessageBody as _};
-use actix_web::http::header::{ACCEPT, ALLOW, CONTENT_LENGTH, HOST, HeaderMap, HeaderName};
-use actix_web::http::{StatusCode, Uri};
-use actix_web::{HttpRequest, HttpResponse, web};
 use futures::FutureExt as _;
 use palisade_api::admin::CHANGE_TIMEOUT;
 use palisade_api::auth::NODE_HEADER;
 use palisade_api::endpoints::Method;
 use palisade_api::{ErrorCode, Problem};
+use palisade_http::header::{ACCEPT, ALLOW, HOST, HeaderMap, HeaderName};
+use palisade_http::{ConnectionHandle, Request, RequestBody, Response, StatusCode, Uri};
 
 use super::access::authorization::{
     authorize, check_scope, record_change, role_of_connection, signing,
 };
-use super::access::browser;
 use super::access::roles::Caller;
 use super::access::signature::{self, RequestSignature, header};
+use super::access::{browser, client_address};
 use super::api_state::ApiState;
 use super::limits::body;
+use super::limits::connections::{RESPONSES, SIGNED_BODIES, UNSIGNED_BODIES};
 use super::limits::rate_limits::CostClass;
 use super::request::{ApiRequest, parse_query};
 use super::response;
 use super::response::ErrorFormat;
 use super::routes::{ListenerKind, Route, RouteMatch, find_route};
-use super::transport::client_address;
-use super::transport::connections::{Budget, ConnectionHandle};
-use super::transport::exchange::Exchange;
 
 /// Applies only while a handler awaits something; a synchronous handler is never interrupted.
 const HANDLER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -54,16 +50,6 @@ const RESPONSE_GROWTH_BYTES: usize = 4 << 10;
 
 /// Number of the next request, which becomes its `x-request-id`.
 static NEXT_REQUEST: AtomicU64 = AtomicU64::new(1);
-
-/// App data of an HTTP server: the listener that its requests come from.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct ListenerData {
-    pub(crate) listener: ListenerKind,
-}
-
-/// The local address on which a connection was accepted.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct LocalAddress(pub(crate) SocketAddr);
 
 /// Why a request failed, with the headers that the error response needs.
 struct Rejection {
@@ -89,36 +75,36 @@ impl Rejection {
 
 /// Answers every request of every listener.
 pub(crate) async fn dispatch(
-    request: HttpRequest,
-    mut payload: web::Payload,
-    shared: web::Data<ApiState>,
-    data: web::Data<ListenerData>,
-) -> HttpResponse {
+    request: Request,
+    mut payload: RequestBody,
+    shared: Arc<ApiState>,
+    listener: ListenerKind,
+) -> Response {
     let start = palisade_clock::now();
-    let shared = shared.into_inner();
-    let mut exchange = Exchange::begin(&request);
+    // The memory budgets do not apply to the admin socket, whose clients have no address.
+    let connection = request.peer.address.map(|_| &request.connection);
     let id = format!("{:016x}", NEXT_REQUEST.fetch_add(1, Ordering::Relaxed));
-    let found = match_route(&request, data.listener);
+    let found = match_route(&request, listener);
     let route = found.as_ref().ok().map(|(route, _)| *route);
-    let work = handle(&request, &mut payload, &shared, data.listener, exchange.as_mut(), found);
+    let work = handle(&request, &mut payload, &shared, listener, connection, found);
     let result = std::panic::AssertUnwindSafe(work).catch_unwind().await;
     // A panic in a handler becomes a response with status 500.
     let result = result.unwrap_or_else(|_| {
         shared.metrics.panics.inc();
-        tracing::error!(request_id = %id, path = request.path(), "http_handler_panicked");
+        tracing::error!(request_id = %id, path = request.uri.path(), "http_handler_panicked");
         Err(Problem::new(ErrorCode::Internal, "the handler failed").into())
     });
     let mut response = result.unwrap_or_else(|rejection| {
         shared.metrics.count_signature_failure(rejection.problem.code);
         let response = error_response(rejection, &id, error_format(route, &request));
         // Only an unusually long error needs memory from the budget.
-        match try_reserve(&response, exchange.as_ref().map(|exchange| &exchange.connection)) {
+        match try_reserve(&response, connection) {
             Ok(()) => response,
-            Err(_) => response::error(&Budget::Responses.exhausted(), &id, None, ErrorFormat::Json),
+            Err(_) => response::error(&RESPONSES.exhausted(), &id, None, ErrorFormat::Json),
         }
     });
     shared.metrics.count_request(
-        request.method().as_str(),
+        request.method.as_str(),
         route.map_or("none", |route| route.path),
         response.status().as_u16(),
         start.elapsed(),
@@ -131,16 +117,13 @@ pub(crate) async fn dispatch(
             response.headers_mut().insert(HeaderName::from_static(name), value);
         }
     }
-    match exchange {
-        Some(exchange) => exchange.respond(response, payload),
-        None => response,
-    }
+    response
 }
 
 /// Chooses the format of an error: HTML for explorer pages, and for requests that match no route
 /// and accept HTML; otherwise JSON.
-fn error_format(route: Option<&Route>, request: &HttpRequest) -> ErrorFormat {
-    let accept = request.headers().get(ACCEPT);
+fn error_format(route: Option<&Route>, request: &Request) -> ErrorFormat {
+    let accept = request.headers.get(ACCEPT);
     let accepts_html = accept
         .and_then(|value| value.to_str().ok())
         .is_some_and(|types| types.contains("text/html"));
@@ -151,7 +134,7 @@ fn error_format(route: Option<&Route>, request: &HttpRequest) -> ErrorFormat {
     }
 }
 
-fn error_response(rejection: Rejection, id: &str, format: ErrorFormat) -> HttpResponse {
+fn error_response(rejection: Rejection, id: &str, format: ErrorFormat) -> Response {
     let mut response = response::error(&rejection.problem, id, rejection.retry_after, format);
     if let Some(allow) = rejection.allow.and_then(|text| text.parse().ok()) {
         response.headers_mut().insert(ALLOW, allow);
@@ -161,23 +144,22 @@ fn error_response(rejection: Rejection, id: &str, format: ErrorFormat) -> HttpRe
 
 /// Checks a request and calls the handler of its route.
 async fn handle(
-    request: &HttpRequest,
-    payload: &mut web::Payload,
+    request: &Request,
+    payload: &mut RequestBody,
     shared: &Arc<ApiState>,
     listener: ListenerKind,
-    exchange: Option<&mut Exchange>,
+    connection: Option<&ConnectionHandle>,
     found: Result<(&'static Route, Vec<String>), Rejection>,
-) -> Result<HttpResponse, Rejection> {
-    let headers = request.headers();
-    let connection = exchange.as_ref().map(|exchange| exchange.connection.clone());
+) -> Result<Response, Rejection> {
+    let headers = &request.headers;
     let trusted = &shared.config.api.trusted_proxies;
-    let peer = request.peer_addr().map(|address| address.ip());
+    let peer = request.peer.address.map(|address| address.ip());
     let client = peer.map(|peer| client_address::client(peer, headers, trusted));
-    if let Some((connection, client)) = connection.as_ref().zip(client) {
+    if let Some((connection, client)) = connection.zip(client) {
         connection.set_client(client);
     }
     check_rate_limit(found.as_ref().ok().map(|(route, _)| *route), client, shared)?;
-    check_target(request.uri(), headers)?;
+    check_target(&request.uri, headers)?;
     let host = check_host(request, shared, listener)?;
     let (route, path_params) = found?;
     let admin_role = role_of_connection(request, listener)?;
@@ -193,8 +175,8 @@ async fn handle(
         authenticate(signature, route, request, &host, shared)
     });
     let caller = authorize(route, admin_role, signer.transpose()?, &shared.metrics)?;
-    let budget = if caller.key.is_some() { Budget::SignedBodies } else { Budget::UnsignedBodies };
-    let body = body::read(length, budget, payload, exchange).await?;
+    let budget = if caller.key.is_some() { SIGNED_BODIES } else { UNSIGNED_BODIES };
+    let body = body::read(length, budget, payload, connection).await?;
     if let Some(signature) = &signature {
         signature.check_body(&body)?;
     }
@@ -202,9 +184,9 @@ async fn handle(
         record_change(request, &caller, &body, shared);
     }
     let header_text = |name: &str| headers.get(name)?.to_str().ok().map(str::to_owned);
-    let query = parse_query(request.query_string())?;
+    let query = parse_query(request.uri.query().unwrap_or_default())?;
     let api_request = |body| ApiRequest {
-        target: request.uri().to_string(),
+        target: request.uri.to_string(),
         path_params: path_params.clone(),
         query: query.clone(),
         body,
@@ -213,25 +195,25 @@ async fn handle(
         wants_bytes: header_text("accept").is_some_and(|mime| mime == "application/octet-stream"),
         caller: caller.clone(),
         client,
-        connection: connection.clone(),
+        connection: connection.cloned(),
     };
     let response = call_handler(route, shared, || api_request(body)).await?;
     let is_admitted = route.class == CostClass::Tx && response.status() == StatusCode::ACCEPTED;
     if let Some(client) = client.filter(|_| is_admitted) {
         shared.rate_limits.credit(client);
     }
-    let Err(bytes) = try_reserve(&response, connection.as_ref()) else { return Ok(response) };
+    let Err(bytes) = try_reserve(&response, connection) else { return Ok(response) };
     // A response never waits for memory, because it would have that memory meanwhile. It is made
     // again when there is room.
     drop(response);
-    if let Some(connection) = connection.as_ref().filter(|_| route.method == Method::GET) {
-        connection.reserve(Budget::Responses, bytes + RESPONSE_GROWTH_BYTES).await?;
+    if let Some(connection) = connection.filter(|_| route.method == Method::GET) {
+        connection.reserve(RESPONSES, bytes + RESPONSE_GROWTH_BYTES).await?;
         let response = call_handler(route, shared, || api_request(Vec::new())).await?;
         if try_reserve(&response, Some(connection)).is_ok() {
             return Ok(response);
         }
     }
-    Err(Budget::Responses.exhausted().into())
+    Err(RESPONSES.exhausted().into())
 }
 
 fn is_admin_change(route: &Route) -> bool {
@@ -243,7 +225,7 @@ async fn call_handler(
     route: &Route,
     shared: &Arc<ApiState>,
     request: impl FnOnce() -> ApiRequest,
-) -> Result<HttpResponse, Problem> {
+) -> Result<Response, Problem> {
     let _permit = shared.budgets.handlers.acquire(route).await?;
     let handler = (route.handler)(shared.clone(), request());
     let too_long = |_| Problem::new(ErrorCode::ApiTimeout, "the handler took too long");
@@ -253,20 +235,16 @@ async fn call_handler(
 
 /// Reserves the memory of a response until it is sent. The error is the number of bytes that it
 /// needs. An event stream needs none, because it makes one part at a time.
-fn try_reserve(
-    response: &HttpResponse,
-    connection: Option<&ConnectionHandle>,
-) -> Result<(), usize> {
-    let (Some(connection), BodySize::Sized(bytes)) = (connection, response.body().size()) else {
+fn try_reserve(response: &Response, connection: Option<&ConnectionHandle>) -> Result<(), usize> {
+    let (Some(connection), Some(bytes)) = (connection, response.body().remaining()) else {
         return Ok(());
     };
-    let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
-    if connection.try_reserve(Budget::Responses, bytes) { Ok(()) } else { Err(bytes) }
+    if connection.try_reserve(RESPONSES, bytes) { Ok(()) } else { Err(bytes) }
 }
 
 /// Rejects long targets, and requests that a proxy and this server might parse differently. The
-/// target must be a normalized path of unreserved characters, and neither `Host` nor
-/// `Content-Length` may be repeated.
+/// target must be a normalized path of unreserved characters, and `Host` must not be repeated.
+/// hyper has already refused conflicting values of `Content-Length`.
 fn check_target(uri: &Uri, headers: &HeaderMap) -> Result<(), Problem> {
     let bad = |why: &str| Err(Problem::new(ErrorCode::ApiBadRequest, why));
     if uri.scheme().is_some() || uri.authority().is_some() {
@@ -284,10 +262,8 @@ fn check_target(uri: &Uri, headers: &HeaderMap) -> Result<(), Problem> {
         let text = format!("at most {TARGET_BYTES_MAX} bytes of path and query");
         return Err(Problem::new(ErrorCode::ApiHeadTooLarge, text));
     }
-    for name in [HOST, CONTENT_LENGTH] {
-        if headers.get_all(&name).count() > 1 {
-            return bad("Host or Content-Length appears twice");
-        }
+    if headers.get_all(HOST).iter().count() > 1 {
+        return bad("Host appears twice");
     }
     Ok(())
 }
@@ -295,15 +271,15 @@ fn check_target(uri: &Uri, headers: &HeaderMap) -> Result<(), Problem> {
 /// The `Host` header, if it names this server. This protects against DNS rebinding, where a web
 /// page resolves its own name to our address.
 fn check_host(
-    request: &HttpRequest,
+    request: &Request,
     shared: &ApiState,
     listener: ListenerKind,
 ) -> Result<String, Problem> {
-    let host = header(request.headers(), HOST.as_str())
+    let host = header(&request.headers, HOST.as_str())
         .map_err(|problem| Problem::new(ErrorCode::ApiBadRequest, problem.detail))?;
     let host = host.to_ascii_lowercase();
-    let local = match request.conn_data() {
-        Some(LocalAddress(local)) => local,
+    let local = match request.peer.local_address {
+        Some(local) => local,
         // The unix socket has no address, and no web page reaches it.
         None if listener == ListenerKind::Admin => return Ok(host),
         None => return Err(Problem::new(ErrorCode::ApiHost, "the connection has no address")),
@@ -323,11 +299,11 @@ fn check_host(
 
 /// The route of a request, and the values of the `{}` segments of its path.
 fn match_route(
-    request: &HttpRequest,
+    request: &Request,
     listener: ListenerKind,
 ) -> Result<(&'static Route, Vec<String>), Rejection> {
-    let path = request.path();
-    match find_route(listener, request.method().as_str(), path) {
+    let path = request.uri.path();
+    match find_route(listener, request.method.as_str(), path) {
         RouteMatch::Route(route, path_params) => Ok((route, path_params)),
         RouteMatch::NotFound => Err(Problem::new(ErrorCode::ApiNotFound, path).into()),
         RouteMatch::OtherMethod(methods) => {
@@ -358,7 +334,7 @@ fn check_rate_limit(
 fn authenticate(
     signature: &RequestSignature<'_>,
     route: &Route,
-    request: &HttpRequest,
+    request: &Request,
     host: &str,
     shared: &ApiState,
 ) -> Result<Caller, Rejection> {

@@ -1,7 +1,7 @@
 //! The HTTP API: reading the chain, submitting signed transactions, administering the node.
 //!
 //! ```text
-//! transport -> dispatch (routes, limits, access) -> handlers -> response
+//! listeners -> dispatch (routes, limits, access) -> handlers -> response
 //! ```
 //! The API runs on its own threads. Handlers read immutable snapshots of the state and the chain
 //! index; blocks and files are read on a blocking pool. With a certificate the API uses TLS.
@@ -15,13 +15,13 @@ mod dispatch;
 mod handlers;
 mod health;
 mod limits;
+mod listeners;
 mod metrics;
 #[cfg(test)]
 mod openapi_tests;
 mod request;
 mod response;
 mod routes;
-mod transport;
 mod worker;
 
 pub(crate) use api_state::{ApiState, Budgets};
@@ -29,7 +29,7 @@ pub(crate) use handlers::events::FrameCache;
 pub(crate) use handlers::models::ModelSummaries;
 pub(crate) use health::checks::HostInfo;
 pub(crate) use limits::rate_limits::RateLimits;
+pub(crate) use listeners::{Listeners, admin_socket, serve};
 pub(crate) use metrics::ApiMetrics;
 pub use metrics::metric_families;
-pub(crate) use transport::listeners::{Listeners, admin_socket, serve};
-pub(crate) use worker::worker_server;
+pub(crate) use worker::serve_worker;

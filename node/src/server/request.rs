@@ -5,11 +5,11 @@ use std::net::IpAddr;
 use std::str::FromStr;
 
 use palisade_api::{ErrorCode, Problem};
+use palisade_http::ConnectionHandle;
 use percent_encoding::percent_decode_str;
 use serde::de::DeserializeOwned;
 
 use super::access::roles::Caller;
-use super::transport::connections::ConnectionHandle;
 
 /// The largest number in a query. The OpenAPI document declares these numbers as `int64`.
 const QUERY_NUMBER_MAX: u64 = i64::MAX.unsigned_abs();

@@ -1,13 +1,12 @@
 //! Responses of the HTTP API, and their common headers.
 
-use actix_web::HttpResponse;
-use actix_web::http::StatusCode;
-use actix_web::http::header::{
+use palisade_api::endpoints::NoDocument;
+use palisade_api::{ErrorCode, Problem, ProblemResponse};
+use palisade_http::header::{
     CACHE_CONTROL, CONTENT_SECURITY_POLICY, HeaderName, HeaderValue, LOCATION, RETRY_AFTER,
     WWW_AUTHENTICATE,
 };
-use palisade_api::endpoints::NoDocument;
-use palisade_api::{ErrorCode, Problem, ProblemResponse};
+use palisade_http::{Body, Bytes, Response, StatusCode, response};
 use serde::Serialize;
 use serde_json::Value;
 
@@ -21,6 +20,8 @@ const PAGE_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'sel
 
 /// `Cache-Control` of a response whose address will never have another content.
 const IMMUTABLE: &str = "public, max-age=31536000, immutable";
+
+const BINARY: &str = "application/octet-stream";
 
 /// Result of a route handler that returns no typed document.
 pub(crate) type ApiResult = Result<ApiResponse, Problem>;
@@ -102,7 +103,7 @@ pub(crate) enum ApiResponse {
     /// Status 200 with binary data (`application/octet-stream`).
     Bytes(Vec<u8>),
     /// As [`Self::Bytes`], without a copy.
-    Shared(actix_web::web::Bytes),
+    Shared(Bytes),
     /// As [`Self::Bytes`], for data that never changes and may be cached.
     Immutable(Vec<u8>),
     /// Status 200 with a text of this content type.
@@ -116,50 +117,51 @@ pub(crate) enum ApiResponse {
     Asset(&'static Asset),
     /// Status 303, a redirect to this path.
     SeeOther(String),
-    /// A response that the handler has built itself, for a stream of server-sent events.
-    Stream(HttpResponse),
+    /// Status 200 with a stream of server-sent events.
+    Events(Body),
 }
 
 impl ApiResponse {
     /// Converts to an HTTP response with the headers that every response has.
-    pub(crate) fn into_http(self) -> HttpResponse {
+    pub(crate) fn into_http(self) -> Response {
+        let ok = |content_type, body| response(StatusCode::OK, content_type, body);
+        let immutable = |response| with_header(response, CACHE_CONTROL, IMMUTABLE);
         let mut response = match self {
             Self::Json(status, value) => {
-                HttpResponse::build(status).content_type("application/json").body(value.to_string())
+                response(status, "application/json", Body::new(value.to_string()))
             }
-            Self::Created => HttpResponse::Created().finish(),
-            Self::Bytes(bytes) => return Self::Shared(bytes.into()).into_http(),
-            Self::Shared(bytes) => {
-                HttpResponse::Ok().content_type("application/octet-stream").body(bytes)
-            }
-            Self::Immutable(bytes) => HttpResponse::Ok()
-                .content_type("application/octet-stream")
-                .insert_header((CACHE_CONTROL, IMMUTABLE))
-                .body(bytes),
-            Self::Text(content_type, text) => {
-                HttpResponse::Ok().content_type(content_type).body(text)
-            }
+            Self::Created => empty(StatusCode::CREATED),
+            Self::Bytes(bytes) => ok(BINARY, Body::new(bytes)),
+            Self::Shared(bytes) => ok(BINARY, Body::new(bytes)),
+            Self::Immutable(bytes) => immutable(ok(BINARY, Body::new(bytes))),
+            Self::Text(content_type, text) => ok(content_type, Body::new(text)),
             Self::Page(html) => page(StatusCode::OK, PAGE_POLICY, html),
             Self::Verifier => page(StatusCode::OK, &verifier::POLICY, verifier::PAGE.clone()),
-            Self::Asset(asset) => HttpResponse::Ok()
-                .content_type(asset.content_type)
-                .insert_header((CACHE_CONTROL, IMMUTABLE))
-                .body(asset.text),
-            Self::SeeOther(path) => {
-                HttpResponse::SeeOther().insert_header((LOCATION, path)).finish()
-            }
-            Self::Stream(response) => response,
+            Self::Asset(asset) => immutable(ok(asset.content_type, Body::new(asset.text))),
+            Self::SeeOther(path) => with_header(empty(StatusCode::SEE_OTHER), LOCATION, &path),
+            Self::Events(body) => ok("text/event-stream", body),
         };
         add_common_headers(&mut response);
         response
     }
 }
 
-fn page(status: StatusCode, policy: &str, html: String) -> HttpResponse {
-    HttpResponse::build(status)
-        .content_type("text/html; charset=utf-8")
-        .insert_header((CONTENT_SECURITY_POLICY, policy))
-        .body(html)
+fn page(status: StatusCode, policy: &str, html: String) -> Response {
+    let page = response(status, "text/html; charset=utf-8", Body::new(html));
+    with_header(page, CONTENT_SECURITY_POLICY, policy)
+}
+
+fn empty(status: StatusCode) -> Response {
+    let mut response = Response::default();
+    *response.status_mut() = status;
+    response
+}
+
+/// Adds a header that the response must not be sent without. An invalid value gives status 500.
+fn with_header(mut response: Response, name: HeaderName, value: &str) -> Response {
+    let Ok(value) = value.parse() else { return empty(StatusCode::INTERNAL_SERVER_ERROR) };
+    response.headers_mut().insert(name, value);
+    response
 }
 
 /// The format of an error response.
@@ -177,7 +179,7 @@ pub(crate) fn error(
     request_id: &str,
     retry_after: Option<u64>,
     format: ErrorFormat,
-) -> HttpResponse {
+) -> Response {
     let status = StatusCode::from_u16(problem.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let mut response = match format {
         ErrorFormat::Page => page(status, PAGE_POLICY, pages::error(problem, request_id)),
@@ -185,9 +187,7 @@ pub(crate) fn error(
             let request_id = Some(request_id.to_owned());
             let body = ProblemResponse { problem: problem.clone(), request_id };
             let body = serde_json::to_value(body).unwrap_or_default();
-            HttpResponse::build(status)
-                .content_type("application/problem+json")
-                .body(body.to_string())
+            response(status, "application/problem+json", Body::new(body.to_string()))
         }
     };
     let headers = response.headers_mut();
@@ -204,19 +204,7 @@ pub(crate) fn error(
     response
 }
 
-/// The bytes of an error response that ends a connection on which no request was read.
-pub(crate) fn without_request(problem: &Problem) -> Vec<u8> {
-    let status = StatusCode::from_u16(problem.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-    let body = problem.to_json_line();
-    let head = format!(
-        "HTTP/1.1 {status}\r\nContent-Type: application/problem+json\r\n\
-         Content-Length: {}\r\nConnection: close\r\n\r\n",
-        body.len()
-    );
-    (head + &body).into_bytes()
-}
-
-fn add_common_headers(response: &mut HttpResponse) {
+fn add_common_headers(response: &mut Response) {
     let headers = response.headers_mut();
     let mut set = |name: &'static str, value: &'static str| {
         let name = HeaderName::from_static(name);

@@ -20,8 +20,7 @@ use super::limits::rate_limits::CostClass;
 use super::request::ApiRequest;
 use super::response::{ApiResult, IntoResponse};
 
-/// A handler's future. It is not `Send`, because it stays on the thread of its connection.
-pub(crate) type HandlerFuture = Pin<Box<dyn Future<Output = ApiResult>>>;
+pub(crate) type HandlerFuture = Pin<Box<dyn Future<Output = ApiResult> + Send>>;
 pub(crate) type Handler = fn(Arc<ApiState>, ApiRequest) -> HandlerFuture;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

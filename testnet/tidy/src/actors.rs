@@ -6,7 +6,7 @@ fn may_use_actix(path: &str) -> bool {
     path.starts_with("actors/") || path.starts_with("node/")
 }
 
-/// Only the crates `actors` and `node` may use actix. The gateway may use its web crates, but no actors.
+/// Only the crates `actors` and `node` may use actix.
 pub(crate) fn actix_only_in_actors_and_node(tree: &Tree) -> Vec<Violation> {
     let mut found = Vec::new();
     for (path, text) in tree.files() {
@@ -23,8 +23,7 @@ pub(crate) fn actix_only_in_actors_and_node(tree: &Tree) -> Vec<Violation> {
             } else {
                 line.starts_with("actix")
             };
-            let is_web = ["actix_", "actix-"].iter().any(|prefix| line.contains(prefix));
-            if uses_actix && !(is_web && path.starts_with("clients/gateway/")) {
+            if uses_actix {
                 found.push(violation(path, number, "only actors/ and node/ may use actix"));
             }
         }

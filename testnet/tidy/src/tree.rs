@@ -76,7 +76,8 @@ pub(crate) fn folder(name: &str) -> String {
         "onnx" | "onnx-format" | "onnx-fixtures" | "model-files" | "runner" | "executor" => {
             format!("engine/{name}")
         }
-        "api" | "keystore" | "metrics" | "clock" | "fs" | "heap" | "home" | "signer-link" => {
+        "api" | "keystore" | "metrics" | "clock" | "fs" | "heap" | "home" | "http"
+        | "signer-link" => {
             format!("common/{name}")
         }
         "signer" => format!("node/{name}"),

@@ -1,7 +1,6 @@
 //! [`Identity`]: what tells whether two HTTP requests are attempts at the same request.
 
-use actix_web::HttpRequest;
-use actix_web::http::header::HeaderValue;
+use palisade_http::header::{HeaderMap, HeaderValue};
 use palisade_protocol::digest::{Digest, sha256};
 
 /// Begins the names of requests that have an `Idempotency-Key`.
@@ -20,9 +19,9 @@ pub(crate) struct Identity {
 pub(super) struct Name(pub(super) String);
 
 impl Identity {
-    pub(crate) fn of(request: &HttpRequest, body: &[u8]) -> Self {
-        let header = |name| request.headers().get(name).map_or(&[][..], HeaderValue::as_bytes);
-        let parts = [request.path().as_bytes(), header("inference-header-content-length"), body];
+    pub(crate) fn of(path: &str, headers: &HeaderMap, body: &[u8]) -> Self {
+        let header = |name| headers.get(name).map_or(&[][..], HeaderValue::as_bytes);
+        let parts = [path.as_bytes(), header("inference-header-content-length"), body];
         let content = sha256(parts.map(|part| sha256(part).0).as_flattened());
         let name = Name(match header("idempotency-key") {
             [] => content.to_string(),

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::{Duration, SystemTime};
 
-use actix_web::http::StatusCode;
+use palisade_http::StatusCode;
 use palisade_keystore::format::random;
 use tokio::sync::OwnedMutexGuard;
 

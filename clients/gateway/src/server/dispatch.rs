@@ -4,34 +4,31 @@
 //! token -> method -> body, within the memory budget -> its turn among retries -> thread -> handler
 //! ```
 
-use std::rc::Rc;
 use std::sync::Arc;
 
-use actix_web::http::Method;
-use actix_web::http::header::{AUTHORIZATION, CONTENT_ENCODING, HeaderValue};
-use actix_web::web::{self, Data, Payload, ServiceConfig};
-use actix_web::{HttpRequest, HttpResponse};
-use indexmap::IndexMap;
+use palisade_http::header::{AUTHORIZATION, CONTENT_ENCODING, HeaderValue};
+use palisade_http::{Method, RequestBody};
 use palisade_protocol::digest::{Digest, sha256};
 use tokio::sync::Semaphore;
 
-use super::connections::{Connections, Phase};
-use super::exchange::Exchange;
+use super::body;
+use super::router::{self, Target};
 use crate::Gateway;
 use crate::error::{Code, Refusal, Result};
 use crate::health::{self, Readiness};
-use crate::memory::Memory;
-use crate::payer::Identity;
+use crate::memory::{Memory, Reservation};
+use crate::payer::{Delivery, Identity};
 use crate::protocol::Protocol;
 use crate::request::Request;
 use crate::response::Response;
 use crate::routes::{self, Blocking, Handler, Route};
 
 /// The most requests that are handled at once. Each may have a thread.
-pub(super) const REQUESTS_MAX: usize = 256;
+const REQUESTS_MAX: usize = 256;
 
 pub(super) struct Shared {
     gateway: Arc<Gateway>,
+    routes: Vec<Route>,
     /// Hashes are compared, so that the time of a comparison says nothing about the token.
     token_hash: Digest,
     places: Arc<Semaphore>,
@@ -39,54 +36,28 @@ pub(super) struct Shared {
     pub(super) memory: Memory,
 }
 
-pub(super) fn configure(config: &mut ServiceConfig) {
-    let mut resources = IndexMap::<_, Vec<Route>>::new();
-    for route in routes::all() {
-        resources.entry(route.pattern).or_default().push(route);
-    }
-    let to = |routes: Rc<[Route]>| {
-        web::to(move |shared, http, payload| handle(shared, http, payload, routes.clone()))
-    };
-    for (pattern, routes) in resources {
-        config.service(web::resource(pattern).route(to(routes.into())));
-    }
-    config.default_service(to(Rc::default()));
+/// What a handler leaves for the time in which its response is sent.
+#[derive(Default)]
+struct Unsent {
+    delivery: Delivery,
+    memory: Option<Reservation>,
 }
 
-/// `routes` are those of the request's path, one for each method.
-async fn handle(
-    shared: Data<Shared>,
-    http: HttpRequest,
-    payload: Payload,
-    routes: Rc<[Route]>,
-) -> HttpResponse {
-    let (started, mut exchange) = (palisade_clock::now(), Exchange::begin(&http, payload));
-    let (name, protocol) = match routes.first() {
-        Some(route) => (route.name, route.protocol),
-        None if http.path().starts_with("/v2/") => ("none", Protocol::Inference),
-        None => ("none", Protocol::OpenAi),
-    };
-    let response = shared.answer(&http, &mut exchange, &routes).await.unwrap_or_else(|refusal| {
-        let Refusal { code, job, .. } = refusal;
-        // Probes need no token, and must not fill the log.
-        if (refusal.status() >= 500 || job.is_some()) && code != Code::NotReady {
-            let (status, job) = (refusal.status(), job.map(|job| job.to_string()));
-            tracing::warn!(status, code = code.name(), job, "{}", refusal.message);
-        }
-        match code {
-            Code::MethodNotAllowed => {
-                protocol.refuse(refusal).with_header("allow", methods(&routes))
-            }
-            _ => protocol.refuse(refusal),
-        }
-    });
-    let (response, metrics) = (exchange.respond(response), &shared.gateway.metrics);
-    metrics.requests.with_label_values(&[name, response.status().as_str()]).inc();
-    metrics.request_seconds.with_label_values(&[name]).observe(started.elapsed().as_secs_f64());
-    response
+/// Logs a refusal if it concerns the operator, and puts it in the form of a protocol.
+fn refuse(refusal: Refusal, protocol: Protocol, routes: &[&Route]) -> Response {
+    let Refusal { code, job, .. } = refusal;
+    // Probes need no token, and must not fill the log.
+    if (refusal.status() >= 500 || job.is_some()) && code != Code::NotReady {
+        let (status, job) = (refusal.status(), job.map(|job| job.to_string()));
+        tracing::warn!(status, code = code.name(), job, "{}", refusal.message);
+    }
+    match code {
+        Code::MethodNotAllowed => protocol.refuse(refusal).with_header("allow", methods(routes)),
+        _ => protocol.refuse(refusal),
+    }
 }
 
-fn methods(routes: &[Route]) -> String {
+fn methods(routes: &[&Route]) -> String {
     routes.iter().map(|route| route.method.as_str()).collect::<Vec<_>>().join(", ")
 }
 
@@ -94,6 +65,7 @@ impl Shared {
     pub(super) fn new(gateway: Arc<Gateway>, token: &str) -> Self {
         Self {
             gateway,
+            routes: routes::all(),
             token_hash: sha256(token.as_bytes()),
             places: Arc::new(Semaphore::new(REQUESTS_MAX)),
             readiness: Readiness::default(),
@@ -101,24 +73,50 @@ impl Shared {
         }
     }
 
+    pub(super) async fn handle(
+        self: Arc<Self>,
+        http: palisade_http::Request,
+        body: RequestBody,
+    ) -> palisade_http::Response {
+        let (started, target) =
+            (palisade_clock::now(), router::find(&self.routes, http.uri.path()));
+        let (name, protocol) = match target.routes.first() {
+            Some(route) => (route.name, route.protocol),
+            None if target.path.starts_with("/v2/") => ("none", Protocol::Inference),
+            None => ("none", Protocol::OpenAi),
+        };
+        let mut unsent = Unsent::default();
+        let answer = self.answer(&http, body, &target, &mut unsent).await;
+        let response = answer.unwrap_or_else(|refusal| refuse(refusal, protocol, &target.routes));
+        let response = response.into_http(Box::new(move || {
+            unsent.delivery.confirm();
+            drop(unsent.memory);
+        }));
+        let metrics = &self.gateway.metrics;
+        metrics.requests.with_label_values(&[name, response.status().as_str()]).inc();
+        metrics.request_seconds.with_label_values(&[name]).observe(started.elapsed().as_secs_f64());
+        response
+    }
+
     async fn answer(
         &self,
-        http: &HttpRequest,
-        exchange: &mut Exchange,
-        routes: &[Route],
+        http: &palisade_http::Request,
+        body: RequestBody,
+        target: &Target<'_>,
+        unsent: &mut Unsent,
     ) -> Result<Response> {
-        if !routes.first().is_some_and(Route::is_public) {
-            self.authenticate(http, exchange)?;
+        let routes = &target.routes;
+        if !routes.first().is_some_and(|route| route.is_public()) {
+            self.authenticate(http)?;
         }
-        match routes.iter().find(|route| route.method == http.method()).map(|route| &route.handler)
-        {
+        match routes.iter().find(|route| route.method == http.method).map(|route| &route.handler) {
             Some(Handler::Live) => Ok(health::live()),
             Some(Handler::Ready) => health::ready(self.gateway.clone(), &self.readiness).await,
             Some(Handler::Blocking { run, body_bytes_max }) => {
-                self.run(http, exchange, run.clone(), *body_bytes_max).await
+                self.run(http, body, target, unsent, run.clone(), *body_bytes_max).await
             }
             None if routes.is_empty() => {
-                let text = format!("no route {:.100}; GET /openapi.json lists all", http.path());
+                let text = format!("no route {:.100}; GET /openapi.json lists all", target.path);
                 Err(Refusal::new(Code::UnknownUrl, text))
             }
             None => {
@@ -127,15 +125,14 @@ impl Shared {
         }
     }
 
-    fn authenticate(&self, http: &HttpRequest, exchange: &Exchange) -> Result<()> {
-        let value = http.headers().get(AUTHORIZATION).map_or(&[][..], HeaderValue::as_bytes);
+    fn authenticate(&self, http: &palisade_http::Request) -> Result<()> {
+        let value = http.headers.get(AUTHORIZATION).map_or(&[][..], HeaderValue::as_bytes);
         let (scheme, token) = value.split_at_checked("Bearer ".len()).unwrap_or_default();
         if !scheme.eq_ignore_ascii_case(b"Bearer ") || sha256(token) != self.token_hash {
             let text = "send Authorization: Bearer TOKEN; palisade gateway token prints the token";
             return Err(Refusal::new(Code::InvalidApiKey, text));
         }
-        let connections = http.app_data::<Rc<Connections>>().expect("set by the listener");
-        if !connections.authenticate(&exchange.connection) {
+        if !http.connection.authenticate() {
             return Err(Refusal::busy("the gateway's limit on open files allows no more requests"));
         }
         Ok(())
@@ -143,28 +140,31 @@ impl Shared {
 
     async fn run(
         &self,
-        http: &HttpRequest,
-        exchange: &mut Exchange,
+        http: &palisade_http::Request,
+        body: RequestBody,
+        target: &Target<'_>,
+        unsent: &mut Unsent,
         handler: Arc<Blocking>,
         body_bytes_max: usize,
     ) -> Result<Response> {
-        if http.headers().get(CONTENT_ENCODING).is_some_and(|encoding| encoding != "identity") {
+        if http.headers.get(CONTENT_ENCODING).is_some_and(|encoding| encoding != "identity") {
             return Err(Refusal::unsupported("Content-Encoding", "compression is not supported"));
         }
         let (gateway, memory) = (self.gateway.clone(), self.memory.reservation());
         gateway.metrics.reserved.set(self.memory.reserved().try_into().unwrap_or(i64::MAX));
-        let body = exchange.read_body(body_bytes_max, &memory).await?;
+        let body = body::read(body, body_bytes_max, &memory).await?;
         let place = self.places.clone().try_acquire_owned();
         let place =
             place.map_err(|_| Refusal::busy(format!("{REQUESTS_MAX} requests are open")))?;
-        exchange.connection.enter(Phase::Handling);
-        let attempt = match *http.method() {
-            Method::POST => Some(gateway.payer.attempt(Identity::of(http, &body)).await),
+        let attempt = match http.method {
+            Method::POST => {
+                Some(gateway.payer.attempt(Identity::of(&target.path, &http.headers, &body)).await)
+            }
             _ => None,
         };
-        let request = Request::new(http, attempt, memory);
+        let request = Request::new(http, target.parameters.clone(), attempt, memory);
         // The thread continues if the client hangs up, so that a retry finds the result.
-        let handled = web::block(move || {
+        let handled = tokio::task::spawn_blocking(move || {
             let _place = place;
             let result = handler(&gateway, &request, body);
             let (delivery, memory) = request.finish(result.as_ref().err());
@@ -173,7 +173,7 @@ impl Shared {
         });
         let panicked = |_| Refusal::new(Code::Internal, "the gateway's log has the cause");
         let (result, delivery, memory) = handled.await.map_err(panicked)?;
-        (exchange.delivery, exchange.memory) = (delivery, Some(memory));
+        *unsent = Unsent { delivery, memory: Some(memory) };
         result
     }
 }

@@ -3,9 +3,9 @@
 //! A caller gets its [`Role`]s from its connection (the unix user, or a TLS client certificate) and
 //! from the key that signed the request. It needs one of the roles that the route allows.
 
-use actix_web::HttpRequest;
 use palisade_api::endpoints::Method;
 use palisade_api::{ErrorCode, Problem};
+use palisade_http::Request;
 use palisade_protocol::digest::sha256;
 use palisade_protocol::keys::PublicKey;
 
@@ -13,18 +13,11 @@ use super::roles::{Caller, Role, Scope};
 use crate::server::api_state::ApiState;
 use crate::server::metrics::ApiMetrics;
 use crate::server::routes::{ListenerKind, Route};
+use crate::tls::ClientRole;
 
 const ROOT_UID: u32 = 0;
 /// Maximum length of a path in the audit log. Longer ones are truncated.
 const AUDITED_PATH_BYTES_MAX: usize = 256;
-
-/// User id of the process at the other end of a unix socket, read when it connected.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct PeerUid(pub(crate) u32);
-
-/// The role in the client certificate of a TLS connection.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct CertificateRole(pub(crate) Role);
 
 /// Whether a request has to be signed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,23 +31,28 @@ pub(crate) enum Signing {
 
 /// The role that a connection to the admin listener proves; `None` on other listeners.
 pub(crate) fn role_of_connection(
-    request: &HttpRequest,
+    request: &Request,
     listener: ListenerKind,
 ) -> Result<Option<Role>, Problem> {
     if listener != ListenerKind::Admin {
         return Ok(None);
     }
-    if let Some(CertificateRole(role)) = request.conn_data() {
-        return Ok(Some(*role));
+    if let Some(role) = certificate_role(request) {
+        return Ok(Some(role));
     }
     let node_uid = nix::unistd::geteuid().as_raw();
-    match request.conn_data() {
-        Some(PeerUid(uid)) if [node_uid, ROOT_UID].contains(uid) => Ok(Some(Role::Operator)),
+    match request.peer.uid {
+        Some(uid) if [node_uid, ROOT_UID].contains(&uid) => Ok(Some(Role::Operator)),
         _ => {
             let text = "the caller is not the node's user and has no certificate with a role";
             Err(Problem::new(ErrorCode::ApiForbidden, text))
         }
     }
+}
+
+/// The role in the client's certificate. Only the admin listener asks for one.
+fn certificate_role(request: &Request) -> Option<Role> {
+    request.peer.certificate.as_ref().and_then(ClientRole::of).map(Role::from)
 }
 
 /// Rejects a request for a route of local test chains, such as the faucet, on any other chain.
@@ -70,8 +68,8 @@ pub(crate) fn check_scope(route: &Route, shared: &ApiState) -> Result<(), Proble
 /// Whether a request to this route has to be signed. A client certificate is not enough for admin
 /// requests other than `GET`, because a web page could make a browser send them with the
 /// certificate of its user.
-pub(crate) fn signing(route: &Route, request: &HttpRequest) -> Signing {
-    let has_certificate = request.conn_data::<CertificateRole>().is_some();
+pub(crate) fn signing(route: &Route, request: &Request) -> Signing {
+    let has_certificate = request.peer.certificate.is_some();
     match route.listener {
         ListenerKind::Admin if has_certificate && route.method != Method::GET => Signing::Required,
         ListenerKind::Admin => Signing::Ignored,
@@ -131,17 +129,12 @@ pub(crate) fn authorize(
 }
 
 /// Records a state-changing admin request in the audit log, before its handler runs.
-pub(crate) fn record_change(
-    request: &HttpRequest,
-    caller: &Caller,
-    body: &[u8],
-    shared: &ApiState,
-) {
+pub(crate) fn record_change(request: &Request, caller: &Caller, body: &[u8], shared: &ApiState) {
     let account = caller.account().map(|account| account.to_string());
     let actor = account.unwrap_or_else(|| "operator".to_owned());
-    let path = request.path();
+    let path = request.uri.path();
     let path = path.get(..AUDITED_PATH_BYTES_MAX).unwrap_or(path);
-    let subject = format!("{} {path}", request.method());
+    let subject = format!("{} {path}", request.method);
     let audit = shared.node.audit();
     audit.record(&actor, "admin_request", subject, sha256(body));
 }

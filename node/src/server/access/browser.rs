@@ -7,9 +7,9 @@
 //! The API therefore rejects simple content types, and state-changing requests whose `Origin` or
 //! `Sec-Fetch-Site` header indicates another site. Only browsers send these two headers.
 
-use actix_web::http::header::{CONTENT_TYPE, HeaderMap, HeaderName, ORIGIN};
 use palisade_api::endpoints::Method;
 use palisade_api::{ErrorCode, Problem};
+use palisade_http::header::{CONTENT_TYPE, HeaderMap, HeaderName, ORIGIN};
 
 use crate::server::routes::Route;
 
@@ -43,7 +43,7 @@ pub(crate) fn check_origin(route: &Route, headers: &HeaderMap, host: &str) -> Re
 
 /// Requires exactly one `Content-Type` header, with one of the [`PREFLIGHTED_TYPES`].
 pub(crate) fn check_content_type(headers: &HeaderMap) -> Result<(), Problem> {
-    let mut values = headers.get_all(CONTENT_TYPE);
+    let mut values = headers.get_all(CONTENT_TYPE).iter();
     let (first, second) = (values.next(), values.next());
     let text = first.map_or("", |value| value.to_str().unwrap_or("?"));
     let media_type = text.split(';').next().unwrap_or_default().trim();
@@ -57,7 +57,7 @@ pub(crate) fn check_content_type(headers: &HeaderMap) -> Result<(), Problem> {
 
 #[cfg(test)]
 mod tests {
-    use actix_web::http::header::HeaderValue;
+    use palisade_http::header::HeaderValue;
 
     use super::*;
     use crate::server::routes::{ListenerKind, RouteMatch, find_route};

@@ -7,10 +7,10 @@
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{MutexGuard, PoisonError};
 
-use actix_web::HttpRequest;
-use actix_web::http::header::HeaderMap;
 use palisade_api::auth::{self, ParsedSignature, SignatureHeaders, UsedNonces};
 use palisade_api::{ErrorCode, Problem};
+use palisade_http::Request;
+use palisade_http::header::HeaderMap;
 
 use super::authorization::{Signing, roles_of};
 use super::roles::Caller;
@@ -27,7 +27,7 @@ pub(crate) struct RequestSignature<'a> {
 
 /// The value of a header that must occur exactly once.
 pub(crate) fn header<'a>(headers: &'a HeaderMap, name: &str) -> Result<&'a str, Problem> {
-    let mut values = headers.get_all(name);
+    let mut values = headers.get_all(name).iter();
     match (values.next(), values.next()) {
         (Some(value), None) => value
             .to_str()
@@ -88,16 +88,16 @@ impl RequestSignature<'_> {
     /// role is rejected, even on a route that would accept the request unsigned.
     pub(crate) fn verify(
         &self,
-        request: &HttpRequest,
+        request: &Request,
         listener: ListenerKind,
         host: &str,
         shared: &ApiState,
     ) -> Result<Caller, Problem> {
         let components = auth::CoveredComponents {
-            method: request.method().as_str(),
+            method: request.method.as_str(),
             authority: host,
-            path: request.path(),
-            query: request.query_string(),
+            path: request.uri.path(),
+            query: request.uri.query().unwrap_or_default(),
             digest: self.digest,
             node: &shared.node_id,
         };

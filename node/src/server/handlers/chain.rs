@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use actix_web::web::Bytes;
 use palisade_api::chain::{
     Chain, ChainParams, ChainParamsSchema, ChainSchema, Compartments, Explanation,
     ExplanationSchema,
 };
 use palisade_api::status::{SandboxStatus, Standing, Status, StatusSchema};
 use palisade_api::{ErrorCode, Problem};
+use palisade_http::Bytes;
 use palisade_ledger::State;
 use palisade_protocol::history::Checkpoint;
 use palisade_protocol::units::Amount;

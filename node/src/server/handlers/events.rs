@@ -13,12 +13,11 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
-use actix_web::HttpResponse;
-use actix_web::web::Bytes;
 use futures::stream;
 use palisade_actors::feed::HeightEvents;
 use palisade_api::events::{Behind, EventSchema, Gap};
 use palisade_api::{ErrorCode, Problem};
+use palisade_http::{Body, Bytes, ConnectionHandle};
 use palisade_protocol::digest::Address;
 use palisade_protocol::events::{Domain, Event};
 use palisade_protocol::units::Height;
@@ -29,7 +28,6 @@ use tokio::sync::watch;
 use crate::server::api_state::ApiState;
 use crate::server::request::ApiRequest;
 use crate::server::response::{ApiResponse, ApiResult};
-use crate::server::transport::connections::ConnectionHandle;
 
 /// An idle stream gets a comment line this often, so that proxies keep the connection open.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
@@ -181,13 +179,9 @@ pub(crate) fn stream(shared: &Arc<ApiState>, request: &ApiRequest) -> ApiResult 
             None => state.next_part().await?,
         };
         state.connection.sending();
-        Some((Ok::<_, actix_web::Error>(Bytes::from(part)), (None, state)))
+        Some((Bytes::from(part), (None, state)))
     });
-    let response = HttpResponse::Ok()
-        .content_type("text/event-stream")
-        .insert_header(("cache-control", "no-store"))
-        .streaming(body);
-    Ok(ApiResponse::Stream(response))
+    Ok(ApiResponse::Events(Body::streaming(Box::pin(body))))
 }
 
 fn parse_event_id(text: &str) -> Option<EventId> {

@@ -10,9 +10,9 @@ use palisade_protocol::digest::JobId;
 use palisade_protocol::output_grant::{GrantError, OutputGrant};
 
 use crate::server::api_state::ApiState;
+use crate::server::limits::connections::OUTPUTS;
 use crate::server::request::ApiRequest;
 use crate::server::response::{ApiResponse, ApiResult};
-use crate::server::transport::connections::Budget;
 
 const GRANT_HINT: &str = "Send the header Palisade-Output-Grant with a grant for this job, signed \
     by its client, as `palisade job watch` does.";
@@ -24,7 +24,7 @@ pub(crate) async fn output(shared: Arc<ApiState>, request: ApiRequest) -> ApiRes
     let output = shared.node.find_output(grant).await.map_err(output_problem)?;
     if let Some(connection) = &request.connection {
         let bytes = usize::try_from(output.bytes()).unwrap_or(usize::MAX);
-        connection.reserve(Budget::Outputs, bytes).await?;
+        connection.reserve(OUTPUTS, bytes).await?;
     }
     output.download().await.map(ApiResponse::Bytes).map_err(output_problem)
 }

@@ -5,16 +5,13 @@
 
 use std::time::Duration;
 
-use actix_web::http::header::{CONTENT_LENGTH, HeaderMap, TRANSFER_ENCODING};
-use actix_web::web;
-use futures::StreamExt as _;
 use palisade_api::{ErrorCode, Problem};
+use palisade_http::header::{CONTENT_LENGTH, HeaderMap, TRANSFER_ENCODING};
+use palisade_http::{Budget, ConnectionHandle, RequestBody};
 use tokio::time::{Instant, timeout_at};
 
 use crate::server::access::browser;
 use crate::server::routes::Route;
-use crate::server::transport::connections::Budget;
-use crate::server::transport::exchange::Exchange;
 
 /// Time limit for receiving a whole body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -50,43 +47,33 @@ pub(crate) fn content_length(route: &Route, headers: &HeaderMap) -> Result<usize
 pub(crate) async fn read(
     length: usize,
     budget: Budget,
-    payload: &mut web::Payload,
-    mut exchange: Option<&mut Exchange>,
+    body: &mut RequestBody,
+    connection: Option<&ConnectionHandle>,
 ) -> Result<Vec<u8>, Problem> {
     if length == 0 {
         return Ok(Vec::new());
     }
-    if let Some(exchange) = &exchange {
-        exchange.connection.reserve(budget, length).await?;
+    if let Some(connection) = connection {
+        connection.reserve(budget, length).await?;
     }
     let start = palisade_clock::now();
     let mut bytes = Vec::with_capacity(length);
     while bytes.len() < length {
-        if let Some(exchange) = &mut exchange {
-            exchange.read_on(bytes.len());
-        }
         let extension = Duration::from_secs(u64::try_from(bytes.len() / KIB).unwrap_or(0));
         let deadline = start + BODY_TIMEOUT.min(GRACE_PERIOD + extension);
-        let chunk = match timeout_at(Instant::from_std(deadline), payload.next()).await {
-            Ok(Some(Ok(chunk))) => chunk,
+        let chunk = match timeout_at(Instant::from_std(deadline), body.next_piece()).await {
+            Ok(Ok(Some(chunk))) => chunk,
             Ok(_) => return Err(Problem::new(ErrorCode::ApiBadRequest, "the body ended early")),
             Err(_) => return Err(Problem::new(ErrorCode::ApiTimeout, "the body took too long")),
         };
-        if bytes.len() + chunk.len() > length {
-            let text = "the body is longer than its Content-Length";
-            return Err(Problem::new(ErrorCode::ApiBadRequest, text));
-        }
         bytes.extend_from_slice(&chunk);
-    }
-    if let Some(exchange) = exchange {
-        exchange.connection.serving();
     }
     Ok(bytes)
 }
 
 #[cfg(test)]
 mod tests {
-    use actix_web::http::header::{CONTENT_TYPE, HeaderName, HeaderValue};
+    use palisade_http::header::{CONTENT_TYPE, HeaderName, HeaderValue};
 
     use super::*;
     use crate::server::routes::{ListenerKind, RouteMatch, find_route};

@@ -2,4 +2,5 @@
 
 pub(super) mod body;
 pub(super) mod concurrency_limits;
+pub(super) mod connections;
 pub(super) mod rate_limits;

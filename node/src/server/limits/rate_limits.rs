@@ -12,7 +12,7 @@
 
 use std::collections::HashMap;
 use std::hash::Hash;
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::IpAddr;
 use std::num::NonZeroU32;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -21,6 +21,7 @@ use governor::clock::{Clock, DefaultClock};
 use governor::middleware::NoOpMiddleware;
 use governor::state::keyed::DefaultKeyedStateStore;
 use governor::{Quota, RateLimiter};
+use palisade_http::network_of;
 use palisade_protocol::digest::Address;
 
 /// Factor for the limits on local (development) chains, where all clients share one IP address.
@@ -226,21 +227,6 @@ impl<C: Clock + Clone> RateLimits<C> {
     pub(crate) fn refund(&self, client: IpAddr, account: Address) {
         self.ips.credit(network_of(client), 1);
         self.accounts.credit(account, 1);
-    }
-}
-
-/// The key under which an IP address is limited: an IPv4 address itself, or the /64 prefix of an
-/// IPv6 address, which usually belongs to one customer.
-pub(crate) fn network_of(peer: IpAddr) -> IpAddr {
-    match peer {
-        IpAddr::V4(_) => peer,
-        IpAddr::V6(address) => match address.to_ipv4_mapped() {
-            Some(v4) => IpAddr::V4(v4),
-            None => {
-                let bits = address.to_bits() >> 64 << 64;
-                IpAddr::V6(Ipv6Addr::from_bits(bits))
-            }
-        },
     }
 }
 

@@ -1,9 +1,7 @@
-use std::pin::Pin;
-
-use actix_web::body::MessageBody as _;
-use actix_web::test::TestRequest;
-use futures::FutureExt as _;
+use futures::{FutureExt as _, StreamExt as _};
 use palisade_clock::file_time as now;
+use palisade_http::Body;
+use palisade_http::header::HeaderMap;
 use palisade_protocol::digest::JobId;
 use palisade_protocol::units::Amount;
 
@@ -35,8 +33,9 @@ fn callers() -> [Caller; 2] {
 impl Caller {
     /// Returns the number of the job that the attempt has paid for or joined.
     fn ask(&mut self, header: Header, arrived: SystemTime) -> (u64, Attempt) {
-        let identity =
-            Identity::of(&TestRequest::post().insert_header(header).to_http_request(), b"");
+        let mut headers = HeaderMap::new();
+        headers.insert(header.0, header.1.parse().unwrap());
+        let identity = Identity::of("/", &headers, b"");
         let attempt = self.requests.attempt(identity, arrived).now_or_never().unwrap();
         let origin = attempt.begin(self.retention).unwrap();
         if attempt.earlier(PART).is_none() {
@@ -61,9 +60,8 @@ impl Caller {
 }
 
 fn send_first_piece(delivery: Delivery, answer_bytes: usize) {
-    let mut body = delivery.body(vec![0; answer_bytes].into());
-    let piece = std::future::poll_fn(|context| Pin::new(&mut body).poll_next(context));
-    assert!(piece.now_or_never().flatten().is_some());
+    let mut body = Body::notifying(vec![0; answer_bytes], Box::new(|| delivery.confirm()));
+    assert!(body.next().now_or_never().flatten().is_some());
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use actix_web::http::header::{HeaderMap, HeaderName};
+use palisade_http::header::{HeaderMap, HeaderName};
 
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 
@@ -15,8 +15,11 @@ pub(crate) fn client(peer: IpAddr, headers: &HeaderMap, trusted: &[IpAddr]) -> I
     if !is_trusted(&peer) {
         return peer;
     }
-    let lines: Vec<&str> =
-        headers.get_all(FORWARDED_FOR).map(|value| value.to_str().unwrap_or_default()).collect();
+    let lines: Vec<&str> = headers
+        .get_all(FORWARDED_FOR)
+        .iter()
+        .map(|value| value.to_str().unwrap_or_default())
+        .collect();
     // Each proxy appends the address of its own peer, so the list is read from the right. The first
     // untrusted address is the client, which could have forged all entries further to the left.
     let mut client = peer;
@@ -34,7 +37,7 @@ pub(crate) fn client(peer: IpAddr, headers: &HeaderMap, trusted: &[IpAddr]) -> I
 
 #[cfg(test)]
 mod tests {
-    use actix_web::http::header::HeaderValue;
+    use palisade_http::header::HeaderValue;
 
     use super::*;
 

@@ -8,16 +8,15 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 use std::time::{Duration, Instant};
 
 use palisade_api::{ErrorCode, Problem};
-use palisade_protocol::limits::OUTPUT_BYTES_MAX;
 
-use crate::server::limits::rate_limits::network_of;
+use crate::Limits;
 
 /// Once a network has this many connections, a new one replaces an idle or stalled one if possible.
-pub(crate) const CONNECTIONS_PER_NETWORK: usize = 16;
+pub const CONNECTIONS_PER_NETWORK: usize = 16;
 /// Maximum number of event streams of one network, and in total. Accounts have no share of their
 /// own, because one host can have any number of them.
 pub(super) const STREAMS_PER_NETWORK: usize = 4;
@@ -31,60 +30,49 @@ const IDLE_AGE_MIN: Duration = Duration::from_millis(250);
 const SMALL_NETWORK_GRACE: Duration = Duration::from_secs(5);
 /// A transfer without progress for this time may be evicted.
 const STALL_AGE: Duration = Duration::from_secs(1);
-/// Timeout for sending a response.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Timeout between requests. It is a fallback, as actix's own timeouts are shorter.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Timeout for reading and handling a request, including the wait for a concurrency permit.
-const SERVING_TIMEOUT: Duration = Duration::from_secs(45);
 /// Interval at which overdue connections are closed.
 pub(super) const REAP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What a connection is doing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Activity {
+    /// The TLS handshake or the head of the first request is being received.
+    Opening,
     /// No request is open.
     Idle,
     /// A request body is being received.
     Reading,
+    /// The handler waits before it reads more of the body.
+    Queued,
     /// A handler is running.
     Serving,
     /// A response or an event stream is being sent.
     Sending,
 }
 
-/// Memory for one kind of long bodies, which the connections of a listener share. Each kind has its
-/// own, so that what anybody can ask for does not starve what needs an account or a job.
+/// Memory for one kind of long bodies, which the connections of a listener share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Budget {
-    UnsignedBodies,
-    SignedBodies,
-    Responses,
-    /// Responses with the output of a job.
-    Outputs,
+pub struct Budget {
+    /// What it holds, in the plural, such as `unread responses`.
+    pub name: &'static str,
+    pub bytes: usize,
 }
 
 impl Budget {
-    const fn bytes(self) -> usize {
-        match self {
-            Self::UnsignedBodies => 4 << 20,
-            Self::SignedBodies => 6 << 20,
-            Self::Responses => 12 << 20,
-            Self::Outputs => 20 << 20,
-        }
-    }
-
     /// The error of a request that has got no memory from this budget.
-    pub(crate) fn exhausted(self) -> Problem {
-        let text = match self {
-            Self::UnsignedBodies | Self::SignedBodies => "too many request bodies at once",
-            Self::Responses | Self::Outputs => "too many unread responses",
-        };
-        Problem::new(ErrorCode::ApiOverloaded, text)
+    pub fn exhausted(self) -> Problem {
+        Problem::new(ErrorCode::ApiOverloaded, format!("too many {}", self.name))
     }
 }
 
-const _: () = assert!(Budget::Outputs.bytes() as u64 > OUTPUT_BYTES_MAX);
+/// The key under which an IP address is limited: an IPv4 address itself, or the /64 prefix of an
+/// IPv6 address, which usually belongs to one customer.
+pub fn network_of(peer: IpAddr) -> IpAddr {
+    match peer.to_canonical() {
+        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
+        address => address,
+    }
+}
 
 /// The state of one connection.
 #[derive(Clone, Debug)]
@@ -97,6 +85,7 @@ struct Row {
     response_start: Instant,
     /// Whether the connection carries an event stream.
     is_stream: bool,
+    is_authenticated: bool,
     /// The bytes that the current request has of a budget.
     reserved: Option<(Budget, usize)>,
     /// The connection is being closed and no longer counts.
@@ -118,24 +107,29 @@ impl Row {
         let idle = now.saturating_duration_since(self.last_progress);
         !self.closing
             && match self.activity {
-                Activity::Idle => idle >= IDLE_AGE_MIN,
-                Activity::Serving => false,
+                Activity::Opening | Activity::Idle => idle >= IDLE_AGE_MIN,
+                Activity::Queued | Activity::Serving => false,
                 Activity::Reading | Activity::Sending => !self.is_stream && idle >= STALL_AGE,
             }
     }
 
-    fn is_overdue(&self, now: Instant) -> bool {
-        let idle = now.saturating_duration_since(self.last_progress);
-        !self.closing
-            && match (self.activity, self.is_stream) {
-                (Activity::Idle, _) => idle > IDLE_TIMEOUT,
-                (Activity::Reading | Activity::Serving, _) => idle > SERVING_TIMEOUT,
-                (Activity::Sending, false) => {
-                    now.saturating_duration_since(self.response_start) > RESPONSE_TIMEOUT
-                }
-                // Event streams have no total timeout, but the client must keep reading.
-                (Activity::Sending, true) => idle > RESPONSE_TIMEOUT,
-            }
+    fn is_stalled(&self, age: Duration, now: Instant) -> bool {
+        matches!(self.activity, Activity::Reading | Activity::Sending)
+            && now.saturating_duration_since(self.last_progress) > age
+    }
+
+    fn is_overdue(&self, limits: &Limits, now: Instant) -> bool {
+        let timeout = match self.activity {
+            Activity::Opening => limits.opening_timeout,
+            // hyper closes an idle connection, unless the end of its last response is still unread.
+            Activity::Idle => 2 * limits.idle_timeout,
+            Activity::Queued | Activity::Serving => limits.handler_timeout,
+            Activity::Reading | Activity::Sending => limits.stall_timeout,
+        };
+        let is_response_late = self.activity == Activity::Sending
+            && !self.is_stream
+            && now.saturating_duration_since(self.response_start) > limits.response_timeout;
+        is_response_late || now.saturating_duration_since(self.last_progress) > timeout
     }
 }
 
@@ -193,21 +187,58 @@ impl ConnectionTable {
             });
             evicted = Some(found.or_else(|| self.find_active(own_count, now))?);
         }
+        Some((self.insert(network, evicted, now), evicted))
+    }
+
+    /// As [`Self::register`], but never refuses. If the table is full, the network with the most
+    /// unauthenticated connections loses the oldest of them.
+    pub(super) fn register_always(&mut self, peer: IpAddr, now: Instant) -> (u64, Option<u64>) {
+        let mut evicted = None;
+        if self.live().count() >= self.capacity {
+            let sizes = self.network_sizes(|row| !row.is_authenticated);
+            let candidates = self.live().filter(|(_, row)| !row.is_authenticated);
+            let oldest =
+                candidates.max_by_key(|(id, row)| (sizes.get(&row.network), Reverse(**id)));
+            evicted = oldest.map(|(id, _)| *id);
+        }
+        (self.insert(network_of(peer), evicted, now), evicted)
+    }
+
+    /// Marks a connection as authenticated. A third of the table is kept for the others, so that a new
+    /// connection has time to show its credentials. Returns the id of the authenticated connection to
+    /// close for that, if any, or `None` if the handlers of all are running.
+    pub(super) fn authenticate(&mut self, id: u64) -> Option<Option<u64>> {
+        let is_new = !self.rows.get(&id).filter(|row| !row.closing)?.is_authenticated;
+        let others = || self.live().filter(|(_, row)| row.is_authenticated);
+        let mut evicted = None;
+        if is_new && others().count() >= self.capacity * 2 / 3 {
+            let waiting = others().filter(|(_, row)| row.activity != Activity::Serving);
+            let slowest = *waiting.min_by_key(|(_, row)| row.last_progress)?.0;
+            self.mark_closing(slowest);
+            evicted = Some(slowest);
+        }
+        self.rows.get_mut(&id)?.is_authenticated = true;
+        Some(evicted)
+    }
+
+    /// Adds a connection in place of `evicted`, and returns its id.
+    fn insert(&mut self, network: IpAddr, evicted: Option<u64>, now: Instant) -> u64 {
         if let Some(other) = evicted {
             self.mark_closing(other);
         }
         self.last_id += 1;
         let row = Row {
             network,
-            activity: Activity::Idle,
+            activity: Activity::Opening,
             last_progress: now,
             response_start: now,
             is_stream: false,
+            is_authenticated: false,
             reserved: None,
             closing: false,
         };
         self.rows.insert(self.last_id, row);
-        Some((self.last_id, evicted))
+        self.last_id
     }
 
     /// As [`Self::find_in_largest_network`], but only idle or stalled connections are candidates.
@@ -309,7 +340,7 @@ impl ConnectionTable {
             self.live().filter_map(|(id, row)| Some((*id, row, held(row)?))).collect();
         let mut needed = bytes + holders.iter().map(|(_, _, bytes)| bytes).sum::<usize>();
         let mut evicted = Vec::new();
-        if needed > budget.bytes() {
+        if needed > budget.bytes {
             let mut sizes = self.network_sizes(|row| held(row).is_some());
             let own_count = sizes.get(&network).copied().unwrap_or(0);
             holders.sort_by_cached_key(|(_, row, _)| {
@@ -318,14 +349,14 @@ impl ConnectionTable {
             });
             for (other, row, bytes) in holders {
                 let size = sizes.get_mut(&row.network)?;
-                if needed > budget.bytes() && (row.is_evictable(now) || *size > own_count + 1) {
+                if needed > budget.bytes && (row.is_evictable(now) || *size > own_count + 1) {
                     *size -= 1;
                     needed -= bytes;
                     evicted.push(other);
                 }
             }
         }
-        if needed > budget.bytes() {
+        if needed > budget.bytes {
             return None;
         }
         for other in &evicted {
@@ -336,13 +367,22 @@ impl ConnectionTable {
     }
 
     /// Marks all connections that exceeded a timeout as closing, and returns their ids.
-    pub(super) fn mark_overdue(&mut self, now: Instant) -> Vec<u64> {
-        let overdue = self.live().filter(|(_, row)| row.is_overdue(now));
-        let overdue: Vec<u64> = overdue.map(|(id, _)| *id).collect();
-        for id in &overdue {
+    pub(super) fn mark_overdue(&mut self, limits: &Limits, now: Instant) -> Vec<u64> {
+        self.mark_all(|row| row.is_overdue(limits, now))
+    }
+
+    /// As [`Self::mark_overdue`], for transfers that have made no progress for longer than `age`.
+    pub(super) fn mark_stalled(&mut self, age: Duration, now: Instant) -> Vec<u64> {
+        self.mark_all(|row| row.is_stalled(age, now))
+    }
+
+    fn mark_all(&mut self, must_close: impl Fn(&Row) -> bool) -> Vec<u64> {
+        let ids: Vec<u64> =
+            self.live().filter(|(_, row)| must_close(row)).map(|(id, _)| *id).collect();
+        for id in &ids {
             self.mark_closing(*id);
         }
-        overdue
+        ids
     }
 
     pub(super) fn streams(&self) -> usize {

@@ -8,6 +8,8 @@ use super::*;
 const CONNECTIONS_MAX: usize = 384;
 /// Maximum number of connections of one client address.
 const LIMIT: Option<usize> = Some(128);
+const RESPONSES: Budget = Budget { name: "responses", bytes: 12 << 20 };
+const OUTPUTS: Budget = Budget { name: "outputs", bytes: 20 << 20 };
 
 /// The IP address of test client `number`, in 10.0.0.0/8.
 fn address(number: u32) -> IpAddr {
@@ -73,11 +75,11 @@ fn stalled_connections_are_evicted_but_not_busy_ones() {
 #[test]
 fn a_budget_is_taken_from_the_largest_holder() {
     let (mut table, now) = (ConnectionTable::new(CONNECTIONS_MAX), palisade_clock::now());
-    let quarter = Budget::Responses.bytes() / 4;
+    let quarter = RESPONSES.bytes / 4;
     let send = |table: &mut ConnectionTable, client, bytes, now| {
         let (id, _) = table.register(address(client), LIMIT, now).unwrap();
         table.set(id, Activity::Sending, now);
-        table.reserve(id, Budget::Responses, bytes, now)
+        table.reserve(id, RESPONSES, bytes, now)
     };
     for _ in 0..4 {
         assert_eq!(send(&mut table, 1, quarter, now), Some(vec![]));
@@ -92,7 +94,7 @@ fn a_budget_is_taken_from_the_largest_holder() {
     // A complete response frees its part, and other budgets are not affected.
     table.set(4, Activity::Idle, now);
     assert_eq!(send(&mut table, 2, quarter, now), Some(vec![]));
-    assert_eq!(table.reserve(4, Budget::Outputs, 16 << 20, now), Some(vec![]));
+    assert_eq!(table.reserve(4, OUTPUTS, 16 << 20, now), Some(vec![]));
 }
 
 /// Goal: addresses that have one busy connection or one event stream each do not lock out another.
@@ -141,9 +143,11 @@ fn ipv6_addresses_are_counted_by_network() {
 #[test]
 fn overdue_connections_are_found() {
     let (mut table, now) = (ConnectionTable::new(CONNECTIONS_MAX), palisade_clock::now());
-    let mut ids = (0..5).map(|_| table.register(address(1), LIMIT, now).unwrap().0);
-    let [idle, serving, slow, unread_stream, read_stream] =
+    let limits = Limits::default();
+    let mut ids = (0..6).map(|_| table.register(address(1), LIMIT, now).unwrap().0);
+    let [silent, idle, serving, slow, unread_stream, read_stream] =
         std::array::from_fn(|_| ids.next().unwrap());
+    table.set(idle, Activity::Idle, now);
     table.set(serving, Activity::Serving, now);
     // The client reads a piece now and then, but never the whole response.
     for second in (0..70).step_by(10) {
@@ -152,11 +156,12 @@ fn overdue_connections_are_found() {
     for stream in [unread_stream, read_stream] {
         table.open_stream(stream, now).unwrap();
     }
-    assert!(table.mark_overdue(after(now, 30)).is_empty());
-    assert_eq!(table.mark_overdue(after(now, 31)), [idle]);
+    assert_eq!(table.mark_overdue(&limits, after(now, 6)), [silent]);
+    assert!(table.mark_overdue(&limits, after(now, 30)).is_empty());
+    assert_eq!(table.mark_overdue(&limits, after(now, 31)), [idle]);
     table.set(read_stream, Activity::Sending, after(now, 50));
-    assert_eq!(table.mark_overdue(after(now, 61)), [serving, slow, unread_stream]);
-    assert!(table.mark_overdue(after(now, 110)).is_empty());
+    assert_eq!(table.mark_overdue(&limits, after(now, 61)), [serving, slow, unread_stream]);
+    assert!(table.mark_overdue(&limits, after(now, 110)).is_empty());
     assert_eq!(table.streams(), 1);
 }
 
@@ -202,4 +207,40 @@ fn large_holders_do_not_evict_the_only_connection_of_others() {
     assert_ne!(table.register(address(21), LIMIT, later).unwrap().1, Some(single));
     let (_, evicted) = table.register(address(22), LIMIT, now + SMALL_NETWORK_GRACE).unwrap();
     assert_eq!(evicted, Some(single));
+}
+
+#[test]
+fn a_flood_displaces_neither_the_owner_nor_another_address() {
+    let (mut table, now) = (ConnectionTable::new(4), palisade_clock::now());
+    let [owner, _other] = [1, 2].map(|client| table.register_always(address(client), now).0);
+    assert_eq!(table.authenticate(owner), Some(None));
+    let flood = [1; 4].map(|client| table.register_always(address(client), now));
+    assert_eq!(flood.map(|(_, evicted)| evicted), [None, None, Some(flood[0].0), Some(flood[1].0)]);
+}
+
+#[test]
+fn a_connection_that_is_being_answered_is_never_displaced() {
+    let (mut table, now) = (ConnectionTable::new(3), palisade_clock::now());
+    let [first, second, third] = [1; 3].map(|client| table.register_always(address(client), now).0);
+    for id in [first, second] {
+        assert_eq!(table.authenticate(id), Some(None));
+        table.set(id, Activity::Serving, now);
+    }
+    assert_eq!(table.authenticate(third), None);
+    table.set(second, Activity::Sending, now);
+    assert_eq!(table.authenticate(third), Some(Some(second)));
+}
+
+#[test]
+fn a_client_that_waits_for_the_server_is_not_stalled() {
+    let (mut table, now) = (ConnectionTable::new(CONNECTIONS_MAX), palisade_clock::now());
+    let ids = [Activity::Reading, Activity::Sending, Activity::Queued, Activity::Serving].map(
+        |activity| {
+            let (id, _) = table.register_always(address(1), now);
+            table.set(id, activity, now);
+            id
+        },
+    );
+    assert!(table.mark_stalled(STALL_AGE, now + STALL_AGE).is_empty());
+    assert_eq!(table.mark_stalled(STALL_AGE, now + 2 * STALL_AGE), ids[..2]);
 }

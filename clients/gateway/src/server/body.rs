@@ -1,0 +1,48 @@
+//! Reads the body of a request, within limits on its size, memory and time.
+
+use std::time::Duration;
+
+use palisade_http::RequestBody;
+
+use crate::error::{Code, Refusal, Result};
+use crate::memory::Reservation;
+
+const BODY_TIMEOUT: Duration = Duration::from_secs(60);
+/// What is read before memory is reserved, so that merely announcing a large body takes none.
+const UNRESERVED_BYTES: usize = 16 << 10;
+
+pub(super) async fn read(
+    mut body: RequestBody,
+    bytes_max: usize,
+    memory: &Reservation,
+) -> Result<Vec<u8>> {
+    let (mut bytes, expected) = (Vec::new(), body.remaining().unwrap_or(bytes_max));
+    if expected > bytes_max {
+        return Err(Refusal::too_large(bytes_max));
+    }
+    read_beyond(&mut body, UNRESERVED_BYTES, &mut bytes).await?;
+    if bytes.len() > UNRESERVED_BYTES {
+        body.pause();
+        memory.add_body(expected).await?;
+        bytes.reserve_exact(expected.saturating_sub(bytes.len()));
+        read_beyond(&mut body, bytes_max, &mut bytes).await?;
+    }
+    memory.set(bytes.len());
+    if bytes.len() > bytes_max { Err(Refusal::too_large(bytes_max)) } else { Ok(bytes) }
+}
+
+/// Reads until the body ends, or `bytes` is longer than `length`.
+async fn read_beyond(body: &mut RequestBody, length: usize, bytes: &mut Vec<u8>) -> Result<()> {
+    let read = async {
+        while bytes.len() <= length {
+            match body.next_piece().await {
+                Ok(Some(piece)) => bytes.extend_from_slice(&piece),
+                Ok(None) => break,
+                Err(error) => return Err(Refusal::new(Code::InvalidBody, error)),
+            }
+        }
+        Ok(())
+    };
+    let read = tokio::time::timeout(BODY_TIMEOUT, read).await;
+    read.map_err(|_| Refusal::new(Code::Timeout, "the body has not arrived within a minute"))?
+}

@@ -1,0 +1,64 @@
+//! Finds the routes of a request's path.
+
+use percent_encoding::percent_decode_str;
+
+use crate::routes::Route;
+
+/// What a path leads to.
+pub(super) struct Target<'a> {
+    /// The path without repeated or trailing slashes.
+    pub(super) path: String,
+    /// The routes of the first pattern that matches, one for each method.
+    pub(super) routes: Vec<&'a Route>,
+    /// The parameters in that pattern, with their decoded values.
+    pub(super) parameters: Vec<(String, String)>,
+}
+
+pub(super) fn find<'a>(all: &'a [Route], path: &str) -> Target<'a> {
+    let segments: Vec<&str> = path.split('/').filter(|segment| !segment.is_empty()).collect();
+    let found =
+        all.iter().find_map(|route| Some((route.pattern, capture(route.pattern, &segments)?)));
+    let (pattern, parameters) = found.unwrap_or_default();
+    let routes = all.iter().filter(|route| route.pattern == pattern).collect();
+    Target { path: format!("/{}", segments.join("/")), routes, parameters }
+}
+
+/// The parameters of a pattern; `None` if the segments of a path do not match it.
+fn capture(pattern: &str, mut segments: &[&str]) -> Option<Vec<(String, String)>> {
+    let extra_segments = segments.len().checked_sub(pattern.matches('/').count())?;
+    let mut parameters = Vec::new();
+    for part in pattern.split('/').skip(1) {
+        let count = if part.ends_with(":.+}") { 1 + extra_segments } else { 1 };
+        let text = segments.split_off(..count)?.join("/");
+        // Clients send the slash of a model's name as it is, or as %2F.
+        let value = percent_decode_str(&text).decode_utf8_lossy();
+        match part.strip_prefix('{').and_then(|rest| rest.split([':', '}']).next()) {
+            Some(name) => parameters.push((name.to_owned(), value.into_owned())),
+            None if part == value => {}
+            None => return None,
+        }
+    }
+    segments.is_empty().then_some(parameters)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_name_of_a_model_may_contain_slashes() {
+        let all = crate::routes::all();
+        for (path, pattern, value) in [
+            ("/v2/models/a/b/infer", "/v2/models/{model:.+}/infer", "a/b"),
+            ("//v2/models/a%2Fb/infer/", "/v2/models/{model:.+}/infer", "a/b"),
+            ("/v2/models/infer", "/v2/models/{model:.+}", "infer"),
+            ("/v1/proofs/a", "/v1/proofs/{job}", "a"),
+        ] {
+            let target = find(&all, path);
+            assert_eq!((target.routes[0].pattern, &*target.parameters[0].1), (pattern, value));
+        }
+        for path in ["/", "*", "/v1/proofs/a/b", "/v2/health/live/a", "/v2%2Fhealth/live"] {
+            assert!(find(&all, path).routes.is_empty(), "{path}");
+        }
+    }
+}

@@ -1,0 +1,35 @@
+//! The HTTP/1.1 listener of the node, the gateway, the worker and the signer. hyper parses requests;
+//! this crate decides which connections are served, and for how long.
+//!
+//! ```text
+//! Listener -> Connections: admits or evicts -> TLS -> hyper -> Handler(Request, RequestBody) -> Response
+//! ```
+//! Reading order: [`Limits`], `listener`, `exchange`, `connections`.
+//!
+//! Invariants: a connection counts against the limits before anything is read from it. It has one
+//! request at a time, and buffers of a fixed size whatever its client sends or fails to read.
+//!
+//! It has no routes, and does not limit the size of a body: the handler does, as it reads. See ADR 112.
+#![forbid(unsafe_code)]
+
+mod connections;
+mod exchange;
+mod limits;
+mod listener;
+mod request;
+mod response;
+#[cfg(test)]
+mod tests;
+mod tls;
+
+pub use hyper::body::Bytes;
+pub use hyper::http::{Method, StatusCode, Uri, header, uri};
+
+pub use self::connections::{
+    Budget, CONNECTIONS_PER_NETWORK, ConnectionHandle, Connections, network_of,
+};
+pub use self::exchange::Handler;
+pub use self::limits::{Admission, Limits};
+pub use self::listener::{Listener, Server, Socket};
+pub use self::request::{Peer, Request, RequestBody};
+pub use self::response::{Body, Response, response};
