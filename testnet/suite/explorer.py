@@ -3,7 +3,7 @@
     apt-get install chromium chromium-driver
     pip install -c .ci/requirements.txt pytest selenium
     pip install -c .ci/requirements.txt --no-deps axe-playwright-python
-    PALISADE=target/x86_64-unknown-linux-gnu/release/palisade pytest testnet/suite/explorer.py
+    PALISADE=target/x86_64-unknown-linux-gnu/debug/palisade pytest testnet/suite/explorer.py
 
 Of the last package only the file of axe-core is used, which finds barriers for people with disabilities.
 """

@@ -57,7 +57,7 @@ pub fn rows(
         CheckRow::manual(
             "D11 rehearsal",
             "`palisade demo` of a default build of the same commit exits 0",
-            "cargo run --release -- demo, on this kind of host",
+            "cargo run -- demo, on this kind of host",
         ),
     ]);
     rows
