@@ -214,3 +214,17 @@ fn another_model_is_refused_for_a_root() {
     let lie = |node: &FakeNode| node.replace("/v1/blobs/", 200, b"other");
     assert_refused(by_root, lie, ErrorCode::BlobDigest, "wrong file");
 }
+
+#[test]
+fn parameters_other_than_those_of_the_genesis_need_a_proof() {
+    let net = Net::start();
+    let node = &net.nodes[0];
+    node.edit("palisade.params/1", |it| it["params"]["seat_base"] = json!(900_000));
+    let ran = with_order(|order| net.impatient_client(&[node]).run(&wallet(), &order));
+    let problem = ran.unwrap_err();
+    assert!(
+        problem.detail.contains("cannot prove its value of the parameter seat_base"),
+        "{problem}"
+    );
+    assert!(net.included().is_empty());
+}

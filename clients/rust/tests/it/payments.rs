@@ -72,7 +72,7 @@ pub(crate) fn wallet() -> Wallet {
     Wallet::dev("client-1").unwrap()
 }
 
-fn transfer(amount: u64) -> TxBody {
+pub(crate) fn transfer(amount: u64) -> TxBody {
     TxBody::Transfer(Transfer { to: PAYEE, amount: Amount(amount) })
 }
 
@@ -258,6 +258,37 @@ fn search_for_a_used_nonce_stops_when_the_transaction_expires() {
     assert_eq!(resumed.unwrap_err().code, ErrorCode::TxExpired);
     let tx = net.pay(&net.client(&[&net.nodes[1]])).unwrap();
     assert_eq!((tx.nonce, net.included().len()), (0, 1));
+}
+
+#[test]
+fn a_node_that_swaps_the_block_of_a_payment_does_not_prove_its_expiry() {
+    let net = Net::start();
+    let [liar, honest] = &net.nodes;
+    let (tx, inclusion) = net.client(&[honest]).transfer(&wallet(), PAYEE, Amount(5)).unwrap();
+    net.chain.lock().idle(210);
+    let mut empty = net.chain.lock().blocks.last().unwrap().clone();
+    empty.header.height = inclusion.height;
+    let swapped = format!("/v1/blocks/{}", inclusion.height);
+    liar.lie("/v1/blocks/", move |path, answer| {
+        if path.split('?').next() == Some(&swapped) { (200, empty.to_bytes()) } else { answer }
+    });
+    claim_expiry(liar);
+    let problem = net
+        .client_with(&[liar], Timeouts { retry: Duration::from_secs(3), ..Timeouts::default() })
+        .resume(&tx.id.to_string())
+        .unwrap_err();
+    assert_eq!(problem.code, ErrorCode::TxInDoubt, "{problem}");
+}
+
+#[test]
+fn another_node_is_asked_for_deleted_blocks() {
+    let net = Net::start();
+    let [pruned, archive] = &net.nodes;
+    let conflicting_tx = conflicting_tx();
+    pruned.state().conflicting_tx = Some(conflicting_tx.clone());
+    pruned.lie("/v1/blocks/", |_, _| problem(ErrorCode::BlockPruned));
+    let tx = net.pay(&net.client(&[pruned, archive])).unwrap();
+    assert_eq!(net.included(), [conflicting_tx, tx.bytes]);
 }
 
 /// The first node falsely claims that a payment has expired, and later rejects another payment.

@@ -225,3 +225,11 @@ fn checkpoints_are_derived_without_trusting_the_node() {
     net.nodes[0].edit("palisade.history-path/1", |path| path["leaf"] = "ab".repeat(32).into());
     assert_eq!(client.checkpoint(Some(old.size)).unwrap_err().code, ErrorCode::ProofFalse);
 }
+
+#[test]
+fn a_cache_that_cannot_be_written_does_not_cost_a_result() {
+    let net = Net::start();
+    std::fs::write(net.state_dir().join("trusted"), "").unwrap();
+    run(&net.client(&[&net.nodes[0]]));
+    assert_eq!(net.included().len(), 1);
+}
