@@ -33,7 +33,7 @@ pub(crate) use self::proven::Certified;
 pub use self::proven::{JobResult, ProvenJob};
 pub use self::quote::{PriorityFee, Quote};
 pub(crate) use self::recorded::Record;
-pub use self::recorded::{Charge, SignedJob};
+pub use self::recorded::{Charge, SentJob, SignedJob};
 use crate::payments::is_retryable;
 use crate::transport::{POLL_INTERVAL, most_telling};
 use crate::{Client, Inclusion, Input, Model, Result, SignedTx, Transport, Wallet, optional};

@@ -30,7 +30,7 @@ pub use self::client::{Client, forget_chain, user_state_dir};
 pub use self::history::Mirrored;
 pub use self::jobs::{
     Charge, EXPIRY_BLOCKS, EndedJob, IN_FLIGHT_MAX, JobOrder, JobResult, PriorityFee, ProvenJob,
-    Quote, SignedJob, SubmittedJob, TrialRun,
+    Quote, SentJob, SignedJob, SubmittedJob, TrialRun,
 };
 pub use self::models::{Input, LICENCE_UNKNOWN, Model, read_array};
 pub use self::payments::{Inclusion, SignedTx, unknown_tx};

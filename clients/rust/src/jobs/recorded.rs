@@ -26,6 +26,18 @@ pub struct SignedJob<'a> {
     pub cost_max: Amount,
 }
 
+/// A job that a node has accepted. It may not be in a block yet.
+#[derive(Clone, Copy, Debug)]
+pub struct SentJob {
+    pub id: JobId,
+    /// The rent that the call has paid, computed from a node's figures.
+    pub rent: Amount,
+    /// What the rent has left of the order's `max_price`. The call that continues the order uses this.
+    pub max_price: Option<Amount>,
+    /// Whether its fuel limit may be far off, so that further jobs should wait to learn from this one.
+    pub is_fuel_guessed: bool,
+}
+
 /// What [`Client::run_recorded`] tells its caller about money.
 #[derive(Clone, Copy, Debug)]
 pub enum Charge<'a> {
@@ -69,6 +81,42 @@ impl Client {
             }
         }
         open.run(|_| Ok(files.clone()), &mut record).map(|(job, _)| job)
+    }
+
+    /// The first half of [`Self::run_recorded`], which returns as soon as a node has accepted the job.
+    /// To get the result, pass the recorded transaction to that method.
+    ///
+    /// # Errors
+    /// As [`Self::submit`], and `usage` if `earlier` is not a job of this wallet for this order.
+    pub fn send_recorded(
+        &self,
+        wallet: &Wallet,
+        order: &JobOrder<'_>,
+        earlier: Option<&[u8]>,
+        mut record: impl FnMut(Charge<'_>) -> Result<()>,
+    ) -> Result<SentJob> {
+        let input = Arc::new(order.input.clone());
+        let files = JobFiles { wallet, model: order.model, input, is_secret_drawn: false };
+        let mut open = OpenOrder::new(self, wallet, *order);
+        if let Some(bytes) = earlier {
+            let (id, payment) = open.resend_earlier(bytes, &files, &mut record)?;
+            if let TxOutcome::Included(found) = open.follow(&payment, &mut record)? {
+                return require_applied(&found).map(|_| open.sent_job(id));
+            }
+        }
+        let prepared = open.prepare(files, &mut record)?;
+        loop {
+            let (id, sent) = open.send(&prepared, &mut record, |id, _| id)?;
+            if !sent.is_accepted {
+                match open.follow(&sent.payment, &mut record)? {
+                    TxOutcome::Included(found) => drop(require_applied(&found)?),
+                    TxOutcome::Expired => return Err(expired(&sent.payment.tx)),
+                    TxOutcome::Replaced(_) => continue,
+                }
+            }
+            let is_fuel_guessed = prepared.quote.is_fuel_guessed;
+            return Ok(SentJob { is_fuel_guessed, ..open.sent_job(id) });
+        }
     }
 
     fn decode_job(&self, bytes: &[u8], files: &JobFiles<'_>) -> Option<(JobId, SignedTx)> {
@@ -118,15 +166,7 @@ impl<'a> OpenOrder<'a> {
         let prepared = self.prepare(self.fresh_files()?, record)?;
         loop {
             let (id, Sent { payment, .. }) = self.send(&prepared, record, |id, _| id)?;
-            let outcome = loop {
-                match self.client.follow(&payment) {
-                    Err(problem) if is_not_admitted(&problem) => {
-                        self.send_again(&payment, record)?
-                    }
-                    outcome => break outcome?,
-                }
-            };
-            match outcome {
+            match self.follow(&payment, record)? {
                 TxOutcome::Included(found) => {
                     return Ok(SubmittedJob {
                         id,
@@ -140,6 +180,21 @@ impl<'a> OpenOrder<'a> {
                 }
                 TxOutcome::Expired => return Err(expired(&payment.tx)),
                 TxOutcome::Replaced(_) => {}
+            }
+        }
+    }
+
+    fn sent_job(&self, id: JobId) -> SentJob {
+        let (rent, max_price) = (self.attempts.rent.expected, self.attempts.budget(&self.order));
+        SentJob { id, rent, max_price, is_fuel_guessed: false }
+    }
+
+    /// Waits for the outcome of a job's transaction, and sends it again if nodes have dropped it.
+    fn follow(&mut self, payment: &Payment<'_>, record: Record<'_>) -> Result<TxOutcome> {
+        loop {
+            match self.client.follow(payment) {
+                Err(problem) if is_not_admitted(&problem) => self.send_again(payment, record)?,
+                outcome => return outcome,
             }
         }
     }
@@ -189,13 +244,13 @@ impl<'a> OpenOrder<'a> {
         }
     }
 
-    /// Waits for a job that may or may not have been sent.
-    fn await_earlier(
+    /// Decodes a recorded job, and sends it unless the node knows it.
+    fn resend_earlier<'f>(
         &mut self,
         bytes: &[u8],
-        files: &JobFiles<'_>,
+        files: &JobFiles<'f>,
         record: Record<'_>,
-    ) -> Result<JobEnd> {
+    ) -> Result<(JobId, Payment<'f>)> {
         let Some((id, tx)) = self.client.decode_job(bytes, files) else {
             refuse!(ErrorCode::Usage, "the recorded transaction is not a job for this order");
         };
@@ -205,6 +260,17 @@ impl<'a> OpenOrder<'a> {
         if found.is_ok_and(|found| found.status == TransactionStatus::Unknown) {
             self.send_again(&payment, record)?;
         }
+        Ok((id, payment))
+    }
+
+    /// Waits for a job that may or may not have been sent.
+    fn await_earlier(
+        &mut self,
+        bytes: &[u8],
+        files: &JobFiles<'_>,
+        record: Record<'_>,
+    ) -> Result<JobEnd> {
+        let (id, payment) = self.resend_earlier(bytes, files, record)?;
         let (wake, woken) = channel();
         let mut job = PendingJob::new(self.client, id, Some(payment.clone()), &wake);
         job.check_at_once();

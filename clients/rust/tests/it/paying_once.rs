@@ -9,7 +9,7 @@ use palisade_sdk_fixtures::fake_node::{FakeNode, json_response, problem};
 use serde_json::json;
 
 use crate::jobs::{run, with_order};
-use crate::payments::{Net, PAYEE, wallet};
+use crate::payments::{Net, PAYEE, transfer, wallet};
 
 pub(crate) fn reject_next(node: &FakeNode) {
     node.state().rejection_code = Some(ErrorCode::TxInsufficientBalance);
@@ -168,4 +168,43 @@ fn one_node_of_three_that_invents_an_inclusion_does_not_stop_a_client() {
             });
         });
     }
+}
+
+#[test]
+fn a_job_that_is_sent_again_and_awaited_later_is_paid_once() {
+    let net = Net::start();
+    let node = &net.nodes[0];
+    let (client, mut signed) = (net.client(&[node]), Vec::new());
+    with_order(|order| {
+        reject_next(node);
+        let rejected = client.send_recorded(&wallet(), &order, None, |charge| {
+            if let Charge::Job(job) = charge {
+                signed.push(job.tx.bytes.clone());
+            }
+            Ok(())
+        });
+        assert_eq!(rejected.unwrap_err().code, ErrorCode::TxInsufficientBalance);
+        commit_rejected(&net);
+        let earlier = Some(&signed[0][..]);
+        let sent = client.send_recorded(&wallet(), &order, earlier, |_| Ok(())).unwrap();
+        let ended = client.run_recorded(&wallet(), &order, earlier, |_| Ok(())).unwrap();
+        assert_eq!(sent.id, ended.job());
+    });
+    assert_eq!(net.included(), signed);
+}
+
+#[test]
+fn a_payment_that_cannot_be_recorded_is_not_sent() {
+    let net = Net::start();
+    let node = &net.nodes[0];
+    let client = net.client(&[node]);
+    let sent = net.state_dir().join("sent");
+    // The record has been read by the time that the payment is signed.
+    let paid = client.transact(&wallet(), |_| {
+        std::fs::remove_dir_all(&sent).unwrap();
+        std::fs::write(&sent, "").unwrap();
+        Ok(transfer(5))
+    });
+    assert_eq!(paid.unwrap_err().code, ErrorCode::StorageFailed);
+    assert!(!node.state().requests.iter().any(|line| line.starts_with("post")));
 }
