@@ -17,7 +17,7 @@ use crate::trial::LocalModel;
 /// An open model.
 pub(crate) struct Served {
     pub(crate) model: Model,
-    /// `None` for a text model, whose card has a formula for its fuel.
+    /// `None` for a text model, whose card has a formula for its fuel, and for one that is not imported.
     pub(crate) local: Option<LocalModel>,
     /// For a model that was imported with a tokenizer.
     pub(crate) text: Option<TextCodec>,
@@ -76,6 +76,8 @@ pub(crate) struct Catalog {
     /// `None` allows whatever is imported, now or later.
     allowed: Option<Vec<Entry>>,
     loaded: PerModel<Served>,
+    /// The models that the caller of a private gateway uses without importing them.
+    added: Mutex<BTreeMap<Digest, Arc<Served>>>,
     vocabularies: PerModel<Vocabulary>,
 }
 
@@ -86,8 +88,13 @@ impl Catalog {
         let entry = |name: &String| Ok(Entry { name: name.clone(), root: store.root_of(name)? });
         let entries = names.iter().map(entry).collect::<Result<Vec<_>, Problem>>()?;
         let allowed = (!entries.is_empty()).then(|| entries.clone());
-        let catalog =
-            Self { store, allowed, loaded: PerModel::new(), vocabularies: PerModel::new() };
+        let catalog = Self {
+            store,
+            allowed,
+            loaded: PerModel::new(),
+            added: Mutex::default(),
+            vocabularies: PerModel::new(),
+        };
         for entry in &entries {
             catalog.load(entry)?;
         }
@@ -118,7 +125,22 @@ impl Catalog {
     }
 
     pub(crate) fn get(&self, name: &str) -> Result<Arc<Served>> {
-        Ok(self.load(&self.find(name)?)?)
+        match name.parse().ok().and_then(|root| self.added(&root)) {
+            Some(served) => Ok(served),
+            None => Ok(self.load(&self.find(name)?)?),
+        }
+    }
+
+    /// Serves a model under its root from now on. It never runs on this machine: the SDK learns its
+    /// fuel from its jobs.
+    pub(crate) fn add(&self, model: Model) -> Arc<Served> {
+        let served = Arc::new(Served { model, local: None, text: None });
+        lock(&self.added).insert(served.model.root(), served.clone());
+        served
+    }
+
+    pub(crate) fn added(&self, root: &Digest) -> Option<Arc<Served>> {
+        lock(&self.added).get(root).cloned()
     }
 
     /// The named model, or else the only one for the task.

@@ -6,6 +6,9 @@ use palisade_api::amount::format_pal;
 use palisade_api::{ErrorCode, Exit, Problem};
 use palisade_protocol::digest::JobId;
 use palisade_protocol::units::Amount;
+use palisade_sdk::ProvenJob;
+
+use crate::receipt::Receipt;
 
 /// The advice for a job that did not get through the queue.
 pub(crate) const OUTBID: &str = "; try again, or start the gateway with a higher --priority-fee";
@@ -24,6 +27,7 @@ pub(crate) enum Code {
     InvalidApiKey,
     DailyLimit,
     RequestLimit,
+    PrivateOnly,
     UnknownUrl,
     ModelNotFound,
     ProofNotFound,
@@ -63,6 +67,7 @@ impl Code {
             Self::InvalidApiKey => (401, "invalid_api_key"),
             Self::DailyLimit => (402, "daily_limit"),
             Self::RequestLimit => (402, "request_limit"),
+            Self::PrivateOnly => (403, "private_only"),
             Self::UnknownUrl => (404, "unknown_url"),
             Self::ModelNotFound => (404, "model_not_found"),
             Self::ProofNotFound => (404, "proof_not_found"),
@@ -93,6 +98,10 @@ pub(crate) struct Refusal {
     pub(crate) param: Option<String>,
     /// The job that was paid for, or may have been.
     pub(crate) job: Option<JobId>,
+    /// The SDK's advice, which only Palisade's own clients get.
+    pub(crate) hint: Option<String>,
+    /// Of a job that is proven to have ended without outputs.
+    pub(crate) receipt: Option<Box<Receipt>>,
 }
 
 pub(crate) type Result<T, E = Refusal> = std::result::Result<T, E>;
@@ -104,6 +113,8 @@ impl Refusal {
             message: format!("{:.MESSAGE_CHARS_MAX$}", message.to_string()),
             param: None,
             job: None,
+            hint: None,
+            receipt: None,
         }
     }
 
@@ -133,6 +144,11 @@ impl Refusal {
 
     pub(crate) fn of_job(self, job: JobId) -> Self {
         Self { job: Some(job), ..self }
+    }
+
+    pub(crate) fn with_receipt(self, job: &ProvenJob, receipt: Receipt) -> Self {
+        let hint = job.require_outputs().err().map(|problem| problem.hint);
+        Self { hint, receipt: Some(Box::new(receipt)), ..self }
     }
 
     pub(crate) fn status(&self) -> u16 {
@@ -182,7 +198,9 @@ impl From<Problem> for Refusal {
     fn from(problem: Problem) -> Self {
         let status = match problem.code {
             ErrorCode::InputRefused | ErrorCode::OutputRefused | ErrorCode::ModelRefused => 400,
+            ErrorCode::Usage | ErrorCode::FileUnreadable | ErrorCode::ModelLeaseTooLong => 400,
             ErrorCode::TxInsufficientBalance
+            | ErrorCode::JobPriceLimit
             | ErrorCode::AuthRole
             | ErrorCode::ModelRentTooHigh => 402,
             ErrorCode::JobQueueFull => 429,
@@ -195,7 +213,8 @@ impl From<Problem> for Refusal {
             _ if problem.exit_code == Exit::CheckFailed.code() => 502,
             _ => 503,
         };
-        Self::new(Code::Sdk { code: problem.code, status }, &problem)
+        let refusal = Self::new(Code::Sdk { code: problem.code, status }, &problem);
+        Self { hint: Some(problem.hint), ..refusal }
     }
 }
 

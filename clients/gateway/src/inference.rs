@@ -2,13 +2,14 @@
 //!
 //! <https://github.com/kserve/open-inference-protocol>
 
-mod datatype;
+pub(crate) mod datatype;
 pub(crate) mod describe;
 mod elements;
-mod tensors;
+pub(crate) mod tensors;
 
 use palisade_protocol::job::JobSecret;
 use palisade_protocol::limits::INPUT_BYTES_MAX;
+use palisade_protocol::params::Params;
 use palisade_protocol::units::Fuel;
 use palisade_sdk::Input;
 use palisade_sdk::npy::Array;
@@ -123,11 +124,7 @@ pub(crate) fn infer(gateway: &Gateway, request: &Request, body: Vec<u8>) -> Resu
         let why = format!("must be between 1 and {}", params.job_fuel_max);
         return Err(Refusal::invalid("parameters.fuel_limit", why));
     }
-    // The SDK's result has the outputs twice, and so has the proof; its file has them in Base64.
-    let reserve = |bytes: u64| {
-        let bytes = bytes.min(params.output_bytes_max);
-        request.reserve(usize::try_from(4 * bytes + bytes * 4 / 3).unwrap_or(usize::MAX))
-    };
+    let reserve = |bytes| reserve_outputs(request, &params, bytes);
     let (attempt, store) = (request.attempt(), parameters.store);
     let proven = gateway.payer.run_reserving(attempt, &served, store, &reserve, move |salt| {
         Ok(vec![match parameters.metadata {
@@ -164,8 +161,15 @@ pub(crate) fn infer(gateway: &Gateway, request: &Request, body: Vec<u8>) -> Resu
     Ok(respond(&answer, &binary).of_job(job))
 }
 
+/// Reserves the memory for outputs of this size. The SDK's result has them twice, and so has the proof;
+/// its file has them in Base64.
+pub(crate) fn reserve_outputs(request: &Request, params: &Params, bytes: u64) -> Result<()> {
+    let bytes = bytes.min(params.output_bytes_max);
+    request.reserve(usize::try_from(4 * bytes + bytes * 4 / 3).unwrap_or(usize::MAX))
+}
+
 /// The JSON of a request, and the elements of its binary tensors.
-fn split_body<'a>(request: &Request, body: &'a [u8]) -> Result<(&'a [u8], &'a [u8])> {
+pub(crate) fn split_body<'a>(request: &Request, body: &'a [u8]) -> Result<(&'a [u8], &'a [u8])> {
     let length = request.header(HEADER_LENGTH).map_or(Ok(body.len()), str::parse);
     match length.ok().and_then(|length| body.split_at_checked(length)) {
         Some((text, _)) if text.len() > json::BYTES_MAX => Err(Refusal::too_large(json::BYTES_MAX)),
@@ -174,7 +178,7 @@ fn split_body<'a>(request: &Request, body: &'a [u8]) -> Result<(&'a [u8], &'a [u
     }
 }
 
-fn read_inputs(
+pub(crate) fn read_inputs(
     request: &Request,
     inputs: Vec<RequestInput<'_>>,
     mut binary: &[u8],
@@ -191,7 +195,7 @@ fn read_inputs(
     }
 }
 
-fn respond(answer: &InferenceResponse<'_>, binary: &[&[u8]]) -> Response {
+pub(crate) fn respond(answer: &impl Serialize, binary: &[&[u8]]) -> Response {
     let response = Response::json(answer);
     if binary.is_empty() {
         return response;

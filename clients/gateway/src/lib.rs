@@ -15,6 +15,7 @@
 #![forbid(unsafe_code)]
 
 mod catalog;
+mod client_api;
 mod cohere;
 mod error;
 mod generation;
@@ -32,6 +33,7 @@ mod payer;
 mod proofs;
 mod protocol;
 mod ranking;
+mod receipt;
 mod request;
 mod response;
 mod routes;
@@ -48,6 +50,7 @@ use palisade_sdk::{Client, Wallet};
 use crate::catalog::Catalog;
 use crate::generation::Automata;
 use crate::metrics::Metrics;
+use crate::options::Mode;
 pub use crate::options::Options;
 use crate::payer::Payer;
 pub use crate::server::Started;
@@ -58,6 +61,7 @@ struct Gateway {
     automata: Automata,
     payer: Payer,
     metrics: Metrics,
+    mode: Mode,
 }
 
 /// Runs the gateway until a signal stops it, and calls `announce` once it listens. It pays from `wallet`,
@@ -81,9 +85,10 @@ pub fn serve(
     let token = options.token()?;
     let metrics = Metrics::new().map_err(|error| Problem::new(ErrorCode::Internal, error))?;
     let catalog = Catalog::open(models)?;
-    let payer = Payer::open(client, wallet, &options.state_dir(), limits, metrics.clone())?;
+    let payer =
+        Payer::open(client, wallet, &options.state_dir(), limits, options.mode, metrics.clone())?;
     server::run(
-        Gateway { catalog, automata: Automata::default(), payer, metrics },
+        Gateway { catalog, automata: Automata::default(), payer, metrics, mode: options.mode },
         options,
         &token,
         tls,

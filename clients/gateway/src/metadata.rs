@@ -19,6 +19,11 @@ pub(crate) type NoteEntries = Vec<(String, String)>;
 pub(crate) struct Metadata(BTreeMap<String, String>);
 
 impl Metadata {
+    /// The entries under the caller's own names.
+    pub(crate) fn into_entries(self) -> NoteEntries {
+        self.0.into_iter().collect()
+    }
+
     pub(crate) fn note_entries(&self) -> NoteEntries {
         self.0.iter().map(|(key, value)| (format!("metadata.{key}"), value.clone())).collect()
     }

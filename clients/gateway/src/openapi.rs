@@ -8,7 +8,9 @@ use utoipa::{OpenApi, PartialSchema as _};
 
 use crate::Gateway;
 use crate::error::Result;
-use crate::protocol::{CohereError, HuggingFaceError, InferenceError, OpenAiError};
+use crate::protocol::{
+    ClientError, CohereError, HuggingFaceError, InferenceError, OpenAiError, Protocol,
+};
 use crate::request::Request;
 use crate::response::{JOBS, REQUEST_ID, Response};
 use crate::routes::{self, Route};
@@ -32,6 +34,12 @@ use crate::routes::{self, Route};
     crate::inference::describe::model_metadata,
     crate::inference::describe::model_ready,
     crate::inference::infer,
+    crate::client_api::account,
+    crate::client_api::status,
+    crate::client_api::models::open_model,
+    crate::client_api::models::push_model,
+    crate::client_api::jobs::submit_or_run,
+    crate::client_api::jobs::fetch_result,
     crate::proofs::list_proofs,
     crate::proofs::get_proof,
     crate::proofs::delete_proof,
@@ -46,7 +54,7 @@ struct Handlers;
 #[openapi(
     info(title = "Palisade gateway", version = "1"),
     security(("token" = [])),
-    components(schemas(OpenAiError, InferenceError, HuggingFaceError, CohereError)),
+    components(schemas(OpenAiError, InferenceError, HuggingFaceError, CohereError, ClientError)),
 )]
 struct Common;
 
@@ -96,7 +104,8 @@ fn complete(operation: &mut Operation, route: &Route) {
             .parameter_in(ParameterIn::Path)
             .required(Required::True));
     }
-    if route.method != Method::POST {
+    // The routes for Palisade's own clients describe their headers themselves.
+    if route.method != Method::POST || matches!(route.protocol, Protocol::Client) {
         return;
     }
     let key = ParameterBuilder::new().name("Idempotency-Key").parameter_in(ParameterIn::Header);

@@ -1,6 +1,6 @@
 //! The options of `palisade gateway`, except those that choose the nodes and the wallet.
 
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,8 +24,19 @@ const TOKEN_BYTES_MIN: usize = 16;
 const TOKEN_BYTES_MAX: u64 = 1024;
 const HELP: &str = "palisade gateway --help";
 
+/// Whom a gateway serves.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Mode {
+    /// Every caller with the token, within the owner's limits.
+    #[default]
+    Shared,
+    /// Only the program that has started it, which can use the user's files and wallet anyway. Nobody
+    /// reads the state of such a gateway after it has ended.
+    Private,
+}
+
 /// What a gateway serves, and how much it may spend.
-#[derive(clap::Args, Debug)]
+#[derive(clap::Args, Clone, Debug)]
 pub struct Options {
     /// Address to listen on. Any but loopback needs --tls-cert or --allow-plain.
     #[arg(long, default_value = "127.0.0.1:8650", value_name = "ADDRESS")]
@@ -72,9 +83,28 @@ pub struct Options {
     /// Delete stored proofs, with their inputs and text, after this time.
     #[arg(long, default_value_t = 30, value_name = "DAYS", value_parser = clap::value_parser!(u32).range(1..))]
     keep_days: u32,
+    #[arg(skip)]
+    pub(crate) mode: Mode,
 }
 
 impl Options {
+    /// The options of a gateway that serves only the program which has started it. Its caller may name
+    /// any file as a model, and has no spending limit. `state_dir` must be new, so that the token is.
+    #[must_use]
+    pub fn private(&self, state_dir: &Path) -> Self {
+        Self {
+            listen: (Ipv4Addr::LOCALHOST, 0).into(),
+            token_file: None,
+            state_dir: Some(state_dir.to_owned()),
+            all_models: true,
+            request_limit: u64::MAX,
+            daily_limit: Some(u64::MAX),
+            no_store: true,
+            mode: Mode::Private,
+            ..self.clone()
+        }
+    }
+
     pub(crate) fn state_dir(&self) -> PathBuf {
         self.state_dir.clone().unwrap_or_else(|| user_state_dir().join("gateway"))
     }

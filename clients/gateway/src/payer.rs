@@ -18,11 +18,12 @@ mod recent;
 mod record;
 mod requests;
 mod run;
+mod single;
 mod spending;
 
 use std::fs::File;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use palisade_api::{ErrorCode, Problem};
@@ -44,10 +45,12 @@ use self::record::Part;
 pub(crate) use self::requests::Attempt;
 use self::requests::Requests;
 use self::run::{Planned, Run};
+pub(crate) use self::single::{Finished, Single, Terms};
 use self::spending::{Reservation, Spending};
 use crate::catalog::Served;
 use crate::error::{OUTBID, Refusal, Result};
 use crate::metrics::{Counted, Metrics};
+use crate::options::Mode;
 
 pub(crate) const DAY_SECONDS: u64 = 24 * 60 * 60;
 
@@ -56,7 +59,7 @@ fn today() -> u64 {
     palisade_clock::unix_seconds() / DAY_SECONDS
 }
 
-/// The most jobs that run at once.
+/// The most jobs that run at once. The caller of a private gateway chooses that itself.
 const JOBS_MAX: usize = 32;
 /// More than the bytes of a job's transaction, without the names of its outputs.
 const TX_BYTES: usize = 512;
@@ -121,6 +124,7 @@ pub(crate) struct Payer {
     client: Client,
     wallet: Wallet,
     limits: Limits,
+    mode: Mode,
     spending: Spending,
     requests: Arc<Requests>,
     proofs: ProofStore,
@@ -135,6 +139,7 @@ impl Payer {
         wallet: Wallet,
         state: &Path,
         limits: Limits,
+        mode: Mode,
         metrics: Metrics,
     ) -> Result<Self, Problem> {
         let dir = state.join(format!(
@@ -152,13 +157,17 @@ impl Payer {
                 .hint("Stop it, or give this one its own --state-dir, and so its own limits.")
         })?;
         Ok(Self {
-            spending: Spending::open(spending, limits.daily, today)?,
-            requests: Requests::new(requests, limits.retry_window),
+            spending: Spending::open(spending, mode, limits.daily, today)?,
+            requests: Requests::new(requests, mode, limits.retry_window),
             proofs: ProofStore::new(proofs, limits.keep),
-            places: Semaphore::new(JOBS_MAX),
+            places: Semaphore::new(match mode {
+                Mode::Shared => JOBS_MAX,
+                Mode::Private => Semaphore::MAX_PERMITS,
+            }),
             client,
             wallet,
             limits,
+            mode,
             metrics,
             _lock,
         })
@@ -166,6 +175,16 @@ impl Payer {
 
     pub(crate) fn account(&self) -> Address {
         self.wallet.address()
+    }
+
+    /// For questions that cost nothing.
+    pub(crate) fn client(&self) -> &Client {
+        &self.client
+    }
+
+    /// For what only the caller of a private gateway may do, because it bypasses the limits.
+    pub(crate) fn wallet(&self) -> &Wallet {
+        &self.wallet
     }
 
     pub(crate) fn limits(&self) -> Limits {
@@ -202,7 +221,7 @@ impl Payer {
             ErrorCode::AuthRole | ErrorCode::TxInsufficientBalance => {
                 format!("; the gateway's account {} needs more PAL", self.account())
             }
-            ErrorCode::JobQueueFull => OUTBID.to_owned(),
+            ErrorCode::JobQueueFull if self.mode == Mode::Shared => OUTBID.to_owned(),
             ErrorCode::ModelRentTooHigh => {
                 "; palisade model push NAME --max-rent AMOUNT pays it".to_owned()
             }
@@ -281,13 +300,10 @@ impl Payer {
         let origin = attempt.begin(retention)?;
         let jobs = plan(&origin.salt)?;
         let jobs: Vec<_> = jobs.iter().map(|job| self.order(served, job)).collect();
-        let reservation = if attempt.is_replay(jobs.iter().map(|job| job.part))? {
-            None
-        } else {
-            Some(self.reserve(attempt, &jobs)?)
-        };
-        let proven =
-            Run { payer: self, attempt, origin, reservation, reserve_outputs }.all(&jobs)?;
+        let reservation = self.reserve(attempt, &jobs)?;
+        let rent_fee = OnceLock::new();
+        let proven = Run { payer: self, attempt, origin, reservation, reserve_outputs, rent_fee }
+            .all(&jobs)?;
         let ids: Vec<JobId> = proven.iter().map(|job| job.id).collect();
         self.proofs.add_request(&ids, origin.retention)?;
         Ok(proven)
@@ -304,14 +320,18 @@ impl Payer {
         Planned { part: Part::of(&order), order, note: job.note.as_ref() }
     }
 
-    /// Sets aside the price of the jobs that no earlier attempt has signed.
-    fn reserve(&self, attempt: &Attempt, jobs: &[Planned<'_>]) -> Result<Reservation<'_>> {
+    /// Sets aside the price of the jobs that no earlier attempt has signed. Returns `None` for the replay
+    /// of a request that has ended.
+    fn reserve(&self, attempt: &Attempt, jobs: &[Planned<'_>]) -> Result<Option<Reservation<'_>>> {
+        if attempt.is_replay(jobs.iter().map(|job| job.part))? {
+            return Ok(None);
+        }
         let mut total = Amount::ZERO;
         for Planned { order, .. } in jobs.iter().filter(|job| attempt.earlier(job.part).is_none()) {
             let price = self.client.quote(order).map_err(|problem| self.explain(problem))?.price;
             let names: usize = order.outputs.iter().map(|name| name.len() + 8).sum();
             total = total.saturating_add(price).saturating_add(fee_for(TX_BYTES + names, 1));
         }
-        self.spending.reserve(total, self.limits.request)
+        self.spending.reserve(total, self.limits.request).map(Some)
     }
 }

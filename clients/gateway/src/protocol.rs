@@ -4,6 +4,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::error::{Code, Refusal};
+use crate::receipt::Receipt;
 use crate::response::Response;
 
 #[derive(Clone, Copy, Debug)]
@@ -13,6 +14,8 @@ pub(crate) enum Protocol {
     Inference,
     HuggingFace,
     Cohere,
+    /// The routes for Palisade's own clients.
+    Client,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -47,10 +50,23 @@ pub(crate) struct CohereError {
     message: String,
 }
 
+#[derive(Serialize, ToSchema)]
+pub(crate) struct ClientError {
+    /// A stable name, such as `job.queue_full`.
+    code: String,
+    detail: String,
+    /// What to do next.
+    hint: Option<String>,
+    /// The job that was signed, and may be paid for.
+    job: Option<String>,
+    /// Present if that job is proven to have ended without outputs.
+    receipt: Option<Receipt>,
+}
+
 impl Protocol {
     pub(crate) fn refuse(self, refusal: Refusal) -> Response {
         let (status, should_retry) = (refusal.status(), refusal.is_temporary());
-        let Refusal { code, message, param, job } = refusal;
+        let Refusal { code, message, param, job, hint, receipt } = refusal;
         let response = match self {
             Self::OpenAi => {
                 let r#type = match status {
@@ -69,6 +85,13 @@ impl Protocol {
                 error_type: code.name().to_owned(),
             }),
             Self::Cohere => Response::json(&CohereError { message }),
+            Self::Client => Response::json(&ClientError {
+                code: code.name().to_owned(),
+                detail: message,
+                hint,
+                job: job.map(|job| job.to_string()),
+                receipt: receipt.map(|receipt| *receipt),
+            }),
         };
         let response =
             response.with_status(status).of_jobs(job).with_header("x-should-retry", should_retry);
@@ -86,6 +109,7 @@ impl Protocol {
             Self::Inference => InferenceError::name(),
             Self::HuggingFace => HuggingFaceError::name(),
             Self::Cohere => CohereError::name(),
+            Self::Client => ClientError::name(),
         }
     }
 }

@@ -6,10 +6,12 @@ use palisade_http::Method;
 use serde::de::DeserializeOwned;
 
 use crate::error::Result;
-use crate::protocol::Protocol::{self, Cohere, HuggingFace, Inference, OpenAi};
+use crate::protocol::Protocol::{self, Client, Cohere, HuggingFace, Inference, OpenAi};
 use crate::request::Request;
 use crate::response::Response;
-use crate::{Gateway, cohere, huggingface, inference, json, metrics, openai, openapi, proofs};
+use crate::{
+    Gateway, client_api, cohere, huggingface, inference, json, metrics, openai, openapi, proofs,
+};
 
 /// The first route that matches is taken. The name of a model may contain slashes.
 #[rustfmt::skip]
@@ -31,9 +33,15 @@ pub(crate) fn all() -> Vec<Route> {
         Route::post("/v1/rerank", "rerank", Cohere, cohere::rerank_v1),
         Route::post("/v2/rerank", "rerank", Cohere, cohere::rerank_v2),
         Route::get("/v2", "metadata", Inference, inference::describe::server_metadata),
-        Route::tensors("/v2/models/{model:.+}/infer", "infer", inference::infer),
+        Route::tensors("/v2/models/{model:.+}/infer", "infer", Inference, inference::infer),
         Route::get("/v2/models/{model:.+}/ready", "metadata", Inference, inference::describe::model_ready),
         Route::get("/v2/models/{model:.+}", "metadata", Inference, inference::describe::model_metadata),
+        Route::get("/client/account", "client", Client, client_api::account),
+        Route::get("/client/status", "client", Client, client_api::status),
+        Route::post("/client/models", "client", Client, client_api::models::open_model),
+        Route::post("/client/leases", "client", Client, client_api::models::push_model),
+        Route::tensors("/client/jobs", "jobs", Client, client_api::jobs::submit_or_run),
+        Route::post("/client/results", "client", Client, client_api::jobs::fetch_result),
         Route::get("/v1/proofs", "proofs", OpenAi, proofs::list_proofs),
         Route::get("/v1/proofs/{job}", "proofs", OpenAi, proofs::get_proof),
         Route::delete("/v1/proofs/{job}", "proofs", OpenAi, proofs::delete_proof),
@@ -112,9 +120,14 @@ impl Route {
     }
 
     /// A route whose body may have binary tensors after its JSON.
-    fn tensors(pattern: &'static str, name: &'static str, run: WithBody<Vec<u8>>) -> Self {
+    fn tensors(
+        pattern: &'static str,
+        name: &'static str,
+        protocol: Protocol,
+        run: WithBody<Vec<u8>>,
+    ) -> Self {
         let handler =
             Handler::Blocking { run: Arc::new(run), body_bytes_max: inference::body_bytes_max() };
-        Self { method: Method::POST, pattern, name, protocol: Inference, handler }
+        Self { method: Method::POST, pattern, name, protocol, handler }
     }
 }

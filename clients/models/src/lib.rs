@@ -28,7 +28,7 @@ pub use import::{
     ImportOptions, ImportedModel, Kind, Pooling, RECIPE, Source, SourceFile, Staged, import,
 };
 pub use palisade_text::TextSettings;
-pub use runnable::read_runnable;
+pub use runnable::{check_runnable, read_runnable};
 pub use store::{Entry, Store};
 pub use text_config::{Batching, TextConfig};
 pub use vocabulary::vocabulary_of;

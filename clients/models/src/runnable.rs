@@ -16,7 +16,11 @@ pub fn read_runnable(path: &Path, name: Option<&str>, licence: &str) -> Result<M
     Model::read_checked(path, name, licence, check_runnable)
 }
 
-pub(crate) fn check_runnable(file: &ModelFile) -> Result<()> {
+/// The checks of [`read_runnable`], for a file that is already open.
+///
+/// # Errors
+/// `model.refused` if the engine cannot run the model.
+pub fn check_runnable(file: &ModelFile) -> Result<()> {
     check_length(file).map_err(refused)?;
     let verdict = palisade_runner::check_model(file.reader());
     verdict.map_err(|error| Problem::new(ErrorCode::FileUnreadable, error))?.map_err(refused)

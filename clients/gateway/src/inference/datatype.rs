@@ -9,7 +9,7 @@ use utoipa::{PartialSchema, ToSchema};
 #[derive(Clone, Copy)]
 pub(super) struct Datatype(pub(super) Dtype);
 
-pub(super) fn name_of(dtype: Dtype) -> &'static str {
+pub(crate) fn name_of(dtype: Dtype) -> &'static str {
     match dtype {
         Dtype::Bool => "BOOL",
         Dtype::U8 => "UINT8",

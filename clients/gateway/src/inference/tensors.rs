@@ -12,7 +12,7 @@ use crate::error::{Refusal, Result};
 
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-pub(super) struct RequestInput<'a> {
+pub(crate) struct RequestInput<'a> {
     name: String,
     shape: Vec<u64>,
     datatype: Datatype,
@@ -25,7 +25,7 @@ pub(super) struct RequestInput<'a> {
 }
 
 #[derive(Serialize, ToSchema)]
-pub(super) struct ResponseOutput<'a> {
+pub(crate) struct ResponseOutput<'a> {
     name: &'a str,
     shape: &'a [u64],
     datatype: Datatype,
@@ -85,7 +85,7 @@ impl<'a> ResponseOutput<'a> {
         Self { name, shape: dims, datatype: Datatype(*dtype), parameters: None, data }
     }
 
-    pub(super) fn binary(tensor: &'a OutputTensor) -> Self {
+    pub(crate) fn binary(tensor: &'a OutputTensor) -> Self {
         let parameters = Some(TensorParameters { binary_data_size: Some(tensor.elements.len()) });
         Self { parameters, data: None, ..Self::json(tensor) }
     }

@@ -10,6 +10,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::files::{failed, read_if_present};
+use crate::options::Mode;
 
 /// All lines of a file; none if it does not exist. A torn line was never acknowledged, and is skipped.
 pub(super) fn read<T: DeserializeOwned>(path: &Path) -> Result<Vec<T>> {
@@ -27,10 +28,13 @@ pub(super) fn note(path: &Path, line: &impl Serialize) -> io::Result<(File, bool
     Ok((file, is_new))
 }
 
-/// Appends a line durably.
-pub(super) fn commit(path: &Path, line: &impl Serialize) -> Result<()> {
+/// Appends a line, durably unless the gateway is private.
+pub(super) fn commit(path: &Path, line: &impl Serialize, mode: Mode) -> Result<()> {
     let commit = || {
         let (file, is_new) = note(path, line)?;
+        if mode == Mode::Private {
+            return Ok(());
+        }
         file.sync_data()?;
         match path.parent().filter(|_| is_new) {
             Some(dir) => File::open(dir)?.sync_all(),

@@ -53,6 +53,11 @@ pub(super) enum Line {
     },
     /// The last job of a part is proven to be refunded, so a retry needs a new one.
     Refunded(Part),
+    /// A job has run out of fuel, and has cost this much with its fee.
+    Exhausted {
+        job: [u8; 32],
+        upal: u64,
+    },
     Ended(End),
 }
 
@@ -61,6 +66,8 @@ pub(super) struct Record {
     /// `None` until a job is signed, and after the record was erased.
     pub(super) origin: Option<Origin>,
     pub(super) jobs: BTreeMap<Part, Earlier>,
+    /// The costs of the jobs that ran out of fuel, by their ids.
+    pub(super) exhausted: BTreeMap<[u8; 32], u64>,
     pub(super) end: Option<End>,
 }
 
@@ -90,6 +97,7 @@ impl Record {
                 self.jobs.insert(part, job);
             }
             Line::Refunded(part) => drop(self.jobs.remove(&part)),
+            Line::Exhausted { job, upal } => drop(self.exhausted.insert(job, upal)),
             Line::Ended(end) => self.end = Some(end),
         }
     }

@@ -6,11 +6,13 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::{Duration, SystemTime};
 
 use palisade_http::StatusCode;
 use palisade_keystore::format::random;
+use palisade_protocol::units::Amount;
 use tokio::sync::OwnedMutexGuard;
 
 use super::delivery::Delivery;
@@ -21,6 +23,7 @@ use super::record::{Earlier, End, Line, Origin, Part, Record};
 use super::{DAY_SECONDS, MEMORY_AGE_MAX, Retention, Salt, journal};
 use crate::error::{Code, Refusal, Result};
 use crate::lock;
+use crate::options::Mode;
 
 /// How long an `Idempotency-Key`, or a request whose answer nobody has fetched, is remembered.
 const AGE_MAX: Duration = Duration::from_secs(DAY_SECONDS);
@@ -28,6 +31,7 @@ const MEMORY_BYTES_MAX: usize = 8 << 20;
 
 pub(super) struct Requests {
     dir: PathBuf,
+    mode: Mode,
     retry_window: Duration,
     active: Mutex<BTreeMap<Name, Weak<Active>>>,
     /// The records that were erased from the disk when their request ended.
@@ -49,13 +53,14 @@ pub(crate) struct Attempt {
     arrived: SystemTime,
     /// Set by [`Self::begin`].
     origin: OnceLock<Origin>,
+    stays_open: AtomicBool,
     _turn: OwnedMutexGuard<()>,
 }
 
 impl Requests {
-    pub(super) fn new(dir: PathBuf, retry_window: Duration) -> Arc<Self> {
+    pub(super) fn new(dir: PathBuf, mode: Mode, retry_window: Duration) -> Arc<Self> {
         let erased = Mutex::new(Recent::new(MEMORY_BYTES_MAX));
-        Arc::new(Self { dir, retry_window, active: Mutex::default(), erased })
+        Arc::new(Self { dir, mode, retry_window, active: Mutex::default(), erased })
     }
 
     pub(super) async fn attempt(
@@ -65,7 +70,14 @@ impl Requests {
     ) -> Attempt {
         let active = self.activate(&identity.name);
         let _turn = active.turn.clone().lock_owned().await;
-        Attempt { active, identity, arrived, origin: OnceLock::new(), _turn }
+        Attempt {
+            active,
+            identity,
+            arrived,
+            origin: OnceLock::new(),
+            stays_open: false.into(),
+            _turn,
+        }
     }
 
     fn activate(self: &Arc<Self>, name: &Name) -> Arc<Active> {
@@ -129,7 +141,9 @@ impl Active {
             let (name, now) = (self.name.clone(), palisade_clock::file_time());
             lock(&self.requests.erased).insert(name, record.clone(), record.bytes(), now);
         }
-        if origin.retention == Retention::Disk || self.name.is_idempotency_key() {
+        // A private gateway gets a new key for each job, and would leave a file for each.
+        let remembers_key = self.name.is_idempotency_key() && self.requests.mode == Mode::Shared;
+        if origin.retention == Retention::Disk || remembers_key {
             drop(journal::note(&self.path(), &Line::Ended(end)));
         }
     }
@@ -179,17 +193,31 @@ impl Attempt {
         lock(&self.active.record).jobs.get(&part).cloned()
     }
 
+    /// The cost of the request's jobs that ran out of fuel and were followed by others.
+    pub(super) fn exhausted_cost(&self) -> Amount {
+        let record = lock(&self.active.record);
+        let is_replaced = |job: &[u8; 32]| record.jobs.values().all(|last| last.job != *job);
+        let costs = record.exhausted.iter().filter(|(job, _)| is_replaced(job));
+        costs.fold(Amount::ZERO, |sum, (_, upal)| sum.saturating_add(Amount(*upal)))
+    }
+
     /// Adds a line to the record, durably.
     pub(super) fn commit(&self, line: Line) -> Result<()> {
         let mut record = lock(&self.active.record);
-        journal::commit(&self.active.path(), &line)?;
+        journal::commit(&self.active.path(), &line, self.active.requests.mode)?;
         record.apply(line);
         Ok(())
     }
 
+    /// Keeps the request from ending with this attempt, whose answer does not have the outputs yet.
+    pub(super) fn leave_open(&self) {
+        self.stays_open.store(true, Ordering::Relaxed);
+    }
+
     /// Ends the turn. `refusal` is the handler's error, which may be about the outputs of a paid job.
     pub(crate) fn finish(self, refusal: Option<&Refusal>) -> Delivery {
-        let (active, Some(origin)) = (self.active, self.origin.into_inner()) else {
+        let origin = self.origin.into_inner().filter(|_| !self.stays_open.into_inner());
+        let (active, Some(origin)) = (self.active, origin) else {
             return Delivery::default();
         };
         let now = palisade_clock::file_time;

@@ -18,6 +18,7 @@ use super::files::files_in;
 use super::journal;
 use crate::error::{Code, Refusal, Result};
 use crate::lock;
+use crate::options::Mode;
 
 /// A line of a day's file. The last one for a nonce holds.
 #[derive(Serialize, Deserialize)]
@@ -28,6 +29,7 @@ struct Charge {
 
 pub(super) struct Spending {
     dir: PathBuf,
+    mode: Mode,
     limit: Amount,
     clock: fn() -> u64,
     state: Mutex<State>,
@@ -60,7 +62,12 @@ impl State {
 
 impl Spending {
     /// `clock` gives the number of the day.
-    pub(super) fn open(dir: PathBuf, limit: Amount, clock: fn() -> u64) -> Result<Self, Problem> {
+    pub(super) fn open(
+        dir: PathBuf,
+        mode: Mode,
+        limit: Amount,
+        clock: fn() -> u64,
+    ) -> Result<Self, Problem> {
         // A clock that was set back does not begin a new day.
         let days = files_in(&dir).filter_map(|path| path.file_name()?.to_str()?.parse().ok());
         let day = days.fold(clock(), u64::max);
@@ -69,7 +76,7 @@ impl Spending {
         for Charge { nonce, upal } in journal::read(&dir.join(day.to_string()))? {
             state.set(nonce, Amount(upal));
         }
-        Ok(Self { dir, limit, clock, state: Mutex::new(state) })
+        Ok(Self { dir, mode, limit, clock, state: Mutex::new(state) })
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -158,7 +165,7 @@ impl Reservation<'_> {
         check_request(total.saturating_add(beyond), self.limit)?;
         self.spending.check_daily(&state, beyond)?;
         let file = self.spending.dir.join(state.day.to_string());
-        journal::commit(&file, &Charge { nonce, upal: amount.0 })?;
+        journal::commit(&file, &Charge { nonce, upal: amount.0 }, self.spending.mode)?;
         *total = total.saturating_add(beyond);
         *left = left.saturating_sub(covered);
         state.reserved = state.reserved.saturating_sub(covered);
@@ -179,7 +186,7 @@ mod tests {
     use super::*;
 
     fn open(dir: &tempfile::TempDir, clock: fn() -> u64) -> Spending {
-        Spending::open(dir.path().to_owned(), Amount(100), clock).unwrap()
+        Spending::open(dir.path().to_owned(), Mode::Shared, Amount(100), clock).unwrap()
     }
 
     fn sign(spending: &Spending, nonce: u64, upal: u64) -> Result<(), u16> {

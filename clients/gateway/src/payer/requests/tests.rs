@@ -26,7 +26,12 @@ struct Caller {
 fn callers() -> [Caller; 2] {
     [Retention::Disk, Retention::Memory].map(|retention| {
         let dir = tempfile::tempdir().unwrap();
-        Caller { requests: Requests::new(dir.path().to_owned(), WINDOW), dir, retention, paid: 0 }
+        Caller {
+            requests: Requests::new(dir.path().to_owned(), Mode::Shared, WINDOW),
+            dir,
+            retention,
+            paid: 0,
+        }
     })
 }
 
@@ -70,7 +75,7 @@ fn a_retry_joins_until_the_last_piece_of_the_answer_is_sent() {
         let before = now() - WINDOW;
         drop(caller.ask(PLAIN, now()).1.finish(None));
         send_first_piece(caller.ask(PLAIN, now()).1.finish(None), 1 << 20);
-        caller.requests = Requests::new(caller.dir.path().to_owned(), WINDOW);
+        caller.requests = Requests::new(caller.dir.path().to_owned(), Mode::Shared, WINDOW);
         assert_eq!(caller.receive(PLAIN, now() + 2 * WINDOW), 1);
         assert_eq!(caller.receive(PLAIN, before), 1);
         assert_eq!(caller.receive(PLAIN, now()), 2);

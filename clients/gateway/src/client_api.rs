@@ -1,0 +1,57 @@
+//! The routes under `/client`, on which the Python package is built. Unlike the APIs that the gateway
+//! imitates, they have prices, proofs and the SDK's errors. They may change with each release.
+//!
+//! Whatever reads a file that the caller names, bypasses the spending limits or returns the outputs of
+//! another request begins with [`require_private`].
+
+pub(crate) mod jobs;
+pub(crate) mod models;
+
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::Gateway;
+use crate::error::{Code, Refusal, Result};
+use crate::options::Mode;
+use crate::request::Request;
+use crate::response::Response;
+
+#[derive(Serialize, ToSchema)]
+struct PayingAccount {
+    address: String,
+}
+
+#[derive(Serialize, ToSchema)]
+struct ChainStatus {
+    /// The newest checkpoint that follows from the validators' signatures, as `SIZE:ROOT`.
+    checkpoint: String,
+    /// The most hosts that one validator has for running jobs, as a node says.
+    hosts: u16,
+}
+
+/// Name the account that pays
+#[utoipa::path(get, path = "/client/account", tag = "Python package",
+    responses((status = 200, description = "Its address", body = PayingAccount)))]
+pub(crate) fn account(gateway: &Gateway, _: &Request) -> Result<Response> {
+    Ok(Response::json(&PayingAccount { address: gateway.payer.account().to_string() }))
+}
+
+/// Describe the chain
+#[utoipa::path(get, path = "/client/status", tag = "Python package",
+    responses((status = 200, description = "Its present state", body = ChainStatus)))]
+pub(crate) fn status(gateway: &Gateway, _: &Request) -> Result<Response> {
+    let client = gateway.payer.client();
+    let checkpoint = client.catch_up()?.history().to_string();
+    let validators = client.transport().validators().map(|list| list.validators);
+    let hosts = validators.iter().flatten().map(|it| it.counted_hosts).max().unwrap_or(1);
+    Ok(Response::json(&ChainStatus { checkpoint, hosts }))
+}
+
+/// Refuses an `action` on a shared gateway, and names the `command` that does it instead.
+fn require_private(gateway: &Gateway, action: &str, command: &str) -> Result<()> {
+    if gateway.mode == Mode::Private {
+        return Ok(());
+    }
+    let text = format!("a shared gateway does not {action}; its owner can run {command}");
+    Err(Refusal::new(Code::PrivateOnly, text))
+}
