@@ -19,6 +19,7 @@ mod client;
 mod cmd;
 mod estimate;
 mod global_options;
+mod lifetime;
 #[cfg(node)]
 mod modes;
 mod output;

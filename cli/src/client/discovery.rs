@@ -45,9 +45,14 @@ pub(super) fn known_nodes(global: &Global, home: &Home) -> Result<Vec<String>> {
 
 /// Reads the chain from the home's genesis file, or else from the testnet's.
 pub(crate) fn local_chain(global: &Global, home: &Home) -> Result<Chain> {
+    Ok(Chain::read(&genesis_file(global, home)?)?)
+}
+
+/// The file that [`local_chain`] reads.
+pub(crate) fn genesis_file(global: &Global, home: &Home) -> Result<PathBuf> {
     let testnet_genesis = testnet_dir(global)?.join("genesis.toml");
     match [home.genesis_file(), testnet_genesis].into_iter().find(|path| path.exists()) {
-        Some(path) => Ok(Chain::read(&path)?),
+        Some(path) => Ok(path),
         None => {
             refuse!(ErrorCode::HomeMissing, "no genesis in {} or ./{NETS}", home.root().display())
         }

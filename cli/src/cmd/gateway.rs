@@ -1,21 +1,26 @@
 //! `palisade gateway`: chooses the nodes, the chain and the wallet as other commands do, and starts the
 //! gateway with them.
 
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Result;
-use palisade_api::Exit;
 use palisade_api::amount::format_pal;
+use palisade_api::{ErrorCode, Exit, Problem};
 use palisade_gateway::Started;
 use palisade_home::Chain;
 use palisade_keystore::file;
 use palisade_sdk::Timeouts;
 use serde::Serialize;
+use tempfile::TempDir;
 
 use super::Context;
 use crate::client::checkpoint::CheckpointArg;
+use crate::client::discovery::genesis_file;
 use crate::client::node_client::NodeClient;
+use crate::lifetime::{on_end_of_stdin, on_removal};
 use crate::output::Output;
 
 #[derive(clap::Args, Debug)]
@@ -40,6 +45,10 @@ pub(crate) struct GatewayArgs {
     wallet: Option<PathBuf>,
     #[command(flatten)]
     checkpoint: CheckpointArg,
+    /// Serve only the program that starts this gateway, until stdin ends: on a free port, with a new token,
+    /// without spending limits, and with any file as a model. The Python package uses this.
+    #[arg(long, hide = true, conflicts_with_all = ["listen", "token_file", "state_dir", "model", "request_limit", "daily_limit"])]
+    private: bool,
 }
 
 #[derive(clap::Subcommand, Debug)]
@@ -77,6 +86,11 @@ pub(crate) fn run(context: &Context, args: &GatewayArgs) -> Result<Exit> {
 }
 
 fn serve(context: &Context, args: &GatewayArgs) -> Result<()> {
+    let private_state = args.private.then(temporary_state).transpose()?;
+    let state_dir = private_state.as_ref().map(|dir| dir.path().to_owned());
+    if let Some(dir) = state_dir.clone() {
+        on_end_of_stdin(move || exit(Some(&dir), Exit::Ok));
+    }
     let timeouts =
         Timeouts { retry: Duration::from_secs(args.node_timeout), ..Timeouts::default() };
     let node = NodeClient::with_timeouts(&context.global, &context.home, timeouts)?
@@ -85,12 +99,54 @@ fn serve(context: &Context, args: &GatewayArgs) -> Result<()> {
         None => node.chain().map(|chain| (node.client(&chain), chain))?,
         Some(path) => Chain::read(path).map(|chain| (node.client_of_other_chain(&chain), chain))?,
     };
+    exit_with_testnet(context, args, state_dir.clone())?;
     let wallet = match &args.wallet {
         None => node.wallet(&chain)?,
         Some(path) => node.open(&file::load(path)?, chain.genesis.is_local())?,
     };
     let announce = |started: &Started| print_start(context.output, started);
-    Ok(palisade_gateway::serve(&args.options, client, wallet, &announce)?)
+    let options = state_dir.map_or_else(|| args.options.clone(), |dir| args.options.private(&dir));
+    Ok(palisade_gateway::serve(&options, client, wallet, &announce)?)
+}
+
+fn temporary_state() -> Result<TempDir, Problem> {
+    let mut builder = tempfile::Builder::new();
+    builder.prefix("palisade-gateway-").permissions(Permissions::from_mode(0o700));
+    builder.tempdir().map_err(|error| {
+        Problem::new(ErrorCode::StorageFailed, error).hint("Set TMPDIR to a writable folder.")
+    })
+}
+
+/// A new testnet in the same folder has the same chain id, but other blocks. A gateway that still trusted
+/// the old ones would take its nodes for liars.
+fn exit_with_testnet(
+    context: &Context,
+    args: &GatewayArgs,
+    private_state: Option<PathBuf>,
+) -> Result<()> {
+    let genesis =
+        args.genesis.clone().map_or_else(|| genesis_file(&context.global, &context.home), Ok)?;
+    let is_of_testnet = genesis.with_file_name("plan.json").exists();
+    if is_of_testnet {
+        let output = context.output;
+        let problem = Problem::new(
+            ErrorCode::TestnetUnavailable,
+            "the testnet was deleted or replaced, with all its jobs",
+        )
+        .hint("Start the gateway again, or in Python create a new Client.");
+        on_removal(genesis, move || exit(private_state.as_deref(), output.problem(&problem)))?;
+    }
+    Ok(())
+}
+
+/// Ends the process without waiting for open requests. Jobs that were sent go on.
+fn exit(private_state: Option<&Path>, code: Exit) {
+    if let Some(dir) = private_state {
+        // Requests may still be creating files under the old name.
+        let ended = dir.with_extension("ended");
+        drop(std::fs::rename(dir, &ended).and_then(|()| std::fs::remove_dir_all(&ended)));
+    }
+    std::process::exit(code.code().into());
 }
 
 fn print_start(output: Output, started: &Started) {

@@ -29,6 +29,7 @@ use self::own_model::OwnModel;
 use self::page::Page;
 use self::rerun::{NotReproduced, Rerun};
 use super::Context;
+use crate::lifetime::on_end_of_stdin;
 use crate::output::{Format, Output};
 
 #[derive(clap::Args, Debug)]
@@ -69,11 +70,17 @@ pub(super) struct SourceArgs {
     /// not trust it. Can be repeated.
     #[arg(long, value_name = "URL|DIR")]
     history: Vec<String>,
+    /// Stop waiting for the sources when stdin ends. The Python package uses this.
+    #[arg(long, hide = true)]
+    exit_with_stdin: bool,
 }
 
 impl SourceArgs {
     /// A verifier with these sources. Unlike a node's client, it ignores the authority of a home.
     pub(super) fn verifier(&self, context: &Context) -> Result<Verifier, Problem> {
+        if self.exit_with_stdin {
+            on_end_of_stdin(|| std::process::exit(Exit::Unavailable.code().into()));
+        }
         let (authority, output) = (context.global.ca.clone(), context.output);
         let tls = Tls { system_roots: authority.is_none(), authority, client_certificate: None };
         let mut verifier = Verifier {
@@ -94,6 +101,7 @@ impl SourceArgs {
 struct Findings {
     report: Report,
     rerun: Option<Rerun>,
+    extracted: Vec<String>,
 }
 
 /// The output of `verify`.
@@ -104,6 +112,9 @@ struct Document<'a> {
     conclusion: Conclusion<'a>,
     #[serde(skip_serializing_if = "Option::is_none")]
     rerun: Option<&'a Rerun>,
+    /// The files of `--extract`: one for each input, then one for each output.
+    #[serde(skip_serializing_if = "<[String]>::is_empty")]
+    extracted: &'a [String],
 }
 
 #[derive(Serialize)]
@@ -124,7 +135,7 @@ pub(crate) fn run(context: &Context, args: &VerifyArgs) -> Result<Exit> {
     let model = args.model.as_deref().map(OwnModel::find).transpose()?;
     args.extract.as_deref().map(extract::check_empty).transpose()?;
     let mut check = |file: Result<Proof, Failure>| match file {
-        Err(failure) => Ok(Findings { report: failure.into(), rerun: None }),
+        Err(failure) => Ok(Findings { report: failure.into(), rerun: None, extracted: Vec::new() }),
         Ok(proof) => {
             let inputs = args.input.iter().map(|text| expected_input(text, &proof));
             verifier.expected = Expected {
@@ -166,7 +177,7 @@ fn examine(
     for problem in &verification.source_errors {
         warn(context, "a source failed", &problem.detail);
     }
-    let mut findings = Findings { report: verification.report, rerun: None };
+    let mut findings = Findings { report: verification.report, rerun: None, extracted: Vec::new() };
     if let Some(model) = model.filter(|_| args.rerun && findings.report.verdict() != Verdict::False)
     {
         findings.rerun =
@@ -184,7 +195,8 @@ fn examine(
         warn(context, "the split into tokens was not checked", &format!("{error:#}"));
     }
     if let Some(dir) = &args.extract {
-        let count = extract::write(dir, proof)?;
+        findings.extracted = extract::write(dir, proof)?;
+        let count = findings.extracted.len();
         context.output.progress(&format!("tensors written to the folder of --extract: {count}"));
     }
     Ok(findings)
@@ -216,7 +228,12 @@ impl Findings {
                 needed_size: (),
             },
         };
-        Document { schema: "palisade.verify/1", conclusion, rerun: self.rerun.as_ref() }
+        Document {
+            schema: "palisade.verify/1",
+            conclusion,
+            rerun: self.rerun.as_ref(),
+            extracted: &self.extracted,
+        }
     }
 
     /// The error with which the command ends; `None` if all that was asked for is proven.

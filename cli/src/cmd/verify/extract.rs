@@ -18,21 +18,23 @@ pub(super) fn check_empty(dir: &Path) -> Result<(), Problem> {
     Ok(())
 }
 
-/// Returns the number of files.
-pub(super) fn write(dir: &Path, proof: &Proof) -> Result<usize, Problem> {
+/// Returns the names of the files.
+pub(super) fn write(dir: &Path, proof: &Proof) -> Result<Vec<String>, Problem> {
     private_dir(dir)?;
-    let mut count = 0;
+    let mut names = Vec::new();
     for (kind, tensors) in [("input", proof.inputs()), ("output", proof.outputs())] {
         let tensors = tensors.unwrap_or_default();
         for (tensor, name) in tensors.iter().zip(file_names(tensors)) {
-            let path = |extension| dir.join(format!("{kind}-{name}.{extension}"));
-            match npy::write(&npy::Array::from(tensor)) {
-                Ok(file) => write_private(&path("npy"), &file)?,
+            let array = npy::write(&npy::Array::from(tensor));
+            let (extension, bytes) = match &array {
+                Ok(file) => ("npy", file),
                 // That format pads all strings to the longest, which can make a file too large.
-                Err(_) => write_private(&path("bin"), &tensor.elements)?,
-            }
-            count += 1;
+                Err(_) => ("bin", &tensor.elements),
+            };
+            let name = format!("{kind}-{name}.{extension}");
+            write_private(&dir.join(&name), bytes)?;
+            names.push(name);
         }
     }
-    Ok(count)
+    Ok(names)
 }
