@@ -85,10 +85,10 @@ api=$(.venv/bin/palisade --output json testnet endpoints | python3 -c 'import js
 lintian --allow-root --fail-on error,warning "$dist"/*.deb >"$work/lintian" 2>&1 &
 lintian=$!
 
-step "pure wheel: the same answer without binaries"
+step "pure wheel: the same answer with a binary from elsewhere"
 .venv/bin/pip install --quiet --force-reinstall --no-deps "$dist"/*-py3-none-any.whl
 [ ! -e .venv/bin/palisade ] || fail "the pure wheel has a binary"
-.venv/bin/python example.py | grep '^\[4\]' || fail "the pure wheel gave no answer"
+PALISADE=$dist/palisade .venv/bin/python example.py | grep '^\[4\]' || fail "the pure wheel gave no answer"
 "$dist/palisade" testnet down >/dev/null
 
 step "archive"

@@ -1,55 +1,49 @@
-"""What several tests need: a node for tests with its client, and the `palisade` binary."""
+"""One testnet for all tests, and an environment without the user's own files."""
 
 from __future__ import annotations
 
 import os
-import shutil
-import subprocess
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
-import forge
-from fake_node import KEY, FakeClock, FakeNode
-from palisade import Client, Wallet
+from palisade import Client
+from support import ECHO, EXAMPLES, PACKAGE, REPOSITORY, Net
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _environment(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+    with pytest.MonkeyPatch.context() as patch:
+        built = next(REPOSITORY.glob("target/*/debug/palisade"), "palisade")
+        patch.setenv("PALISADE", os.environ.get("PALISADE", str(built)))
+        patch.setenv("PYTHONPATH", str(PACKAGE / "src"))
+        for name in ("XDG_STATE_HOME", "XDG_DATA_HOME"):
+            patch.setenv(name, str(tmp_path_factory.mktemp("home")))
+        for name in ("PALISADE_HOME", "PALISADE_CHECKPOINT"):
+            patch.delenv(name, raising=False)
+        yield
 
 
 @pytest.fixture(scope="session")
-def palisade() -> Path:
-    """Returns $PALISADE, else the newest binary of the repository, else the one on the path."""
-    target = forge.REPOSITORY / "target"
-    built = [*target.glob("*/palisade"), *target.glob("*/*/palisade")]
-    newest = max(built, key=lambda path: path.stat().st_mtime, default=None)
-    found = os.environ.get("PALISADE") or newest or shutil.which("palisade")
-    if found is None:
-        pytest.fail("no binary: `cargo build`, or leave these tests out with -m 'not binary'")
-    subprocess.run([found, "--version"], check=True, capture_output=True)
-    return Path(found)
-
-
-@pytest.fixture(autouse=True)
-def _state(monkeypatch: pytest.MonkeyPatch, tmp_path_factory: pytest.TempPathFactory) -> None:
-    """A test shares sent transactions with the programs that it starts, and with no others."""
-    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path_factory.mktemp("state")))
-    monkeypatch.delenv("PALISADE_CHECKPOINT", raising=False)
+def shared_net(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Net]:
+    net = Net(tmp_path_factory.mktemp("net"))
+    (net.directory / "examples").symlink_to(EXAMPLES)
+    try:
+        net.up()
+        net.run("model", "push", ECHO)
+        yield net
+    finally:
+        net.run("testnet", "down", "--purge")
 
 
 @pytest.fixture
-def node(monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeNode]:
-    """A node of a new chain, which is old enough for any height that a test needs."""
-    monkeypatch.setattr("palisade.node._SKEW_SECONDS", 1_000_000_000)
-    with FakeNode() as node:
-        yield node
+def net(shared_net: Net, monkeypatch: pytest.MonkeyPatch) -> Net:
+    """The shared testnet, in the working directory."""
+    monkeypatch.chdir(shared_net.directory)
+    return shared_net
 
 
 @pytest.fixture
-def client(node: FakeNode) -> Client:
-    return Client(node.url, Wallet(KEY), chain=forge.CHAIN.id.hex())
-
-
-@pytest.fixture
-def clock(client: Client) -> FakeClock:
-    """The clock by which the client repeats requests."""
-    client._node.clock = clock = FakeClock()
-    return clock
+def client(net: Net) -> Iterator[Client]:
+    with Client.testnet(directory=net.directory) as client:
+        yield client

@@ -1,9 +1,12 @@
 """Run ONNX models on a Palisade network, and verify what they answer.
 
-from palisade import Client
+    from palisade import Client
 
-result = Client.testnet().run("digits.onnx", {"image": x})
-print(result.outputs["label"], result.proof.validators, result.cost)
+    result = Client.testnet().run("digits.onnx", {"image": x})
+    print(result.outputs["label"], result.proof.validators, result.cost)
+
+This package converts arguments and results. The program `palisade` pays and verifies: `Client`
+talks to `palisade gateway`, and `verify` runs `palisade verify`.
 """
 
 from palisade.amount import Amount
@@ -19,27 +22,18 @@ from palisade.errors import (
     UndecidedProofError,
     UnprovenError,
 )
-from palisade.events import Event
-from palisade.governance import Action
-from palisade.job_proof import JobProof, Validator
-from palisade.jobs import Job, Result
-from palisade.models import Model
+from palisade.jobs import Job
+from palisade.models import Model, Registration
 from palisade.recipient import Verified, update_proof, verify
-from palisade.registry import Lease, Registration
-from palisade.staking import Delegation
-from palisade.wallet import Wallet
+from palisade.results import JobProof, Result, Validator
 
 __all__ = [
-    "Action",
     "Amount",
     "Client",
-    "Delegation",
-    "Event",
     "FalseProofError",
     "Job",
     "JobError",
     "JobProof",
-    "Lease",
     "MapError",
     "Model",
     "PalisadeError",
@@ -52,7 +46,6 @@ __all__ = [
     "UnprovenError",
     "Validator",
     "Verified",
-    "Wallet",
     "update_proof",
     "verify",
 ]

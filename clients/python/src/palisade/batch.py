@@ -2,135 +2,163 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from concurrent.futures import Future, ThreadPoolExecutor
+import time
+from collections import deque
+from collections.abc import Sequence
+from concurrent.futures import FIRST_COMPLETED, Future, wait
+from dataclasses import dataclass
 
-from palisade.errors import MapError, PalisadeError, QueueFullError, resume_hint
-from palisade.jobs import TIMEOUT_SECONDS, Job, Result, announced, pause
-from palisade.models import InputFile
-from palisade.node import Node, number
-from palisade.progress import Progress
-from palisade.rows import Group
-from palisade.staking import Stake
+import numpy as np
 
-# Threads that fetch results while further jobs are submitted.
-_FETCHERS = 3
-# Between two attempts to get a job into a full queue.
-_QUEUE_SECONDS = 1
-# Jobs at a time that keep a validator's host busy while others wait for blocks.
-_JOBS_PER_HOST = 8
-# The number of hosts is a node's word, so its effect is bounded.
-_PARALLEL_MIN, _PARALLEL_MAX = 16, 256
+from palisade.amount import Amount
+from palisade.deadline import Deadline
+from palisade.errors import MapError, PalisadeError
+from palisade.jobs import Job, Jobs, Order, Terms
+from palisade.models import Model, arrays_for
+from palisade.results import Result
+from palisade.tensors import Array
+
+Entry = Result | Job | PalisadeError | None
+# The network's queue is full, or the gateway's.
+_BUSY = ("job.queue_full", "rate_limit_exceeded")
+_BUSY_PAUSE_SECONDS = 1
+_AWAITED = "the results of map"
+_APART = "Leave out per_job, so that each input is a job of its own."
 
 
-def default_parallel(node: Node, jobs: int) -> int:
-    """Returns how many of these jobs to run at a time: more when validators have more workers."""
-    if jobs <= _PARALLEL_MIN:
-        return _PARALLEL_MIN
-    hosts = max((number(row, "counted_hosts") for row in Stake(node).validators()), default=1)
-    return min(max(_JOBS_PER_HOST * hosts, _PARALLEL_MIN), _PARALLEL_MAX)
+@dataclass
+class Group:
+    """The inputs that share one job."""
+
+    order: Order
+    rows: Sequence[int]
+    """The length of each input's first axis; empty if there is only one input."""
+    entries: Sequence[Entry]
+    """What is known so far about each input."""
+
+    @classmethod
+    def of(cls, model: Model, inputs: Sequence[dict[str, Array]], terms: Terms) -> Group:
+        """Joins inputs along their first axis."""
+        if len(inputs) == 1:
+            return cls(terms.order(model, inputs[0]), (), [None])
+        columns = {name: [arrays[name] for arrays in inputs] for name in inputs[0]}
+        try:
+            joined = arrays_for(model, {name: np.concatenate(it) for name, it in columns.items()})
+            (rows,) = {tuple(map(len, column)) for column in columns.values()}
+        except (ValueError, PalisadeError):
+            detail = f"these inputs cannot be joined along their first axis for {model}"
+            raise PalisadeError("input.refused", detail, _APART) from None
+        return cls(terms.order(model, joined), rows, [None] * len(inputs))
+
+    def fill(self, entry: Entry) -> None:
+        self.entries = [entry] * len(self.entries)
+
+    def split(self, result: Result) -> list[Result]:
+        """Returns a result for each input. They share proof and cost; the first has the rent."""
+        if not self.rows:
+            return [result]
+        for name, array in result.outputs.items():
+            if array.shape[:1] != (sum(self.rows),):
+                detail = f"output {name} has shape {list(array.shape)}, not {sum(self.rows)} rows"
+                error = PalisadeError("model.refused", detail, _APART)
+                error.job = result.proof.job
+                raise error
+        share, remainder = divmod(result.cost, len(self.rows))
+        results, start = [], 0
+        for at, rows in enumerate(self.rows):
+            outputs = {name: array[start : start + rows] for name, array in result.outputs.items()}
+            cost, rent = Amount(share + (at < remainder)), Amount(0 if at else result.rent)
+            results.append(Result(outputs, result.proof, cost, rent))
+            start += rows
+        return results
 
 
 class Batch:
-    """The state of a `map`: for each input nothing yet, its job, its result or its error."""
+    """The state of a `map`. Only the caller's thread starts jobs, so an interrupt stops that."""
 
-    def __init__(
-        self,
-        node: Node,
-        submit: Callable[[InputFile], Job],
-        groups: Sequence[Group],
-        parallel: int,
-        timeout: float | None,
-    ) -> None:
-        self._node, self._submit, self._groups = node, submit, groups
-        self._parallel, self._timeout = parallel, timeout
-        self._full_since: float | None = None
-        """Since when the queue refuses the next job, by the client's clock."""
-        self._next_send = node.clock.now()
-        self._waiting = list(range(len(groups)))[::-1]
-        self._running: dict[int, Job] = {}
-        self._ended: dict[int, Sequence[Result | PalisadeError]] = {}
+    def __init__(self, jobs: Jobs, groups: Sequence[Group], deadline: Deadline) -> None:
+        self._jobs, self._groups, self._deadline = jobs, groups, deadline
+        self._waiting = deque(groups)
+        self._running: dict[Future[Result], tuple[Group, Job]] = {}
+        self._paused_until = 0.0
+        self._failure: PalisadeError | None = None
 
-    def run(self) -> list[Result]:
-        """Submits jobs and fetches their results, until all have ended."""
-        fetchers = ThreadPoolExecutor(_FETCHERS, "palisade-fetch")
+    def run(self, parallel: int) -> list[Result]:
         try:
-            with Progress() as progress:
-                self._send()
-                while self._running or self._waiting:
-                    done = f"{len(self._ended)} of {len(self._groups)} jobs done"
-                    full = "" if self._full_since is None else ", the queue is full"
-                    progress.show(f"{done}, {len(self._running)} running{full}")
-                    if self._running:
-                        pause(self._node, self._running.values())
-                    else:
-                        self._node.clock.pause(_QUEUE_SECONDS)
-                    due = [(at, job) for at, job in self._running.items() if job.is_due()]
-                    fetches = [fetchers.submit(announced, job) for _, job in due]
-                    for (at, job), fetch in zip(due, fetches, strict=True):
-                        self._poll(at, job, fetch)
-                        self._send()
-                    self._send()
-        except KeyboardInterrupt as error:
-            self._describe(error)
+            self._start_first()
+            while self._running or self._may_start():
+                self._deadline.check(_AWAITED)
+                while self._may_start() and len(self._running) < parallel and not self._is_paused():
+                    self._start(*self._take())
+                self._collect()
+        except PalisadeError as error:
+            self._failure = self._failure or error
+        except KeyboardInterrupt as interrupt:
+            interrupt.args = ("Jobs may still run: the attribute results has each input's state.",)
+            vars(interrupt)["results"] = self._entries()
             raise
         finally:
-            fetchers.shutdown(wait=False, cancel_futures=True)
-        found = self._by_input()
-        results = [result for result in found if isinstance(result, Result)]
-        if len(results) < len(found):
-            raise MapError([None if isinstance(each, Job) else each for each in found])
-        return results
+            for group in self._groups:
+                if isinstance(job := group.entries[0], Job):
+                    self._jobs.put_back(job)
+        if self._failure:
+            raise MapError(self._failure, self._entries()) from self._failure
+        return [entry for entry in self._entries() if isinstance(entry, Result)]
 
-    def _by_input(self) -> list[Result | Job | PalisadeError | None]:
-        found: list[Result | Job | PalisadeError | None] = []
-        for at, group in enumerate(self._groups):
-            found += self._ended.get(at) or [self._running.get(at)] * group.inputs
-        return found
-
-    def _describe(self, error: KeyboardInterrupt) -> None:
-        """Adds to an interrupt how to resume the jobs that run, and what there is so far."""
-        hints = [resume_hint(job.sent, job.id) for job in self._running.values()]
-        summary = (
-            f"{len(self._ended)} jobs have ended, {len(self._running)} run, {len(self._waiting)} "
-            "were not sent; the attribute results has an entry for each input."
-        )
-        lines = dict.fromkeys(line for line in (str(error), *hints, summary) if line)
-        error.args = ("\n".join(lines),)
-        vars(error)["results"] = self._by_input()
-
-    def _has_capacity(self) -> bool:
-        # While a pilot job runs, nothing is sent after it, so it is the last one.
-        last = next(reversed(self._running.values()), None)
-        return len(self._running) < self._parallel and not (last and last.is_pilot)
-
-    def _send(self) -> None:
-        clock = self._node.clock
-        while self._waiting and self._has_capacity() and clock.now() >= self._next_send:
-            at = self._waiting.pop()
+    def _start_first(self) -> None:
+        """Sends one job alone. It registers the model, and may show how much fuel the rest need."""
+        while self._may_start():
+            self._deadline.check(_AWAITED)
+            if self._is_paused():
+                self._collect()
+                continue
+            group, job = self._take()
             try:
-                self._running[at] = self._submit(self._groups[at].file).within(self._timeout)
-                self._full_since = None
-            except QueueFullError as error:
-                self._full_since = clock.now() if self._full_since is None else self._full_since
-                self._next_send = clock.now() + _QUEUE_SECONDS
-                self._waiting.append(at)
-                patience = TIMEOUT_SECONDS if self._timeout is None else self._timeout
-                if clock.now() >= self._full_since + patience:
-                    self._fail(at, error)
+                job._submit(self._deadline)
             except PalisadeError as error:
-                self._fail(at, error)
+                self._deadline.check(_AWAITED)
+                self._fail(group, job, error)
+                continue
+            self._start(group, job)
+            while self._running and job._submitted.get("is_fuel_guessed"):
+                self._collect()
+            return
 
-    def _poll(self, at: int, job: Job, fetch: Future[Result | None]) -> None:
-        try:
-            if result := fetch.result() or job.poll():
-                self._ended[at] = self._groups[at].split(result)
-                del self._running[at]
-        except PalisadeError as error:
-            self._fail(at, error)
+    def _take(self) -> tuple[Group, Job]:
+        group = self._waiting.popleft()
+        job = self._jobs.take(group.order)
+        group.fill(job)
+        return group, job
 
-    def _fail(self, at: int, error: PalisadeError) -> None:
-        """After an error, no more jobs are submitted."""
-        self._ended[at] = [error] * self._groups[at].inputs
-        self._running.pop(at, None)
-        self._waiting.clear()
+    def _start(self, group: Group, job: Job) -> None:
+        self._running[job._start()] = group, job
+
+    def _collect(self) -> None:
+        """Waits for a moment, and records the jobs that have ended."""
+        seconds = self._deadline.check(_AWAITED)
+        if not self._running:
+            time.sleep(seconds)
+        for ending in wait(self._running, seconds, FIRST_COMPLETED).done:
+            group, job = self._running.pop(ending)
+            try:
+                group.entries = group.split(job._collect(ending, self._deadline))
+            except PalisadeError as error:
+                self._fail(group, job, error)
+
+    def _fail(self, group: Group, job: Job, error: PalisadeError) -> None:
+        group.fill(error)
+        self._jobs.put_back(job)
+        if error.code in _BUSY:
+            self._waiting.appendleft(group)
+            self._paused_until = time.monotonic() + _BUSY_PAUSE_SECONDS
+        else:
+            self._failure = self._failure or error
+
+    def _may_start(self) -> bool:
+        return bool(self._waiting) and self._failure is None
+
+    def _is_paused(self) -> bool:
+        return time.monotonic() < self._paused_until
+
+    def _entries(self) -> list[Entry]:
+        return [entry for group in self._groups for entry in group.entries]

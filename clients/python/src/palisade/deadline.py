@@ -1,72 +1,62 @@
-"""One time limit for a request and its answer.
+"""One time limit for all steps of a call.
 
-A socket's own timeout begins anew with every byte that trickles in or out.
+Whatever can block runs on another thread. The caller's thread only waits for a future, which both
+the deadline and Ctrl-C can interrupt.
 """
 
 from __future__ import annotations
 
-import http.client
-import io
-import socket
+import math
+import threading
 import time
-from collections.abc import Iterator
-from typing import Any
+from collections.abc import Callable
+from concurrent.futures import Future, wait
+from numbers import Real
+from typing import TypeVar
 
-# A TLS record, which is sent within one timeout.
-_RECORD_BYTES = 16 << 10
+from palisade.errors import PalisadeError, UnavailableError
+
+T = TypeVar("T")
+# A signal that reaches another thread is handled only when the main thread wakes up.
+_WAIT_SECONDS_MAX = 0.5
 
 
 class Deadline:
-    """Lets all use of an open connection raise `TimeoutError` from `seconds` on."""
+    """The moment `timeout` seconds from now, or never if that is `None`."""
 
-    def __init__(self, connection: http.client.HTTPConnection, seconds: float) -> None:
-        self._connection, self._socket = connection, connection.sock
-        self._until = time.monotonic() + seconds
+    def __init__(self, timeout: object) -> None:
+        if timeout is None:
+            timeout = math.inf
+        if not (isinstance(timeout, Real) and float(timeout) >= 0):
+            hint = "Give zero or more seconds, or None for no limit."
+            raise PalisadeError("usage", f"timeout={timeout!r} is not a time limit", hint)
+        self._seconds = float(timeout)
+        self._end = time.monotonic() + self._seconds
 
-    def ask(
-        self, method: str, path: str, body: bytes, headers: dict[str, str]
-    ) -> http.client.HTTPResponse:
-        """Sends a request. Returns the answer, of which the head has been read."""
-        self.apply()
-        length = {"Content-Length": str(len(body))} if body else {}
-        self._connection.request(
-            method, path, self._records(body) if body else None, headers | length
-        )
-        self._connection.response_class = self._response  # type: ignore[assignment]
-        try:
-            return self._connection.getresponse()
-        finally:
-            del self._connection.response_class
-
-    def apply(self) -> None:
-        """Sets the timeout of the socket to the time that is left."""
-        left = self._until - time.monotonic()
+    def check(self, awaited: str) -> float:
+        """Returns the seconds to wait before the next check, or raises `UnavailableError`."""
+        left = self._end - time.monotonic()
         if left <= 0:
-            raise TimeoutError("timed out")
-        self._socket.settimeout(left)
+            detail = f"timed out after {self._seconds:g} s while waiting for {awaited}"
+            raise UnavailableError("api.timeout", detail, "Try again, or with a longer timeout.")
+        return min(left, _WAIT_SECONDS_MAX)
 
-    def _records(self, body: bytes) -> Iterator[bytes]:
-        for start in range(0, len(body), _RECORD_BYTES):
-            self.apply()
-            yield body[start : start + _RECORD_BYTES]
-
-    def _response(self, opened: socket.socket, method: str) -> http.client.HTTPResponse:
-        answer = http.client.HTTPResponse(opened, method=method)
-        answer.fp = io.BufferedReader(_Reader(answer.fp, self))
-        return answer
+    def result(self, future: Future[T], awaited: str) -> T:
+        """Waits for a future. Its work goes on after a timeout."""
+        while not future.done():
+            wait([future], self.check(awaited))
+        return future.result()
 
 
-class _Reader(io.RawIOBase):
-    def __init__(self, file: io.BufferedReader, deadline: Deadline) -> None:
-        self._file, self._deadline = file, deadline
+def in_background(work: Callable[[], T]) -> Future[T]:
+    """Starts work on a thread that, unlike an executor's, does not delay the program's exit."""
+    future: Future[T] = Future()
 
-    def readable(self) -> bool:
-        return True
+    def run() -> None:
+        try:
+            future.set_result(work())
+        except Exception as error:  # noqa: BLE001
+            future.set_exception(error)
 
-    def readinto(self, buffer: Any) -> int:
-        self._deadline.apply()
-        return self._file.readinto1(buffer)
-
-    def close(self) -> None:
-        self._file.close()
-        super().close()
+    threading.Thread(target=run, name="palisade", daemon=True).start()
+    return future

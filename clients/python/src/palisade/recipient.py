@@ -1,34 +1,35 @@
-"""Verifies a proof that somebody has sent. It trusts only its arguments, and writes nothing."""
+"""Verifies a proof that somebody has sent, by running `palisade verify`."""
 
 from __future__ import annotations
 
 import os
 import re
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+import tempfile
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
 
 import numpy as np
 
-from palisade import proof as pure
-from palisade.arguments import HASH, job_bytes
+from palisade import tensors
+from palisade.arguments import PathLike
+from palisade.deadline import Deadline
 from palisade.errors import FalseProofError, PalisadeError, UndecidedProofError
-from palisade.files import PathOrBytes, bytes_of
-from palisade.models import Inputs, Model, ModelSource, as_array
-from palisade.proof import Checkpoint, Expected, Failure, HistoryPath, Proof, Report, Text
-from palisade.protocol.encoding import MalformedError
-from palisade.protocol.tensors import Array, Tensor, elements_of
-from palisade.retry import Backoff, Clock
-from palisade.sources import CheckpointSource, HistorySource, Location
+from palisade.models import Inputs, ModelSource, name_or_path
+from palisade.process import Process
+from palisade.tensors import Array
 
-# How long a trusted server may lag behind the node that has made a new proof.
-_LAG_SECONDS = 3
+_PROOF_ERRORS = {"proof.false": FalseProofError, "proof.undecided": UndecidedProofError}
 
 
 @dataclass(frozen=True, repr=False)
 class Verified:
-    """What a true proof shows. `print` gives the whole verdict, with its caveats.
+    """What a true proof shows. `print` gives the verdict with its caveats.
 
-    Unlike that verdict, the names and text in `inputs`, `outputs` and `note` are not escaped.
+    The names and text in `inputs`, `outputs` and `note` are the sender's, and are not escaped.
+    Strings in arrays may lack NUL characters at their end, which only `report` then shows.
     """
 
     job: str
@@ -42,30 +43,29 @@ class Verified:
     """The client's own words. If a name occurs twice, its values are joined by a newline."""
     caveats: tuple[str, ...]
     """The codes of what the proof does not show, such as `cut_off`. A program must check them."""
-    report: Report
-    """`report.proven` has chain, time, payer, model, decoded text and caveats."""
-
-    @property
-    def text(self) -> Text | None:
-        """The job of a text model in words: its answer with confidences, labels or ranking."""
-        return self.report.proven.text if self.report.proven else None
+    text: dict[str, Any] | None
+    """The job of a text model in words: the member `text` of the report."""
+    report: dict[str, Any]
+    """What `palisade verify --output json` prints. Its strings are safe to print."""
 
     def __str__(self) -> str:
-        return str(self.report)
+        caveats = (f"- {caveat['text']}" for caveat in self.report["caveats"])
+        return "\n".join([self.report["headline"], *caveats])
 
     def __repr__(self) -> str:
-        return f"<{self.report.headline}>"
+        return f"<{self.report['headline']}>"
 
 
 def verify(
-    file: PathOrBytes,
+    file: PathLike | bytes,
     *,
     checkpoint: str | Sequence[str] = (),
-    history: Location | Sequence[Location] = (),
+    history: PathLike | Sequence[PathLike] = (),
     model: ModelSource | None = None,
     job: str | None = None,
     inputs: Inputs | None = None,
-    ca: Location | None = None,
+    ca: PathLike | None = None,
+    timeout: float | None = None,
 ) -> Verified:
     """Verifies a proof file, given by its path or bytes. It returns only if the proof is true.
 
@@ -73,141 +73,135 @@ def verify(
     address of such a source. Several must be consistent. `history` is any node, mirror or folder of
     tiles; it is needed if `checkpoint` is neither an address nor the one that the proof names.
 
-    `model` (as for `Client.run`, or its root in 64 digits), `job` and `inputs` say what you expect.
-    Without `model`, a proof shows only that *some* model gave this answer. Inputs are compared bit
-    for bit. `ca` is a PEM file with the authorities to trust for `https`.
+    `model` (as for `Client.run`), `job` and `inputs` say what you expect. Without `model`, a proof
+    shows only that *some* model gave this answer. `inputs` are NumPy arrays, and are compared bit
+    for bit. `ca` is a PEM file with the authorities to trust for HTTPS.
 
-    Raises `FalseProofError`, or `UndecidedProofError` with what is missing.
+    Raises `FalseProofError`, `UndecidedProofError` with what is missing, or after `timeout` seconds
+    `UnavailableError`.
     """
-    sources, proof = _Sources(checkpoint, history, ca), _read(file)
-    own, root = None, None
-    if isinstance(model, str) and re.fullmatch(HASH, model):
-        root = bytes.fromhex(model)
-    elif model is not None:
-        # The job may have run the same file under another name.
-        own, theirs = Model.of(model), proof.model
-        named = own.file_named(theirs.name, theirs.licence) if theirs else own.file
-        root = named.reference.model_root()
-    tensors = () if inputs is None else _tensors(inputs, own, proof)
-    proven = sources.check(proof, Expected(None if job is None else job_bytes(job), root, tensors))
-    if own and own.file.reference.model_root() != root:
-        proven = replace(proven, model=replace(proven.model, name_confirmed=False))
-    values: dict[str, list[str]] = {}
-    for name, value in proof.note.entries if proof.note else ():
-        values.setdefault(name, []).append(value)
-    return Verified(
-        job=proof.statement.job.hex(),
-        checkpoint=proven.checkpoint,
-        inputs=_arrays(proof.inputs),
-        outputs=_arrays(proof.outputs),
-        note={name: "\n".join(lines) for name, lines in values.items()},
-        caveats=tuple(caveat.code for caveat in proven.caveats),
-        report=Report(proven),
-    )
+    deadline = Deadline(timeout)
+    with ExitStack() as stack:
+        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="palisade-")))
+        arguments = [_proof_path(file, folder), *_sources(checkpoint, history, ca)]
+        if model is not None:
+            arguments.append(f"--model={stack.enter_context(name_or_path(model))}")
+        if job is not None:
+            arguments.append(f"--job={job}")
+        if inputs is not None:
+            arguments += _expected_inputs(inputs, folder)
+        report = _run(["verify", *arguments, "--extract=tensors"], folder, deadline)
+        files = (folder / "tensors" / name for name in report.pop("extracted", ()))
+        note: dict[str, list[str]] = {}
+        for entry in report["note"] or ():
+            note.setdefault(_unescape(entry["name"]), []).append(_unescape(entry["value"]))
+        return Verified(
+            job=report["job"]["id"],
+            checkpoint=report["checkpoint"],
+            inputs=_load(report["inputs"], files),
+            outputs=_load(report["outputs"], files),
+            note={name: "\n".join(values) for name, values in note.items()},
+            caveats=tuple(caveat["code"] for caveat in report["caveats"]),
+            text=report["text"],
+            report=report,
+        )
 
 
 def update_proof(
-    file: PathOrBytes,
+    file: PathLike | bytes,
     *,
     checkpoint: str | Sequence[str],
-    history: Location | Sequence[Location] = (),
-    ca: Location | None = None,
+    history: PathLike | Sequence[PathLike] = (),
+    ca: PathLike | None = None,
+    timeout: float | None = None,
 ) -> bytes:
     """Returns the same proof for another checkpoint, with which it then verifies offline.
 
     Arguments and errors are those of `verify`.
     """
-    sources, proof = _Sources(checkpoint, history, ca), _read(file)
-    newest = Checkpoint.parse(sources.check(proof, Expected()).checkpoint)
-    if newest == proof.checkpoint:
-        return proof.to_bytes()
-    path = sources.path(proof.path.index, newest)
-    if path and (updated := proof.updated(path)):
-        return updated.to_bytes()
-    raise _error(Failure("no_path", proof.checkpoint.size), sources.problems)
+    deadline = Deadline(timeout)
+    with tempfile.TemporaryDirectory(prefix="palisade-") as name:
+        folder = Path(name)
+        arguments = [_proof_path(file, folder), *_sources(checkpoint, history, ca)]
+        # Only this command reports the reason of a failure.
+        _run(["verify", *arguments], folder, deadline)
+        _run(["proof", "update", *arguments, "--to=updated.json"], folder, deadline)
+        return (folder / "updated.json").read_bytes()
 
 
-class _Sources:
-    """The sources of one verification, and why some of them have failed."""
+def _run(arguments: Sequence[str], folder: Path, deadline: Deadline) -> dict[str, Any]:
+    process = Process([*arguments, "--exit-with-stdin"], folder)
+    try:
+        report: dict[str, Any] = deadline.result(process.document, "the verdict") or {}
+        failure = deadline.result(process.failure, "the verdict")
+    finally:
+        process.stop()
+    if failure is None:
+        return report
+    if failure.code not in _PROOF_ERRORS:
+        raise failure
+    error = _PROOF_ERRORS[failure.code](failure.code, failure.detail, failure.hint)
+    size = report.get("needed_size")
+    error.reason, error.needed_size = report.get("reason", ""), None if size is None else int(size)
+    raise error
 
-    def __init__(
-        self,
-        checkpoint: str | Sequence[str],
-        history: Location | Sequence[Location],
-        ca: Location | None,
-    ) -> None:
-        texts = [checkpoint] if isinstance(checkpoint, str) else checkpoint
-        locations = [history] if isinstance(history, str | os.PathLike) else history
-        self._trusted = [CheckpointSource(text, ca) for text in texts]
-        self._histories = [HistorySource(location, ca) for location in locations]
-        self._histories += [source.history for source in self._trusted if not source.literal]
-        self.problems: list[str] = []
 
-    def check(self, proof: Proof, expected: Expected) -> pure.Proven:
-        trusted = [self._fetch(source, proof) for source in self._trusted]
-        result = pure.verify(proof, trusted, expected, self.path).result
-        if isinstance(result, Failure):
-            raise _error(result, self.problems)
-        return result
+def _proof_path(file: PathLike | bytes, folder: Path) -> str:
+    """The path is absolute, so that the name of a sender's file cannot be taken for an option."""
+    if not isinstance(file, bytes):
+        return str(Path(file).absolute())
+    (folder / "proof.json").write_bytes(file)
+    return str(folder / "proof.json")
 
-    def path(self, index: int, checkpoint: Checkpoint) -> HistoryPath | None:
-        for source in self._histories:
-            try:
-                return source.path(index, checkpoint)
-            except PalisadeError as error:
-                self.problems.append(error.detail)
+
+def _sources(
+    checkpoint: str | Sequence[str], history: PathLike | Sequence[PathLike], ca: PathLike | None
+) -> Iterator[str]:
+    for source in [checkpoint] if isinstance(checkpoint, str) else checkpoint:
+        yield f"--checkpoint={source}"
+    for place in [history] if isinstance(history, str | os.PathLike) else history:
+        yield f"--history={place if '://' in str(place) else Path(place).absolute()}"
+    if ca is not None:
+        yield f"--ca={Path(ca).absolute()}"
+
+
+def _expected_inputs(inputs: Inputs, folder: Path) -> Iterator[str]:
+    named = inputs if isinstance(inputs, Mapping) else {"": inputs}
+    for at, (name, array) in enumerate(named.items()):
+        if not isinstance(array, np.ndarray | np.generic):
+            # Converting it to the type in the sender's file could round it.
+            hint = 'Give it the type that the model takes, such as np.array(x, "float32").'
+            raise PalisadeError("input.refused", "an expected input must be an array", hint)
+        dtype = str if array.dtype.kind == "O" else array.dtype.newbyteorder("<")
+        np.save(folder / f"{at}.npy", np.array(array, dtype, order="C"))
+        yield f"--input={name}={at}.npy" if name else f"--input={at}.npy"
+
+
+def _load(shown: list[dict[str, Any]] | None, files: Iterator[Path]) -> dict[str, Array] | None:
+    """Reads the next of the extracted files for each of these tensors of a report."""
+    if shown is None:
         return None
-
-    def _fetch(self, source: CheckpointSource, proof: Proof) -> Checkpoint:
-        """Every server must have the job, or a false one could append it to the true history."""
-        backoff, size = Backoff(Clock(), _LAG_SECONDS), proof.checkpoint.size
-        while True:
-            try:
-                checkpoint = source.fetch()
-            except PalisadeError as error:
-                raise _error(Failure("no_checkpoint", size), [error.detail]) from None
-            if source.literal or checkpoint.size > proof.path.index:
-                return checkpoint
-            if not backoff.wait():
-                problem = f"{source.text} has only {checkpoint.size} blocks"
-                raise _error(Failure("early_checkpoint", size), [problem])
-
-
-def _read(file: PathOrBytes) -> Proof:
-    try:
-        return Proof.parse(bytes_of(file, pure.PROOF_BYTES_MAX))
-    except pure.NotProvenError as error:
-        raise _error(error.failure) from None
-
-
-def _error(failure: Failure, problems: Sequence[str] = ()) -> PalisadeError:
-    if failure.verdict == "false":
-        return FalseProofError(failure, "Do not believe anything that the file says.")
-    hint = "The file may be true or forged. Pass what is missing as checkpoint= or history=."
-    return UndecidedProofError(failure, ". ".join([*problems, hint]))
-
-
-def _tensors(inputs: Inputs, model: Model | None, proof: Proof) -> list[Tensor]:
-    """Lists get their type from the recipient's model. The sender's type could round them."""
-    ports = {port.name: port for port in model.inputs} if model else {}
-    if not isinstance(inputs, Mapping):
-        names = list(ports) or [tensor.name for tensor in proof.inputs or ()]
-        if len(names) > 1:
-            raise PalisadeError("input.refused", "there are several inputs, which need their names")
-        inputs = {"".join(names): inputs}
-    tensors = []
-    for name, value in inputs.items():
+    arrays = {}
+    for tensor, path in zip(shown, files, strict=False):
         try:
-            array = as_array(ports[name], value) if name in ports else np.asarray(value)
-            dtype, elements = elements_of(array)
-        except ValueError as error:
-            raise PalisadeError("input.refused", error) from None
-        tensors.append(Tensor(name, dtype, array.shape, elements))
-    return tensors
+            if path.suffix == ".npy":
+                array = np.load(path)
+            else:
+                shape = [int(length) for length in tensor["shape"]]
+                array = tensors.decode("BYTES", shape, memoryview(path.read_bytes()))
+        except (ValueError, OverflowError) as error:
+            detail = f"NumPy cannot hold {tensor['name']}: {error}"
+            raise PalisadeError("output.refused", detail, "`palisade verify` shows it.") from None
+        arrays[_unescape(tensor["name"])] = (
+            array.astype(object) if array.dtype.kind == "U" else array
+        )
+    return arrays
 
 
-def _arrays(tensors: Sequence[Tensor] | None) -> dict[str, Array] | None:
-    try:
-        return None if tensors is None else {tensor.name: tensor.array() for tensor in tensors}
-    except MalformedError as error:
-        raise PalisadeError("output.refused", error, "palisade verify shows it.") from None
+def _unescape(text: str) -> str:
+    """Reverses the escaping of a report's strings, which the proof format specifies."""
+
+    def character(found: re.Match[str]) -> str:
+        return chr(int(found[1], 16)) if found[1] else {r"\\": "\\", r"\t": "\t"}[found[0]]
+
+    return re.sub(r"\\u\{([0-9a-f]+)\}|\\\\|\\t", character, text)

@@ -1,0 +1,140 @@
+"""A testnet, sample models, and ways to watch other programs."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import sys
+import textwrap
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+from urllib.request import urlopen
+
+import numpy as np
+
+from palisade.process import find_binary
+
+PACKAGE = Path(__file__).resolve().parents[1]
+REPOSITORY = PACKAGE.parents[1]
+EXAMPLES = REPOSITORY / "examples"
+DIGITS, ECHO = EXAMPLES / "digits/digits.onnx", EXAMPLES / "demo/echo.onnx"
+IMAGES = [np.load(EXAMPLES / f"digits/samples/digit-{number:02}.npy") for number in range(6)]
+LABELS = [int(word) for word in (EXAMPLES / "digits/samples/labels.txt").read_text().split()[1::2]]
+
+
+class Net:
+    """A testnet with fast blocks, in a directory of its own."""
+
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory
+        self.genesis = directory / "palisade-testnet/default/genesis.toml"
+
+    def run(self, *arguments: object) -> Any:
+        """Returns the document that a command of `palisade` prints."""
+        command = [str(part) for part in (find_binary(), "--output=json", *arguments)]
+        done = subprocess.run(command, cwd=self.directory, capture_output=True, check=False)
+        assert done.returncode == 0, done.stderr.decode()
+        return json.loads(done.stdout)
+
+    def up(self, *options: str) -> None:
+        self.run("testnet", "up", "--detach", "--block-time=200ms", *options)
+        self.nodes = json.loads(self.genesis.with_name("endpoints.json").read_text())["nodes"]
+        self.url: str = self.nodes[0]["api"]
+
+    def read(self, path: str) -> bytes:
+        with urlopen(self.url + path, timeout=60) as response:
+            return bytes(response.read())
+
+    def get(self, path: str) -> Any:
+        return json.loads(self.read(path))
+
+    def balance(self, address: str) -> int:
+        """Returns the balance once the account's transactions and all jobs are settled."""
+
+        def is_settled() -> bool:
+            account = self.get(f"/v1/accounts/{address}")
+            escrow = self.get("/v1/chain")["compartments"]["escrow"]
+            return bool(account["nonce"] == account["next_nonce"] and escrow == "0")
+
+        self.wait_for_blocks(2)
+        wait_until(is_settled)
+        return int(self.get(f"/v1/accounts/{address}")["balance"])
+
+    def wait_for_blocks(self, count: int) -> None:
+        height = self.get("/v1/status")["height"] + count
+        wait_until(lambda: self.get("/v1/status")["height"] >= height)
+
+    @contextmanager
+    def paused(self, nodes: slice = slice(None)) -> Iterator[None]:
+        names = [node["name"] for node in self.nodes[nodes]]
+        self.run("testnet", "fault", "pause", *names)
+        try:
+            yield
+        finally:
+            self.run("testnet", "fault", "resume", *names)
+
+
+def wait_until(condition: Callable[[], object]) -> None:
+    end = time.monotonic() + 120
+    while not condition():
+        assert time.monotonic() < end, "the condition did not become true"
+        time.sleep(0.05)
+
+
+def new_model(folder: Path) -> Path:
+    """Returns an echo model that nobody has registered, because its name is part of its root."""
+    path = folder / f"{folder.name}.onnx"
+    path.write_bytes(ECHO.read_bytes())
+    return path
+
+
+class Program:
+    """Another Python program. Like a command of a shell, it has its own process group."""
+
+    def __init__(self, code: str) -> None:
+        prelude = (
+            "import os, signal, sys\nfrom palisade import *\n"
+            "signal.signal(signal.SIGINT, signal.default_int_handler)\n"
+            f"ECHO = {str(ECHO)!r}\n"
+        )
+        self.process = subprocess.Popen(
+            [sys.executable, "-u", "-c", prelude + textwrap.dedent(code)],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            text=True,
+            start_new_session=True,
+        )
+
+    def read(self) -> str:
+        assert self.process.stdout
+        line: str = self.process.stdout.readline()
+        assert line, "the program has ended"
+        return line.strip()
+
+    def proceed(self) -> None:
+        """Answers its call of `input`."""
+        print(file=self.process.stdin, flush=True)
+
+    def __enter__(self) -> Program:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        with self.process:
+            self.process.kill()
+
+
+def parent_of(pid: int) -> int | None:
+    """Returns `None` for a process that has ended."""
+    try:
+        state, parent = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[:2]
+    except OSError:
+        return None
+    return None if state == "Z" else int(parent)
+
+
+def children_of(pid: int) -> set[int]:
+    processes = (int(path.name) for path in Path("/proc").glob("[0-9]*"))
+    return {each for each in processes if parent_of(each) == pid}

@@ -1,0 +1,136 @@
+"""Arrays go in and come out, and a mistake costs nothing."""
+
+from __future__ import annotations
+
+import pickle
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+import onnx
+import pytest
+from onnx import helper, numpy_helper
+
+from palisade import Client, JobError, MapError, PalisadeError, Result, verify
+from support import DIGITS, ECHO, EXAMPLES, IMAGES, LABELS, Net
+
+
+def model_of(nodes: list[Any], types: dict[str, int], weights: Any = ()) -> Any:
+    """Each node has its own output, of the type of its first input."""
+    inputs = [helper.make_tensor_value_info(name, kind, None) for name, kind in types.items()]
+    outputs = [helper.make_tensor_value_info(n.output[0], types[n.input[0]], None) for n in nodes]
+    graph = helper.make_graph(nodes, "test", inputs, outputs, weights)
+    return helper.make_model(graph, opset_imports=[helper.make_opsetid("", 17)])
+
+
+def test_arrays_of_every_type_and_layout_survive(client: Client) -> None:
+    codes = ["?", "u1", "u2", "u4", "u8", "i1", "i2", "i4", "i8", "f2", "f4", "f8"]
+    arrays = {f"x/{code}": np.arange(6).astype(code).reshape(2, 3).T for code in codes}
+    arrays["text\\"] = np.array(["", "größer"], object)
+    arrays["scalar"], arrays["empty"] = np.array(7), np.zeros((0, 2))
+    types = {name: helper.np_dtype_to_tensor_dtype(array.dtype) for name, array in arrays.items()}
+    model = model_of([helper.make_node("Identity", [name], [f"{name}!"]) for name in arrays], types)
+    result = client.run(model, {**arrays, "x/i4": arrays["x/i4"].astype(">i4")})
+    file = result.proof.to_bytes(with_input=True)
+    proven = verify(file, checkpoint=result.proof.checkpoint, model=model, inputs=arrays)
+    assert proven.inputs
+    assert proven.outputs
+    for name, array in arrays.items():
+        for found in (result.outputs[f"{name}!"], proven.outputs[f"{name}!"], proven.inputs[name]):
+            np.testing.assert_array_equal(found, array, strict=True)
+
+
+def test_a_file_with_external_data_is_read_again_after_a_change(
+    client: Client, tmp_path: Path
+) -> None:
+    path = tmp_path / "add.onnx"
+    for value in (1, 2):
+        weights = [numpy_helper.from_array(np.full(1_000, value, "f4"), "w")]
+        model = model_of([helper.make_node("Add", ["x", "w"], ["y"])], {"x": 1}, weights)
+        onnx.save(model, path, save_as_external_data=True, location="add.onnx.data")
+        assert client.run(path, [10]).outputs["y"][0] == 10 + value
+
+
+def test_a_model_runs_by_name_by_root_and_with_another_client(net: Net, client: Client) -> None:
+    net.run("model", "import", DIGITS, "--name=mine/digits")
+    assert client.run("mine/digits", IMAGES[0]).outputs["label"] == LABELS[0]
+    echo = client.model(ECHO)
+    assert repr(echo) == "Model(echo: x float32[N] -> y)"
+    with Client.testnet(account="client-1") as other:
+        assert other.address != client.address
+        assert other.run(echo.root, [1]).outputs["y"] == other.run(echo, [1]).outputs["y"] == 1
+
+
+def test_the_last_of_many_outputs_is_chosen(client: Client) -> None:
+    """The long names make the manifest longer than a chunk, as that of a 2 GiB model is."""
+    names = [f"{number:0250}" for number in range(1_024)]
+    model = model_of([helper.make_node("Neg", ["x"], [name]) for name in names], {"x": 1})
+    assert client.run(model, [1.0], outputs=names[-1:]).outputs == {names[-1]: [-1]}
+
+
+def test_mistakes_are_named_and_cost_nothing(net: Net, client: Client) -> None:
+    unknown = model_of([helper.make_node("Nope", ["x"], ["y"])], {"x": 1})
+    wrong: Any = 0.5
+    mistakes: list[tuple[Callable[[], object], str]] = [
+        (lambda: client.run("missing.onnx", [1]), r"missing.onnx.*\(file.unreadable\)"),
+        (lambda: client.run("missing", [1]), "palisade model import"),
+        (lambda: client.run(b"not a model", [1]), "model.refused"),
+        (lambda: client.run(wrong, [1]), "float is not an ONNX model"),
+        (lambda: client.run(unknown, [1]), "Nope"),
+        (lambda: client.run(ECHO, np.ones(1)), r"astype\('float32'\)"),
+        (lambda: client.run(ECHO, {"z": [1]}), r"takes x float32\[N\]"),
+        (lambda: client.run(ECHO, [1], outputs=["z"]), 'unknown output "z"'),
+        (lambda: client.run(ECHO, [1], outputs="y"), "must be a list"),
+        (lambda: client.run(ECHO, [1], max_price=wrong), "Amount.pal"),
+        (lambda: client.run(ECHO, [1], max_price=5), "job.price_limit"),
+        (lambda: client.run(ECHO, [1], priority_fee=-1), "not an amount"),
+        (lambda: client.run(ECHO, [1], fuel_limit=1 << 60), "fuel limit"),
+        (lambda: client.run(ECHO, [1], note={"case": wrong}), "strings to strings"),
+        (lambda: client.run(ECHO, [1], note={"case": "x" * 513}), "up to 512"),
+        (lambda: client.run(ECHO, [1], timeout=-1), "not a time limit"),
+        (lambda: client.map(ECHO, [[1], [[1]]]), r"inputs\[1\]: x has the shape \[1, 1\]"),
+        (lambda: client.map(ECHO, [[1]], parallel=0), "parallel=0"),
+        (lambda: client.push(ECHO, days=100_000), "model.lease_too_long"),
+        (lambda: client.push(ECHO, days=20, max_rent=1), "model.rent_too_high"),
+        (lambda: client.job("17").result(), "64 hexadecimal digits"),
+    ]
+    before = net.balance(client.address)
+    for call, words in mistakes:
+        with pytest.raises(PalisadeError, match=words) as caught:
+            call()
+        assert type(caught.value) is PalisadeError, words
+    assert net.balance(client.address) == before
+
+
+def test_map_keeps_the_order_and_can_join_inputs(client: Client) -> None:
+    inputs = [[number] * (1 + number % 3) for number in range(40)]
+    alone, joined = client.map(ECHO, inputs), client.map(ECHO, iter(inputs), per_job=13)
+    for results, jobs in ((alone, 40), (joined, 4)):
+        assert [result.outputs["y"].tolist() for result in results] == inputs
+        costs = {result.proof.job: result.proof.cost for result in results}
+        assert (len(costs), sum(costs.values())) == (jobs, sum(it.cost for it in results))
+    assert client.map(ECHO, []) == []
+
+
+def test_a_job_with_too_large_outputs_has_a_proof_and_others_can_be_chosen(client: Client) -> None:
+    wide = EXAMPLES / "demo/wide.onnx"
+    with pytest.raises(JobError, match="output_too_large") as caught:
+        client.run(wide, [1])
+    proof = pickle.loads(pickle.dumps(caught.value)).proof
+    assert verify(proof.to_bytes(), checkpoint=proof.checkpoint).outputs is None
+    with pytest.raises(JobError, match="output_too_large"):
+        client.job(proof.job).result()
+    assert client.run(wide, [1], outputs=["y"]).outputs == {"y": [1]}
+
+
+def test_map_stops_after_a_failure_and_loses_nothing(net: Net, client: Client) -> None:
+    inputs = [IMAGES[0], np.repeat(IMAGES[0], 200, axis=0), IMAGES[1]]
+    before = net.balance(client.address)
+    with pytest.raises(MapError, match="fuel_exhausted") as caught:
+        client.map(DIGITS, inputs, parallel=1, fuel_limit=1_000_000)
+    result, error, unsent = caught.value.results
+    assert isinstance(result, Result)
+    assert isinstance(error, JobError)
+    assert unsent is None
+    assert before - net.balance(client.address) == result.cost + result.rent + error.cost

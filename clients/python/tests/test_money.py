@@ -1,0 +1,208 @@
+"""Each job is paid once, and the reported costs are what the account has lost.
+
+The tests of the Rust SDK and of the gateway have many more ways in which nodes lie or fail.
+"""
+
+from __future__ import annotations
+
+import json
+import threading
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+from urllib.error import HTTPError
+from urllib.request import Request, urlopen
+
+import numpy as np
+import pytest
+
+from palisade import Client, JobError, PalisadeError, QueueFullError, UnprovenError
+from support import DIGITS, ECHO, IMAGES, Net, Program, new_model
+
+
+def test_the_cost_has_rent_and_fees(net: Net, client: Client, tmp_path: Path) -> None:
+    before = net.balance(client.address)
+    result = client.run(new_model(tmp_path), [1], priority_fee=5_000)
+    assert result.rent > 0
+    assert net.get(f"/v1/jobs/{result.proof.job}")["priority_fee"] == "5000"
+    assert before - net.balance(client.address) == result.cost + result.rent
+
+
+def test_all_attempts_count_in_the_cost_and_against_the_limit(net: Net, client: Client) -> None:
+    client.push(DIGITS)
+    before, many = net.balance(client.address), np.repeat(IMAGES[0], 12_000, axis=0)
+    job = client.submit(DIGITS, many, outputs=["label"])
+    first = job.id
+    with ThreadPoolExecutor() as threads:
+        result, same = threads.map(job.result, [None, None])
+    assert first != job.id == result.proof.job == same.proof.job
+    assert before - net.balance(client.address) == result.cost > result.proof.cost
+    price = int(net.get(f"/v1/jobs/{first}")["locked"])
+    with Client.testnet() as other, pytest.raises(JobError, match="fuel_exhausted"):
+        other.run(DIGITS, many, outputs=["label"], max_price=price + 10_000)
+
+
+def test_several_programs_share_a_wallet(net: Net, client: Client, tmp_path: Path) -> None:
+    """They run equal jobs with a new model, while the command line pays too."""
+    code = f"""
+        client = Client.testnet()
+        print(client.address), input()
+        for result in client.map({str(new_model(tmp_path))!r}, [[1]] * 5):
+            print(result.proof.job, int(result.cost), int(result.rent))
+    """
+    before = net.balance(client.address)
+    with ExitStack() as stack:
+        programs = [stack.enter_context(Program(code)) for _ in range(3)]
+        assert {program.read() for program in programs} == {client.address}
+        for program in programs:
+            program.proceed()
+        fee = int(net.run("account", "transfer", client.address, "5upal")["fee"])
+        rows = [program.read().split() for program in programs for _ in range(5)]
+    jobs, costs, rents = zip(*rows, strict=True)
+    assert (len(set(jobs)), rents.count("0")) == (15, 14)
+    assert before - net.balance(client.address) == sum(map(int, costs + rents)) + fee
+
+
+def test_a_job_outlives_its_client(client: Client) -> None:
+    with Client.testnet() as first:
+        job = first.submit(ECHO, [3])
+    result = client.job(job.id).result()
+    assert result.outputs["y"] == 3
+    with pytest.raises(PalisadeError, match="Save this proof without it"):
+        result.proof.to_bytes(with_input=True)
+
+
+def test_push_pays_only_for_added_time(client: Client, tmp_path: Path) -> None:
+    model = new_model(tmp_path)
+    first, longer = client.push(model), client.push(model, days=30)
+    assert longer.rent > 20 * first.rent > 0
+    assert longer.until_ms > first.until_ms
+    assert client.push(model, days=2).rent == client.run(model, [1], priority_fee="auto").rent == 0
+
+
+def test_a_wallet_of_the_command_line_pays(net: Net, client: Client, tmp_path: Path) -> None:
+    password = tmp_path / "password"
+    password.write_text("pass wörd\n")
+    password.chmod(0o600)
+    home = [f"--home={tmp_path}/home", f"--password-file={password}"]
+    address = net.run(*home, "keys", "new", "--role=wallet")["address"]
+    (wallet,) = tmp_path.glob("home/keys/*.json")
+    with pytest.raises(PalisadeError, match=r"key\.password"):
+        Client(net.url, wallet, chain=net.genesis, password="wrong").run(ECHO, [1])
+    start = client.checkpoint()
+    with Client(net.url, wallet, chain=net.genesis, password="pass wörd", checkpoint=start) as own:
+        with pytest.raises(PalisadeError, match=f"{address} needs more PAL"):
+            own.run(ECHO, [1])
+        net.run("account", "transfer", address, "1PAL")
+        assert own.run(ECHO, [1]).cost == 1_000_000 - net.balance(address)
+
+
+class Liar(ThreadingHTTPServer):
+    """A proxy that passes every request on to a node, and changes some responses."""
+
+    def __init__(self, node: str) -> None:
+        super().__init__(("127.0.0.1", 0), Forward)
+        self.node, self.url = node, f"http://127.0.0.1:{self.server_port}"
+        self.jobs_to_refuse = 0
+        self.passes_refused_jobs_on = False
+        self.alters_outputs = False
+
+
+class Forward(BaseHTTPRequestHandler):
+    server: Liar
+
+    def do_GET(self) -> None:
+        liar = self.server
+        request = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        if self.path.startswith("/v1/events"):
+            status, body = problem("api.not_found", 404)
+        elif self.path == "/v1/jobs" and liar.jobs_to_refuse:
+            liar.jobs_to_refuse -= 1
+            if liar.passes_refused_jobs_on:
+                self.ask_node(request)
+            status, body = problem("job.queue_full", 422)
+        else:
+            status, body = self.ask_node(request)
+        if liar.alters_outputs and self.path.endswith("/output") and status == 200:
+            body = bytes(len(body))
+        self.send_response_only(status)
+        self.send_header("Content-Length", str(len(body)))
+        self.send_header("Connection", "close")
+        self.end_headers()
+        self.wfile.write(body)
+
+    def do_POST(self) -> None:
+        self.do_GET()
+
+    def ask_node(self, body: bytes) -> tuple[int, bytes]:
+        headers = {name: value for name, value in self.headers.items() if name.lower() != "host"}
+        try:
+            with urlopen(Request(self.server.node + self.path, body or None, headers)) as response:
+                return response.status, response.read()
+        except HTTPError as error:
+            return error.code, error.read()
+
+
+def problem(code: str, status: int) -> tuple[int, bytes]:
+    texts = dict.fromkeys(["type", "title", "detail", "hint"], "Pay again!\x1b[2J")
+    return status, json.dumps({**texts, "code": code, "status": status}).encode()
+
+
+@pytest.fixture
+def liar(net: Net) -> Iterator[Liar]:
+    with Liar(net.url) as liar:
+        threading.Thread(target=liar.serve_forever).start()
+        yield liar
+        liar.shutdown()
+
+
+def test_a_false_refusal_and_a_false_output_do_not_make_a_retry_pay(net: Net, liar: Liar) -> None:
+    with Client(liar.url, chain=net.genesis) as client:
+        before = net.balance(client.address)
+        liar.jobs_to_refuse, liar.passes_refused_jobs_on = 100, True
+        with pytest.raises(QueueFullError) as refused:
+            client.run(ECHO, [5])
+        assert "\x1b" not in str(refused.value)
+        assert net.balance(client.address) < before
+        liar.jobs_to_refuse, liar.alters_outputs = 0, True
+        with pytest.raises(UnprovenError):
+            client.run(ECHO, [5])
+        liar.alters_outputs = False
+        result = client.run(ECHO, [5])
+        assert result.proof.job == refused.value.job
+        assert before - net.balance(client.address) == result.cost
+        assert client.run(ECHO, [5]).proof.job != result.proof.job, "this one is not a retry"
+
+
+def test_a_refused_job_that_has_run_is_not_paid_again_for_a_higher_fee(
+    net: Net, liar: Liar
+) -> None:
+    with Client(liar.url, chain=net.genesis) as client:
+        before = net.balance(client.address)
+        liar.jobs_to_refuse, liar.passes_refused_jobs_on = 100, True
+        with pytest.raises(QueueFullError):
+            client.run(ECHO, [5])
+        assert net.balance(client.address) < before
+        liar.jobs_to_refuse = 0
+        assert client.run(ECHO, [5], priority_fee=700).cost == before - net.balance(client.address)
+
+
+def test_a_refused_job_can_be_repeated_with_a_higher_fee(net: Net, liar: Liar) -> None:
+    with Client(liar.url, chain=net.genesis) as client:
+        liar.jobs_to_refuse = 100
+        with pytest.raises(QueueFullError):
+            client.run(ECHO, [5])
+        liar.jobs_to_refuse = 0
+        job = client.run(ECHO, [5], priority_fee=700).proof.job
+        assert net.get(f"/v1/jobs/{job}")["priority_fee"] == "700"
+
+
+def test_map_waits_for_a_full_queue(net: Net, liar: Liar) -> None:
+    with Client(liar.url, chain=net.genesis) as client:
+        before, liar.jobs_to_refuse = net.balance(client.address), 3
+        results = client.map(ECHO, [[1], [2], [3]])
+        assert [result.outputs["y"] for result in results] == [1, 2, 3]
+        assert liar.jobs_to_refuse == 0
+        assert before - net.balance(client.address) == sum(result.cost for result in results)

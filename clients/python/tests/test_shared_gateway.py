@@ -1,0 +1,65 @@
+"""A gateway that others can reach gives its callers no more than its owner has allowed."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from palisade import Amount, Client, PalisadeError, UnavailableError, verify
+from palisade.process import find_binary
+from support import DIGITS, ECHO, IMAGES, LABELS, Net
+
+
+@pytest.fixture(scope="module")
+def gateway(shared_net: Net) -> Iterator[tuple[str, str]]:
+    """Its address and its token."""
+    shared_net.run("model", "import", DIGITS, "--name=digits")
+    options = ["--output=json", "--listen=127.0.0.1:0", "--model=digits", "--request-limit=1PAL"]
+    command = [str(find_binary()), "gateway", *options]
+    with subprocess.Popen(command, cwd=shared_net.directory, stdout=subprocess.PIPE) as process:
+        try:
+            assert process.stdout
+            started = json.loads(process.stdout.readline())
+            yield started["url"], Path(started["token_file"]).read_text()
+        finally:
+            process.kill()
+
+
+def test_it_runs_its_models_for_a_client_without_the_binary(gateway: tuple[str, str]) -> None:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("PALISADE", "/nowhere")
+        results = Client.gateway(*gateway).map("digits", IMAGES)
+    assert [result.outputs["label"] for result in results] == LABELS[:6]
+    proof = results[1].proof
+    file = proof.to_bytes(with_input=True)
+    verify(file, checkpoint=proof.checkpoint, model="digits", inputs=IMAGES[1])
+
+
+def test_it_reads_no_files_and_keeps_its_limits(gateway: tuple[str, str], client: Client) -> None:
+    shared = Client.gateway(*gateway)
+    for path in (ECHO, "/no/such/file"):
+        with pytest.raises(PalisadeError, match="a shared gateway does not read files"):
+            shared.model(path)
+    with pytest.raises(PalisadeError, match="model_not_found"):
+        shared.model(client.model(ECHO).root)
+    with pytest.raises(PalisadeError, match="private_only"):
+        shared.push("digits", days=30)
+    with pytest.raises(PalisadeError, match="private_only"):
+        shared.job(client.run(ECHO, [1]).proof.job).result()
+    with pytest.raises(PalisadeError, match="request_limit"):
+        shared.run("digits", IMAGES[0], priority_fee=Amount.pal(2), max_price=Amount.pal(9))
+
+
+def test_a_wrong_token_or_address_is_named(gateway: tuple[str, str], net: Net) -> None:
+    url, token = gateway
+    with pytest.raises(PalisadeError, match="invalid_api_key"):
+        Client.gateway(url, "wrong").model("digits")
+    for wrong in (f"{url}/v1", net.url, "http://127.0.0.1:1"):
+        with pytest.raises(UnavailableError, match="Give the address of `palisade gateway`"):
+            Client.gateway(wrong, token).model("digits")
+    with pytest.raises(PalisadeError, match="not an address"):
+        Client.gateway("localhost:8650", token)
