@@ -68,7 +68,11 @@ impl<'a> PreparedJob<'a> {
     fn rejected_before(&self, slot: Slot<'_>) -> Option<(JobSpec, Payment<'a>)> {
         let own = &self.spec;
         let equal = slot.rejected.iter().filter_map(|earlier| {
-            let secret = earlier.secret.filter(|_| self.files.is_secret_drawn)?;
+            let secret = if self.files.is_secret_drawn {
+                earlier.secret?
+            } else {
+                self.files.input.secret()?
+            };
             let TxBody::SubmitJob(SubmitJob { spec, .. }) = earlier.tx.body()? else {
                 return None;
             };

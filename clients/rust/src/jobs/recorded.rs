@@ -13,7 +13,7 @@ use palisade_protocol::units::Amount;
 use super::attempts::OpenOrder;
 use super::pending::{JobEnd, PendingJob};
 use super::prepare::PreparedJob;
-use super::{JobFiles, JobOrder, SubmittedJob};
+use super::{JobFiles, JobOrder, PriorityFee, SubmittedJob};
 use crate::payments::{Payment, Sent, TxOutcome, expired, is_not_admitted, require_applied};
 use crate::{Client, Input, ProvenJob, Result, SignedTx, Wallet};
 
@@ -58,7 +58,8 @@ impl Client {
     /// `record` is called before each transaction is sent, and must store those of jobs durably.
     /// If it fails, nothing is sent. A call that repeats the order passes the last recorded bytes as
     /// `earlier`. That job is then awaited, and another is signed only with proof that the chain
-    /// can never include it, or that it has run out of fuel.
+    /// can never include it, or that it has run out of fuel. A job that was rejected can also be replaced
+    /// by one with its nonce and another priority fee.
     ///
     /// # Errors
     /// As [`Self::run`], and `usage` if `earlier` is not a job of this wallet for this order.
@@ -72,8 +73,8 @@ impl Client {
         let input = Arc::new(order.input.clone());
         let files = JobFiles { wallet, model: order.model, input, is_secret_drawn: false };
         let mut open = OpenOrder::new(self, wallet, *order);
-        if let Some(bytes) = earlier
-            && let JobEnd::Proven(proven) = open.await_earlier(bytes, &files, &mut record)?
+        if let Some((id, payment)) = open.resend_earlier(earlier, &files, &mut record)?
+            && let JobEnd::Proven(proven) = open.await_earlier(id, payment, &mut record)?
         {
             match open.conclude(&proven) {
                 Some(last) => return Ok(last),
@@ -98,11 +99,10 @@ impl Client {
         let input = Arc::new(order.input.clone());
         let files = JobFiles { wallet, model: order.model, input, is_secret_drawn: false };
         let mut open = OpenOrder::new(self, wallet, *order);
-        if let Some(bytes) = earlier {
-            let (id, payment) = open.resend_earlier(bytes, &files, &mut record)?;
-            if let TxOutcome::Included(found) = open.follow(&payment, &mut record)? {
-                return require_applied(&found).map(|_| open.sent_job(id));
-            }
+        if let Some((id, payment)) = open.resend_earlier(earlier, &files, &mut record)?
+            && let TxOutcome::Included(found) = open.follow(&payment, &mut record)?
+        {
+            return require_applied(&found).map(|_| open.sent_job(id));
         }
         let prepared = open.prepare(files, &mut record)?;
         loop {
@@ -245,32 +245,53 @@ impl<'a> OpenOrder<'a> {
     }
 
     /// Decodes a recorded job, and sends it unless the node knows it.
+    ///
+    /// Returns `None` if there is none, or if it was rejected and the order now has other terms. Signing
+    /// then gives the new job the nonce of the rejected one, or else continues with that one.
     fn resend_earlier<'f>(
         &mut self,
-        bytes: &[u8],
+        earlier: Option<&[u8]>,
         files: &JobFiles<'f>,
         record: Record<'_>,
-    ) -> Result<(JobId, Payment<'f>)> {
+    ) -> Result<Option<(JobId, Payment<'f>)>> {
+        let Some(bytes) = earlier else {
+            return Ok(None);
+        };
         let Some((id, tx)) = self.client.decode_job(bytes, files) else {
             refuse!(ErrorCode::Usage, "the recorded transaction is not a job for this order");
         };
+        if self.has_other_terms(&tx) && self.client.is_rejected(&tx)? {
+            return Ok(None);
+        }
         let payment = Payment::of_job(tx, files.clone());
         // The wait would repeat a rejected transaction until its timeout.
         let found = self.client.transport.tx(&payment.tx.id.to_string());
         if found.is_ok_and(|found| found.status == TransactionStatus::Unknown) {
             self.send_again(&payment, record)?;
+        } else {
+            self.client.forget_rejection(&payment.tx)?;
         }
-        Ok((id, payment))
+        Ok(Some((id, payment)))
     }
 
-    /// Waits for a job that may or may not have been sent.
+    fn has_other_terms(&self, tx: &SignedTx) -> bool {
+        let Some(TxBody::SubmitJob(job)) = tx.body() else {
+            return false;
+        };
+        let has_other_fee = match self.order.priority_fee {
+            PriorityFee::Fixed(fee) => job.spec.priority_fee != fee,
+            PriorityFee::Auto => job.spec.priority_fee == Amount::ZERO,
+        };
+        has_other_fee || self.order.max_price.is_some_and(|limit| job.spec.max_price > limit)
+    }
+
+    /// Waits for a job that may have ended already.
     fn await_earlier(
         &mut self,
-        bytes: &[u8],
-        files: &JobFiles<'_>,
+        id: JobId,
+        payment: Payment<'_>,
         record: Record<'_>,
     ) -> Result<JobEnd> {
-        let (id, payment) = self.resend_earlier(bytes, files, record)?;
         let (wake, woken) = channel();
         let mut job = PendingJob::new(self.client, id, Some(payment.clone()), &wake);
         job.check_at_once();

@@ -141,6 +141,20 @@ impl Client {
         })
     }
 
+    pub(crate) fn is_rejected(&self, tx: &SignedTx) -> Result<bool> {
+        let sent = self.sent.lock(&self.genesis.chain_id, &tx.signer.address())?;
+        Ok(sent.rejected().iter().any(|earlier| earlier.tx.id == tx.id))
+    }
+
+    /// Records a transaction as sent if it was rejected, so that no later payment is taken for its retry.
+    pub(crate) fn forget_rejection(&self, tx: &SignedTx) -> Result<()> {
+        let mut sent = self.sent.lock(&self.genesis.chain_id, &tx.signer.address())?;
+        if sent.rejected().iter().any(|earlier| earlier.tx.id == tx.id) {
+            sent.add(std::slice::from_ref(tx))?;
+        }
+        Ok(())
+    }
+
     /// Sends a payment to one node, with its input if the node lacks that.
     pub(crate) fn send_to(&self, node: &Transport, payment: &Payment<'_>) -> Result<()> {
         let SignedTx { id, bytes, input, .. } = &payment.tx;

@@ -3,7 +3,7 @@
 
 use palisade_api::ErrorCode;
 use palisade_protocol::units::Amount;
-use palisade_sdk::{Charge, Client};
+use palisade_sdk::{Charge, Client, JobOrder, PriorityFee};
 use palisade_sdk_fixtures::example;
 use palisade_sdk_fixtures::fake_node::{FakeNode, json_response, problem};
 use serde_json::json;
@@ -191,6 +191,30 @@ fn a_job_that_is_sent_again_and_awaited_later_is_paid_once() {
         assert_eq!(sent.id, ended.job());
     });
     assert_eq!(net.included(), signed);
+}
+
+#[test]
+fn a_recorded_job_that_was_rejected_gets_another_fee_only_with_the_same_nonce() {
+    let keep: fn(&Net) = |_| {};
+    let commit_during_retry: fn(&Net) = |net| {
+        let mut node = net.nodes[0].state();
+        node.conflicting_tx = node.rejected.first().cloned();
+    };
+    for (with_rejected, fee) in [(keep, 700), (commit_rejected, 0), (commit_during_retry, 0)] {
+        let net = Net::start();
+        let node = &net.nodes[0];
+        let client = net.client(&[node]);
+        let job = with_order(|order| {
+            reject_next(node);
+            client.run_recorded(&wallet(), &order, None, |_| Ok(())).unwrap_err();
+            let earlier = node.state().rejected[0].clone();
+            with_rejected(&net);
+            let order = JobOrder { priority_fee: PriorityFee::Fixed(Amount(700)), ..order };
+            client.run_recorded(&wallet(), &order, Some(&earlier), |_| Ok(())).unwrap().job()
+        });
+        assert_eq!(net.chain.lock().jobs[&job].spec.priority_fee, Amount(fee));
+        assert_eq!(net.included().len(), 1);
+    }
 }
 
 #[test]
