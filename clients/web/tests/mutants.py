@@ -5,16 +5,13 @@ behind the hashes, as it would on a chain whose validators record anything.
 import struct
 from contextlib import suppress
 from dataclasses import replace
+from io import BytesIO
 
-from palisade.proof import Checkpoint, Proof, StatementPath, Token, Vocabulary
-from palisade.proof.file import read_parts, write_parts
-from palisade.proof.history import block_leaf
-from palisade.proof.merkle import leaf_hash
-from palisade.protocol.digests import sha256, tagged
-from palisade.protocol.encoding import MalformedError, u8, u16, u64
-from palisade.protocol.manifests import InputTensor, input_manifest
-from palisade.protocol.tensors import DTYPES, OUTPUT_STEP_BYTES, width
+from formats.encoding import U32, U64, encode, read, sha256, tagged
+from formats.proofs import ProofFile, StatementPath, Token, Vocabulary
+from formats.tensors import DTYPES, FileDigest, width, write_input, write_output
 
+CARD_VERSION = 1
 NUMBERS = [0, 1, 2, 255, 256, 2**32 - 1, 2**32, 2**53 - 1, 2**53, 2**61, 2**63, 2**64 - 1]
 FLOATS = [0.0, -0.0, 1.0, -1.0, 0.5, 1e-45, 3e38, float("inf"), float("nan")]
 TEXTS = [
@@ -27,15 +24,12 @@ SYNTAX = [
 ]
 
 
-class Forgery:
+class Forgery(ProofFile):
     """The parts of a proof. Changing one also changes the hash that covers it."""
-
-    def __init__(self, file):
-        self.proof, self.parts = Proof.parse(file), read_parts(file)[1]
 
     def set(self, name, data):
         old, self.parts[name] = self.parts[name], data
-        with suppress(MalformedError):
+        with suppress(ValueError):
             for parent, digest in self._covers(name):
                 self.set(parent, self.parts[parent].replace(digest(old), digest(data)))
 
@@ -43,47 +37,45 @@ class Forgery:
         if name == "note":
             yield "input", lambda data: tagged("note", data)
         elif name == "input":
-            yield "input_manifest", lambda data: input_manifest([], data)[9:]
+            yield "input_manifest", lambda data: FileDigest.of(data).encode()
         elif name == "input_manifest":
             yield "statement", lambda data: tagged("input", bundle_length(data), sha256(data))
         elif name == "output":
             yield "statement", lambda data: tagged("result", data)
         elif name == "model":
             yield "statement", lambda data: tagged("model", data[:8], sha256(data))
-        elif name == "vocabulary" and (card := self.proof.card()):
-            yield "model", lambda data: Vocabulary.decode(data).narrow(card.vocabulary_size, ())[0]
+        elif name == "vocabulary":
+            # The size follows the card's version and task.
+            size = read(U32, BytesIO(self.model.card[2:]))
+            yield "model", lambda data: Vocabulary.decode(data).root(size)
 
     def set_inputs(self, tensors):
-        bundle, declared = self.parts["input"][:32], []
-        for tensor in tensors:
-            declared.append(InputTensor(tensor.name, tensor.dtype, tensor.dims, len(bundle)))
-            bundle += tensor.elements
-        self.parts["input"] = bundle
-        self.set("input_manifest", input_manifest(declared, bundle))
+        manifest, self.parts["input"] = write_input(self.parts["input"][:32], tensors)
+        self.set("input_manifest", manifest)
 
     def set_outputs(self, tensors):
-        blob = bytes(32) + u16(len(tensors))
-        for tensor in tensors:
-            name = tensor.name.encode()
-            blob += u8(len(name)) + name + u8(tensor.dtype) + u8(len(tensor.dims))
-            blob += b"".join(map(u64, tensor.dims)) + tensor.elements
-        self.set("output", blob + bytes(-len(blob) % OUTPUT_STEP_BYTES))
+        self.set("output", write_output(tensors))
 
     def change_tokens(self, change):
-        tokens = tuple((number, change(token)) for number, token in self.proof.excerpt.tokens)
-        self.set("vocabulary", replace(self.proof.excerpt, tokens=tokens).encode())
+        tokens = [(number, change(token)) for number, token in self.vocabulary.tokens]
+        self.set("vocabulary", replace(self.vocabulary, tokens=tokens).encode())
 
     def seal(self):
         """Returns the file and its checkpoint: a history of one block with one statement."""
-        path = StatementPath(0, 1, (), bytes(32), 0, 1, ())
-        checkpoint = Checkpoint(1, block_leaf(path.block, leaf_hash(self.parts["statement"])))
-        return write_parts(checkpoint, {**self.parts, "path": path.encode()}), checkpoint
+        path = StatementPath(0, 1, [], bytes(32), 0, 1, [])
+        self.parts["path"] = path.encode()
+        self.checkpoint = path.checkpoint(self.parts["statement"])
+        return self.to_bytes(), self.checkpoint
 
     def case(self, path):
         """Writes the file, and returns what `Page.enter` takes."""
         file, checkpoint = self.seal()
         path.write_bytes(file)
         return {"proof": path, "checkpoints": [str(checkpoint)]}
+
+
+def u64(number):
+    return encode(U64, number)
 
 
 def bundle_length(manifest):
@@ -111,10 +103,10 @@ def changed_tensors(random, tensors):
     changes = [
         *[{"elements": elements}] * 6,
         {"dtype": dtype},
-        {"dtype": dtype, "dims": (16,), "elements": random.randbytes(16 * width(dtype))},
+        {"dtype": dtype, "dims": [16], "elements": random.randbytes(16 * width(dtype))},
         {"dims": tensor.dims[::-1]},
-        {"dims": (1,) * random.choice([1, 7, 8]) + tensor.dims},
-        {"dims": random.choice([(0,), huge]), "elements": b""},
+        {"dims": [1] * random.choice([1, 7, 8]) + tensor.dims},
+        {"dims": random.choice([[0], huge]), "elements": b""},
         {"name": random.choice(["", "x" * 255, "\ufeff" + tensor.name, tensors[0].name])},
     ]
     changed = replace(tensor, **random.choice(changes))
@@ -125,27 +117,29 @@ def changed_tensors(random, tensors):
 def mutant(random, file):
     """Returns a changed copy of a true proof, and the checkpoint to verify it with."""
     forgery = Forgery(file)
-    proof, parts = forgery.proof, forgery.parts
+    parts = forgery.parts
     name = random.choice(sorted(parts))
     match random.randrange(10):
         case 0:
             marks = [at for at, byte in enumerate(file) if byte in b'"{}=:,']
             at = max(0, random.choice(marks) + random.randint(-1, 1))
             rest = file[at + random.randrange(2) :]
-            return file[:at] + random.choice(SYNTAX) + rest, proof.checkpoint
+            return file[:at] + random.choice(SYNTAX) + rest, forgery.checkpoint
         case 1:
             parts[name] = random.choice([None, b"", changed_bytes(random, parts[name])])
-            return write_parts(proof.checkpoint, parts), proof.checkpoint
-        case 2 | 3 if proof.inputs:
-            forgery.set_inputs(changed_tensors(random, proof.inputs))
-        case 4 if proof.outputs:
-            forgery.set_outputs(changed_tensors(random, proof.outputs))
-        case 5 if isinstance(proof.excerpt, Vocabulary):
+            if parts[name] is None:
+                del parts[name]
+            return forgery.to_bytes(), forgery.checkpoint
+        case 2 | 3 if "input" in parts:
+            forgery.set_inputs(changed_tensors(random, forgery.inputs))
+        case 4 if "output" in parts:
+            forgery.set_outputs(changed_tensors(random, forgery.outputs))
+        case 5 if "vocabulary" in parts and forgery.model.card[0] == CARD_VERSION:
             texts = [*TEXTS, *(random.randbytes(3) for _ in TEXTS)]
             forgery.change_tokens(lambda _: Token(random.random() < 0.2, random.choice(texts)))
         case _ if name == "path":
             parts[name] = changed_bytes(random, parts[name])
-            return write_parts(proof.checkpoint, parts), proof.checkpoint
+            return forgery.to_bytes(), forgery.checkpoint
         case _:
             forgery.set(name, changed_bytes(random, parts[name]))
     return forgery.seal()

@@ -1,23 +1,31 @@
-"""The page, Python and `palisade verify` give the same report for files that no vector has."""
+"""The page and `palisade verify` give the same report for files that no vector has."""
 
 import json
 import os
 import subprocess
-from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
 from random import Random
 
 import numpy as np
 import pytest
 
 from driver import CASES, VECTORS
+from formats.tensors import STRING, Tensor
 from mutants import Forgery, mutant
-from palisade.proof import verify
-from palisade.protocol.tensors import Tensor, elements_of
 from text_jobs import random_proof
 
 SEED = int(os.environ.get("MUTANT_SEED", "1"))
 COUNT = int(os.environ.get("MUTANTS", "600"))
 EXIT_CODES = {"proven": 0, "false": 8, "undecided": 10}
+# The parts of a proof, as a headline names them.
+PARTS = [
+    "record of the job",
+    "description of the model",
+    "output",
+    "input",
+    "client's note",
+    "vocabulary",
+]
 VERIFY_ALL = """
 return Promise.all(arguments[0].map(async ([file, checkpoint]) => {
   const proof = await readProof(new Blob([Uint8Array.from(file, (byte) => byte.charCodeAt(0))]));
@@ -48,49 +56,53 @@ def comparable(report):
 
 @pytest.fixture
 def agreed_reports(page, palisade, tmp_path):
+    def in_rust(number, proof):
+        (file, checkpoint), path = proof, tmp_path / f"{number}.json"
+        path.write_bytes(file)
+        command = [palisade, "--output=json", "verify", path, f"--checkpoint={checkpoint}"]
+        done = subprocess.run(command, capture_output=True, check=False)
+        report = json.loads(done.stdout)
+        assert done.returncode == EXIT_CODES[report["verdict"]], path
+        del report["schema"]
+        return path, comparable(report)
+
     def reports(proofs):
         sent = [(file.decode("latin-1"), str(checkpoint)) for file, checkpoint in proofs]
-        path = tmp_path / "proof.json"
-        for (file, checkpoint), shown in zip(proofs, page.run(VERIFY_ALL, sent), strict=True):
-            path.write_bytes(file)
-            report = verify(file, [checkpoint])
-            assert str(report).startswith(report.headline)
-            python = comparable(report.to_json())
-            assert comparable(json.loads(shown)) == python, path
-            command = [palisade, "--output=json", "verify", path, f"--checkpoint={checkpoint}"]
-            done = subprocess.run(command, capture_output=True, check=False)
-            assert done.returncode == EXIT_CODES[report.verdict], path
-            rust = comparable(json.loads(done.stdout))
-            assert {name: rust[name] for name in python} == python, path
-            yield report
+        # The commands run while the browser works.
+        with ThreadPoolExecutor(os.cpu_count()) as pool:
+            expected = pool.map(in_rust, range(len(proofs)), proofs)
+            for (path, report), shown in zip(expected, page.run(VERIFY_ALL, sent), strict=True):
+                assert comparable(json.loads(shown)) == report, path
+                yield report
 
     return reports
 
 
-def test_three_verifiers_agree_on_mutants(agreed_reports):
+def test_both_verifiers_agree_on_mutants(agreed_reports):
     random = Random(SEED)
     names = [case["proof"] for case in CASES.values() if case["report"]["verdict"] == "proven"]
     files = [(VECTORS / name).read_bytes() for name in names]
-    reports = agreed_reports([mutant(random, random.choice(files)) for _ in range(COUNT)])
-    failures = Counter(report.failure for report in reports)
+    reports = list(agreed_reports([mutant(random, random.choice(files)) for _ in range(COUNT)]))
     # The mutants must reach every decoder, and many must get past all hashes.
-    parts = {failure.part for failure in failures if failure}
-    assert parts >= {"statement", "model", "output", "input", "note", "vocabulary"}
-    assert failures[None] > COUNT / 5
+    headlines = {report["headline"] for report in reports}
+    for part in PARTS:
+        assert f"False: the {part} in the file does not match its hash." in headlines
+    assert sum(report["verdict"] == "proven" for report in reports) > COUNT / 5
 
 
-def test_three_verifiers_agree_on_random_decisions(agreed_reports):
+def test_both_verifiers_agree_on_random_decisions(agreed_reports):
     random = Random(SEED)
     reports = list(agreed_reports([random_proof(random) for _ in range(COUNT // 2)]))
-    texts = [report.proven.text for report in reports if report.proven.text]
+    assert all(report["verdict"] == "proven" for report in reports)
+    texts = [report["text"] for report in reports if report["text"]]
     for form in "tokens", "scored", "labels", "entities", "query", "ranking":
-        assert sum(bool(getattr(text, form)) for text in texts) > COUNT / 100, form
+        assert sum(bool(text[form]) for text in texts) > COUNT / 100, form
 
 
-def test_three_verifiers_escape_the_same_characters(agreed_reports):
+def test_both_verifiers_escape_the_same_characters(agreed_reports):
     codes = [*range(0xD800), *range(0xE000, 0x40100), 0xE0041, 0x10FFFF]
-    dtype, elements = elements_of(np.array(["".join(map(chr, codes))], object))
+    text = "".join(map(chr, codes)).encode()
     forgery = Forgery((VECTORS / "proofs/score.json").read_bytes())
-    forgery.set_outputs([Tensor("characters", dtype, (1,), elements)])
+    forgery.set_outputs([Tensor("characters", STRING, [1], len(text).to_bytes(4, "little") + text)])
     [report] = agreed_reports([forgery.seal()])
-    assert report.verdict == "proven"
+    assert report["verdict"] == "proven"

@@ -4,14 +4,14 @@ import importlib.resources
 import json
 import shutil
 from dataclasses import replace
+from functools import reduce
 
 import pytest
 
 from driver import CASES, PAGE, VECTORS
+from formats.merkle import node_hash
+from formats.proofs import Checkpoint, Note, ProofFile
 from mutants import Forgery
-from palisade.proof import Checkpoint, Note, Proof
-from palisade.proof.history import HistoryPath
-from palisade.proof.merkle import node_hash
 from text_jobs import END, START, decision, generation
 
 CHAT = CASES["chat"]
@@ -70,11 +70,10 @@ def hostile(request, tmp_path):
         scores = [[-3e38]] * len(row) if task == "token-classification" else [-3e38]
         job = decision(task, [row] * 2, [scores] * 2, [text])
     job.note = [(text, text), (f"metadata.{text}", text)]
-    forgery = Forgery(job.forgery().seal()[0])
-    proof = forgery.proof
-    forgery.set("statement", replace(proof.statement, chain_name=text, outputs=(text,)).encode())
-    forgery.set("model", replace(proof.model, name=text).encode())
-    forgery.change_tokens(lambda token: token._replace(data=text.encode()))
+    forgery = job.forgery()
+    forgery.set("statement", replace(forgery.statement, chain_name=text, outputs=[text]).encode())
+    forgery.set("model", replace(forgery.model, name=text).encode())
+    forgery.change_tokens(lambda token: replace(token, data=text.encode()))
     return forgery.case(tmp_path / f"{MARKUP}\u202enosj.exe")
 
 
@@ -220,17 +219,18 @@ def test_a_file_that_is_too_long_is_not_read(page, tmp_path):
 
 def test_tiles_of_a_long_history_are_found(page, tmp_path):
     # In a history of equal leaves, all hashes of a level are equal too.
-    proof = Proof.parse((VECTORS / CHAT["proof"]).read_bytes())
-    hashes = [proof.leaf]
+    proof = ProofFile((VECTORS / CHAT["proof"]).read_bytes())
+    hashes = [proof.path.block_leaf(proof.parts["statement"])]
     for _ in range(24):
         hashes.append(node_hash(hashes[-1], hashes[-1]))
     size = 1_001 * 256 + 3
-    path = HistoryPath.read(proof.path.index, size, lambda subtree: hashes[subtree.level])
+    subtrees = [digest for level, digest in enumerate(hashes) if size >> level & 1]
+    root = reduce(lambda right, left: node_hash(left, right), subtrees)
     tiles = {"0/000": 256, "0/x001/001": 256, "1/000": 256, "1/003.p/233": 233, "2/000.p/3": 3}
     for name, width in tiles.items():
         (tmp_path / "tile" / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / "tile" / name).write_bytes(hashes[8 * int(name[0])] * width)
-    case = {**CHAT, "checkpoints": [str(path.checkpoint())], "history": tmp_path}
+    case = {**CHAT, "checkpoints": [str(Checkpoint(size, root))], "history": tmp_path}
     assert page.enter(case) == "proven"
 
 
@@ -258,7 +258,7 @@ def test_blank_space_cannot_hide_the_rest_of_a_text(page, tmp_path):
     texts = [f"Yes{run}unless" for run in ("\n" * 300, " " * 900, " \n" * 50)]
     texts.append("300 line feeds ↵\n\n    indented")
     forgery = Forgery((VECTORS / "proofs/chat-with-lying-note.json").read_bytes())
-    forgery.set("note", Note(bytes(32), tuple(("case", text) for text in texts)).encode())
+    forgery.set("note", Note(bytes(32), [("case", text) for text in texts]).encode())
     assert page.enter(forgery.case(tmp_path / "proof")) == "proven"
     assert page.texts("#note .gap") == ["300 line feeds", "900 spaces", "50 line feeds, 50 spaces"]
     assert page.find("#note .passage").size["height"] < 60

@@ -8,23 +8,24 @@ from threading import Thread
 import pytest
 
 from driver import CASES, PAGE, REPOSITORY, VECTORS
+from formats.merkle import root_of, siblings_of
+from formats.proofs import Checkpoint, ProofFile
 from mutants import Forgery
-from palisade.proof import Checkpoint, Proof, path_from_tiles
 
 FILE = VECTORS / CASES["score"]["proof"]
-PROOF = Proof.parse(FILE.read_bytes())
+PROOF = ProofFile(FILE.read_bytes())
 NEWEST = Checkpoint.parse((VECTORS / "history/checkpoint").read_text().strip())
 SERVED = PAGE.read_text().replace('source" content=""', 'source" content="/v1/history"')
 CHECKPOINT = "/v1/history/checkpoint"
 PATH = f"/v1/history/path?index={PROOF.path.index}&size={NEWEST.size}"
+TILES = b"".join((VECTORS / "history/tile/0" / name).read_bytes() for name in ("000", "001.p/44"))
+LEAVES = [TILES[at : at + 32] for at in range(0, len(TILES), 32)]
 
 
-def true_path(index, checkpoint=NEWEST):
-    path = path_from_tiles(
-        lambda name: (VECTORS / "history" / name).read_bytes(), index, checkpoint
-    )
-    document = {"index": index, "size": path.size, "leaf": path.leaf, "siblings": path.siblings}
-    return path, json.dumps(document, default=bytes.hex)
+def true_path(index, size=NEWEST.size):
+    siblings = siblings_of(index, LEAVES[:size])
+    document = {"index": index, "size": size, "leaf": LEAVES[index], "siblings": siblings}
+    return json.dumps(document, default=bytes.hex)
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -43,7 +44,7 @@ class Handler(BaseHTTPRequestHandler):
 def node(page):
     """A server with the history of the vectors, from which the page is open."""
     with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as node:
-        node.answers = {"/verify": SERVED, CHECKPOINT: NEWEST, PATH: true_path(PROOF.path.index)[1]}
+        node.answers = {"/verify": SERVED, CHECKPOINT: NEWEST, PATH: true_path(PROOF.path.index)}
         node.asked = []
         Thread(target=node.serve_forever, args=[0.01], daemon=True).start()
         page.open(f"http://127.0.0.1:{node.server_port}/verify")
@@ -83,7 +84,7 @@ def test_a_real_node_decides_proofs(page, testnet, tmp_path):
         assert api.removeprefix("http://") in page.find(place).text
 
     # Only a path from the node links two checkpoints.
-    page.paste("checkpoints", str(Proof.parse(file.read_bytes()).checkpoint))
+    page.paste("checkpoints", str(ProofFile(file.read_bytes()).checkpoint))
     assert page.verdict() == "proven"
     forged = tmp_path / "forged.json"
     forged.write_bytes(Forgery(file.read_bytes()).seal()[0])
@@ -97,7 +98,7 @@ def test_the_node_learns_only_the_block(page, node):
 
 def test_a_bad_path_is_never_false(page, node):
     too_long = node.answers[PATH] + " " * 20_000
-    for answer in ["", "null", "{", '{"leaf":1,"siblings":[]}', true_path(0)[1], too_long]:
+    for answer in ["", "null", "{", '{"leaf":1,"siblings":[]}', true_path(0), too_long]:
         node.answers[PATH] = answer
         assert (page.choose(FILE), page.report()["reason"]) == ("undecided", "no_path")
     node.answers[f"{CHECKPOINT}?size={PROOF.checkpoint.size}"] = PROOF.checkpoint
@@ -112,9 +113,9 @@ def test_a_node_without_a_checkpoint_is_not_ignored(page, node):
 
 
 def test_a_pasted_checkpoint_cannot_add_a_block_to_the_nodes_history(page, node):
-    path, document = true_path(PROOF.path.index - 1, PROOF.checkpoint)
-    node.answers[CHECKPOINT] = path.prefix_of(PROOF.checkpoint)
-    node.answers[f"/v1/history/path?index={path.index}&size={path.size}"] = document
+    index, size = PROOF.path.index - 1, PROOF.checkpoint.size
+    node.answers[CHECKPOINT] = Checkpoint(index + 1, root_of(LEAVES[: index + 1]))
+    node.answers[f"/v1/history/path?index={index}&size={size}"] = true_path(index, size)
     page.paste("checkpoints", str(PROOF.checkpoint))
     assert (page.choose(FILE), page.report()["reason"]) == ("undecided", "early_checkpoint")
 

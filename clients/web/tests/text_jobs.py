@@ -1,24 +1,37 @@
 """Proofs of made-up text jobs, of any size and with any tokens, labels and scores."""
 
-from dataclasses import replace
-from typing import get_args
+from dataclasses import dataclass, replace
 
 import numpy as np
 
 from driver import VECTORS
-from mutants import Forgery
-from palisade.proof import Note, Token, Vocabulary
-from palisade.proof.model import Task
-from palisade.protocol.encoding import items, text, u8, u32
-from palisade.protocol.tensors import Tensor, elements_of
+from formats.encoding import U8, U32, U64, Hash, Record
+from formats.proofs import Note, Token, Vocabulary
+from formats.tensors import tensors_of
+from mutants import CARD_VERSION, Forgery
 
 START, END = "<s>", "</s>"
+TASKS = ["embedding", "generation", "classification", "reranking", "token-classification"]
 ACTIVATIONS = ["identity", "softmax", "sigmoid"]
 # Few, so that ties and repetitions are common.
 WORDS = [START, END, "", "assistant", "\n", " Yes", "No", "\\", "xa9", b"\xc3", b"\xa9"]
 LABELS = ["O", "B-O", "B-X", "I-X", "X", "I-Y", "B-I-X", "", "\n\u202e"]
 SCORES = [0.0, -0.0, 0.1, 0.7, 1.0, -8.5, 1e-45, 3e38, -3e38]
 LOGPROBS = [0.0, -0.0, -0.1, -0.1, -7.3, -np.inf, np.inf, 3e38]
+
+
+@dataclass
+class Card(Record):
+    """The card of a model without a fuel formula or an origin."""
+
+    version: U8
+    task: U8
+    vocabulary_size: U32
+    vocabulary_root: Hash
+    end_tokens: list[U32]
+    fuel_terms: U64
+    head: tuple[list[str], U8] | None
+    has_origin: U8
 
 
 class TextJob:
@@ -32,27 +45,27 @@ class TextJob:
         return np.int64([self.words.setdefault(word, len(self.words)) for word in words])
 
     def forgery(self):
-        vocabulary = Vocabulary.of(
+        vocabulary = Vocabulary.whole(
             Token(word in (START, END), word if isinstance(word, bytes) else word.encode())
             for word in self.words
         )
-        size = len(self.words)
-        card = u8(1) + u8(get_args(Task).index(self.task) + 1) + u32(size)
-        card += vocabulary.narrow(size, ())[0] + items([u32(self.words[END])]) + items([])
-        head = items(map(text, self.labels)) + u8(ACTIVATIONS.index(self.activation))
-        card += (u8(1) + head if self.labels else u8(0)) + u8(0)
+        card = Card(
+            version=CARD_VERSION,
+            task=TASKS.index(self.task) + 1,
+            vocabulary_size=len(self.words),
+            vocabulary_root=vocabulary.root(len(self.words)),
+            end_tokens=[self.words[END]],
+            fuel_terms=0,
+            head=(self.labels, ACTIVATIONS.index(self.activation)) if self.labels else None,
+            has_origin=False,
+        )
         forgery = Forgery((VECTORS / "proofs/chat-with-lying-note.json").read_bytes())
-        forgery.set("model", replace(forgery.proof.model, card=card).encode())
-        forgery.set("note", Note(bytes(32), tuple(self.note)).encode())
-        forgery.set_inputs(tensors(self.inputs))
-        forgery.set_outputs(tensors(self.outputs))
+        forgery.set("model", replace(forgery.model, card=card.encode()).encode())
+        forgery.set("note", Note(bytes(32), self.note).encode())
+        forgery.set_inputs(tensors_of(self.inputs))
+        forgery.set_outputs(tensors_of(self.outputs))
         forgery.parts["vocabulary"] = vocabulary.encode()
         return forgery
-
-
-def tensors(arrays):
-    encoded = ((name, array.shape, *elements_of(array)) for name, array in arrays.items())
-    return [Tensor(name, dtype, dims, elements) for name, dims, dtype, elements in encoded]
 
 
 def generation(prompt, written, preferred):
@@ -130,7 +143,7 @@ def random_decision(random, task):
 
 def random_proof(random):
     """Returns a proof that can usually be shown in words, which few mutants can."""
-    task = random.choice([*get_args(Task), "generation", "generation"])
+    task = random.choice([*TASKS, "generation", "generation"])
     job = random_generation(random) if task == "generation" else random_decision(random, task)
     job.note = [(random.choice(["constraint", "truncated", "part", "metadata.case"]), "7")]
     for arrays in job.inputs, job.outputs:
@@ -139,5 +152,6 @@ def random_proof(random):
     forgery = job.forgery()
     for withheld in ["input", "input_manifest", "note"], ["output"], ["model", "vocabulary"]:
         if random.random() < 0.1:
-            forgery.parts |= dict.fromkeys(withheld)
+            for name in withheld:
+                del forgery.parts[name]
     return forgery.seal()
