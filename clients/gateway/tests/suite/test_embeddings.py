@@ -11,11 +11,11 @@ import onnxruntime
 import openai
 import pytest
 import tokenizers
+from formats.proofs import ProofFile
 from harness import MINILM, Palisade
 from langchain_openai import OpenAIEmbeddings
 from langchain_tests.integration_tests import EmbeddingsIntegrationTests
 from llama_index.embeddings.openai_like import OpenAILikeEmbedding
-from palisade.proof import Proof
 
 pytestmark = pytest.mark.usefixtures("minilm", "export")
 # The same model, published as ONNX files.
@@ -97,14 +97,20 @@ def test_the_default_fuel_limit_is_close_to_the_fuel_used(gateway, rows, tokens)
     signed = gateway.metric("jobs_signed_total")
     answer = gateway.openai.embeddings.create(model=MINILM, input=["fuel " * (tokens - 2)] * rows)
     assert (answer.usage.total_tokens, gateway.metric("jobs_signed_total")) == (rows * tokens, signed + 1)
-    statement = Proof.parse(gateway.proof(answer.id)).statement
-    assert statement.limits.fuel <= 1.5 * statement.run.fuel
+    statement = ProofFile(gateway.proof(answer.id)).statement
+    assert statement.fuel_limit <= 1.5 * statement.run.fuel
+
+
+def test_a_text_is_refused_one_token_above_the_limit_of_the_models_authors(gateway):
+    with pytest.raises(openai.BadRequestError) as refused:
+        gateway.openai.embeddings.create(model=MINILM, input=["a", "word " * 255])
+    assert refused.value.param == "input[1]"
 
 
 def test_job_and_model_are_named(gateway, minilm):
     answer = gateway.openai.embeddings.create(model=MINILM, input="who")
     assert answer._request_id == answer.id and answer.system_fingerprint == minilm["root"]
-    assert Proof.parse(gateway.proof(answer.id)).statement.job.hex() == answer.id
+    assert ProofFile(gateway.proof(answer.id)).statement.job.hex() == answer.id
     assert MINILM in [model.id for model in gateway.openai.models.list()]
     model = gateway.openai.models.retrieve(MINILM)
     assert (model.root, model.task, model.precision) == (minilm["root"], "embedding", "f32")

@@ -4,7 +4,6 @@ Method: count the nonces of the account on the chain, while clients retry, the g
 and a node lies.
 """
 
-import base64
 import json
 import ssl
 import subprocess
@@ -13,10 +12,11 @@ from dataclasses import replace
 
 import httpx
 import pytest
-from harness import CHAT, LABEL, MINILM, account, wait_for
+from formats.proofs import ProofFile, Statement, StatementPath
+from harness import LABEL, account, wait_for
 from paid import REQUESTS, job_of, jobs_held, listed, on_every_route
-from palisade.proof import Proof, Statement, StatementPath
 from proxy import truth
+from tiny import CHAT, EMBEDDER, WIDTH
 
 
 def problem(status, code):
@@ -197,7 +197,7 @@ def test_one_lying_node_of_three_neither_stops_the_gateway_nor_costs_it_anything
                 node.client.post(path, headers=headers, content=body)
             wait_for(lambda: account(node_url, gateway.account)[0] >= before + 2)
             assert len(jobs) == gateway.metric("jobs_signed_total") == account(node_url, gateway.account)[0] - before == 2
-            costs += [Proof.parse(gateway.proof(job)).statement.cost_max for job in jobs]
+            costs += [ProofFile(gateway.proof(job)).statement.cost_max for job in jobs]
             fees = gateway.metric("spent_today_upal") - sum(costs)
             assert 0 < fees < min(costs)
     assert false_nonce.was_told if nonce_error > 0 else kept
@@ -225,7 +225,7 @@ def lies(other_statement, other_output):
         true = json.loads(body)
         false = replace(Statement.decode(bytes.fromhex(true["statement"])), cost_max=1)
         path = StatementPath.decode(bytes.fromhex(true["path"]))
-        roots = (path.history_path(one).checkpoint().root.hex() for one in (Statement.decode(bytes.fromhex(true["statement"])), false))
+        roots = (path.checkpoint(one).root.hex() for one in (bytes.fromhex(true["statement"]), false.encode()))
         return 200, json.dumps(true | {"statement": false.encode().hex(), "light_block": true["light_block"].replace(*roots)}).encode()
 
     other = json.loads(other_statement)
@@ -246,11 +246,16 @@ def lies(other_statement, other_output):
     }
 
 
+@pytest.fixture(scope="module")
+def other_job(gateway, node_url, tiny):
+    """The true statement and output of a job of another model."""
+    job = gateway.openai.embeddings.create(model=EMBEDDER, input="another job").id
+    return httpx.get(f"{node_url}/v1/jobs/{job}/statement").content, ProofFile(gateway.proof(job)).parts["output"]
+
+
 @pytest.mark.parametrize("name", lies(b'{"statement": 0, "path": 0}', b""))
-def test_a_lie_is_never_an_answer(start, gateway, node, node_url, minilm, name):
-    other = gateway.openai.embeddings.create(model=MINILM, input="another job").id
-    output = base64.b64decode(gateway.http.get(f"/v1/proofs/{other}").json()["output"])
-    node.lie = lies(httpx.get(f"{node_url}/v1/jobs/{other}/statement").content, output)[name]
+def test_a_lie_is_never_an_answer(start, node, node_url, other_job, name):
+    node.lie = lies(*other_job)[name]
     deceived = start("--api", node.url, "--node-timeout", "2")
     before, _ = account(node_url, deceived.account)
     refused = deceived.classify("same")
@@ -342,7 +347,7 @@ def test_a_node_of_another_chain_does_not_make_the_gateway_ready(start, node):
     assert gateway.http.get("/v2/health/ready").status_code == 503
 
 
-def test_a_stream_does_not_begin_before_its_job_is_proven(start, node, smollm):
+def test_a_stream_does_not_begin_before_its_job_is_proven(start, node, tiny):
     node.lie = edit("/output", lambda body: (200, body[:-8] + b"\1" * 8))
     gateway = start("--api", node.url)
     body = {"model": CHAT, "prompt": "one, two,", "max_tokens": 1, "temperature": 0, "stream": True}
@@ -350,24 +355,24 @@ def test_a_stream_does_not_begin_before_its_job_is_proven(start, node, smollm):
     assert (refused.status_code, refused.json()["error"]["code"]) == (502, "proof.false")
 
 
-def test_bad_requests_get_the_error_of_their_protocol_and_cost_nothing(gateway, node_url, minilm, smollm):
+def test_bad_requests_get_the_error_of_their_protocol_and_cost_nothing(gateway, node_url, tiny):
     before = account(node_url, gateway.account)[0], gateway.metric("jobs_signed_total")
-    embed, chat = {"model": MINILM, "input": "a"}, {"model": CHAT, "messages": [{"role": "user", "content": "a"}]}
+    embed, chat = {"model": EMBEDDER, "input": "a"}, {"model": CHAT, "messages": [{"role": "user", "content": "a"}]}
     wrong = []
     for path, body, status, param in [
         ("embeddings", b"{", 400, None),
         ("embeddings", b"[" * 100_000, 400, None),
         ("embeddings", b" " * (17 << 20), 413, None),
-        ("embeddings", {"model": MINILM}, 400, "input"),
+        ("embeddings", {"model": EMBEDDER}, 400, "input"),
         ("embeddings", embed | {"input": []}, 400, "input"),
         ("embeddings", embed | {"input": ["a"] * 2049}, 400, "input"),
-        ("embeddings", embed | {"input": ["a", "word " * 255]}, 400, "input[1]"),
+        ("embeddings", embed | {"input": ["a", "a " * 511]}, 400, "input[1]"),
         ("embeddings", embed | {"input": "a " * 10**6}, 400, "input[0]"),
-        ("embeddings", embed | {"dimensions": 385}, 400, "dimensions"),
+        ("embeddings", embed | {"dimensions": WIDTH + 1}, 400, "dimensions"),
         ("embeddings", embed | {"encoding_format": "hex"}, 400, "encoding_format"),
         ("embeddings", embed | {"model": "digits"}, 400, "model"),
         ("embeddings", embed | {"model": "../digits"}, 404, "model"),
-        ("chat/completions", chat | {"model": MINILM}, 400, "model"),
+        ("chat/completions", chat | {"model": EMBEDDER}, 400, "model"),
         ("chat/completions", chat | {"metadata": dict.fromkeys(range(17), "")}, 400, "metadata"),
         ("chat/completions", chat | {"metadata": {"k" * 65: ""}}, 400, "metadata"),
         ("chat/completions", chat | {"metadata": {"case": "v" * 513}}, 400, "metadata"),
@@ -414,9 +419,9 @@ def test_nothing_but_health_is_told_without_the_token(gateway, path):
     assert httpx.get(gateway.url + path).status_code == 401
 
 
-def test_only_allowed_models_and_requests_within_their_limit_are_paid(start, minilm):
+def test_only_allowed_models_and_requests_within_their_limit_are_paid(start, tiny):
     gateway = start("--model", "digits", "--request-limit", "1000upal")
-    assert gateway.http.post("/v1/embeddings", json={"model": minilm["root"], "input": "a"}).status_code == 404
+    assert gateway.http.post("/v1/embeddings", json={"model": tiny[EMBEDDER]["root"], "input": "a"}).status_code == 404
     assert gateway.classify().status_code == 402 and gateway.metric("jobs_signed_total") == 0
 
 
