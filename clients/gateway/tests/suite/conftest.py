@@ -9,6 +9,7 @@ import httpx
 import proxy
 import pytest
 from harness import CHAT, DIGITS, MINILM, ROOT, Gateway, Palisade
+from palisade import Client
 from tiny import import_all
 
 sys.path += [str(ROOT / "testnet/suite"), str(ROOT / "clients/web/tests")]
@@ -71,6 +72,13 @@ def gateway(palisade):
     """A gateway as a developer starts it. Only its port is not the default."""
     with Gateway(palisade) as gateway:
         yield gateway
+
+
+@pytest.fixture(scope="session")
+def python_client(palisade):
+    """It pays from another account than the gateways, whose transactions the tests count."""
+    with Client.testnet(account="client-1", directory=palisade.folder) as client:
+        yield client
 
 
 @pytest.fixture

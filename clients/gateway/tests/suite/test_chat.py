@@ -7,10 +7,10 @@ import pydantic
 import pytest
 import tokenizers
 from clerk import WORDS, import_clerk
+from formats.proofs import ProofFile
 from harness import CHAT
 from langchain_openai import ChatOpenAI
 from paid import SAMPLE, job_of
-from palisade.proof import Proof
 from tiny import CHAT as TINY
 
 pytestmark = pytest.mark.usefixtures("tiny")
@@ -33,7 +33,7 @@ def ask(gateway, model=TINY, messages=HELLO, **parameters):
 
 
 def note(gateway, answer):
-    return dict(Proof.parse(gateway.proof(answer.id)).note.entries)
+    return dict(ProofFile(gateway.proof(answer.id)).note.entries)
 
 
 def test_a_typed_verdict_reaches_the_browser_with_its_confidence_and_case(gateway, smollm, in_browser):

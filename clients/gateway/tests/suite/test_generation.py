@@ -13,11 +13,11 @@ import onnxruntime
 import openai
 import pytest
 import tokenizers
+from formats.proofs import ProofFile
 from harness import CHAT, greedy
 from langchain_openai import ChatOpenAI
 from llama_index.core.llms import ChatMessage
 from llama_index.llms.openai_like import OpenAILike
-from palisade.proof import Proof
 
 pytestmark = pytest.mark.usefixtures("smollm")
 STORY = [{"role": "user", "content": "Tell me a long story about a dragon."}]
@@ -69,7 +69,7 @@ def test_one_seed_gives_one_text_in_two_jobs_streamed_and_not(gateway, smollm):
     assert [chunk.choices[0].finish_reason for chunk in chunks] == [None, "length"]
     assert (usage.choices, usage.usage, whole.system_fingerprint) == ([], whole.usage, smollm["root"])
     assert whole.id != usage.id
-    assert all(Proof.parse(gateway.proof(job)).statement.job.hex() == job for job in (whole.id, usage.id))
+    assert all(ProofFile(gateway.proof(job)).statement.job.hex() == job for job in (whole.id, usage.id))
 
 
 def test_an_answer_ends_at_the_stop_token(gateway):
@@ -90,8 +90,8 @@ def test_langchain_keeps_the_job_of_a_long_prompt(gateway):
     model = ChatOpenAI(model=CHAT, base_url=f"{gateway.url}/v1", api_key=gateway.token, max_tokens=2)
     signed = gateway.metric("jobs_signed_total")
     answer = model.invoke("word " * 2000)
-    statement = Proof.parse(gateway.proof(answer.response_metadata["id"])).statement
-    assert gateway.metric("jobs_signed_total") == signed + 1 and statement.limits.fuel <= 1.5 * statement.run.fuel
+    statement = ProofFile(gateway.proof(answer.response_metadata["id"])).statement
+    assert gateway.metric("jobs_signed_total") == signed + 1 and statement.fuel_limit <= 1.5 * statement.run.fuel
 
 
 def test_the_gateway_does_not_read_the_weights_of_a_registered_model(palisade, start, smollm):

@@ -14,10 +14,8 @@ import numpy as np
 import pytest
 import tokenizers
 from clerk import WORDS, import_clerk
+from formats.proofs import ProofFile
 from harness import CHAT, DIGITS, MINILM, ROOT, Palisade, greedy
-from palisade import Client
-from palisade.proof import Proof
-from palisade.proof.vocabulary import Token, Vocabulary
 from tiny import RERANKER
 
 EXITS = {"proven": 0, "false": 8, "undecided": 10}
@@ -75,14 +73,12 @@ def clerk(palisade):
 
 
 @pytest.fixture(scope="module")
-def by_hand(palisade, node_url, clerk):
-    """A dishonest client does without the gateway. It asks the clerk "Is the sky blue?", with changed tensors."""
-    client = Client.testnet(account="client-1", directory=palisade.folder)
-    vocabulary = Vocabulary.of(Token(True, word.encode()) if "<" in word else Token(False, f" {word}".encode()) for word in WORDS)
+def by_hand(python_client, clerk):
+    """A dishonest client chooses its own tensors and note. It asks the clerk "Is the sky blue?"."""
 
     def prove(changes=(), **options):
-        result = client.run("clerk", greedy([0, 1, 2, 3], 4, stop=WORDS.index("</s>")) | dict(changes), **options)
-        return Proof.parse(result.proof.to_bytes(with_input=True)).with_vocabulary(vocabulary).to_bytes()
+        result = python_client.run("clerk", greedy([0, 1, 2, 3], 4, stop=WORDS.index("</s>")) | dict(changes), **options)
+        return result.proof.to_bytes(with_input=True)
 
     return prove
 
@@ -165,12 +161,10 @@ def test_a_proof_without_its_input_has_no_token_of_it(recipient, gateway, chat, 
     for job, private in (chat, b"What"), (embedding, b" proof"):
         bare = gateway.http.get(f"/v1/proofs/{job}")
         assert set(bare.json()) == {"schema", "checkpoint", "statement", "path", "model", "output", "vocabulary"}
-        proof, whole = Proof.parse(bare.content), json.loads(gateway.proof(job))
-        # `Proof.parse` would drop unused tokens.
-        excerpt = base64.b64decode(bare.json()["vocabulary"])
+        proof, whole = ProofFile(bare.content), json.loads(gateway.proof(job))
         written = np.frombuffer(proof.outputs[0].elements, "<i8") if job == chat else []
-        assert {number for number, _ in Vocabulary.decode(excerpt).tokens} == set(written)
-        assert private in base64.b64decode(whole["vocabulary"]) and private not in excerpt
+        assert {number for number, _ in proof.vocabulary.tokens} == set(written)
+        assert private in base64.b64decode(whole["vocabulary"]) and private not in proof.parts["vocabulary"]
         report = recipient.report(bare.content)
         assert report["text"]["read"] is None and "may have been forced" in report["headline"]
 

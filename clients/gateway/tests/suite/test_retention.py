@@ -6,9 +6,9 @@ Method: give the gateway a home and a temporary folder of its own, and account f
 import json
 
 import pytest
+from formats.proofs import ProofFile
 from harness import wait_for
 from paid import REQUESTS, SAMPLE, TEXT, job_of, jobs_held, listed, on_every_route
-from palisade.proof import Proof
 
 pytestmark = pytest.mark.usefixtures("tiny")
 
@@ -30,7 +30,7 @@ def test_an_unstored_request_leaves_no_file_and_its_proofs_can_be_fetched(start,
     # A transaction has a hash of the input, which confirms a guess only together with the job's secret.
     (sent,) = tmp_path.glob("palisade/sent/*.txt")
     for job in jobs:
-        assert Proof.parse(gateway.proof(job)).input_file[1][:32].hex() not in sent.read_text()
+        assert ProofFile(gateway.proof(job)).parts["input"][:32].hex() not in sent.read_text()
     assert TEXT not in capfd.readouterr().err
 
 

@@ -6,22 +6,20 @@ public there. The forgery is believed until the validators have replaced those k
 
 import base64
 import json
-import sys
+import struct
 from dataclasses import replace
 
 import httpx
 import local_net
 import pytest
-from harness import IMAGE, LABEL, ROOT, Gateway, Palisade, wait_for
-from palisade.proof import Statement, StatementPath
-from palisade.protocol.blocks import Header
-from palisade.protocol.digests import tagged
-from palisade.protocol.encoding import Reader, u64
-from palisade.protocol.light_client import TrustedHeader
+from formats.chain import Certificate, Key, LightBlock, TrustedHeader, Validator
+from formats.encoding import U64, encode, tagged
+from formats.proofs import Statement, StatementPath
+from harness import IMAGE, LABEL, Gateway, Palisade, wait_for
 from proxy import truth
 
-sys.path.append(str(ROOT / "clients/python/tests"))
-import forge
+TESTNET_SEED = 42
+PRECOMMIT = 2
 
 
 @pytest.fixture
@@ -35,9 +33,17 @@ def own(palisade, listener, tmp_path, monkeypatch):
         yield own
 
 
-def forger(blob, height):
-    """A lie: whatever was asked, its output is `blob`, by a block of this height."""
-    first_set = forge.Chain().voters
+def certificate(chain, header, keys):
+    """The precommits of these keys in round 0."""
+    signatures = []
+    for key in keys:
+        vote = struct.pack(">B3x33sQIIB32s", PRECOMMIT, key.public, header.height, 0, 33, 1, header.id)
+        signatures.append((key.public, key.sign(tagged("vote", chain, vote))))
+    return Certificate(header.height, 0, header.id, sorted(signatures))
+
+
+def forger(keys, voters, blob, height):
+    """A lie: whatever was asked, its output is `blob`, by a block of this height that `voters` have signed."""
 
     def lie(request, honest):
         status, body = honest()
@@ -49,11 +55,10 @@ def forger(blob, height):
         true = json.loads(body)
         statement = Statement.decode(bytes.fromhex(true["statement"]))
         statement = replace(statement, run=replace(statement.run, result_root=tagged("result", blob)))
-        history = StatementPath.decode(bytes.fromhex(true["path"])).history_path(statement).checkpoint()
-        old = Header.read(Reader(bytes.fromhex(true["light_block"])))
-        header = b"\1" + u64(height) + u64(old.time_ms) + old.parent + old.state_root + history.encode() + old.body
-        header += first_set.digest() + bytes(32 + 4 + 80 + 64)
-        block = header + forge.certificate(statement.chain, height, tagged("block", header), first_set) + first_set.encode()
+        history = StatementPath.decode(bytes.fromhex(true["path"])).checkpoint(statement.encode())
+        header = LightBlock.decode(bytes.fromhex(true["light_block"])).header
+        header = replace(header, height=height, history=history, next_set=tagged("set", encode(list[Validator], voters)))
+        block = LightBlock(header, certificate(statement.chain, header, keys), voters).encode()
         return status, json.dumps(true | {"statement": statement.encode().hex(), "light_block": block.hex()}).encode()
 
     return lie
@@ -65,22 +70,27 @@ def label(answer):
 
 
 def test_a_forgery_fails_once_an_idle_gateway_has_seen_the_new_keys(own, listener, tmp_path):
+    def trusted_voters():
+        (cache,) = tmp_path.glob("palisade/trusted/*-genesis")
+        return TrustedHeader.decode(cache.read_bytes()).voters
+
+    keys = [Key(tagged("dev-key", encode(U64, TESTNET_SEED), f"{node['name']}/consensus".encode())) for node in own.net.endpoints()]
     with Gateway(own, "--api", listener.url, "--node-timeout", "5") as gateway:
         blank = gateway.classify(image=0 * IMAGE)
         blob = base64.b64decode(gateway.http.get(f"/v1/proofs/{blank.headers['x-request-id']}").json()["output"])
-        listener.lie = forger(blob, height=2)
+        first_set = trusted_voters()
+        listener.lie = forger(keys, first_set, blob, height=2)
         assert label(gateway.classify()) == label(blank) != LABEL
 
         listener.lie = truth
         for node in own.net.endpoints():
             (home,) = own.folder.glob(f"*/*/nodes/{node['name']}")
             own.json("--home", home, "--api", node["api"], "validator", "rotate")
-        (cache,) = tmp_path.glob("palisade/trusted/*-genesis")
-        retired = {member.key for member in forge.CHAIN.voters.members}
-        wait_for(lambda: retired.isdisjoint(member.key for member in TrustedHeader.read(Reader(cache.read_bytes())).voters.members))
+        retired = {key.public for key in keys}
+        wait_for(lambda: retired.isdisjoint(voter.key for voter in trusted_voters()))
 
         for height in 2, 10**6:
-            listener.lie = forger(blob, height)
+            listener.lie = forger(keys, first_set, blob, height)
             refused = gateway.classify()
             assert refused.status_code == 502, refused.text
         listener.lie = truth

@@ -22,9 +22,9 @@ import openai.types.responses
 import pydantic
 import pytest
 import tiny as tiny_models
+from formats.proofs import Note, ProofFile
 from harness import CHAT, account
-from palisade import Client
-from palisade.proof import Proof
+from mutants import Forgery
 
 PACKAGES = [openai.types, openai.types.responses, cohere.types, langsmith.schemas]
 SCHEMAS_PER_PACKAGE = 25
@@ -56,7 +56,7 @@ def ask(gateway, schema, max_tokens=1):
 def job_input(gateway, answer):
     """The tensors of the answer's job, and the constraint in its note."""
     assert answer.status_code == 200, answer.text
-    proof = Proof.parse(gateway.proof(answer.json()["id"]))
+    proof = ProofFile(gateway.proof(answer.json()["id"]))
     return {tensor.name: tensor.array() for tensor in proof.inputs}, dict(proof.note.entries)["constraint"]
 
 
@@ -141,9 +141,9 @@ def test_a_refusal_says_what_to_change_and_costs_nothing(gateway, node_url, tags
 def caveats(palisade, node_url, tmp_path):
     """What `palisade verify` says about the constraint of a proof."""
 
-    def verify(proof, *options):
+    def verify(proof, *options, checkpoint=node_url):
         (tmp_path / "proof.json").write_bytes(proof)
-        report = palisade.json("verify", tmp_path / "proof.json", "--checkpoint", node_url, *options)
+        report = palisade.json("verify", tmp_path / "proof.json", "--checkpoint", checkpoint, *options)
         return {caveat["code"] for caveat in report["caveats"] if caveat["code"].startswith("constrain")}
 
     return verify
@@ -158,27 +158,31 @@ def test_the_example_of_the_book_matches_its_note(gateway, smollm, caveats):
     assert caveats(proof, "--model", CHAT) == {"constrained"}
 
 
-class Repeatable(str):
-    """A key that a dictionary can have twice."""
-
-    __hash__ = object.__hash__
-
-
-def test_a_client_cannot_claim_a_fairer_schema_than_its_job_had(palisade, gateway, caveats):
+def test_a_client_cannot_claim_a_fairer_schema_than_its_job_had(python_client, gateway, caveats):
     fair, claim = job_input(gateway, ask(gateway, {"enum": ["Y", "N"]}))
-    forced, truth = job_input(gateway, ask(gateway, {"enum": ["Y"]}))
+    forced, _ = job_input(gateway, ask(gateway, {"enum": ["Y"]}))
     without_no = fair["token_classes"].copy()
     without_no[BYTES.index(ord("N"))] = without_no[BYTES.index(0)]
-    client = Client.testnet(account="client-1", directory=palisade.folder)
-    for tensors, claims, expected in [
-        (fair, [claim], set()),
-        (forced, [], {"constraint_unchecked"}),
-        (forced, [claim], {"constraint_mismatch"}),
-        (forced, [truth, claim], {"constraint_mismatch"}),
-        (forced, ["Y or N"], {"constraint_mismatch"}),
-        (fair | {"token_classes": without_no}, [claim], {"constraint_mismatch"}),
-        (fair | {"transitions": fair["transitions"].clip(max=1)}, [claim], {"constraint_mismatch"}),
+    for tensors, claimed, expected in [
+        (fair, claim, set()),
+        (forced, None, {"constraint_unchecked"}),
+        (forced, claim, {"constraint_mismatch"}),
+        (forced, "Y or N", {"constraint_mismatch"}),
+        (fair | {"token_classes": without_no}, claim, {"constraint_mismatch"}),
+        (fair | {"transitions": fair["transitions"].clip(max=1)}, claim, {"constraint_mismatch"}),
     ]:
-        note = {Repeatable("constraint"): one for one in claims}
-        proof = client.run(tiny_models.CHAT, tensors, note=note).proof.to_bytes(with_input=True)
-        assert caveats(proof, "--model", tiny_models.CHAT) == {"constrained"} | expected, claims
+        note = {"constraint": claimed} if claimed else None
+        proof = python_client.run(tiny_models.CHAT, tensors, note=note).proof.to_bytes(with_input=True)
+        assert caveats(proof, "--model", tiny_models.CHAT) == {"constrained"} | expected, claimed
+
+
+def test_a_client_cannot_claim_a_fairer_schema_beside_the_true_one(gateway, caveats):
+    """No client of ours repeats a name in a note, so this proof is of a made-up history."""
+    _, claim = job_input(gateway, ask(gateway, {"enum": ["Y", "N"]}))
+    answer = ask(gateway, {"enum": ["Y"]})
+    _, truth = job_input(gateway, answer)
+    forgery = Forgery(gateway.proof(answer.json()["id"]))
+    for claims, expected in ([truth], set()), ([truth, claim], {"constraint_mismatch"}):
+        forgery.set("note", Note(bytes(32), [("constraint", one) for one in claims]).encode())
+        proof, checkpoint = forgery.seal()
+        assert caveats(proof, "--model", tiny_models.CHAT, checkpoint=str(checkpoint)) == {"constrained"} | expected

@@ -1,6 +1,6 @@
 """Goal: the proof of a decision shows question, answer, confidence and case number, whichever verifier opens it.
 
-Method: a stock client asks a real model, and each proof goes to the command line, to Python and to a browser.
+Method: a stock client asks a real model, and each proof goes to the command line and to a browser.
 """
 
 import json
@@ -12,7 +12,6 @@ import openai
 import pydantic
 import pytest
 from harness import CHAT
-from palisade import verify
 
 QUESTION = "Is this spam? Win a free phone now!"
 MESSAGES = [{"role": "user", "content": QUESTION}]
@@ -42,26 +41,25 @@ def respond(client):
 
 
 @pytest.mark.parametrize("ask", [parse, call_tool, respond])
-def test_three_verifiers_show_question_answer_confidence_and_case(palisade, gateway, smollm, in_browser, tmp_path, ask):
+def test_both_verifiers_show_question_answer_confidence_and_case(palisade, gateway, smollm, in_browser, tmp_path, ask):
     job, verdict, logprobs = ask(gateway.openai)
     proof, file = gateway.proof(job), tmp_path / "proof.json"
     file.write_bytes(proof)
-    # The page checks the proof with the node, so the others may take the file's own checkpoint.
+    # The page checks the proof with the node, so the command may take the file's own checkpoint.
     page, checkpoint = in_browser(proof), json.loads(proof)["checkpoint"]
-    command, python = ["verify", file, "--checkpoint", checkpoint], verify(file, checkpoint=checkpoint)
-    report = palisade.json(*command)
-    for other in python.report.to_json(), page.report():
-        assert all(other[name] == report[name] for name in ("headline", "overridden", "note", "caveats"))
-        assert other["text"]["written"] == report["text"]["written"]
-    assert "constrained" in python.caveats
+    command = ["verify", file, "--checkpoint", checkpoint]
+    report, on_page = palisade.json(*command), page.report()
+    assert all(on_page[name] == report[name] for name in ("headline", "overridden", "note", "caveats"))
+    assert on_page["text"]["written"] == report["text"]["written"]
+    assert "constrained" in [caveat["code"] for caveat in report["caveats"]]
 
-    proven = [token.logprob for token in python.text.tokens]
+    proven = [token["logprob"] for token in report["text"]["tokens"]]
     assert [token.logprob for token in logprobs] == pytest.approx(proven[: len(logprobs)])
     confidences = [f"{100 * share:.2f} %" for share in map(math.exp, proven) if 0.01 < share < 0.99]
     assert confidences
     assert QUESTION in page.text("#input")
     assert len(page.texts("#overridden tbody tr")) == report["overridden"]["count"]
     answer = re.search(rf'"label": *"{verdict.label}"', page.text("#answer .passage"))[0]
-    for shown in palisade.run(*command).stdout, str(python), page.text():
+    for shown in palisade.run(*command).stdout, page.text():
         # A terminal shows quotation marks escaped.
         assert not [part for part in (QUESTION, answer, *confidences, METADATA["case"]) if part not in shown.replace('\\"', '"')], shown
