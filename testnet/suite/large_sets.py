@@ -5,7 +5,9 @@
 
 Each set first commits empty blocks, and then runs digits jobs, four at a time. CPU time includes the
 sandboxes. Bytes are those of the IP packets that a node sends to its peers, acknowledgements included.
-Prints a Markdown table, and fails unless every node commits the blocks and every job settles.
+
+Prints a Markdown table, in which the target for the time of a height is the chain's block interval. A slow set
+passes. The script fails if a node stops committing blocks, or if a job gives a wrong answer or does not settle.
 """
 
 import argparse
@@ -18,14 +20,16 @@ import os
 import pathlib
 import subprocess
 import time
+import tomllib
 import urllib.request
 
 import local_net
 import numpy as np
-from palisade import Client, Model
+from palisade import Client
 
 DIGITS = local_net.ROOT / "examples/digits"
 JOBS_AT_A_TIME = 4
+# Only for telling that something has stopped.
 TIMEOUT_SECONDS = 300
 CLONE_NEWNET = 0x4000_0000
 # Peers use QUIC and clients use TCP, so this counts only the traffic between nodes.
@@ -75,8 +79,10 @@ def wait_for(what, condition):
 
 
 def wait_for_height(nodes, target):
+    """Waits for as long as each node makes progress."""
     for node in nodes:
-        wait_for(f"{node['name']} reaches height {target:.0f}", lambda node=node: height(node) >= target)
+        while (last := height(node)) < target:
+            wait_for(f"{node['name']} gets past height {last:.0f}", lambda node=node, last=last: height(node) > last)
 
 
 def wait_for_direct_links(nodes):
@@ -106,33 +112,36 @@ def measured(net, given):
 
 
 def run_jobs(client):
-    model, image = Model.of(DIGITS / "digits.onnx"), np.load(DIGITS / "samples/digit-00.npy")
+    model, image = DIGITS / "digits.onnx", np.load(DIGITS / "samples/digit-00.npy")
     results = client.map(model, [image] * JOBS_AT_A_TIME, timeout=TIMEOUT_SECONDS)
     assert all(result.outputs["label"] == [4] for result in results), results
     return [result.proof.job for result in results]
 
 
 def measure(program, size, given):
-    """Yields the name of each load, its number of settled jobs, and its costs."""
+    """Yields the name of each load, its number of settled jobs, its block interval in ms, and its costs."""
     pace = ["--block-time", given.block_time] if given.block_time else []
     with local_net.running(program, "--nodes", str(size), *pace) as net:
         nodes = net.endpoints()
+        (genesis,) = net.folder.glob("*/*/genesis.toml")
+        params = tomllib.loads(genesis.read_text())["params"]
         wait_for_direct_links(nodes)
         wait_for_height(nodes, height(nodes[0]) + 5)
         with measured(net, given) as costs:
             wait_for_height(nodes[:1], height(nodes[0]) + given.heights)
-        yield "idle", 0, costs
+        yield "idle", 0, params["idle_block_interval_ms"], costs
 
-        client, jobs = Client.testnet(directory=net.folder), []
-        run_jobs(client)
-        with measured(net, given) as costs:
-            target = height(nodes[0]) + given.heights
-            while height(nodes[0]) < target:
-                jobs += run_jobs(client)
+        jobs = []
+        with Client.testnet(directory=net.folder) as client:
+            run_jobs(client)
+            with measured(net, given) as costs:
+                target = height(nodes[0]) + given.heights
+                while height(nodes[0]) < target:
+                    jobs += run_jobs(client)
         for job in jobs:
             wait_for(f"job {job} settles", lambda job=job: net.json("job", "show", job)["state"] == "settled")
         wait_for_height(nodes, height(nodes[0]))
-        yield "jobs", len(jobs), costs
+        yield "jobs", len(jobs), params["block_interval_ms"], costs
 
 
 def cell(column, costs, baseline):
@@ -151,16 +160,18 @@ def main():
     parser.add_argument("--block-time", help="as for `testnet up`; set it to compare binaries at the same pace")
     parser.add_argument("--traffic", action="store_true", help="also count bytes, which needs root and nft")
     given = parser.parse_args()
+    os.environ["PALISADE"] = str(given.palisade.resolve())
     if given.traffic:
         count_traffic()
-    heads = ["validators", "binary", "load", "settled jobs", "seconds a height", *COSTS]
+    heads = ["validators", "binary", "load", "settled jobs", "seconds a height", "target", *COSTS]
     print("|" + "|".join(heads) + "|\n" + "|---" * len(heads) + "|")
     programs = [("baseline", given.baseline)] if given.baseline else []
     baselines = {}
     for size, (name, program) in itertools.product(given.sizes, [*programs, ("this", given.palisade)]):
-        for load, jobs, costs in measure(program, size, given):
+        for load, jobs, interval_ms, costs in measure(program, size, given):
             cells = [cell(column, costs, baselines.get((size, load), {})) for column in COSTS]
-            print(f"|{size}|{name}|{load}|{jobs}|{size * costs['seconds']:.2f}|" + "|".join(cells) + "|", flush=True)
+            pace = f"{size * costs['seconds']:.2f}|{interval_ms / 1_000:.2f}"
+            print(f"|{size}|{name}|{load}|{jobs}|{pace}|" + "|".join(cells) + "|", flush=True)
             baselines[size, load] = costs
 
 

@@ -4,10 +4,12 @@
     PYTHONPATH=clients/python/src python3 testnet/suite/seat_cost.py PALISADE MODEL.onnx...
 
 Text models get 16 tokens, and image models one image of 224 px. A seat costs the CPU time of all four
-nodes and their sandboxes, divided by the seats that attested. Prints a Markdown table.
+nodes and their sandboxes, divided by the seats that attested. Prints a Markdown table with the figures and
+their targets, and does not fail if one is missed.
 """
 
 import argparse
+import os
 import pathlib
 import statistics
 import time
@@ -15,12 +17,17 @@ import time
 import local_net
 import numpy as np
 import onnxruntime
-from palisade import Client, Model
+from palisade import Client
 
 TOKENS = 16
 ROUNDS = 3
-# The jobs of a round, by the number at a time. Several share the cost of their blocks; 16 is the client's default.
+# The jobs of a round, by the number at a time. Several share the cost of their blocks.
 PARALLEL = {1: 8, 16: 48}
+
+
+def target(path):
+    """What a seat should cost at most, as a multiple of the time of onnxruntime."""
+    return 2 if "minilm" in str(path).lower() else 1.5
 
 
 def inputs_of(session):
@@ -48,9 +55,9 @@ def measure(program, path):
     options = onnxruntime.SessionOptions()
     options.intra_op_num_threads = 1
     session = onnxruntime.InferenceSession(path, options)
-    model, inputs = Model.of(path), inputs_of(session)
-    with local_net.running(program) as net:
-        client = Client.testnet(directory=net.folder)
+    inputs = inputs_of(session)
+    with local_net.running(program) as net, Client.testnet(directory=net.folder) as client:
+        model = client.model(path)
         fuel = client.run(model, inputs).proof.fuel
         # Every validator gets a seat, and so loads the model.
         seen = set()
@@ -66,7 +73,7 @@ def measure(program, path):
                 times.append(1_000 * (net.cpu_seconds() - before) / count)
         peer, seats = statistics.median(peer), [statistics.median(times) for times in seats.values()]
         costs = [f"{seat:.1f} ms, {seat / peer:.2f} ×" for seat in seats]
-        return [path.stem, f"{fuel:,}", f"{peer:.1f} ms", *costs, f"{net.peak_mib():.0f} MiB"]
+        return [path.stem, f"{fuel:,}", f"{peer:.1f} ms", *costs, f"{target(path)} ×", f"{net.peak_mib():.0f} MiB"]
 
 
 def main():
@@ -74,7 +81,8 @@ def main():
     parser.add_argument("palisade", type=pathlib.Path)
     parser.add_argument("models", type=pathlib.Path, nargs="+")
     given = parser.parse_args()
-    heads = ["model", "fuel", "onnxruntime", *(f"a seat, {count} at a time" for count in PARALLEL), "largest node"]
+    os.environ["PALISADE"] = str(given.palisade.resolve())
+    heads = ["model", "fuel", "onnxruntime", *(f"a seat, {count} at a time" for count in PARALLEL), "target", "largest node"]
     print("|" + "|".join(heads) + "|\n" + "|---" * len(heads) + "|")
     for path in given.models:
         print("|" + "|".join(measure(given.palisade, path)) + "|", flush=True)

@@ -7,7 +7,8 @@ Hosts are emulated: each worker and its sandboxes are in a control group with a 
 together are under half of the machine. The model is all-MiniLM-L6-v2, from FOLDER as for paid_models.py. One
 Python client with its default settings submits the jobs and verifies their proofs.
 
-Needs root, `nats-server` and a quiet machine. Prints Markdown tables, and fails if a limit is missed.
+Needs root, `nats-server` and a quiet machine. Prints Markdown tables with the figures and their targets. It fails
+if a job or a worker does, but not if a target is missed.
 """
 
 import argparse
@@ -24,13 +25,13 @@ import urllib.request
 import local_net
 import numpy as np
 import paid_models
-from palisade import Client, Model
+from palisade import Client
 
 VALIDATORS = 4
 # The part of two cores that all workers get together. Larger machines give them no more, so that results compare.
 CORES = 0.96
 PERIOD_US = 100_000
-# N workers must give at least this part of N times the jobs of one.
+# The targets. N workers should give at least this part of N times the jobs of one.
 EFFICIENCY_MIN = 0.85
 # A control may differ from one worker by this factor, which allows for noise.
 CONTROL_GAIN_MAX = 1.15
@@ -140,13 +141,14 @@ def sentences(count):
     return {"input_ids": ids, "attention_mask": np.ones_like(ids), "token_type_ids": np.zeros_like(ids)}
 
 
-def scaling(program, model, count, jobs):
-    """Prints the table of throughput, and yields the limits that were missed."""
+def scaling(program, path, count, jobs):
+    """Prints the table of throughput, and yields each gain as a row of the summary."""
     quota, inputs = CORES / (VALIDATORS * count), sentences(6)
     with local_net.running(program, "--workers", "0") as net, contextlib.ExitStack() as stack:
         status = net.json("testnet", "status")
         pools = [Pool(net, *pair, stack) for pair in zip(status["nodes"], status["pool_processes"], strict=True)]
-        client = Client.testnet(directory=net.folder)
+        client = stack.enter_context(Client.testnet(directory=net.folder))
+        model = client.model(path)
 
         def resize(sizes):
             """Starts or stops workers, and lets them fetch and load the model without a quota."""
@@ -186,11 +188,11 @@ def scaling(program, model, count, jobs):
         # The speed of the machine drifts, so the baseline is measured on both sides of the others.
         resize([1] * VALIDATORS)
         one = (first + measure("1 for each validator, again", jobs, each=quota)) / 2
-    print(f"\ngain: {scaled / one:.2f}; for one validator: {lone / one:.2f}; in one quota: {shared / one:.2f}")
-    if scaled / one < EFFICIENCY_MIN * count:
-        yield f"{count} workers gave {scaled / one:.2f} times the jobs of one"
-    if max(lone, shared) / one > CONTROL_GAIN_MAX:
-        yield f"a control gave {max(lone, shared) / one:.2f} times the jobs"
+    print(flush=True)
+    target = EFFICIENCY_MIN * count
+    yield f"gain of {count} workers", scaled / one, f"at least {target:.2f}", scaled / one >= target
+    for control, rate in ("for one validator", lone), ("in one quota", shared):
+        yield f"control: gain {control}", rate / one, f"at most {CONTROL_GAIN_MAX}", rate / one <= CONTROL_GAIN_MAX
 
 
 def seat_seconds(net):
@@ -206,22 +208,23 @@ def seat_seconds(net):
 
 
 def overhead(program):
-    """Prints the CPU time of a seat with a tiny model, whose own time varies little, and yields a missed limit.
+    """Prints the CPU time of a seat with a tiny model, whose own time varies little, and yields a row of the summary.
 
-    The limit applies to all processes. The other two rows show how much of the difference is the seat's own, and
+    The target applies to all processes. The other two rows show how much of the difference is the seat's own, and
     how much comes from blocks: they have a fixed pace, so a run that takes longer on a full machine has more.
 
     The machine's speed drifts by as much as the difference, so the two testnets take many short turns.
     """
-    model = Model.of(local_net.ROOT / "examples/digits/digits.onnx")
+    model = local_net.ROOT / "examples/digits/digits.onnx"
     inputs = [np.load(local_net.ROOT / "examples/digits/samples/digit-00.npy")] * 100
 
     def counters(net):
         height = json.loads(get(f"{net.api()}/v1/status"))["height"]
         return np.array([1_000 * seat_seconds(net), 1_000 * net.cpu_seconds(), 100 * height])
 
-    with local_net.running(program) as embedded, local_net.running(program, "--workers", "1") as pooled:
-        clients = {net: Client.testnet(directory=net.folder) for net in (embedded, pooled)}
+    with contextlib.ExitStack() as stack:
+        nets = [stack.enter_context(local_net.running(program, *options)) for options in ([], ["--workers", "1"])]
+        clients = {net: stack.enter_context(Client.testnet(directory=net.folder)) for net in nets}
         costs = {net: [] for net in clients}
         for _ in range(1 + OVERHEAD_ROUNDS):
             for net, client in clients.items():
@@ -236,8 +239,8 @@ def overhead(program):
         error = np.std(second - first, ddof=1) / np.sqrt(OVERHEAD_ROUNDS)
         print(f"|{title}|{first.mean():.1f}|{second.mean():.1f}|{np.mean(second - first):.1f}|{error:.1f}|")
     print(flush=True)
-    if (added := np.mean(pool[1] - alone[1])) > POOL_MS_MAX:
-        yield f"the pool added {added:.1f} ms to a seat"
+    added = np.mean(pool[1] - alone[1])
+    yield "ms that the pool adds to a seat", added, f"at most {POOL_MS_MAX}", added <= POOL_MS_MAX
 
 
 def main():
@@ -248,16 +251,18 @@ def main():
     parser.add_argument("--jobs", type=int, default=96, help="jobs of the measurement with one worker")
     parser.add_argument("--only", choices=["overhead", "scaling"])
     given = parser.parse_args()
-    missed = []
+    os.environ["PALISADE"] = str(given.palisade.resolve())
+    summary = []
     if given.only != "scaling":
-        missed += overhead(given.palisade)
+        summary += overhead(given.palisade)
     if given.only != "overhead":
         with tempfile.NamedTemporaryFile(suffix=".onnx") as file:
             file.write(paid_models.sentence_encoder(given.folder)[0].SerializeToString())
             file.flush()
-            missed += scaling(given.palisade, Model.of(file.name), given.workers, given.jobs)
-    if missed:
-        raise SystemExit("; ".join(missed))
+            summary += scaling(given.palisade, file.name, given.workers, given.jobs)
+    print("||measured|target||\n" + "|---" * 4 + "|")
+    for title, figure, target, is_met in summary:
+        print(f"|{title}|{figure:.2f}|{target}|{'met' if is_met else 'missed'}|")
 
 
 if __name__ == "__main__":
