@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Tests the HTTP API of a testnet against its description, docs/reference/openapi.json.
 
-    pip install -c .ci/requirements.txt openapi-python-client schemathesis ./clients/python
+    pip install -c .ci/requirements.txt cryptography numpy openapi-python-client schemathesis
     python3 testnet/suite/openapi.py PALISADE [--minutes 10] [--seed N]
 
 PALISADE is the release binary. openapi-python-client generates a client, which reads blocks and jobs. Then
@@ -12,15 +12,18 @@ import argparse
 import json
 import os
 import pathlib
+import secrets
 import subprocess
 import sys
 import tempfile
+import time
+from base64 import b64encode
 from urllib.parse import urlsplit
 from urllib.request import urlopen
 
 import schemathesis
-from palisade.request_signature import signature_headers
-from palisade.testnet import Testnet
+from formats.chain import Key
+from formats.encoding import sha256, tagged
 from requests.auth import AuthBase
 from schemathesis.cli import schemathesis as command_line
 
@@ -56,19 +59,28 @@ def read_with_generated_client(api):
 
 
 class RequestSignature(AuthBase):
-    """Signs requests with the key of a development account."""
+    """Signs requests with the key of a development account, as docs/reference/transactions.md specifies."""
 
-    def __init__(self, wallet, chain, api):
-        self.wallet, self.chain = wallet, bytes.fromhex(chain)
+    def __init__(self, key, chain, api):
+        self.key, self.chain = key, bytes.fromhex(chain)
         with urlopen(f"{api}/v1/status") as response:
             self.node = response.headers["Palisade-Node"]
 
     def __call__(self, request):
         body = request.body or b""
         body = body.encode() if isinstance(body, str) else body
-        authority, target = urlsplit(request.url).netloc, request.path_url
-        signed = signature_headers(self.wallet.key, self.chain, request.method, authority, self.node, target, body)
-        request.headers.update(signed)
+        path, _, query = request.path_url.partition("?")
+        headers = {"content-digest": f"sha-256=:{b64encode(sha256(body)).decode()}:", "palisade-node": self.node}
+        derived = {"@method": request.method, "@authority": urlsplit(request.url).netloc, "@path": path, "@query": f"?{query}"}
+        names, now = " ".join(f'"{name}"' for name in derived | headers), int(time.time())
+        params = (
+            f'({names});created={now};expires={now + 60};nonce="{secrets.token_urlsafe(16)}"'
+            f';keyid="palisade:{self.chain.hex()[:8]}:{self.key.public.hex()}";tag="palisade-api-v1"'
+        )
+        components = derived | headers | {"@signature-params": params}
+        base = "\n".join(f'"{name}": {value}' for name, value in components.items())
+        signature = b64encode(self.key.sign(tagged("http", self.chain, base.encode()))).decode()
+        request.headers.update(headers | {"signature-input": f"pal={params}", "signature": f"pal=:{signature}:"})
         return request
 
 
@@ -103,7 +115,9 @@ def main():
             palisade("byzantine", "mallory", "double-vote")
             palisade("wait", "tombstoned(mallory)")
             read_with_generated_client(net["api"])
-            signature = RequestSignature(Testnet("default", work).wallet("client-0"), net["chain_id"], net["api"])
+            accounts = json.loads(pathlib.Path("palisade-testnet/default/accounts.json").read_text())["accounts"]
+            (secret,) = (row["private_key"] for row in accounts if row["name"] == "client-0")
+            signature = RequestSignature(Key(bytes.fromhex(secret)), net["chain_id"], net["api"])
             schemathesis.auth.set_from_requests(signature).apply_to(operation_id=SIGNED_OPERATIONS)
             extent = ["--max-time", str(round(given.minutes * 60)), "--seed", str(given.seed)]
             settings = ["--config-file", str(ROOT / "schemathesis.toml")]

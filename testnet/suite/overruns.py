@@ -8,13 +8,14 @@ deadlines, and a stream of short ones. PALISADE is the release binary.
 """
 
 import argparse
+import os
 import pathlib
 import statistics
 import time
 
 import local_net
 import numpy as np
-from palisade import Client, Model
+from palisade import Client
 
 DIGITS = local_net.ROOT / "examples/digits"
 SHORT_FUEL = [100_000_000, 1_000_000]
@@ -39,9 +40,9 @@ def ended(net, job):
     return record
 
 
-def honest_jobs(net, before_round):
+def honest_jobs(net, client, before_round):
     """Runs digits jobs. Returns the blocks from inclusion to the final result, and the seconds, of each."""
-    client, model = Client.testnet(directory=net.folder), Model.of(DIGITS / "digits.onnx")
+    model = DIGITS / "digits.onnx"
     image, blocks, seconds = np.load(DIGITS / "samples/digit-00.npy"), [], []
     for _ in range(ROUNDS):
         before_round()
@@ -65,12 +66,13 @@ def main():
     parser.add_argument("palisade", type=pathlib.Path)
     parser.add_argument("--long", type=int, default=1_000_000_000, help="fuel limit of the long hostile job")
     given = parser.parse_args()
-    with local_net.running(given.palisade) as net:
-        usual = honest_jobs(net, lambda: None)
+    os.environ["PALISADE"] = str(given.palisade.resolve())
+    with local_net.running(given.palisade) as net, Client.testnet(directory=net.folder) as client:
+        usual = honest_jobs(net, client, lambda: None)
         describe("usual", *usual)
         # With two, every validator has one early.
         hostile = [spin(net, given.long) for _ in range(2)]
-        attacked = honest_jobs(net, lambda: hostile.extend(spin(net, fuel) for fuel in SHORT_FUEL))
+        attacked = honest_jobs(net, client, lambda: hostile.extend(spin(net, fuel) for fuel in SHORT_FUEL))
         describe("attacked", *attacked)
         records = [ended(net, job) for job in hostile]
     for record in records:

@@ -1,30 +1,42 @@
 """Judges a run by accounts of its own. It reads the bytes of each node's blocks, and no events."""
 
 import collections
+import math
+import sys
 import threading
+import tomllib
+from fractions import Fraction
+from io import BytesIO
 
 import book
-from palisade.protocol.blocks import read_block
-from palisade.protocol.encoding import Reader
-from palisade.protocol.genesis import Genesis
-from palisade.protocol.identifiers import address_text, validator_text
-from palisade.protocol.keys import address_of
-from palisade.protocol.manifests import Reference
-from palisade.protocol.prices import leased_bytes, rent
-from palisade.protocol.transactions import read_signed
+from machines import HERE
 
-TRANSFER, BOND, UNBOND, SUBMIT_JOB, REGISTER_MODEL = 0, 2, 3, 5, 18
-WALLET_KEY, HEAD_BYTES = 0, 60
+sys.path.append(str(HERE.parent))
+from formats.chain import BOND, REGISTER_MODEL, SUBMIT_JOB, TRANSFER, UNBOND, WALLET_KEY, Block, TransactionHead, address_of, id_bytes
+from formats.encoding import U64, Address, Hash, encode, read, tagged
+from formats.proofs import ProofFile
+
+LEASE_BYTES_MIN = 16 << 20
+DAY_MS = 86_400_000
 # Blocks that one round reads from one node, within its rate limit.
 BLOCKS_PER_ROUND = 8
+
+
+def rent(params, model_bytes, other_models_bytes, span_ms):
+    """The rent in upal, by the formula of docs/reference/transactions.md."""
+    total, size = params["registry_bytes_max"], max(model_bytes, LEASE_BYTES_MIN)
+    free = total - sum(max(other, LEASE_BYTES_MIN) for other in other_models_bytes)
+    weight = math.ceil(math.ceil(Fraction(size * total, free)) * Fraction(total, free - size))
+    return math.ceil(Fraction(weight * span_ms * params["rent_per_gib_day"], DAY_MS << 30))
 
 
 class Checker:
     """Each payment and change of stake has an amount of its own, which identifies it in the blocks."""
 
     def __init__(self, genesis_file, balances):
-        genesis = Genesis.parse(genesis_file.read_bytes())
-        self.chain, self.params, self.lock = genesis.id, genesis.params, threading.Lock()
+        self.chain, self.lock = tagged("chain", genesis_file.read_bytes()), threading.Lock()
+        self.params = tomllib.loads(genesis_file.read_text())["params"]
+        self.addresses = {id_bytes(address): address for address in balances}
         self.ids = [self.chain]
         self.compared = collections.Counter()
         # What the blocks say.
@@ -49,7 +61,10 @@ class Checker:
             self.compared[host] = height
 
     def add_block(self, host, height, data):
-        header, transactions = read_block(data)
+        block = Block.decode(data)
+        header, transactions = block.header, block.transactions
+        assert block.encode() == data, f"{host} has trailing bytes at height {height}"
+        assert header.body == tagged("body", encode(list[bytes], transactions)), f"{host} has a false body at height {height}"
         assert header.parent == self.ids[height - 1], f"fork: {host} below height {height}"
         if height < len(self.ids):
             assert header.id == self.ids[height], f"fork: {host} at height {height}"
@@ -57,40 +72,43 @@ class Checker:
         self.ids.append(header.id)
         for encoded in transactions:
             if encoded[1] == WALLET_KEY:
-                self.apply(read_signed(self.chain, encoded), header.time_ms)
+                self.apply(BytesIO(encoded), header.time_ms)
 
-    def apply(self, transaction, time_ms):
-        sender = address_text(address_of(transaction.signer))
-        body = Reader(transaction.data[HEAD_BYTES:])
-        kind = body.u32()
+    def apply(self, stream, time_ms):
+        transaction = read(TransactionHead, stream)
+        sender, kind = self.addresses.get(address_of(transaction.signer)), transaction.kind
         if kind == SUBMIT_JOB and sender in self.balances:
             self.submitted[sender] += 1
             self.balances[sender] -= transaction.fee
         if kind == REGISTER_MODEL:
-            due = self.add_lease(Reference(body.u64(), body.take(32)), body.u64(), time_ms)
+            due = self.add_lease(read(tuple[U64, Hash], stream), read(U64, stream), time_ms)
             if sender in self.balances:
                 self.balances[sender] -= due + transaction.fee
         if kind not in (TRANSFER, BOND, UNBOND):
             return
         if kind == TRANSFER:
-            to, amount = address_text(body.take(20)), body.u64()
+            to, amount = self.addresses[read(Address, stream)], read(U64, stream)
             self.balances[sender] -= amount + transaction.fee
             self.balances[to] += amount
         else:
             # Without a slash, a share is worth one upal.
-            validator, amount = validator_text(body.take(32)), body.u64()
+            validator, amount = read(tuple[Hash, U64], stream)
             self.stakes[validator] += {BOND: amount, UNBOND: -amount}[kind]
         self.included[amount] += 1
 
     def add_lease(self, model, until_ms, now_ms):
-        """Returns the rent of a registration. No run lasts long enough for a lease to expire."""
+        """Returns the rent of a registration. No run lasts long enough for a lease to expire.
+
+        `model` is the length of its file and the hash of its summary.
+        """
         start = self.leases.get(model, now_ms)
         self.leases[model] = max(until_ms, self.leases.get(model, now_ms + self.params["lease_ms_min"]))
-        others = sum(leased_bytes(other.file_bytes) for other in self.leases if other != model)
-        return rent(self.params, others, model.file_bytes, self.leases[model] - start)
+        others = [other[0] for other in self.leases if other != model]
+        return rent(self.params, model[0], others, self.leases[model] - start)
 
-    def add_job(self, client, statement, outputs, priority_fee):
+    def add_job(self, client, proof, outputs, priority_fee):
         """The cost in a statement includes the load, the reserved fuel and the priority fee."""
+        statement = ProofFile(proof).statement
         assert outputs or statement.cost_max <= priority_fee, f"paid, and no output: {statement}"
         with self.lock:
             self.balances[client] -= statement.cost_max
@@ -108,6 +126,6 @@ class Checker:
             found = {address: book.balance(host, address) for address in self.balances}
             assert found == self.balances, f"{host} has {found}, not {self.balances}"
             for row in book.validators(host).values():
-                assert int(row["stake"]) == 10_000 * book.PAL + self.stakes[row["id"]], row
+                assert int(row["stake"]) == 10_000 * book.PAL + self.stakes[id_bytes(row["id"])], row
             money = book.get(host, "/v1/chain")
             assert sum(map(int, money["compartments"].values())) == int(money["genesis_supply"])

@@ -2,14 +2,16 @@
 
 import collections
 import itertools
+import os
 import re
+import subprocess
 import threading
 from concurrent.futures import Future
 from random import Random
 
 import book
 import numpy as np
-from machines import say, wait
+from machines import PASSWORD, PATIENCE_SECONDS, say, wait
 from palisade import Client, JobError, PalisadeError
 
 ERRORS = collections.Counter()
@@ -48,15 +50,45 @@ class Loops:
         self.raise_errors()
 
 
-def start_python(founders, wallets, checker, seed):
-    """Of each two wallets, the first pays the second, which runs jobs."""
+class Wallet:
+    """A client's home with a new key. Its commands run outside the machines."""
+
+    def __init__(self, binary, folder):
+        self.binary, self.folder, self.urls = binary, folder, []
+        folder.mkdir()
+        (folder / "password").touch(0o600)
+        (folder / "password").write_text(PASSWORD)
+        self.address = book.address_in(self.must("keys new --role wallet"))
+
+    def connect(self, urls, genesis, chain):
+        self.must(f"init --chain {genesis} --genesis-hash {chain} --role client")
+        self.urls, self.genesis = urls, genesis
+
+    def run(self, arguments):
+        nodes = ["--api", ",".join(self.urls)] if self.urls else []
+        command = [self.binary, "--home", "home", "--password-file", "password", *nodes, *arguments.split()]
+        return subprocess.run(command, cwd=self.folder, input="", capture_output=True, text=True, timeout=PATIENCE_SECONDS)
+
+    def must(self, arguments):
+        ran = self.run(arguments)
+        assert ran.returncode == 0, ran
+        return ran.stdout
+
+    def python_client(self):
+        os.environ["PALISADE"] = str(self.binary)
+        (key,) = self.folder.glob("home/keys/wallet-*.json")
+        return Client(self.urls, key, password=PASSWORD, chain=self.genesis)
+
+
+def start(founders, wallets, checker, seed):
+    """Of each two wallets, the first pays the second, which runs jobs from Python."""
     urls, load = [it.host.url for it in founders], Loops()
     for index, wallet in enumerate(wallets):
-        client = Client(urls[index:] + urls[:index], wallet, chain=founders[0].media / "genesis.toml")
+        wallet.connect(urls[index:] + urls[:index], founders[0].media / "genesis.toml", checker.chain.hex())
         if index % 2:
-            load.start(0.2, run_job, checker, client, Random(seed + index))
+            load.start(0.2, run_job, checker, wallet.python_client(), Random(seed + index))
         else:
-            load.start(0.2, pay_from_python, checker, client, wallets[index + 1].address)
+            load.start(0.2, pay, checker, wallet.run, wallets[index + 1].address)
     return load
 
 
@@ -78,13 +110,13 @@ def note(code, detail):
 
 
 def outlast(work):
-    """Repeats a call that goes on with something that was sent, until it has an outcome."""
+    """Repeats a call until its job has an outcome. The checker finds out if that pays twice."""
 
     def attempt():
         try:
             return [work()]
         except PalisadeError as error:
-            if isinstance(error, JobError) or error.code == "tx.expired":
+            if isinstance(error, JobError):
                 raise
             note(error.code, error.detail)
             return None
@@ -92,29 +124,14 @@ def outlast(work):
     return wait("the outcome", attempt)[0]
 
 
-def pay_from_python(checker, client, to):
+def pay(checker, palisade, to):
+    """`palisade` runs the command line with some arguments."""
     amount = next(AMOUNTS)
-    try:
-        try:
-            client.transfer(to, amount)
-        except PalisadeError as error:
-            if error.sent is None or error.is_refusal or error.code == "tx.expired":
-                raise
-            outlast(lambda sent=error.sent: client.resend(sent))
-    except PalisadeError as error:
-        note(error.code, error.detail)
-        checker.refused.add(amount)
-    else:
-        checker.acknowledged.add(amount)
-
-
-def pay_from_the_shell(checker, machine, palisade, to):
-    amount = next(AMOUNTS)
-    ran = machine.run(f"{palisade} account transfer {to} {amount}upal")
+    ran = palisade(f"account transfer {to} {amount}upal")
     if ran.returncode == IN_DOUBT:
         show = re.search(r"tx show \w+ --wait", ran.stderr)[0]
         while ran.returncode in (IN_DOUBT, UNAVAILABLE):
-            ran = machine.run(f"{palisade} {show}")
+            ran = palisade(show)
     if ran.returncode:
         note(f"exit code {ran.returncode}", ran.stderr.splitlines()[0])
     (checker.refused if ran.returncode else checker.acknowledged).add(amount)
@@ -125,21 +142,13 @@ def run_job(checker, client, random):
     fee = random.choice([0, 300])
     inputs = {"image": np.load(book.DIGITS / "samples" / sample)}
     try:
-        job = client.submit(book.DIGITS / "digits.onnx", inputs, fuel_limit=50_000_000, priority_fee=fee)
-    except PalisadeError as error:
-        note(error.code, error.detail)
-        if error.sent is None or error.is_refusal:
-            return
-        outlast(lambda sent=error.sent: client.resend(sent))
-        job = client.job(error.job)
-    try:
-        result = outlast(job.result)
+        result = outlast(lambda: client.run(book.DIGITS / "digits.onnx", inputs, fuel_limit=50_000_000, priority_fee=fee))
     except JobError as error:
         note(error.code, error.detail)
-        checker.add_job(client.address, error.proof.statement, None, fee)
+        checker.add_job(client.address, error.proof.to_bytes(), None, fee)
     else:
         assert result.outputs["label"][0] == label, sample
-        checker.add_job(client.address, result.proof.statement, result.outputs, fee)
+        checker.add_job(client.address, result.proof.to_bytes(), result.outputs, fee)
 
 
 def change_stake(checker, machine, palisade, operator):

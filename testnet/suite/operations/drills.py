@@ -14,11 +14,11 @@ import re
 import shutil
 import sys
 import time
+import tomllib
 
 import book
 from book import PAL, balance, blocks_pass, failing, fetch, get, height, status, validators
 from machines import each, isolated, say, wait
-from palisade.protocol.genesis import Genesis
 from pools import Pool, readiness
 
 BINARY, NEXT = (pathlib.Path(path).resolve() for path in sys.argv[1:3])
@@ -354,8 +354,8 @@ def two_hosts_are_lost_for_good(ada, bob, cyd, dan):
     powers = {name: int(row["power"]) for name, row in validators(bob.host).items()}
     assert powers == {"ada": 10_100 * PAL, "bob": 10_000 * PAL} and leases() == [lease]
     wait("the holders", lambda: get(bob.host, f"/v1/models/{lease[0]}/lease")["state"] == "ready")
-    voters = Genesis.parse((ada.media / "successor.toml").read_bytes()).voters
-    assert {member.power for member in voters.members} == set(powers.values())
+    voters = tomllib.loads((ada.media / "successor.toml").read_text())["validator"]
+    assert {int(row.get("pool", {}).get("power", row["self_bond"])) for row in voters} == set(powers.values())
     assert balance(bob.host, dan.address) == before[dan.address] + 10_000 * PAL + int(stake["rewards"])
     assert "signature" in ada.host.type("palisade tx send tx.signed", code=5)
     ada.host.type(f"palisade --home wallet-2 {JOB} --watch --proof successor.json")

@@ -17,7 +17,6 @@ import clients
 from book import PAL, balance, blocks_pass, decide, get, height, metric_becomes, status, validators
 from checker import Checker
 from machines import PASSWORD, each, isolated, say, wait
-from palisade import Client, Wallet
 
 BINARY, NEXT = (pathlib.Path(path).resolve() for path in sys.argv[1:])
 NEXT_HASH = hashlib.sha256(NEXT.read_bytes()).hexdigest()
@@ -89,7 +88,7 @@ def the_guardian_pauses(ada, *others):
     job = ada.host.ask(JOB)["job"]
     ada.follow("governing", "Pause")
     assert not pause()
-    ada.guardian.gov.pause()
+    ada.guardian.must("gov pause")
     each(others, lambda it: it.host.must("palisade drain --off"))
     metric_becomes(ada.host, "palisade_governance_paused", 1)
     assert "job.paused" in ada.host.run(f"palisade {JOB}").stderr
@@ -199,11 +198,12 @@ DRILLS = [
 
 
 def main(site):
-    guardian, *wallets = (Wallet.create(site.folder / f"wallet-{it}", PASSWORD) for it in range(3))
+    guardian, *wallets = (clients.Wallet(BINARY, site.folder / f"wallet-{it}") for it in range(3))
     balances = {wallet.address: FUNDS for wallet in wallets}
     founders = book.found(site, BINARY, "1h", RULES, balances | {guardian.address: PAL}, guardian.address)
     ada, hosts = founders[0], [founder.host for founder in founders]
-    ada.guardian = Client(ada.host.url, guardian, chain=ada.media / "genesis.toml")
+    guardian.connect([ada.host.url], ada.media / "genesis.toml", ada.variables["HASH"])
+    ada.guardian = guardian
     for name in ["digits.onnx", "samples/digit-00.npy"]:
         shutil.copy(book.DIGITS / name, ada.media)
     (ada.media / "reasons.md").write_text("As discussed.\n")
@@ -216,7 +216,7 @@ def main(site):
     checker.acknowledged |= {1_000 * PAL, 400 * PAL}
     for host in hosts:
         readers.start(1, checker.read, host)
-    load = clients.start_python(founders, wallets, checker, seed=1)
+    load = clients.start(founders, wallets, checker, seed=1)
     for drill in DRILLS:
         drill(*founders)
         outputs = checker.outputs

@@ -22,7 +22,6 @@ import pool_faults
 import signers
 from checker import Checker
 from machines import PASSWORD, Machine, each, isolated, say, wait
-from palisade import Wallet
 from pools import Pool
 
 FUNDS = 100_000 * book.PAL
@@ -33,13 +32,13 @@ RETENTION = "100s"
 
 def start_clients(founders, wallets, checker, seed):
     ada, urls = founders[0], [it.host.url for it in founders]
-    load = clients.start_python(founders, wallets, checker, seed)
+    load = clients.start(founders, wallets, checker, seed)
     desk = Machine(ada.site, "desk", ada.media)
     desk.install(ada.media / "palisade")
     palisade = f"palisade --home wallet --password-file /root/password --api {','.join(urls)}"
     init = f"init --chain genesis.toml --genesis-hash {checker.chain.hex()} --role client"
     desk.must(f"umask 077; echo {PASSWORD} > /root/password; {palisade} {init}")
-    load.start(4, clients.pay_from_the_shell, checker, desk, palisade, wallets[0].address)
+    load.start(4, clients.pay, checker, lambda arguments: desk.run(f"{palisade} {arguments}"), wallets[0].address)
     load.start(20, clients.change_stake, checker, desk, palisade, ada)
     return load
 
@@ -80,7 +79,7 @@ def plan(options):
 
 
 def main(site, options):
-    wallets = [Wallet.create(site.folder / f"wallet-{index}", PASSWORD) for index in range(2 * JOB_CLIENTS)]
+    wallets = [clients.Wallet(options.palisade, site.folder / f"wallet-{index}") for index in range(2 * JOB_CLIENTS)]
     balances = {wallet.address: FUNDS for wallet in wallets}
     founders = book.found(site, options.palisade, RETENTION, accounts=balances)
     ada, hosts = founders[0], [founder.host for founder in founders]

@@ -30,7 +30,8 @@ node = { alice = {}, bob = {}, carol = {}, mallory = {} }
 def new_net(tmp_path):
     """A testnet that has not started. pytest shows its logs if the test fails."""
     net = PoolNet(PROGRAM, tmp_path)
-    yield net
+    with net.clients:
+        yield net
     for log in sorted(net.dir.glob("nodes/alice*/log.jsonl")):
         print(log.parent.name, *log.read_text().splitlines()[-15:], sep="\n")
     net.palisade("testnet", "down")

@@ -7,7 +7,7 @@ import ssl
 import struct
 import threading
 
-from palisade.protocol.digests import tagged
+from formats.encoding import tagged
 from pool_net import TIMEOUT_SECONDS, wait
 
 HEARTBEAT, CLAIM, READ, FINISH = range(4)

@@ -11,7 +11,6 @@ import urllib.request
 
 from local_net import ROOT, LocalNet
 from palisade import Client
-from palisade.testnet import Testnet
 
 PROGRAM = pathlib.Path(os.environ["PALISADE"]).resolve()
 ECHO = ROOT / "examples/demo/echo.onnx"
@@ -40,6 +39,7 @@ class PoolNet(LocalNet):
         super().__init__(program, folder)
         self.dir = folder / "palisade-testnet/default"
         self.home = self.dir / "nodes/alice"
+        self.clients = contextlib.ExitStack()
 
     def start(self, manifest):
         (self.folder / "net.toml").write_text(f'chain_name = "palisade-local-1"\n{manifest}')
@@ -48,8 +48,9 @@ class PoolNet(LocalNet):
 
     def client(self, account="client-0"):
         """A client of bob, because a job's input is lost if the only node that has it crashes."""
-        net = Testnet("default", self.folder)
-        return Client(net.urls[1], net.wallet(account), chain=net.genesis, checkpoint=net.urls[1])
+        bob = self.endpoints()[1]["api"]
+        client = Client(bob, chain=self.dir / "genesis.toml", account=account, checkpoint=bob)
+        return self.clients.enter_context(client)
 
     def get(self, path):
         """Asks bob, who has seen all that his clients have."""
