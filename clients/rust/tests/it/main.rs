@@ -7,6 +7,7 @@ mod paying_once;
 mod payments;
 mod queue;
 mod registry;
+mod specification;
 mod trusted_header;
 mod uploads;
 mod verifier;
