@@ -3,6 +3,7 @@
 //! `routes` has a typed method for each route, and `readiness` fails over to a node that is in sync.
 
 mod event_stream;
+mod in_flight;
 mod known_nodes;
 mod readiness;
 mod resolver;
@@ -26,6 +27,7 @@ use serde::de::DeserializeOwned;
 use ureq::unversioned::transport::DefaultConnector;
 use ureq::{Agent, RequestBuilder};
 
+use self::in_flight::InFlight;
 use self::known_nodes::KnownNodes;
 pub(crate) use self::readiness::{POLL_INTERVAL, most_telling};
 use self::resolver::AddressOrName;
@@ -133,6 +135,8 @@ pub struct Transport {
     /// The greatest height at which a node has reported a transaction of this client as included.
     max_known_height: Arc<AtomicU64>,
     agent: Agent,
+    /// For each known node.
+    in_flight: Arc<[InFlight]>,
     options: Options,
     signer: Option<(Wallet, ChainId)>,
 }
@@ -161,6 +165,7 @@ impl Transport {
             .proxy(None)
             .build();
         Ok(Self {
+            in_flight: (0..nodes.count()).map(|_| InFlight::default()).collect(),
             nodes: Arc::new(nodes),
             pinned: None,
             max_known_height: Arc::default(),
@@ -364,13 +369,16 @@ impl Transport {
         let deadline = Deadline::after(self.timeouts().rate_limit);
         let mut may_sign_again = true;
         loop {
-            let url = self.url();
+            let position = self.position();
+            let url = self.nodes.url(position);
+            let permit = self.in_flight[position].admit(self.timeouts().connect);
             let response = send(url)?.map_err(|error| self.transport_problem(&error))?;
             if let Some(Ok(id)) = response.headers().get(auth::NODE_HEADER).map(|id| id.to_str()) {
                 self.nodes.set_id(url, id);
             }
             let status = response.status().as_u16();
             let body = read_body(response)?;
+            drop(permit);
             if status < 400 {
                 return Ok(body);
             }

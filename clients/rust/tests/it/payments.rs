@@ -388,3 +388,22 @@ fn an_answer_counts_only_if_its_node_is_ready() {
     let problem = get_job(&net.impatient_client(&[first])).unwrap_err();
     assert_eq!(problem.code, ErrorCode::ApiUnreachable);
 }
+
+#[test]
+fn many_threads_stay_within_the_connections_that_a_node_allows() {
+    let net = Net::start();
+    let node = &net.nodes[0];
+    // The node is slow, so that the requests overlap.
+    node.lie("/v1/status", |_, answer| {
+        std::thread::sleep(Duration::from_millis(5));
+        answer
+    });
+    let timeouts = Timeouts { connect: Duration::from_secs(60), ..Timeouts::default() };
+    let client = net.client_with(&[node], timeouts);
+    std::thread::scope(|scope| {
+        for _ in 0..64 {
+            scope.spawn(|| client.height().unwrap());
+        }
+    });
+    assert!(node.state().connections < 16);
+}
