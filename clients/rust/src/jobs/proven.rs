@@ -81,7 +81,9 @@ pub struct ProvenJob {
 }
 
 impl ProvenJob {
-    pub(crate) fn new(proof: Proof) -> Self {
+    /// Verifies nothing. It is public only for `palisade-sdk-fixtures`.
+    #[doc(hidden)]
+    pub fn new(proof: Proof) -> Self {
         Self { proof, attempts: Attempts::default() }
     }
 
