@@ -8,7 +8,7 @@ import sys
 import httpx
 import proxy
 import pytest
-from harness import CHAT, DIGITS, MINILM, ROOT, Gateway, Palisade
+from harness import CHAT, DIGITS, MINILM, ROOT, TLS, Gateway, Palisade
 from palisade import Client
 from tiny import import_all
 
@@ -28,7 +28,7 @@ def listener():
 @pytest.fixture
 def node(listener, node_url):
     """A node that tells the truth until a test sets its `lie`."""
-    listener.client, listener.lie = httpx.Client(base_url=node_url, timeout=60), proxy.truth
+    listener.client, listener.lie = httpx.Client(base_url=node_url, timeout=60, verify=TLS), proxy.truth
     return listener
 
 

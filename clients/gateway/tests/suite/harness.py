@@ -1,5 +1,6 @@
 """The programs under test."""
 
+import functools
 import json
 import os
 import pathlib
@@ -18,6 +19,8 @@ CHAT = "HuggingFaceTB/SmolLM2-135M-Instruct"
 DIGITS = ROOT / "examples/digits/digits.onnx"
 IMAGE = np.load(ROOT / "examples/digits/samples/digit-00.npy")
 LABEL = 4
+# Without a shared context, httpx parses all CA certificates for each client, even one for plain HTTP.
+TLS = httpx.create_ssl_context()
 
 
 class Palisade:
@@ -47,8 +50,11 @@ class Gateway:
         started = json.loads(self.process.stdout.readline())
         self.url, self.account = started["url"], started["account"]
         self.token = pathlib.Path(started["token_file"]).read_text().strip()
-        self.http = httpx.Client(base_url=self.url, headers=self.headers, timeout=300, limits=httpx.Limits())
-        self.openai = openai.OpenAI(base_url=f"{self.url}/v1", api_key=self.token)
+        self.http = httpx.Client(base_url=self.url, headers=self.headers, timeout=300, limits=httpx.Limits(), verify=TLS)
+
+    @functools.cached_property
+    def openai(self):
+        return openai.OpenAI(base_url=f"{self.url}/v1", api_key=self.token)
 
     @property
     def headers(self):
@@ -96,5 +102,5 @@ def wait_for(condition):
 
 def account(node_url, address):
     """The nonce and the balance of an account."""
-    found = httpx.get(f"{node_url}/v1/accounts/{address}").json()
+    found = httpx.get(f"{node_url}/v1/accounts/{address}", verify=TLS).json()
     return int(found["next_nonce"]), int(found["balance"])

@@ -13,7 +13,7 @@ from dataclasses import replace
 import httpx
 import pytest
 from formats.proofs import ProofFile, Statement, StatementPath
-from harness import LABEL, account, wait_for
+from harness import LABEL, TLS, account, wait_for
 from paid import REQUESTS, job_of, jobs_held, listed, on_every_route
 from proxy import truth
 from tiny import CHAT, EMBEDDER, WIDTH
@@ -76,7 +76,7 @@ def test_every_route_keeps_the_limits(start, tiny, limit):
 def test_no_route_pays_without_the_token_or_for_an_unknown_field(start, tiny):
     gateway = start()
     for asked in REQUESTS.values():
-        assert httpx.post(gateway.url + asked.path, json=asked.body).status_code == 401
+        assert httpx.post(gateway.url + asked.path, json=asked.body, verify=TLS).status_code == 401
         refused = asked.but(novelty=1).send(gateway)
         assert refused.status_code == 400 and "novelty" in refused.text, refused.text
     assert gateway.metric("spent_today_upal") == 0
@@ -416,7 +416,7 @@ def test_bad_requests_get_the_error_of_their_protocol_and_cost_nothing(gateway, 
 
 @pytest.mark.parametrize("path", ["/v1/models", "/v2", "/v2/models/digits", "/metrics", "/v1/proofs", f"/v1/proofs/{'0' * 64}"])
 def test_nothing_but_health_is_told_without_the_token(gateway, path):
-    assert httpx.get(gateway.url + path).status_code == 401
+    assert httpx.get(gateway.url + path, verify=TLS).status_code == 401
 
 
 def test_only_allowed_models_and_requests_within_their_limit_are_paid(start, tiny):
