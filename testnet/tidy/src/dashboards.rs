@@ -9,7 +9,8 @@ use crate::tree::{Tree, Violation, lines, violation};
 
 const DASHBOARDS: &str = "deploy/grafana/dashboards/";
 /// Crates that register metrics.
-const SOURCES: [&str; 4] = ["actors/src/", "net/src/", "node/src/", "pool/src/"];
+const SOURCES: [&str; 5] =
+    ["actors/src/", "engine/executor/src/", "net/src/", "node/src/", "pool/src/"];
 
 fn is_metric(word: &str) -> bool {
     let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_';
