@@ -14,7 +14,7 @@ import numpy as np
 import pytest
 import tokenizers
 from clerk import WORDS, import_clerk
-from formats.proofs import ProofFile
+from formats.proofs import ProofFile, Token, Vocabulary
 from harness import CHAT, DIGITS, MINILM, ROOT, Palisade, greedy
 from tiny import RERANKER
 
@@ -75,10 +75,13 @@ def clerk(palisade):
 @pytest.fixture(scope="module")
 def by_hand(python_client, clerk):
     """A dishonest client chooses its own tensors and note. It asks the clerk "Is the sky blue?"."""
+    vocabulary = Vocabulary.whole(Token(True, word.encode()) if "<" in word else Token(False, f" {word}".encode()) for word in WORDS)
 
     def prove(changes=(), **options):
         result = python_client.run("clerk", greedy([0, 1, 2, 3], 4, stop=WORDS.index("</s>")) | dict(changes), **options)
-        return result.proof.to_bytes(with_input=True)
+        proof = ProofFile(result.proof.to_bytes(with_input=True))
+        proof.parts["vocabulary"] = vocabulary.encode()
+        return proof.to_bytes()
 
     return prove
 
