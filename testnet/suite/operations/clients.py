@@ -88,7 +88,8 @@ def start(founders, wallets, checker, seed):
         if index % 2:
             load.start(0.2, run_job, checker, wallet.python_client(), Random(seed + index))
         else:
-            load.start(0.2, pay, checker, wallet.run, wallets[index + 1].address)
+            # Each command spends half a second of processor time on decrypting its key.
+            load.start(1, pay, checker, wallet.run, wallets[index + 1].address)
     return load
 
 
