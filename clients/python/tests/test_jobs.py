@@ -16,7 +16,7 @@ from palisade import Client, JobError, MapError, PalisadeError, Result, verify
 from support import DIGITS, ECHO, EXAMPLES, IMAGES, LABELS, Net
 
 
-def model_of(nodes: list[Any], types: dict[str, int], weights: Any = ()) -> Any:
+def model_of(nodes: list[Any], types: dict[str, Any], weights: Any = ()) -> Any:
     """Each node has its own output, of the type of its first input."""
     inputs = [helper.make_tensor_value_info(name, kind, None) for name, kind in types.items()]
     outputs = [helper.make_tensor_value_info(n.output[0], types[n.input[0]], None) for n in nodes]
