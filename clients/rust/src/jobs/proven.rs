@@ -81,9 +81,7 @@ pub struct ProvenJob {
 }
 
 impl ProvenJob {
-    /// Verifies nothing. It is public only for `palisade-sdk-fixtures`.
-    #[doc(hidden)]
-    pub fn new(proof: Proof) -> Self {
+    fn new(proof: Proof) -> Self {
         Self { proof, attempts: Attempts::default() }
     }
 
