@@ -1,5 +1,6 @@
 //! Tests of the SDK's public interface, against fake nodes on loopback that run the real ledger.
 
+mod endless_responses;
 mod fuel;
 mod jobs;
 mod lying_node;
