@@ -113,6 +113,12 @@ impl Row {
             }
     }
 
+    /// Whether [`SMALL_NETWORK_GRACE`] protects it against a network with `rival_size` connections.
+    fn is_spared(&self, sizes: &BTreeMap<IpAddr, usize>, rival_size: usize, now: Instant) -> bool {
+        sizes.get(&self.network).is_some_and(|size| 2 * size < rival_size)
+            && now.saturating_duration_since(self.last_progress) < SMALL_NETWORK_GRACE
+    }
+
     fn is_stalled(&self, age: Duration, now: Instant) -> bool {
         matches!(self.activity, Activity::Reading | Activity::Sending)
             && now.saturating_duration_since(self.last_progress) > age
@@ -178,12 +184,8 @@ impl ConnectionTable {
             let sizes = self.network_sizes(|_| true);
             let has_more = |row: &Row| sizes.get(&row.network).is_some_and(|n| *n > own_count);
             let largest = sizes.values().copied().max().unwrap_or(0);
-            let is_spared = |row: &Row| {
-                sizes.get(&row.network).is_some_and(|size| 2 * size < largest)
-                    && now.saturating_duration_since(row.last_progress) < SMALL_NETWORK_GRACE
-            };
             let found = self.find_evictable(now, |row| {
-                (row.network == network || has_more(row)) && !is_spared(row)
+                (row.network == network || has_more(row)) && !row.is_spared(&sizes, largest, now)
             });
             evicted = Some(found.or_else(|| self.find_active(own_count, now))?);
         }
@@ -343,13 +345,19 @@ impl ConnectionTable {
         if needed > budget.bytes {
             let mut sizes = self.network_sizes(|row| held(row).is_some());
             let own_count = sizes.get(&network).copied().unwrap_or(0);
+            // A flood delays every transfer, and must not get the memory of those that it delays.
+            let (connections, own_connections) =
+                (self.network_sizes(|_| true), self.count(network));
+            let is_stalled = |row: &Row| {
+                row.is_evictable(now) && !row.is_spared(&connections, own_connections, now)
+            };
             holders.sort_by_cached_key(|(_, row, _)| {
                 let size = sizes.get(&row.network).copied();
-                (Reverse((row.is_evictable(now), size)), row.last_progress)
+                (Reverse((is_stalled(row), size)), row.last_progress)
             });
             for (other, row, bytes) in holders {
                 let size = sizes.get_mut(&row.network)?;
-                if needed > budget.bytes && (row.is_evictable(now) || *size > own_count + 1) {
+                if needed > budget.bytes && (is_stalled(row) || *size > own_count + 1) {
                     *size -= 1;
                     needed -= bytes;
                     evicted.push(other);

@@ -97,6 +97,18 @@ fn a_budget_is_taken_from_the_largest_holder() {
     assert_eq!(table.reserve(4, OUTPUTS, 16 << 20, now), Some(vec![]));
 }
 
+#[test]
+fn a_flood_does_not_take_the_budget_of_a_download_that_it_delays() {
+    let (mut table, now) = (ConnectionTable::new(CONNECTIONS_MAX), palisade_clock::now());
+    let [download, _, _, flooder] =
+        [1, 2, 2, 2].map(|client| table.register(address(client), LIMIT, now).unwrap().0);
+    table.set(download, Activity::Sending, now);
+    let mut reserve = |id, now| table.reserve(id, RESPONSES, RESPONSES.bytes, now);
+    assert_eq!(reserve(download, now), Some(vec![]));
+    assert_eq!(reserve(flooder, now + STALL_AGE), None);
+    assert_eq!(reserve(flooder, now + SMALL_NETWORK_GRACE), Some(vec![download]));
+}
+
 /// Goal: addresses that have one busy connection or one event stream each do not lock out another.
 #[test]
 fn many_addresses_do_not_lock_out_a_new_one() {
