@@ -12,6 +12,7 @@ built=$target/$TRIPLE
 tools=$CI_TOOLS
 export PATH=$tools/bin:$PATH:/usr/sbin
 python=$tools/python/bin/python
+unset PYTHONDONTWRITEBYTECODE
 export PYTHONPYCACHEPREFIX=$tools/python/bytecode PYTHONPATH=$root/clients/python/src
 
 work=$(mktemp -d)
