@@ -6,8 +6,8 @@
 //!                                  -> input root  -> inputs, job secret -> the client's note
 //! ```
 //! Each item authenticates the next by SHA-256, so the checkpoint is all that a recipient trusts. The
-//! format and the rules are specified in `docs/reference/proof-format.md`. The verifiers in Python and
-//! JavaScript are held to the same test vectors as this one.
+//! format and the rules are specified in `docs/reference/proof-format.md`. The verifier in
+//! JavaScript is held to the same test vectors as this one.
 //!
 //! Start with [`Proof`] and [`verify()`]. A [`Report`] is safe to print: all text in it is escaped,
 //! and it says nothing about a job that is not proven. The crate performs no I/O and keeps no state.

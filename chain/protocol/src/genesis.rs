@@ -369,7 +369,7 @@ pub fn peer_id_is_valid(peer_id: &str) -> bool {
         && peer_id.bytes().all(|b| b.is_ascii_alphanumeric() && !b"0OIl".contains(&b))
 }
 
-/// The text as a basic TOML string, the only form that the Python client reads. Any operator chooses a
+/// The text as a basic TOML string, with control characters escaped. Any operator chooses a
 /// moniker, and must not make the genesis of a successor unreadable with it.
 fn quoted(text: &str) -> String {
     let escaped = text.chars().map(|c| match c {

@@ -3,7 +3,7 @@
 //! A job has one model file, so clients inline such constants. [`plan_inlining`] describes the new
 //! file as byte ranges of the old ones, which lets the caller write it without holding any weights.
 //!
-//! The Python client must produce the same bytes: see its `external_data.py`.
+//! A model's root depends on these bytes, so they must not change between releases.
 
 use std::io::{self, BufReader, Read, Seek};
 use std::ops::Range;

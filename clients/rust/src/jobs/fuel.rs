@@ -9,7 +9,7 @@
 //! 4. the earlier jobs whose inputs were nearest in size;
 //! 5. the largest limit with which the job is short.
 //!
-//! The Python client follows the same rules. Both are tested with `tests/data/fuel_limits.json`.
+//! `tests/data/fuel_limits.json` has examples of these rules.
 
 use std::cmp::Reverse;
 use std::collections::VecDeque;

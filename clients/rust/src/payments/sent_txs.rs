@@ -7,7 +7,7 @@
 //! ```
 //! The lock gives each transaction its own nonce. The record lets a later command resend a
 //! transaction that a node has lost, even if the process that signed it was killed, and detect a
-//! node that reports a used nonce as free. The Python client uses the same files
+//! node that reports a used nonce as free. All clients of a user share these files
 //! (docs/reference/transactions.md).
 //!
 //! The line of a [`Rejected`] transaction is `rejected <transaction> [<job secret>]`.

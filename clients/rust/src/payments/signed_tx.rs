@@ -12,7 +12,7 @@ use palisade_protocol::units::{Amount, Height};
 use crate::Input;
 
 /// Number of blocks in which a transaction can be included.
-/// [`SignedTx::valid_from`] relies on the Python client using the same number, because both clients
+/// [`SignedTx::valid_from`] relies on all clients of a user having the same number, because they
 /// share the record of sent transactions.
 pub(super) const VALID_BLOCKS: u64 = 200;
 

@@ -1,4 +1,4 @@
-//! The file in which a user's clients, including the Python client, share their trusted header.
+//! The file in which a user's clients share their trusted header.
 //!
 //! ```text
 //! $XDG_STATE_HOME/palisade/trusted/<chain>-<origin>        the header, then its SHA-256

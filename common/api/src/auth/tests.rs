@@ -46,8 +46,7 @@ fn signed_headers() -> SignatureHeaders {
     sign(&request(), &key(), &chain(), NOW, nonce)
 }
 
-/// Goal: signing reproduces the test vector of the specification exactly. The tests of the Python
-/// client read the expected signature from this function.
+/// Goal: signing reproduces the test vector of the specification exactly.
 #[test]
 fn auth_vector() {
     let headers = signed_headers();
