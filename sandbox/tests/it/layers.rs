@@ -6,6 +6,7 @@
 
 use std::io::{BufRead, BufReader};
 use std::net::TcpListener;
+use std::os::fd::AsRawFd;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::{SocketAddr, UnixListener};
@@ -44,7 +45,9 @@ impl Targets {
         let tcp = TcpListener::bind("127.0.0.1:0").unwrap();
         let name = format!("palisade-layers-{}", tcp.local_addr().unwrap().port());
         let address = SocketAddr::from_abstract_name(&name).unwrap();
-        let mut command = Command::new(setup::testbed());
+        // That user may not be allowed into the folder of the build.
+        let program = std::fs::File::open(setup::testbed()).unwrap();
+        let mut command = Command::new(format!("/proc/self/fd/{}", program.as_raw_fd()));
         command.arg("wait").stdin(Stdio::piped()).stdout(Stdio::piped());
         if let Some(uid) = uid {
             command.uid(uid).gid(uid);
