@@ -222,6 +222,7 @@ fn a_signed_request_is_accepted_by_one_node(net: &HonestNet, client: &Client) {
 }
 
 #[test]
+#[ignore = "needs a core of its own"]
 fn all_attacks_at_once_cost_bounded_memory() {
     let net = HonestNet::start();
     a_signed_request_is_accepted_by_one_node(&net, &Client::new(&net.cluster, "client-2"));

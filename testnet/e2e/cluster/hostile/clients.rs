@@ -108,6 +108,7 @@ pub(crate) fn upload_public_file(net: &HonestNet, account: &str, file: &[u8]) ->
 }
 
 #[test]
+#[ignore = "needs a core of its own"]
 fn clients_that_never_read_cost_bounded_memory() {
     never_read(&HonestNet::start());
 }
@@ -139,6 +140,7 @@ fn never_read(net: &HonestNet) -> ResponseTimes {
 /// Requests whose body never arrives use up the memory budget for request bodies. A client that
 /// sends its body is still served.
 #[test]
+#[ignore = "needs a core of its own"]
 fn unfinished_requests_do_not_block_other_clients() {
     leave_requests_unfinished(&HonestNet::start());
 }

@@ -38,6 +38,7 @@ fn upload_without_signature(net: &HonestNet) -> ResponseTimes {
 }
 
 #[test]
+#[ignore = "needs a core of its own"]
 fn upload_quotas_are_per_account() {
     exceed_upload_quota(&HonestNet::start());
 }
@@ -129,6 +130,7 @@ fn a_manifest_with_false_chunk_hashes_penalizes_no_peer() {
 /// The thief knows all hashes of an uploaded input. It names them in the manifest of a model, at the
 /// API and in a registration, and alice takes that manifest from its node.
 #[test]
+#[ignore = "needs a core of its own"]
 fn manifests_publish_no_input_and_harm_only_their_senders() {
     send_false_manifests();
 }

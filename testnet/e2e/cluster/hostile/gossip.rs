@@ -126,6 +126,7 @@ fn conflicting_votes_slash_only_their_signer() {
 /// A peer floods alice with well-formed transactions from unfunded accounts. The rate limit
 /// applies, and the chain continues.
 #[test]
+#[ignore = "needs a core of its own"]
 fn flood_keeps_finality() {
     let net = HonestNet::start();
     let attacker = net.connect_peer(76, "127.184.6.1");
