@@ -134,3 +134,10 @@ def test_map_stops_after_a_failure_and_loses_nothing(net: Net, client: Client) -
     assert isinstance(error, JobError)
     assert unsent is None
     assert before - net.balance(client.address) == result.cost + result.rent + error.cost
+    before = net.balance(client.address)
+    with pytest.raises(MapError, match="fuel_exhausted") as caught:
+        client.map(DIGITS, inputs, parallel=1, fuel_limit=1_000_000)
+    same, error, _ = caught.value.results
+    assert same is result
+    assert isinstance(error, JobError)
+    assert before - net.balance(client.address) == error.cost

@@ -78,7 +78,14 @@ class Batch:
 
     def __init__(self, jobs: Jobs, groups: Sequence[Group], deadline: Deadline) -> None:
         self._jobs, self._groups, self._deadline = jobs, groups, deadline
-        self._waiting = deque(groups)
+        self._requests = [(group.order, group.rows) for group in groups]
+        self._waiting: deque[Group] = deque()
+        finished = jobs.take_map(self._requests)
+        for at, group in enumerate(groups):
+            if at in finished:
+                group.entries = finished[at]
+            else:
+                self._waiting.append(group)
         self._running: dict[Future[Result], tuple[Group, Job]] = {}
         self._paused_until = 0.0
         self._failure: PalisadeError | None = None
@@ -98,12 +105,20 @@ class Batch:
             vars(interrupt)["results"] = self._entries()
             raise
         finally:
-            for group in self._groups:
-                if isinstance(job := group.entries[0], Job):
-                    self._jobs.put_back(job)
+            self._keep_for_retry()
         if self._failure:
             raise MapError(self._failure, self._entries()) from self._failure
         return [entry for entry in self._entries() if isinstance(entry, Result)]
+
+    def _keep_for_retry(self) -> None:
+        finished = {}
+        for at, group in enumerate(self._groups):
+            if isinstance(job := group.entries[0], Job):
+                self._jobs.put_back(job)
+            elif results := [entry for entry in group.entries if isinstance(entry, Result)]:
+                finished[at] = results
+        if 0 < len(finished) < len(self._groups):
+            self._jobs.put_back_map(self._requests, finished)
 
     def _start_first(self) -> None:
         """Sends one job alone. It registers the model, and may show how much fuel the rest need."""

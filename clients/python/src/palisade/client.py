@@ -58,6 +58,8 @@ class Client:
         if not Path(chain).is_file():
             hint = "Give the path of the network's genesis.toml, from a source that you trust."
             raise PalisadeError("file.unreadable", f"chain: there is no file {chain}", hint)
+        if not isinstance(password, str | None):
+            raise PalisadeError("usage", "password must be the password itself, as a string")
         if wallet is not None and password is None and sys.stdin and sys.stdin.isatty():
             password = getpass.getpass(f"Password of {wallet}: ")
         values = {

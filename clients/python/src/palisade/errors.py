@@ -10,6 +10,12 @@ if TYPE_CHECKING:
     from palisade.jobs import Job
     from palisade.results import JobProof, Result
 
+# For these codes, the binary's own hints name options of the command line.
+_HINTS = {
+    "api.unreachable": "Check that the node runs, and its address. A retry does not pay again.",
+    "key.password": "The password is missing or wrong. Pass it as password=, without a line end.",
+}
+
 
 def printable(text: object) -> str:
     """Escapes the control characters in text that somebody else has chosen."""
@@ -23,7 +29,7 @@ class PalisadeError(Exception):
         self.code = printable(code)
         """A stable name, such as `job.price_limit`."""
         self.detail = printable(detail)
-        self.hint = printable(hint)
+        self.hint = printable(_HINTS.get(code, hint))
         self.job: str | None = None
         """The id of the job, if one is known to have been signed. It may be paid for."""
         super().__init__(self.code, self.detail)
@@ -64,7 +70,7 @@ class MapError(PalisadeError):
     def __init__(
         self, cause: PalisadeError, results: Sequence[Result | Job | PalisadeError | None]
     ) -> None:
-        hint = "Repeat the call only for the inputs that have no Result in error.results."
+        hint = "See error.results. Repeating the call runs only the inputs that have no Result."
         super().__init__(cause.code, cause.detail, hint)
         self.job = cause.job
         self.results = list(results)

@@ -110,7 +110,9 @@ class RunningGateway(Gateway):
                     return _read(response)
         except (OSError, ValueError, http.client.HTTPException) as error:
             detail = f"no answer from a gateway at {self._url.geturl()}: {error}"
-            hint = "Give the address of `palisade gateway`, without /v1."
+            hint = "Give the address of `palisade gateway` with its scheme, and without /v1."
+            if isinstance(error, ssl.SSLCertVerificationError):
+                hint = "Pass the authority that has signed the gateway's certificate as ca=."
             raise UnavailableError("gateway.unreachable", detail, hint) from None
 
     def _connect(self) -> http.client.HTTPConnection:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import secrets
 import threading
+import time
 from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import Future
@@ -17,13 +18,16 @@ from palisade import tensors
 from palisade.arguments import count, upal
 from palisade.deadline import Deadline, in_background
 from palisade.errors import JobError, PalisadeError
-from palisade.gateway import JSON_LENGTH, Gateway, Response
+from palisade.gateway import JSON_LENGTH, Gateway, PrivateGateway, Response
 from palisade.models import Model
 from palisade.results import Result, read_result
 from palisade.tensors import Array
 
 PriorityFee = int | Literal["auto"] | None
 _UNFINISHED_MAX = 1_024
+# How long a request is repeated while no node takes connections, as during a restart.
+_RECONNECT_SECONDS = 10
+_RECONNECT_PAUSE_SECONDS = 0.5
 _IN_DOUBT = ("api.timeout", "gateway.unreachable", "job.in_doubt", "tx.in_doubt")
 
 
@@ -140,6 +144,14 @@ class Job:
         return result
 
     def _request(self, step: str) -> Response:
+        give_up = time.monotonic() + _RECONNECT_SECONDS
+        response = self._request_once(step)
+        while response.document.get("code") == "api.unreachable" and time.monotonic() < give_up:
+            time.sleep(_RECONNECT_PAUSE_SECONDS)
+            response = self._request_once(step)
+        return response
+
+    def _request_once(self, step: str) -> Response:
         order = self._order
         if order is None:
             return self._gateway.request("results", json.dumps({"job": self.id}).encode(), {})
@@ -169,7 +181,7 @@ class Job:
 
     def _resume_hint(self) -> str:
         hint = "The job may still run. Repeating the call on this Client does not pay again."
-        if self.id:
+        if self.id and isinstance(self._gateway, PrivateGateway):
             return f'{hint} Another program can call client.job("{self.id}").result().'
         return hint
 
@@ -183,6 +195,7 @@ class Jobs:
     def __init__(self, gateway: Gateway) -> None:
         self.gateway = gateway
         self._unfinished: deque[Job] = deque(maxlen=_UNFINISHED_MAX)
+        self._unfinished_map: tuple[object, dict[int, list[Result]]] = (None, {})
         self._lock = threading.Lock()
 
     def take(self, order: Order) -> Job:
@@ -200,6 +213,19 @@ class Jobs:
         if not job._is_collected:
             with self._lock:
                 self._unfinished.append(job)
+
+    def take_map(self, requests: object) -> dict[int, list[Result]]:
+        """Returns the results by job of the last `map` that failed, if it had equal requests."""
+        with self._lock:
+            earlier, finished = self._unfinished_map
+            if earlier != requests:
+                return {}
+            self._unfinished_map = (None, {})
+            return finished
+
+    def put_back_map(self, requests: object, finished: dict[int, list[Result]]) -> None:
+        with self._lock:
+            self._unfinished_map = (requests, finished)
 
     @contextmanager
     def borrow(self, order: Order) -> Iterator[Job]:
