@@ -98,7 +98,13 @@ pub(crate) fn install(
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Mutex;
+
     use super::*;
+
+    /// `tracing` caches what is enabled for the whole process. Replacing a filter can rebuild that cache
+    /// without the subscriber of another thread, so these tests take turns.
+    static TRACING: Mutex<()> = Mutex::new(());
 
     /// Goal: libraries log only warnings. Method: query the filter about spans and events of each
     /// module, as the subscriber does.
@@ -106,6 +112,7 @@ mod tests {
     fn libraries_log_only_warnings() {
         use tracing_subscriber::layer::SubscriberExt as _;
         use tracing_subscriber::registry;
+        let _turn = TRACING.lock().unwrap();
         for level in ["info", "debug"] {
             let filter = EnvFilter::try_new(default_filter(level)).unwrap();
             tracing::subscriber::with_default(registry().with(filter), || {
@@ -130,6 +137,7 @@ mod tests {
     fn silenced_modules_log_only_if_named() {
         use tracing_subscriber::layer::SubscriberExt as _;
         use tracing_subscriber::registry;
+        let _turn = TRACING.lock().unwrap();
         for (requested, shown) in [
             (default_filter("info").as_str(), false),
             ("trace", false),
@@ -150,6 +158,7 @@ mod tests {
     /// Goal: the filter can be replaced at runtime, and an invalid filter is rejected.
     #[test]
     fn filter_can_be_replaced() {
+        let _turn = TRACING.lock().unwrap();
         let (layer, handle) = reload::Layer::new(build_filter("warn"));
         let _log = Registry::default().with(layer);
         let filter = LogFilter(handle);
