@@ -23,8 +23,9 @@ use crate::report::{MEMORY_EXCEEDED, OPERATOR_FAILED, RefusalReason, RunnerRepor
 use crate::request::RunRequest;
 use crate::tensor;
 
-/// Fuel for each byte of the encoded outputs, which are copied several times on their way out.
-const FUEL_PER_OUTPUT_BYTE: u64 = 2;
+/// Fuel for each byte of the encoded outputs, which are copied and hashed on their way out. That takes
+/// 16 ns on a 2.0 GHz Xeon without SHA instructions, and the sandbox allows 5 ns for a unit of fuel.
+const FUEL_PER_OUTPUT_BYTE: u64 = 8;
 
 /// A failed run. Outcome and code follow from the model and the input alone.
 #[derive(Debug, Encode, Decode)]

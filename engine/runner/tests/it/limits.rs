@@ -59,7 +59,7 @@ fn output_limit_is_exact() {
     request.out_bytes -= 1;
     let report = engine().run(&request, ECHO.to_vec(), &bytes);
     // Outputs that are too long are not encoded.
-    let fuel_used = fuel(&completed) - 2 * 256;
+    let fuel_used = fuel(&completed) - 8 * 256;
     let expected =
         RunnerResult::Failed { outcome: Outcome::OutputTooLarge, code: 0, fuel: Fuel(fuel_used) };
     assert_eq!(report.result, expected);
