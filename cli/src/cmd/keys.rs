@@ -143,6 +143,11 @@ struct FileWritten {
 }
 
 pub(crate) fn run(context: &Context, command: &KeysCommand) -> Result<Exit> {
+    if let Some(name) = &context.global.key
+        && matches!(command, KeysCommand::New { .. } | KeysCommand::Import { .. })
+    {
+        refuse!(ErrorCode::Usage, "--key chooses a key that exists: use --name {name}");
+    }
     match command {
         #[cfg(node)]
         KeysCommand::Init => validator::init(context),

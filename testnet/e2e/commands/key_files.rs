@@ -88,6 +88,17 @@ fn new_key_needs_a_password() {
 }
 
 #[test]
+fn the_option_that_chooses_a_key_does_not_name_a_new_one() {
+    let dir = tempfile::tempdir().unwrap();
+    for verb in ["new", "import"] {
+        let args = ["--home", "h", "--key", "savings", "keys", verb, "--role", "wallet"];
+        let output = palisade(dir.path()).args(args).output().unwrap();
+        let problem = assert_fails(&output, "usage", 2);
+        assert!(problem.detail.contains("--name savings"), "{problem:?}");
+    }
+}
+
+#[test]
 fn mnemonic_restores_a_wallet() {
     let dir = tempfile::tempdir().unwrap();
     write_password_file(dir.path(), 0o600);
