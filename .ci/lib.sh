@@ -112,10 +112,12 @@ build_rehearsal() {
     cargo build --quiet
 }
 
-# Builds `$built/release/simulator`. It never runs `net`.
+# Builds `$built/release/simulator`. It runs neither `net` nor models, and of the dependencies little but
+# hashes and signatures.
 build_simulator() {
     once simulator cargo build --release --quiet --package palisade-simulator \
-        --config profile.release.package.palisade-net.opt-level=0
+        --config=profile.release.package.{'"*"',palisade-net,palisade-onnx}.opt-level=0 \
+        --config=profile.release.package.{sha2,crc32c,k256,secp256k1-sys,curve25519-dalek}.opt-level=3
 }
 
 # Sets `$engine` to the program with which the Python suites run the engine.
