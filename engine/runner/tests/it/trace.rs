@@ -79,7 +79,7 @@ fn another_job_or_secret_changes_root_and_trace_but_not_the_outputs() {
 fn a_failed_run_has_the_trace_of_the_nodes_that_ran() {
     let needed = fuel(&run_with(|_, _| {}));
     // This is more than returning the output costs, and less than that and the last node.
-    let short_by = 700;
+    let short_by = 2_200;
     let exhausted = run_with(|request, _| request.fuel_limit = Fuel(needed - short_by));
     assert_eq!(exhausted.answer().unwrap().outcome, Outcome::FuelExhausted);
     assert_eq!(exhausted.trace, trace_of(&[-1.0, -2.0], &[]));
