@@ -69,9 +69,10 @@ compile() {
     done
 
     # The linker strips, so that the build id does not depend on what is removed. Cargo would hash the
-    # path of the compiler's wrapper, which only tests need, into the names of symbols.
+    # path of the compiler's wrapper, which only tests need, into the names of symbols. With the date
+    # of the commit, each commit would compile the C libraries again, and all that depends on them.
     CARGO_ENCODED_RUSTFLAGS=$rust_flags CFLAGS=$c_flags CARGO_INCREMENTAL=0 CARGO_PROFILE_RELEASE_STRIP=symbols \
-        RUSTC_WORKSPACE_WRAPPER='' cargo build --release --target-dir "$folder" "$@" >&2
+        RUSTC_WORKSPACE_WRAPPER='' SOURCE_DATE_EPOCH=0 cargo build --release --target-dir "$folder" "$@" >&2
     echo "$folder/$TRIPLE/release"
 }
 
