@@ -185,6 +185,18 @@ def test_a_killed_gateway_and_a_closed_client_say_so() -> None:
         client.run(ECHO, [1])
 
 
+@pytest.mark.usefixtures("net")
+def test_a_killed_gateway_leaves_no_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("TMPDIR", str(tmp_path))
+    before = children_of(os.getpid())
+    with Client.testnet() as client:
+        client.run(ECHO, [1])
+        (gateway,) = children_of(os.getpid()) - before
+        (state,) = tmp_path.glob("palisade-gateway-*")
+        os.kill(gateway, signal.SIGKILL)
+        wait_until(lambda: not state.exists())
+
+
 def test_clients_work_with_a_fresh_testnet(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
     monkeypatch.chdir(tmp_path)

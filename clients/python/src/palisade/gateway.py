@@ -6,6 +6,7 @@ import copy
 import http.client
 import json
 import os
+import shutil
 import socket
 import ssl
 import sys
@@ -13,7 +14,7 @@ import tempfile
 import uuid
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
-from concurrent.futures import wait
+from concurrent.futures import Future, wait
 from contextlib import closing
 from dataclasses import dataclass
 from functools import cached_property
@@ -143,6 +144,8 @@ class PrivateGateway(Gateway):
             with _secret_file(password) as file:
                 arguments.append(f"--password-file=/dev/fd/{file.fileno()}")
                 self._process = Process(arguments, cwd, [file.fileno()])
+        started = self._process.document
+        self._process.failure.add_done_callback(lambda _: _remove_state(started))
 
     def request(self, path: str, body: bytes | None, headers: Mapping[str, str]) -> Response:
         self._process.document.result()
@@ -192,6 +195,12 @@ def _read(response: http.client.HTTPResponse) -> Response:
     if not isinstance(document, dict) or (response.status >= 300 and "receipt" not in document):
         raise ValueError(f"status {response.status}")
     return Response(response.status, document, memoryview(body)[length:])
+
+
+def _remove_state(started: Future[Any]) -> None:
+    """A private gateway removes its temporary folder itself, unless it is killed."""
+    if document := started.result():
+        shutil.rmtree(Path(document["token_file"]).parent, ignore_errors=True)
 
 
 def _secret_file(secret: str) -> IO[bytes]:
