@@ -12,7 +12,7 @@ SAMPLE = DIGITS.with_name("samples") / "digit-00.npy"
 @pytest.fixture
 def client(work):
     client = Palisade(pathlib.Path(os.environ["PALISADE_CLIENT"]), work)
-    assert client.json("--version")["features"] == ["client-only"]
+    assert client.json("--version")["features"] == ["client-only", "test-hooks"]
     return client
 
 
