@@ -24,8 +24,6 @@ use palisade_storage::sign::slot::SignerIdentity;
 
 use crate::error;
 
-/// The nodes of a testnet share a host, so models need not wait for a link.
-const UPLINK: Size = Size(512 << 20);
 /// File in a home with the password of its randomly generated keys.
 const PASSWORD_FILE: &str = "password";
 
@@ -206,7 +204,6 @@ fn node_config(spec: &HomeSpec<'_>) -> Config {
     config.api.listen = ([127, 0, 0, 1], 0).into();
     config.metrics.listen = ([127, 0, 0, 1], 0).into();
     config.storage.reserve = DISK_RESERVE;
-    config.net.uplink = UPLINK;
     config.net.listen.clone_from(&spec.listen);
     config.net.persistent.clone_from(&spec.peers);
     if spec.source == KeySource::Random {

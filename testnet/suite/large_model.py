@@ -237,6 +237,8 @@ def main():
         if args.local:
             run.locally()
         else:
+            # With the default, the three copies of a model would take a minute for each GiB.
+            os.environ["PALISADE__NET__UPLINK"] = "512MiB"
             with local_net.running(program) as net:
                 run.folder = net.folder
                 run.as_paid_job(net)

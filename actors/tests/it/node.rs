@@ -142,7 +142,6 @@ fn net_config(genesis: &Genesis, seed: u8, peers: Vec<Multiaddr>) -> palisade_ne
     let mut config = palisade_net::Config::new(genesis.chain_id, node_key(seed), Role::Validator);
     config.ip_exempt = HashSet::from([IpAddr::from([127, 0, 0, 1])]);
     config.listen = vec!["/ip4/127.0.0.1/udp/0/quic-v1".parse().unwrap()];
-    config.limits = palisade_net::RateLimits::local();
     // At five blocks a second, a short window is enough to detect a validator that sends no gossip.
     config.silence_window = Duration::from_secs(1);
     config.static_peers = peers;

@@ -73,7 +73,7 @@ pub(super) fn net_config(
     let idle = Duration::from_millis(chain.genesis.params.idle_block_interval_ms.0);
     settings.stall_limit = Some(STALL_LIMIT_MIN.max(idle.saturating_mul(3)));
     let interval = chain.genesis.params.block_interval_ms;
-    settings.limits = net_limits(&config.limits, chain.genesis.is_local(), interval);
+    settings.limits = net_limits(&config.limits, interval);
     Ok(settings)
 }
 
@@ -81,17 +81,9 @@ pub(super) fn net_config(
 /// consensus messages and reports assume one block every 500 ms and are raised for a shorter block
 /// interval. All topics share the limit on signature checks, which is multiplied by the larger
 /// factor. It does not depend on the interval, because it protects the CPU of this host.
-fn net_limits(
-    factors: &LimitsSection,
-    is_local: bool,
-    interval: TimeMs,
-) -> palisade_net::RateLimits {
+fn net_limits(factors: &LimitsSection, interval: TimeMs) -> palisade_net::RateLimits {
     const DEFAULT_INTERVAL_MS: u64 = 500;
-    let mut limits = if is_local {
-        palisade_net::RateLimits::local()
-    } else {
-        palisade_net::RateLimits::default()
-    };
+    let mut limits = palisade_net::RateLimits::default();
     let (tx, consensus) = (factors.tx_factor, factors.consensus_factor);
     let scale = DEFAULT_INTERVAL_MS.div_ceil(interval.0.max(1));
     let scale = u32::try_from(scale).unwrap_or(u32::MAX);
@@ -117,7 +109,7 @@ mod tests {
     fn vote_limits_scale_with_the_block_interval() {
         let factors = LimitsSection::default();
         for interval in [1_u64, 50, 100, 400, 500, 2_000] {
-            let limits = net_limits(&factors, true, TimeMs(interval));
+            let limits = net_limits(&factors, TimeMs(interval));
             let signer = limits.consensus.signer_messages;
             assert_eq!(signer.per, std::time::Duration::from_secs(1));
             // Allow for two votes and a proposal of one signer per height, with a margin.
@@ -131,7 +123,7 @@ mod tests {
                 assert!(per_second * interval >= per_height * 1_000, "{interval} ms: {sent:?}");
             }
         }
-        let usual = net_limits(&factors, true, TimeMs(500));
-        assert_eq!(usual.consensus, palisade_net::RateLimits::local().consensus);
+        let usual = net_limits(&factors, TimeMs(500));
+        assert_eq!(usual, palisade_net::RateLimits::default());
     }
 }
