@@ -16,9 +16,9 @@ use palisade_protocol::codec::encode;
 use palisade_protocol::digest::{ChainId, Tag, tagged_hash};
 use palisade_protocol::envelope::{EnvelopeKind, seal_tx};
 use palisade_protocol::keys::SecretKey;
-use palisade_protocol::signed::{Message, Signed};
+use palisade_protocol::signed::Signed;
 
-use crate::byzantine::{FLOOD_RATE, repeat_at_rate, unpayable_transfer};
+use crate::byzantine::{FLOOD_RATE, flood_transfer, repeat_at_rate};
 use crate::net::Net;
 use crate::setup::P2P_PORT;
 
@@ -76,12 +76,11 @@ impl Flooder {
     #[must_use]
     pub(crate) fn flood(&self, duration: Duration, stop: &AtomicBool) -> u32 {
         let mut sent = 0;
+        let Signed { message: mut tx, signature } = flood_transfer(&self.key, &self.chain);
         repeat_at_rate(FLOOD_RATE, duration, stop, |number| {
-            let tx = unpayable_transfer(number, &self.key);
-            let (bytes, until) = (encode(&tx), tx.valid_until);
-            let signed = Signed::sign(tx, &self.key, &self.chain);
-            let signer = signed.message.signer();
-            let envelope = seal_tx(EnvelopeKind::Tx, &bytes, signer, until, &signed.signature);
+            tx.nonce = number.into();
+            let envelope =
+                seal_tx(EnvelopeKind::Tx, &encode(&tx), tx.signer, tx.valid_until, &signature);
             sent += u32::from(self.handle.publish(Topic::Tx, envelope).is_ok());
         });
         sent

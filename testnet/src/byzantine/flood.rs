@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use palisade_actors::byzantine::{ByzantineContext, ByzantineProfile};
 use palisade_clock::{Deadline, Stopwatch};
-use palisade_protocol::digest::Address;
+use palisade_protocol::digest::{Address, ChainId};
 use palisade_protocol::keys::SecretKey;
 use palisade_protocol::signed::Signed;
 use palisade_protocol::tx::{Transfer, Tx, TxBody};
@@ -36,9 +36,10 @@ impl ByzantineProfile for Flood {
         };
         let (stop, context) = (self.stop.clone(), context.clone());
         let flood = move || {
+            let mut tx = flood_transfer(&key, &context.chain);
             repeat_at_rate(FLOOD_RATE, FLOOD_MAX, &stop, |number| {
-                let tx = unpayable_transfer(number, &key);
-                context.sender.publish_tx(&Signed::sign(tx, &key, &context.chain));
+                tx.message.nonce = number.into();
+                context.sender.publish_tx(&tx);
             });
         };
         if let Err(error) = std::thread::Builder::new().name("flood".into()).spawn(flood) {
@@ -52,14 +53,19 @@ impl ByzantineProfile for Flood {
 }
 
 /// Creates a well-formed transfer from an account without balance. `number` makes each one unique.
-///
-/// Its expiry height is also too far ahead. Peers that receive it by gossip therefore ignore it
-/// before the signature check, and penalize the sender only for exceeding their rate limits.
+/// Its expiry height is too far ahead, so peers ignore it before the signature check.
 #[must_use]
-pub(crate) fn unpayable_transfer(number: u32, key: &SecretKey) -> Tx {
+pub(super) fn unpayable_transfer(number: u32, key: &SecretKey) -> Tx {
     let (to, amount) = (Address([0; 20]), Amount(1));
     let body = TxBody::Transfer(Transfer { to, amount });
     Tx { fee: TRANSFER_FEE, ..Tx::of_account(key.public(), number.into(), Height(u64::MAX), body) }
+}
+
+/// The transfer that a flood repeats with different nonces. Nobody checks the signatures of the copies,
+/// and a busy machine could not sign them fast enough to exceed the rate limit.
+#[must_use]
+pub(crate) fn flood_transfer(key: &SecretKey, chain: &ChainId) -> Signed<Tx> {
+    Signed::sign(unpayable_transfer(0, key), key, chain)
 }
 
 /// Calls `send` with a running number, `rate` times a second, until `stop` is set or `limit` has

@@ -32,7 +32,7 @@ mod slow_sync;
 mod wrong_result;
 
 #[cfg(feature = "byzantine")]
-pub(crate) use self::flood::{FLOOD_RATE, repeat_at_rate, unpayable_transfer};
+pub(crate) use self::flood::{FLOOD_RATE, flood_transfer, repeat_at_rate};
 #[cfg(feature = "byzantine")]
 pub use self::{forged_evidence::FORGED_EVIDENCE_FEE, profiles::ByzantineProfiles};
 
