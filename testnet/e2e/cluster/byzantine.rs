@@ -119,6 +119,7 @@ fn check_equivocation(net: &Cluster, profile: &str, offence: Offence) {
     let block = net.block("bob", last);
     let faulty = net.validator_id(FAULTY);
     assert!(!block.signers.iter().any(|signer| signer.to_text() == faulty), "{block:?}");
+    net.assert_no_peer_incidents(&HONEST);
 }
 
 #[test]
@@ -151,22 +152,23 @@ fn double_vote_is_tombstoned_while_an_honest_node_restarts() {
     net.wait("tombstoned(mallory) && restarts(bob) == 1 && all(up, honest)");
     wait_for_blocks(&net, 3);
     net.assert_holds(&["supply_conserved", "none(slashed, honest)"]);
+    net.assert_no_peer_incidents(&HONEST);
 }
 
-/// Peers quarantine a validator that floods them, but it is neither banned nor slashed. The chain
-/// continues.
+/// Peers drop what a validator sends above their rate limits, but it is neither disconnected nor
+/// slashed. The chain continues.
 #[test]
-fn flooding_validator_is_quarantined() {
+fn flooding_validator_is_rate_limited() {
     let net = Cluster::up("flood");
     net.wait("height >= 3 && agree");
     let faulty = net.validator_id(FAULTY);
     enable_profile(&net, "flood");
     for node in HONEST {
-        net.wait_until(&format!("{node} quarantines {FAULTY}"), || {
+        net.wait_until(&format!("{node} limits {FAULTY}"), || {
             let peers = net.ask(node, &["net", "peers"]);
             let mut rows = list(&peers["peers"]).iter();
             let row = rows.find(|row| row["validator"] == *faulty);
-            row.is_some_and(|row| row["state"] == "quarantined" && number(&row["rate_limited"]) > 0)
+            row.is_some_and(|row| row["state"] == "open" && number(&row["rate_limited"]) > 0)
         });
     }
     wait_for_blocks(&net, 5);
@@ -177,6 +179,7 @@ fn flooding_validator_is_quarantined() {
         assert!(list(&peers["bans"]).is_empty(), "{node} banned a validator: {peers}");
     }
     net.assert_no_penalties(&HONEST);
+    net.assert_no_peer_incidents(&HONEST);
     // All nodes, including the flooding one, agree again.
     net.wait("height >= 1 && agree");
 }

@@ -46,6 +46,7 @@ fn forged_evidence_only_costs_its_fee() {
     let lost = before - net.balance("alice", &operator);
     assert_eq!(lost, (fee - fee / 2 / 10) * forged.len() as u64, "{} false reports", forged.len());
     net.assert_no_penalties(&NAMES);
+    net.assert_no_peer_incidents(&NAMES);
     net.assert_holds(&["agree"]);
 }
 
@@ -75,5 +76,6 @@ fn invalid_proposals_are_not_committed() {
         heights.any(|height| net.block("alice", height).builder.to_text() == faulty)
     });
     net.assert_no_penalties(&NAMES);
+    net.assert_no_peer_incidents(&NAMES);
     net.assert_holds(&["agree"]);
 }

@@ -5,7 +5,7 @@ use palisade_api::jobs::{Job, SeatState};
 use palisade_api::validators::AvailabilityState;
 use palisade_fixtures::cli::arg;
 use palisade_fixtures::client::{Client, DIGITS_FUEL, JobFiles};
-use palisade_fixtures::cluster::Cluster;
+use palisade_fixtures::cluster::{Cluster, NAMES};
 use palisade_protocol::codec::encode;
 
 /// Method: the attacker's model and inputs are only on its own node, which serves them slowly. Honest
@@ -62,6 +62,7 @@ fn a_minority_that_serves_slowly_and_builds_empty_blocks_stops_no_jobs() {
         }
     }
     net.assert_no_penalties(&["alice"]);
+    net.assert_no_peer_incidents(&NAMES);
 }
 
 /// The three honest validators that take seats have exactly half of the power, which does not win a
@@ -105,4 +106,5 @@ fn a_third_that_lies_is_outvoted_and_slashed_while_one_of_six_is_drained() {
     for (name, row) in net.validators("alice") {
         assert_eq!(row.held_slashes.len(), usize::from(liars.contains(&name.as_str())), "{row:?}");
     }
+    net.assert_no_peer_incidents(&["alice", "bob", "carol", "dave"]);
 }

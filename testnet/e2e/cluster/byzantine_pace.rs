@@ -3,7 +3,6 @@
 //! penalized. Method: switch a node to a byzantine profile while another one is down for some
 //! heights.
 
-use palisade_fixtures::cli::list;
 use palisade_fixtures::cluster::Cluster;
 use palisade_fixtures::metrics::metric;
 use palisade_protocol::limits::BLOCK_BYTES_MAX;
@@ -29,10 +28,7 @@ fn restart_node_during(profile: &'static str) -> (Cluster, u64, u64) {
     // The node has fetched all missed blocks and caught up with the others.
     let target = last + 20;
     net.wait(&format!("height({RESTARTED}) >= {target} && synced({RESTARTED})"));
-    for node in HONEST {
-        let peers = net.ask(node, &["net", "peers"]);
-        assert!(list(&peers["bans"]).is_empty(), "{node}: {peers}");
-    }
+    net.assert_no_peer_incidents(&HONEST);
     net.assert_no_penalties(&HONEST);
     (net, first, last)
 }

@@ -88,6 +88,7 @@ fn wrong_result_is_outvoted_and_slashed_after_the_hold() {
     // As the builder of a block, the faulty validator still earns half of its fees.
     assert!(net.operator_balance(FAULTY) - balance < reward);
     net.assert_holds(&["supply_conserved", "agree"]);
+    net.assert_no_peer_incidents(&HONEST);
 }
 
 #[test]
@@ -112,6 +113,7 @@ fn copied_and_silent_seats_are_unpaid_and_count_as_missed() {
     assert_eq!(seat_of(&job, FAULTY).unwrap().paid.0, 0, "{job:?}");
     net.wait_for_availability(FAULTY, AvailabilityState::Silent);
     net.assert_no_penalties(&["alice"]);
+    net.assert_no_peer_incidents(&HONEST);
     net.testnet("byzantine", &[FAULTY, "off"]);
     net.wait_for_availability(FAULTY, AvailabilityState::Available);
 }
@@ -164,6 +166,7 @@ fn another_engine_takes_no_seats_or_is_one_offence() {
     let job = job_with_seat(&net, &digits, "carol");
     assert!(job.contested && seat_of(&job, FAULTY).is_none(), "{job:?}");
     assert_eq!(net.validators("alice")[FAULTY].held_slashes.len(), 1);
+    net.assert_no_peer_incidents(&HONEST);
 
     // Without bob, every block needs the vote of the faulty validator.
     net.testnet("fault", &["kill", "bob"]);

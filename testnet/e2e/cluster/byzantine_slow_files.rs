@@ -2,7 +2,6 @@
 //! switch a node to the byzantine profile `slow-files`. Every job has a model of its own, which at
 //! first only the node that accepted the job has, so the validators must fetch it from peers.
 
-use palisade_fixtures::cli::list;
 use palisade_fixtures::client::{Client, DIGITS_FUEL, JobFiles};
 use palisade_fixtures::cluster::{Cluster, NAMES};
 use palisade_protocol::job::Outcome;
@@ -32,8 +31,5 @@ fn jobs_settle_despite_a_peer_that_delays_files() {
         }
     }
     net.assert_no_penalties(&NAMES);
-    for node in NAMES {
-        let peers = net.ask(node, &["net", "peers"]);
-        assert!(list(&peers["bans"]).is_empty(), "{node}: {peers}");
-    }
+    net.assert_no_peer_incidents(&NAMES);
 }

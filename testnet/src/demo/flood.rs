@@ -1,5 +1,5 @@
-//! Check 6 of `palisade demo`: a peer that floods the network is rate limited and banned, and
-//! blocks are still committed.
+//! Check 6 of `palisade demo`: a peer that floods the network is rate limited and banned, the
+//! validators neither drop nor penalize each other, and blocks are still committed.
 
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -16,6 +16,11 @@ use crate::net::{height, metrics_page};
 const MIN_BLOCKS: u64 = 5;
 /// Time within which all nodes must ban the flooder.
 const FLOOD_MAX: Duration = Duration::from_secs(25);
+/// Counts the messages over a quota. It has no label for the peer, so only the bans show that they were
+/// the flooder's.
+const RATE_LIMITED: &str = "palisade_p2p_rate_limited_total";
+const VALIDATOR_DISCONNECTS: &str = "palisade_p2p_validator_disconnects_total";
+const VALIDATOR_PENALTIES: &str = "palisade_p2p_validator_penalties_total";
 
 #[derive(Serialize)]
 struct Data {
@@ -27,7 +32,9 @@ struct Data {
 
 pub(super) fn check(demo: &DemoNet) -> CheckResult {
     let start_height = height(demo.api())?;
-    let limited_before = count_rate_limited(demo)?;
+    let limited_before = total(demo, RATE_LIMITED)?;
+    // An earlier check has killed a validator.
+    let disconnects_before = total(demo, VALIDATOR_DISCONNECTS)?;
     let flooder = Flooder::start(&demo.net)?;
     demo.wait("the flooder to connect to all nodes", Duration::from_secs(10), || {
         (flooder.connections() == VALIDATORS.len()).then_some(())
@@ -56,7 +63,11 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
         let heights = demo.heights(&VALIDATORS)?;
         heights.iter().all(|height| *height >= start_height + MIN_BLOCKS).then_some(())
     })?;
-    let limited = count_rate_limited(demo)?.saturating_sub(limited_before);
+    let disconnects = total(demo, VALIDATOR_DISCONNECTS)?.saturating_sub(disconnects_before);
+    ensure!(disconnects == 0, "validators lost {disconnects} connections to each other");
+    let penalties = total(demo, VALIDATOR_PENALTIES)?;
+    ensure!(penalties == 0, "validators penalized each other {penalties} times");
+    let limited = total(demo, RATE_LIMITED)?.saturating_sub(limited_before);
     ensure!(limited > 0, "no node has rate limited a message");
     let detail = format!("{sent} messages sent, {limited} over quota, banned by all four nodes");
     holds(
@@ -69,16 +80,15 @@ fn banned_peers(demo: &DemoNet, node: &str) -> Result<Vec<String>> {
     Ok(demo.api_of(node)?.peers()?.bans.into_iter().map(|ban| ban.peer_id).collect())
 }
 
-/// Number of messages over a quota, summed over all nodes and all quotas. The metric has no label
-/// for the peer, so the sum shows that messages were limited, but not that they were the flooder's.
-/// Only the bans identify the flooder.
-fn count_rate_limited(demo: &DemoNet) -> Result<u64> {
+/// The sum of a counter over all nodes and labels.
+fn total(demo: &DemoNet, counter: &str) -> Result<u64> {
     let mut total = 0;
     for report in demo.net.nodes()? {
         let page = metrics_page(&report.metrics)?;
+        ensure!(page.contains(counter), "{} has no metric {counter}", report.name);
         let counts = page
             .lines()
-            .filter(|line| line.starts_with("palisade_p2p_rate_limited_total"))
+            .filter(|line| line.starts_with(counter))
             .filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok());
         total += counts.sum::<u64>();
     }

@@ -110,6 +110,7 @@ fn a_client_cannot_use_the_input_of_another_client() {
     assert!(ended.cost.unwrap().0 > 0, "{ended:?}");
     let mut answers = ended.seats.iter().filter_map(|seat| seat.answer);
     assert!(answers.all(|answer| answer.outcome == Outcome::InputNotShown), "{ended:?}");
+    net.check_unharmed();
 }
 
 /// A manifest with the right file hash and wrong chunk hashes is refused. Otherwise, peers that

@@ -130,16 +130,17 @@ fn conflicting_votes_slash_only_their_signer() {
 fn flood_keeps_finality() {
     let net = HonestNet::start();
     let attacker = net.connect_peer(76, "127.184.6.1");
-    let labels = [("topic", "tx")];
-    let limited_before = net.metric("alice", "p2p_rate_limited_total", &[]);
     let expiry = Height(net.height() + 500);
-    let transfer = |nonce| transfer_until(expiry, u8::try_from(nonce % 250).unwrap(), nonce);
-    let flood: Vec<Vec<u8>> = (0..5_000).map(transfer).collect();
-    for txs in flood.chunks(50) {
-        // Messages dropped by the attacker's own queue do not matter.
-        let _dropped = attacker.handle.publish_raw(Topic::Tx, bundle(txs)).is_err();
-    }
-    net.wait_metric("p2p_messages_total", &labels, |count| count > 0.0);
-    net.wait_metric("p2p_rate_limited_total", &[], |count| count > limited_before);
+    let mut txs: Vec<Vec<u8>> = (0..50).map(|seed| transfer_until(expiry, seed, 0)).collect();
+    let mut nonces = 1..;
+    net.cluster.wait_until("the rate limit applies", || {
+        for nonce in nonces.by_ref().take(100) {
+            // One new transaction makes a new message, and all of them count against the limit.
+            txs[0] = transfer_until(expiry, 0, nonce);
+            // Messages dropped by the attacker's own queue do not matter.
+            let _dropped = attacker.handle.publish_raw(Topic::Tx, bundle(&txs)).is_err();
+        }
+        net.metric("alice", "p2p_rate_limited_total", &[("scope", "relayer")]) > 0.0
+    });
     net.check_unharmed();
 }

@@ -1,11 +1,10 @@
 //! The testnet of an attack test, and the checks that follow every attack.
 
-use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use palisade_api::evidence::Slash;
 use palisade_api::validators::ValidatorState;
-use palisade_fixtures::cli::{list, number, text};
+use palisade_fixtures::cli::{list, number};
 use palisade_fixtures::cluster::{Cluster, JOB_GENESIS, NAMES, STAKE, WAIT_TIMEOUT, poll};
 use palisade_fixtures::memory::memory_kib;
 use palisade_fixtures::metrics::metric;
@@ -74,9 +73,7 @@ impl HonestNet {
         set_chain(cluster.endpoints().chain_id.parse().unwrap());
         cluster.wait("height >= 6 && agree");
         let mut net = Self { cluster, memory_kib: Vec::new() };
-        for name in NAMES {
-            net.check_connections(name);
-        }
+        net.wait_for_connections();
         net.memory_kib = net.resident_kib();
         net
     }
@@ -147,8 +144,8 @@ impl HonestNet {
         assert!(reached.is_some(), "{metric} {labels:?}: {}", read());
     }
 
-    /// Checks that all four nodes commit blocks, that no honest validator was disconnected, jailed
-    /// or slashed, and that no node uses much more memory than before.
+    /// Checks that all four nodes commit blocks, that no honest validator was disconnected,
+    /// penalized, jailed or slashed, and that no node uses much more memory than before.
     pub(crate) fn check_unharmed(&self) {
         let height = self.height() + MIN_BLOCKS;
         self.cluster.wait(&format!("height >= {height} && agree"));
@@ -161,31 +158,35 @@ impl HonestNet {
                 (ValidatorState::Active, STAKE, None),
                 "{name}"
             );
-            self.check_connections(name);
+            assert!(
+                self.is_connected(name),
+                "{name}: {}",
+                self.cluster.ask(name, &["net", "peers"])
+            );
         }
+        self.cluster.assert_no_peer_incidents(&NAMES);
         for (before, now) in self.memory_kib.iter().zip(self.resident_kib()) {
             let grown = now.saturating_sub(*before);
             assert!(grown < GROWTH_KIB_MAX, "{grown} KiB more than before");
         }
     }
 
-    /// Checks that a node is connected to all other honest nodes and has banned none of them.
-    fn check_connections(&self, name: &str) {
-        let id = |name: &str| self.cluster.endpoint(name).peer_id.clone();
-        let others = NAMES.into_iter().filter(|other| *other != name).map(id);
-        let others: BTreeSet<String> = others.collect();
-        let peers = || self.cluster.ask(name, &["net", "peers"]);
-        let connected = poll(WAIT_TIMEOUT, || {
-            let document = peers();
-            let bans = list(&document["bans"]).iter();
-            let banned = bans.filter(|ban| others.contains(text(&ban["peer_id"])));
-            assert_eq!(banned.count(), 0, "{name}: {document}");
-            let rows = list(&document["peers"]).iter();
-            let open = rows.filter(|row| row["state"] == "open");
-            let open: BTreeSet<&str> = open.map(|row| text(&row["peer_id"])).collect();
-            others.iter().all(|other| open.contains(other.as_str())).then_some(())
-        });
-        assert!(connected.is_some(), "{name}: {}", peers());
+    /// Waits until all honest nodes are connected, after the test has started or restarted one.
+    pub(crate) fn wait_for_connections(&self) {
+        for name in NAMES {
+            self.cluster.wait_until(&format!("{name} is connected"), || self.is_connected(name));
+        }
+    }
+
+    /// Whether a node is connected to all other honest nodes, and knows that they are validators.
+    fn is_connected(&self, name: &str) -> bool {
+        let document = self.cluster.ask(name, &["net", "peers"]);
+        NAMES.into_iter().filter(|other| *other != name).all(|other| {
+            let id = self.cluster.validator_id(other);
+            list(&document["peers"])
+                .iter()
+                .any(|row| row["validator"] == *id && row["state"] == "open")
+        })
     }
 
     /// Resident memory of the honest processes, in KiB.

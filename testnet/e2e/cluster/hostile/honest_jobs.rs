@@ -6,7 +6,7 @@ use std::time::Duration;
 use palisade_clock::Stopwatch;
 use palisade_fixtures::benchmark::report;
 use palisade_fixtures::client::{Client, DIGITS_FUEL, JobFiles};
-use palisade_fixtures::cluster::Cluster;
+use palisade_fixtures::cluster::{Cluster, NAMES};
 
 /// Blocks by which an attack may delay a job.
 const DELAY_BLOCKS_MAX: u64 = 10;
@@ -43,9 +43,9 @@ pub(crate) fn settle_during<T>(net: &Cluster, attack: impl FnOnce() -> T) -> (T,
 }
 
 /// Runs `attack` on this thread, and meanwhile one job after another, of which `submit` returns the
-/// id. Asserts that all settle, and returns the result of `attack` together with their
-/// times. The last job starts after `attack` has returned, while its result, such as its open
-/// connections, is still alive.
+/// id. Asserts that all settle and that no validator drops or penalizes another, and returns the result
+/// of `attack` together with the times of the jobs. The last job starts after `attack` has returned,
+/// while its result, such as its open connections, is still alive.
 pub(crate) fn settle_during_with<T>(
     net: &Cluster,
     submit: impl Fn() -> String + Sync,
@@ -76,6 +76,7 @@ pub(crate) fn settle_during_with<T>(
         drop(is_running);
         (result, jobs.join().unwrap())
     });
+    net.assert_no_peer_incidents(&NAMES);
     times.sort();
     let (count, slowest) = (times.len(), times[times.len() - 1]);
     println!("usual {usual:?}; {count} jobs during the attack, the slowest {slowest:?}");

@@ -128,6 +128,8 @@ fn a_validator_reconnects_despite_throwaway_identities() {
         });
     }
     net.cluster.testnet("fault", &["restart", "bob"]);
+    net.cluster.wait("all(signing, validators)");
+    net.wait_for_connections();
     net.check_unharmed();
     drop(connections);
 }

@@ -122,7 +122,7 @@ fn registered_validators_are_strangers(net: &Cluster) -> [Node; 2] {
         assert_eq!(find(&document["peers"], &node).unwrap()["validator"], Value::Null);
         let validators = list(&document["peers"]).iter().filter(|row| row["role"] == "validator");
         assert_eq!(validators.count(), NAMES.len() - 1, "{document}");
-        // The peer of a validator would only be quarantined.
+        // The peer of a validator would not be banned.
         net.wait_until("the entry is banned", || {
             let _is_queued = node.handle.publish(Topic::Consensus, vec![seed; 100]).is_ok();
             find(&peers()["bans"], &node).is_some()
