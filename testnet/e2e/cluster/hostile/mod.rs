@@ -2,10 +2,12 @@
 //!
 //! Each test has a testnet of real node processes: four honest validators, and a fifth whose keys
 //! the attackers know. It runs one attack and then makes the same checks
-//! ([`honest::HonestNet::check_unharmed`]): the chain continues, no honest validator is banned,
-//! disconnected, jailed or slashed, and their memory has not grown much. During attacks on an API,
-//! another client must get its responses ([`witness`]). Response times and the delay of
+//! ([`honest::HonestNet::check_unharmed`]): the chain continues, no honest validator has been
+//! disconnected, penalized, jailed or slashed, and their memory has not grown much. During attacks on an
+//! API, another client must get its responses ([`witness`]). Response times and the delay of
 //! jobs ([`honest_jobs`]) are reported by the tests whose names start with `speed_`.
+//!
+//! The tests whose names start with `long_` attack a chain with delayed links ([`founded_chain`]).
 //!
 //! Attackers use loopback addresses outside `127.77` to `127.99`, which belong to testnets.
 //!
@@ -28,8 +30,7 @@
 //! | 12 | a thousand conflicting votes of one validator | `gossip::conflicting_votes_slash_only_their_signer`; `net: forged_envelopes::only_two_conflicting_votes_are_accepted` |
 //! | 13 | stolen and expired validator proofs | `net: hello::a_peer_with_the_proof_of_another_peer_is_banned`, `hello::expired_forged_and_missing_proofs_give_no_role` |
 //! | 14 | many identities from one address or subnet | `sockets::connections_from_one_subnet_are_limited` |
-//! | 15 | IHAVE without delivery, IWANT flood | `control::ihave_and_iwant_floods_do_no_harm` |
-//! | 16 | GRAFT flood, a thousand subscriptions | `control::graft_and_subscription_floods_do_no_harm` |
+//! | 15, 16 | floods of control messages and subscriptions, or of messages that are only ignored | `floods::long_floods_of_unstaked_peers_cost_little_memory_and_no_job` |
 //! | 17 | request flood | `streams::a_request_flood_gets_the_peer_disconnected` |
 //! | 18 | a peer that never reads | `streams::a_peer_that_never_reads_does_no_harm` |
 //! | 19 | truncated request | `streams::truncated_requests_fail` |
@@ -43,21 +44,28 @@
 //! | 27 | invented identities | `net: peer_score::tests::a_full_table_keeps_the_worst_scores`, `rate_limits::token_bucket::tests::pruning_forgets_idle_keys` |
 //! | 28 | a flood during honest voting | `net: flood::other_messages_arrive_during_a_flood` |
 //! | 29 | validators that are only registered; many peers that request public data, or never respond | `stakeless_peers::registered_validators_get_no_privileges`, `stakeless_peers::speed_peers_without_stake_get_no_privileges_and_delay_no_job` |
+//! | 30 | transactions that the next block makes unpayable | `unpayable_bursts::long_relaying_unpayable_transactions_is_not_punished` |
+//! | 31 | a validator's address announced as one's own | `false_addresses::long_false_addresses_disconnect_no_validator` |
 
 mod api_exhaustion;
 mod clients;
 mod control;
 mod cut_audit_log;
 mod delayed_join;
+mod false_addresses;
 mod files;
+mod floods;
+mod founded_chain;
 mod gossip;
 mod honest;
 mod honest_jobs;
 mod retired_keys;
+mod rpc;
 mod small_disk;
 mod sockets;
 mod stakeless_peers;
 mod streams;
+mod unpayable_bursts;
 mod witness;
 
 pub(crate) use honest::connect_stranger;
