@@ -9,12 +9,10 @@ use libp2p::{Multiaddr, PeerId};
 use palisade_protocol::digest::ChainId;
 
 use crate::clock::Clock;
-use crate::connections::connection_limits::ConnectionLimits;
-use crate::connections::ip_guard::IpGuardLimits;
 use crate::identity::node_key::NodeKey;
 use crate::identity::peer_proof::PeerProof;
 use crate::identity::role::Role;
-use crate::rate_limits::RateLimits;
+use crate::rate_limits::{Rate, RateLimits};
 
 /// Settings of the network, passed to [`crate::start()`].
 #[derive(Clone, Debug)]
@@ -58,7 +56,7 @@ pub struct Config {
     /// IP addresses that are exempt from the per-address limits of `ip_guard`, from IP bans, and from gossipsub's
     /// colocation penalty.
     pub ip_exempt: HashSet<IpAddr>,
-    /// Upload capacity of this host. Validators get at most 60 % of it for files, and strangers 20 %.
+    /// Upload capacity of this host. Validators get at most 60 % of it for files, and unstaked peers 20 %.
     pub uplink_bytes_per_second: u32,
     /// DNS server to ask instead of those of the system.
     pub name_server: Option<SocketAddr>,
@@ -122,8 +120,59 @@ impl Config {
         }
     }
 
-    /// Whether this node keeps connections to the nodes of validators ([`crate::connections::dial_targets`]).
+    /// Whether this node keeps connections to the nodes of validators ([`crate::peers::dial_targets`]).
     pub(crate) fn dials_validators(&self) -> bool {
         matches!(self.role, Role::Validator | Role::Sentry) && self.sentries.is_empty()
+    }
+}
+
+/// Limits on inbound connections from an address (/32, IPv6 /64) and its subnet (/24, IPv6 /48).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct IpGuardLimits {
+    /// At this limit, a new connection aborts the oldest pending handshake of its address. At any
+    /// other limit, the new connection is refused.
+    pub pending_per_address: u32,
+    pub established_per_address: u32,
+    pub handshakes_per_address: Rate,
+    pub established_per_subnet: u32,
+    pub handshakes_per_subnet: Rate,
+}
+
+impl Default for IpGuardLimits {
+    fn default() -> Self {
+        Self {
+            pending_per_address: 2,
+            established_per_address: 4,
+            handshakes_per_address: Rate { count: 1, per: Duration::from_secs(2), burst: 10 },
+            established_per_subnet: 8,
+            handshakes_per_subnet: Rate::per_second(64, 128),
+        }
+    }
+}
+
+/// Maximum numbers of connections. Protected peers are exempt from all but `pending_in`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ConnectionLimits {
+    /// Inbound, not yet authenticated. A quarter is reserved for the addresses of protected peers.
+    pub pending_in: u32,
+    /// Outbound, not yet authenticated.
+    pub pending_out: u32,
+    pub established_in: u32,
+    pub established_out: u32,
+    /// Connections with one peer. More than one is needed because both sides may dial at the same time.
+    pub per_peer: u32,
+    pub total: u32,
+}
+
+impl Default for ConnectionLimits {
+    fn default() -> Self {
+        Self {
+            pending_in: 32,
+            pending_out: 16,
+            established_in: 64,
+            established_out: 32,
+            per_peer: 2,
+            total: 96,
+        }
     }
 }

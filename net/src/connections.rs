@@ -1,18 +1,12 @@
 //! Connections to peers. [`Connections`] owns the libp2p swarm and the table of connected peers. It
 //! tracks connections as they open, close or fail, and closes those that are of no use.
 //!
-//! [`ip_guard`] and [`connection_limits`] decide which inbound connections are accepted, and
+//! [`crate::swarm`] decides which inbound connections are accepted, and
 //! [`dialer`] which peers are dialled.
 
-pub(crate) mod abortable_upgrade;
-pub(crate) mod behaviour;
-pub(crate) mod connection_limits;
-pub(crate) mod dial_targets;
 mod dialer;
 mod dns;
-pub(crate) mod ip_guard;
-pub(crate) mod peers;
-pub(crate) mod transport;
+pub(crate) mod validator_peers;
 
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -25,27 +19,31 @@ use libp2p::swarm::dial_opts::DialOpts;
 use libp2p::swarm::{ConnectionId, DialError, ListenError, SwarmEvent};
 use libp2p::{Multiaddr, PeerId, Swarm};
 
-use self::behaviour::{Behaviour, BehaviourEvent};
-use self::connection_limits::TooManyConnections;
-use self::dial_targets::Dial;
 use self::dialer::Dialer;
-use self::ip_guard::{IpRefused, ip_address};
-use self::peers::{Connection, Direction, Handshake, Peers, peer_transport_label, transport_label};
-use crate::discovery::address_book::KnownPeer;
 use crate::environment::Environment;
-use crate::gossip::settings::application_score;
-use crate::gossip::topic::Topic;
+use crate::identity::node_address::ip_address;
 use crate::interface::event::ConsensusEvent;
 use crate::metrics::{INBOUND, OUTBOUND};
-use crate::requests::messages::Tip;
+use crate::peers::address_book::KnownPeer;
+use crate::peers::dial_targets::Dial;
+use crate::peers::{
+    Connection, Direction, Handshake, Peers, peer_transport_label, transport_label,
+};
+use crate::swarm::behaviour::{Behaviour, BehaviourEvent};
+use crate::swarm::connection_limits::TooManyConnections;
+use crate::swarm::gossip_settings::application_score;
+use crate::swarm::ip_guard::IpRefused;
+use crate::swarm::transport::CONNECTION_TIMEOUT;
+use crate::wire::messages::Tip;
+use crate::wire::topic::Topic;
 
 /// Two connections to one peer that open within this time are treated as simultaneous dials by both
 /// sides. A peer that restarts within this time is recognised by its
-/// [`InstanceId`](crate::requests::messages::InstanceId) instead.
+/// [`InstanceId`](crate::wire::messages::InstanceId) instead.
 ///
 /// It is as long as a dial may take. Otherwise busy nodes would close both connections and dial again,
 /// which keeps them busy: a large set that starts at once would never get connected.
-const SIMULTANEOUS_DIAL_WINDOW: Duration = transport::CONNECTION_TIMEOUT;
+const SIMULTANEOUS_DIAL_WINDOW: Duration = CONNECTION_TIMEOUT;
 /// Time after which a connected peer without a handshake is disconnected.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time after which a seed disconnects a peer, to have room for others.
@@ -82,7 +80,7 @@ impl Connections {
 
     /// Whether a peer has neither proved to belong to an admitted validator, nor been configured by
     /// the operator.
-    pub(crate) fn is_stranger(&self, peer: &PeerId) -> bool {
+    pub(crate) fn is_unstaked(&self, peer: &PeerId) -> bool {
         let config = &self.env.config;
         !(self.peers.is_validator(peer)
             || config.sentries.contains(peer)

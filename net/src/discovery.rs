@@ -9,27 +9,23 @@
 //!
 //! Records are only used to dial: the identity of the node at an address is verified on connecting.
 
-pub(crate) mod address_book;
-pub(crate) mod node_address;
-pub(crate) mod peer_record;
-mod source;
-
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
 
 use libp2p::{Multiaddr, PeerId};
+use palisade_protocol::codec::encode;
 
-use self::address_book::Sender;
-use self::node_address::{NODE_ADDRESSES_MAX, NodeAddress, own_addresses};
-use self::peer_record::{PeerRecord, RECORD_LIFETIME_MS};
 use crate::connections::Connections;
-use crate::connections::ip_guard::ip_address;
 use crate::environment::Environment;
+use crate::identity::node_address::{NODE_ADDRESSES_MAX, NodeAddress, ip_address, own_addresses};
+use crate::identity::node_key::WirePeerId;
+use crate::identity::peer_record::{PeerRecord, RECORD_LIFETIME_MS};
 use crate::identity::role::Role;
-use crate::requests::messages::{PeersRequest, RECORDS_MAX, encode_records};
+use crate::peers::address_book::Sender;
 use crate::requests::outbound::{OutboundRequests, RequestKind};
-use crate::requests::wire::WireError;
+use crate::wire::WireError;
+use crate::wire::messages::{PeersRequest, PeersResponse};
 
 const REQUEST_INTERVAL_MIN: Duration = Duration::from_secs(2);
 const REQUEST_INTERVAL_MAX: Duration = Duration::from_secs(300);
@@ -158,9 +154,11 @@ impl Discovery {
         missing.extend(validators.filter(|peer| !is_found(peer)));
         let random = RandomState::new();
         let wanted = missing.into_iter().min_by_key(|peer| random.hash_one(peer));
-        let request =
-            PeersRequest { wanted: wanted.unwrap_or(local), own: self.own_record.clone() };
-        outbound.request(connections, peer, request.encode(), RequestKind::Peers);
+        let request = PeersRequest {
+            wanted: WirePeerId(wanted.unwrap_or(local)),
+            own: self.own_record.clone(),
+        };
+        outbound.request(connections, peer, encode(&request), RequestKind::Peers);
     }
 
     /// Stores the record of the requesting peer and returns those of others, this node's own first.
@@ -177,10 +175,9 @@ impl Discovery {
             self.add_record(connections, peer, record)?;
         }
         let book = connections.dialer().address_book();
-        let others = book.records_to_share(peer, request.wanted, self.env.now_ms());
-        let records: Vec<PeerRecord> =
-            self.own_record.iter().chain(others).take(RECORDS_MAX).cloned().collect();
-        Ok(encode_records(&records))
+        let others = book.records_to_share(peer, request.wanted.0, self.env.now_ms());
+        let records: PeersResponse = self.own_record.iter().chain(others).cloned().collect();
+        Ok(encode(&records))
     }
 
     /// Stores the records that a peer has returned.

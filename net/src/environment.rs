@@ -5,12 +5,12 @@ use std::time::Duration;
 use libp2p::PeerId;
 
 use crate::config::Config;
-use crate::gossip::topic::Topics;
 use crate::identity::role::Role;
 use crate::interface::event::ConsensusEvent;
-use crate::interface::event_queues::{EventSenders, SendResult};
+use crate::interface::event_queues::EventSenders;
 use crate::interface::node_interface::NodeInterface;
 use crate::metrics::Metrics;
+use crate::wire::topic::Topics;
 
 /// The settings of the network, and the ways to reach the rest of the node.
 pub(crate) struct Environment {
@@ -41,11 +41,8 @@ impl Environment {
     ///
     /// Seeds do not follow the chain, so they send no events.
     pub(crate) fn send_to_consensus(&self, event: ConsensusEvent) {
-        if self.config.role == Role::Seed {
-            return;
-        }
-        if self.events.consensus(event) == SendResult::Dropped {
-            tracing::debug!(event = "hint_dropped");
+        if self.config.role != Role::Seed {
+            self.events.consensus.send(event);
         }
     }
 }

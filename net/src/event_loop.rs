@@ -6,7 +6,7 @@
 //!
 //! Each call of [`EventLoop::turn`] handles at most [`ITEMS_PER_TURN`] items of each kind, in this
 //! order: verified messages, urgent commands, swarm events, responses read from disk, timers,
-//! queued requests of strangers, resolved DNS names, bulk commands. Commands arrive on two channels, so that bulk commands
+//! queued requests of unstaked peers, resolved DNS names, bulk commands. Commands arrive on two channels, so that bulk commands
 //! (fetches and dials) cannot delay urgent ones, such as publishing a vote.
 //!
 //! All connections stall while the swarm is not polled, so nothing here may block:
@@ -14,6 +14,7 @@
 //! threads.
 
 mod ticks;
+mod view;
 
 use std::io;
 use std::sync::Arc;
@@ -22,40 +23,36 @@ use std::task::{Context, Poll};
 use libp2p::request_response::{self, Message, OutboundFailure, OutboundRequestId};
 use libp2p::swarm::SwarmEvent;
 use libp2p::{PeerId, Swarm, gossipsub, identify};
+use palisade_protocol::codec::encode;
 use tokio::sync::{mpsc, watch};
 
 use self::ticks::{Task, Ticks};
 use crate::connections::Connections;
-use crate::connections::behaviour::{Behaviour, BehaviourEvent};
+use crate::connections::validator_peers::ValidatorPeers;
 use crate::discovery::Discovery;
-use crate::discovery::address_book::KnownPeer;
 use crate::environment::Environment;
 use crate::gossip::Gossip;
-use crate::gossip::filter::{DropReason, FilterEvent};
 use crate::gossip::verify::VerifyResult;
-use crate::identity::handshake::{Handshakes, Refused};
+use crate::handshake::{Handshakes, Refused};
 use crate::identity::role::Role;
-use crate::identity::validator_peers::ValidatorPeers;
 use crate::interface::event::FetchFailure;
 use crate::interface::handle::{BulkCommand, NetworkView, UrgentCommand};
-use crate::interface::view;
 use crate::metrics::INBOUND;
-use crate::penalties::bans::Ban;
-use crate::penalties::peer_score::Offence;
+use crate::peers::address_book::KnownPeer;
+use crate::peers::bans::Ban;
+use crate::peers::peer_score::Offence;
 use crate::penalties::{Penalties, Penalty, end_mutes_and_quarantines};
 use crate::requests::blob_relay::{BlobRelay, RelayLinks};
 use crate::requests::fetch::{Fetch, end_snapshot};
-use crate::requests::frame::Request;
 use crate::requests::inbound::{InboundRequests, PreparedResponse, RequestAdmission, Responder};
 use crate::requests::input_batches::InputBatches;
-use crate::requests::messages::{
-    BlobRequest, Hello, OutputRequest, PeersRequest, RepairRequest, VotesetRequest,
-    decode_block_request, decode_height_request, decode_input_batch, decode_records,
-    decode_snapshot_request, decode_tip, decode_voteset_response, encode_tip,
-};
 use crate::requests::outbound::{OutboundRequests, RequestKind, is_malformed};
-use crate::requests::request_protocol::RequestProtocol;
-use crate::requests::wire::WireError;
+use crate::swarm::behaviour::{Behaviour, BehaviourEvent};
+use crate::swarm::gossip_filter::{DropReason, FilterEvent};
+use crate::wire::frame::Request;
+use crate::wire::messages::{Envelopes, Hello, PeersResponse, decode_hello, decode_input_batch};
+use crate::wire::request_protocol::RequestProtocol;
+use crate::wire::{WireError, decode};
 
 /// Maximal number of items of each kind that one turn handles.
 const ITEMS_PER_TURN: usize = 32;
@@ -133,7 +130,7 @@ impl EventLoop {
         while self.ticks.poll_tick(cx) {
             self.on_tick();
         }
-        has_more |= self.serve_strangers();
+        has_more |= self.serve_unstaked_peers();
         has_more |= self.drain(
             |this| this.connections.dialer_mut().poll_resolved(cx),
             |this, dial| this.connections.dial_peer(&dial),
@@ -172,10 +169,10 @@ impl EventLoop {
 
     /// Serves the queued requests whose turn it is. Returns whether there were any; their responses
     /// have not been polled yet.
-    fn serve_strangers(&mut self) -> bool {
+    fn serve_unstaked_peers(&mut self) -> bool {
         let mut served = 0;
         while served < ITEMS_PER_TURN
-            && let Some((responder, request)) = self.inbound.next_of_strangers()
+            && let Some((responder, request)) = self.inbound.next_of_unstaked_peers()
         {
             self.serve_request(responder, &Request::Bytes(request));
             served += 1;
@@ -426,7 +423,7 @@ impl EventLoop {
         match event {
             request_response::Event::Message { peer, message, .. } => match message {
                 Message::Request { request_id: id, request, channel } => {
-                    let is_charged = protocol.is_costly() && self.connections.is_stranger(&peer);
+                    let is_charged = protocol.is_costly() && self.connections.is_unstaked(&peer);
                     let responder =
                         Responder { protocol, peer, channel, id, is_charged, is_input: false };
                     self.on_request(responder, request);
@@ -468,7 +465,7 @@ impl EventLoop {
         let Responder { protocol, peer, .. } = responder;
         let served = match request {
             Request::Bytes(bytes) => self.dispatch_request(responder, bytes),
-            Request::Malformed => Err(WireError::Frame),
+            Request::Malformed => Err(WireError::Value("frame")),
         };
         if let Err(error) = served {
             tracing::debug!(event = "broken_request", %peer, protocol = protocol.name(), %error);
@@ -483,56 +480,52 @@ impl EventLoop {
         let peer = responder.peer;
         match responder.protocol {
             RequestProtocol::Hello => {
-                let hello = Hello::decode(bytes)?;
-                inbound.respond(connections, responder, self.handshakes.own_hello(&peer).encode());
+                let hello = decode_hello(bytes)?;
+                inbound.respond(connections, responder, encode(&self.handshakes.own_hello(&peer)));
                 self.on_hello(peer, hello);
             }
             RequestProtocol::Status => {
-                connections.update_tip(peer, decode_tip(bytes)?);
+                connections.update_tip(peer, decode(bytes)?);
                 if let Some(entry) = connections.peers_mut().get_mut(&peer) {
                     entry.has_asked_status = true;
                 }
-                inbound.respond(connections, responder, encode_tip(&self.env.node.chain.tip()));
+                inbound.respond(connections, responder, encode(&self.env.node.chain.tip()));
             }
             RequestProtocol::Voteset => {
-                let request = VotesetRequest::decode(bytes)?;
+                let request = decode(bytes)?;
                 let served = self.gossip.missing_votes().serve_voteset(request)?;
                 self.on_votes(peer, served.offered);
                 self.inbound.respond(&mut self.connections, responder, served.response);
             }
             RequestProtocol::Repair => {
-                let request = RepairRequest::decode(bytes)?;
+                let request = decode(bytes)?;
                 let missing =
                     self.gossip.direct_mut().serve(connections.peers_mut(), &peer, request);
                 inbound.respond(connections, responder, missing);
             }
             RequestProtocol::Peers => {
-                let request = PeersRequest::decode(bytes)?;
+                let request = decode(bytes)?;
                 let records = self.discovery.serve_records(connections, peer, request)?;
                 inbound.respond(connections, responder, records);
             }
             RequestProtocol::Block => {
-                inbound.serve_block(connections, responder, &decode_block_request(bytes)?);
+                inbound.serve_block(connections, responder, &decode(bytes)?);
             }
             RequestProtocol::Sync => {
-                inbound.serve_sync(
-                    connections.peers_mut(),
-                    responder,
-                    decode_height_request(bytes)?,
-                );
+                inbound.serve_sync(connections.peers_mut(), responder, decode(bytes)?);
             }
             RequestProtocol::Blob => {
-                inbound.serve_blob(connections.peers_mut(), responder, BlobRequest::decode(bytes)?);
+                inbound.serve_blob(connections.peers_mut(), responder, decode(bytes)?);
             }
             RequestProtocol::Snapshot => {
-                let request = decode_snapshot_request(bytes)?;
+                let request = decode(bytes)?;
                 inbound.serve_snapshot(connections.peers_mut(), responder, request);
             }
             RequestProtocol::Input => {
                 inbound.serve_inputs(connections.peers(), responder, decode_input_batch(bytes)?);
             }
             RequestProtocol::Output => {
-                inbound.serve_output(connections.peers(), responder, OutputRequest::decode(bytes)?);
+                inbound.serve_output(connections.peers(), responder, decode(bytes)?);
             }
         }
         Ok(())
@@ -573,23 +566,19 @@ impl EventLoop {
         let Self { connections, outbound, .. } = self;
         match kind {
             RequestKind::Hello => {
-                self.on_hello(peer, Hello::decode(bytes)?);
+                self.on_hello(peer, decode_hello(bytes)?);
                 // The peer has completed its handshake, so it accepts other requests.
                 if self.connections.peers().is_handshaked(&peer) {
                     self.discovery.request_records(&mut self.connections, &mut self.outbound, peer);
                 }
             }
-            RequestKind::Status => connections.update_tip(peer, decode_tip(bytes)?),
-            RequestKind::Voteset => self.on_votes(peer, decode_voteset_response(bytes)?),
+            RequestKind::Status => connections.update_tip(peer, decode(bytes)?),
+            RequestKind::Voteset => self.on_votes(peer, decode::<Envelopes>(bytes)?.0),
             RequestKind::Repair => {
-                self.gossip.on_repair_response(
-                    connections,
-                    peer,
-                    decode_voteset_response(bytes)?,
-                )?;
+                self.gossip.on_repair_response(connections, peer, decode::<Envelopes>(bytes)?.0)?;
             }
             RequestKind::Peers => {
-                self.discovery.on_records(connections, peer, decode_records(bytes)?)?;
+                self.discovery.on_records(connections, peer, decode::<PeersResponse>(bytes)?.0)?;
             }
             RequestKind::Snapshot { id } => end_snapshot(&self.env.events, peer, id, Some(bytes)),
             RequestKind::Fetch(fetch) => fetch.deliver(&self.env.events, peer, bytes)?,

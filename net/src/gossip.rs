@@ -3,7 +3,7 @@
 //! between validators that are connected.
 //!
 //! Validation runs the cheapest checks first:
-//! 1. [`crate::gossip::filter`]: topic, size, whether the peer may gossip, and its rate limits.
+//! 1. [`crate::swarm::gossip_filter`]: topic, size, whether the peer may gossip, and its rate limits.
 //! 2. `validate`: header, admission policy, rate limit of the signer, duplicates.
 //! 3. [`crate::gossip::verify`]: the signature.
 //! 4. `on_verify_result`: duplicates again, rate limit of the signer, delivery to the node, forwarding.
@@ -16,15 +16,10 @@
 //! so that [`missing_votes`] requests the round's messages again.
 
 mod direct;
-pub(crate) mod filter;
 mod forwarding;
 mod message_history;
 mod missing_votes;
 mod publish;
-mod seen_cache;
-pub(crate) mod settings;
-pub(crate) mod topic;
-pub(crate) mod tx_bundle;
 mod validation_results;
 pub(crate) mod verify;
 pub(crate) mod vote_slots;
@@ -44,15 +39,12 @@ use palisade_protocol::vote::BodyPlace;
 use tokio::sync::mpsc;
 
 use self::direct::DirectDelivery;
-use self::filter::DropReason;
 use self::forwarding::{Forward, Forwarder, report_validation};
 use self::message_history::{MessageHistory, message_digest};
 use self::missing_votes::MissingVotes;
 use self::publish::Publisher;
-use self::settings::PAYLOAD_BYTES_MAX;
-use self::topic::Topic;
 use self::verify::{
-    EnvelopeSource, VerifiedMessage, VerifyJob, VerifyOutcome, VerifyPool, VerifyResult, topic_of,
+    EnvelopeSource, VerifiedMessage, VerifyJob, VerifyOutcome, VerifyPool, VerifyResult,
 };
 use self::vote_slots::SlotState;
 use crate::connections::Connections;
@@ -61,12 +53,14 @@ use crate::interface::event::{ConsensusEvent, EvidenceEvent, TxEvent};
 use crate::interface::event_queues::SendResult;
 use crate::interface::node_interface::{Admission, TxPrecheck};
 use crate::metrics::INBOUND;
+use crate::peers::peer_score::Offence;
 use crate::penalties::Penalties;
-use crate::penalties::peer_score::Offence;
 use crate::rate_limits::per_signer::SignerBuckets;
 use crate::rate_limits::token_bucket::{Taken, TokenBuckets};
 use crate::requests::outbound::OutboundRequests;
-use crate::requests::wire::WireError;
+use crate::swarm::gossip_filter::DropReason;
+use crate::wire::topic::{PAYLOAD_BYTES_MAX, Topic, topic_of};
+use crate::wire::{WireError, tx_bundle};
 
 /// Minimal time between two [`ConsensusEvent::PeerAhead`] events about one peer.
 const PEER_AHEAD_INTERVAL: Duration = Duration::from_millis(250);
@@ -222,7 +216,7 @@ impl Gossip {
             return Vec::new();
         };
         let parts = match topic {
-            Topic::Tx => tx_bundle::decode(&bytes),
+            Topic::Tx => tx_bundle::unpack(&bytes),
             Topic::Consensus | Topic::Evidence | Topic::ValidatorTx => Ok(vec![bytes]),
         };
         // A malformed bundle counts as one part.
@@ -495,19 +489,21 @@ impl Gossip {
     fn deliver(&self, peer: PeerId, topic: Topic, message: VerifiedMessage) -> SendResult {
         match message {
             VerifiedMessage::Vote(vote) => {
-                self.env.events.consensus(ConsensusEvent::Vote { peer, vote })
+                self.env.events.consensus.send(ConsensusEvent::Vote { peer, vote })
             }
             VerifiedMessage::Proposal(proposal, block) => {
-                self.env.events.consensus(ConsensusEvent::Proposal { peer, proposal, block })
+                self.env.events.consensus.send(ConsensusEvent::Proposal { peer, proposal, block })
             }
             VerifiedMessage::Certificate(certificate) => {
-                self.env.events.consensus(ConsensusEvent::Certificate { peer, certificate })
+                self.env.events.consensus.send(ConsensusEvent::Certificate { peer, certificate })
             }
-            VerifiedMessage::Pair(pair) => self.env.events.evidence(EvidenceEvent { peer, pair }),
+            VerifiedMessage::Pair(pair) => {
+                self.env.events.evidence.send(EvidenceEvent { peer, pair })
+            }
             VerifiedMessage::Tx(tx) if topic == Topic::ValidatorTx => {
-                self.env.events.validator_tx(TxEvent { peer, tx: *tx })
+                self.env.events.validator_tx.send(TxEvent { peer, tx: *tx })
             }
-            VerifiedMessage::Tx(tx) => self.env.events.tx(TxEvent { peer, tx: *tx }),
+            VerifiedMessage::Tx(tx) => self.env.events.tx.send(TxEvent { peer, tx: *tx }),
         }
     }
 

@@ -1,8 +1,8 @@
-//! Who a node is: its key, its role, and the proof that it belongs to a validator. Nodes show each
-//! other role and proof in the [`handshake`].
+//! Who a node is: its key, its role, its signed addresses, and the proof that it belongs to a
+//! validator.
 
-pub(crate) mod handshake;
+pub(crate) mod node_address;
 pub(crate) mod node_key;
 pub(crate) mod peer_proof;
+pub(crate) mod peer_record;
 pub(crate) mod role;
-pub(crate) mod validator_peers;

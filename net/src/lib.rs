@@ -6,9 +6,17 @@
 //! One task, `event_loop`, owns the parts of the network and dispatches events to them. A message
 //! passes through these modules:
 //! ```text
-//! from peers: connections ─▶ identity::handshake ─▶ gossip::filter ─▶ gossip ─▶ gossip::verify
+//! from peers: swarm ─▶ handshake ─▶ swarm::gossip_filter ─▶ gossip ─▶ gossip::verify
 //!               ─▶ EventQueues
 //! to peers:   NetHandle ─▶ gossip::publish, requests::outbound
+//! ```
+//! The modules are layers: each imports only those before it, which the tidy test checks.
+//! ```text
+//! data:    clock, identity, wire, rate_limits, peers
+//! setting: metrics, config, interface, environment
+//! libp2p:  swarm, connections
+//! parts:   penalties, requests, handshake, discovery, gossip
+//! loop:    event_loop, start
 //! ```
 //! Reading order: [`Config`], [`NodeInterface`], [`ConsensusEvent`] and the other events,
 //! [`NetHandle`]; then `event_loop`, `gossip`, `penalties`.
@@ -35,28 +43,26 @@ mod discovery;
 mod environment;
 mod event_loop;
 mod gossip;
+mod handshake;
 mod identity;
 mod interface;
 mod metrics;
+mod peers;
 mod penalties;
 mod rate_limits;
 mod requests;
 mod start;
+mod swarm;
+mod wire;
 
 pub use libp2p::{Multiaddr, PeerId};
 
 pub use clock::Clock;
-pub use config::{Config, NoisePrologue, TcpSecurity};
-pub use connections::connection_limits::ConnectionLimits;
-pub use connections::ip_guard::IpGuardLimits;
-pub use connections::peers::{Direction, PeerInfo, ValidatorIdentity};
-pub use discovery::address_book::KnownPeer;
-pub use discovery::node_address::NODE_ADDRESSES_MAX;
-pub use discovery::peer_record::PeerRecord;
-pub use gossip::settings::PAYLOAD_BYTES_MAX;
-pub use gossip::topic::Topic;
+pub use config::{Config, ConnectionLimits, IpGuardLimits, NoisePrologue, TcpSecurity};
+pub use identity::node_address::NODE_ADDRESSES_MAX;
 pub use identity::node_key::{NodeKey, NodeKeyError};
-pub use identity::peer_proof::{PROOF_LIFETIME_MS_MAX, PeerProof, PeerProofError};
+pub use identity::peer_proof::{PROOF_LIFETIME_MS_MAX, PeerProof};
+pub use identity::peer_record::PeerRecord;
 pub use identity::role::Role;
 pub use interface::event::{
     ChunkEvent, ConsensusEvent, EventQueues, EvidenceEvent, FetchFailure, InputEvent, OutputEvent,
@@ -68,12 +74,15 @@ pub use interface::node_interface::{
 };
 pub use interface::peer_store::JsonPeerStore;
 pub use metrics::Metrics;
-pub use penalties::bans::{Ban, banned_addresses};
-pub use penalties::peer_score::Offence;
+pub use peers::address_book::KnownPeer;
+pub use peers::bans::{Ban, banned_addresses};
+pub use peers::peer_score::Offence;
+pub use peers::{Direction, PeerInfo, ValidatorIdentity};
 pub use rate_limits::{Rate, RateLimits, RequestLimits, TopicLimits};
-pub use requests::messages::{
+pub use start::{StartError, start};
+pub use wire::messages::{
     BlobRequest, CHUNK_BYTES, Chunk, DecidedBlock, InputMessage, InputPush, InputWant,
     OutputRequest, SYNC_BLOCKS_MAX, Tip,
 };
-pub use requests::request_protocol::RequestProtocol;
-pub use start::{StartError, start};
+pub use wire::request_protocol::RequestProtocol;
+pub use wire::topic::{PAYLOAD_BYTES_MAX, Topic};

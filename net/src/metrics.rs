@@ -3,11 +3,10 @@
 
 use palisade_metrics::{HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Registry};
 
-use crate::gossip::topic::Topic;
-use crate::interface::event_queues::QUEUE_NAMES;
-use crate::penalties::bans::OPERATOR;
-use crate::penalties::peer_score::Offence;
-use crate::requests::request_protocol::RequestProtocol;
+use crate::peers::bans::OPERATOR;
+use crate::peers::peer_score::Offence;
+use crate::wire::request_protocol::RequestProtocol;
+use crate::wire::topic::Topic;
 
 /// Labels for the direction of a connection or message.
 pub(crate) const INBOUND: &str = "in";
@@ -36,6 +35,18 @@ const RATE_SCOPES: [&str; 5] = ["relayer", "signer", "request", "egress", "forwa
 /// Labels of peers whose gossip is restricted after an offence. Peers that belong to validators are
 /// quarantined, and other peers are muted (`penalties`).
 pub(crate) const FLOODING_STANDINGS: [&str; 2] = ["muted", "quarantined"];
+/// Labels of the event queues. `duty` is that of validator transactions.
+const QUEUE_NAMES: [&str; 9] = [
+    "consensus",
+    "evidence",
+    "duty",
+    "tx",
+    "bulk",
+    "snapshot",
+    "validator_input",
+    "input",
+    "output",
+];
 const TRANSPORTS: [&str; 2] = ["tcp", "quic"];
 const HANDSHAKE_FAILURES: [&str; 6] =
     ["transport", "denied", "wrong_peer", "hello_timeout", "wrong_chain", "other"];

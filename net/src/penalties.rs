@@ -1,15 +1,12 @@
 //! Consequences of offences: muting, quarantine and bans.
 //!
 //! A peer that exceeds a gossip rate limit is *muted*: its gossip is dropped for a few seconds.
-//! Offences also lower its score ([`crate::penalties::peer_score`]), and can get it banned or *refused*, which
-//! is a short ban ([`crate::penalties::bans`]).
+//! Offences also lower its score ([`crate::peers::peer_score`]), and can get it banned or *refused*, which
+//! is a short ban ([`crate::peers::bans`]).
 //!
 //! A peer that belongs to a validator is banned only by the operator, because automatic bans could
 //! stop the chain. It is *quarantined* instead: for a while it may gossip only consensus messages.
 //! A quarantine continues if the peer reconnects. A mute does not, but the lowered score remains.
-
-pub(crate) mod bans;
-pub(crate) mod peer_score;
 
 use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
@@ -18,13 +15,13 @@ use std::time::Duration;
 
 use libp2p::PeerId;
 
-use self::bans::{Ban, BanTable, OPERATOR, REFUSAL_DURATION, Sanction};
-use self::peer_score::{Offence, PeerScores};
 use crate::connections::Connections;
-use crate::connections::ip_guard::{host_prefix, ip_address};
-use crate::connections::peers::Peers;
+use crate::connections::validator_peers::ValidatorPeers;
 use crate::environment::Environment;
-use crate::identity::validator_peers::ValidatorPeers;
+use crate::identity::node_address::{host_prefix, ip_address};
+use crate::peers::Peers;
+use crate::peers::bans::{Ban, BanTable, OPERATOR, REFUSAL_DURATION, Sanction};
+use crate::peers::peer_score::{Offence, PeerScores};
 
 /// How long gossip of a peer is dropped after it exceeded a rate limit.
 const MUTE_DURATION: Duration = Duration::from_secs(10);
@@ -281,7 +278,7 @@ impl Penalties {
         self.env.metrics.banned_peers.set(i64::try_from(banned).unwrap_or(i64::MAX));
     }
 
-    /// Passes the current set of banned IP addresses to [`crate::connections::ip_guard`].
+    /// Passes the current set of banned IP addresses to [`crate::swarm::ip_guard`].
     fn refresh_ip_bans(&self, connections: &mut Connections) {
         let banned = self.bans.banned_ips(self.env.now_ms());
         connections.behaviour_mut().ip_guard.set_banned(banned);

@@ -7,14 +7,15 @@
 
 pub(crate) mod per_peer;
 pub(crate) mod per_signer;
+pub(crate) mod seen_cache;
 pub(crate) mod token_bucket;
 
 use std::time::Duration;
 
 use palisade_protocol::limits::VALIDATORS_MAX;
 
-use crate::gossip::topic::Topic;
-use crate::requests::request_protocol::RequestProtocol;
+use crate::wire::request_protocol::RequestProtocol;
+use crate::wire::topic::Topic;
 
 /// Parameters of a token bucket: `count` tokens are added in the time `per`, up to `burst`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,10 +85,10 @@ const PUBLIC_BURST_MIN: u32 = 2_320 * KIB;
 const _: () = assert!(RequestProtocol::Blob.response_bytes_max() <= PUBLIC_BURST_MIN as usize);
 
 /// Percentages of the uplink: for the files that all validators together get, for the outputs among
-/// them, and for all that strangers get. The rest is left to consensus and gossip.
+/// them, and for all that unstaked peers get. The rest is left to consensus and gossip.
 pub(crate) const FILES_PERCENT: u32 = 60;
 pub(crate) const OUTPUTS_PERCENT: u32 = 30;
-pub(crate) const STRANGERS_PERCENT: u32 = 20;
+pub(crate) const UNSTAKED_PERCENT: u32 = 20;
 
 /// A part of the uplink in bytes a second, with a burst that holds the longest output.
 pub(crate) fn uplink_share(uplink_bytes_per_second: u32, percent: u32) -> Rate {

@@ -11,17 +11,17 @@ use thiserror::Error;
 use tokio::sync::{mpsc, watch};
 
 use crate::config::Config;
-use crate::connections::abortable_upgrade::LatestUpgrade;
-use crate::connections::behaviour::Behaviour;
-use crate::connections::transport;
 use crate::environment::Environment;
 use crate::event_loop::{Channels, EventLoop};
-use crate::gossip::topic::Topics;
 use crate::interface::event::EventQueues;
 use crate::interface::event_queues::EventSenders;
 use crate::interface::handle::{BULK_COMMANDS_MAX, NetHandle, NetworkView, URGENT_COMMANDS_MAX};
 use crate::interface::node_interface::NodeInterface;
 use crate::metrics::Metrics;
+use crate::swarm::abortable_upgrade::LatestUpgrade;
+use crate::swarm::behaviour::Behaviour;
+use crate::swarm::transport;
+use crate::wire::topic::Topics;
 
 /// Maximal number of worker threads of the runtime.
 const WORKERS_MAX: usize = 2;
@@ -81,7 +81,7 @@ pub fn start(
     let (ended, ended_rx) = watch::channel(false);
     let peer_id = *swarm.local_peer_id();
     let channels = Channels { urgent: urgent_rx, bulk: bulk_rx, view };
-    let (events, queues) = EventSenders::new(metrics.clone());
+    let (events, queues) = EventSenders::new(&metrics);
     let env = Environment { config, local: peer_id, topics, node, events, metrics };
     let mut event_loop =
         EventLoop::new(env, swarm, channels, bans, known).map_err(StartError::Thread)?;

@@ -13,16 +13,16 @@ use libp2p::swarm::dial_opts::{DialOpts, PeerCondition};
 use libp2p::{Multiaddr, PeerId};
 use palisade_protocol::units::Height;
 
-use super::dial_targets::{Dial, DialTargets};
 use super::dns;
-use super::peers::{Direction, Peers};
-use crate::discovery::address_book::{AddressBook, KnownPeer, Sender};
-use crate::discovery::peer_record::PeerRecord;
 use crate::environment::Environment;
+use crate::identity::peer_record::PeerRecord;
 use crate::identity::role::Role;
+use crate::peers::address_book::{AddressBook, KnownPeer, Sender};
+use crate::peers::dial_targets::{Dial, DialTargets};
+use crate::peers::{Direction, Peers};
 use crate::rate_limits::Rate;
 use crate::rate_limits::token_bucket::{Taken, TokenBuckets};
-use crate::requests::wire::WireError;
+use crate::wire::WireError;
 
 /// Maximal number of anchors: connected peers that are stored and dialled first after a restart.
 /// They prevent an attacker who has filled the address book from choosing all peers of this node.

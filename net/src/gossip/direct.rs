@@ -20,27 +20,28 @@ use std::sync::Arc;
 
 use libp2p::PeerId;
 use libp2p::gossipsub::MessageId;
+use palisade_protocol::codec::encode;
 use palisade_protocol::digest::{Digest, ValidatorId};
 use palisade_protocol::envelope::{EnvelopeHeader, EnvelopeKind};
 use palisade_protocol::units::Height;
 
 use self::links::DirectLinks;
 use self::recent_messages::{RecentMessage, RecentMessages};
-use super::filter::PeerStanding;
 use super::message_history::message_digest;
-use super::settings::message_id;
-use super::topic::Topic;
 use super::validation_results::PendingMessages;
-use super::verify::{EnvelopeSource, VerifyJob, topic_of};
+use super::verify::{EnvelopeSource, VerifyJob};
 use super::vote_slots::has_slot;
 use crate::connections::Connections;
-use crate::connections::peers::{Peer, Peers, ValidatorIdentity};
 use crate::environment::Environment;
+use crate::identity::node_key::WirePeerId;
 use crate::identity::role::Role;
-use crate::requests::messages::{RepairRequest, encode_voteset_response};
+use crate::peers::{Peer, PeerStanding, Peers, ValidatorIdentity};
 use crate::requests::outbound::{OutboundRequests, RequestKind};
-use crate::requests::request_protocol::RequestProtocol;
-use crate::requests::wire::WireError;
+use crate::swarm::gossip_settings::message_id;
+use crate::wire::messages::{Envelopes, RepairRequest};
+use crate::wire::request_protocol::RequestProtocol;
+use crate::wire::topic::{Topic, topic_of};
+use crate::wire::{LENGTH_BYTES, WireError};
 
 /// Number of peers that get a changed list at a time. When a validator of a large set restarts, the
 /// lists of all others change at once.
@@ -186,13 +187,13 @@ impl DirectDelivery {
             if lists_left > 0 && peer.direct_links_sent.as_ref() != Some(list) {
                 lists_left -= 1;
                 peer.direct_links_sent = Some(list.clone());
-                request.direct = Some(list.clone());
+                request.direct = Some(list.iter().copied().map(WirePeerId).collect());
             }
             if compared == Some(id) {
                 request.inventory = Some(self.recent.inventory(random.hash_one("salt")));
             }
             if request != RepairRequest::default() {
-                outbound.request(connections, id, request.encode(), RequestKind::Repair);
+                outbound.request(connections, id, encode(&request), RequestKind::Repair);
             }
         }
     }
@@ -218,13 +219,19 @@ impl DirectDelivery {
         let mut missing = Vec::new();
         if let Some(peer) = peers.get_mut(id) {
             if let Some(direct) = request.direct {
-                peer.direct_links = direct;
+                peer.direct_links = direct.0.into_iter().map(|link| link.0).collect();
             }
             if let (Some(inventory), Some(_)) = (&request.inventory, peer.validator_of_node()) {
                 missing = self.recent.missing_from(inventory, self.env.now());
             }
         }
-        encode_voteset_response(&missing)
+        // Envelopes that do not fit are skipped, so that a long one does not hold up the others.
+        let mut bytes_left = RequestProtocol::Repair.response_bytes_max() - LENGTH_BYTES;
+        missing.retain(|envelope| {
+            let rest = bytes_left.checked_sub(LENGTH_BYTES + envelope.len());
+            rest.inspect(|rest| bytes_left = *rest).is_some()
+        });
+        encode(&Envelopes::from_iter(missing))
     }
 
     /// Passes the envelopes of a response to gossipsub, so that they are deduplicated, validated

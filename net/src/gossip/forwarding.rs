@@ -14,10 +14,10 @@ use libp2p::gossipsub::{MessageAcceptance, MessageId};
 use tokio::time::Sleep;
 
 use super::publish::Publisher;
-use super::topic::Topic;
-use super::tx_bundle;
 use super::validation_results::ValidatedMessage;
 use crate::connections::Connections;
+use crate::wire::topic::Topic;
+use crate::wire::tx_bundle;
 
 /// How long validated consensus messages are collected before they are forwarded together. It adds
 /// to the latency of each hop between validators that have no direct connection.
@@ -98,7 +98,7 @@ fn forward_now(connections: &mut Connections, publisher: &Publisher, message: Fo
     report_validation(connections, &id, &source, MessageAcceptance::Ignore);
     parts.truncate(allowed);
     if topic == Topic::Tx && !parts.is_empty() {
-        publisher.publish_now(connections, topic, tx_bundle::encode(&parts));
+        publisher.publish_now(connections, topic, tx_bundle::pack(&parts, 0));
     }
 }
 

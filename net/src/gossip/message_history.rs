@@ -8,9 +8,9 @@ use palisade_protocol::envelope::{EnvelopeHeader, EnvelopeKind, MAGIC};
 use palisade_protocol::limits::ENVELOPE_HEADER_BYTES;
 
 use super::validation_results::PendingMessages;
-use crate::gossip::seen_cache::SeenCache;
-use crate::gossip::topic::Topic;
 use crate::gossip::vote_slots::{SlotState, VoteSlots, has_slot};
+use crate::rate_limits::seen_cache::SeenCache;
+use crate::wire::topic::Topic;
 
 /// Lifetime of the entries in [`MessageHistory::charged`]. It exceeds the validity of a
 /// transaction: at most 1,000 blocks, at a default block interval of two seconds. Under heavy

@@ -9,20 +9,20 @@ use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
 use libp2p::PeerId;
+use palisade_protocol::codec::encode;
 use palisade_protocol::envelope::EnvelopeHeader;
 use palisade_protocol::units::{Height, Round};
 
 use super::message_history::signed_part;
-use super::topic::Topic;
-use super::verify::topic_of;
 use super::vote_slots::has_slot;
 use crate::connections::Connections;
-use crate::connections::peers::Peers;
 use crate::environment::Environment;
-use crate::requests::messages::{OFFERED_MAX, VoteKey, VotesetRequest, encode_voteset_response};
+use crate::peers::Peers;
 use crate::requests::outbound::{OutboundRequests, RequestKind};
-use crate::requests::request_protocol::RequestProtocol;
-use crate::requests::wire::WireError;
+use crate::wire::messages::{Envelopes, VoteKey, VotesetRequest};
+use crate::wire::request_protocol::RequestProtocol;
+use crate::wire::topic::{Topic, topic_of};
+use crate::wire::{List, WireError};
 
 /// Maximal number of rounds marked as incomplete; the lowest rounds are dropped first.
 const INCOMPLETE_ROUNDS_MAX: usize = 64;
@@ -52,7 +52,7 @@ impl MissingVotes {
     }
 
     /// Exchanges the votes and proposal of a round with all peers that belong to validators. If no
-    /// such peer is connected, it exchanges them with all peers. Only the first [`OFFERED_MAX`]
+    /// such peer is connected, it exchanges them with all peers. Only the first few
     /// messages are offered, which need not include our own; a peer gets the rest when it asks.
     pub(crate) fn exchange_votes(
         &self,
@@ -63,8 +63,11 @@ impl MissingVotes {
     ) {
         let validators: HashSet<PeerId> = connections.peers().validators();
         let held = self.env.node.chain.round_messages(height, round);
-        let offered: Vec<Vec<u8>> = held.iter().take(OFFERED_MAX).cloned().collect();
-        let request = VotesetRequest { height, round, have: vote_keys(&held), offered }.encode();
+        let have = held.iter().filter_map(|bytes| VoteKey::of(bytes)).collect();
+        let bytes_left =
+            RequestProtocol::Voteset.request_bytes_max() - encode(&(height, round, &have)).len();
+        let offered = List::fitting(held, bytes_left);
+        let request = encode(&VotesetRequest { height, round, have, offered });
         for peer in connections.peers().handshaked() {
             if validators.is_empty() || validators.contains(&peer) {
                 outbound.request(connections, peer, request.clone(), RequestKind::Voteset);
@@ -83,7 +86,7 @@ impl MissingVotes {
     }
 
     /// Marks round 0 of the next height as incomplete. This is a guess for messages that
-    /// `crate::gossip::filter` dropped without reading their height and round.
+    /// `crate::swarm::gossip_filter` dropped without reading their height and round.
     pub(super) fn mark_next_height_incomplete(&mut self) {
         let next = Height(self.env.node.chain.tip().height.0.saturating_add(1));
         self.mark_incomplete(next, Round(0));
@@ -121,8 +124,10 @@ impl MissingVotes {
             }
             requested += 1;
             self.incomplete_round_requests = self.incomplete_round_requests.wrapping_add(1);
-            let have = vote_keys(&self.env.node.chain.round_messages(height, round));
-            let request = VotesetRequest { height, round, have, offered: Vec::new() }.encode();
+            let held = self.env.node.chain.round_messages(height, round);
+            let have = held.iter().filter_map(|bytes| VoteKey::of(bytes)).collect();
+            let request =
+                encode(&VotesetRequest { height, round, have, offered: List(Vec::new()) });
             for peer in peers_for_round(connections.peers(), self.incomplete_round_requests) {
                 outbound.request(connections, peer, request.clone(), RequestKind::Voteset);
             }
@@ -144,7 +149,7 @@ impl MissingVotes {
             EnvelopeHeader::parse(bytes)
                 .is_ok_and(|header| has_slot(header.kind) && (header.height, header.round) == round)
         };
-        if !request.offered.iter().all(is_of_round) {
+        if !request.offered.0.iter().all(is_of_round) {
             return Err(WireError::Value("kind or round of an offered message"));
         }
         let held = self.env.node.chain.round_messages(request.height, request.round);
@@ -152,6 +157,7 @@ impl MissingVotes {
             held.iter().filter_map(|bytes| parse_signed(bytes)).collect();
         let offered = request
             .offered
+            .0
             .iter()
             .filter_map(|bytes| {
                 let is_new = parse_signed(bytes).is_none_or(|signed| known.insert(signed));
@@ -159,13 +165,10 @@ impl MissingVotes {
             })
             .collect();
         let mut missing = held;
-        missing.retain(|bytes| {
-            EnvelopeHeader::parse(bytes).is_ok_and(|header| {
-                let key = VoteKey { kind: header.kind, signer: header.signer };
-                !request.have.contains(&key)
-            })
-        });
-        Ok(ServedVoteset { response: encode_voteset_response(&missing), offered })
+        missing
+            .retain(|bytes| VoteKey::of(bytes).is_some_and(|key| !request.have.0.contains(&key)));
+        let missing = Envelopes::fitting(missing, RequestProtocol::Voteset.response_bytes_max());
+        Ok(ServedVoteset { response: encode(&missing), offered })
     }
 }
 
@@ -181,15 +184,6 @@ fn peers_for_round(connected: &Peers, request_number: usize) -> Vec<PeerId> {
     peers.rotate_left(first);
     peers.truncate(2);
     peers
-}
-
-/// The keys of envelopes that this node has, for a [`VotesetRequest`].
-fn vote_keys(envelopes: &[Vec<u8>]) -> Vec<VoteKey> {
-    envelopes
-        .iter()
-        .filter_map(|bytes| EnvelopeHeader::parse(bytes).ok())
-        .map(|header| VoteKey { kind: header.kind, signer: header.signer })
-        .collect()
 }
 
 /// The signed part of an envelope; `None` if it is malformed.

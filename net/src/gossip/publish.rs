@@ -20,16 +20,16 @@ use tokio::time::Sleep;
 use super::direct::repairable_header;
 use super::forwarding::stop_needless_announcements;
 use super::message_history::message_digest;
-use super::seen_cache::SeenCache;
-use super::topic::Topic;
-use super::tx_bundle;
 use super::vote_slots::has_slot;
 use crate::clock::Clock;
 use crate::connections::Connections;
 use crate::environment::Environment;
 use crate::metrics::OUTBOUND;
 use crate::rate_limits::TopicLimits;
+use crate::rate_limits::seen_cache::SeenCache;
 use crate::rate_limits::token_bucket::{Taken, TokenBuckets};
+use crate::wire::topic::Topic;
+use crate::wire::tx_bundle;
 
 /// Maximal number of messages that wait for our rate limit, for each topic. Further messages are
 /// dropped, which only a metric shows.
@@ -143,8 +143,7 @@ impl Publisher {
     pub(super) fn publish_bundles(&mut self, connections: &mut Connections, seen: &mut SeenCache) {
         while connections.peers().has_subscriber(Topic::Tx) {
             let queue = &mut self.queues[Topic::Tx.index()];
-            let fitting = tx_bundle::count_fitting(queue.waiting.iter());
-            let envelopes = queue.waiting.iter().take(fitting);
+            let envelopes = tx_bundle::fitting(queue.waiting.iter()).into_iter();
             let count = envelopes.take_while(|envelope| queue.take_tokens(envelope.len())).count();
             if count == 0 {
                 return;
@@ -175,7 +174,7 @@ impl Publisher {
         let duplicates = u32::try_from(total - unseen.len()).unwrap_or(u32::MAX);
         self.env.metrics.count_messages(Topic::Tx, OUTBOUND, "duplicate", duplicates);
         if !unseen.is_empty()
-            && self.publish_now(connections, Topic::Tx, tx_bundle::encode(&unseen))
+            && self.publish_now(connections, Topic::Tx, tx_bundle::pack(&unseen, 0))
         {
             digests.iter().flatten().for_each(|digest| seen.insert(digest, now));
         }
@@ -188,10 +187,10 @@ impl Publisher {
         if queue.waiting.len() >= tx_bundle::TXS_MAX {
             return;
         }
-        let fitting = envelopes.iter().take(tx_bundle::count_fitting_salted(envelopes.iter()));
+        let fitting = tx_bundle::fitting(envelopes.iter()).into_iter();
         let count = fitting.take_while(|envelope| queue.take_tokens(envelope.len())).count();
         if count > 0 {
-            let bundle = tx_bundle::encode_salted(&envelopes[..count], self.env.now_ms());
+            let bundle = tx_bundle::pack(&envelopes[..count], self.env.now_ms());
             self.publish_now(connections, Topic::Tx, bundle);
         }
     }
@@ -221,10 +220,7 @@ impl Publisher {
         bytes: Vec<u8>,
     ) -> bool {
         let length = bytes.len() as u64;
-        let message_count = match topic {
-            Topic::Tx => tx_bundle::claimed_count(&bytes),
-            _ => 1,
-        };
+        let message_count = tx_bundle::message_count(topic, &bytes);
         let is_repairable = repairable_header(&bytes).is_some();
         let hash = self.env.topics.hash(topic).clone();
         let published = connections.behaviour_mut().gossip_filter.gossip.publish(hash, bytes);

@@ -22,11 +22,11 @@ use palisade_protocol::vote::{BodyPlace, Proposal, RelayedCertificate, RelayedPa
 use tokio::sync::mpsc;
 
 use crate::clock::Clock;
-use crate::gossip::topic::Topic;
 use crate::interface::node_interface::Admission;
-use crate::penalties::peer_score::Offence;
+use crate::peers::peer_score::Offence;
 use crate::rate_limits::token_bucket::{Taken, TokenBuckets};
 use crate::rate_limits::{Rate, RateLimits};
+use crate::wire::topic::Topic;
 
 const THREADS: usize = 2;
 /// Maximal number of waiting jobs, for each topic in the order of [`Topic::ALL`].
@@ -316,19 +316,6 @@ fn verify_tx(envelope: &Envelope<'_>, chain: &ChainId) -> Result<VerifiedMessage
     Ok(VerifiedMessage::Tx(Box::new(tx.verify(chain).map_err(|_| Offence::BadSignature)?)))
 }
 
-/// The topic on which messages of this kind are published.
-pub(crate) const fn topic_of(kind: EnvelopeKind) -> Topic {
-    match kind {
-        EnvelopeKind::Prevote
-        | EnvelopeKind::Precommit
-        | EnvelopeKind::Proposal
-        | EnvelopeKind::Certificate => Topic::Consensus,
-        EnvelopeKind::Pair => Topic::Evidence,
-        EnvelopeKind::ValidatorTx => Topic::ValidatorTx,
-        EnvelopeKind::Tx => Topic::Tx,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     //! Tests of the verification of envelopes (signed gossip messages). Each invalid envelope is
@@ -347,6 +334,7 @@ mod tests {
     use palisade_protocol::vrf::VrfProof;
 
     use super::*;
+    use crate::wire::topic::topic_of;
 
     fn chain() -> ChainId {
         ChainId::of_genesis(b"verify-tests")

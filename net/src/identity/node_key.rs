@@ -3,10 +3,14 @@
 use std::fmt;
 use std::sync::Arc;
 
+use bincode::de::Decoder;
+use bincode::enc::Encoder;
+use bincode::error::{DecodeError, EncodeError};
+use bincode::{Decode, Encode};
 use libp2p::PeerId;
 use libp2p::identity::{Keypair, secp256k1};
 use palisade_protocol::digest::Digest;
-use palisade_protocol::keys::{PublicKey, SecretKey, Signature};
+use palisade_protocol::keys::{SecretKey, Signature};
 use thiserror::Error;
 
 /// A secp256k1 key pair for the transport.
@@ -55,10 +59,6 @@ impl NodeKey {
         &self.keypair
     }
 
-    pub(crate) fn public(&self) -> PublicKey {
-        self.secret.public()
-    }
-
     pub(crate) fn sign(&self, digest: &Digest) -> Signature {
         self.secret.sign(digest)
     }
@@ -69,3 +69,22 @@ impl fmt::Debug for NodeKey {
         write!(f, "NodeKey({})", self.peer_id())
     }
 }
+
+/// A peer id in a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct WirePeerId(pub(crate) PeerId);
+
+impl Encode for WirePeerId {
+    fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
+        self.0.to_bytes().encode(encoder)
+    }
+}
+
+impl<C> Decode<C> for WirePeerId {
+    fn decode<D: Decoder<Context = C>>(decoder: &mut D) -> Result<Self, DecodeError> {
+        let peer = PeerId::from_bytes(&Vec::decode(decoder)?);
+        peer.map(Self).map_err(|_| DecodeError::Other("not a peer id"))
+    }
+}
+
+bincode::impl_borrow_decode!(WirePeerId);

@@ -10,9 +10,7 @@ use palisade_protocol::vote::{Proposal, RelayedCertificate, RelayedPair, Vote};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::identity::role::Role;
-use crate::requests::messages::{
-    BlobRequest, Chunk, DecidedBlock, InputMessage, OutputRequest, Tip,
-};
+use crate::wire::messages::{BlobRequest, Chunk, DecidedBlock, InputMessage, OutputRequest, Tip};
 
 /// Receivers of all queues. Events for a full or closed queue are dropped and counted.
 #[derive(Debug)]
@@ -154,3 +152,6 @@ pub enum FetchFailure {
     #[error("malformed response")]
     Malformed,
 }
+
+/// Where the response to a request for an output goes.
+pub(crate) type OutputReply = oneshot::Sender<Result<Vec<u8>, FetchFailure>>;

@@ -17,19 +17,17 @@ use palisade_protocol::units::{Height, Round};
 use palisade_protocol::vote::{Proposal, RelayedCertificate, RelayedPair, Vote};
 use tokio::sync::{mpsc, oneshot, watch};
 
-pub use command::CommandError;
-pub(crate) use command::{BULK_COMMANDS_MAX, BulkCommand, URGENT_COMMANDS_MAX, UrgentCommand};
-
-use crate::connections::peers::{PeerInfo, ValidatorIdentity};
-use crate::gossip::settings::PAYLOAD_BYTES_MAX;
-use crate::gossip::topic::Topic;
-use crate::gossip::tx_bundle::ENVELOPE_BYTES_MAX;
-use crate::gossip::verify::topic_of;
 use crate::identity::peer_proof::PeerProof;
 use crate::interface::event::FetchFailure;
-use crate::penalties::bans::Ban;
-use crate::penalties::peer_score::Offence;
-use crate::requests::messages::{BlobRequest, InputMessage, OutputRequest};
+use crate::peers::bans::Ban;
+use crate::peers::peer_score::Offence;
+use crate::peers::{PeerInfo, ValidatorIdentity};
+use crate::wire::messages::{BlobRequest, InputMessage, OutputRequest};
+use crate::wire::topic::{PAYLOAD_BYTES_MAX, Topic, topic_of};
+use crate::wire::tx_bundle::ENVELOPE_BYTES_MAX;
+
+pub use command::CommandError;
+pub(crate) use command::{BULK_COMMANDS_MAX, BulkCommand, URGENT_COMMANDS_MAX, UrgentCommand};
 
 /// Peers, bans and listen addresses of this node, updated at least once a second.
 #[derive(Clone, Debug, Default)]
@@ -162,7 +160,7 @@ impl NetHandle {
     pub fn publish_unpaced(&self, topic: Topic, envelope: Vec<u8>) -> Result<(), CommandError> {
         command::check_room_for_tx(&self.urgent)?;
         let bytes = match topic {
-            Topic::Tx => crate::gossip::tx_bundle::encode(&[envelope]),
+            Topic::Tx => crate::wire::tx_bundle::pack(&[envelope], 0),
             Topic::Consensus | Topic::Evidence | Topic::ValidatorTx => envelope,
         };
         self.publish_raw(topic, bytes)
@@ -233,7 +231,7 @@ impl NetHandle {
     }
 
     /// As [`Self::fetch_chunk`]. `hash` identifies the expected bytes ([`crate::Blobs::has_hash`]).
-    /// It is sent only to a sentry of this node, which needs it to take the piece from strangers.
+    /// It is sent only to a sentry of this node, which needs it to take the piece from unstaked peers.
     pub fn fetch_piece(
         &self,
         peer: PeerId,

@@ -10,9 +10,9 @@ use palisade_protocol::snapshot::{SnapshotRequest, SnapshotResponse};
 use palisade_protocol::tx::Tx;
 use palisade_protocol::units::{Height, Round};
 
-use crate::discovery::address_book::KnownPeer;
-use crate::penalties::bans::Ban;
-use crate::requests::messages::{BlobRequest, Chunk, DecidedBlock, Tip};
+use crate::peers::address_book::KnownPeer;
+use crate::peers::bans::Ban;
+use crate::wire::messages::{BlobRequest, Chunk, DecidedBlock, Tip};
 
 /// Implementations of all interfaces that the network needs.
 #[derive(Clone)]
@@ -175,7 +175,7 @@ pub trait Blobs: Send + Sync + 'static {
 /// Who requests a blob. Any peer may read models and state snapshots.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BlobAccess {
-    /// A peer that has proved to belong to these validators, none if it is a stranger. It may read
+    /// A peer that has proved to belong to these validators, none if it is an unstaked peer. It may read
     /// the inputs of the jobs in which they have seats.
     Peer(Vec<ValidatorId>),
     /// A sentry of this validator, which has checked the seat of the peer that it relays for.

@@ -3,20 +3,19 @@
 //! The node can run without these files. So a damaged file is renamed to `<name>.damaged` with a
 //! warning, and the node starts with an empty list.
 
-use std::fs;
-use std::io;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
+use std::{fs, io};
 
 use palisade_fs::Access;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::discovery::address_book::KnownPeer;
-use crate::discovery::peer_record::PeerRecord;
+use crate::identity::peer_record::PeerRecord;
 use crate::interface::node_interface::PeerStore;
-use crate::penalties::bans::{BANS_MAX, Ban};
+use crate::peers::address_book::KnownPeer;
+use crate::peers::bans::{BANS_MAX, Ban};
 
 const FILE_BYTES_MAX: u64 = 8 << 20;
 /// Suffix that a damaged file gets. The renamed file replaces any earlier damaged file.

@@ -1,15 +1,15 @@
 //! Rate limits of gossip for each peer, by messages and by bytes.
 //!
-//! The gossip filter (`crate::gossip::filter`) checks them before gossipsub sees a message. A
+//! The gossip filter (`crate::swarm::gossip_filter`) checks them before gossipsub sees a message. A
 //! validator that has sent excessive or invalid gossip is quarantined instead of banned
 //! (`crate::penalties`), and must then also stay within a much lower limit.
 
 use libp2p::PeerId;
 
 use crate::clock::Clock;
-use crate::gossip::topic::Topic;
 use crate::rate_limits::token_bucket::{Taken, TokenBuckets};
 use crate::rate_limits::{Rate, RateLimits};
+use crate::wire::topic::Topic;
 
 /// The quarantine limit is the limit of [`Topic::Consensus`] divided by this number.
 const QUARANTINE_DIVISOR: u32 = 10;

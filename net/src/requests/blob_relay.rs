@@ -8,10 +8,10 @@
 //! only the sentry ([`crate::BlobAccess`]). The peers that a request goes to are its *sources*.
 //!
 //! The source of the file's last piece is asked first, and then more and more validators at once.
-//! If none has the piece, all strangers are asked together, because the node that accepted a job may
+//! If none has the piece, all unstaked peers are asked together, because the node that accepted a job may
 //! be one of them. They are not waited for: what they send late is kept for the next attempt of the
-//! requester. A validator tells its sentry the hash that it expects, so a stranger cannot get ahead
-//! of the others with false data either. A request without a hash goes to no stranger.
+//! requester. A validator tells its sentry the hash that it expects, so an unstaked peer cannot get ahead
+//! of the others with false data either. A request without a hash goes to no unstaked peer.
 //!
 //! A validator blames a job if its sentry keeps responding that the input is missing. So the sentry
 //! responds that it is busy while a validator may still send the piece, and silent peers do not keep it
@@ -27,27 +27,28 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use libp2p::PeerId;
+use palisade_protocol::codec::encode;
 use palisade_protocol::digest::Digest;
 
 use super::inbound::{InboundRequests, Responder};
-use super::messages::{BUSY_RESPONSE, BlobRequest, decode_blob_response, encode_blob_response};
 use super::outbound::{OutboundRequests, RequestKind};
-use super::request_protocol::RequestProtocol;
-use super::wire::WireError;
 use crate::clock::Clock;
 use crate::config::Config;
 use crate::connections::Connections;
-use crate::connections::peers::Peers;
 use crate::environment::Environment;
 use crate::interface::event::FetchFailure;
+use crate::peers::Peers;
 use crate::rate_limits::token_bucket::{Taken, TokenBuckets};
+use crate::wire::messages::{BlobRequest, BlobResponse};
+use crate::wire::request_protocol::RequestProtocol;
+use crate::wire::{WireError, decode};
 
 /// Interval at which the number of validators that are asked doubles while none responds.
 const WIDEN_AFTER: Duration = Duration::from_millis(250);
-/// How long validators are waited for before strangers are asked as well.
+/// How long validators are waited for before unstaked peers are asked as well.
 const VALIDATOR_WAIT: Duration = Duration::from_secs(1);
-/// Time from asking the strangers to the end of a request.
-const STRANGER_WAIT: Duration = Duration::from_millis(100);
+/// Time from asking the unstaked peers to the end of a request.
+const UNSTAKED_WAIT: Duration = Duration::from_millis(100);
 /// Maximal number of pieces that are kept because they came late, and how long they are kept.
 const LATE_PIECES_MAX: usize = 32;
 const LATE_PIECE_LIFETIME: Duration = Duration::from_secs(5);
@@ -71,7 +72,7 @@ struct RelayedRequest {
     hash: Option<Digest>,
     /// Sources that were not asked yet. The next validator to ask is at the end.
     validators: Vec<PeerId>,
-    strangers: Vec<PeerId>,
+    unstaked: Vec<PeerId>,
     /// Sources that were asked and have not responded.
     pending: Vec<PeerId>,
     /// The source of the last piece, until it fails or is slow. The search does not widen meanwhile.
@@ -83,7 +84,7 @@ struct RelayedRequest {
     /// Whether a validator may have the piece, and could not send it or could not be asked.
     is_busy: bool,
     widen_at: Duration,
-    /// When the strangers are asked or, after that, the request fails. A request without a hash has
+    /// When the unstaked peers are asked or, after that, the request fails. A request without a hash has
     /// none, because a late response to it could not be kept.
     deadline: Option<Duration>,
 }
@@ -183,7 +184,11 @@ impl BlobRelay {
     ) {
         let (peer, now) = (responder.peer, self.env.now());
         if !self.may_relay(links.connections.peers(), &peer, request) {
-            return links.inbound.respond(links.connections, responder, encode_blob_response(None));
+            return links.inbound.respond(
+                links.connections,
+                responder,
+                encode(&BlobResponse::NotHeld),
+            );
         }
         let private = &self.env.config.private_peers;
         let hash = hash.filter(|_| private.contains(&peer));
@@ -193,20 +198,20 @@ impl BlobRelay {
         }
         // Relay only across the sentry: from a private peer to outside peers, or the reverse.
         let sources = links.connections.peers().handshaked().into_iter();
-        let (mut validators, mut strangers): (Vec<_>, Vec<_>) = sources
+        let (mut validators, mut unstaked): (Vec<_>, Vec<_>) = sources
             .filter(|source| private.contains(source) != private.contains(&peer))
-            .partition(|source| !links.connections.is_stranger(source));
-        strangers.retain(|_| hash.is_some());
+            .partition(|source| !links.connections.is_unstaked(source));
+        unstaked.retain(|_| hash.is_some());
         self.turn = self.turn.wrapping_add(1);
         let first = self.turn.checked_rem(validators.len()).unwrap_or(0);
         validators.rotate_left(first);
         let denials_needed = validators.len().div_ceil(2).max(1);
         let favourite = self.history.arrange(peer, request, &mut validators);
-        // Beside a stranger, one validator is asked for each piece, so that a stranger cannot keep a
+        // Beside an unstaked peer, one validator is asked for each piece, so that an unstaked peer cannot keep a
         // download slow after the validators have got the file.
-        let more = usize::from(favourite.is_some_and(|last| strangers.contains(&last)));
+        let more = usize::from(favourite.is_some_and(|last| unstaked.contains(&last)));
         let favourite = favourite.filter(|last| more > 0 || validators.contains(last));
-        for sources in [&mut validators, &mut strangers] {
+        for sources in [&mut validators, &mut unstaked] {
             sources.retain(|source| Some(*source) != favourite);
         }
         let mut relayed = RelayedRequest {
@@ -214,7 +219,7 @@ impl BlobRelay {
             request,
             hash,
             validators,
-            strangers,
+            unstaked,
             pending: Vec::new(),
             favourite: None,
             is_missing: true,
@@ -239,7 +244,7 @@ impl BlobRelay {
             })
     }
 
-    /// Asks `more` further validators, or the strangers if it is their turn. Ends the request if
+    /// Asks `more` further validators, or the unstaked peers if it is their turn. Ends the request if
     /// nobody is left to wait for.
     fn advance(&mut self, links: &mut RelayLinks<'_>, mut relayed: RelayedRequest, more: usize) {
         // The request has timed out or the requester has disconnected.
@@ -256,15 +261,15 @@ impl BlobRelay {
         let is_overdue =
             |relayed: &RelayedRequest| relayed.deadline.is_some_and(|deadline| deadline <= now);
         let is_awaited = |source: &PeerId| {
-            Some(*source) == relayed.favourite || !links.connections.is_stranger(source)
+            Some(*source) == relayed.favourite || !links.connections.is_unstaked(source)
         };
-        let is_turn_of_strangers = relayed.validators.is_empty()
+        let is_turn_of_unstaked_peers = relayed.validators.is_empty()
             && !relayed.pending.iter().any(is_awaited)
             || is_overdue(&relayed);
-        if is_turn_of_strangers {
-            let end = now + STRANGER_WAIT;
+        if is_turn_of_unstaked_peers {
+            let end = now + UNSTAKED_WAIT;
             relayed.deadline = relayed.deadline.map(|deadline| deadline.min(end));
-            for source in std::mem::take(&mut relayed.strangers) {
+            for source in std::mem::take(&mut relayed.unstaked) {
                 self.ask(links, &mut relayed, source);
                 relayed.deadline = Some(end);
             }
@@ -285,16 +290,16 @@ impl BlobRelay {
     ) -> Option<Vec<u8>> {
         if !relayed.responder.is_input {
             return (relayed.is_missing && relayed.pending.is_empty())
-                .then(|| encode_blob_response(None));
+                .then(|| encode(&BlobResponse::NotHeld));
         }
         let is_sending = |source| self.is_sending(connections, source, relayed.request);
         if relayed.is_busy
             || !relayed.validators.is_empty()
             || relayed.pending.iter().any(is_sending)
         {
-            return Some(BUSY_RESPONSE.to_vec());
+            return Some(encode(&BlobResponse::Busy));
         }
-        (relayed.denials_needed == 0).then(|| encode_blob_response(None))
+        (relayed.denials_needed == 0).then(|| encode(&BlobResponse::NotHeld))
     }
 
     /// Whether `source` is a validator that has sent the last piece of this file, or of another one
@@ -302,17 +307,17 @@ impl BlobRelay {
     fn is_sending(&self, connections: &Connections, source: &PeerId, request: BlobRequest) -> bool {
         let others = self.asked.keys().filter(|(peer, _)| peer == source).map(|(_, other)| other);
         let has_sent = |it: &BlobRequest| self.history.last_sources.get(&it.key) == Some(source);
-        !connections.is_stranger(source) && others.chain([&request]).any(has_sent)
+        !connections.is_unstaked(source) && others.chain([&request]).any(has_sent)
     }
 
     fn ask(&mut self, links: &mut RelayLinks<'_>, relayed: &mut RelayedRequest, source: PeerId) {
         let (peer, request) = (relayed.responder.peer, relayed.request);
         if !self.asked.contains_key(&(source, request)) {
             let kind = RequestKind::RelayedBlob { request };
-            let bytes = request.encode(None);
+            let bytes = encode(&(request, None::<Digest>));
             if self.env.config.private_peers.contains(&peer) && !self.shares.take(peer, source) {
                 self.env.metrics.count_request(RequestProtocol::Blob, "held_back");
-                relayed.is_busy |= !links.connections.is_stranger(&source);
+                relayed.is_busy |= !links.connections.is_unstaked(&source);
             } else if links.outbound.try_request(links.connections, source, bytes, kind).is_ok() {
                 self.asked.insert((source, request), relayed.hash);
             }
@@ -335,20 +340,20 @@ impl BlobRelay {
         request: BlobRequest,
         response: &[u8],
     ) -> Result<(), WireError> {
-        if response == BUSY_RESPONSE {
-            self.end_asking(links, source, request, FetchFailure::Busy);
-            return Ok(());
-        }
         let hash = self.asked.get(&(source, request)).copied().flatten();
-        let failure = match decode_blob_response(response)? {
-            None => FetchFailure::NotHeld,
+        let failure = match decode(response)? {
+            BlobResponse::Busy => {
+                self.end_asking(links, source, request, FetchFailure::Busy);
+                return Ok(());
+            }
+            BlobResponse::NotHeld => FetchFailure::NotHeld,
             // The source is not penalized, because the hash may come from a false manifest.
-            Some(chunk)
+            BlobResponse::Chunk(chunk)
                 if hash.is_some_and(|hash| !self.env.node.blobs.has_hash(&chunk.bytes, &hash)) =>
             {
                 FetchFailure::Malformed
             }
-            Some(_) => {
+            BlobResponse::Chunk(_) => {
                 self.deliver(links, source, (request, hash), response);
                 // For the requests that expect another hash.
                 self.end_asking(links, source, request, FetchFailure::Malformed);
@@ -379,9 +384,9 @@ impl BlobRelay {
             links.inbound.respond(links.connections, relayed.responder, response.to_vec());
             is_late = false;
         }
-        let is_stranger = |peer: &PeerId| links.connections.is_stranger(peer);
+        let is_unstaked = |peer: &PeerId| links.connections.is_unstaked(peer);
         let last = self.history.last_sources.entry(request.key).or_insert(source);
-        if !is_late || is_stranger(last) && !is_stranger(&source) {
+        if !is_late || is_unstaked(last) && !is_unstaked(&source) {
             *last = source;
         }
         if let Some(hash) = hash.filter(|_| is_late) {
@@ -425,7 +430,7 @@ impl BlobRelay {
             relayed.favourite.take_if(|favourite| *favourite == source);
             relayed.is_missing &= failure == FetchFailure::NotHeld;
             match failure {
-                _ if links.connections.is_stranger(&source) => {}
+                _ if links.connections.is_unstaked(&source) => {}
                 FetchFailure::Busy => relayed.is_busy = true,
                 FetchFailure::NoAnswer => {
                     relayed.is_busy |= self.is_sending(links.connections, &source, request)

@@ -2,17 +2,15 @@
 //! carries the response or reports the failure.
 
 use libp2p::PeerId;
+use palisade_protocol::codec::encode;
 use palisade_protocol::digest::{BlockId, Digest};
 use palisade_protocol::units::Height;
 
-use super::messages::{
-    BUSY_RESPONSE, BlobRequest, decode_blob_response, decode_block_response, decode_sync_response,
-    encode_block_request, encode_height_request,
-};
-use super::request_protocol::RequestProtocol;
-use super::wire::WireError;
 use crate::interface::event::{ChunkEvent, ConsensusEvent, FetchFailure, SnapshotEvent};
-use crate::interface::event_queues::{EventSenders, SendResult};
+use crate::interface::event_queues::EventSenders;
+use crate::wire::messages::{BlobRequest, BlobResponse, SyncResponse};
+use crate::wire::request_protocol::RequestProtocol;
+use crate::wire::{WireError, decode};
 
 /// What the node wants from a peer.
 #[derive(Clone, Copy, Debug)]
@@ -24,10 +22,7 @@ pub(crate) enum Fetch {
 
 /// Ends a request of [`RequestProtocol::Snapshot`], with `None` if it has failed.
 pub(crate) fn end_snapshot(events: &EventSenders, peer: PeerId, id: u64, response: Option<&[u8]>) {
-    let event = SnapshotEvent { peer, id, response: response.map(<[u8]>::to_vec) };
-    if events.snapshot(event) == SendResult::Dropped {
-        tracing::debug!(event = "answer_dropped", %peer);
-    }
+    events.snapshot.send(SnapshotEvent { peer, id, response: response.map(<[u8]>::to_vec) });
 }
 
 impl Fetch {
@@ -41,9 +36,9 @@ impl Fetch {
 
     pub(super) fn encode(self) -> Vec<u8> {
         match self {
-            Self::Block { block } => encode_block_request(&block),
-            Self::Sync { from } => encode_height_request(from),
-            Self::Blob { request, hash } => request.encode(hash),
+            Self::Block { block } => encode(&block),
+            Self::Sync { from } => encode(&from),
+            Self::Blob { request, hash } => encode(&(request, hash)),
         }
     }
 
@@ -54,44 +49,41 @@ impl Fetch {
         peer: PeerId,
         bytes: &[u8],
     ) -> Result<(), WireError> {
-        let sent = match self {
+        match self {
             Self::Block { block } => {
-                let bytes = decode_block_response(bytes)?;
-                events.consensus(ConsensusEvent::Block { peer, block, bytes })
+                let bytes = decode(bytes)?;
+                events.consensus.send(ConsensusEvent::Block { peer, block, bytes })
             }
             Self::Sync { from } => {
-                let blocks = decode_sync_response(bytes)?;
-                events.consensus(ConsensusEvent::DecidedBlocks { peer, from, blocks })
+                let blocks = decode::<SyncResponse>(bytes)?.0;
+                events.consensus.send(ConsensusEvent::DecidedBlocks { peer, from, blocks })
             }
             Self::Blob { request, .. } => {
-                let outcome = match bytes {
-                    BUSY_RESPONSE => Err(FetchFailure::Busy),
-                    _ => decode_blob_response(bytes)?.ok_or(FetchFailure::NotHeld),
+                let outcome = match decode(bytes)? {
+                    BlobResponse::Chunk(chunk) => Ok(chunk),
+                    BlobResponse::NotHeld => Err(FetchFailure::NotHeld),
+                    BlobResponse::Busy => Err(FetchFailure::Busy),
                 };
-                events.bulk(ChunkEvent { peer, request, outcome })
+                events.bulk.send(ChunkEvent { peer, request, outcome })
             }
         };
-        if sent == SendResult::Dropped {
-            tracing::debug!(event = "answer_dropped", %peer);
-        }
         Ok(())
     }
 
     /// Reports the failure to the consumer that waits for the response.
     pub(crate) fn fail(self, events: &EventSenders, peer: PeerId, failure: FetchFailure) {
-        let sent = match self {
+        match self {
             Self::Block { block } => {
-                events.consensus(ConsensusEvent::Block { peer, block, bytes: None })
+                events.consensus.send(ConsensusEvent::Block { peer, block, bytes: None })
             }
-            Self::Sync { from } => {
-                events.consensus(ConsensusEvent::DecidedBlocks { peer, from, blocks: Vec::new() })
-            }
+            Self::Sync { from } => events.consensus.send(ConsensusEvent::DecidedBlocks {
+                peer,
+                from,
+                blocks: Vec::new(),
+            }),
             Self::Blob { request, .. } => {
-                events.bulk(ChunkEvent { peer, request, outcome: Err(failure) })
+                events.bulk.send(ChunkEvent { peer, request, outcome: Err(failure) })
             }
         };
-        if sent == SendResult::Dropped {
-            tracing::debug!(event = "failure_not_told", %peer);
-        }
     }
 }

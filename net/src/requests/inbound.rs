@@ -5,8 +5,8 @@
 //! channel, which the peer sees as a failure.
 //!
 //! Validators, their sentries and static peers have disk reads and a share of the uplink to
-//! themselves. The costly requests of all other peers, the *strangers*, wait in
-//! [`super::stranger_queue`], and have their own bounds on disk reads and on unsent responses.
+//! themselves. The costly requests of all other peers, the *unstaked peers*, wait in
+//! [`super::unstaked_queue`], and have their own bounds on disk reads and on unsent responses.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -23,37 +23,38 @@ use palisade_protocol::snapshot::SnapshotRequest;
 use palisade_protocol::units::Height;
 use tokio::sync::{mpsc, oneshot};
 
-use super::frame::Request;
-use super::messages::{
-    BUSY_RESPONSE, BlobRequest, InputMessage, OutputRequest, SYNC_BLOCKS_MAX, encode_blob_response,
-    encode_block_response, encode_sync_response, tokens_of_batch,
-};
-use super::request_protocol::RequestProtocol;
-use super::stranger_queue::StrangerQueue;
+use super::unstaked_queue::UnstakedQueue;
 use crate::connections::Connections;
-use crate::connections::peers::Peers;
 use crate::environment::Environment;
 use crate::interface::event::{InputEvent, OutputEvent};
 use crate::interface::event_queues::SendResult;
 use crate::interface::node_interface::BlobAccess;
 use crate::metrics::{INBOUND, OUTBOUND};
+use crate::peers::Peers;
 use crate::rate_limits::token_bucket::{Taken, TokenBuckets};
 use crate::rate_limits::{
-    FILES_PERCENT, OUTPUTS_PERCENT, STRANGERS_PERCENT, public_files_share, uplink_share,
+    FILES_PERCENT, OUTPUTS_PERCENT, UNSTAKED_PERCENT, public_files_share, uplink_share,
 };
+use crate::wire::claimed_length;
+use crate::wire::frame::Request;
+use crate::wire::messages::{
+    BlobRequest, BlobResponse, InputMessage, OutputRequest, SYNC_BLOCKS_MAX, SyncResponse,
+    batch_tokens,
+};
+use crate::wire::request_protocol::RequestProtocol;
 
 /// Maximal number of simultaneous disk reads for one peer.
 const DISK_READS_PER_PEER_MAX: usize = 4;
-/// Maximal number of simultaneous disk reads for all peers but strangers.
+/// Maximal number of simultaneous disk reads for all peers but unstaked peers.
 const DISK_READS_MAX: usize = 16;
 /// Further reads that only inputs may take, so that the download of a model does not delay them.
 const INPUT_DISK_READS: usize = 8;
-/// Maximal number of simultaneous disk reads for all strangers together.
-const STRANGER_DISK_READS_MAX: usize = 2;
-/// Maximal length of all responses that strangers have not read yet.
-const STRANGER_UNSENT_BYTES_MAX: usize = 32 << 20;
+/// Maximal number of simultaneous disk reads for all unstaked peers together.
+const UNSTAKED_DISK_READS_MAX: usize = 2;
+/// Maximal length of all responses that unstaked peers have not read yet.
+const UNSTAKED_UNSENT_BYTES_MAX: usize = 32 << 20;
 /// Maximal number of prepared responses that wait for the event loop.
-const PREPARED_MAX: usize = DISK_READS_MAX + INPUT_DISK_READS + STRANGER_DISK_READS_MAX;
+const PREPARED_MAX: usize = DISK_READS_MAX + INPUT_DISK_READS + UNSTAKED_DISK_READS_MAX;
 
 /// Where the response to a request goes. Dropping it refuses the request.
 #[derive(Debug)]
@@ -62,13 +63,13 @@ pub(crate) struct Responder {
     pub(crate) peer: PeerId,
     pub(crate) channel: ResponseChannel<Vec<u8>>,
     pub(crate) id: InboundRequestId,
-    /// Whether the request counts against the share of strangers.
+    /// Whether the request counts against the share of unstaked peers.
     pub(crate) is_charged: bool,
     /// Whether the request has turned out to be for a piece of an input.
     pub(crate) is_input: bool,
 }
 
-/// A response to a stranger that is still in memory.
+/// A response to an unstaked peer that is still in memory.
 #[derive(Debug)]
 struct UnsentResponse {
     request: (RequestProtocol, InboundRequestId),
@@ -108,10 +109,10 @@ pub(crate) struct InboundRequests {
     validator_limits: [TokenBuckets<PeerId>; RequestProtocol::ALL.len()],
     /// Rate limits on the bytes of our responses to each peer, by [`RequestProtocol::index`].
     response_limits: [TokenBuckets<PeerId>; RequestProtocol::ALL.len()],
-    /// Rate limit on the bytes of files (models, job data, snapshots) sent to all peers but strangers.
+    /// Rate limit on the bytes of files (models, job data, snapshots) sent to all peers but unstaked peers.
     uplink: TokenBuckets<()>,
     /// The part of `uplink` that outputs may take. Validators also request them for their clients
-    /// and for strangers, who must not take the uplink from the seats in that way.
+    /// and for unstaked peers, who must not take the uplink from the seats in that way.
     output_uplink: TokenBuckets<()>,
     /// The part of `uplink` that models and snapshots may take.
     public_uplink: TokenBuckets<()>,
@@ -119,10 +120,10 @@ pub(crate) struct InboundRequests {
     input_limit: TokenBuckets<PeerId>,
     /// Likewise, for the models and snapshots that validators download.
     validator_file_limit: TokenBuckets<PeerId>,
-    /// Number of responses that are being read from disk, for all peers but strangers.
+    /// Number of responses that are being read from disk, for all peers but unstaked peers.
     disk_reads: usize,
-    stranger_disk_reads: usize,
-    stranger_queue: StrangerQueue<(Responder, Vec<u8>)>,
+    unstaked_disk_reads: usize,
+    unstaked_queue: UnstakedQueue<(Responder, Vec<u8>)>,
     /// Oldest first.
     unsent: VecDeque<UnsentResponse>,
     /// Blocking threads send the responses that they have read through this channel.
@@ -157,8 +158,8 @@ impl InboundRequests {
                 clock,
             ),
             disk_reads: 0,
-            stranger_disk_reads: 0,
-            stranger_queue: StrangerQueue::new(share(STRANGERS_PERCENT).count),
+            unstaked_disk_reads: 0,
+            unstaked_queue: UnstakedQueue::new(share(UNSTAKED_PERCENT).count),
             unsent: VecDeque::new(),
             prepared_sender,
             prepared_responses,
@@ -188,7 +189,9 @@ impl InboundRequests {
             false => &self.request_limits[protocol.index()],
         };
         let tokens = match (protocol, request) {
-            (RequestProtocol::Input, Request::Bytes(bytes)) => tokens_of_batch(bytes),
+            (RequestProtocol::Input, Request::Bytes(bytes)) => {
+                batch_tokens(claimed_length(bytes), bytes.len())
+            }
             _ => 1,
         };
         if !self.is_relayed_file(protocol, &peer) && limit.take(&peer, tokens) != Taken::Yes {
@@ -205,22 +208,22 @@ impl InboundRequests {
         protocol.carries_job_files() && self.env.config.sentries.contains(peer)
     }
 
-    /// Lets the costly request of a stranger wait for [`Self::next_of_strangers`].
+    /// Lets the costly request of an unstaked peer wait for [`Self::next_of_unstaked_peers`].
     pub(crate) fn enqueue(&mut self, responder: Responder, request: Vec<u8>) {
         let Responder { protocol, peer, .. } = responder;
-        if !self.stranger_queue.push(peer, protocol, (responder, request)) {
+        if !self.unstaked_queue.push(peer, protocol, (responder, request)) {
             self.env.metrics.count_request(protocol, "refused");
         }
     }
 
-    /// The next request of a stranger that may be served now.
-    pub(crate) fn next_of_strangers(&mut self) -> Option<(Responder, Vec<u8>)> {
-        let may_read = self.stranger_disk_reads < STRANGER_DISK_READS_MAX;
-        self.stranger_queue.pop(self.env.now(), |protocol| may_read || !protocol.reads_disk())
+    /// The next request of an unstaked peer that may be served now.
+    pub(crate) fn next_of_unstaked_peers(&mut self) -> Option<(Responder, Vec<u8>)> {
+        let may_read = self.unstaked_disk_reads < UNSTAKED_DISK_READS_MAX;
+        self.unstaked_queue.pop(self.env.now(), |protocol| may_read || !protocol.reads_disk())
     }
 
     pub(crate) fn on_tick(&mut self, peers: &Peers) {
-        self.stranger_queue
+        self.unstaked_queue
             .on_tick(|peer| peers.is_connected(peer), |(responder, _)| responder.channel.is_open());
     }
 
@@ -230,7 +233,7 @@ impl InboundRequests {
         responder: Responder,
         block: &BlockId,
     ) {
-        let response = encode_block_response(self.env.node.chain.block(block).as_deref());
+        let response = encode(&self.env.node.chain.block(block));
         self.respond(connections, responder, response);
     }
 
@@ -238,7 +241,8 @@ impl InboundRequests {
         let chain = Arc::clone(&self.env.node.chain);
         self.respond_from_disk(peers, responder, move || {
             let blocks = chain.decided_blocks(from, SYNC_BLOCKS_MAX);
-            ReadResponse::Bytes(encode_sync_response(&blocks))
+            let bytes_max = RequestProtocol::Sync.response_bytes_max();
+            ReadResponse::Bytes(encode(&SyncResponse::fitting(blocks, bytes_max)))
         });
     }
 
@@ -258,9 +262,9 @@ impl InboundRequests {
         let awaited = job.filter(|_| access != BlobAccess::Peer(Vec::new()));
         let responder = Responder { is_input: job.is_some(), ..responder };
         self.respond_from_disk(peers, responder, move || match blobs.chunk(request, access) {
-            Some(chunk) => ReadResponse::Bytes(encode_blob_response(Some(&chunk))),
+            Some(chunk) => ReadResponse::Bytes(encode(&BlobResponse::Chunk(chunk))),
             None if awaited.is_some_and(|job| blobs.has_input_of_waiting_job(&job)) => {
-                ReadResponse::Bytes(BUSY_RESPONSE.to_vec())
+                ReadResponse::Bytes(encode(&BlobResponse::Busy))
             }
             None => ReadResponse::MissingBlob(request, hash),
         });
@@ -275,7 +279,9 @@ impl InboundRequests {
     ) {
         let (peer, (handled, dropped)) = (responder.peer, oneshot::channel());
         let event = InputEvent { peer, messages, handled };
-        if self.env.events.input(event, peers.is_validator(&peer)) == SendResult::Queued {
+        let events = &self.env.events;
+        let queue = if peers.is_validator(&peer) { &events.validator_input } else { &events.input };
+        if queue.send(event) == SendResult::Queued {
             self.awaited.push(dropped.map(|_| (responder, Some(Vec::new()))).boxed());
         }
     }
@@ -289,7 +295,7 @@ impl InboundRequests {
         let (peer, (reply, replied)) = (responder.peer, oneshot::channel());
         let is_from_validator = peers.is_validator(&peer);
         let event = OutputEvent { peer, is_from_validator, request, reply };
-        if self.env.events.output(event) == SendResult::Queued {
+        if self.env.events.output.send(event) == SendResult::Queued {
             self.awaited.push(Box::pin(async move { (responder, replied.await.ok()) }));
         }
     }
@@ -326,7 +332,7 @@ impl InboundRequests {
         };
         let reads_max = DISK_READS_MAX + if responder.is_input { INPUT_DISK_READS } else { 0 };
         if responder.is_charged {
-            self.stranger_disk_reads += 1;
+            self.unstaked_disk_reads += 1;
         } else if entry.disk_reads < DISK_READS_PER_PEER_MAX && self.disk_reads < reads_max {
             entry.disk_reads += 1;
             self.disk_reads += 1;
@@ -357,7 +363,7 @@ impl InboundRequests {
     ) -> Option<(Responder, BlobRequest, Option<Digest>)> {
         let PreparedResponse { responder, response } = prepared;
         if responder.is_charged {
-            self.stranger_disk_reads = self.stranger_disk_reads.saturating_sub(1);
+            self.unstaked_disk_reads = self.unstaked_disk_reads.saturating_sub(1);
         } else {
             self.disk_reads = self.disk_reads.saturating_sub(1);
             if let Some(entry) = connections.peers_mut().get_mut(&responder.peer) {
@@ -385,14 +391,14 @@ impl InboundRequests {
         let is_allowed = self.take_bytes(connections.peers(), &responder, bytes.len());
         let Responder { protocol, peer, channel, id, is_charged, is_input } = responder;
         if is_charged {
-            self.stranger_queue.refund(&peer, protocol, bytes.len());
+            self.unstaked_queue.refund(&peer, protocol, bytes.len());
         }
         if !is_allowed {
             self.env.metrics.count_rate_limited("egress", 1);
             if !is_input {
                 return self.env.metrics.count_request(protocol, "refused");
             }
-            bytes = BUSY_RESPONSE.to_vec();
+            bytes = encode(&BlobResponse::Busy);
         }
         self.env.metrics.count_bytes(OUTBOUND, bytes.len() as u64);
         let requests = connections.behaviour_mut().requests(protocol);
@@ -426,11 +432,11 @@ impl InboundRequests {
                 || part.is_none_or(take) && take(&self.uplink))
     }
 
-    /// Frees memory by disconnecting the strangers with the oldest unsent responses. Waiting for them
+    /// Frees memory by disconnecting the unstaked peers with the oldest unsent responses. Waiting for them
     /// instead would let a few that never read block all others.
     fn disconnect_slow_readers(&mut self, connections: &mut Connections) {
         while self.unsent.iter().map(|unsent| unsent.length).sum::<usize>()
-            > STRANGER_UNSENT_BYTES_MAX
+            > UNSTAKED_UNSENT_BYTES_MAX
             && let Some(peer) = self.unsent.front().map(|oldest| oldest.peer)
         {
             tracing::info!(event = "slow_reader_disconnected", %peer);

@@ -4,12 +4,13 @@
 use std::collections::{HashMap, VecDeque};
 
 use libp2p::PeerId;
+use palisade_protocol::codec::encode;
 
-use super::messages::{BATCH_MESSAGES_MAX, InputMessage, batch_tokens};
 use super::outbound::OutboundRequests;
-use super::request_protocol::RequestProtocol;
-use super::wire::{COUNT_BYTES, put_count};
 use crate::connections::Connections;
+use crate::wire::LENGTH_BYTES;
+use crate::wire::messages::{BATCH_MESSAGES_MAX, InputMessage, batch_tokens};
+use crate::wire::request_protocol::RequestProtocol;
 
 /// Maximal length of the messages that wait for one peer. Further ones are dropped: a seat that
 /// lacks its input asks for it.
@@ -26,7 +27,7 @@ struct Queue {
 impl Queue {
     /// Number of messages in the next batch, and its length.
     fn next_batch(&self) -> (usize, usize) {
-        let (mut count, mut bytes) = (0, COUNT_BYTES);
+        let (mut count, mut bytes) = (0, LENGTH_BYTES);
         for message in self.messages.iter().take(BATCH_MESSAGES_MAX) {
             if bytes + message.len() > RequestProtocol::Input.request_bytes_max() {
                 break;
@@ -37,8 +38,7 @@ impl Queue {
     }
 
     fn take_batch(&mut self, count: usize) -> Vec<u8> {
-        let mut batch = Vec::new();
-        put_count(&mut batch, count);
+        let mut batch = encode(&(count as u64));
         for message in self.messages.drain(..count) {
             self.bytes -= message.len();
             batch.extend_from_slice(&message);
@@ -54,10 +54,10 @@ pub(crate) struct InputBatches(HashMap<PeerId, Queue>);
 impl InputBatches {
     /// Returns false if the message was dropped.
     pub(crate) fn add(&mut self, peer: PeerId, message: &InputMessage) -> bool {
-        let message = message.encode();
+        let message = encode(&message);
         let total: usize = self.0.values().map(|queue| queue.bytes).sum();
         let queued = self.0.get(&peer).map_or(0, |queue| queue.bytes);
-        let fits = COUNT_BYTES + message.len() <= RequestProtocol::Input.request_bytes_max()
+        let fits = LENGTH_BYTES + message.len() <= RequestProtocol::Input.request_bytes_max()
             && queued + message.len() <= PEER_BYTES_MAX
             && total + message.len() <= BYTES_MAX;
         if fits {
@@ -91,7 +91,7 @@ mod tests {
     use palisade_protocol::digest::{JobId, ValidatorId};
 
     use super::*;
-    use crate::requests::messages::{InputPush, decode_input_batch};
+    use crate::wire::messages::{InputPush, decode_input_batch};
 
     #[test]
     fn queues_and_batches_are_bounded() {
@@ -105,9 +105,9 @@ mod tests {
         let mut batches = InputBatches::default();
         let mut fill = |peer| (0..100).filter(|_| batches.add(peer, &message)).count();
         let first = PeerId::random();
-        assert_eq!(fill(first), PEER_BYTES_MAX / message.encode().len());
+        assert_eq!(fill(first), PEER_BYTES_MAX / encode(&message).len());
         let others: usize = (0..10).map(|_| fill(PeerId::random())).sum();
-        assert_eq!(others + 68, BYTES_MAX / message.encode().len());
+        assert_eq!(others + 68, BYTES_MAX / encode(&message).len());
         let queue = batches.0.get_mut(&first).unwrap();
         let (count, bytes) = queue.next_batch();
         let batch = queue.take_batch(count);

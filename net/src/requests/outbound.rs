@@ -7,17 +7,17 @@ use std::time::Duration;
 
 use libp2p::PeerId;
 use libp2p::request_response::{OutboundFailure, OutboundRequestId};
-use tokio::sync::oneshot;
+use palisade_protocol::codec::encode;
 
 use super::fetch::{Fetch, end_snapshot};
-use super::frame::Request;
-use super::messages::{BlobRequest, OutputRequest, encode_tip};
-use super::request_protocol::RequestProtocol;
 use crate::connections::Connections;
 use crate::environment::Environment;
-use crate::interface::event::FetchFailure;
+use crate::interface::event::{FetchFailure, OutputReply};
 use crate::metrics::OUTBOUND;
 use crate::rate_limits::token_bucket::{Taken, TokenBuckets};
+use crate::wire::frame::Request;
+use crate::wire::messages::{BlobRequest, OutputRequest};
+use crate::wire::request_protocol::RequestProtocol;
 
 /// Maximal number of queued requests for each peer and protocol.
 const QUEUED_REQUESTS_MAX: usize = 16;
@@ -33,9 +33,6 @@ const PACED_PROTOCOLS: [RequestProtocol; 4] = [
     RequestProtocol::Peers,
     RequestProtocol::Snapshot,
 ];
-
-/// Where the response to a request for an output goes.
-pub(crate) type OutputReply = oneshot::Sender<Result<Vec<u8>, FetchFailure>>;
 
 /// The kind of a request, with the arguments that the handler of its response or failure needs.
 #[derive(Clone, Copy, Debug)]
@@ -147,7 +144,7 @@ impl OutboundRequests {
         let reply_id = self.last_reply_id;
         // Dropping `reply` reports the failure.
         let kind = RequestKind::Output { reply_id };
-        if self.try_request(connections, peer, request.encode(), kind).is_ok() {
+        if self.try_request(connections, peer, encode(&request), kind).is_ok() {
             self.output_replies.insert(reply_id, reply);
         }
     }
@@ -190,7 +187,7 @@ impl OutboundRequests {
                 continue;
             }
             let tip = self.env.node.chain.tip();
-            self.request(connections, peer, encode_tip(&tip), RequestKind::Status);
+            self.request(connections, peer, encode(&tip), RequestKind::Status);
         }
     }
 

@@ -4,7 +4,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use palisade_net_fixtures::support::{Node, Transport, config, poll, stranger};
+use palisade_net_fixtures::support::{Node, Transport, config, poll, unstaked};
 use palisade_net_fixtures::world::{World, lock};
 
 /// Starts a node that exempts no address from bans.
@@ -25,7 +25,7 @@ fn assert_refused(host: &Node, newcomer: &Node) {
 fn an_address_is_open_again_once_its_bans_are_lifted() {
     let host = start_host(Arc::new(World::default()));
     let peers_to_ban: Vec<Node> =
-        (50..53).map(|seed| Node::join(stranger(seed, Transport::Quic), &host)).collect();
+        (50..53).map(|seed| Node::join(unstaked(seed, Transport::Quic), &host)).collect();
     host.wait_for_peers(3);
     for peer in &peers_to_ban {
         host.handle.ban(peer.handle.peer_id()).unwrap();
@@ -33,7 +33,7 @@ fn an_address_is_open_again_once_its_bans_are_lifted() {
     host.wait("the peers are banned and disconnected", |view| {
         view.peers.is_empty() && view.bans.len() == 3
     });
-    let newcomer = Node::start(stranger(60, Transport::Quic));
+    let newcomer = Node::start(unstaked(60, Transport::Quic));
     assert_refused(&host, &newcomer);
 
     poll("the bans are stored", || lock(&host.world.bans).len() == 3);

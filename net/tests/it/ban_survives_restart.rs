@@ -1,12 +1,12 @@
 //! Goal: a ban still holds after a restart of the node, until it is lifted.
 
-use palisade_net_fixtures::support::{Node, Transport, config, poll, stranger};
+use palisade_net_fixtures::support::{Node, Transport, config, poll, unstaked};
 use palisade_net_fixtures::world::lock;
 
 #[test]
 fn banned_peer_is_refused_after_a_restart() {
     let host = Node::start(config(1, Transport::Quic));
-    let guest = Node::join(stranger(50, Transport::Quic), &host);
+    let guest = Node::join(unstaked(50, Transport::Quic), &host);
     host.wait_for_peers(1);
     host.handle.ban(guest.handle.peer_id()).unwrap();
     host.wait("the peer is banned and disconnected", |view| {

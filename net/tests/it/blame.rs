@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use palisade_net::{Ban, Clock, Config, ConsensusEvent, Rate, Topic};
 use palisade_net_fixtures::support::{
-    Node, Transport, block, config, member, node_key, proposal, stranger, vote,
+    Node, Transport, block, config, member, node_key, proposal, unstaked, vote,
 };
 use palisade_net_fixtures::transfers::{bundle, forged, transfer};
 use palisade_net_fixtures::world::{World, lock};
@@ -33,9 +33,9 @@ fn without_proof(seed: u8) -> Config {
 fn forged_copies_of_known_transactions_are_not_forwarded() {
     let mut host = Node::start(without_proof(1));
     let mut neighbour = Node::connect(without_proof(2), &host);
-    let first = Node::connect(stranger(50, Transport::Quic), &host);
+    let first = Node::connect(unstaked(50, Transport::Quic), &host);
     publish_bundle(&first, bundle(&[transfer(100, 0), transfer(101, 0), forged(102, 0)]));
-    let second = Node::connect(stranger(51, Transport::Quic), &host);
+    let second = Node::connect(unstaked(51, Transport::Quic), &host);
     publish_bundle(&second, bundle(&[forged(100, 0), forged(101, 0), transfer(103, 0)]));
     for node in [&mut host, &mut neighbour] {
         let mut received: Vec<u8> = (0..3).map(|_| next_tx(node).0).collect();
@@ -52,7 +52,7 @@ fn forged_copies_of_known_transactions_are_not_forwarded() {
 #[test]
 fn a_burst_is_one_offence() {
     let host = Node::start(config(1, Transport::Quic));
-    let guest = Node::connect(stranger(50, Transport::Quic), &host);
+    let guest = Node::connect(unstaked(50, Transport::Quic), &host);
     let txs: Vec<Vec<u8>> = (0..64).map(|seed| forged(100 + seed, 0)).collect();
     publish_bundle(&guest, bundle(&txs));
     for nonce in 1..64 {
@@ -106,11 +106,11 @@ fn a_copy_with_a_replaced_block_does_not_suppress_the_proposal() {
     let proposal = proposal(3, 0, id);
     let mut swapped = seal_proposal(&proposal, &block);
     *swapped.last_mut().unwrap() ^= 1;
-    let faulty = Node::connect(stranger(50, Transport::Quic), &host);
+    let faulty = Node::connect(unstaked(50, Transport::Quic), &host);
     faulty.publish(Topic::Consensus, swapped);
     let labels = [("topic", "cons"), ("outcome", "rejected")];
     host.wait_count("p2p_messages_total", &labels, 1.0);
-    let honest = Node::connect(stranger(51, Transport::Quic), &host);
+    let honest = Node::connect(unstaked(51, Transport::Quic), &host);
     honest.handle.broadcast_proposal(&proposal, &block).unwrap();
     let arrived = host.next("the proposal", |event| match event {
         ConsensusEvent::Proposal { block, .. } => Some(block),
@@ -167,7 +167,7 @@ fn forwarding_stays_within_the_rate_limit_of_the_neighbour() {
     let txs_per_peer = u64::from(PEER_TXS.sending().burst);
     let mut sent = 0.0;
     for guest in 0..3 {
-        let node = Node::connect(without_refill(stranger(50 + guest, Transport::Quic)), &host);
+        let node = Node::connect(without_refill(unstaked(50 + guest, Transport::Quic)), &host);
         for number in 0..txs_per_peer {
             let seed = 100 + u8::try_from(number % 120).unwrap();
             let nonce = u64::from(guest) * txs_per_peer + number;
@@ -200,7 +200,7 @@ fn replays_do_not_use_up_the_rate_limit_of_their_signer() {
     host_config.limits.tx.signer_messages =
         Rate { count: 1, per: Duration::from_secs(1_000_000), burst: 2 };
     let mut host = Node::start(host_config);
-    let guest = Node::connect(stranger(50, Transport::Quic), &host);
+    let guest = Node::connect(unstaked(50, Transport::Quic), &host);
     let mut repeated = 0;
     for filler in 0..20 {
         publish_bundle(&guest, bundle(&[transfer(100, 0), transfer(101 + filler, 0)]));

@@ -6,7 +6,7 @@ use palisade_net::{
     PeerId,
 };
 use palisade_net_fixtures::support::{
-    Node, Transport, chain, cluster, config, header, next, stranger,
+    Node, Transport, chain, cluster, config, header, next, unstaked,
 };
 use palisade_net_fixtures::world::lock;
 use palisade_protocol::codec::decode_canonical;
@@ -140,7 +140,7 @@ fn blobs_are_fetched_in_chunks_with_the_access_of_the_requester() {
         fetched.extend_from_slice(&chunk.bytes);
     }
     assert_eq!(fetched, blob);
-    let mut other = Node::join(stranger(50, Transport::Quic), &host);
+    let mut other = Node::join(unstaked(50, Transport::Quic), &host);
     other.wait_for_peers(1);
     host.wait_for_peers(2);
     let request = BlobRequest { key: sha256(b"unknown"), offset: 0 };

@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use palisade_net::{Rate, Topic, TxPrecheck};
 use palisade_net_fixtures::support::{
-    Node, Transport, cluster, config, consensus_key, next, stranger,
+    Node, Transport, cluster, config, consensus_key, next, unstaked,
 };
 use palisade_net_fixtures::transfers::{bundle, forged, transfer};
 use palisade_net_fixtures::world::{World, lock};
 
-use crate::forged_envelopes::host_and_stranger;
+use crate::forged_envelopes::host_and_unstaked;
 
 /// Publishes bytes on the transaction topic as they are, without bundling them.
 pub(crate) fn publish_bundle(node: &Node, bytes: Vec<u8>) {
@@ -82,7 +82,7 @@ fn unpayable_transactions_are_limited_and_not_forwarded() {
     let mut host_config = config(1, Transport::Quic);
     host_config.limits.unpayable_txs = Rate { count: 1, per: Duration::from_secs(3_600), burst: 2 };
     let host = Node::start_in(host_config, world);
-    let guest = Node::connect(stranger(50, Transport::Quic), &host);
+    let guest = Node::connect(unstaked(50, Transport::Quic), &host);
     let mut neighbour = neighbour_of(&host);
     publish_bundle(&guest, bundle(&[transfer(100, 1), transfer(100, 2), transfer(100, 0)]));
     assert_eq!(next_tx(&mut neighbour), (100, 0));
@@ -109,7 +109,7 @@ fn transactions_wait_for_a_subscriber() {
 /// forwarded.
 #[test]
 fn forged_transactions_of_a_bundle_are_not_forwarded() {
-    let (mut host, guest) = host_and_stranger();
+    let (mut host, guest) = host_and_unstaked();
     let mut neighbour = neighbour_of(&host);
     publish_bundle(&guest, bundle(&[transfer(100, 0), forged(101, 0)]));
     assert_eq!(next_tx(&mut host), (100, 0), "the valid transaction is delivered");
@@ -124,10 +124,10 @@ fn forged_transactions_of_a_bundle_are_not_forwarded() {
 #[test]
 fn malformed_bundles_are_rejected() {
     let mut wrong_count = bundle(&[transfer(100, 0), transfer(101, 0)]);
-    // A bundle starts with its number of transactions, as a big-endian `u16`.
-    wrong_count[1] = 1;
+    // A bundle starts with its number of transactions, as a big-endian `u64`.
+    wrong_count[7] = 1;
     for bytes in [transfer(100, 0), bundle(&[]), wrong_count] {
-        let (host, guest) = host_and_stranger();
+        let (host, guest) = host_and_unstaked();
         publish_bundle(&guest, bytes);
         wait_tx_count(&host, "rejected", 1.0);
         assert_eq!(tx_count(&host, "accepted"), 0.0);
@@ -138,7 +138,7 @@ fn malformed_bundles_are_rejected() {
 /// signer.
 #[test]
 fn a_repeated_transaction_counts_once_against_its_signer() {
-    let (mut host, guest) = host_and_stranger();
+    let (mut host, guest) = host_and_unstaked();
     for filler in 0..40 {
         publish_bundle(&guest, bundle(&[transfer(100, 0), transfer(101 + filler, 0)]));
         while next_tx(&mut host) != (101 + filler, 0) {}
@@ -151,7 +151,7 @@ fn a_repeated_transaction_counts_once_against_its_signer() {
 /// A bundle without new transactions is not forwarded, however it is composed.
 #[test]
 fn repeated_transactions_are_not_forwarded() {
-    let (mut host, guest) = host_and_stranger();
+    let (mut host, guest) = host_and_unstaked();
     let neighbour = neighbour_of(&host);
     let (one, other) = (transfer(100, 0), transfer(101, 0));
     publish_bundle(&guest, bundle(&[one.clone(), other.clone()]));

@@ -10,7 +10,7 @@ use palisade_protocol::signed::Signed;
 use palisade_protocol::units::{Height, Round};
 use palisade_protocol::vote::{Certificate, CommitCertificate, RelayedCertificate};
 
-use crate::forged_envelopes::connect_stranger;
+use crate::forged_envelopes::connect_unstaked;
 
 /// A certificate relayed by validator `seed`. The network does not check the votes inside.
 pub(crate) fn certificate(seed: u8, height: u64) -> Signed<RelayedCertificate> {
@@ -42,7 +42,7 @@ fn forwarded_certificates_leave_room_for_votes() {
     let mut neighbour = Node::join(with_low_limit(2), &host);
     host.wait_count("p2p_gossip_mesh_peers", &[("topic", "cons")], 1.0);
     for seed in 3..6 {
-        let guest = connect_stranger(&host, 50 + seed);
+        let guest = connect_unstaked(&host, 50 + seed);
         for height in 1..=5 {
             let certificate = certificate(seed, height);
             guest.handle.broadcast_certificate(&certificate).unwrap();

@@ -1,14 +1,14 @@
 //! Goal: input messages and requests for outputs reach the node, in any number between validators
-//! and within a tight limit for strangers.
+//! and within a tight limit for unstaked peers.
 
 use std::time::Duration;
 
 use palisade_net::{
     Config, FetchFailure, InputMessage, InputPush, OutputRequest, Rate, RateLimits, RequestProtocol,
 };
-use palisade_net_fixtures::raw::{Raw, Reply, frame};
+use palisade_net_fixtures::raw::{Raw, Reply, frame, list};
 use palisade_net_fixtures::support::{
-    Node, Transport, block_on, cluster, config, next, stranger, validator,
+    Node, Transport, block_on, cluster, config, next, unstaked, validator,
 };
 use palisade_protocol::digest::{Digest, JobId, sha256};
 
@@ -30,7 +30,7 @@ fn the_limits_allow_validators_a_thousand_jobs_a_second() {
     }
 }
 
-/// Method: the limits do not refill, and the messages are four times the burst of a stranger.
+/// Method: the limits do not refill, and the messages are four times the burst of an unstaked peer.
 #[test]
 fn a_validator_sends_many_inputs_in_few_requests() {
     let without_refill = |seed| {
@@ -53,13 +53,13 @@ fn a_validator_sends_many_inputs_in_few_requests() {
 }
 
 #[test]
-fn each_message_of_a_stranger_counts_against_its_limit() {
+fn each_message_of_an_unstaked_peer_counts_against_its_limit() {
     let mut config = config(1, Transport::Quic);
     config.limits.input.requests = Rate { count: 1, per: Duration::from_secs(3_600), burst: 150 };
     let mut host = Node::start(config);
     host.ignore_deliveries();
-    let want = [vec![1], vec![0; 65]].concat();
-    let batch = frame(&[vec![0, 100], want.repeat(100)].concat());
+    let want = [vec![0, 0, 0, 1], vec![0; 65]].concat();
+    let batch = frame(&list(&vec![want; 100]));
     block_on(async {
         let mut raw = Raw::handshaked(host.address(), RequestProtocol::Input).await;
         assert!(matches!(raw.request(batch.clone()).await, Reply::Answered(_)));
@@ -95,12 +95,12 @@ fn the_node_answers_or_refuses_requests_for_outputs() {
 #[test]
 fn a_node_connects_to_a_validator_on_demand() {
     let host = Node::start(config(1, Transport::Quic));
-    let world = Node::connect(stranger(50, Transport::Quic), &host).stop();
+    let world = Node::connect(unstaked(50, Transport::Quic), &host).stop();
     host.wait_for_peers(0);
     palisade_net_fixtures::world::lock(&world.known)
         .iter_mut()
         .for_each(|known| known.is_anchor = false);
-    let config = Config { role: palisade_net::Role::Seed, ..stranger(50, Transport::Quic) };
+    let config = Config { role: palisade_net::Role::Seed, ..unstaked(50, Transport::Quic) };
     let guest = Node::start_in(config, world);
     guest.handle.connect(host.handle.peer_id()).unwrap();
     guest.wait("the validator", |view| !view.peers.is_empty());

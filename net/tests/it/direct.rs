@@ -15,7 +15,7 @@ use palisade_protocol::tx::{KeyKind, TX_VERSION, Transfer, Tx, TxBody};
 use palisade_protocol::units::{Amount, Height};
 use palisade_protocol::vote::Vote;
 
-use crate::forged_envelopes::connect_stranger;
+use crate::forged_envelopes::connect_unstaked;
 use crate::relay::{Relay, socket_address};
 
 /// Keeps the votes within the rate limit of their signer.
@@ -100,7 +100,7 @@ fn with_split_signer() -> Vec<Node> {
 #[test]
 fn validators_get_one_copy_while_other_nodes_get_everything() {
     let mut nodes = cluster(4, Transport::Quic);
-    let mut follower = connect_stranger(&nodes[0], 50);
+    let mut follower = connect_unstaked(&nodes[0], 50);
     vote_until_direct(&mut nodes);
     follower.has(|_| false);
     for (seed, node) in (1..).zip(&nodes) {

@@ -8,7 +8,7 @@ use palisade_net::{
     Clock, Config, Direction, KnownPeer, Multiaddr, NetworkView, RequestProtocol, Role,
     ValidatorIdentity,
 };
-use palisade_net_fixtures::raw::{Raw, Reply, frame, hello, protocol_name, record};
+use palisade_net_fixtures::raw::{Raw, Reply, frame, hello, list, protocol_name, record};
 use palisade_net_fixtures::support::{Node, Transport, chain, config, member, node_secret, vote};
 use palisade_net_fixtures::world::World;
 use palisade_protocol::keys::SecretKey;
@@ -52,12 +52,11 @@ fn record_of(key: &SecretKey, address: &Multiaddr) -> Vec<u8> {
 fn serve(runtime: &Runtime, number: u8, peer: Raw) -> KnownPeer {
     let address = peer.address();
     let own = record_of(&peer.node_key(), &address);
-    let mut answer = (FAKE_RECORDS + 1).to_be_bytes().to_vec();
-    answer.extend_from_slice(&own);
+    let mut records = vec![own.clone()];
     for port in 1..=FAKE_RECORDS {
-        answer.extend(fake_record(&chain(), u16::from(number) * FAKE_RECORDS + port));
+        records.push(fake_record(&chain(), u16::from(number) * FAKE_RECORDS + port));
     }
-    drop(runtime.spawn(peer.serve(frame(&answer))));
+    drop(runtime.spawn(peer.serve(frame(&list(&records)))));
     KnownPeer { addresses: vec![address], ..known_peer(&own) }
 }
 
@@ -136,7 +135,7 @@ fn a_node_that_gets_no_blocks_replaces_its_peers() {
         let peer = runtime.block_on(Raw::start(hostile_address(number), protocol));
         let address = peer.address();
         let known = known_peer(&record_of(&peer.node_key(), &address));
-        drop(runtime.spawn(peer.serve(frame(&[0, 0]))));
+        drop(runtime.spawn(peer.serve(frame(&list(&[])))));
         known
     });
     let mut victim = without_proof(1, Role::Full);

@@ -3,7 +3,7 @@
 //! can.
 
 use palisade_net::{CommandError, Config, Rate, RateLimits, Topic};
-use palisade_net_fixtures::support::{Node, Transport, cluster_of, config, stranger, vote};
+use palisade_net_fixtures::support::{Node, Transport, cluster_of, config, unstaked, vote};
 use palisade_net_fixtures::transfers::transfer;
 use palisade_protocol::units::Height;
 
@@ -40,7 +40,7 @@ fn flood(flooder: &Node, mut is_done: impl FnMut() -> bool) {
 #[test]
 fn flooder_is_rate_limited_then_banned() {
     let host = Node::start(with_low_limits(1));
-    let flooder = Node::join(with_raised_limits(stranger(50, Transport::Quic)), &host);
+    let flooder = Node::join(with_raised_limits(unstaked(50, Transport::Quic)), &host);
     flooder.wait_for_peers(1);
     flood(&flooder, || !host.handle.view().bans.is_empty());
     let view = host.wait("banned", |view| !view.bans.is_empty());
@@ -77,7 +77,7 @@ fn validator_is_quarantined_not_banned() {
 #[test]
 fn other_messages_arrive_during_a_flood() {
     let mut nodes = cluster_of(3, with_low_limits);
-    let mut guest = with_raised_limits(stranger(50, Transport::Quic));
+    let mut guest = with_raised_limits(unstaked(50, Transport::Quic));
     guest.static_peers = nodes.iter().map(Node::address).collect();
     let flooder = Node::start(guest);
     flooder.wait_for_peers(3);

@@ -5,26 +5,26 @@
 use std::time::Duration;
 
 use palisade_net::{Admission, Clock, Config, ConsensusEvent, Rate, Topic};
-use palisade_net_fixtures::support::{Node, Transport, config, poll, stranger, vote};
+use palisade_net_fixtures::support::{Node, Transport, config, poll, unstaked, vote};
 use palisade_net_fixtures::transfers::forge;
 use palisade_net_fixtures::world::lock;
 use palisade_protocol::envelope::seal_vote;
 use palisade_protocol::units::Height;
 
 /// Starts a host and a connected peer that does not belong to a validator.
-pub(crate) fn host_and_stranger() -> (Node, Node) {
-    host_and_stranger_with(config(1, Transport::Quic))
+pub(crate) fn host_and_unstaked() -> (Node, Node) {
+    host_and_unstaked_with(config(1, Transport::Quic))
 }
 
-fn host_and_stranger_with(config: Config) -> (Node, Node) {
+fn host_and_unstaked_with(config: Config) -> (Node, Node) {
     let host = Node::start(config);
-    let guest = connect_stranger(&host, 50);
+    let guest = connect_unstaked(&host, 50);
     (host, guest)
 }
 
 /// Starts a peer that does not belong to a validator, and connects it only to the host.
-pub(crate) fn connect_stranger(host: &Node, seed: u8) -> Node {
-    Node::connect(stranger(seed, Transport::Quic), host)
+pub(crate) fn connect_unstaked(host: &Node, seed: u8) -> Node {
+    Node::connect(unstaked(seed, Transport::Quic), host)
 }
 
 /// The number of received gossip messages with this outcome, from the node's metrics.
@@ -39,14 +39,14 @@ fn wait_message_count(node: &Node, outcome: &str, count: f64) {
 
 #[test]
 fn a_forged_copy_does_not_suppress_the_valid_vote() {
-    let (mut host, guest) = host_and_stranger();
+    let (mut host, guest) = host_and_unstaked();
     let good = seal_vote(&vote(2, 5, 0, b"block"));
     let mut bad = good.clone();
     let last = bad.len() - 1;
     bad[last] ^= 1;
     guest.publish(Topic::Consensus, bad);
     wait_message_count(&host, "rejected", 1.0);
-    let honest = connect_stranger(&host, 51);
+    let honest = connect_unstaked(&host, 51);
     honest.publish(Topic::Consensus, good);
     assert_eq!(host.next_vote().height, Height(5));
 }
@@ -61,13 +61,13 @@ fn with_low_limit() -> Config {
 
 #[test]
 fn forged_messages_do_not_spend_the_quota_of_the_signer_they_name() {
-    let (mut host, guest) = host_and_stranger_with(with_low_limit());
+    let (mut host, guest) = host_and_unstaked_with(with_low_limit());
     let mut forged = seal_vote(&vote(2, 5, 0, b"block"));
     let last = forged.len() - 1;
     forged[last] ^= 1;
     guest.publish(Topic::Consensus, forged);
     wait_message_count(&host, "rejected", 1.0);
-    let guest = connect_stranger(&host, 51);
+    let guest = connect_unstaked(&host, 51);
     let honest = seal_vote(&vote(2, 6, 0, b"block"));
     guest.publish(Topic::Consensus, honest);
     assert_eq!(host.next_vote().height, Height(6));
@@ -85,7 +85,7 @@ fn forged_messages_do_not_spend_the_quota_of_the_signer_they_name() {
 
 #[test]
 fn a_vote_on_the_transaction_topic_is_malformed() {
-    let (host, guest) = host_and_stranger();
+    let (host, guest) = host_and_unstaked();
     guest.publish(Topic::Tx, seal_vote(&vote(2, 5, 0, b"block")));
     wait_message_count(&host, "rejected", 1.0);
     host.wait("the peer is banned", |view| !view.bans.is_empty());
@@ -96,7 +96,7 @@ fn trailing_byte_and_garbage_are_malformed() {
     let mut trailing = seal_vote(&vote(2, 5, 0, b"block"));
     trailing.push(0);
     for bytes in [trailing, b"garbage".to_vec()] {
-        let (host, guest) = host_and_stranger();
+        let (host, guest) = host_and_unstaked();
         guest.publish(Topic::Consensus, bytes);
         wait_message_count(&host, "rejected", 1.0);
         assert_eq!(message_count(&host, "accepted"), 0.0);
@@ -106,7 +106,7 @@ fn trailing_byte_and_garbage_are_malformed() {
 /// One validator signs twenty prevotes for different blocks in the same height and round.
 #[test]
 fn two_conflicting_votes_are_delivered_and_further_ones_ignored() {
-    let (mut host, guest) = host_and_stranger();
+    let (mut host, guest) = host_and_unstaked();
     for block in 0..20u8 {
         guest.publish(Topic::Consensus, seal_vote(&vote(2, 5, 0, &[block])));
     }
@@ -123,7 +123,7 @@ fn two_conflicting_votes_are_delivered_and_further_ones_ignored() {
 
 #[test]
 fn the_admission_policy_is_applied_before_signature_checks() {
-    let (mut host, guest) = host_and_stranger();
+    let (mut host, guest) = host_and_unstaked();
     let admissions =
         [Admission::Late, Admission::FutureHeight, Admission::Ignore, Admission::Duplicate];
     for (height, admission) in (1..).zip(admissions) {
@@ -156,7 +156,7 @@ fn the_admission_policy_is_applied_before_signature_checks() {
 
 #[test]
 fn only_verified_messages_spend_time_in_the_verify_pool() {
-    let (host, guest) = host_and_stranger();
+    let (host, guest) = host_and_unstaked();
     lock(&host.world.admissions).insert(6, Admission::Ignore);
     for height in [5, 6] {
         let vote = seal_vote(&vote(2, height, 0, b"block"));
@@ -177,7 +177,7 @@ fn queued_votes_of_a_refused_peer_are_dropped() {
     host_config.clock = clock.clone();
     // Consensus messages get seven of these twenty checks a second.
     host_config.limits.verify_checks_per_second = 20;
-    let (mut host, guest) = host_and_stranger_with(host_config);
+    let (mut host, guest) = host_and_unstaked_with(host_config);
     let publish = |bytes| guest.publish(Topic::Consensus, bytes);
     for height in 1..=7 {
         publish(seal_vote(&vote(2, height, 0, b"block")));
@@ -200,7 +200,7 @@ fn queued_votes_of_a_refused_peer_are_dropped() {
 /// prove the equivocation.
 #[test]
 fn only_two_conflicting_votes_are_accepted() {
-    let (host, guest) = host_and_stranger();
+    let (host, guest) = host_and_unstaked();
     for block in 0..1_000_u32 {
         let vote = seal_vote(&vote(8, 5, 0, &block.to_be_bytes()));
         while guest.handle.publish(Topic::Consensus, vote.clone()).is_err() {

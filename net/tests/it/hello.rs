@@ -5,7 +5,7 @@
 use palisade_net::{Clock, Config, PROOF_LIFETIME_MS_MAX, PeerProof, RequestProtocol, Role};
 use palisade_net_fixtures::raw::Raw;
 use palisade_net_fixtures::support::{
-    Node, Transport, block_on, chain, config, node_key, poll, proof, session_key, stranger,
+    Node, Transport, block_on, chain, config, node_key, poll, proof, session_key, unstaked,
     validator,
 };
 use palisade_protocol::digest::{ChainId, Digest};
@@ -21,7 +21,7 @@ fn chain_with_our_prefix() -> ChainId {
 /// Starts a host on our chain, and a peer on the chain `other` that dials it.
 fn dial_from(other: ChainId, transport: Transport) -> (Node, Node) {
     let host = Node::start(config(1, transport));
-    let guest = Config { chain: other, ..stranger(2, transport) };
+    let guest = Config { chain: other, ..unstaked(2, transport) };
     let guest = Node::join(guest, &host);
     (host, guest)
 }
@@ -53,7 +53,7 @@ fn wrong_chain_fails_in_the_noise_handshake() {
     let (host, guest) = dial_from(chain_with_our_prefix(), Transport::Noise);
     // Restart the peer with Noise only, so that it cannot fall back to TLS.
     drop(guest);
-    let mut noise_only = Config { chain: chain_with_our_prefix(), ..stranger(3, Transport::Noise) };
+    let mut noise_only = Config { chain: chain_with_our_prefix(), ..unstaked(3, Transport::Noise) };
     noise_only.tcp_security = palisade_net::TcpSecurity::Noise;
     let guest = Node::join(noise_only, &host);
     let labels = [("transport", "tcp"), ("reason", "transport")];
@@ -65,7 +65,7 @@ fn wrong_chain_fails_in_the_noise_handshake() {
 #[test]
 fn a_peer_with_the_proof_of_another_peer_is_banned() {
     let host = Node::start(config(1, Transport::Quic));
-    let mut faulty = stranger(2, Transport::Quic);
+    let mut faulty = unstaked(2, Transport::Quic);
     faulty.proof = Some(proof(3));
     let faulty = Node::join(faulty, &host);
     let view = host.wait("the peer is banned", |view| !view.bans.is_empty());

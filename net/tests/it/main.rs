@@ -30,5 +30,5 @@ mod relay;
 mod restarts;
 mod sentries;
 mod silence;
-mod strangers;
+mod unstaked_peers;
 mod votes;

@@ -6,18 +6,16 @@ use palisade_net::{ConsensusEvent, RequestProtocol};
 use palisade_net_fixtures::raw::{Raw, Reply, frame};
 use palisade_net_fixtures::support::{Node, Transport, block, block_on, config, proposal, vote};
 use palisade_net_fixtures::world::lock;
+use palisade_protocol::codec::encode;
 use palisade_protocol::envelope::{seal_certificate, seal_proposal, seal_vote};
 
 use crate::certificates::certificate;
-use crate::forged_envelopes::connect_stranger;
+use crate::forged_envelopes::connect_unstaked;
 
 /// A request for round 0 of height 5 that lists no known messages and contains this envelope.
 fn offer(envelope: &[u8]) -> Vec<u8> {
-    let mut request = 5_u64.to_be_bytes().to_vec();
-    // The round (`u32`), the number of known messages (`u16`) and that of offered ones (`u16`).
-    request.extend_from_slice(&[0, 0, 0, 0, 0, 0, 0, 1]);
-    request.extend_from_slice(&frame(envelope));
-    frame(&request)
+    let (height, round, known_count) = (5_u64, 0_u32, 0_u64);
+    frame(&encode(&(height, round, known_count, vec![envelope])))
 }
 
 /// Sends one request for each envelope from a new peer, and returns the replies.
@@ -75,7 +73,7 @@ fn a_proposal_without_its_block_does_not_hide_the_whole_one() {
     let mut host = Node::start(config(1, Transport::Quic));
     let mut neighbour = Node::join(config(2, Transport::Quic), &host);
     host.wait_count("p2p_gossip_mesh_peers", &[("topic", "cons")], 1.0);
-    let honest = connect_stranger(&host, 50);
+    let honest = connect_unstaked(&host, 50);
     let (id, block) = block(b"body");
     let proposal = proposal(3, 0, id);
     send_offers(&host, &[seal_proposal(&proposal, &[])]);

@@ -3,10 +3,10 @@
 //! limit.
 
 use palisade_net::{ConsensusEvent, Topic};
-use palisade_net_fixtures::support::{Node, Transport, config, next, stranger};
+use palisade_net_fixtures::support::{Node, Transport, config, next, unstaked};
 use palisade_net_fixtures::transfers::transfer;
 
-use crate::forged_envelopes::connect_stranger;
+use crate::forged_envelopes::connect_unstaked;
 
 /// The host has room for two peers. When a third connects, the oldest is evicted although it has
 /// sent a transaction.
@@ -15,11 +15,11 @@ fn transactions_do_not_protect_from_eviction() {
     let mut host = config(1, Transport::Quic);
     host.connections.established_in = 2;
     let mut host = Node::start(host);
-    let mut first = connect_stranger(&host, 50);
+    let mut first = connect_unstaked(&host, 50);
     first.publish(Topic::Tx, transfer(100, 0));
     next(&mut host.events.tx, "the transaction", Some);
-    let _second = connect_stranger(&host, 51);
-    let _third = Node::join(stranger(52, Transport::Quic), &host);
+    let _second = connect_unstaked(&host, 51);
+    let _third = Node::join(unstaked(52, Transport::Quic), &host);
     first.next("the first peer is evicted", |event| {
         matches!(event, ConsensusEvent::PeerDown { .. }).then_some(())
     });

@@ -5,11 +5,11 @@
 use std::net::Ipv4Addr;
 
 use palisade_net::{Clock, KnownPeer, PeerRecord, RequestProtocol};
-use palisade_net_fixtures::raw::{Raw, Reply, frame, record};
+use palisade_net_fixtures::raw::{Raw, Reply, peers_request, record};
 use palisade_net_fixtures::support::{Node, Transport, block_on, chain, config};
 use palisade_net_fixtures::world::{World, lock};
 use palisade_protocol::digest::{ChainId, sha256};
-use palisade_protocol::keys::{PublicKey, SecretKey};
+use palisade_protocol::keys::SecretKey;
 
 const HOUR_MS: u64 = 3_600_000;
 
@@ -25,18 +25,6 @@ pub(crate) fn known_peer(record: &[u8]) -> KnownPeer {
     let record = PeerRecord::from_bytes(record).unwrap();
     let (peer, source) = (record.peer(), Ipv4Addr::LOCALHOST.into());
     KnownPeer { peer, addresses: Vec::new(), record: Some(record), source, is_anchor: false }
-}
-
-/// A `peers` request for the record of the peer with key `wanted`. `own` is the record
-/// that the requester announces for itself.
-fn request(wanted: &PublicKey, own: Option<&[u8]>) -> Vec<u8> {
-    // The length of the peer id (39), the header of its identity multihash (0, 37), and the
-    // protobuf header of a secp256k1 key of 33 bytes.
-    let mut out = vec![39, 0, 37, 8, 2, 18, 33];
-    out.extend_from_slice(wanted.as_bytes());
-    out.push(u8::from(own.is_some()));
-    out.extend_from_slice(own.unwrap_or_default());
-    frame(&out)
 }
 
 fn contains(answer: &[u8], part: &[u8]) -> bool {
@@ -67,9 +55,10 @@ fn only_the_latest_valid_record_is_passed_on() {
             ("replayed", record_at(now_ms - 1, 4), Some(&first)),
             ("later", latest.clone(), Some(&latest)),
         ] {
-            let reply = peer.request(request(&key.public(), Some(&announced))).await;
+            let reply = peer.request(peers_request(&key.public(), Some(&announced))).await;
             assert!(matches!(reply, Reply::Answered(_)), "{name}");
-            let Reply::Answered(answer) = other.request(request(&key.public(), None)).await else {
+            let Reply::Answered(answer) = other.request(peers_request(&key.public(), None)).await
+            else {
                 panic!("{name}: no answer");
             };
             let is_known = contains(&answer, key.public().as_bytes());
@@ -81,8 +70,8 @@ fn only_the_latest_valid_record_is_passed_on() {
         let forged = record(&key, &other_chain, now_ms + 2, address);
         let foreign = record_at(now_ms + 3, 7);
         let refused = [
-            peer.request(request(&key.public(), Some(&forged))).await,
-            other.request(request(&key.public(), Some(&foreign))).await,
+            peer.request(peers_request(&key.public(), Some(&forged))).await,
+            other.request(peers_request(&key.public(), Some(&foreign))).await,
         ];
         assert_eq!(refused, [Reply::Failed, Reply::Failed]);
     });

@@ -13,17 +13,17 @@ fn request(protocol: RequestProtocol) -> Vec<u8> {
     frame(&match protocol {
         RequestProtocol::Hello => hello(),
         RequestProtocol::Status => vec![0; 48],
-        RequestProtocol::Voteset => vec![0; 16],
+        RequestProtocol::Voteset => vec![0; 28],
         RequestProtocol::Repair => vec![0; 2],
         RequestProtocol::Block => vec![0; 32],
         RequestProtocol::Sync => vec![0; 8],
         RequestProtocol::Snapshot => vec![0; 12],
-        RequestProtocol::Blob => vec![0; 40],
-        RequestProtocol::Input => vec![0; 2],
-        RequestProtocol::Output => vec![0; 69],
+        RequestProtocol::Blob => vec![0; 41],
+        RequestProtocol::Input => vec![0; 8],
+        RequestProtocol::Output => vec![0; 73],
         // The length of a peer id (34), its identity multihash of 32 zeros, and a zero for "no
         // record".
-        RequestProtocol::Peers => [vec![34, 0, 32], vec![0; 33]].concat(),
+        RequestProtocol::Peers => [vec![0; 7], vec![34, 0, 32], vec![0; 33]].concat(),
     })
 }
 

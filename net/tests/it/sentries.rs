@@ -10,7 +10,7 @@ use palisade_net::{
     Topic,
 };
 use palisade_net_fixtures::support::{
-    Node, Transport, chain, config, member, next, node_key, session_key, stranger, validator, vote,
+    Node, Transport, chain, config, member, next, node_key, session_key, unstaked, validator, vote,
 };
 use palisade_net_fixtures::world::lock;
 use palisade_protocol::digest::{JobId, sha256};
@@ -164,7 +164,7 @@ fn a_shared_sentry_proves_each_of_its_validators() {
 #[test]
 fn only_its_sentry_reaches_a_hidden_validator() {
     let (hidden, _sentry, public) = start();
-    let guest = Node::start(stranger(50, Transport::Quic));
+    let guest = Node::start(unstaked(50, Transport::Quic));
     for node in [&guest, &public] {
         node.handle.dial(hidden.address()).unwrap();
     }
@@ -183,7 +183,7 @@ fn a_seed_node_disconnects_its_peers_after_a_minute() {
     seed.clock = Clock::manual();
     let clock = seed.clock.clone();
     let seed = Node::start(seed);
-    let mut guest = Node::start(stranger(50, Transport::Quic));
+    let mut guest = Node::start(unstaked(50, Transport::Quic));
     guest.handle.dial(seed.address()).unwrap();
     let view = guest.wait("the handshake", |view| !view.peers.is_empty());
     assert_eq!((view.peers[0].role, view.peers[0].topics), (Role::Seed, 0));

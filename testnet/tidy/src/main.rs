@@ -10,6 +10,7 @@ mod dashboards;
 mod edges;
 mod hooks;
 mod installs;
+mod layers;
 mod links;
 mod lints;
 mod orphans;
@@ -23,7 +24,7 @@ type Check = fn(&Tree) -> Vec<Violation>;
 
 /// The rules by name. `edges` and `orphans` are checked separately, because they ask Cargo, and
 /// `dashboards` has its own test.
-const RULES: [(&str, Check); 10] = [
+const RULES: [(&str, Check); 11] = [
     ("actix stays in actors and node", actors::actix_only_in_actors_and_node),
     ("actix's send family stays in the mailbox", actors::sends_only_in_mailbox),
     ("workflows are pure", actors::workflows_are_pure),
@@ -34,6 +35,7 @@ const RULES: [(&str, Check); 10] = [
     ("every seccomp entry has its reason", promises::syscalls_have_comments),
     ("documented installs are pinned", installs::pip_installs_are_pinned),
     ("only tests use hooks", hooks::only_tests_use_hooks),
+    ("the modules of net are layers", layers::net_imports_lower_layers),
 ];
 
 #[test]
@@ -53,7 +55,8 @@ fn the_tree_is_tidy() {
 /// rule.
 #[test]
 fn each_fixture_violates_exactly_one_rule() {
-    let fixtures: [(&str, &str, &str); 12] = [
+    let fixtures: [(&str, &str, &str); 13] = [
+        ("the modules of net are layers", "net/src/wire/x.rs", "use crate::gossip::Gossip;\n"),
         ("actix stays in actors and node", "net/src/x.rs", "use actix::prelude::*;\n"),
         (
             "actix's send family stays in the mailbox",

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use palisade_protocol::digest::{Digest, sha256};
 
-use crate::requests::messages::{INVENTORY_MAX, Inventory, ShortId};
+use crate::wire::messages::{INVENTORY_MAX, Inventory, ShortId};
 
 /// A younger message is not offered, because it may still be on its way from the signer.
 const OFFERED_FROM: Duration = Duration::from_millis(250);
@@ -70,7 +70,7 @@ impl RecentMessages {
     /// The envelopes that a peer's inventory lacks. Signers take turns, so that one of them cannot
     /// fill a response.
     pub(super) fn missing_from(&self, inventory: &Inventory, now: Duration) -> Vec<&[u8]> {
-        let listed: HashSet<&ShortId> = inventory.ids.iter().collect();
+        let listed: HashSet<&ShortId> = inventory.ids.0.iter().collect();
         let mut turns: HashMap<[u8; 33], usize> = HashMap::new();
         let mut missing = Vec::new();
         for message in &self.messages {

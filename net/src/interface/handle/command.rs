@@ -7,12 +7,12 @@ use palisade_protocol::units::{Height, Round};
 use thiserror::Error;
 use tokio::sync::mpsc;
 
-use crate::connections::peers::ValidatorIdentity;
-use crate::gossip::topic::Topic;
 use crate::identity::peer_proof::PeerProof;
-use crate::penalties::peer_score::Offence;
-use crate::requests::messages::{BlobRequest, InputMessage, OutputRequest};
-use crate::requests::outbound::OutputReply;
+use crate::interface::event::OutputReply;
+use crate::peers::ValidatorIdentity;
+use crate::peers::peer_score::Offence;
+use crate::wire::messages::{BlobRequest, InputMessage, OutputRequest};
+use crate::wire::topic::Topic;
 
 /// Size of the queue of urgent commands. If it is full, the event loop is stuck.
 pub(crate) const URGENT_COMMANDS_MAX: usize = 2_048;

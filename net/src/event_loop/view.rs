@@ -1,0 +1,71 @@
+//! Builds the snapshot of the network state for the rest of the node ([`NetworkView`]).
+
+use std::time::Duration;
+
+use libp2p::PeerId;
+
+use crate::connections::Connections;
+use crate::environment::Environment;
+use crate::interface::handle::NetworkView;
+use crate::metrics::FLOODING_STANDINGS;
+use crate::peers::{Peer, PeerInfo, PeerStanding};
+use crate::penalties::Penalties;
+
+/// Describes the network as it is now, and updates the gauges of muted and quarantined peers.
+pub(crate) fn current(
+    env: &Environment,
+    connections: &Connections,
+    penalties: &Penalties,
+) -> NetworkView {
+    let now = env.now();
+    let mut peers: Vec<PeerInfo> = connections
+        .peers()
+        .iter()
+        .filter_map(|(id, peer)| peer_info(env, penalties, *id, peer, now))
+        .collect();
+    peers.sort_by_key(|info| info.peer);
+    for standing in FLOODING_STANDINGS {
+        let count = peers.iter().filter(|info| info.standing == standing).count();
+        let gauge = env.metrics.flooding_peers.with_label_values(&[standing]);
+        gauge.set(i64::try_from(count).unwrap_or(i64::MAX));
+    }
+    NetworkView {
+        peers,
+        bans: penalties.active_bans(),
+        listening: connections.listening().to_vec(),
+    }
+}
+
+/// Describes a peer; `None` before its handshake.
+fn peer_info(
+    env: &Environment,
+    penalties: &Penalties,
+    id: PeerId,
+    peer: &Peer,
+    now: Duration,
+) -> Option<PeerInfo> {
+    let handshake = peer.handshake.as_ref()?;
+    let connection = peer.connections.first()?;
+    Some(PeerInfo {
+        peer: id,
+        address: connection.address.clone(),
+        direction: connection.direction,
+        role: handshake.role(),
+        validator: handshake.validator,
+        further_validators: handshake.further_validators.clone(),
+        is_own_sentry: env.config.sentries.contains(&id),
+        agent: handshake.agent.clone(),
+        tip: handshake.tip,
+        connected_seconds: now.saturating_sub(peer.since).as_secs(),
+        score: penalties.score(&id, now),
+        rate_limited: peer.rate_limited,
+        topics: peer.topics.len(),
+        standing: match peer.standing() {
+            // Unreachable: this function has returned early for a peer without a handshake.
+            PeerStanding::NoHandshake => "unstaked peer",
+            PeerStanding::Open => "open",
+            PeerStanding::Muted => "muted",
+            PeerStanding::Quarantined => "quarantined",
+        },
+    })
+}

@@ -1,0 +1,386 @@
+//! What this node knows about its peers. [`Peers`] is the table of the connected ones.
+//!
+//! A peer *belongs* to a validator if it is the validator's node or one of its sentries. This
+//! table counts only peers that have shown that with a [`PeerProof`]. Points in time are readings
+//! of [`crate::Clock`].
+
+pub(crate) mod address_book;
+pub(crate) mod bans;
+pub(crate) mod dial_targets;
+pub(crate) mod peer_score;
+mod source;
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::net::IpAddr;
+use std::time::Duration;
+
+use libp2p::multiaddr::Protocol;
+use libp2p::swarm::ConnectionId;
+use libp2p::{Multiaddr, PeerId};
+use palisade_protocol::digest::ValidatorId;
+use palisade_protocol::keys::PublicKey;
+
+use crate::identity::peer_proof::PeerProof;
+use crate::identity::role::Role;
+use crate::wire::messages::{InstanceId, Tip};
+use crate::wire::topic::Topic;
+
+/// The data by which the network recognises the peers of a validator. The node passes it to
+/// [`crate::NetHandle::set_validators`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ValidatorIdentity {
+    pub validator: ValidatorId,
+    /// The key that signs the [`PeerProof`]s of the validator.
+    pub session_key: PublicKey,
+    /// The key that signs its votes and proposals.
+    pub consensus_key: PublicKey,
+    /// The node that the validator has registered on the chain. It is protected from bans even
+    /// without a proof.
+    pub peer: Option<PeerId>,
+}
+
+/// Whether the peer (inbound) or this node (outbound) opened a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Direction {
+    Inbound,
+    Outbound,
+}
+
+/// State of a connected peer, as the API reports it at `/v1/peers`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct PeerInfo {
+    pub peer: PeerId,
+    pub address: Multiaddr,
+    pub direction: Direction,
+    /// The effective role. A validator or sentry without a valid proof counts as a full node.
+    pub role: Role,
+    /// The validator that it has proved to belong to.
+    pub validator: Option<ValidatorId>,
+    /// For a sentry of several validators, the others.
+    pub further_validators: Vec<ValidatorId>,
+    /// Whether it is a sentry of this node, even if this node's validator is not admitted.
+    pub is_own_sentry: bool,
+    /// Agent string, as received: printable ASCII.
+    pub agent: String,
+    /// The last block that it claims to have.
+    pub tip: Tip,
+    pub connected_seconds: u64,
+    /// Peer score: 0, or less after offences.
+    pub score: f64,
+    /// Number of messages and requests above a rate limit.
+    pub rate_limited: u64,
+    /// Number of gossip topics that it subscribes to.
+    pub topics: usize,
+    /// The restrictions on its gossip: `open` (none), `muted` (all is dropped) or `quarantined`
+    /// (consensus messages only).
+    pub standing: &'static str,
+}
+
+impl PeerInfo {
+    /// Whether the peer has proved to be the node or a sentry of this validator.
+    #[must_use]
+    pub fn belongs_to(&self, validator: &ValidatorId) -> bool {
+        self.validator.as_ref() == Some(validator) || self.further_validators.contains(validator)
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Connection {
+    pub(crate) id: ConnectionId,
+    pub(crate) address: Multiaddr,
+    pub(crate) direction: Direction,
+    pub(crate) since: Duration,
+}
+
+/// Contents of a peer's last handshake message, and the result of their verification.
+#[derive(Clone, Debug)]
+pub(crate) struct Handshake {
+    pub(crate) instance: InstanceId,
+    pub(crate) claimed_role: Role,
+    pub(crate) agent: String,
+    pub(crate) tip: Tip,
+    pub(crate) proof: Option<PeerProof>,
+    /// The first validator that `proof` or `further_proofs` name and that is among those passed to
+    /// [`crate::NetHandle::set_validators`]. It is set only if its proof was valid at the last check.
+    pub(crate) validator: Option<ValidatorId>,
+    pub(crate) further_proofs: Vec<PeerProof>,
+    /// The other admitted validators that the valid ones of `further_proofs` name.
+    pub(crate) further_validators: Vec<ValidatorId>,
+}
+
+impl Handshake {
+    /// The effective role. A validator or sentry without a valid proof counts as a full node.
+    pub(crate) fn role(&self) -> Role {
+        match (self.validator, &self.proof, self.claimed_role) {
+            (Some(validator), Some(proof), _) if proof.validator == validator => proof.role,
+            (Some(_), _, _) => Role::Sentry,
+            (_, _, Role::Validator | Role::Sentry) => Role::Full,
+            (_, _, claimed) => claimed,
+        }
+    }
+}
+
+/// State of a connected peer.
+#[derive(Debug)]
+pub(crate) struct Peer {
+    pub(crate) connections: Vec<Connection>,
+    /// Time of the first connection.
+    pub(crate) since: Duration,
+    pub(crate) handshake: Option<Handshake>,
+    pub(crate) hello_sent: bool,
+    /// Whether it has sent a `status` request since this node last sent its own to all peers.
+    pub(crate) has_asked_status: bool,
+    pub(crate) muted_until: Option<Duration>,
+    pub(crate) quarantined_until: Option<Duration>,
+    /// Number of messages and requests above a rate limit.
+    pub(crate) rate_limited: u64,
+    /// Number of responses to this peer that are being read from disk, unless it is an unstaked peer.
+    pub(crate) disk_reads: usize,
+    /// Number of consecutive silence windows without gossip ([`crate::Config::silence_window`]).
+    pub(crate) silent_windows: u32,
+    /// The gossip topics that the peer subscribes to.
+    pub(crate) topics: BTreeSet<Topic>,
+    /// The IP address at which the peer sees this node.
+    pub(crate) observed_ip: Option<IpAddr>,
+    /// Earliest time of the next [`crate::ConsensusEvent::PeerAhead`] about this peer.
+    pub(crate) next_ahead_event_at: Duration,
+    /// The nodes whose own messages the peer says it gets directly (`crate::gossip::direct`).
+    pub(crate) direct_links: BTreeSet<PeerId>,
+    /// The same list of this node, as the peer knows it. `None` if a request has failed since.
+    pub(crate) direct_links_sent: Option<BTreeSet<PeerId>>,
+}
+
+impl Peer {
+    /// A quarantine overrides the stricter mute: only peers that belong to a validator are
+    /// quarantined, and their consensus messages must still pass.
+    pub(crate) fn standing(&self) -> PeerStanding {
+        if self.handshake.is_none() {
+            PeerStanding::NoHandshake
+        } else if self.quarantined_until.is_some() {
+            PeerStanding::Quarantined
+        } else if self.muted_until.is_some() {
+            PeerStanding::Muted
+        } else {
+            PeerStanding::Open
+        }
+    }
+
+    /// The validator that the peer has proved to belong to.
+    pub(crate) fn validator(&self) -> Option<ValidatorId> {
+        self.handshake.as_ref().and_then(|handshake| handshake.validator)
+    }
+
+    /// As [`Self::validator`], but `None` for a sentry.
+    pub(crate) fn validator_of_node(&self) -> Option<ValidatorId> {
+        self.handshake.as_ref().filter(|handshake| handshake.role() == Role::Validator)?.validator
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Peers {
+    connected: HashMap<PeerId, Peer>,
+    /// End of the quarantine of each peer that disconnected during one. Every new connection
+    /// removes the expired entries, which bounds the map.
+    quarantines: HashMap<PeerId, Duration>,
+}
+
+impl Peers {
+    /// Adds a connection. A peer that reconnects before the end of its quarantine stays in it.
+    pub(crate) fn add_connection(&mut self, peer: PeerId, connection: Connection, now: Duration) {
+        self.quarantines.retain(|_, until| *until > now);
+        let entry = self.connected.entry(peer).or_insert_with(|| Peer {
+            connections: Vec::new(),
+            since: now,
+            handshake: None,
+            hello_sent: false,
+            has_asked_status: false,
+            muted_until: None,
+            quarantined_until: self.quarantines.remove(&peer),
+            rate_limited: 0,
+            disk_reads: 0,
+            silent_windows: 0,
+            topics: BTreeSet::new(),
+            observed_ip: None,
+            next_ahead_event_at: Duration::ZERO,
+            direct_links: BTreeSet::new(),
+            direct_links_sent: Some(BTreeSet::new()),
+        });
+        entry.connections.push(connection);
+    }
+
+    /// Removes a connection; returns the peer if that was its last one.
+    pub(crate) fn remove_connection(
+        &mut self,
+        peer: &PeerId,
+        connection: ConnectionId,
+    ) -> Option<Peer> {
+        let entry = self.connected.get_mut(peer)?;
+        entry.connections.retain(|open| open.id != connection);
+        if !entry.connections.is_empty() {
+            return None;
+        }
+        if let Some(until) = entry.quarantined_until {
+            self.quarantines.insert(*peer, until);
+        }
+        self.connected.remove(peer)
+    }
+
+    pub(crate) fn get(&self, peer: &PeerId) -> Option<&Peer> {
+        self.connected.get(peer)
+    }
+
+    pub(crate) fn get_mut(&mut self, peer: &PeerId) -> Option<&mut Peer> {
+        self.connected.get_mut(peer)
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&PeerId, &Peer)> {
+        self.connected.iter()
+    }
+
+    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = (&PeerId, &mut Peer)> {
+        self.connected.iter_mut()
+    }
+
+    /// Whether the peer has proved to belong to a validator.
+    pub(crate) fn is_validator(&self, peer: &PeerId) -> bool {
+        self.get(peer).is_some_and(|peer| peer.validator().is_some())
+    }
+
+    /// All validators that the peer has proved to belong to.
+    pub(crate) fn validators_of(&self, peer: &PeerId) -> Vec<ValidatorId> {
+        let handshake = self.get(peer).and_then(|peer| peer.handshake.as_ref());
+        let proved =
+            |h: &Handshake| h.validator.iter().chain(&h.further_validators).copied().collect();
+        handshake.map(proved).unwrap_or_default()
+    }
+
+    pub(crate) fn is_connected(&self, peer: &PeerId) -> bool {
+        self.connected.contains_key(peer)
+    }
+
+    pub(crate) fn is_handshaked(&self, peer: &PeerId) -> bool {
+        self.connected.get(peer).is_some_and(|peer| peer.handshake.is_some())
+    }
+
+    /// Peers whose handshake is complete, those that belong to validators first. Otherwise they have
+    /// the order of the hash map, which a peer cannot influence by its choice of an id.
+    pub(crate) fn handshaked(&self) -> Vec<PeerId> {
+        let mut peers: Vec<(&PeerId, &Peer)> =
+            self.connected.iter().filter(|(_, peer)| peer.handshake.is_some()).collect();
+        peers.sort_by_key(|(_, peer)| peer.validator().is_none());
+        peers.into_iter().map(|(id, _)| *id).collect()
+    }
+
+    /// The nodes of validators that have the messages of `signer` without forwarding, including itself.
+    pub(crate) fn reached_directly_by(&self, signer: &PeerId) -> Vec<PeerId> {
+        self.iter()
+            .filter(|(_, peer)| peer.validator_of_node().is_some())
+            .filter(|(id, peer)| *id == signer || peer.direct_links.contains(signer))
+            .map(|(id, _)| *id)
+            .collect()
+    }
+
+    /// Whether `peers` contains all subscribers of a topic.
+    pub(crate) fn are_all_subscribers(&self, topic: Topic, peers: &[PeerId]) -> bool {
+        self.iter().all(|(id, peer)| !peer.topics.contains(&topic) || peers.contains(id))
+    }
+
+    /// Whether any peer with a complete handshake subscribes to a topic.
+    pub(crate) fn has_subscriber(&self, topic: Topic) -> bool {
+        let subscribes = |peer: &Peer| peer.handshake.is_some() && peer.topics.contains(&topic);
+        self.connected.values().any(subscribes)
+    }
+
+    /// The IP address of this node that its outbound peers report most often. Inbound peers do not
+    /// count, because an attacker can run any number of them.
+    pub(crate) fn observed_ip(&self) -> Option<IpAddr> {
+        let dialled = self.connected.values().filter(|peer| {
+            let mut connections = peer.connections.iter();
+            connections.any(|connection| connection.direction == Direction::Outbound)
+        });
+        let mut counts: BTreeMap<IpAddr, usize> = BTreeMap::new();
+        for ip in dialled.filter_map(|peer| peer.observed_ip) {
+            *counts.entry(ip).or_default() += 1;
+        }
+        counts.into_iter().max_by_key(|(_, count)| *count).map(|(ip, _)| ip)
+    }
+
+    /// Connected peers with a valid [`PeerProof`]. Being registered on the chain is not enough.
+    pub(crate) fn validators(&self) -> HashSet<PeerId> {
+        self.connected
+            .iter()
+            .filter(|(_, peer)| peer.validator().is_some())
+            .map(|(id, _)| *id)
+            .collect()
+    }
+}
+
+/// Label of a peer's transport in metrics.
+pub(crate) fn peer_transport_label(peer: &Peer) -> &'static str {
+    peer.connections.first().map_or("tcp", |connection| transport_label(&connection.address))
+}
+
+/// Label of the transport of an address in metrics.
+pub(crate) fn transport_label(address: &Multiaddr) -> &'static str {
+    let quic = address.iter().any(|part| matches!(part, Protocol::QuicV1));
+    if quic { "quic" } else { "tcp" }
+}
+
+/// Determines which gossip messages a peer may send. `penalties` mutes and quarantines
+/// peers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum PeerStanding {
+    /// The peer may send nothing, because its handshake is not complete.
+    NoHandshake,
+    /// The peer may send on all topics, within its rate limits.
+    Open,
+    /// The peer exceeded a limit and may send nothing for a while. Messages that it sends anyway
+    /// count as further offences.
+    Muted,
+    /// The peer belongs to a validator and has committed an offence. It may send only on
+    /// [`Topic::Consensus`], at a tenth of the normal limit.
+    Quarantined,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn connect(peers: &mut Peers, peer: PeerId, id: usize, now: Duration) {
+        let connection = Connection {
+            id: ConnectionId::new_unchecked(id),
+            address: Multiaddr::empty(),
+            direction: Direction::Inbound,
+            since: now,
+        };
+        peers.add_connection(peer, connection, now);
+    }
+
+    fn disconnect(peers: &mut Peers, peer: PeerId, id: usize) {
+        let removed = peers.remove_connection(&peer, ConnectionId::new_unchecked(id));
+        assert!(removed.is_some());
+    }
+
+    /// Goal: reconnecting neither lifts nor extends a quarantine, and an expired one is forgotten
+    /// even if its peer never returns.
+    #[test]
+    fn reconnecting_does_not_lift_a_quarantine() {
+        let mut peers = Peers::default();
+        let (offender, other) = (PeerId::random(), PeerId::random());
+        let until = Duration::from_secs(60);
+        connect(&mut peers, offender, 0, Duration::ZERO);
+        peers.get_mut(&offender).unwrap().quarantined_until = Some(until);
+        disconnect(&mut peers, offender, 0);
+
+        connect(&mut peers, other, 1, Duration::from_secs(1));
+        assert_eq!(peers.get(&other).unwrap().quarantined_until, None);
+        connect(&mut peers, offender, 2, Duration::from_secs(59));
+        assert_eq!(peers.get(&offender).unwrap().quarantined_until, Some(until));
+        disconnect(&mut peers, offender, 2);
+
+        connect(&mut peers, other, 3, until);
+        assert!(peers.quarantines.is_empty());
+        connect(&mut peers, offender, 4, until);
+        assert_eq!(peers.get(&offender).unwrap().quarantined_until, None);
+    }
+}

@@ -1,0 +1,299 @@
+//! Peer scores. An [`Offence`] lowers the score of a peer, and [`crate::peers::bans`] defines which scores
+//! lead to a ban or to a *refusal* (a short ban). These scores are separate from gossipsub's.
+//! Peers that belong to validators are not scored (`penalties`).
+//!
+//! Scores start at 0, and the sum of the penalties halves every 600 s. The first 49 messages above
+//! a rate limit within 10 s cost no points, because honest peers send bursts. Independently of the
+//! score, the first excess gossip message *mutes* a peer: its gossip is dropped for a few seconds.
+//!
+//! An invalid gossip message does not change the score of the peer that sent it, because its author may
+//! be another node. The peer is refused for a short time instead, longer each time
+//! ([`PeerScores::next_refusal`]).
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use libp2p::PeerId;
+
+use crate::peers::bans::Sanction;
+
+/// An offence of a peer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Offence {
+    /// A gossip or `Voteset` message that is malformed, on the wrong topic, or from a signer that
+    /// may not send it.
+    Malformed,
+    BadSignature,
+    /// Messages or requests above a rate limit.
+    Overflow,
+    /// A malformed request or response.
+    BrokenRequest,
+    /// A chunk or tile with a wrong hash, or an invalid snapshot offer.
+    InvalidChunk,
+    /// A block that is not the requested one, or whose certificate is malformed or invalid.
+    InvalidBlock,
+    /// A [`crate::PeerProof`] for another peer.
+    ForeignProof,
+    /// A peer of another chain that used our Noise prologue. The prologue contains our chain id, so
+    /// this cannot happen by mistake.
+    OtherChain,
+}
+
+impl Offence {
+    pub const ALL: [Self; 8] = [
+        Self::Malformed,
+        Self::BadSignature,
+        Self::Overflow,
+        Self::BrokenRequest,
+        Self::InvalidChunk,
+        Self::InvalidBlock,
+        Self::ForeignProof,
+        Self::OtherChain,
+    ];
+
+    /// The name in metrics and in stored bans. Dashboards and files depend on it, so it does not
+    /// always match the name of the variant.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Malformed => "malformed",
+            Self::BadSignature => "bad_signature",
+            Self::Overflow => "overflow",
+            Self::BrokenRequest => "broken_request",
+            Self::InvalidChunk => "lying_chunk",
+            Self::InvalidBlock => "lying_block",
+            Self::ForeignProof => "foreign_proof",
+            Self::OtherChain => "other_chain",
+        }
+    }
+
+    /// Whether the offence is a gossip message whose author may be another node.
+    pub(crate) const fn is_relayed(self) -> bool {
+        matches!(self, Self::Malformed | Self::BadSignature)
+    }
+
+    /// The points that one such offence subtracts from the score.
+    const fn penalty(self) -> f64 {
+        match self {
+            Self::Overflow => 1.0,
+            Self::BrokenRequest => 5.0,
+            Self::InvalidChunk | Self::InvalidBlock => 10.0,
+            Self::ForeignProof | Self::OtherChain => 100.0,
+            // Peers are refused for these instead (`next_refusal`).
+            Self::Malformed | Self::BadSignature => 0.0,
+        }
+    }
+}
+
+const HALF_LIFE: Duration = Duration::from_secs(600);
+const OVERFLOW_WINDOW: Duration = Duration::from_secs(10);
+/// Number of messages above a rate limit that cost nothing in each [`OVERFLOW_WINDOW`].
+const OVERFLOW_ALLOWANCE: u32 = 49;
+/// Shortest and longest refusal for invalid gossip messages. Each repetition doubles the length.
+const REFUSAL_MIN: Duration = Duration::from_secs(5);
+const REFUSAL_MAX: Duration = Duration::from_secs(15 * 60);
+/// Maximal number of peers with a score; those with the fewest offences are removed first.
+const ENTRIES_MAX: usize = 10_000;
+/// The score points that each refusal is worth when entries are evicted or pruned. Refusals do not
+/// lower the score, so the entries of refused peers would otherwise be removed first.
+const REFUSAL_POINTS: f64 = 10.0;
+/// Scores above this one are forgotten.
+const NEGLIGIBLE_SCORE: f64 = -0.5;
+
+#[derive(Debug, Default)]
+struct ScoreEntry {
+    /// The score at the time `updated_at`.
+    score: f64,
+    updated_at: Duration,
+    /// Start of the current [`OVERFLOW_WINDOW`].
+    overflow_since: Duration,
+    /// Number of messages above a rate limit in that window.
+    overflow_count: u32,
+    /// Number of refusals for invalid gossip messages, as of `refused_until`. The number decays
+    /// after that time ([`Self::current_refusals`]).
+    refusals: u32,
+    refused_until: Duration,
+}
+
+impl ScoreEntry {
+    /// The number of refusals that still count: one less for each [`REFUSAL_MAX`] since the last one.
+    fn current_refusals(&self, now: Duration) -> u32 {
+        let expired = now.saturating_sub(self.refused_until).as_secs() / REFUSAL_MAX.as_secs();
+        self.refusals.saturating_sub(u32::try_from(expired).unwrap_or(u32::MAX))
+    }
+
+    /// Orders entries for eviction: those with the highest value are removed first.
+    fn eviction_priority(&self, now: Duration) -> f64 {
+        self.score(now) - REFUSAL_POINTS * f64::from(self.current_refusals(now))
+    }
+
+    fn score(&self, now: Duration) -> f64 {
+        let age = now.saturating_sub(self.updated_at).as_secs_f64();
+        self.score * (-age / HALF_LIFE.as_secs_f64()).exp2()
+    }
+
+    /// Counts messages above a rate limit, and returns how many of them exceed
+    /// [`OVERFLOW_ALLOWANCE`].
+    fn count_overflow(&mut self, count: u32, now: Duration) -> u32 {
+        if now.saturating_sub(self.overflow_since) >= OVERFLOW_WINDOW {
+            self.overflow_since = now;
+            self.overflow_count = 0;
+        }
+        let charged_before = self.overflow_count.saturating_sub(OVERFLOW_ALLOWANCE);
+        self.overflow_count = self.overflow_count.saturating_add(count);
+        self.overflow_count.saturating_sub(OVERFLOW_ALLOWANCE) - charged_before
+    }
+}
+
+/// Scores of all peers with recent offences.
+#[derive(Debug, Default)]
+pub(crate) struct PeerScores {
+    entries: HashMap<PeerId, ScoreEntry>,
+}
+
+impl PeerScores {
+    /// Lowers the score of a peer for `count` offences of one kind, and returns the consequence.
+    pub(crate) fn charge(
+        &mut self,
+        peer: PeerId,
+        offence: Offence,
+        count: u32,
+        now: Duration,
+    ) -> Sanction {
+        self.make_room_for(&peer, now);
+        let entry = self.entries.entry(peer).or_default();
+        let charged = match offence {
+            Offence::Overflow => entry.count_overflow(count, now),
+            _ => count,
+        };
+        entry.score = entry.score(now) - f64::from(charged) * offence.penalty();
+        entry.updated_at = now;
+        if charged == 0 { Sanction::None } else { Sanction::for_score(entry.score) }
+    }
+
+    /// Counts a refusal of a peer for an invalid gossip message, and returns its duration.
+    pub(crate) fn next_refusal(&mut self, peer: PeerId, now: Duration) -> Duration {
+        self.make_room_for(&peer, now);
+        let entry = self.entries.entry(peer).or_default();
+        let previous = entry.current_refusals(now);
+        let duration = REFUSAL_MIN.saturating_mul(2u32.saturating_pow(previous)).min(REFUSAL_MAX);
+        entry.refusals = previous.saturating_add(1);
+        entry.refused_until = now.saturating_add(duration);
+        duration
+    }
+
+    /// The current score, at most zero.
+    pub(crate) fn score(&self, peer: &PeerId, now: Duration) -> f64 {
+        self.entries.get(peer).map_or(0.0, |entry| entry.score(now))
+    }
+
+    /// Removes peers whose offences do not count any more.
+    pub(crate) fn prune(&mut self, now: Duration) {
+        self.entries.retain(|_, entry| {
+            entry.eviction_priority(now) < NEGLIGIBLE_SCORE
+                || now.saturating_sub(entry.overflow_since) < OVERFLOW_WINDOW
+        });
+        self.entries.shrink_to_fit();
+    }
+
+    /// Evicts one entry if the table is full and has no entry for `peer` yet.
+    fn make_room_for(&mut self, peer: &PeerId, now: Duration) {
+        if self.entries.len() < ENTRIES_MAX || self.entries.contains_key(peer) {
+            return;
+        }
+        let priorities =
+            self.entries.iter().map(|(peer, entry)| (*peer, entry.eviction_priority(now)));
+        let highest = priorities.max_by(|(_, a), (_, b)| a.total_cmp(b));
+        if let Some((evicted, _)) = highest {
+            self.entries.remove(&evicted);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW: Duration = Duration::from_secs(1_000);
+
+    #[test]
+    fn five_invalid_blocks_lead_to_a_ban() {
+        let mut scores = PeerScores::default();
+        let peer = PeerId::random();
+        let sanctions: Vec<Sanction> =
+            (0..5).map(|_| scores.charge(peer, Offence::InvalidBlock, 1, NOW)).collect();
+        let expected =
+            [Sanction::None, Sanction::Refuse, Sanction::Refuse, Sanction::Refuse, Sanction::Ban];
+        assert_eq!(sanctions, expected);
+    }
+
+    #[test]
+    fn refusals_double_up_to_a_quarter_of_an_hour() {
+        let mut scores = PeerScores::default();
+        let (peer, mut now) = (PeerId::random(), NOW);
+        let mut seconds = Vec::new();
+        for _ in 0..10 {
+            let duration = scores.next_refusal(peer, now);
+            seconds.push(duration.as_secs());
+            now += duration;
+        }
+        assert_eq!(seconds, [5, 10, 20, 40, 80, 160, 320, 640, 900, 900]);
+        scores.prune(now);
+        let later = scores.next_refusal(peer, now + REFUSAL_MAX * 9);
+        assert_eq!(later.as_secs(), 10, "one of ten refusals still counts");
+        assert_eq!(scores.score(&peer, now), 0.0, "refusals do not lead to a ban");
+        scores.prune(now + REFUSAL_MAX * 20);
+        assert!(scores.entries.is_empty());
+    }
+
+    #[test]
+    fn overflow_penalties_start_at_the_fiftieth_message() {
+        let mut scores = PeerScores::default();
+        let peer = PeerId::random();
+        assert_eq!(scores.charge(peer, Offence::Overflow, 49, NOW), Sanction::None);
+        assert_eq!(scores.score(&peer, NOW), 0.0);
+        assert_eq!(scores.charge(peer, Offence::Overflow, 1, NOW), Sanction::None);
+        assert_eq!(scores.score(&peer, NOW), -1.0);
+        assert_eq!(scores.charge(peer, Offence::Overflow, 19, NOW), Sanction::Refuse);
+    }
+
+    #[test]
+    fn overflow_count_resets_after_ten_seconds() {
+        let mut scores = PeerScores::default();
+        let peer = PeerId::random();
+        for second in 0..100 {
+            let now = NOW + Duration::from_secs(second);
+            assert_eq!(scores.charge(peer, Offence::Overflow, 4, now), Sanction::None);
+        }
+        assert_eq!(scores.score(&peer, NOW + Duration::from_secs(100)), 0.0);
+    }
+
+    #[test]
+    fn scores_halve_in_ten_minutes() {
+        let mut scores = PeerScores::default();
+        let peer = PeerId::random();
+        scores.charge(peer, Offence::InvalidChunk, 1, NOW);
+        let later = scores.score(&peer, NOW + HALF_LIFE);
+        assert!((later + 5.0).abs() < 1e-9, "{later}");
+        scores.prune(NOW + HALF_LIFE * 5);
+        assert!(scores.entries.is_empty());
+    }
+
+    #[test]
+    fn foreign_proof_bans_at_once() {
+        let mut scores = PeerScores::default();
+        assert_eq!(scores.charge(PeerId::random(), Offence::ForeignProof, 1, NOW), Sanction::Ban);
+    }
+
+    #[test]
+    fn a_full_table_keeps_the_worst_scores() {
+        let mut scores = PeerScores::default();
+        let worst = PeerId::random();
+        scores.charge(worst, Offence::InvalidBlock, 3, NOW);
+        for _ in 0..ENTRIES_MAX + 50 {
+            scores.charge(PeerId::random(), Offence::Overflow, 1, NOW);
+        }
+        assert!(scores.entries.len() <= ENTRIES_MAX);
+        assert_eq!(scores.score(&worst, NOW), -30.0);
+    }
+}

@@ -1,0 +1,9 @@
+//! The libp2p swarm: its transports and behaviours, and the limits that apply inside them.
+
+pub(crate) mod abortable_upgrade;
+pub(crate) mod behaviour;
+pub(crate) mod connection_limits;
+pub(crate) mod gossip_filter;
+pub(crate) mod gossip_settings;
+pub(crate) mod ip_guard;
+pub(crate) mod transport;

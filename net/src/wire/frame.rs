@@ -1,0 +1,157 @@
+//! Length-prefixed frames of requests and responses.
+//!
+//! ```text
+//! u32 length (big-endian) | that many bytes | end of stream
+//! ```
+//! A length above the limit of the protocol is refused before anything is allocated, and memory
+//! grows only with the bytes received. Trailing bytes are refused.
+
+use std::io;
+
+use futures::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use libp2p::StreamProtocol;
+use libp2p::request_response::Codec;
+
+use crate::wire::request_protocol::RequestProtocol;
+
+/// A request as the codec reads it. A malformed frame is a variant rather than a read error,
+/// because libp2p does not report requests that fail to decode, and we need to penalize their
+/// senders.
+#[derive(Debug)]
+pub(crate) enum Request {
+    Bytes(Vec<u8>),
+    /// The frame is too long, or followed by other bytes. Only received, never sent.
+    Malformed,
+}
+
+/// Codec of one [`RequestProtocol`]; the contents are decoded in [`crate::wire::messages`].
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct FrameCodec(pub(crate) RequestProtocol);
+
+impl Codec for FrameCodec {
+    type Protocol = StreamProtocol;
+    type Request = Request;
+    type Response = Vec<u8>;
+
+    async fn read_request<T>(&mut self, _: &StreamProtocol, io: &mut T) -> io::Result<Request>
+    where
+        T: AsyncRead + Unpin + Send,
+    {
+        match read_frame(io, self.0.request_bytes_max()).await {
+            Ok(bytes) => Ok(Request::Bytes(bytes)),
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => Ok(Request::Malformed),
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn read_response<T>(&mut self, _: &StreamProtocol, io: &mut T) -> io::Result<Vec<u8>>
+    where
+        T: AsyncRead + Unpin + Send,
+    {
+        read_frame(io, self.0.response_bytes_max()).await
+    }
+
+    async fn write_request<T>(
+        &mut self,
+        _: &StreamProtocol,
+        io: &mut T,
+        request: Request,
+    ) -> io::Result<()>
+    where
+        T: AsyncWrite + Unpin + Send,
+    {
+        match request {
+            Request::Bytes(bytes) => write_frame(io, &bytes, self.0.request_bytes_max()).await,
+            Request::Malformed => Err(malformed("a malformed request is never sent")),
+        }
+    }
+
+    async fn write_response<T>(
+        &mut self,
+        _: &StreamProtocol,
+        io: &mut T,
+        response: Vec<u8>,
+    ) -> io::Result<()>
+    where
+        T: AsyncWrite + Unpin + Send,
+    {
+        write_frame(io, &response, self.0.response_bytes_max()).await
+    }
+}
+
+async fn read_frame<T>(io: &mut T, bytes_max: usize) -> io::Result<Vec<u8>>
+where
+    T: AsyncRead + Unpin + Send,
+{
+    let mut prefix = [0; 4];
+    io.read_exact(&mut prefix).await?;
+    let length = u32::from_be_bytes(prefix);
+    if usize::try_from(length).map_or(true, |length| length > bytes_max) {
+        return Err(malformed("length prefix above the limit"));
+    }
+    let mut bytes = Vec::new();
+    (&mut *io).take(u64::from(length)).read_to_end(&mut bytes).await?;
+    if u32::try_from(bytes.len()) != Ok(length) {
+        return Err(io::ErrorKind::UnexpectedEof.into());
+    }
+    if io.read(&mut [0]).await? != 0 {
+        return Err(malformed("bytes after the frame"));
+    }
+    Ok(bytes)
+}
+
+async fn write_frame<T>(io: &mut T, bytes: &[u8], bytes_max: usize) -> io::Result<()>
+where
+    T: AsyncWrite + Unpin + Send,
+{
+    let length = u32::try_from(bytes.len()).map_err(|_| malformed("frame too long"))?;
+    if bytes.len() > bytes_max {
+        return Err(malformed("frame above the limit"));
+    }
+    io.write_all(&length.to_be_bytes()).await?;
+    io.write_all(bytes).await?;
+    io.close().await
+}
+
+/// An `InvalidData` error. Peers are penalized only for this kind, because other I/O errors also
+/// happen with honest peers. Callers must keep their requests within the limit: the event loop
+/// cannot tell an error of `write_frame` from a malformed response, and would penalize the peer.
+fn malformed(reason: &'static str) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, reason)
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::executor::block_on;
+    use futures::io::Cursor;
+
+    use super::*;
+
+    fn read(bytes: &[u8], bytes_max: usize) -> io::Result<Vec<u8>> {
+        block_on(read_frame(&mut Cursor::new(bytes), bytes_max))
+    }
+
+    #[test]
+    fn round_trip() {
+        for protocol in RequestProtocol::ALL {
+            let bytes = vec![7; protocol.request_bytes_max()];
+            let mut wire = Cursor::new(Vec::new());
+            block_on(write_frame(&mut wire, &bytes, protocol.request_bytes_max())).unwrap();
+            assert_eq!(read(wire.get_ref(), protocol.request_bytes_max()).unwrap(), bytes);
+        }
+    }
+
+    #[test]
+    fn malformed_and_truncated_frames_have_different_error_kinds() {
+        let kind = |bytes: &[u8]| read(bytes, 4).unwrap_err().kind();
+        assert_eq!(kind(&[0x80, 0, 0, 0]), io::ErrorKind::InvalidData, "two gigabytes");
+        assert_eq!(
+            kind(&[0, 0, 0, 5, 1, 2, 3, 4, 5]),
+            io::ErrorKind::InvalidData,
+            "one byte above the limit"
+        );
+        assert_eq!(kind(&[0, 0, 0, 1, 1, 2]), io::ErrorKind::InvalidData, "trailing byte");
+        assert_eq!(kind(&[0, 0, 0, 4, 1, 2, 3]), io::ErrorKind::UnexpectedEof, "cut short");
+        assert_eq!(kind(&[0, 0]), io::ErrorKind::UnexpectedEof, "half a prefix");
+    }
+}
