@@ -126,7 +126,9 @@ impl Fetcher {
         self.peer_failed(artifact, sender, Failure::InvalidData);
         let (Sender::Validator(peer) | Sender::Stranger(peer)) = sender;
         self.blame.record_false_data(&artifact, peer);
-        Vec::from_iter((check == ResponseCheck::Contradictory).then_some(Intent::Report(peer)))
+        // A sentry passes on what it cannot verify.
+        let is_at_fault = check == ResponseCheck::Contradictory && !self.sentries.contains(&peer);
+        Vec::from_iter(is_at_fault.then_some(Intent::Report(peer)))
     }
 
     fn piece_received(&mut self, piece: PieceKey, sender: Sender, bytes: usize) {
@@ -180,11 +182,11 @@ mod tests {
         {
             let mut fetcher = Fetcher::new(PATIENCE);
             fetcher.set_peers(vec![peer]);
-            fetcher.set_sentries(sentries);
+            fetcher.set_sentries(sentries.clone());
             assert_eq!(fetcher.fetch(artifact), asked);
             let wrong = Chunk { size: 1, bytes: vec![1] };
             let reported = fetcher.received(peer, request, Ok(wrong));
-            assert_eq!(reported, [Intent::Report(peer)]);
+            assert_eq!(reported == [Intent::Report(peer)], sentries.is_empty());
             fetcher.now.time = ROUND_PAUSE;
             assert_eq!(fetcher.tick(), asked_again);
         }
