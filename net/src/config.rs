@@ -47,14 +47,11 @@ pub struct Config {
     /// Whether to announce private addresses, and to dial those that peers have announced.
     pub allow_private: bool,
     pub tcp_security: TcpSecurity,
-    /// Whether Noise handshakes are bound to the chain. Some libp2p clients do not support it.
-    pub noise_prologue: NoisePrologue,
     pub limits: RateLimits,
     pub connections: ConnectionLimits,
     /// Limits per IP address, enforced when a connection arrives.
     pub ip_guard: IpGuardLimits,
-    /// IP addresses that are exempt from the per-address limits of `ip_guard`, from IP bans, and from gossipsub's
-    /// colocation penalty.
+    /// IP addresses that are exempt from the per-address limits of `ip_guard` and from IP bans.
     pub ip_exempt: HashSet<IpAddr>,
     /// Upload capacity of this host. Validators get at most 60 % of it for files, and unstaked peers 20 %.
     pub uplink_bytes_per_second: u32,
@@ -80,15 +77,6 @@ pub enum TcpSecurity {
     Tls,
 }
 
-/// Whether the prologue of Noise handshakes is `palisade/p2p/1/‖chain_id`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NoisePrologue {
-    /// Peers of other chains fail in the Noise handshake.
-    BoundToChain,
-    /// Peers of other chains fail later, in Palisade's `Hello` handshake.
-    Empty,
-}
-
 impl Config {
     /// Default settings, without listen addresses and static peers.
     #[must_use]
@@ -107,7 +95,6 @@ impl Config {
             announce: None,
             allow_private: false,
             tcp_security: TcpSecurity::NoiseThenTls,
-            noise_prologue: NoisePrologue::BoundToChain,
             limits: RateLimits::default(),
             connections: ConnectionLimits::default(),
             ip_guard: IpGuardLimits::default(),
@@ -150,29 +137,19 @@ impl Default for IpGuardLimits {
     }
 }
 
-/// Maximum numbers of connections. Protected peers are exempt from all but `pending_in`.
+/// Maximum numbers of inbound connections. Validators and configured peers are *protected*: their
+/// connections count only until they are authenticated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ConnectionLimits {
     /// Inbound, not yet authenticated. A quarter is reserved for the addresses of protected peers.
+    /// As many again may be authenticated and wait for their `Hello`.
     pub pending_in: u32,
-    /// Outbound, not yet authenticated.
-    pub pending_out: u32,
+    /// Inbound, of peers that have sent their `Hello`.
     pub established_in: u32,
-    pub established_out: u32,
-    /// Connections with one peer. More than one is needed because both sides may dial at the same time.
-    pub per_peer: u32,
-    pub total: u32,
 }
 
 impl Default for ConnectionLimits {
     fn default() -> Self {
-        Self {
-            pending_in: 32,
-            pending_out: 16,
-            established_in: 64,
-            established_out: 32,
-            per_peer: 2,
-            total: 96,
-        }
+        Self { pending_in: 32, established_in: 64 }
     }
 }

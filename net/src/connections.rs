@@ -8,6 +8,7 @@ mod dialer;
 mod dns;
 pub(crate) mod validator_peers;
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -21,29 +22,29 @@ use libp2p::{Multiaddr, PeerId, Swarm};
 
 use self::dialer::Dialer;
 use crate::environment::Environment;
-use crate::identity::node_address::ip_address;
+use crate::identity::node_address::{host_prefix, ip_address};
+use crate::identity::role::Role;
 use crate::interface::event::ConsensusEvent;
 use crate::metrics::{INBOUND, OUTBOUND};
 use crate::peers::address_book::KnownPeer;
 use crate::peers::dial_targets::Dial;
+use crate::peers::eviction::{Candidate, least_useful};
 use crate::peers::{
-    Connection, Direction, Handshake, Peers, peer_transport_label, transport_label,
+    Connection, Direction, Handshake, Peer, Peers, peer_transport_label, transport_label,
 };
+use crate::rate_limits::unstaked_budget::Origin;
 use crate::swarm::behaviour::{Behaviour, BehaviourEvent};
-use crate::swarm::connection_limits::TooManyConnections;
 use crate::swarm::gossip_settings::application_score;
 use crate::swarm::ip_guard::IpRefused;
-use crate::swarm::transport::CONNECTION_TIMEOUT;
 use crate::wire::messages::Tip;
 use crate::wire::topic::Topic;
 
-/// Two connections to one peer that open within this time are treated as simultaneous dials by both
-/// sides. A peer that restarts within this time is recognised by its
-/// [`InstanceId`](crate::wire::messages::InstanceId) instead.
-///
-/// It is as long as a dial may take. Otherwise busy nodes would close both connections and dial again,
-/// which keeps them busy: a large set that starts at once would never get connected.
-const SIMULTANEOUS_DIAL_WINDOW: Duration = CONNECTION_TIMEOUT;
+/// Both sides may dial at once, and a peer that restarts needs one more connection to say so.
+const CONNECTIONS_PER_PEER_MAX: usize = 4;
+/// A connection to a validator that ends sooner than this counts as unstable.
+const STABLE_AFTER: Duration = Duration::from_secs(60);
+/// A peer that is this many blocks behind is catching up, and has nothing to gossip.
+const CATCHING_UP_BLOCKS: u64 = 100;
 /// Time after which a connected peer without a handshake is disconnected.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time after which a seed disconnects a peer, to have room for others.
@@ -57,6 +58,8 @@ pub(crate) struct Connections {
     swarm: Swarm<Behaviour>,
     peers: Peers,
     dialer: Dialer,
+    /// The peers that the limits on connections do not apply to.
+    pub(crate) protected: HashSet<PeerId>,
     listening: Vec<Multiaddr>,
 }
 
@@ -67,7 +70,14 @@ impl Connections {
         known: Vec<KnownPeer>,
     ) -> Self {
         let dialer = Dialer::new(Arc::clone(&env), known);
-        Self { env, swarm, peers: Peers::default(), dialer, listening: Vec::new() }
+        Self {
+            env,
+            swarm,
+            peers: Peers::default(),
+            dialer,
+            protected: HashSet::new(),
+            listening: Vec::new(),
+        }
     }
 
     pub(crate) const fn peers(&self) -> &Peers {
@@ -143,44 +153,54 @@ impl Connections {
         }
     }
 
-    /// Adds a connection. Returns whether this node must start the handshake on it.
-    #[must_use]
+    /// Adds a connection. The peer's other connections are not affected until it sends a `Hello`.
     pub(crate) fn on_connected(
         &mut self,
         peer: PeerId,
         id: ConnectionId,
         endpoint: &ConnectedPoint,
-    ) -> bool {
+    ) {
         let direction = match endpoint {
             ConnectedPoint::Dialer { .. } => Direction::Outbound,
             ConnectedPoint::Listener { .. } => Direction::Inbound,
         };
         let address = endpoint.get_remote_address().clone();
         let now = self.env.now();
-        self.peers.add_connection(peer, Connection { id, address, direction, since: now }, now);
-        self.close_stale_connections(peer);
-        let hello_sent = self.peers.get(&peer).is_none_or(|peer| peer.hello_sent);
-        direction == Direction::Outbound && !hello_sent
+        self.peers.add_connection(peer, Connection { id, address, direction }, now);
+        let is_surplus =
+            |entry: &Peer| entry.is_closing || entry.connections.len() > CONNECTIONS_PER_PEER_MAX;
+        if self.peers.get(&peer).is_some_and(is_surplus) {
+            self.env.metrics.connections_refused.with_label_values(&["limit"]).inc();
+            self.swarm.close_connection(id);
+        } else {
+            self.evict_for(peer);
+        }
     }
 
-    /// Disconnects a peer that has reconnected. Nodes do not dial connected peers, so a second
-    /// connection means that the peer has lost the first, for example by a restart. The new
-    /// connection is closed too, because gossipsub sends its subscriptions only on the first one.
-    ///
-    /// Simultaneous dials are the exception: they produce one inbound and one outbound connection
-    /// within [`SIMULTANEOUS_DIAL_WINDOW`], and both stay open.
-    fn close_stale_connections(&mut self, peer: PeerId) {
-        let Some(entry) = self.peers.get(&peer) else {
-            return;
-        };
-        let now = self.env.now();
-        let connections = &entry.connections;
-        let is_old = |open: &Connection| now.saturating_sub(open.since) > SIMULTANEOUS_DIAL_WINDOW;
-        let inbound = connections.iter().filter(|open| open.direction == Direction::Inbound);
-        let reconnected = inbound.count() > 1 || connections.iter().any(is_old);
-        if connections.len() > 1 && reconnected {
-            tracing::info!(event = "peer_came_back", %peer);
-            self.disconnect(&peer);
+    /// Evicts other peers while there are too many inbound connections. Before its `Hello`, a newcomer
+    /// competes only with other peers that have sent none.
+    pub(crate) fn evict_for(&mut self, newcomer: PeerId) {
+        let (is_handshaked, limits) =
+            (self.peers.is_handshaked(&newcomer), self.env.config.connections);
+        let limit = if is_handshaked { limits.established_in } else { limits.pending_in };
+        let mut candidates = Vec::new();
+        for (id, peer) in self.peers.iter().filter(|(id, _)| !self.protected.contains(id)) {
+            if peer.handshake.is_some() == is_handshaked && !peer.is_closing {
+                candidates.extend(peer.opened(Direction::Inbound).map(|connection| Candidate {
+                    peer: *id,
+                    host: ip_address(&connection.address).map(host_prefix),
+                    useful_at: peer.useful_at,
+                    discarded: self.behaviour().gossip_filter.discarded(id),
+                    since: peer.since,
+                }));
+            }
+        }
+        let is_full = candidates.len() > limit as usize;
+        candidates.retain(|candidate| candidate.peer != newcomer);
+        if is_full && let Some(evicted) = least_useful(&candidates) {
+            self.env.metrics.connections_refused.with_label_values(&["gave_way"]).inc();
+            self.disconnect(&evicted);
+            self.evict_for(newcomer);
         }
     }
 
@@ -194,6 +214,17 @@ impl Connections {
             self.dialer.on_closed_before_handshake(peer);
             return false;
         };
+        if handshake.validator.is_some() && self.env.config.role != Role::Seed {
+            let reason = if removed.silent_windows >= SILENT_WINDOWS_MAX {
+                "silent"
+            } else if self.env.now() < removed.since + STABLE_AFTER {
+                "unstable"
+            } else {
+                "closed"
+            };
+            tracing::info!(event = "validator_disconnected", %peer, reason);
+            self.env.metrics.validator_disconnects.with_label_values(&[reason]).inc();
+        }
         self.dialer.on_disconnected(peer, handshake.role());
         tracing::info!(event = "peer_down", %peer);
         self.env.send_to_consensus(ConsensusEvent::PeerDown { peer });
@@ -206,8 +237,6 @@ impl Connections {
             ListenError::Denied { cause } => {
                 let reason = if cause.downcast_ref::<IpRefused>().is_some() {
                     "ip_guard"
-                } else if cause.downcast_ref::<TooManyConnections>().is_some() {
-                    "limit"
                 } else if cause.downcast_ref::<libp2p::allow_block_list::Blocked>().is_some() {
                     "banned"
                 } else if cause.downcast_ref::<libp2p::allow_block_list::NotAllowed>().is_some() {
@@ -248,27 +277,9 @@ impl Connections {
         self.env.metrics.count_handshake_failure(transport, reason);
     }
 
-    /// Records the address at which a peer sees this node.
-    pub(crate) fn on_observed_address(&mut self, peer: &PeerId, observed: &Multiaddr) {
+    pub(crate) fn on_subscribed(&mut self, peer: &PeerId, topic: &TopicHash) {
         if let Some(entry) = self.peers.get_mut(peer) {
-            entry.observed_ip = ip_address(observed);
-        }
-    }
-
-    /// Records a subscription. Returns `false` if the peer or the topic is unknown.
-    pub(crate) fn on_subscribed(&mut self, peer: &PeerId, topic: &TopicHash) -> bool {
-        let (Some(topic), Some(entry)) = (self.env.topics.find(topic), self.peers.get_mut(peer))
-        else {
-            return false;
-        };
-        entry.topics.insert(topic);
-        true
-    }
-
-    pub(crate) fn on_unsubscribed(&mut self, peer: &PeerId, topic: &TopicHash) {
-        if let (Some(topic), Some(entry)) = (self.env.topics.find(topic), self.peers.get_mut(peer))
-        {
-            entry.topics.remove(&topic);
+            entry.topics.extend(self.env.topics.find(topic));
         }
     }
 
@@ -281,8 +292,7 @@ impl Connections {
         }
     }
 
-    /// Passes a peer's standing (whether it has handshaked, or is muted or quarantined) and its
-    /// gossipsub application score to the gossip filter.
+    /// Tells the gossip filter what a peer may send, and whether it shares the budget of unstaked peers.
     pub(crate) fn update_standing(&mut self, peer: PeerId) {
         let Some(entry) = self.peers.get(&peer) else {
             return;
@@ -291,8 +301,11 @@ impl Connections {
         let is_static = self.dialer.targets().is_static(&peer);
         let role = entry.handshake.as_ref().map(Handshake::role);
         let score = role.map_or(0.0, |role| application_score(role, is_static));
-        let gossip_filter = &mut self.swarm.behaviour_mut().gossip_filter;
-        gossip_filter.set_standing(&peer, standing, score);
+        let origin = self.is_unstaked(&peer).then(|| Origin {
+            is_dialled: entry.opened(Direction::Outbound).count() > 0,
+            host: entry.ip().map(host_prefix),
+        });
+        self.behaviour_mut().gossip_filter.set_standing(peer, standing, score, origin);
     }
 
     /// Dials the peers that are due, except banned ones.
@@ -331,8 +344,8 @@ impl Connections {
     }
 
     pub(crate) fn disconnect(&mut self, peer: &PeerId) {
-        if self.swarm.disconnect_peer_id(*peer).is_err() {
-            tracing::debug!(event = "already_disconnected", %peer);
+        if let Some(entry) = self.peers.get_mut(peer) {
+            entry.is_closing = self.swarm.disconnect_peer_id(*peer).is_ok();
         }
     }
 
@@ -365,7 +378,7 @@ impl Connections {
     /// Disconnects validators that send no gossip while other validators do. The normal redial
     /// logic then opens a new connection. This check runs once per `Config::silence_window`.
     ///
-    /// Gossip can stop working on a connection that still answers pings: gossipsub disables itself
+    /// Gossip can stop working on a connection that still answers requests: gossipsub disables itself
     /// on a connection once it has had to open five streams there.
     pub(crate) fn redial_silent_validators(&mut self) {
         let validators = self.peers.validators();
@@ -383,14 +396,15 @@ impl Connections {
             // Every validator subscribes to topics, so an empty set means that its subscription
             // messages were lost.
             let is_subscribed = !entry.topics.is_empty();
-            if is_subscribed && (count > 0 || all_silent) {
+            let height = entry.handshake.as_ref().map(|it| it.tip.height.plus(CATCHING_UP_BLOCKS));
+            let is_catching_up = height < Some(self.env.node.chain.tip().height);
+            if is_subscribed && (count > 0 || all_silent || is_catching_up) {
                 entry.silent_windows = 0;
                 continue;
             }
             entry.silent_windows += 1;
             if entry.silent_windows >= SILENT_WINDOWS_MAX {
                 tracing::warn!(event = "gossip_died", %peer);
-                self.env.metrics.gossip_redials.inc();
                 self.disconnect(&peer);
             }
         }
@@ -414,11 +428,7 @@ impl Connections {
     }
 
     pub(crate) fn update_metrics(&mut self) {
-        let bytes = self.swarm.behaviour_mut().gossip_filter.take_dropped_bytes();
-        self.env.metrics.count_bytes(INBOUND, bytes);
-        let behaviour = self.swarm.behaviour_mut();
-        let evicted =
-            behaviour.ip_guard.take_evicted() + behaviour.connection_limiter.take_evicted();
+        let evicted = self.behaviour_mut().ip_guard.take_evicted();
         // The label `gave_way` counts connections that were evicted in favour of other connections.
         let refused = &self.env.metrics.connections_refused;
         refused.with_label_values(&["gave_way"]).inc_by(evicted);

@@ -18,10 +18,11 @@ use palisade_protocol::codec::encode;
 
 use crate::connections::Connections;
 use crate::environment::Environment;
-use crate::identity::node_address::{NODE_ADDRESSES_MAX, NodeAddress, ip_address, own_addresses};
+use crate::identity::node_address::{NODE_ADDRESSES_MAX, NodeAddress, own_addresses};
 use crate::identity::node_key::WirePeerId;
 use crate::identity::peer_record::{PeerRecord, RECORD_LIFETIME_MS};
 use crate::identity::role::Role;
+use crate::peers::Peer;
 use crate::peers::address_book::Sender;
 use crate::requests::outbound::{OutboundRequests, RequestKind};
 use crate::wire::WireError;
@@ -202,8 +203,7 @@ impl Discovery {
         if self.env.config.private_peers.contains(&peer) || peer == self.env.local {
             return Ok(());
         }
-        let connection = connections.peers().get(&sender).and_then(|peer| peer.connections.first());
-        let Some(ip) = connection.and_then(|connection| ip_address(&connection.address)) else {
+        let Some(ip) = connections.peers().get(&sender).and_then(Peer::ip) else {
             return Ok(());
         };
         if connections.dialer_mut().add_record(record, Sender { peer: sender, ip })? {

@@ -22,8 +22,8 @@ use std::task::{Context, Poll};
 
 use libp2p::request_response::{self, Message, OutboundFailure, OutboundRequestId};
 use libp2p::swarm::SwarmEvent;
-use libp2p::{PeerId, Swarm, gossipsub, identify};
-use palisade_protocol::codec::encode;
+use libp2p::{PeerId, Swarm, gossipsub};
+use palisade_protocol::codec::{decode_canonical, encode};
 use tokio::sync::{mpsc, watch};
 
 use self::ticks::{Task, Ticks};
@@ -33,22 +33,23 @@ use crate::discovery::Discovery;
 use crate::environment::Environment;
 use crate::gossip::Gossip;
 use crate::gossip::verify::VerifyResult;
-use crate::handshake::{Handshakes, Refused};
+use crate::handshake::Handshakes;
 use crate::identity::role::Role;
-use crate::interface::event::FetchFailure;
+use crate::interface::event::{ConsensusEvent, FetchFailure};
 use crate::interface::handle::{BulkCommand, NetworkView, UrgentCommand};
 use crate::metrics::INBOUND;
+use crate::peers::Peer;
 use crate::peers::address_book::KnownPeer;
 use crate::peers::bans::Ban;
 use crate::peers::peer_score::Offence;
-use crate::penalties::{Penalties, Penalty, end_mutes_and_quarantines};
+use crate::penalties::{Penalties, Penalty, end_mutes};
 use crate::requests::blob_relay::{BlobRelay, RelayLinks};
 use crate::requests::fetch::{Fetch, end_snapshot};
 use crate::requests::inbound::{InboundRequests, PreparedResponse, RequestAdmission, Responder};
 use crate::requests::input_batches::InputBatches;
 use crate::requests::outbound::{OutboundRequests, RequestKind, is_malformed};
 use crate::swarm::behaviour::{Behaviour, BehaviourEvent};
-use crate::swarm::gossip_filter::{DropReason, FilterEvent};
+use crate::swarm::gossip_filter::FilterEvent;
 use crate::wire::frame::Request;
 use crate::wire::messages::{Envelopes, Hello, PeersResponse, decode_hello, decode_input_batch};
 use crate::wire::request_protocol::RequestProtocol;
@@ -97,6 +98,7 @@ impl EventLoop {
         let mut penalties = Penalties::new(Arc::clone(&env), bans);
         penalties.block_banned_peers(&mut connections);
         penalties.update_protected_peers(&mut connections, &validators);
+        let gossip = Gossip::start(Arc::clone(&env), &connections)?;
         Ok(Self {
             connections,
             channels,
@@ -105,7 +107,7 @@ impl EventLoop {
             validators,
             penalties,
             discovery: Discovery::new(Arc::clone(&env)),
-            gossip: Gossip::start(Arc::clone(&env))?,
+            gossip,
             outbound: OutboundRequests::new(Arc::clone(&env)),
             inbound: InboundRequests::new(Arc::clone(&env)),
             relay: BlobRelay::new(Arc::clone(&env)),
@@ -215,8 +217,8 @@ impl EventLoop {
             }
             UrgentCommand::ReportOffence { peer, offence } => self.penalize(peer, offence, 1),
             UrgentCommand::Ban(peer) => {
-                let penalty = self.penalties.ban_by_operator(connections, peer);
-                self.on_penalty(peer, penalty);
+                self.penalties.ban_by_operator(connections, peer);
+                self.refresh_view();
             }
             UrgentCommand::Unban(peer) => self.penalties.unban(connections, &peer),
             UrgentCommand::Shutdown => self.stopping = true,
@@ -271,7 +273,9 @@ impl EventLoop {
         if self.env.config.role == Role::Seed {
             self.connections.disconnect_old_peers(now);
         }
-        end_mutes_and_quarantines(&mut self.connections, now);
+        self.check_proofs(|peer| peer.has_new_proofs);
+        end_mutes(&mut self.connections, now);
+        self.connections.behaviour_mut().gossip_filter.budget.refill(now);
         self.gossip.on_tick(&mut self.connections, &mut self.outbound, now);
         self.outbound.send_queued_requests(&mut self.connections);
         self.inbound.on_tick(self.connections.peers());
@@ -315,8 +319,8 @@ impl EventLoop {
         match event {
             SwarmEvent::Behaviour(event) => self.on_behaviour_event(event),
             SwarmEvent::ConnectionEstablished { peer_id, connection_id, endpoint, .. } => {
-                let starts_handshake = connections.on_connected(peer_id, connection_id, &endpoint);
-                if starts_handshake {
+                connections.on_connected(peer_id, connection_id, &endpoint);
+                if endpoint.is_dialer() {
                     self.handshakes.send_hello(connections, &mut self.outbound, peer_id);
                 }
             }
@@ -350,9 +354,6 @@ impl EventLoop {
     fn on_behaviour_event(&mut self, event: BehaviourEvent) {
         let (protocol, event) = match event {
             BehaviourEvent::GossipFilter(event) => return self.on_filter_event(event),
-            BehaviourEvent::Identify(identify::Event::Received { peer_id, info, .. }) => {
-                return self.connections.on_observed_address(&peer_id, &info.observed_addr);
-            }
             BehaviourEvent::Hello(event) => (RequestProtocol::Hello, event),
             BehaviourEvent::Status(event) => (RequestProtocol::Status, event),
             BehaviourEvent::Voteset(event) => (RequestProtocol::Voteset, event),
@@ -364,8 +365,6 @@ impl EventLoop {
             BehaviourEvent::Input(event) => (RequestProtocol::Input, event),
             BehaviourEvent::Output(event) => (RequestProtocol::Output, event),
             BehaviourEvent::Repair(event) => (RequestProtocol::Repair, event),
-            // Events of the other behaviours are not needed.
-            _ => return,
         };
         self.on_request_event(protocol, event);
     }
@@ -373,39 +372,26 @@ impl EventLoop {
     fn on_filter_event(&mut self, event: FilterEvent) {
         match event {
             FilterEvent::Gossip(event) => self.on_gossip_event(event),
-            FilterEvent::Dropped { peer, topic, reason, count } => {
-                self.gossip.on_filter_drop(topic, reason, count);
-                match reason {
-                    DropReason::NoHandshake | DropReason::Quarantined => {}
-                    DropReason::Overflow => self.on_rate_limit_exceeded(peer, "relayer", count),
-                    DropReason::Malformed => self.penalize(peer, Offence::Malformed, count),
-                }
+            FilterEvent::Malformed(peer) => self.penalize(peer, Offence::Malformed, 1),
+            FilterEvent::Overflow { peer, count } => {
+                self.penalties.mute(&mut self.connections, &self.validators, peer);
+                self.on_rate_limit_exceeded(peer, "relayer", count);
             }
         }
     }
 
     fn on_gossip_event(&mut self, event: gossipsub::Event) {
-        let Self { connections, penalties, gossip, .. } = self;
+        let Self { connections, gossip, .. } = self;
         match event {
             gossipsub::Event::Message { propagation_source: peer, message_id, message } => {
-                let offences = gossip.on_message(connections, penalties, peer, message_id, message);
-                let (excess, others): (Vec<_>, Vec<_>) =
-                    offences.into_iter().partition(|offence| *offence == Offence::Overflow);
-                if let Ok(count @ 1..) = u32::try_from(excess.len()) {
-                    self.on_rate_limit_exceeded(peer, "relayer", count);
-                }
-                self.penalize_each(peer, others);
+                let offences = gossip.on_message(connections, peer, message_id, message);
+                self.penalize_each(peer, offences);
             }
             gossipsub::Event::Subscribed { peer_id, topic } => {
-                if connections.on_subscribed(&peer_id, &topic) {
-                    self.refresh_view();
-                }
+                connections.on_subscribed(&peer_id, &topic);
+                self.refresh_view();
             }
-            // The view shows this after the next periodic refresh.
-            gossipsub::Event::Unsubscribed { peer_id, topic } => {
-                connections.on_unsubscribed(&peer_id, &topic)
-            }
-            gossipsub::Event::GossipsubNotSupported { .. } | gossipsub::Event::SlowPeer { .. } => {}
+            _ => {}
         }
     }
 
@@ -448,9 +434,9 @@ impl EventLoop {
 
     fn on_request(&mut self, responder: Responder, request: Request) {
         let Responder { protocol, peer, .. } = responder;
-        match self.inbound.admit(self.connections.peers(), protocol, peer, &request) {
+        match self.inbound.admit(&self.connections, protocol, peer, &request) {
             RequestAdmission::Admitted => {}
-            RequestAdmission::NoHandshake => return,
+            RequestAdmission::Refused => return,
             RequestAdmission::RateLimited => {
                 return self.on_rate_limit_exceeded(peer, "request", 1);
             }
@@ -481,8 +467,12 @@ impl EventLoop {
         match responder.protocol {
             RequestProtocol::Hello => {
                 let hello = decode_hello(bytes)?;
-                inbound.respond(connections, responder, encode(&self.handshakes.own_hello(&peer)));
-                self.on_hello(peer, hello);
+                // Without a response, the peer dials again at once.
+                if !Handshakes::end_old_session(connections, peer, &hello) {
+                    let own = self.handshakes.own_hello(connections.peers(), &peer);
+                    inbound.respond(connections, responder, encode(&own));
+                    self.on_hello(peer, hello);
+                }
             }
             RequestProtocol::Status => {
                 connections.update_tip(peer, decode(bytes)?);
@@ -518,7 +508,7 @@ impl EventLoop {
                 inbound.serve_blob(connections.peers_mut(), responder, decode(bytes)?);
             }
             RequestProtocol::Snapshot => {
-                let request = decode(bytes)?;
+                let request = decode_canonical(bytes)?;
                 inbound.serve_snapshot(connections.peers_mut(), responder, request);
             }
             RequestProtocol::Input => {
@@ -566,7 +556,10 @@ impl EventLoop {
         let Self { connections, outbound, .. } = self;
         match kind {
             RequestKind::Hello => {
-                self.on_hello(peer, decode_hello(bytes)?);
+                let hello = decode_hello(bytes)?;
+                if !Handshakes::end_old_session(connections, peer, &hello) {
+                    self.on_hello(peer, hello);
+                }
                 // The peer has completed its handshake, so it accepts other requests.
                 if self.connections.peers().is_handshaked(&peer) {
                     self.discovery.request_records(&mut self.connections, &mut self.outbound, peer);
@@ -614,8 +607,7 @@ impl EventLoop {
         match kind {
             RequestKind::Hello => {
                 let Self { handshakes, connections, outbound, .. } = self;
-                let offence = handshakes.on_hello_failure(connections, outbound, peer, error);
-                self.penalize_each(peer, offence);
+                handshakes.on_hello_failure(connections, outbound, peer, error);
             }
             kind => self.dispatch_failure(peer, kind, FetchFailure::NoAnswer),
         }
@@ -659,15 +651,21 @@ impl EventLoop {
 
     /// Handles the handshake message of a peer, from a request or a response.
     fn on_hello(&mut self, peer: PeerId, mut hello: Hello) {
-        if let Err(Refused(offence)) =
-            self.handshakes.check_hello(&mut self.connections, peer, &hello)
-        {
-            return self.penalize_each(peer, offence);
+        if hello.chain != self.env.config.chain {
+            return self.handshakes.on_wrong_chain(&mut self.connections, peer);
+        }
+        if hello.proof.as_ref().is_some_and(|proof| proof.peer.0 != peer) {
+            return self.penalize(peer, Offence::ForeignProof, 1);
         }
         let sentry_proof = hello.sentry_proof.take();
-        if self.handshakes.complete(&mut self.connections, &self.validators, peer, hello) {
-            self.update_validator_peers();
-            self.refresh_view();
+        let is_first = !self.connections.peers().is_handshaked(&peer);
+        Handshakes::record(&mut self.connections, peer, hello);
+        // A validator may repeat its `Hello` without limit, so its new proofs wait for the next tick.
+        let peers = self.connections.peers_mut();
+        let has_changed = !peers.is_validator(&peer) && self.validators.check_proofs(peers, peer);
+        if is_first || has_changed {
+            self.on_peer_up(peer);
+            self.connections.evict_for(peer);
         }
         if let Some(proof) = sentry_proof {
             let Self { handshakes, connections, outbound, .. } = self;
@@ -676,18 +674,38 @@ impl EventLoop {
         }
     }
 
-    /// Handles the envelopes of a `Voteset` request or response. An offence is penalized at once,
-    /// so that a ban keeps the remaining envelopes from being verified.
+    /// Handles the envelopes of a `Voteset` request or response.
     fn on_votes(&mut self, peer: PeerId, envelopes: Vec<Vec<u8>>) {
         for bytes in envelopes {
-            let offence =
-                self.gossip.validate_requested(&mut self.connections, &self.penalties, peer, bytes);
+            let offence = self.gossip.validate_requested(&mut self.connections, peer, bytes);
             self.penalize_each(peer, offence);
         }
     }
 
+    /// Announces a peer that is new, or whose validator has changed.
+    fn on_peer_up(&mut self, peer: PeerId) {
+        let entry = self.connections.peers().get(&peer);
+        let Some(handshake) = entry.and_then(|entry| entry.handshake.as_ref()) else { return };
+        let (role, validator, tip) = (handshake.role(), handshake.validator, handshake.tip);
+        tracing::info!(event = "peer_up", %peer, %role);
+        self.env.send_to_consensus(ConsensusEvent::PeerUp { peer, role, validator, tip });
+        self.connections.update_standing(peer);
+        self.update_validator_peers();
+        self.refresh_view();
+    }
+
+    fn check_proofs(&mut self, is_due: impl Fn(&Peer) -> bool) {
+        let due = self.connections.peers().iter().filter(|(_, peer)| is_due(peer));
+        for peer in due.map(|(id, _)| *id).collect::<Vec<_>>() {
+            if self.validators.check_proofs(self.connections.peers_mut(), peer) {
+                self.on_peer_up(peer);
+            }
+        }
+    }
+
+    /// Verifies all proofs again, after a change of the validator set or because they may have expired.
     fn recheck_proofs(&mut self) {
-        self.validators.recheck_proofs(&mut self.connections);
+        self.check_proofs(|_| true);
         self.update_validator_peers();
         self.update_own_limits();
         self.refresh_view();
@@ -712,20 +730,23 @@ impl EventLoop {
 
     fn penalize(&mut self, peer: PeerId, offence: Offence, count: u32) {
         let Self { penalties, connections, validators, .. } = self;
-        let penalty = penalties.penalize(connections, validators, peer, offence, count);
-        self.on_penalty(peer, penalty);
-    }
-
-    fn on_rate_limit_exceeded(&mut self, peer: PeerId, scope: &str, count: u32) {
-        let Self { penalties, connections, validators, .. } = self;
-        let penalty = penalties.on_rate_limit_exceeded(connections, validators, peer, scope, count);
-        self.on_penalty(peer, penalty);
-    }
-
-    fn on_penalty(&mut self, peer: PeerId, penalty: Penalty) {
-        if penalty == Penalty::NewBan {
-            self.gossip.discard_queued(&mut self.connections, &peer);
+        if offence == Offence::ForgedInput {
+            connections.behaviour().gossip_filter.failed_checks.charge(&peer);
+        }
+        if penalties.penalize(connections, validators, peer, offence, count) == Penalty::NewBan {
             self.refresh_view();
+        }
+    }
+
+    /// `scope` is the label of the limit in the metrics.
+    fn on_rate_limit_exceeded(&mut self, peer: PeerId, scope: &str, count: u32) {
+        self.env.metrics.count_rate_limited(scope, count.into());
+        if let Some(entry) = self.connections.peers_mut().get_mut(&peer) {
+            entry.rate_limited = entry.rate_limited.saturating_add(count.into());
+        }
+        // Others can push a validator over a limit, because it must forward their votes.
+        if !self.validators.belongs_to_validator(self.connections.peers(), &peer) {
+            self.penalize(peer, Offence::Overflow, count);
         }
     }
 

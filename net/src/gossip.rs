@@ -12,7 +12,7 @@
 //! blame every peer that has forwarded a copy. [`crate::penalties`] penalizes only the peer
 //! whose copy was validated.
 //!
-//! If a consensus message is dropped because of load or a ban, its round is marked as incomplete,
+//! If a consensus message is dropped because of load, its round is marked as incomplete,
 //! so that [`missing_votes`] requests the round's messages again.
 
 mod direct;
@@ -54,11 +54,10 @@ use crate::interface::event_queues::SendResult;
 use crate::interface::node_interface::{Admission, TxPrecheck};
 use crate::metrics::INBOUND;
 use crate::peers::peer_score::Offence;
-use crate::penalties::Penalties;
 use crate::rate_limits::per_signer::SignerBuckets;
 use crate::rate_limits::token_bucket::{Taken, TokenBuckets};
+use crate::rate_limits::unstaked_budget::message_cost;
 use crate::requests::outbound::OutboundRequests;
-use crate::swarm::gossip_filter::DropReason;
 use crate::wire::topic::{PAYLOAD_BYTES_MAX, Topic, topic_of};
 use crate::wire::{WireError, tx_bundle};
 
@@ -94,7 +93,8 @@ pub(crate) struct Gossip {
     history: MessageHistory,
     /// Rate limits for each signer, by [`Topic::index`].
     signer_limits: [SignerBuckets; 4],
-    unpayable_limits: TokenBuckets<PeerId>,
+    /// All unstaked peers share the key `None`.
+    unpayable_limits: TokenBuckets<Option<PeerId>>,
     publisher: Publisher,
     forwarder: Forwarder,
     direct: DirectDelivery,
@@ -103,9 +103,11 @@ pub(crate) struct Gossip {
 
 impl Gossip {
     /// Starts the threads that verify signatures.
-    pub(crate) fn start(env: Arc<Environment>) -> io::Result<Self> {
+    pub(crate) fn start(env: Arc<Environment>, connections: &Connections) -> io::Result<Self> {
         let (limits, clock) = (&env.config.limits, &env.config.clock);
-        let (verify_pool, verify_results) = VerifyPool::start(env.config.chain, limits, clock)?;
+        let failed_checks = connections.behaviour().gossip_filter.failed_checks.clone();
+        let (verify_pool, verify_results) =
+            VerifyPool::start(env.config.chain, limits, failed_checks, clock)?;
         Ok(Self {
             verify_results,
             verify_pool,
@@ -183,28 +185,12 @@ impl Gossip {
         self.unpayable_limits.prune();
     }
 
-    /// Counts messages that the [`filter`] has dropped.
-    pub(crate) fn on_filter_drop(&mut self, topic: Option<Topic>, reason: DropReason, count: u32) {
-        let outcome = match reason {
-            DropReason::NoHandshake => "early",
-            DropReason::Overflow | DropReason::Quarantined => "overflow",
-            DropReason::Malformed => "malformed",
-        };
-        if let Some(topic) = topic {
-            self.env.metrics.count_messages(topic, INBOUND, outcome, count);
-        }
-        if topic == Some(Topic::Consensus) && outcome == "overflow" {
-            self.missing_votes.mark_next_height_incomplete();
-        }
-    }
-
     /// Validates the parts of a message that gossipsub has received for the first time. Returns the
     /// offences of the peer, at most one for each part.
     #[must_use]
     pub(crate) fn on_message(
         &mut self,
         connections: &mut Connections,
-        penalties: &Penalties,
         peer: PeerId,
         id: MessageId,
         message: Message,
@@ -215,13 +201,14 @@ impl Gossip {
             report_validation(connections, &id, &peer, MessageAcceptance::Ignore);
             return Vec::new();
         };
+        let cost = message_cost(&bytes);
         let parts = match topic {
             Topic::Tx => tx_bundle::unpack(&bytes),
             Topic::Consensus | Topic::Evidence | Topic::ValidatorTx => Ok(vec![bytes]),
         };
         // A malformed bundle counts as one part.
         let part_count = parts.as_ref().map_or(1, Vec::len);
-        self.history.pending.add(&id, part_count, self.env.now());
+        self.history.pending.add(&id, part_count, cost, self.env.now());
         let source = EnvelopeSource::Gossip(id);
         let Ok(parts) = parts else {
             let result = PartResult::rejected(Offence::Malformed);
@@ -230,9 +217,7 @@ impl Gossip {
         };
         let mut offences = Vec::new();
         for bytes in parts {
-            if let Err(result) =
-                self.validate(connections, penalties, topic, peer, source.clone(), bytes)
-            {
+            if let Err(result) = self.validate(connections, topic, peer, source.clone(), bytes) {
                 self.finish_part(connections, topic, peer, &source, result.outcome, None);
                 offences.extend(result.offence);
             }
@@ -255,6 +240,7 @@ impl Gossip {
         if let EnvelopeSource::Gossip(id) = source
             && let Some(validated) = self.history.pending.finish_part(id, forwardable)
         {
+            connections.behaviour_mut().gossip_filter.on_validated(&peer, id, validated.refund);
             let duration = self.env.now().saturating_sub(validated.received_at);
             let histogram = &self.env.metrics.validation_seconds;
             histogram.with_label_values(&[topic.name()]).observe(duration.as_secs_f64());
@@ -273,20 +259,11 @@ impl Gossip {
     pub(crate) fn validate_requested(
         &mut self,
         connections: &mut Connections,
-        penalties: &Penalties,
         peer: PeerId,
         bytes: Vec<u8>,
     ) -> Option<Offence> {
         let source = EnvelopeSource::Request;
-        self.validate(connections, penalties, Topic::Consensus, peer, source, bytes).err()?.offence
-    }
-
-    /// Drops a banned peer's messages that still wait for verification, except wallet transactions.
-    pub(crate) fn discard_queued(&mut self, connections: &mut Connections, peer: &PeerId) {
-        for job in self.verify_pool.remove_peer(peer) {
-            self.missing_votes.mark_round_incomplete(&job.header);
-            self.finish_part(connections, job.topic, job.peer, &job.source, "ignored", None);
-        }
+        self.validate(connections, Topic::Consensus, peer, source, bytes).err()?.offence
     }
 
     /// Checks an envelope (one signed message in its wire format) except for its signature, and
@@ -294,7 +271,6 @@ impl Gossip {
     fn validate(
         &mut self,
         connections: &mut Connections,
-        penalties: &Penalties,
         topic: Topic,
         peer: PeerId,
         source: EnvelopeSource,
@@ -309,24 +285,19 @@ impl Gossip {
             return Err(malformed());
         }
         let admission = match self.env.node.admission.admit(&header) {
-            admission if topic == Topic::Tx => self.precheck_tx(&peer, &bytes, admission)?,
+            Admission::Admit if topic == Topic::Tx => {
+                self.precheck_tx((!connections.is_unstaked(&peer)).then_some(peer), &bytes)?
+            }
             admission => admission,
         };
         match admission {
             Admission::Admit | Admission::Late => {}
-            Admission::UnknownSigner => return Err(malformed()),
             Admission::Duplicate => return Err(PartResult::without_offence("duplicate")),
             Admission::Ignore => return Err(PartResult::without_offence("ignored")),
             Admission::FutureHeight => {
                 self.report_peer_ahead(connections, peer, header.height);
                 return Err(PartResult::without_offence("ignored"));
             }
-        }
-        // Drop what a banned peer has sent before its connection closed. Wallet transactions are
-        // exempt: one invalid transaction in a bundle must not suppress the others.
-        if topic != Topic::Tx && penalties.is_banned(&peer) {
-            self.missing_votes.mark_round_incomplete(&header);
-            return Err(PartResult::without_offence("ignored"));
         }
         if !self.signer_limits[topic.index()].may_send(&header.signer, self.env.now()) {
             return Err(self.signer_limit_exceeded(&header));
@@ -356,25 +327,20 @@ impl Gossip {
         })
     }
 
-    /// Restricts the `admission` of a wallet's transaction by the state of its account. Anybody can
+    /// Admits a wallet's transaction by the state of its account. Anybody can
     /// sign transactions, so only those that can pay a fee get the high limits of [`Topic::Tx`].
-    fn precheck_tx(
-        &self,
-        peer: &PeerId,
-        bytes: &[u8],
-        admission: Admission,
-    ) -> Result<Admission, PartResult> {
+    fn precheck_tx(&self, peer: Option<PeerId>, bytes: &[u8]) -> Result<Admission, PartResult> {
         let tx = Envelope::parse(bytes).ok().and_then(|envelope| envelope.to_tx_bytes().ok());
         let tx = tx.and_then(|bytes| Signed::<Tx>::from_bytes(&bytes).ok());
         let tx = tx.ok_or(PartResult::rejected(Offence::Malformed))?;
         match self.env.node.admission.precheck_tx(&tx.message) {
-            TxPrecheck::Payable => Ok(admission),
-            TxPrecheck::Ignore => Ok(Admission::Ignore),
-            TxPrecheck::Unpayable if self.unpayable_limits.take(peer, 1) != Taken::Yes => {
-                Err(PartResult { outcome: "overflow", offence: Some(Offence::Overflow) })
+            TxPrecheck::Payable => Ok(Admission::Admit),
+            // This node may lack the block that funds the account.
+            TxPrecheck::Unpayable if self.unpayable_limits.take(&peer, 1) == Taken::Yes => {
+                Ok(Admission::Late)
             }
-            TxPrecheck::Unpayable if admission == Admission::Admit => Ok(Admission::Late),
-            TxPrecheck::Unpayable => Ok(admission),
+            // The peer may lack the block that has emptied it.
+            TxPrecheck::Unpayable | TxPrecheck::Ignore => Ok(Admission::Ignore),
         }
     }
 
@@ -468,8 +434,18 @@ impl Gossip {
         }
         // Useful peers are evicted last. Wallet transactions do not make a peer useful, because
         // anybody can create them.
-        if is_new && job.topic != Topic::Tx {
-            connections.behaviour_mut().connection_limiter.mark_useful(&job.peer);
+        if is_new
+            && job.topic != Topic::Tx
+            && let Some(entry) = connections.peers_mut().get_mut(&job.peer)
+        {
+            entry.useful_at = Some(self.env.now());
+        }
+        let is_unpayable = job.topic == Topic::Tx && job.admission == Admission::Late;
+        if is_new
+            && !is_unpayable
+            && let EnvelopeSource::Gossip(id) = &job.source
+        {
+            self.history.pending.refund_part(id);
         }
         // A later copy with the block must not count as a duplicate.
         if !lacks_block && state == SlotState::Open {

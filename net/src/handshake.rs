@@ -16,26 +16,17 @@ use libp2p::request_response::OutboundFailure;
 use palisade_protocol::codec::encode;
 use palisade_protocol::digest::ValidatorId;
 
-use crate::config::{NoisePrologue, TcpSecurity};
 use crate::connections::Connections;
-use crate::connections::validator_peers::ValidatorPeers;
 use crate::environment::Environment;
 use crate::identity::peer_proof::PeerProof;
 use crate::identity::role::Role;
-use crate::interface::event::ConsensusEvent;
-use crate::peers::peer_score::Offence;
-use crate::peers::{Direction, Handshake, Peers, peer_transport_label};
+use crate::peers::{Direction, Handshake, Peer, Peers, peer_transport_label};
 use crate::requests::outbound::{OutboundRequests, RequestKind};
-use crate::wire::messages::{FURTHER_PROOFS_MAX, HELLO_VERSION, Hello, InstanceId};
-
-/// A handshake was refused. If that is an offence, the peer is to be penalized.
-#[derive(Debug)]
-pub(crate) struct Refused(pub(crate) Option<Offence>);
+use crate::wire::messages::{FURTHER_PROOFS_MAX, HELLO_VERSION, Hello, SessionId};
 
 /// This node's side of the handshake.
 pub(crate) struct Handshakes {
     env: Arc<Environment>,
-    instance: InstanceId,
     /// Proof that this node belongs to a validator.
     proof: Option<PeerProof>,
     /// Proofs that the sentries of this node's validator belong to it.
@@ -50,7 +41,6 @@ pub(crate) struct Handshakes {
 impl Handshakes {
     pub(crate) fn new(env: Arc<Environment>) -> Self {
         Self {
-            instance: InstanceId::random(),
             proof: env.config.proof.clone(),
             sentry_proofs: by_peer(env.config.sentry_proofs.clone()),
             further_proofs: BTreeMap::new(),
@@ -65,11 +55,13 @@ impl Handshakes {
     }
 
     /// The handshake message of this node for a peer.
-    pub(crate) fn own_hello(&self, peer: &PeerId) -> Hello {
+    pub(crate) fn own_hello(&self, peers: &Peers, peer: &PeerId) -> Hello {
+        let entry = peers.get(peer);
         Hello {
             version: HELLO_VERSION,
             chain: self.env.config.chain,
-            instance: self.instance,
+            session: entry.map_or_else(SessionId::random, |entry| entry.session),
+            observed_ip: entry.and_then(Peer::ip),
             role: self.env.config.role,
             tip: self.env.node.chain.tip(),
             agent: self.env.config.agent.bytes().collect(),
@@ -85,108 +77,74 @@ impl Handshakes {
         outbound: &mut OutboundRequests,
         peer: PeerId,
     ) {
-        if let Some(entry) = connections.peers_mut().get_mut(&peer) {
-            entry.hello_sent = true;
-        }
-        let hello = encode(&self.own_hello(&peer));
+        let hello = encode(&self.own_hello(connections.peers(), &peer));
         outbound.request(connections, peer, hello, RequestKind::Hello);
     }
 
-    /// Checks the handshake message of a peer. A peer of another chain, or one that has restarted,
-    /// is disconnected.
-    pub(crate) fn check_hello(
-        &self,
+    /// Disconnects a peer whose `Hello` shows that it has lost the connections that this node still
+    /// has: it has restarted or moved, or its key is in use twice. Returns whether it did. The new
+    /// connection is closed too, because gossipsub sends its subscriptions only on the first one.
+    pub(crate) fn end_old_session(
         connections: &mut Connections,
         peer: PeerId,
         hello: &Hello,
-    ) -> Result<(), Refused> {
-        if !connections.peers().is_connected(&peer) {
-            return Err(Refused(None));
-        }
-        if hello.chain != self.env.config.chain {
-            return Err(Refused(self.on_wrong_chain(connections, peer)));
-        }
-        if hello.proof.as_ref().is_some_and(|proof| proof.peer.0 != peer) {
-            tracing::warn!(event = "foreign_proof", %peer);
-            return Err(Refused(Some(Offence::ForeignProof)));
-        }
-        if has_restarted(connections.peers(), peer, hello.instance) {
+    ) -> bool {
+        let previous = connections.peers().get(&peer).and_then(|peer| peer.handshake.as_ref());
+        let is_new = previous.is_some_and(|previous| previous.session != hello.session);
+        if is_new {
             tracing::info!(event = "peer_came_back", %peer);
             connections.disconnect(&peer);
-            return Err(Refused(None));
         }
-        Ok(())
+        is_new
     }
 
-    /// Completes the handshake with a peer whose message has passed [`Self::check_hello`], or
-    /// updates it after the peer has renewed its proof. Returns whether the peer is new, or the
-    /// validator that it belongs to has changed.
-    #[must_use]
-    pub(crate) fn complete(
-        &self,
-        connections: &mut Connections,
-        validators: &ValidatorPeers,
-        peer: PeerId,
-        hello: Hello,
-    ) -> bool {
-        let further = hello.further_proofs.0;
-        let (validator, further_validators) =
-            validators.verify_proofs(connections.peers(), peer, hello.proof.as_ref(), &further);
-        let handshake = Handshake {
-            further_proofs: further,
-            further_validators,
-            instance: hello.instance,
+    /// Records the `Hello` of a peer. It keeps its rights until its new proofs are verified.
+    pub(crate) fn record(connections: &mut Connections, peer: PeerId, hello: Hello) {
+        let Some(entry) = connections.peers_mut().get_mut(&peer) else { return };
+        let (validator, further_validators) = entry
+            .handshake
+            .take()
+            .map(|it| (it.validator, it.further_validators))
+            .unwrap_or_default();
+        entry.handshake = Some(Handshake {
+            session: hello.session,
             claimed_role: hello.role,
             agent: hello.agent.0.into_iter().map(char::from).collect(),
             tip: hello.tip,
             proof: hello.proof,
+            further_proofs: hello.further_proofs.0,
             validator,
-        };
-        let (role, tip) = (handshake.role(), handshake.tip);
-        let Some(entry) = connections.peers_mut().get_mut(&peer) else {
-            return false;
-        };
-        let previous = entry.handshake.replace(handshake);
-        let dialled = entry
-            .connections
-            .iter()
-            .find(|connection| connection.direction == Direction::Outbound)
-            .map(|connection| connection.address.clone());
+            further_validators,
+        });
+        (entry.has_new_proofs, entry.observed_ip) = (true, hello.observed_ip);
+        let dialled = entry.opened(Direction::Outbound).next().map(|it| it.address.clone());
         if let Some(address) = dialled {
             connections.dialer_mut().on_handshake(peer, &address);
         }
         connections.update_standing(peer);
-        let has_changed = previous.is_none_or(|previous| previous.validator != validator);
-        if has_changed {
-            tracing::info!(event = "peer_up", %peer, %role);
-            self.env.send_to_consensus(ConsensusEvent::PeerUp { peer, role, validator, tip });
-        }
-        has_changed
     }
 
     /// Handles a failed handshake request; tries again if its connection closed and another one
     /// exists. A repeated handshake, which carries a renewed proof, waits for
-    /// [`Self::update_outdated`]. Returns the offence of the peer, if any.
-    #[must_use]
+    /// [`Self::update_outdated`].
     pub(crate) fn on_hello_failure(
         &mut self,
         connections: &mut Connections,
         outbound: &mut OutboundRequests,
         peer: PeerId,
         error: &OutboundFailure,
-    ) -> Option<Offence> {
+    ) {
         if connections.peers().is_handshaked(&peer) {
             self.outdated.insert(peer);
-            return None;
+            return;
         }
         match error {
             // Protocol names are derived from the chain id, so the peer is on another chain.
             OutboundFailure::UnsupportedProtocols => self.on_wrong_chain(connections, peer),
             OutboundFailure::ConnectionClosed if connections.peers().is_connected(&peer) => {
                 self.send_hello(connections, outbound, peer);
-                None
             }
-            _ => None,
+            _ => {}
         }
     }
 
@@ -203,17 +161,12 @@ impl Handshakes {
         }
     }
 
-    /// Disconnects a peer of another chain. It commits an offence only if it used the Noise prologue of
-    /// our chain, which cannot happen by mistake. That is certain only with [`TcpSecurity::Noise`],
-    /// because TLS and QUIC have no prologue.
-    fn on_wrong_chain(&self, connections: &mut Connections, peer: PeerId) -> Option<Offence> {
+    /// Disconnects a peer of another chain.
+    pub(crate) fn on_wrong_chain(&self, connections: &mut Connections, peer: PeerId) {
         let transport = connections.peers().get(&peer).map_or("tcp", peer_transport_label);
         tracing::info!(event = "wrong_chain", %peer);
         self.env.metrics.count_handshake_failure(transport, "wrong_chain");
-        let checked_by_noise = self.env.config.tcp_security == TcpSecurity::Noise
-            && self.env.config.noise_prologue == NoisePrologue::BoundToChain;
         connections.disconnect(&peer);
-        (checked_by_noise && transport == "tcp").then_some(Offence::OtherChain)
     }
 
     /// Replaces the proofs of this node and of its sentries, and repeats the handshake with all
@@ -276,13 +229,6 @@ impl Handshakes {
         }
         is_news
     }
-}
-
-/// Whether the peer has restarted since its last handshake. It must reconnect then, because
-/// gossipsub sends our subscriptions only once.
-fn has_restarted(peers: &Peers, peer: PeerId, instance: InstanceId) -> bool {
-    let previous = peers.get(&peer).and_then(|peer| peer.handshake.as_ref());
-    previous.is_some_and(|previous| previous.instance != instance)
 }
 
 /// Indexes proofs by the peer that each of them names.

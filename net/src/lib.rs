@@ -58,7 +58,7 @@ mod wire;
 pub use libp2p::{Multiaddr, PeerId};
 
 pub use clock::Clock;
-pub use config::{Config, ConnectionLimits, IpGuardLimits, NoisePrologue, TcpSecurity};
+pub use config::{Config, ConnectionLimits, IpGuardLimits, TcpSecurity};
 pub use identity::node_address::NODE_ADDRESSES_MAX;
 pub use identity::node_key::{NodeKey, NodeKeyError};
 pub use identity::peer_proof::{PROOF_LIFETIME_MS_MAX, PeerProof};

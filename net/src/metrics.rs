@@ -12,7 +12,7 @@ use crate::wire::topic::Topic;
 pub(crate) const INBOUND: &str = "in";
 pub(crate) const OUTBOUND: &str = "out";
 /// Outcomes of gossip messages. `early`: received before the handshake. `late`: too late for
-/// consensus. `overflow`: above a rate limit, from a muted or quarantined peer, or dropped from a
+/// consensus. `overflow`: above a rate limit, from a muted peer, or dropped from a
 /// full queue. `malformed`: found invalid by the gossip filter. `rejected`: found invalid after it.
 /// `expired`: waited too long for its signature check. Outbound messages are `sent`, `send_failed`
 /// or `duplicate`.
@@ -31,10 +31,12 @@ pub(crate) const MESSAGE_OUTCOMES: [&str; 11] = [
 ];
 /// Labels of the rate limits. `relayer`: gossip from one peer. `signer`: messages of one signer.
 /// `request`: requests from one peer. `egress`: our responses. `forward`: gossip that we forward.
-const RATE_SCOPES: [&str; 5] = ["relayer", "signer", "request", "egress", "forward"];
-/// Labels of peers whose gossip is restricted after an offence. Peers that belong to validators are
-/// quarantined, and other peers are muted (`penalties`).
-pub(crate) const FLOODING_STANDINGS: [&str; 2] = ["muted", "quarantined"];
+/// `unstaked`: the budget that unstaked peers share. `signatures`: a peer's failed signature checks.
+const RATE_SCOPES: [&str; 7] =
+    ["relayer", "signer", "request", "egress", "forward", "unstaked", "signatures"];
+/// `silent`: closed by this node because gossip had stopped. `unstable`: ended within its first minute.
+/// `closed`: ended later, as in a restart.
+const DISCONNECT_REASONS: [&str; 3] = ["silent", "unstable", "closed"];
 /// Labels of the event queues. `duty` is that of validator transactions.
 const QUEUE_NAMES: [&str; 9] = [
     "consensus",
@@ -66,7 +68,7 @@ const REQUEST_OUTCOMES: [&str; 8] =
 #[derive(Clone, Debug)]
 pub struct Metrics {
     pub(crate) peers: IntGaugeVec,
-    pub(crate) flooding_peers: IntGaugeVec,
+    pub(crate) muted_peers: IntGauge,
     pub(crate) mesh_peers: IntGaugeVec,
     pub(crate) messages: IntCounterVec,
     pub(crate) bytes: IntCounterVec,
@@ -80,7 +82,8 @@ pub struct Metrics {
     pub(crate) queue_depth: IntGaugeVec,
     pub(crate) requests: IntCounterVec,
     pub(crate) request_seconds: HistogramVec,
-    pub(crate) gossip_redials: IntCounter,
+    pub(crate) validator_disconnects: IntCounterVec,
+    pub(crate) validator_penalties: IntCounterVec,
     pub(crate) gossip_copies: IntCounter,
     pub(crate) direct_validators: IntGauge,
     pub(crate) pull_repairs: IntCounter,
@@ -107,11 +110,8 @@ impl Metrics {
                 "Peers that completed the handshake, by connection direction.",
                 &[("direction", &directions)],
             )?,
-            flooding_peers: registry.gauges(
-                "palisade_p2p_flooding_peers",
-                "Connected peers muted or quarantined for excessive or invalid gossip.",
-                &[("standing", &FLOODING_STANDINGS)],
-            )?,
+            muted_peers: registry
+                .gauge("palisade_p2p_muted_peers", "Connected peers muted for excessive gossip.")?,
             mesh_peers: registry.gauges(
                 "palisade_p2p_gossip_mesh_peers",
                 "Peers in the gossip mesh.",
@@ -176,9 +176,15 @@ impl Metrics {
                 &BUCKETS,
                 &[("protocol", &protocols)],
             )?,
-            gossip_redials: registry.counter(
-                "palisade_p2p_gossip_redials_total",
-                "Connections closed because gossip had stopped on them.",
+            validator_disconnects: registry.counters(
+                "palisade_p2p_validator_disconnects_total",
+                "Times that the last connection to a validator or sentry ended.",
+                &[("reason", &DISCONNECT_REASONS)],
+            )?,
+            validator_penalties: registry.counters(
+                "palisade_p2p_validator_penalties_total",
+                "Invalid messages held against validators and sentries, which stay connected.",
+                &[("reason", &Offence::ALL.map(Offence::name))],
             )?,
             gossip_copies: registry.counter(
                 "palisade_p2p_gossip_copies_total",
@@ -235,7 +241,7 @@ mod tests {
         let registry = Registry::new();
         assert!(Metrics::new(&registry).is_ok());
         let families = registry.gather();
-        assert_eq!(families.len(), 20);
+        assert_eq!(families.len(), 21);
         let rows = families.iter().flat_map(|f| f.get_metric()).count();
         assert!(rows > 150, "{rows}");
         assert!(Metrics::new(&registry).is_err(), "names are already registered");

@@ -7,6 +7,7 @@
 pub(crate) mod address_book;
 pub(crate) mod bans;
 pub(crate) mod dial_targets;
+pub(crate) mod eviction;
 pub(crate) mod peer_score;
 mod source;
 
@@ -20,9 +21,10 @@ use libp2p::{Multiaddr, PeerId};
 use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::keys::PublicKey;
 
+use crate::identity::node_address::ip_address;
 use crate::identity::peer_proof::PeerProof;
 use crate::identity::role::Role;
-use crate::wire::messages::{InstanceId, Tip};
+use crate::wire::messages::{SessionId, Tip};
 use crate::wire::topic::Topic;
 
 /// The data by which the network recognises the peers of a validator. The node passes it to
@@ -71,8 +73,7 @@ pub struct PeerInfo {
     pub rate_limited: u64,
     /// Number of gossip topics that it subscribes to.
     pub topics: usize,
-    /// The restrictions on its gossip: `open` (none), `muted` (all is dropped) or `quarantined`
-    /// (consensus messages only).
+    /// `muted` while all its gossip is dropped, and `open` otherwise.
     pub standing: &'static str,
 }
 
@@ -89,13 +90,12 @@ pub(crate) struct Connection {
     pub(crate) id: ConnectionId,
     pub(crate) address: Multiaddr,
     pub(crate) direction: Direction,
-    pub(crate) since: Duration,
 }
 
 /// Contents of a peer's last handshake message, and the result of their verification.
 #[derive(Clone, Debug)]
 pub(crate) struct Handshake {
-    pub(crate) instance: InstanceId,
+    pub(crate) session: SessionId,
     pub(crate) claimed_role: Role,
     pub(crate) agent: String,
     pub(crate) tip: Tip,
@@ -127,11 +127,17 @@ pub(crate) struct Peer {
     /// Time of the first connection.
     pub(crate) since: Duration,
     pub(crate) handshake: Option<Handshake>,
-    pub(crate) hello_sent: bool,
+    /// This node's id of the session. That of the peer is in `handshake`.
+    pub(crate) session: SessionId,
+    /// Whether this node is closing its connections.
+    pub(crate) is_closing: bool,
+    /// Whether the proofs of its last `Hello` have yet to be verified.
+    pub(crate) has_new_proofs: bool,
+    /// When it last delivered a new valid message other than a wallet's, which anybody can create.
+    pub(crate) useful_at: Option<Duration>,
     /// Whether it has sent a `status` request since this node last sent its own to all peers.
     pub(crate) has_asked_status: bool,
     pub(crate) muted_until: Option<Duration>,
-    pub(crate) quarantined_until: Option<Duration>,
     /// Number of messages and requests above a rate limit.
     pub(crate) rate_limited: u64,
     /// Number of responses to this peer that are being read from disk, unless it is an unstaked peer.
@@ -151,13 +157,18 @@ pub(crate) struct Peer {
 }
 
 impl Peer {
-    /// A quarantine overrides the stricter mute: only peers that belong to a validator are
-    /// quarantined, and their consensus messages must still pass.
+    pub(crate) fn ip(&self) -> Option<IpAddr> {
+        ip_address(&self.connections.first()?.address)
+    }
+
+    /// Its connections that were opened in this direction.
+    pub(crate) fn opened(&self, direction: Direction) -> impl Iterator<Item = &Connection> {
+        self.connections.iter().filter(move |connection| connection.direction == direction)
+    }
+
     pub(crate) fn standing(&self) -> PeerStanding {
         if self.handshake.is_none() {
             PeerStanding::NoHandshake
-        } else if self.quarantined_until.is_some() {
-            PeerStanding::Quarantined
         } else if self.muted_until.is_some() {
             PeerStanding::Muted
         } else {
@@ -179,23 +190,20 @@ impl Peer {
 #[derive(Debug, Default)]
 pub(crate) struct Peers {
     connected: HashMap<PeerId, Peer>,
-    /// End of the quarantine of each peer that disconnected during one. Every new connection
-    /// removes the expired entries, which bounds the map.
-    quarantines: HashMap<PeerId, Duration>,
 }
 
 impl Peers {
-    /// Adds a connection. A peer that reconnects before the end of its quarantine stays in it.
     pub(crate) fn add_connection(&mut self, peer: PeerId, connection: Connection, now: Duration) {
-        self.quarantines.retain(|_, until| *until > now);
         let entry = self.connected.entry(peer).or_insert_with(|| Peer {
             connections: Vec::new(),
             since: now,
             handshake: None,
-            hello_sent: false,
+            session: SessionId::random(),
+            is_closing: false,
+            has_new_proofs: false,
+            useful_at: None,
             has_asked_status: false,
             muted_until: None,
-            quarantined_until: self.quarantines.remove(&peer),
             rate_limited: 0,
             disk_reads: 0,
             silent_windows: 0,
@@ -218,9 +226,6 @@ impl Peers {
         entry.connections.retain(|open| open.id != connection);
         if !entry.connections.is_empty() {
             return None;
-        }
-        if let Some(until) = entry.quarantined_until {
-            self.quarantines.insert(*peer, until);
         }
         self.connected.remove(peer)
     }
@@ -294,10 +299,8 @@ impl Peers {
     /// The IP address of this node that its outbound peers report most often. Inbound peers do not
     /// count, because an attacker can run any number of them.
     pub(crate) fn observed_ip(&self) -> Option<IpAddr> {
-        let dialled = self.connected.values().filter(|peer| {
-            let mut connections = peer.connections.iter();
-            connections.any(|connection| connection.direction == Direction::Outbound)
-        });
+        let dialled =
+            self.connected.values().filter(|peer| peer.opened(Direction::Outbound).count() > 0);
         let mut counts: BTreeMap<IpAddr, usize> = BTreeMap::new();
         for ip in dialled.filter_map(|peer| peer.observed_ip) {
             *counts.entry(ip).or_default() += 1;
@@ -326,61 +329,15 @@ pub(crate) fn transport_label(address: &Multiaddr) -> &'static str {
     if quic { "quic" } else { "tcp" }
 }
 
-/// Determines which gossip messages a peer may send. `penalties` mutes and quarantines
-/// peers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// Determines which gossip messages a peer may send.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum PeerStanding {
     /// The peer may send nothing, because its handshake is not complete.
+    #[default]
     NoHandshake,
     /// The peer may send on all topics, within its rate limits.
     Open,
     /// The peer exceeded a limit and may send nothing for a while. Messages that it sends anyway
     /// count as further offences.
     Muted,
-    /// The peer belongs to a validator and has committed an offence. It may send only on
-    /// [`Topic::Consensus`], at a tenth of the normal limit.
-    Quarantined,
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn connect(peers: &mut Peers, peer: PeerId, id: usize, now: Duration) {
-        let connection = Connection {
-            id: ConnectionId::new_unchecked(id),
-            address: Multiaddr::empty(),
-            direction: Direction::Inbound,
-            since: now,
-        };
-        peers.add_connection(peer, connection, now);
-    }
-
-    fn disconnect(peers: &mut Peers, peer: PeerId, id: usize) {
-        let removed = peers.remove_connection(&peer, ConnectionId::new_unchecked(id));
-        assert!(removed.is_some());
-    }
-
-    /// Goal: reconnecting neither lifts nor extends a quarantine, and an expired one is forgotten
-    /// even if its peer never returns.
-    #[test]
-    fn reconnecting_does_not_lift_a_quarantine() {
-        let mut peers = Peers::default();
-        let (offender, other) = (PeerId::random(), PeerId::random());
-        let until = Duration::from_secs(60);
-        connect(&mut peers, offender, 0, Duration::ZERO);
-        peers.get_mut(&offender).unwrap().quarantined_until = Some(until);
-        disconnect(&mut peers, offender, 0);
-
-        connect(&mut peers, other, 1, Duration::from_secs(1));
-        assert_eq!(peers.get(&other).unwrap().quarantined_until, None);
-        connect(&mut peers, offender, 2, Duration::from_secs(59));
-        assert_eq!(peers.get(&offender).unwrap().quarantined_until, Some(until));
-        disconnect(&mut peers, offender, 2);
-
-        connect(&mut peers, other, 3, until);
-        assert!(peers.quarantines.is_empty());
-        connect(&mut peers, offender, 4, until);
-        assert_eq!(peers.get(&offender).unwrap().quarantined_until, None);
-    }
 }

@@ -1,12 +1,12 @@
-//! Consequences of offences: muting, quarantine and bans.
+//! Consequences of offences. An *offence* is something that is invalid at every height, so nobody can
+//! make an honest peer commit one. What only this node's state rules out is ignored.
 //!
-//! A peer that exceeds a gossip rate limit is *muted*: its gossip is dropped for a few seconds.
-//! Offences also lower its score ([`crate::peers::peer_score`]), and can get it banned or *refused*, which
-//! is a short ban ([`crate::peers::bans`]).
+//! Offences lower a peer's [score](crate::peers::peer_score), and can get it
+//! [banned](crate::peers::bans). A peer that exceeds a gossip rate limit is also *muted*: its gossip
+//! is dropped for a few seconds.
 //!
-//! A peer that belongs to a validator is banned only by the operator, because automatic bans could
-//! stop the chain. It is *quarantined* instead: for a while it may gossip only consensus messages.
-//! A quarantine continues if the peer reconnects. A mute does not, but the lowered score remains.
+//! The offences of a peer that belongs to a validator are only counted, because muting or banning it
+//! could stop the chain. Rate limits and the budget of failed signature checks bound what it costs.
 
 use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
@@ -18,18 +18,15 @@ use libp2p::PeerId;
 use crate::connections::Connections;
 use crate::connections::validator_peers::ValidatorPeers;
 use crate::environment::Environment;
-use crate::identity::node_address::{host_prefix, ip_address};
-use crate::peers::Peers;
-use crate::peers::bans::{Ban, BanTable, OPERATOR, REFUSAL_DURATION, Sanction};
+use crate::identity::node_address::host_prefix;
+use crate::peers::Peer;
+use crate::peers::bans::{Ban, BanTable, OPERATOR, Sanction};
 use crate::peers::peer_score::{Offence, PeerScores};
 
 /// How long gossip of a peer is dropped after it exceeded a rate limit.
 const MUTE_DURATION: Duration = Duration::from_secs(10);
-/// Length of the quarantine, from the last offence.
-const QUARANTINE_DURATION: Duration = Duration::from_secs(60);
 
-/// Whether a penalty has banned the peer. Its messages that wait for verification must then be
-/// dropped.
+/// Whether a penalty has banned the peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use]
 pub(crate) enum Penalty {
@@ -71,36 +68,21 @@ impl Penalties {
         self.scores.score(peer, now)
     }
 
-    /// Penalizes a peer that has exceeded a rate limit `count` times. `scope` is the metric label
-    /// of the limit: `relayer` for gossip messages, `request` for requests.
-    pub(crate) fn on_rate_limit_exceeded(
-        &mut self,
+    /// Mutes a peer that has exceeded a limit on its gossip, unless it belongs to a validator.
+    pub(crate) fn mute(
+        &self,
         connections: &mut Connections,
         validators: &ValidatorPeers,
         peer: PeerId,
-        scope: &str,
-        count: u32,
-    ) -> Penalty {
-        self.env.metrics.count_rate_limited(scope, u64::from(count));
-        let now = self.env.now();
-        let Some(entry) = connections.peers_mut().get_mut(&peer) else {
-            return Penalty::NoNewBan;
-        };
-        entry.rate_limited = entry.rate_limited.saturating_add(u64::from(count));
-        // A peer that has shown a `PeerProof` is never muted. Other peers that belong to a
-        // validator are marked as muted, but can still gossip consensus messages: `penalize`
-        // quarantines them below, and a quarantine overrides a mute.
-        let has_proof = entry.validator().is_some();
-        if !has_proof && scope == "relayer" && entry.muted_until.is_none() {
-            entry.muted_until = Some(now + MUTE_DURATION);
+    ) {
+        if !validators.belongs_to_validator(connections.peers(), &peer)
+            && let Some(entry) = connections.peers_mut().get_mut(&peer)
+            && entry.muted_until.is_none()
+        {
+            entry.muted_until = Some(self.env.now() + MUTE_DURATION);
             tracing::info!(event = "peer_muted", %peer);
             connections.update_standing(peer);
         }
-        // Excess requests have been refused already, and are no reason to quarantine a validator.
-        if scope == "request" && validators.belongs_to_validator(connections.peers(), &peer) {
-            return Penalty::NoNewBan;
-        }
-        self.penalize(connections, validators, peer, Offence::Overflow, count)
     }
 
     /// Penalizes a peer for `count` offences. A burst of invalid messages has the effect of one,
@@ -114,7 +96,12 @@ impl Penalties {
         count: u32,
     ) -> Penalty {
         if validators.belongs_to_validator(connections.peers(), &peer) {
-            self.quarantine(connections, peer, offence);
+            let counter = self.env.metrics.validator_penalties.with_label_values(&[offence.name()]);
+            counter.inc();
+            // A flood of offences must not fill the log.
+            if counter.get().is_power_of_two() {
+                tracing::warn!(event = "validator_at_fault", %peer, offence = offence.name());
+            }
             return Penalty::NoNewBan;
         }
         let (now, now_ms) = (self.env.now(), self.env.now_ms());
@@ -122,79 +109,32 @@ impl Penalties {
             return Penalty::NoNewBan;
         }
         let reason = offence.name();
-        // The peer may only have relayed an invalid gossip message. It is then refused for a while,
-        // but its score and its IP address are not affected.
-        let ban = if offence.is_relayed() {
-            let duration = self.scores.next_refusal(peer, now);
-            self.bans.refuse(peer, reason, now_ms, duration)
-        } else {
-            match self.scores.charge(peer, offence, count, now) {
-                Sanction::None => return Penalty::NoNewBan,
-                Sanction::Refuse => self.bans.refuse(peer, reason, now_ms, REFUSAL_DURATION),
-                Sanction::Ban => self.bans.ban(peer, reason, now_ms),
-            }
+        let ban = match self.scores.charge(peer, offence, count, now) {
+            Sanction::None => return Penalty::NoNewBan,
+            Sanction::Refuse => self.bans.refuse(peer, reason, now_ms),
+            Sanction::Ban => self.bans.ban(peer, reason, now_ms),
         };
         tracing::warn!(event = "peer_banned", %peer, reason, until_ms = ban.until_ms);
-        if !offence.is_relayed() {
-            self.count_towards_ip_ban(connections.peers(), peer);
-        }
-        self.enforce_ban(connections, peer, reason)
+        self.enforce_ban(connections, peer, reason);
+        Penalty::NewBan
     }
 
-    /// Quarantines a peer that belongs to a validator: all its gossip except consensus messages is
-    /// dropped. Only gossip offences lead to a quarantine. Other offences are just logged, because
-    /// an invalid chunk or block may be the fault of another node.
-    fn quarantine(&self, connections: &mut Connections, peer: PeerId, offence: Offence) {
-        let until = self.env.now() + QUARANTINE_DURATION;
-        let Some(entry) = connections.peers_mut().get_mut(&peer) else {
-            return;
-        };
-        if !(offence.is_relayed() || offence == Offence::Overflow) {
-            tracing::debug!(event = "validator_at_fault", %peer, offence = offence.name());
-            return;
-        }
-        if entry.quarantined_until.replace(until).is_none() {
-            tracing::warn!(event = "validator_quarantined", %peer, reason = offence.name());
-            connections.update_standing(peer);
-        }
+    pub(crate) fn ban_by_operator(&mut self, connections: &mut Connections, peer: PeerId) {
+        self.bans.ban(peer, OPERATOR, self.env.now_ms());
+        self.enforce_ban(connections, peer, OPERATOR);
     }
 
-    pub(crate) fn ban_by_operator(
-        &mut self,
-        connections: &mut Connections,
-        peer: PeerId,
-    ) -> Penalty {
-        let now_ms = self.env.now_ms();
-        self.bans.ban(peer, OPERATOR, now_ms);
-        self.count_towards_ip_ban(connections.peers(), peer);
-        self.enforce_ban(connections, peer, OPERATOR)
-    }
-
-    /// Counts a banned peer towards a ban of its IP address.
-    fn count_towards_ip_ban(&mut self, peers: &Peers, peer: PeerId) {
-        let ip = peers
-            .get(&peer)
-            .and_then(|peer| peer.connections.first())
-            .and_then(|connection| ip_address(&connection.address))
-            .filter(|ip| !self.env.config.ip_exempt.contains(ip));
-        if let Some(ip) = ip {
+    /// Disconnects a banned peer, and counts it towards a ban of its IP address.
+    fn enforce_ban(&mut self, connections: &mut Connections, peer: PeerId, reason: &str) {
+        let ip = connections.peers().get(&peer).and_then(Peer::ip);
+        if let Some(ip) = ip.filter(|ip| !self.env.config.ip_exempt.contains(ip)) {
             self.bans.set_ip(&peer, host_prefix(ip));
         }
-    }
-
-    /// Disconnects a banned peer.
-    fn enforce_ban(
-        &mut self,
-        connections: &mut Connections,
-        peer: PeerId,
-        reason: &str,
-    ) -> Penalty {
         self.env.metrics.bans.with_label_values(&[reason]).inc();
         self.bans_changed = true;
         // Closes all connections and refuses new ones in both directions.
         connections.behaviour_mut().blocked.block_peer(peer);
         self.refresh_ip_bans(connections);
-        Penalty::NewBan
     }
 
     /// Lifts a ban. The peer does not count towards a ban of its IP address any more.
@@ -230,9 +170,8 @@ impl Penalties {
         protected.extend(connections.peers().validators());
         protected.extend(&self.env.config.private_peers);
         for peer in &protected {
-            let connection =
-                connections.peers().get(peer).and_then(|peer| peer.connections.first());
-            if let Some(ip) = connection.and_then(|connection| ip_address(&connection.address)) {
+            let entry = connections.peers().get(peer).filter(|entry| entry.handshake.is_some());
+            if let Some(ip) = entry.and_then(Peer::ip) {
                 self.protected_ips.insert(*peer, host_prefix(ip));
             }
         }
@@ -243,9 +182,8 @@ impl Penalties {
         // Exempting protected addresses in `ip_guard` is not enough: a firewall may also enforce
         // the stored bans, so the addresses are removed from the ban table too.
         self.bans_changed |= self.bans.release_ips(&ips);
-        let behaviour = connections.behaviour_mut();
-        behaviour.connection_limiter.set_protected(protected);
-        behaviour.ip_guard.set_protected(ips);
+        connections.protected = protected;
+        connections.behaviour_mut().ip_guard.set_protected(ips);
     }
 
     /// Blocks the peers and IP addresses of the stored bans when the network starts.
@@ -312,15 +250,12 @@ impl Penalties {
     }
 }
 
-/// Ends the mutes and quarantines whose time is over.
-pub(crate) fn end_mutes_and_quarantines(connections: &mut Connections, now: Duration) {
+/// Ends the mutes whose time is over.
+pub(crate) fn end_mutes(connections: &mut Connections, now: Duration) {
     let mut changed = Vec::new();
     for (id, peer) in connections.peers_mut().iter_mut() {
-        for until in [&mut peer.muted_until, &mut peer.quarantined_until] {
-            if until.is_some_and(|until| until <= now) {
-                *until = None;
-                changed.push(*id);
-            }
+        if peer.muted_until.take_if(|until| *until <= now).is_some() {
+            changed.push(*id);
         }
     }
     for peer in changed {

@@ -1,14 +1,14 @@
 //! Rate limits for each peer and each signer, with their default values.
 //!
-//! [`per_peer`] and [`per_signer`] enforce the gossip limits, and the event loop enforces the
-//! request limits. A peer that exceeds its gossip limits is muted, or quarantined if it belongs to
-//! a validator (`crate::penalties`). A message above the limit of its signer is
+//! The gossip filter and [`per_signer`] enforce the gossip limits, and the event loop enforces the
+//! request limits. What exceeds a limit is dropped, and an unstaked peer is also muted for excess
+//! gossip (`crate::penalties`). A message above the limit of its signer is
 //! dropped, and the peer that forwarded it is not penalized.
 
-pub(crate) mod per_peer;
 pub(crate) mod per_signer;
 pub(crate) mod seen_cache;
 pub(crate) mod token_bucket;
+pub(crate) mod unstaked_budget;
 
 use std::time::Duration;
 
@@ -133,10 +133,12 @@ pub struct RateLimits {
     pub validator_tx: TopicLimits,
     /// Limits of transactions signed by wallets. One account may fill every block if it pays.
     pub tx: TopicLimits,
-    /// Transactions from one peer whose accounts cannot pay their fees. Honest nodes do not forward
-    /// them. The burst covers a new account that uses all its nonces before this node has the block
+    /// Transactions whose accounts cannot pay their fees, from one validator or from all unstaked peers.
+    /// Further ones are ignored.
+    /// The burst covers a new account that uses all its nonces before this node has the block
     /// that funded it.
     pub unpayable_txs: Rate,
+    /// Applies only when an unstaked peer repeats its `Hello`.
     pub hello: RequestLimits,
     pub status: RequestLimits,
     pub voteset: RequestLimits,
@@ -233,19 +235,6 @@ impl Default for RateLimits {
 }
 
 impl RateLimits {
-    /// Limits for local test networks. The blob limits are eight times as high, so that large
-    /// models arrive before the deadline of a job. The handshake limits are ten times as high,
-    /// because tests restart nodes often.
-    #[must_use]
-    pub fn local() -> Self {
-        let mut limits = Self::default();
-        limits.blob.requests = limits.blob.requests.times(8);
-        limits.blob.response_bytes = limits.blob.response_bytes.times(8);
-        limits.hello.requests = limits.hello.requests.times(10);
-        limits.hello.response_bytes = limits.hello.response_bytes.times(10);
-        limits
-    }
-
     /// The limits of a topic.
     #[must_use]
     pub const fn topic(&self, topic: Topic) -> &TopicLimits {

@@ -2,8 +2,8 @@
 
 pub(crate) mod abortable_upgrade;
 pub(crate) mod behaviour;
-pub(crate) mod connection_limits;
 pub(crate) mod gossip_filter;
 pub(crate) mod gossip_settings;
 pub(crate) mod ip_guard;
+pub(crate) mod muxer;
 pub(crate) mod transport;

@@ -189,7 +189,7 @@ impl Exchange {
                         false => self.forward_push(state, peer, push),
                     };
                     if let Err(Unproven::Forged) = outcome {
-                        self.network.send(|net| net.report_offence(peer, Offence::InvalidChunk));
+                        self.network.send(|net| net.report_offence(peer, Offence::ForgedInput));
                         break;
                     }
                 }

@@ -106,6 +106,7 @@ const fn from_consensus(
         MessageAdmission::Ahead => Admission::FutureHeight,
         MessageAdmission::UnknownSet | MessageAdmission::NotConsensus => Admission::Ignore,
         MessageAdmission::Duplicate => Admission::Duplicate,
-        MessageAdmission::NotAllowed => Admission::UnknownSigner,
+        // Only the state of this node says so, which is no proof against the peer.
+        MessageAdmission::NotAllowed => Admission::Ignore,
     }
 }

@@ -11,7 +11,6 @@ use palisade_protocol::keys::PublicKey;
 use crate::connections::Connections;
 use crate::environment::Environment;
 use crate::identity::peer_proof::PeerProof;
-use crate::interface::event::ConsensusEvent;
 use crate::peers::{Handshake, Peers, ValidatorIdentity};
 
 /// Maximal number of peers with the rights of one validator: its node and sentries.
@@ -95,7 +94,7 @@ impl ValidatorPeers {
     /// The admitted validators that the valid proofs of a peer name: the first, and the others. A
     /// sentry keeps its rights as long as any of its validators is admitted. The first proof that is
     /// checked must be valid, so that an unstaked peer cannot cause more signature checks.
-    pub(crate) fn verify_proofs(
+    fn verify_proofs(
         &self,
         peers: &Peers,
         peer: PeerId,
@@ -116,28 +115,18 @@ impl ValidatorPeers {
         self.session_keys.contains_key(validator)
     }
 
-    /// Verifies all proofs again, after a change of the validator set or because they may have expired.
-    pub(crate) fn recheck_proofs(&self, connections: &mut Connections) {
-        for peer in connections.peers().handshaked() {
-            let Some(handshake) =
-                connections.peers().get(&peer).and_then(|peer| peer.handshake.clone())
-            else {
-                continue;
-            };
-            let (proof, further) = (handshake.proof.as_ref(), &handshake.further_proofs);
-            let (validator, further_validators) =
-                self.verify_proofs(connections.peers(), peer, proof, further);
-            let has_changed = validator != handshake.validator;
-            let handshake = Handshake { validator, further_validators, ..handshake };
-            let (role, tip) = (handshake.role(), handshake.tip);
-            if let Some(entry) = connections.peers_mut().get_mut(&peer) {
-                entry.handshake = Some(handshake);
-            }
-            if !has_changed {
-                continue;
-            }
-            connections.update_standing(peer);
-            self.env.send_to_consensus(ConsensusEvent::PeerUp { peer, role, validator, tip });
+    /// Verifies the proofs of a peer. Returns whether the validator that it belongs to has changed.
+    pub(crate) fn check_proofs(&self, peers: &mut Peers, peer: PeerId) -> bool {
+        let Some(handshake) = peers.get(&peer).and_then(|peer| peer.handshake.clone()) else {
+            return false;
+        };
+        let (validator, further_validators) =
+            self.verify_proofs(peers, peer, handshake.proof.as_ref(), &handshake.further_proofs);
+        let has_changed = validator != handshake.validator;
+        if let Some(entry) = peers.get_mut(&peer) {
+            entry.has_new_proofs = false;
+            entry.handshake = Some(Handshake { validator, further_validators, ..handshake });
         }
+        has_changed
     }
 }

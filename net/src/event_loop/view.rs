@@ -7,11 +7,10 @@ use libp2p::PeerId;
 use crate::connections::Connections;
 use crate::environment::Environment;
 use crate::interface::handle::NetworkView;
-use crate::metrics::FLOODING_STANDINGS;
-use crate::peers::{Peer, PeerInfo, PeerStanding};
+use crate::peers::{Peer, PeerInfo};
 use crate::penalties::Penalties;
 
-/// Describes the network as it is now, and updates the gauges of muted and quarantined peers.
+/// Describes the network as it is now, and updates the gauge of muted peers.
 pub(crate) fn current(
     env: &Environment,
     connections: &Connections,
@@ -24,11 +23,8 @@ pub(crate) fn current(
         .filter_map(|(id, peer)| peer_info(env, penalties, *id, peer, now))
         .collect();
     peers.sort_by_key(|info| info.peer);
-    for standing in FLOODING_STANDINGS {
-        let count = peers.iter().filter(|info| info.standing == standing).count();
-        let gauge = env.metrics.flooding_peers.with_label_values(&[standing]);
-        gauge.set(i64::try_from(count).unwrap_or(i64::MAX));
-    }
+    let muted = peers.iter().filter(|info| info.standing == "muted").count();
+    env.metrics.muted_peers.set(i64::try_from(muted).unwrap_or(i64::MAX));
     NetworkView {
         peers,
         bans: penalties.active_bans(),
@@ -60,12 +56,6 @@ fn peer_info(
         score: penalties.score(&id, now),
         rate_limited: peer.rate_limited,
         topics: peer.topics.len(),
-        standing: match peer.standing() {
-            // Unreachable: this function has returned early for a peer without a handshake.
-            PeerStanding::NoHandshake => "unstaked peer",
-            PeerStanding::Open => "open",
-            PeerStanding::Muted => "muted",
-            PeerStanding::Quarantined => "quarantined",
-        },
+        standing: if peer.muted_until.is_some() { "muted" } else { "open" },
     })
 }

@@ -81,19 +81,8 @@ impl MissingVotes {
     /// Marks the round of a dropped message as incomplete, if it is a consensus message.
     pub(super) fn mark_round_incomplete(&mut self, header: &EnvelopeHeader) {
         if topic_of(header.kind) == Topic::Consensus {
-            self.mark_incomplete(header.height, header.round);
+            self.incomplete_rounds.insert((header.height, header.round));
         }
-    }
-
-    /// Marks round 0 of the next height as incomplete. This is a guess for messages that
-    /// `crate::swarm::gossip_filter` dropped without reading their height and round.
-    pub(super) fn mark_next_height_incomplete(&mut self) {
-        let next = Height(self.env.node.chain.tip().height.0.saturating_add(1));
-        self.mark_incomplete(next, Round(0));
-    }
-
-    fn mark_incomplete(&mut self, height: Height, round: Round) {
-        self.incomplete_rounds.insert((height, round));
         if self.incomplete_rounds.len() > INCOMPLETE_ROUNDS_MAX {
             self.incomplete_rounds.pop_first();
         }

@@ -2,8 +2,8 @@
 //!
 //! The event loop submits a [`VerifyJob`] for each envelope (a signed message with its header, see
 //! `palisade_protocol::envelope`) that has passed the cheap checks of `gossip`.
-//! Gossipsub needs a result for each message, so the pool never drops a job: the loop gets either a
-//! [`VerifyResult`] or the job itself back ([`VerifyPool::remove_peer`]). Jobs expire after a
+//! Gossipsub needs a result for each message, so the pool never drops a job: the loop gets a
+//! [`VerifyResult`] for each. Jobs expire after a
 //! second, so that a backlog does not delay newer messages.
 
 use std::collections::VecDeque;
@@ -24,6 +24,7 @@ use tokio::sync::mpsc;
 use crate::clock::Clock;
 use crate::interface::node_interface::Admission;
 use crate::peers::peer_score::Offence;
+use crate::rate_limits::per_signer::FailedChecks;
 use crate::rate_limits::token_bucket::{Taken, TokenBuckets};
 use crate::rate_limits::{Rate, RateLimits};
 use crate::wire::topic::Topic;
@@ -79,7 +80,7 @@ pub(crate) enum VerifiedMessage {
 pub(crate) enum VerifyOutcome {
     Verified(Box<VerifiedMessage>),
     Invalid(Offence),
-    /// The job has waited longer than [`JOB_AGE_MAX`].
+    /// The job has waited longer than [`JOB_AGE_MAX`], or its peer has used up its [`FailedChecks`].
     Expired,
 }
 
@@ -104,6 +105,7 @@ struct PoolState {
     changed: Condvar,
     /// Limits on the number of signature checks, for each topic.
     limits: [TokenBuckets<()>; 4],
+    failed_checks: FailedChecks,
     clock: Clock,
     chain: ChainId,
 }
@@ -122,6 +124,7 @@ impl VerifyPool {
     pub(crate) fn start(
         chain: ChainId,
         limits: &RateLimits,
+        failed_checks: FailedChecks,
         clock: &Clock,
     ) -> std::io::Result<(Self, mpsc::Receiver<VerifyResult>)> {
         let limits = Topic::ALL.map(|topic| {
@@ -132,6 +135,7 @@ impl VerifyPool {
             queues: Mutex::default(),
             changed: Condvar::new(),
             limits,
+            failed_checks,
             clock: clock.clone(),
             chain,
         });
@@ -159,23 +163,6 @@ impl VerifyPool {
         self.state.changed.notify_one();
         Ok(())
     }
-
-    /// Removes and returns the waiting jobs of a banned peer. Jobs of [`Topic::Tx`] stay: wallet
-    /// transactions are gossiped in bundles, and a ban for one invalid transaction must not drop
-    /// the valid ones of the same bundle.
-    pub(crate) fn remove_peer(&self, peer: &PeerId) -> Vec<VerifyJob> {
-        let mut queues = lock(&self.state.queues);
-        let mut removed = Vec::new();
-        for topic in [Topic::Consensus, Topic::Evidence, Topic::ValidatorTx] {
-            let queue = &mut queues.topics[topic.index()];
-            let waiting = std::mem::take(queue).into_iter();
-            let (of_peer, others): (VecDeque<VerifyJob>, VecDeque<VerifyJob>) =
-                waiting.partition(|job| job.peer == *peer);
-            removed.extend(of_peer);
-            *queue = others;
-        }
-        removed
-    }
 }
 
 impl Drop for VerifyPool {
@@ -200,15 +187,23 @@ fn lock(queues: &Mutex<JobQueues>) -> MutexGuard<'_, JobQueues> {
     queues.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+fn is_expired(state: &PoolState, job: &VerifyJob) -> bool {
+    let now = state.clock.now();
+    now.saturating_sub(job.submitted_at) > JOB_AGE_MAX
+        || !state.failed_checks.allows(&job.peer, now)
+}
+
 fn run_worker(state: &PoolState, results: &mpsc::Sender<VerifyResult>) {
     while let Some(job) = next_job(state) {
-        let age = state.clock.now().saturating_sub(job.submitted_at);
-        let outcome = if age > JOB_AGE_MAX {
+        let outcome = if is_expired(state, &job) {
             VerifyOutcome::Expired
         } else {
             match verify_envelope(&job.bytes, &job.source, &state.chain) {
                 Ok(message) => VerifyOutcome::Verified(Box::new(message)),
-                Err(offence) => VerifyOutcome::Invalid(offence),
+                Err(offence) => {
+                    state.failed_checks.charge(&job.peer);
+                    VerifyOutcome::Invalid(offence)
+                }
             }
         };
         let duration = state.clock.now().saturating_sub(job.submitted_at);
@@ -227,14 +222,12 @@ fn next_job(state: &PoolState) -> Option<VerifyJob> {
         if queues.stop {
             return None;
         }
-        let now = state.clock.now();
         let mut is_rate_limited = false;
         for topic in Topic::ALL {
             let Some(job) = queues.topics[topic.index()].front() else {
                 continue;
             };
-            let is_expired = now.saturating_sub(job.submitted_at) > JOB_AGE_MAX;
-            if is_expired || state.limits[topic.index()].take(&(), 1) == Taken::Yes {
+            if is_expired(state, job) || state.limits[topic.index()].take(&(), 1) == Taken::Yes {
                 return queues.topics[topic.index()].pop_front();
             }
             is_rate_limited = true;
@@ -516,7 +509,8 @@ mod tests {
     fn checks_are_rate_limited_and_every_job_gets_one_result() {
         let clock = Clock::manual();
         let limits = RateLimits { verify_checks_per_second: 200, ..RateLimits::default() };
-        let (pool, mut results) = VerifyPool::start(chain(), &limits, &clock).unwrap();
+        let (pool, mut results) =
+            VerifyPool::start(chain(), &limits, FailedChecks::new(&clock), &clock).unwrap();
         for height in 0..100 {
             assert!(pool.submit(job(seal_vote(&vote(height)), clock.now())).is_ok());
         }
@@ -539,7 +533,8 @@ mod tests {
     fn a_full_queue_returns_the_job() {
         let clock = Clock::manual();
         let limits = RateLimits { verify_checks_per_second: 10, ..RateLimits::default() };
-        let (pool, mut results) = VerifyPool::start(chain(), &limits, &clock).unwrap();
+        let (pool, mut results) =
+            VerifyPool::start(chain(), &limits, FailedChecks::new(&clock), &clock).unwrap();
         let bytes = seal(EnvelopeKind::Tx, &tx(KeyKind::Wallet), 9);
         // This topic gets one check a second. The first job uses it, and the clock does not advance.
         assert!(pool.submit(job(bytes.clone(), clock.now())).is_ok());

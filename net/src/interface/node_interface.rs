@@ -121,13 +121,10 @@ pub enum Admission {
     /// The message is of a later height or round than we accept. Drop it and report that the peer
     /// may be ahead.
     FutureHeight,
-    /// Drop the message without a penalty, for example because its validator set is not known yet.
+    /// Drop the message without a penalty, for example because its signer is not in the validator set.
     Ignore,
     /// The message is redundant, such as an expired transaction. Drop it without a penalty.
     Duplicate,
-    /// The signer is not in the validator set, or sent a proposal without being the proposer. Drop
-    /// the message and penalize the peer.
-    UnknownSigner,
 }
 
 /// Persistent storage of bans and known peers. Called on threads that may block.

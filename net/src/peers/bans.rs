@@ -5,8 +5,7 @@
 //! |---|---|
 //! |score of -20 or less ([`crate::peers::peer_score`])|refused for 1 minute|
 //! |score of -50 or less, or the operator's command|banned for 15 minutes, four times as long for each repetition, at most a day|
-//! |sent an invalid message on gossip|refused for 5 seconds, twice as long each further time (`PeerScores::next_refusal`), at most 15 minutes|
-//! |3 peers at one IP banned, or refused for their score|the IP is refused while these bans last|
+//! |3 peers at one IP banned or refused|the IP is refused while these bans last|
 //!
 //! Peers that belong to a validator are banned only by the operator, and never refused. IPs of
 //! validators and static peers are never banned. `crate::penalties` applies the rules.
@@ -24,7 +23,7 @@ const BAN_SCORE: f64 = -50.0;
 /// Number of banned peers at which their IP address is banned. It is more than one, because
 /// unrelated peers may share the address of a router.
 const BANNED_PEERS_PER_IP: usize = 3;
-pub(crate) const REFUSAL_DURATION: Duration = Duration::from_secs(60);
+const REFUSAL_DURATION: Duration = Duration::from_secs(60);
 /// Length of the first ban; each further one is four times as long.
 const BAN_DURATION_MIN: Duration = Duration::from_secs(15 * 60);
 const BAN_DURATION_MAX: Duration = Duration::from_secs(24 * 60 * 60);
@@ -111,15 +110,9 @@ impl BanTable {
 
     /// Refuses a peer for a while. Unlike a ban this does not raise [`Ban::level`], but it restarts
     /// the [`LEVEL_LIFETIME`] after which the level falls.
-    pub(crate) fn refuse(
-        &mut self,
-        peer: PeerId,
-        reason: &str,
-        now_ms: u64,
-        duration: Duration,
-    ) -> &Ban {
+    pub(crate) fn refuse(&mut self, peer: PeerId, reason: &str, now_ms: u64) -> &Ban {
         let level = self.level(&peer, now_ms);
-        self.insert(peer, level, reason, now_ms, duration)
+        self.insert(peer, level, reason, now_ms, REFUSAL_DURATION)
     }
 
     /// Bans a peer and raises its level, so that its next ban is longer.
@@ -279,7 +272,7 @@ mod tests {
         let mut table = BanTable::default();
         let peer = PeerId::random();
         let until = table.ban(peer, "malformed", 0).until_ms;
-        assert_eq!(table.refuse(peer, "overflow", 1, REFUSAL_DURATION).until_ms, until);
+        assert_eq!(table.refuse(peer, "overflow", 1).until_ms, until);
         assert!(table.is_banned(&peer, until - 1));
         assert!(!table.is_banned(&peer, until));
     }
@@ -323,9 +316,9 @@ mod tests {
     fn a_full_table_replaces_the_oldest_bans() {
         let mut table = BanTable::default();
         let first = PeerId::random();
-        table.refuse(first, "overflow", 1, REFUSAL_DURATION);
+        table.refuse(first, "overflow", 1);
         for since in 0..BANS_MAX as u64 {
-            table.refuse(PeerId::random(), "overflow", 2 + since, REFUSAL_DURATION);
+            table.refuse(PeerId::random(), "overflow", 2 + since);
         }
         assert_eq!(table.all().len(), BANS_MAX);
         assert!(!table.is_banned(&first, 2));

@@ -5,10 +5,6 @@
 //! Scores start at 0, and the sum of the penalties halves every 600 s. The first 49 messages above
 //! a rate limit within 10 s cost no points, because honest peers send bursts. Independently of the
 //! score, the first excess gossip message *mutes* a peer: its gossip is dropped for a few seconds.
-//!
-//! An invalid gossip message does not change the score of the peer that sent it, because its author may
-//! be another node. The peer is refused for a short time instead, longer each time
-//! ([`PeerScores::next_refusal`]).
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -17,11 +13,10 @@ use libp2p::PeerId;
 
 use crate::peers::bans::Sanction;
 
-/// An offence of a peer.
+/// What no honest peer does, whatever its height or that of this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Offence {
-    /// A gossip or `Voteset` message that is malformed, on the wrong topic, or from a signer that
-    /// may not send it.
+    /// A gossip or `Voteset` message that is malformed or on the wrong topic.
     Malformed,
     BadSignature,
     /// Messages or requests above a rate limit.
@@ -34,9 +29,8 @@ pub enum Offence {
     InvalidBlock,
     /// A [`crate::PeerProof`] for another peer.
     ForeignProof,
-    /// A peer of another chain that used our Noise prologue. The prologue contains our chain id, so
-    /// this cannot happen by mistake.
-    OtherChain,
+    /// A job's input that does not match its transaction, or whose transaction is forged.
+    ForgedInput,
 }
 
 impl Offence {
@@ -48,7 +42,7 @@ impl Offence {
         Self::InvalidChunk,
         Self::InvalidBlock,
         Self::ForeignProof,
-        Self::OtherChain,
+        Self::ForgedInput,
     ];
 
     /// The name in metrics and in stored bans. Dashboards and files depend on it, so it does not
@@ -63,13 +57,8 @@ impl Offence {
             Self::InvalidChunk => "lying_chunk",
             Self::InvalidBlock => "lying_block",
             Self::ForeignProof => "foreign_proof",
-            Self::OtherChain => "other_chain",
+            Self::ForgedInput => "forged_input",
         }
-    }
-
-    /// Whether the offence is a gossip message whose author may be another node.
-    pub(crate) const fn is_relayed(self) -> bool {
-        matches!(self, Self::Malformed | Self::BadSignature)
     }
 
     /// The points that one such offence subtracts from the score.
@@ -77,10 +66,9 @@ impl Offence {
         match self {
             Self::Overflow => 1.0,
             Self::BrokenRequest => 5.0,
-            Self::InvalidChunk | Self::InvalidBlock => 10.0,
-            Self::ForeignProof | Self::OtherChain => 100.0,
-            // Peers are refused for these instead (`next_refusal`).
-            Self::Malformed | Self::BadSignature => 0.0,
+            Self::InvalidChunk | Self::InvalidBlock | Self::ForgedInput => 10.0,
+            Self::Malformed | Self::BadSignature => 20.0,
+            Self::ForeignProof => 100.0,
         }
     }
 }
@@ -89,14 +77,8 @@ const HALF_LIFE: Duration = Duration::from_secs(600);
 const OVERFLOW_WINDOW: Duration = Duration::from_secs(10);
 /// Number of messages above a rate limit that cost nothing in each [`OVERFLOW_WINDOW`].
 const OVERFLOW_ALLOWANCE: u32 = 49;
-/// Shortest and longest refusal for invalid gossip messages. Each repetition doubles the length.
-const REFUSAL_MIN: Duration = Duration::from_secs(5);
-const REFUSAL_MAX: Duration = Duration::from_secs(15 * 60);
 /// Maximal number of peers with a score; those with the fewest offences are removed first.
 const ENTRIES_MAX: usize = 10_000;
-/// The score points that each refusal is worth when entries are evicted or pruned. Refusals do not
-/// lower the score, so the entries of refused peers would otherwise be removed first.
-const REFUSAL_POINTS: f64 = 10.0;
 /// Scores above this one are forgotten.
 const NEGLIGIBLE_SCORE: f64 = -0.5;
 
@@ -109,24 +91,9 @@ struct ScoreEntry {
     overflow_since: Duration,
     /// Number of messages above a rate limit in that window.
     overflow_count: u32,
-    /// Number of refusals for invalid gossip messages, as of `refused_until`. The number decays
-    /// after that time ([`Self::current_refusals`]).
-    refusals: u32,
-    refused_until: Duration,
 }
 
 impl ScoreEntry {
-    /// The number of refusals that still count: one less for each [`REFUSAL_MAX`] since the last one.
-    fn current_refusals(&self, now: Duration) -> u32 {
-        let expired = now.saturating_sub(self.refused_until).as_secs() / REFUSAL_MAX.as_secs();
-        self.refusals.saturating_sub(u32::try_from(expired).unwrap_or(u32::MAX))
-    }
-
-    /// Orders entries for eviction: those with the highest value are removed first.
-    fn eviction_priority(&self, now: Duration) -> f64 {
-        self.score(now) - REFUSAL_POINTS * f64::from(self.current_refusals(now))
-    }
-
     fn score(&self, now: Duration) -> f64 {
         let age = now.saturating_sub(self.updated_at).as_secs_f64();
         self.score * (-age / HALF_LIFE.as_secs_f64()).exp2()
@@ -171,17 +138,6 @@ impl PeerScores {
         if charged == 0 { Sanction::None } else { Sanction::for_score(entry.score) }
     }
 
-    /// Counts a refusal of a peer for an invalid gossip message, and returns its duration.
-    pub(crate) fn next_refusal(&mut self, peer: PeerId, now: Duration) -> Duration {
-        self.make_room_for(&peer, now);
-        let entry = self.entries.entry(peer).or_default();
-        let previous = entry.current_refusals(now);
-        let duration = REFUSAL_MIN.saturating_mul(2u32.saturating_pow(previous)).min(REFUSAL_MAX);
-        entry.refusals = previous.saturating_add(1);
-        entry.refused_until = now.saturating_add(duration);
-        duration
-    }
-
     /// The current score, at most zero.
     pub(crate) fn score(&self, peer: &PeerId, now: Duration) -> f64 {
         self.entries.get(peer).map_or(0.0, |entry| entry.score(now))
@@ -190,7 +146,7 @@ impl PeerScores {
     /// Removes peers whose offences do not count any more.
     pub(crate) fn prune(&mut self, now: Duration) {
         self.entries.retain(|_, entry| {
-            entry.eviction_priority(now) < NEGLIGIBLE_SCORE
+            entry.score(now) < NEGLIGIBLE_SCORE
                 || now.saturating_sub(entry.overflow_since) < OVERFLOW_WINDOW
         });
         self.entries.shrink_to_fit();
@@ -201,9 +157,8 @@ impl PeerScores {
         if self.entries.len() < ENTRIES_MAX || self.entries.contains_key(peer) {
             return;
         }
-        let priorities =
-            self.entries.iter().map(|(peer, entry)| (*peer, entry.eviction_priority(now)));
-        let highest = priorities.max_by(|(_, a), (_, b)| a.total_cmp(b));
+        let scores = self.entries.iter().map(|(peer, entry)| (*peer, entry.score(now)));
+        let highest = scores.max_by(|(_, a), (_, b)| a.total_cmp(b));
         if let Some((evicted, _)) = highest {
             self.entries.remove(&evicted);
         }
@@ -225,25 +180,6 @@ mod tests {
         let expected =
             [Sanction::None, Sanction::Refuse, Sanction::Refuse, Sanction::Refuse, Sanction::Ban];
         assert_eq!(sanctions, expected);
-    }
-
-    #[test]
-    fn refusals_double_up_to_a_quarter_of_an_hour() {
-        let mut scores = PeerScores::default();
-        let (peer, mut now) = (PeerId::random(), NOW);
-        let mut seconds = Vec::new();
-        for _ in 0..10 {
-            let duration = scores.next_refusal(peer, now);
-            seconds.push(duration.as_secs());
-            now += duration;
-        }
-        assert_eq!(seconds, [5, 10, 20, 40, 80, 160, 320, 640, 900, 900]);
-        scores.prune(now);
-        let later = scores.next_refusal(peer, now + REFUSAL_MAX * 9);
-        assert_eq!(later.as_secs(), 10, "one of ten refusals still counts");
-        assert_eq!(scores.score(&peer, now), 0.0, "refusals do not lead to a ban");
-        scores.prune(now + REFUSAL_MAX * 20);
-        assert!(scores.entries.is_empty());
     }
 
     #[test]

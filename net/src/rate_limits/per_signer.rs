@@ -5,7 +5,11 @@
 //! signature, and [`SignerBuckets::charge`] afterwards.
 
 use std::collections::HashMap;
+use std::hash::Hash;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
+
+use libp2p::PeerId;
 
 use crate::clock::Clock;
 use crate::rate_limits::Rate;
@@ -16,25 +20,25 @@ type Signer = [u8; 33];
 
 /// The token buckets of all signers on one topic.
 #[derive(Debug)]
-pub(crate) struct SignerBuckets {
-    buckets: TokenBuckets<Signer>,
+pub(crate) struct SignerBuckets<K: Copy + Eq + Hash = Signer> {
+    buckets: TokenBuckets<K>,
     /// Signers that have exceeded their limit, and when they get the next token.
-    limited_until: HashMap<Signer, Duration>,
+    limited_until: HashMap<K, Duration>,
 }
 
-impl SignerBuckets {
+impl<K: Copy + Eq + Hash> SignerBuckets<K> {
     pub(crate) fn new(rate: Rate, clock: &Clock) -> Self {
         Self { buckets: TokenBuckets::new(rate, clock), limited_until: HashMap::new() }
     }
 
     /// `false` from a failed [`Self::charge`] until the signer gets its next token. Takes no token,
     /// because the message may be forged.
-    pub(crate) fn may_send(&self, signer: &Signer, now: Duration) -> bool {
+    pub(crate) fn may_send(&self, signer: &K, now: Duration) -> bool {
         self.limited_until.get(signer).is_none_or(|until| *until <= now)
     }
 
     /// Counts a verified message; `false` if its signer exceeds the limit.
-    pub(crate) fn charge(&mut self, signer: &Signer) -> bool {
+    pub(crate) fn charge(&mut self, signer: &K) -> bool {
         match self.buckets.take_one(signer) {
             Ok(()) => true,
             Err(until) => {
@@ -49,6 +53,31 @@ impl SignerBuckets {
         self.buckets.prune();
         self.limited_until.retain(|_, until| *until > now);
         self.limited_until.shrink_to_fit();
+    }
+}
+
+/// The budget of each peer for signature checks that fail, which honest peers never touch. Nothing is
+/// verified for a peer that has used it up, even if it is a validator. Clones share it.
+#[derive(Clone, Debug)]
+pub(crate) struct FailedChecks(Arc<Mutex<SignerBuckets<PeerId>>>);
+
+impl FailedChecks {
+    const RATE: Rate = Rate::per_second(1, 16);
+
+    pub(crate) fn new(clock: &Clock) -> Self {
+        Self(Arc::new(Mutex::new(SignerBuckets::new(Self::RATE, clock))))
+    }
+
+    pub(crate) fn allows(&self, peer: &PeerId, now: Duration) -> bool {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).may_send(peer, now)
+    }
+
+    pub(crate) fn charge(&self, peer: &PeerId) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).charge(peer);
+    }
+
+    pub(crate) fn prune(&self, now: Duration) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).prune(now);
     }
 }
 

@@ -61,6 +61,11 @@ impl SeenCache {
         self.current.insert(shorten(digest));
     }
 
+    pub(crate) fn remove(&mut self, digest: &Digest) {
+        self.current.remove(&shorten(digest));
+        self.previous.remove(&shorten(digest));
+    }
+
     /// Starts a new generation if the current one is too old or full.
     pub(crate) fn rotate(&mut self, now: Duration) {
         let is_old = now.saturating_sub(self.since) >= self.lifetime;

@@ -81,7 +81,8 @@ struct UnsentResponse {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RequestAdmission {
     Admitted,
-    NoHandshake,
+    /// Not served, although the peer may have done nothing wrong.
+    Refused,
     RateLimited,
 }
 
@@ -170,7 +171,7 @@ impl InboundRequests {
     /// Counts a request, and checks it against the handshake and the rate limit of its peer.
     pub(crate) fn admit(
         &self,
-        peers: &Peers,
+        connections: &Connections,
         protocol: RequestProtocol,
         peer: PeerId,
         request: &Request,
@@ -180,25 +181,43 @@ impl InboundRequests {
             Request::Malformed => 0,
         };
         self.env.metrics.count_bytes(INBOUND, length);
-        if protocol != RequestProtocol::Hello && !peers.is_handshaked(&peer) {
-            self.env.metrics.count_request(protocol, "not_greeted");
-            return RequestAdmission::NoHandshake;
+        let peers = connections.peers();
+        // The first `Hello` is limited by the rate of connections.
+        let is_handshaked = peers.is_handshaked(&peer);
+        if protocol == RequestProtocol::Hello && !(is_handshaked && connections.is_unstaked(&peer))
+        {
+            return RequestAdmission::Admitted;
         }
-        let limit = match protocol.carries_job_files() && peers.is_validator(&peer) {
-            true => &self.validator_limits[protocol.index()],
-            false => &self.request_limits[protocol.index()],
-        };
+        if !is_handshaked {
+            self.env.metrics.count_request(protocol, "not_greeted");
+            return RequestAdmission::Refused;
+        }
+        let failed_checks = &connections.behaviour().gossip_filter.failed_checks;
+        if protocol == RequestProtocol::Input && !failed_checks.allows(&peer, self.env.now()) {
+            self.env.metrics.count_rate_limited("signatures", 1);
+            return RequestAdmission::Refused;
+        }
         let tokens = match (protocol, request) {
             (RequestProtocol::Input, Request::Bytes(bytes)) => {
                 batch_tokens(claimed_length(bytes), bytes.len())
             }
             _ => 1,
         };
-        if !self.is_relayed_file(protocol, &peer) && limit.take(&peer, tokens) != Taken::Yes {
-            self.env.metrics.count_request(protocol, "refused");
-            return RequestAdmission::RateLimited;
-        }
-        RequestAdmission::Admitted
+        let take = |limits: &[TokenBuckets<_>]| {
+            self.is_relayed_file(protocol, &peer)
+                || limits[protocol.index()].take(&peer, tokens) == Taken::Yes
+        };
+        let admission = if !take(&self.validator_limits) {
+            RequestAdmission::RateLimited
+        } else if peers.is_validator(&peer) || take(&self.request_limits) {
+            return RequestAdmission::Admitted;
+        } else {
+            // The peer may have become a validator in a block that this node lacks.
+            self.env.metrics.count_rate_limited("request", 1);
+            RequestAdmission::Refused
+        };
+        self.env.metrics.count_request(protocol, "refused");
+        admission
     }
 
     /// Whether this is a file request from one of this validator's sentries. Such requests are
@@ -416,6 +435,9 @@ impl InboundRequests {
         let &Responder { protocol, peer, is_charged, is_input, .. } = responder;
         let length = u32::try_from(length).unwrap_or(u32::MAX);
         let peer_limit = match protocol {
+            RequestProtocol::Hello if peers.is_validator(&peer) || !peers.is_handshaked(&peer) => {
+                return true;
+            }
             _ if is_input => &self.input_limit,
             RequestProtocol::Blob if peers.is_validator(&peer) => &self.validator_file_limit,
             _ => &self.response_limits[protocol.index()],

@@ -1,21 +1,17 @@
-//! The libp2p behaviours of the swarm: connection limits, gossipsub, identify, ping, and one
+//! The libp2p behaviours of the swarm: connection limits, gossipsub, and one
 //! request-response behaviour for each [`RequestProtocol`].
-
-use std::time::Duration;
 
 use libp2p::allow_block_list::{self, AllowedPeers, BlockedPeers};
 use libp2p::request_response::{self, ProtocolSupport};
 use libp2p::swarm::NetworkBehaviour;
 use libp2p::swarm::behaviour::toggle::Toggle;
-use libp2p::{StreamProtocol, gossipsub, identify, ping};
+use libp2p::{StreamProtocol, gossipsub};
 use thiserror::Error;
 
 use crate::config::Config;
 use crate::identity::role::Role;
 use crate::metrics::Metrics;
-use crate::rate_limits::per_peer::PeerBuckets;
 use crate::swarm::abortable_upgrade::LatestUpgrade;
-use crate::swarm::connection_limits::ConnectionLimiter;
 use crate::swarm::gossip_filter::GossipFilter;
 use crate::swarm::gossip_settings;
 use crate::swarm::ip_guard::IpGuard;
@@ -32,11 +28,7 @@ pub(crate) struct Behaviour {
     /// Refuses all peers but the sentries, if any are configured.
     pub(crate) allowed: Toggle<allow_block_list::Behaviour<AllowedPeers>>,
     pub(crate) blocked: allow_block_list::Behaviour<BlockedPeers>,
-    pub(crate) connection_limiter: ConnectionLimiter,
     pub(crate) gossip_filter: GossipFilter,
-    /// Used only to learn the IP address at which peers see this node.
-    pub(crate) identify: identify::Behaviour,
-    pub(crate) ping: ping::Behaviour,
     pub(crate) hello: RequestBehaviour,
     pub(crate) status: RequestBehaviour,
     pub(crate) voteset: RequestBehaviour,
@@ -80,10 +72,7 @@ impl Behaviour {
             ),
             allowed: allowed_peers(config).into(),
             blocked: allow_block_list::Behaviour::default(),
-            connection_limiter: ConnectionLimiter::new(config.connections, config.clock.clone()),
             gossip_filter: gossip_filter(config, topics, metrics)?,
-            identify: identify::Behaviour::new(identify_config(config)),
-            ping: ping::Behaviour::default(),
             hello: requests(RequestProtocol::Hello),
             status: requests(RequestProtocol::Status),
             voteset: requests(RequestProtocol::Voteset),
@@ -124,18 +113,6 @@ fn allowed_peers(config: &Config) -> Option<allow_block_list::Behaviour<AllowedP
     (!config.sentries.is_empty()).then_some(allowed)
 }
 
-/// Settings of the identify protocol. Its address cache is disabled, because the addresses to dial
-/// come from [`crate::peers::address_book`]. Validators do not report their listen addresses through it;
-/// those without sentries still announce them in their [`crate::PeerRecord`].
-fn identify_config(config: &Config) -> identify::Config {
-    let public = config.node_key.keypair().public();
-    identify::Config::new("/palisade/1".to_owned(), public)
-        .with_agent_version(config.agent.clone())
-        .with_cache_size(0)
-        .with_interval(Duration::from_secs(3_600))
-        .with_hide_listen_addrs(config.role == Role::Validator)
-}
-
 /// Builds gossipsub with the settings of [`gossip_settings`], subscribes to the topics, and wraps it
 /// in a [`GossipFilter`].
 fn gossip_filter(
@@ -149,7 +126,7 @@ fn gossip_filter(
         gossip_settings::subscription_filter(topics),
     )
     .map_err(|reason| BehaviourError::Gossip(reason.to_owned()))?;
-    let (params, thresholds) = gossip_settings::score_params(topics, &config.ip_exempt);
+    let (params, thresholds) = gossip_settings::score_params(topics);
     gossip.with_peer_score(params, thresholds).map_err(BehaviourError::Gossip)?;
     // Seeds only hand out addresses and take no part in gossip.
     let subscribed = Topic::ALL.iter().filter(|_| config.role != Role::Seed);
@@ -161,8 +138,7 @@ fn gossip_filter(
     for peer in config.sentries.iter().chain(&config.private_peers) {
         gossip.add_explicit_peer(peer);
     }
-    let buckets = PeerBuckets::new(&config.limits, &config.clock);
-    Ok(GossipFilter::new(gossip, topics.clone(), buckets, metrics.gossip_copies.clone()))
+    Ok(GossipFilter::new(gossip, topics.clone(), config, metrics.clone()))
 }
 
 fn request_behaviour(protocol: RequestProtocol, prefix: &str) -> RequestBehaviour {

@@ -1,29 +1,42 @@
-//! A filter in front of gossipsub. It checks the topic and size of each received message, and the
-//! sender's rate limits and [`PeerStanding`].
+//! A filter in front of gossipsub. It checks the topic and size of each received message, the sender's
+//! [`PeerStanding`] and rate limits, and the [`UnstakedBudget`].
 //!
-//! Gossipsub adds the id of a message to its duplicate cache before we can validate it. If the message
-//! is ignored later, gossipsub also drops the copies that other peers send. So messages that a peer may
-//! not send are removed before gossipsub sees them.
+//! Gossipsub caches the id of a message for two minutes before we can validate it. That takes memory,
+//! and suppresses the copies that other peers send. So what a peer may not send is removed before
+//! gossipsub sees it.
 //!
 //! The filter also counts the gossip events of each peer, to detect connections on which gossip has
-//! stopped although pings are still answered.
+//! stopped.
 
 use std::collections::{HashMap, VecDeque};
+use std::fmt::Debug;
+use std::io::Write as _;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use libp2p::core::Endpoint;
 use libp2p::core::transport::PortUse;
-use libp2p::gossipsub::{self, IdentityTransform, RawMessage};
+use libp2p::gossipsub::{self, IdentityTransform, MessageId, RawMessage};
 use libp2p::swarm::{
     ConnectionDenied, ConnectionHandler, ConnectionId, FromSwarm, NetworkBehaviour, THandler,
     THandlerInEvent, THandlerOutEvent, ToSwarm,
 };
 use libp2p::{Multiaddr, PeerId};
-use palisade_metrics::IntCounter;
+use palisade_protocol::digest::sha256;
 
+use crate::clock::Clock;
+use crate::config::Config;
+use crate::metrics::{INBOUND, Metrics};
 use crate::peers::PeerStanding;
-use crate::rate_limits::per_peer::PeerBuckets;
-use crate::swarm::gossip_settings::{SCORE_SILENCED, SubscriptionFilter};
+use crate::rate_limits::Rate;
+use crate::rate_limits::per_signer::FailedChecks;
+use crate::rate_limits::seen_cache::SeenCache;
+use crate::rate_limits::token_bucket::{Taken, TokenBuckets};
+use crate::rate_limits::unstaked_budget::{Origin, UnstakedBudget};
+use crate::swarm::gossip_settings::{
+    CONTROL_BYTES_MAX, PRUNE_BACKOFF_SECONDS, SCORE_SILENCED, SubscriptionFilter, message_id,
+};
+use crate::swarm::muxer::Throttle;
 use crate::wire::topic::{PAYLOAD_BYTES_MAX, Topic, Topics};
 use crate::wire::tx_bundle::message_count;
 
@@ -35,89 +48,127 @@ type HandlerEvent =
 /// Builds the event with which a connection passes one message to gossipsub.
 type EventBuilder = Box<dyn Fn(RawMessage) -> HandlerEvent + Send>;
 
-/// Why messages were dropped.
+/// Control messages and empty RPCs of one peer. An honest one sends a few in each heartbeat.
+const CONTROL_RATE: Rate = Rate::per_second(50, 500);
+/// What the [`Throttle`] is charged for an RPC, a message and a byte that are discarded. One peer alone
+/// is still read fast enough to exceed its own rate limits.
+const RPC_TIME: Duration = Duration::from_micros(100);
+const MESSAGE_TIME: Duration = Duration::from_micros(10);
+const BYTE_TIME: Duration = Duration::from_nanos(120);
+/// Maximal number of offences that wait for the event loop. Further ones are not reported.
+const OFFENCES_MAX: usize = 1_024;
+
+/// Why a message is dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum DropReason {
-    /// Sent before the handshake was complete.
+enum DropReason {
     NoHandshake,
-    /// Above a rate limit, or sent while muted.
+    /// Above a rate limit of its peer, or sent while muted.
     Overflow,
-    /// Within the normal limits, but not allowed in quarantine. This does not extend the
-    /// quarantine.
-    Quarantined,
-    /// Too long, on an unknown topic, or invalid for gossipsub (for example with a libp2p
-    /// signature).
+    /// Too long, or on an unknown topic.
     Malformed,
+    /// The budget with this label in the metrics is used up. That is no offence.
+    Budget(&'static str),
+    /// An unstaked peer's first copy of a known message. Honest peers send many, so it is free.
+    /// Gossipsub would record the sender of each.
+    FirstCopy,
 }
 
 #[derive(Debug)]
 pub(crate) enum FilterEvent {
     Gossip(gossipsub::Event),
-    /// Messages that the filter, or gossipsub's decoder, has refused.
-    Dropped {
-        peer: PeerId,
-        /// `None` for unknown topics.
-        topic: Option<Topic>,
-        reason: DropReason,
-        count: u32,
-    },
+    Malformed(PeerId),
+    Overflow { peer: PeerId, count: u32 },
 }
 
 /// State of a connected peer.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct FilteredPeer {
     standing: PeerStanding,
+    has_subscribed: bool,
     /// Events since the last [`GossipFilter::take_event_count`].
     event_count: u64,
+    /// Number of RPCs of which something was discarded.
+    discarded: u64,
+}
+
+/// What was discarded of one RPC.
+#[derive(Debug, Default)]
+struct Discarded {
+    time: Duration,
+    overflow: u32,
+    is_malformed: bool,
 }
 
 /// A swarm behaviour that wraps gossipsub and filters the messages that reach it.
 pub(crate) struct GossipFilter {
     pub(crate) gossip: Gossip,
+    pub(crate) budget: UnstakedBudget,
+    pub(crate) failed_checks: FailedChecks,
+    pub(super) throttle: Throttle,
     topics: Topics,
-    buckets: PeerBuckets,
+    clock: Clock,
+    metrics: Metrics,
+    /// The limits of each peer on messages and on bytes, by [`Topic::index`].
+    limits: [[TokenBuckets<PeerId>; 2]; 4],
+    control_limit: TokenBuckets<PeerId>,
+    /// The ids of recent messages that are valid or being validated.
+    known: SeenCache,
+    /// Pairs of such an id and an unstaked peer that has sent a copy.
+    copies: SeenCache,
     peers: HashMap<PeerId, FilteredPeer>,
-    drop_events: VecDeque<FilterEvent>,
-    dropped_bytes: u64,
-    copies: IntCounter,
+    offences: VecDeque<FilterEvent>,
     /// Gossipsub does not export the type of an RPC, so this holds an emptied copy of the first one.
     /// A peer's subscriptions set it, before there is any message to inject.
     event_builder: Option<EventBuilder>,
 }
 
-/// Maximal number of waiting events about dropped messages. Events with the same peer, topic and
-/// reason are merged. Beyond the limit, other drops are not reported, and so not penalised.
-const DROP_EVENTS_MAX: usize = 1_024;
-
 impl GossipFilter {
-    pub(crate) fn new(
-        gossip: Gossip,
-        topics: Topics,
-        buckets: PeerBuckets,
-        copies: IntCounter,
-    ) -> Self {
+    pub(crate) fn new(gossip: Gossip, topics: Topics, config: &Config, metrics: Metrics) -> Self {
+        let clock = &config.clock;
+        let limits = Topic::ALL.map(|topic| {
+            let limits = config.limits.topic(topic);
+            [limits.peer_messages, limits.peer_bytes].map(|rate| TokenBuckets::new(rate, clock))
+        });
         Self {
             gossip,
+            budget: UnstakedBudget::new(clock.now()),
+            failed_checks: FailedChecks::new(clock),
+            throttle: Throttle::default(),
             topics,
-            buckets,
+            clock: clock.clone(),
+            metrics,
+            limits,
+            control_limit: TokenBuckets::new(CONTROL_RATE, clock),
+            known: SeenCache::default(),
+            copies: SeenCache::default(),
             peers: HashMap::new(),
-            drop_events: VecDeque::new(),
-            dropped_bytes: 0,
-            copies,
+            offences: VecDeque::new(),
             event_builder: None,
         }
     }
 
-    /// Sets the standing of a connected peer, and its application score in gossipsub. A peer that
-    /// may send nothing gets [`SCORE_SILENCED`] instead of `score`.
-    pub(crate) fn set_standing(&mut self, peer: &PeerId, standing: PeerStanding, score: f64) {
-        if let Some(entry) = self.peers.get_mut(peer) {
+    /// Sets the standing of a connected peer, its application score in gossipsub, and its origin if it
+    /// is unstaked. A peer that may send nothing gets [`SCORE_SILENCED`] instead of `score`.
+    pub(crate) fn set_standing(
+        &mut self,
+        peer: PeerId,
+        standing: PeerStanding,
+        score: f64,
+        origin: Option<Origin>,
+    ) {
+        if let Some(entry) = self.peers.get_mut(&peer) {
             entry.standing = standing;
-            let score = match standing {
-                PeerStanding::NoHandshake | PeerStanding::Muted => SCORE_SILENCED,
-                PeerStanding::Open | PeerStanding::Quarantined => score,
-            };
-            self.gossip.set_application_score(peer, score);
+            let score = if standing == PeerStanding::Open { score } else { SCORE_SILENCED };
+            self.gossip.set_application_score(&peer, score);
+            self.budget.set_origin(peer, origin);
+        }
+    }
+
+    /// Refunds what was new and valid of a message. If nothing was, its copies are not free either.
+    pub(crate) fn on_validated(&mut self, peer: &PeerId, id: &MessageId, refund: i64) {
+        self.budget.refund(peer, refund);
+        if refund == 0 {
+            self.known.remove(&sha256(&id.0));
         }
     }
 
@@ -148,77 +199,116 @@ impl GossipFilter {
         self.peers.get_mut(peer).map_or(0, |entry| std::mem::take(&mut entry.event_count))
     }
 
-    /// Payload bytes dropped since the last call.
-    pub(crate) fn take_dropped_bytes(&mut self) -> u64 {
-        std::mem::take(&mut self.dropped_bytes)
+    pub(crate) fn discarded(&self, peer: &PeerId) -> u64 {
+        self.peers.get(peer).map_or(0, |entry| entry.discarded)
     }
 
     /// Frees the rate-limit buckets of inactive peers.
     pub(crate) fn prune(&self) {
-        self.buckets.prune();
+        self.limits.iter().flatten().for_each(TokenBuckets::prune);
+        self.control_limit.prune();
+        self.failed_checks.prune(self.clock.now());
     }
 
-    /// Checks whether a peer may send a message, and counts it against the rate limits. The error
-    /// has the topic of the message, if known, and the reason to drop it.
-    fn check(
-        &mut self,
-        peer: &PeerId,
-        message: &RawMessage,
-    ) -> Result<(), (Option<Topic>, DropReason)> {
-        let standing =
-            self.peers.get(peer).map_or(PeerStanding::NoHandshake, |entry| entry.standing);
-        let topic = self.topics.find(&message.topic).ok_or((None, DropReason::Malformed))?;
-        let refuse = |reason| Err((Some(topic), reason));
-        match standing {
-            PeerStanding::NoHandshake => return refuse(DropReason::NoHandshake),
-            PeerStanding::Muted => return refuse(DropReason::Overflow),
-            PeerStanding::Open | PeerStanding::Quarantined => {}
+    fn check_standing(&self, peer: &PeerId) -> Result<(), DropReason> {
+        match self.peers.get(peer).map(|entry| entry.standing).unwrap_or_default() {
+            PeerStanding::NoHandshake => Err(DropReason::NoHandshake),
+            PeerStanding::Muted => Err(DropReason::Overflow),
+            PeerStanding::Open => Ok(()),
         }
-        if message.data.len() > PAYLOAD_BYTES_MAX {
-            return refuse(DropReason::Malformed);
-        }
-        let (count, bytes) = (message_count(topic, &message.data), message.data.len());
-        if !self.buckets.take(peer, topic, count, bytes) {
-            return refuse(DropReason::Overflow);
-        }
-        if standing == PeerStanding::Quarantined
-            && !self.buckets.take_quarantined(peer, topic, count, bytes)
+    }
+
+    /// Checks whether a peer may send a message, and charges it.
+    fn check_message(&mut self, peer: &PeerId, message: &RawMessage) -> Result<(), DropReason> {
+        self.check_standing(peer)?;
+        let (data, now) = (&message.data, self.clock.now());
+        let topic = self.topics.find(&message.topic).filter(|_| data.len() <= PAYLOAD_BYTES_MAX);
+        let topic = topic.ok_or(DropReason::Malformed)?;
+        let [messages, bytes] = &self.limits[topic.index()];
+        if messages.take(peer, message_count(topic, data)) != Taken::Yes
+            || bytes.take(peer, u32::try_from(data.len()).unwrap_or(u32::MAX)) != Taken::Yes
         {
-            return refuse(DropReason::Quarantined);
+            return Err(DropReason::Overflow);
         }
-        Ok(())
-    }
-
-    /// Queues an event about dropped messages, or adds them to a waiting one.
-    fn queue_drop_event(
-        &mut self,
-        peer: PeerId,
-        topic: Option<Topic>,
-        reason: DropReason,
-        count: u32,
-    ) {
-        for event in self.drop_events.iter_mut().rev() {
-            if let FilterEvent::Dropped {
-                peer: queued_peer,
-                topic: queued_topic,
-                reason: queued_reason,
-                count: queued_count,
-            } = event
-                && (*queued_peer, *queued_topic, *queued_reason) == (peer, topic, reason)
-            {
-                *queued_count = queued_count.saturating_add(count);
-                return;
+        if !self.failed_checks.allows(peer, now) {
+            return Err(DropReason::Budget("signatures"));
+        }
+        if !self.budget.applies_to(peer) {
+            return Ok(());
+        }
+        let id = message_id(message.topic.as_str(), data);
+        if self.known.contains(&sha256(&id.0)) {
+            let copy = sha256(&[id.0, peer.to_bytes()].concat());
+            if !self.copies.contains(&copy) {
+                self.copies.insert(&copy, now);
+                return Err(DropReason::FirstCopy);
             }
         }
-        if self.drop_events.len() < DROP_EVENTS_MAX {
-            self.drop_events.push_back(FilterEvent::Dropped { peer, topic, reason, count });
+        self.budget.take_message(peer, data).then_some(()).ok_or(DropReason::Budget("unstaked"))
+    }
+
+    fn check_control(&mut self, peer: &PeerId, count: u32) -> Result<(), DropReason> {
+        self.check_standing(peer)?;
+        if self.control_limit.take(peer, count) != Taken::Yes {
+            return Err(DropReason::Overflow);
         }
+        self.budget.take_control(peer, count).then_some(()).ok_or(DropReason::Budget("unstaked"))
+    }
+
+    /// Returns whether gossipsub may see a message.
+    fn admit(&mut self, peer: &PeerId, message: &RawMessage, discarded: &mut Discarded) -> bool {
+        let Err(reason) = self.check_message(peer, message) else { return true };
+        let outcome = match reason {
+            DropReason::FirstCopy => return false,
+            DropReason::NoHandshake => "early",
+            DropReason::Overflow | DropReason::Budget(_) => "overflow",
+            DropReason::Malformed => "malformed",
+        };
+        let (topic, length) = (self.topics.find(&message.topic), message.data.len());
+        let count = topic.map_or(1, |topic| message_count(topic, &message.data));
+        if let Some(topic) = topic {
+            self.metrics.count_messages(topic, INBOUND, outcome, count);
+        }
+        self.metrics.count_bytes(INBOUND, length as u64);
+        self.discard(discarded, reason, count, length);
+        false
+    }
+
+    fn discard(&self, discarded: &mut Discarded, reason: DropReason, count: u32, length: usize) {
+        discarded.time += MESSAGE_TIME + BYTE_TIME * u32::try_from(length).unwrap_or(u32::MAX);
+        match reason {
+            DropReason::Overflow => discarded.overflow += count,
+            DropReason::Malformed => discarded.is_malformed = true,
+            DropReason::Budget(scope) => self.metrics.count_rate_limited(scope, count.into()),
+            DropReason::NoHandshake | DropReason::FirstCopy => {}
+        }
+    }
+
+    /// Throttles the sender of an RPC unless it is exempt, and reports its offences.
+    fn on_discarded(&mut self, peer: PeerId, discarded: &Discarded) {
+        if let Some(entry) = self.peers.get_mut(&peer)
+            && (entry.standing == PeerStanding::NoHandshake || self.budget.applies_to(&peer))
+        {
+            entry.discarded += u64::from(entry.standing != PeerStanding::NoHandshake);
+            self.throttle.charge(peer, RPC_TIME + discarded.time);
+        }
+        let count = discarded.overflow;
+        self.offences.extend(discarded.is_malformed.then_some(FilterEvent::Malformed(peer)));
+        self.offences.extend((count > 0).then_some(FilterEvent::Overflow { peer, count }));
+        self.offences.truncate(OFFENCES_MAX);
     }
 }
 
-impl std::fmt::Debug for GossipFilter {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("GossipFilter").field("peers", &self.peers.len()).finish_non_exhaustive()
+/// Whether gossipsub may see this control message of an unstaked peer. IHAVE and IDONTWANT would fill
+/// its tables with ids of any length, and a PRUNE can ask to be remembered for an hour. Gossipsub does
+/// not export the type, so only the debug output tells the kinds apart.
+fn is_harmless(control: &impl Debug) -> bool {
+    let mut kind = [0; 5];
+    let _ends_when_full = write!(&mut kind[..], "{control:?}");
+    match &kind {
+        b"Graft" | b"IWant" => true,
+        b"Prune" => format!("{control:?}").ends_with(&format!("Some({PRUNE_BACKOFF_SECONDS}) }})")),
+        _ => false,
     }
 }
 
@@ -252,16 +342,14 @@ impl NetworkBehaviour for GossipFilter {
         match event {
             FromSwarm::ConnectionEstablished(established) => {
                 let peer = established.peer_id;
-                let entry = self.peers.entry(peer).or_insert(FilteredPeer {
-                    standing: PeerStanding::NoHandshake,
-                    event_count: 0,
-                });
+                let entry = self.peers.entry(peer).or_default();
                 if entry.standing == PeerStanding::NoHandshake {
                     self.gossip.set_application_score(&peer, SCORE_SILENCED);
                 }
             }
             FromSwarm::ConnectionClosed(closed) if closed.remaining_established == 0 => {
                 self.peers.remove(&closed.peer_id);
+                self.budget.set_origin(closed.peer_id, None);
             }
             _ => {}
         }
@@ -273,43 +361,54 @@ impl NetworkBehaviour for GossipFilter {
         connection: ConnectionId,
         event: THandlerOutEvent<Self>,
     ) {
-        if let Some(entry) = self.peers.get_mut(&peer) {
-            entry.event_count = entry.event_count.saturating_add(1);
-        }
-        let event = match event {
-            HandlerEvent::Message { mut rpc, invalid_messages } => {
-                for (message, _) in &invalid_messages {
-                    let topic = self.topics.find(&message.topic);
-                    self.queue_drop_event(peer, topic, DropReason::Malformed, 1);
-                }
-                let messages = std::mem::take(&mut rpc.messages);
-                self.copies.inc_by(messages.len() as u64);
-                self.event_builder.get_or_insert_with(|| {
-                    let mut empty = rpc.clone();
-                    empty.subscriptions.clear();
-                    empty.control_msgs.clear();
-                    Box::new(move |message| {
-                        let mut rpc = empty.clone();
-                        rpc.messages.push(message);
-                        HandlerEvent::Message { rpc, invalid_messages: Vec::new() }
-                    })
-                });
-                for message in messages {
-                    match self.check(&peer, &message) {
-                        Ok(()) => rpc.messages.push(message),
-                        Err((topic, reason)) => {
-                            let bytes = message.data.len() as u64;
-                            self.dropped_bytes = self.dropped_bytes.saturating_add(bytes);
-                            let count =
-                                topic.map_or(1, |topic| message_count(topic, &message.data));
-                            self.queue_drop_event(peer, topic, reason, count);
-                        }
-                    }
-                }
-                HandlerEvent::Message { rpc, invalid_messages }
-            }
-            other => other,
+        let Some(entry) = self.peers.get_mut(&peer) else { return };
+        entry.event_count = entry.event_count.saturating_add(1);
+        let HandlerEvent::Message { mut rpc, invalid_messages } = event else {
+            return self.gossip.on_connection_handler_event(peer, connection, event);
         };
+        // The decoder adds a control message to every RPC, which counts only if there is nothing else.
+        let controls = (rpc.control_msgs.len() + rpc.subscriptions.len()).saturating_sub(1);
+        let controls =
+            u32::try_from(controls.max(rpc.messages.is_empty().into())).unwrap_or(u32::MAX);
+        // A node subscribes once. That may overtake its `Hello`, and must not be lost.
+        if !rpc.subscriptions.is_empty() && std::mem::replace(&mut entry.has_subscribed, true) {
+            rpc.subscriptions.clear();
+        }
+        let mut discarded = Discarded::default();
+        if controls > 0
+            && let Err(reason) = self.check_control(&peer, controls)
+        {
+            self.discard(&mut discarded, reason, controls, CONTROL_BYTES_MAX);
+            rpc.control_msgs.clear();
+        } else if self.budget.applies_to(&peer) {
+            rpc.control_msgs.retain(is_harmless);
+        }
+        for (message, _) in invalid_messages {
+            let reason = self.check_standing(&peer).err().unwrap_or(DropReason::Malformed);
+            self.discard(&mut discarded, reason, 1, message.data.len());
+        }
+        let messages = std::mem::take(&mut rpc.messages);
+        self.metrics.gossip_copies.inc_by(messages.len() as u64);
+        self.event_builder.get_or_insert_with(|| {
+            let mut empty = rpc.clone();
+            empty.subscriptions.clear();
+            empty.control_msgs.clear();
+            Box::new(move |message| {
+                let mut rpc = empty.clone();
+                rpc.messages.push(message);
+                HandlerEvent::Message { rpc, invalid_messages: Vec::new() }
+            })
+        });
+        for message in messages {
+            if self.admit(&peer, &message, &mut discarded) {
+                // Gossipsub would store and forward this unused field, whatever its length.
+                rpc.messages.push(RawMessage { key: None, ..message });
+            }
+        }
+        if !discarded.time.is_zero() {
+            self.on_discarded(peer, &discarded);
+        }
+        let event = HandlerEvent::Message { rpc, invalid_messages: Vec::new() };
         self.gossip.on_connection_handler_event(peer, connection, event);
     }
 
@@ -317,9 +416,16 @@ impl NetworkBehaviour for GossipFilter {
         &mut self,
         cx: &mut Context<'_>,
     ) -> Poll<ToSwarm<Self::ToSwarm, THandlerInEvent<Self>>> {
-        if let Some(event) = self.drop_events.pop_front() {
+        if let Some(event) = self.offences.pop_front() {
             return Poll::Ready(ToSwarm::GenerateEvent(event));
         }
-        self.gossip.poll(cx).map(|event| event.map_out(FilterEvent::Gossip))
+        let event = self.gossip.poll(cx);
+        if let Poll::Ready(ToSwarm::GenerateEvent(gossipsub::Event::Message {
+            message_id, ..
+        })) = &event
+        {
+            self.known.insert(&sha256(&message_id.0), self.clock.now());
+        }
+        event.map(|event| event.map_out(FilterEvent::Gossip))
     }
 }

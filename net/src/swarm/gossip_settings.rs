@@ -5,7 +5,6 @@
 //! [`crate::gossip::verify`] checks once, after duplicate detection.
 
 use std::collections::{HashMap, HashSet};
-use std::net::IpAddr;
 use std::time::Duration;
 
 use libp2p::gossipsub::{
@@ -26,9 +25,14 @@ const _: () = assert!(PAYLOAD_BYTES_MAX <= TRANSMIT_BYTES_MAX - (16 << 10));
 const _: () = assert!(CERTIFICATE_BYTES_MAX + ENVELOPE_HEADER_BYTES + 64 <= PAYLOAD_BYTES_MAX);
 
 /// Maximal number of outbound messages that wait for one connection.
-const CONNECTION_QUEUE_MAX: usize = 1_024;
-/// Length from which a node tells its mesh peers that it has a message, which takes a packet each.
-const IDONTWANT_BYTES_MIN: usize = 8 << 10;
+const CONNECTION_QUEUE_MAX: usize = 512;
+/// Maximal length of the control messages of an RPC. Decoding can take thirty times as much memory.
+pub(super) const CONTROL_BYTES_MAX: usize = 4 << 10;
+/// Maximal number of ids, of 22 bytes each, that this node announces or requests at once. A peer closes
+/// the stream at a longer control message, so anybody could break it by publishing many messages.
+const CONTROL_IDS_MAX: usize = (CONTROL_BYTES_MAX - 128) / 22;
+/// How long a peer that has left the mesh stays out of it.
+pub(super) const PRUNE_BACKOFF_SECONDS: u64 = 10;
 /// Peers in the mesh of a topic: `D`, `D_low`, `D_high` and `D_out` in the gossipsub specification.
 const MESH_N: usize = 8;
 const MESH_N_LOW: usize = 6;
@@ -39,7 +43,7 @@ const _: () = assert!(MESH_N_LOW <= MESH_N && MESH_N <= MESH_N_HIGH);
 
 /// Application score of peers before the handshake and while they are muted. It is below all
 /// thresholds, so gossipsub ignores their control messages and stops sending messages to them.
-/// [`filter`] drops the messages that they send.
+/// The gossip filter drops the messages that they send.
 pub(crate) const SCORE_SILENCED: f64 = -10_000.0;
 
 /// Application score of peers that belong to validators. It outweighs all gossipsub penalties,
@@ -85,25 +89,27 @@ pub(crate) fn config() -> Result<Config, ConfigBuilderError> {
         .connection_handler_queue_len(CONNECTION_QUEUE_MAX)
         .publish_queue_duration(Duration::from_secs(2))
         .forward_queue_duration(Duration::from_secs(1))
-        .prune_backoff(Duration::from_secs(10))
+        .prune_backoff(Duration::from_secs(PRUNE_BACKOFF_SECONDS))
         .max_ihave_messages_heartbeat(10)
-        .idontwant_message_size_threshold(IDONTWANT_BYTES_MIN)
+        .max_control_message_size(CONTROL_BYTES_MAX)
+        .max_control_messages_sent(CONTROL_IDS_MAX)
+        .gossip_retransimission(1)
+        // IDONTWANT is sent before validation, so anybody could make this node flood its mesh with it.
+        .idontwant_message_size_threshold(usize::MAX)
         .build()
 }
 
-/// Gossipsub's peer score parameters. The `exempt` addresses get no IP colocation penalty.
-pub(crate) fn score_params(
-    topics: &Topics,
-    exempt: &HashSet<IpAddr>,
-) -> (PeerScoreParams, PeerScoreThresholds) {
+/// Gossipsub's peer score parameters.
+pub(crate) fn score_params(topics: &Topics) -> (PeerScoreParams, PeerScoreThresholds) {
     let topic_params: HashMap<_, _> =
         Topic::ALL.iter().map(|topic| (topics.hash(*topic).clone(), topic_score())).collect();
     let params = PeerScoreParams {
         topics: topic_params,
         app_specific_weight: 1.0,
-        ip_colocation_factor_weight: -10.0,
-        ip_colocation_factor_threshold: 4.0,
-        ip_colocation_factor_whitelist: exempt.clone(),
+        // Others at its address are not the fault of a peer.
+        ip_colocation_factor_weight: 0.0,
+        // The default would keep an entry for every identity of the last hour.
+        retain_score: Duration::from_secs(10),
         behaviour_penalty_weight: -10.0,
         behaviour_penalty_threshold: 6.0,
         behaviour_penalty_decay: score_parameter_decay(Duration::from_secs(600)),
@@ -163,7 +169,7 @@ mod tests {
     fn config_and_scores_are_accepted() {
         assert!(config().is_ok());
         let topics = Topics::new(&ChainId::of_genesis(b"x"));
-        let (params, thresholds) = score_params(&topics, &HashSet::new());
+        let (params, thresholds) = score_params(&topics);
         assert!(params.validate().is_ok());
         assert!(thresholds.validate().is_ok());
         assert!(SCORE_SILENCED < thresholds.graylist_threshold);

@@ -133,7 +133,7 @@ impl IpGuard {
     }
 
     /// Replaces the set of protected addresses. Bans, subnet limits and limits on established
-    /// connections do not apply to them, but the limits on handshakes per address do.
+    /// connections do not apply to them, but limits on handshakes do.
     pub(crate) fn set_protected(&mut self, protected: HashSet<IpAddr>) {
         self.protected = protected;
     }
@@ -152,7 +152,8 @@ impl IpGuard {
     fn check_limits(&self, address: Source) -> Result<(), IpRefused> {
         let subnet = subnet_of(address);
         if self.protected.contains(&address.ip) {
-            return match self.per_address.take(&address, 1) {
+            // Others can make a validator connect here in vain, so it gets the rate of a whole subnet.
+            return match self.per_subnet.take(&address, 1) {
                 Taken::Yes => Ok(()),
                 _ => Err(IpRefused::Rate),
             };

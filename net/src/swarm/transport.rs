@@ -13,19 +13,21 @@ use libp2p::core::upgrade::{
 use libp2p::{PeerId, Swarm, Transport, noise, quic, swarm, tcp, tls, yamux};
 use thiserror::Error;
 
-use crate::config::{Config, NoisePrologue, TcpSecurity};
+use crate::config::{Config, TcpSecurity};
 use crate::swarm::abortable_upgrade::{AbortableTransport, LatestUpgrade};
 use crate::swarm::behaviour::Behaviour;
+use crate::swarm::muxer::Muxer;
 
-/// Time limit for opening a connection, including its security handshake.
-pub(crate) const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time limit for opening a connection, including its security handshake and the first inbound stream.
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
 const TCP_BACKLOG: u32 = 256;
 /// Maximal number of open streams of a connection.
 const YAMUX_STREAMS_MAX: usize = 64;
 const QUIC_STREAMS_MAX: u32 = 64;
-/// Flow control windows: 2 MiB for each stream, 8 MiB for each connection.
-const QUIC_STREAM_WINDOW: u32 = 2 << 20;
-const QUIC_CONNECTION_WINDOW: u32 = 8 << 20;
+/// Flow control windows. Every peer can fill them, so they are only as large as a download needs: a
+/// chunk for each stream, and four chunks beside the gossip for each connection.
+const QUIC_STREAM_WINDOW: u32 = 384 << 10;
+const QUIC_CONNECTION_WINDOW: u32 = 1_280 << 10;
 const QUIC_IDLE_TIMEOUT_MS: u32 = 30_000;
 
 /// Why the transport could not be set up.
@@ -37,12 +39,7 @@ pub(crate) struct TransportError(String);
 /// with the chain id keeps out the nodes of other chains. Over TLS and QUIC they fail only later,
 /// in the `Hello` handshake.
 fn prologue(config: &Config) -> Vec<u8> {
-    match config.noise_prologue {
-        NoisePrologue::Empty => Vec::new(),
-        NoisePrologue::BoundToChain => {
-            [b"palisade/p2p/1/".as_slice(), config.chain.as_ref()].concat()
-        }
-    }
+    [b"palisade/p2p/1/".as_slice(), config.chain.as_ref()].concat()
 }
 
 fn tcp_config() -> tcp::Config {
@@ -70,8 +67,9 @@ fn swarm_config(config: swarm::Config) -> swarm::Config {
         // Gossipsub keeps only the connections of mesh peers alive, so libp2p's default of 10 s
         // would close others, such as those between a validator and its sentries.
         .with_idle_connection_timeout(Duration::from_secs(3_600))
-        .with_max_negotiating_inbound_streams(16)
-        .with_per_connection_event_buffer_size(16)
+        // A stream that waits for its negotiation would buffer data that nobody reads.
+        .with_max_negotiating_inbound_streams(YAMUX_STREAMS_MAX)
+        .with_per_connection_event_buffer_size(4)
         // Dials all addresses of a peer, QUIC just before TCP, and keeps the first connection.
         .with_smart_dial()
 }
@@ -158,6 +156,14 @@ pub(crate) fn swarm(
         TcpSecurity::Noise => tcp_or_quic!(keypair, noise),
         TcpSecurity::Tls => tcp_or_quic!(keypair, tls),
     };
+    let throttle = behaviour.gossip_filter.throttle.clone();
+    let transport = transport.and_then(move |(peer, muxer), endpoint| async move {
+        let mut muxer = Muxer::new(muxer, peer, throttle);
+        if endpoint.is_listener() {
+            muxer.wait_until_used().await?;
+        }
+        std::io::Result::Ok((peer, StreamMuxerBox::new(muxer)))
+    });
     let inner = TransportTimeout::new(transport, CONNECTION_TIMEOUT).boxed();
     let transport = AbortableTransport { inner, latest_upgrade }.boxed();
     let swarm_config = swarm_config(swarm::Config::with_tokio_executor());

@@ -3,6 +3,7 @@
 
 use std::fmt;
 use std::hash::{BuildHasher, RandomState};
+use std::net::IpAddr;
 
 use bincode::{Decode, Encode};
 use palisade_protocol::codec::Canonical as _;
@@ -64,11 +65,11 @@ impl Default for Tip {
     }
 }
 
-/// Random id of a running process. If it changes, the peer has restarted.
+/// A random number that a node chooses for a peer, and keeps while it has any connection to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
-pub(crate) struct InstanceId(pub(crate) u64);
+pub(crate) struct SessionId(pub(crate) u64);
 
-impl InstanceId {
+impl SessionId {
     pub(crate) fn random() -> Self {
         Self(RandomState::new().hash_one(()))
     }
@@ -79,7 +80,7 @@ impl InstanceId {
 pub(crate) struct Hello {
     pub(crate) version: u16,
     pub(crate) chain: ChainId,
-    pub(crate) instance: InstanceId,
+    pub(crate) session: SessionId,
     pub(crate) role: Role,
     pub(crate) tip: Tip,
     /// Name and version of the software of the sender.
@@ -90,6 +91,8 @@ pub(crate) struct Hello {
     pub(crate) sentry_proof: Option<PeerProof>,
     /// From a sentry of several validators: its proofs for the others.
     pub(crate) further_proofs: List<PeerProof, FURTHER_PROOFS_MAX>,
+    /// The address at which the sender sees the receiver.
+    pub(crate) observed_ip: Option<IpAddr>,
 }
 
 pub(crate) fn decode_hello(bytes: &[u8]) -> Result<Hello, WireError> {
@@ -310,13 +313,14 @@ mod tests {
         Hello {
             version: HELLO_VERSION,
             chain,
-            instance: InstanceId(9),
+            session: SessionId(9),
             role: Role::Sentry,
             tip: Tip::default(),
             agent: repeat(b'x').collect(),
             proof: Some(proof.clone()),
             sentry_proof: Some(proof.clone()),
             further_proofs: repeat(proof).collect(),
+            observed_ip: Some(IpAddr::from([1_u8; 16])),
         }
     }
 

@@ -118,7 +118,7 @@ impl RequestProtocol {
     }
 
     /// Maximal number of simultaneous requests in each direction of a connection. Twice their sum
-    /// must leave room for gossip and pings among the 64 streams of a connection.
+    /// must leave room for gossip among the 64 streams of a connection.
     pub(crate) const fn streams_max(self) -> usize {
         match self {
             Self::Hello | Self::Status | Self::Peers | Self::Snapshot | Self::Repair => 1,

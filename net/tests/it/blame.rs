@@ -10,12 +10,11 @@ use std::time::Duration;
 
 use palisade_net::{Ban, Clock, Config, ConsensusEvent, Rate, Topic};
 use palisade_net_fixtures::support::{
-    Node, Transport, block, config, member, node_key, proposal, unstaked, vote,
+    Node, Transport, block, config, config_at, member, node_key, poll, proposal, unstaked, vote,
 };
 use palisade_net_fixtures::transfers::{bundle, forged, transfer};
 use palisade_net_fixtures::world::{World, lock};
-use palisade_protocol::envelope::{seal_proposal, seal_vote};
-use palisade_protocol::units::Height;
+use palisade_protocol::envelope::seal_proposal;
 
 use crate::bundles::{next_tx, publish_bundle, tx_count, wait_tx_count};
 
@@ -48,7 +47,7 @@ fn forged_copies_of_known_transactions_are_not_forwarded() {
 }
 
 /// A bundle of 64 forged transactions and 63 more forged bundles right after it lead to one
-/// refusal. The refusal for the next offence is twice as long.
+/// refusal.
 #[test]
 fn a_burst_is_one_offence() {
     let host = Node::start(config(1, Transport::Quic));
@@ -58,42 +57,27 @@ fn a_burst_is_one_offence() {
     for nonce in 1..64 {
         publish_bundle(&guest, bundle(&[forged(100, nonce)]));
     }
-    // Waits for a refusal of more than `longer_than` milliseconds, and returns its duration.
-    let wait_for_refusal = |longer_than: u64| {
-        let view = host.wait("refused", |view| {
-            view.bans.iter().any(|ban| ban.until_ms - ban.since_ms > longer_than)
-        });
-        let ban = view.bans[0].clone();
-        assert_eq!((ban.peer, ban.level), (guest.handle.peer_id(), 0));
-        ban.until_ms - ban.since_ms
-    };
-    let first = wait_for_refusal(0);
-    host.wait("the peer is connected again", |view| view.bans.is_empty() && view.peers.len() == 1);
+    let view = host.wait("refused", |view| !view.bans.is_empty() && view.peers.is_empty());
+    assert_eq!((view.bans[0].peer, view.bans[0].level), (guest.handle.peer_id(), 0));
     assert_eq!(host.metric("p2p_bans_total", &[("reason", "bad_signature")]), 1.0);
-    guest.wait_for_peers(1);
-    host.wait_for_peers(1);
-    publish_bundle(&guest, bundle(&[forged(200, 0)]));
-    assert_eq!(wait_for_refusal(first), 2 * first);
 }
 
-/// The validator is quarantined instead: it may still send consensus messages.
+/// Its failed signature checks use up a budget instead, which refills.
 #[test]
 fn a_validator_that_relays_invalid_messages_is_not_banned() {
-    let mut host = Node::start(config(1, Transport::Quic));
-    let guest = Node::connect(config(2, Transport::Quic), &host);
-    for nonce in 0..20 {
-        publish_bundle(&guest, bundle(&[forged(100, nonce)]));
-    }
-    host.wait("quarantined", |view| view.peers.iter().any(|row| row.standing == "quarantined"));
-    for height in 1..=20 {
-        let mut bad = seal_vote(&vote(3, height, 0, b"block"));
-        bad[100] ^= 1;
-        guest.publish(Topic::Consensus, bad);
-    }
-    let labels = [("topic", "cons"), ("outcome", "rejected")];
-    host.wait_count("p2p_messages_total", &labels, 20.0);
-    guest.broadcast_vote(&vote(2, 21, 0, b"block"));
-    assert_eq!(host.next_vote().height, Height(21));
+    let clock = Clock::manual();
+    let mut host = Node::start(config_at(&clock, 1));
+    let guest = Node::connect(config_at(&clock, 2), &host);
+    publish_bundle(&guest, bundle(&Vec::from_iter((0..64).map(|nonce| forged(100, nonce)))));
+    poll("all results", || tx_count(&host, "rejected") + tx_count(&host, "expired") == 64.0);
+    let checks = tx_count(&host, "rejected");
+    assert!((17.0..=18.0).contains(&checks), "the budget and one for each thread: {checks}");
+    host.wait_count("p2p_validator_penalties_total", &[("reason", "bad_signature")], checks);
+    publish_bundle(&guest, bundle(&[forged(101, 0)]));
+    host.wait_count("p2p_rate_limited_total", &[("scope", "signatures")], 1.0);
+    clock.advance(Duration::from_secs(1));
+    publish_bundle(&guest, bundle(&[transfer(102, 0)]));
+    assert_eq!(next_tx(&mut host), (102, 0));
     assert_eq!(host.handle.view().bans, []);
 }
 

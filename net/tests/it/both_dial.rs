@@ -40,5 +40,6 @@ fn simultaneous_dials_lose_no_subscription() {
         two.broadcast_vote(&vote(2, 5, 0, b"x"));
         assert_eq!(two.next_vote().height.0, 5);
         assert_eq!(one.next_vote().height.0, 5);
+        assert_eq!(one.metric("p2p_validator_disconnects_total", &[]), 0.0);
     }
 }

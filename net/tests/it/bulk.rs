@@ -23,7 +23,7 @@ use palisade_protocol::validators::ValidatorSet;
 use palisade_protocol::vote::CommitCertificate;
 
 /// Waits for the result of the next block request; `None` if it has failed.
-fn next_block(node: &mut Node) -> Option<Vec<u8>> {
+pub(crate) fn next_block(node: &mut Node) -> Option<Vec<u8>> {
     node.next("a block", |event| match event {
         ConsensusEvent::Block { bytes, .. } => Some(bytes),
         _ => None,

@@ -74,7 +74,8 @@ fn a_thousand_transactions_of_one_account_arrive() {
     assert_eq!((0..1_024).map(nonce).collect::<BTreeSet<u64>>().len(), 1_024);
 }
 
-/// Transactions that cannot pay a fee are not forwarded, and have a low limit for each peer.
+/// Transactions that cannot pay a fee are not forwarded, and few are verified. They are no
+/// offence, because they may have been payable at the height of the peer.
 #[test]
 fn unpayable_transactions_are_limited_and_not_forwarded() {
     let world = Arc::new(World::default());
@@ -88,9 +89,17 @@ fn unpayable_transactions_are_limited_and_not_forwarded() {
     assert_eq!(next_tx(&mut neighbour), (100, 0));
     assert_eq!(["late", "ignored", "accepted"].map(|outcome| tx_count(&host, outcome)), [1.0; 3]);
     publish_bundle(&guest, bundle(&[transfer(101, 1), transfer(102, 1), transfer(103, 1)]));
-    host.wait_count("p2p_rate_limited_total", &[("scope", "relayer")], 2.0);
+    wait_tx_count(&host, "ignored", 3.0);
     wait_tx_count(&host, "late", 2.0);
     assert_eq!(tx_count(&neighbour, "accepted"), 1.0);
+    for (relayer, seed, accepted) in [(&guest, 110, 2.0), (&neighbour, 180, 3.0)] {
+        let txs: Vec<_> = (seed..seed + 64).map(|seed| transfer(seed, 1)).collect();
+        publish_bundle(relayer, bundle(&txs));
+        publish_bundle(relayer, bundle(&[transfer(seed, 0)]));
+        wait_tx_count(&host, "accepted", accepted);
+    }
+    assert_eq!(host.metric("p2p_rate_limited_total", &[]), 0.0);
+    assert_eq!(host.metric("p2p_validator_penalties_total", &[]), 0.0);
 }
 
 /// Transactions submitted to a node without peers are published when a peer subscribes.

@@ -97,8 +97,12 @@ fn a_moved_node_is_dialled_at_its_new_address() {
     let host = Node::start(full_node(20, 20));
     for last_octet in [21, 22] {
         let mut guest = full_node(21, last_octet);
-        // Static peers are exempt from this limit, so the guest dials only the bootnode.
-        guest.connections.pending_out = 0;
+        // The guest announces a private address, but dials none except that of the bootnode.
+        let socket = std::net::UdpSocket::bind(format!("127.95.4.{last_octet}:0"));
+        let port = socket.unwrap().local_addr().unwrap().port();
+        guest.listen =
+            vec![format!("/ip4/127.95.4.{last_octet}/udp/{port}/quic-v1").parse().unwrap()];
+        (guest.announce, guest.allow_private) = (Some(guest.listen.clone()), false);
         let guest = Node::start(guest);
         let (peer, address) = (guest.handle.peer_id(), listen_address(&guest).to_string());
         host.wait("the guest is dialled", |view| {

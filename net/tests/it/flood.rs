@@ -55,9 +55,8 @@ fn flooder_is_rate_limited_then_banned() {
     host.wait_count("p2p_banned_peers", &[], 1.0);
 }
 
-/// A quarantined peer may gossip only consensus messages for a while.
 #[test]
-fn validator_is_quarantined_not_banned() {
+fn a_validator_above_its_rate_limit_loses_only_the_excess() {
     let mut host = Node::start(with_low_limits(1));
     let flooder = Node::join(with_raised_limits(config(2, Transport::Quic)), &host);
     host.wait("the handshake", |view| view.peers.iter().any(|row| row.validator.is_some()));
@@ -65,11 +64,11 @@ fn validator_is_quarantined_not_banned() {
     flood(&flooder, || {
         host.handle.view().peers.first().is_some_and(|row| row.rate_limited > 1_000)
     });
-    let view = host.wait("quarantined", |view| {
-        view.peers.first().is_some_and(|row| row.standing == "quarantined")
-    });
+    let view = host
+        .wait("rate-limited", |view| view.peers.first().is_some_and(|row| row.rate_limited > 0));
     assert!(view.bans.is_empty(), "the validator is not banned");
-    assert_eq!(view.peers[0].score, 0.0, "the validator keeps its score");
+    assert_eq!((view.peers[0].score, view.peers[0].standing), (0.0, "open"));
+    assert_eq!(host.metric("p2p_validator_penalties_total", &[]), 0.0);
     flooder.broadcast_vote(&vote(2, 9, 0, b"still here"));
     assert_eq!(host.next_vote().height, Height(9), "its votes still arrive");
 }

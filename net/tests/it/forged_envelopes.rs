@@ -4,9 +4,8 @@
 
 use std::time::Duration;
 
-use palisade_net::{Admission, Clock, Config, ConsensusEvent, Rate, Topic};
+use palisade_net::{Admission, Config, ConsensusEvent, Rate, Topic};
 use palisade_net_fixtures::support::{Node, Transport, config, poll, unstaked, vote};
-use palisade_net_fixtures::transfers::forge;
 use palisade_net_fixtures::world::lock;
 use palisade_protocol::envelope::seal_vote;
 use palisade_protocol::units::Height;
@@ -149,9 +148,6 @@ fn the_admission_policy_is_applied_before_signature_checks() {
     }
     assert_eq!(late, Some(Height(1)), "late votes may be evidence");
     assert_eq!(peer_ahead, Some(Height(2)));
-    lock(&host.world.admissions).insert(9, Admission::UnknownSigner);
-    guest.publish(Topic::Consensus, seal_vote(&vote(2, 9, 0, b"x")));
-    wait_message_count(&host, "rejected", 1.0);
 }
 
 #[test]
@@ -166,34 +162,6 @@ fn only_verified_messages_spend_time_in_the_verify_pool() {
     host.wait_count("p2p_message_validation_seconds", &topic, 2.0);
     let verified = host.metric("p2p_verify_wait_seconds", &[("lane", "cons")]);
     assert_eq!(verified, 1.0);
-}
-
-/// Five forged votes of a peer wait for verification, and the rate limit allows only one more
-/// check. That check gets the peer banned, so the other four must be dropped unverified.
-#[test]
-fn queued_votes_of_a_refused_peer_are_dropped() {
-    let clock = Clock::manual();
-    let mut host_config = config(1, Transport::Quic);
-    host_config.clock = clock.clone();
-    // Consensus messages get seven of these twenty checks a second.
-    host_config.limits.verify_checks_per_second = 20;
-    let (mut host, guest) = host_and_unstaked_with(host_config);
-    let publish = |bytes| guest.publish(Topic::Consensus, bytes);
-    for height in 1..=7 {
-        publish(seal_vote(&vote(2, height, 0, b"block")));
-        host.next_vote();
-    }
-    for height in 11..=15 {
-        publish(forge(seal_vote(&vote(2, height, 0, b"block"))));
-    }
-    // The admission policy ignores this vote. Once it is counted, all earlier votes are queued.
-    lock(&host.world.admissions).insert(99, Admission::Ignore);
-    publish(seal_vote(&vote(2, 99, 0, b"block")));
-    wait_message_count(&host, "ignored", 1.0);
-    // At seven checks a second, this allows one more check.
-    clock.advance(Duration::from_millis(150));
-    wait_message_count(&host, "ignored", 5.0);
-    assert_eq!(message_count(&host, "rejected"), 1.0);
 }
 
 /// One validator signs a thousand conflicting votes. The host accepts only two, which are enough to

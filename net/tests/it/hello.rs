@@ -2,13 +2,17 @@
 //! send no handshake, and verifies the `PeerProof` with which a peer claims to belong to a
 //! validator.
 
-use palisade_net::{Clock, Config, PROOF_LIFETIME_MS_MAX, PeerProof, RequestProtocol, Role};
-use palisade_net_fixtures::raw::Raw;
-use palisade_net_fixtures::support::{
-    Node, Transport, block_on, chain, config, node_key, poll, proof, session_key, unstaked,
-    validator,
+use libp2p::identity::secp256k1;
+use palisade_net::{
+    Clock, Config, ConsensusEvent, PROOF_LIFETIME_MS_MAX, PeerProof, RequestProtocol, Role,
 };
-use palisade_protocol::digest::{ChainId, Digest};
+use palisade_net_fixtures::raw::{Raw, frame, protocol_name};
+use palisade_net_fixtures::support::{
+    Node, Transport, block_on, chain, config, node_key, node_secret, poll, proof, session_key,
+    unstaked, validator, vote,
+};
+use palisade_net_fixtures::world::lock;
+use palisade_protocol::digest::{BlockId, ChainId, Digest};
 
 /// Another chain whose id has the same prefix, so that protocol names agree and only the handshake
 /// can tell them apart.
@@ -141,10 +145,68 @@ fn peers_without_a_handshake_are_disconnected() {
         let host = Node::start(config(1, transport));
         block_on(async {
             let mut raw = Raw::connect(host.address(), RequestProtocol::Status).await;
+            let mut idle = Raw::connect(host.address(), RequestProtocol::Status).await;
+            raw.send_requests(1, &[]);
             raw.disconnected().await;
+            idle.disconnected().await;
         });
         let labels = [("reason", "hello_timeout")];
         host.wait_count("p2p_handshake_failures_total", &labels, 1.0);
         assert!(host.handle.view().bans.is_empty());
     }
+}
+
+#[test]
+fn a_validator_may_repeat_its_hello_without_limit() {
+    let host = Node::start(config(1, Transport::Quic));
+    let guest = Node::connect(config(2, Transport::Quic), &host);
+    let requests = |outcome| {
+        guest.metric("p2p_requests_total", &[("protocol", "hello"), ("outcome", outcome)])
+    };
+    for count in 2..40 {
+        guest.handle.set_proofs(proof(2), Vec::new()).unwrap();
+        poll("an outcome", || requests("ok") + requests("failed") >= f64::from(count));
+        assert_eq!(requests("failed"), 0.0);
+    }
+}
+
+/// An unused connection in the name of the guest is what a false address record leaves behind.
+#[test]
+fn a_connection_without_a_hello_disturbs_no_other() {
+    let mut host = config(1, Transport::Quic);
+    host.connections.established_in = 1;
+    let mut host = Node::start(host);
+    let guest = Node::connect(config(2, Transport::Quic), &host);
+    let mut client = Node::connect(unstaked(50, Transport::Quic), &host);
+    let (runtime, protocol) = (tokio::runtime::Runtime::new().unwrap(), RequestProtocol::Status);
+    let secret = secp256k1::SecretKey::try_from_bytes(*node_secret(2).expose()).unwrap();
+    let _open = runtime.block_on(async {
+        let key = secp256k1::Keypair::from(secret).into();
+        let twin = Raw::start_as(key, None, protocol_name(protocol)).await;
+        let twin = twin.connect_to(host.address()).await;
+        let mut other = Raw::connect(host.address(), protocol).await;
+        other.request(frame(&[0; 48])).await;
+        (twin, other)
+    });
+    lock(&guest.world.bodies).insert(BlockId::ZERO, vec![1]);
+    for _ in 0..4 {
+        host.handle.fetch_block(guest.handle.peer_id(), BlockId::ZERO).unwrap();
+        assert_eq!(crate::bulk::next_block(&mut host), Some(vec![1]), "a request was lost");
+    }
+    assert_eq!(host.metric("p2p_validator_disconnects_total", &[]), 0.0);
+    assert!(!client.has(|event| matches!(event, ConsensusEvent::PeerDown { .. })), "evicted");
+}
+
+/// The second node must receive gossip, in which it would find the votes of the first.
+#[test]
+fn a_key_that_is_in_use_twice_is_noticed() {
+    let host = Node::start(config(1, Transport::Quic));
+    let _first = Node::connect(config(2, Transport::Quic), &host);
+    let (mut second, mut height) = (Node::join(config(2, Transport::Quic), &host), 0);
+    poll("a vote", || {
+        height += 1;
+        host.broadcast_vote(&vote(1, height, 0, b"block"));
+        second.has(|event| matches!(event, ConsensusEvent::Vote { .. }))
+    });
+    host.wait_metric("p2p_validator_disconnects_total", &[("reason", "unstable")], |n| n >= 2.0);
 }

@@ -6,6 +6,7 @@ mod ban_survives_restart;
 #[cfg(feature = "hostile")]
 mod blame;
 mod both_dial;
+mod budget;
 mod bulk;
 #[cfg(feature = "hostile")]
 mod bundles;

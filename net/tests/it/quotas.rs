@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use palisade_net::{Clock, Config, ConsensusEvent, Rate, RateLimits, RequestProtocol, Topic};
 use palisade_net_fixtures::raw::{Raw, Reply, frame, hello};
-use palisade_net_fixtures::support::{Node, Transport, block_on, config};
+use palisade_net_fixtures::support::{Node, Transport, block_on, config, config_at};
 use palisade_protocol::units::{Height, Round};
 
 /// A well-formed request of this protocol. Most consist of zeros of the right length.
@@ -34,28 +34,25 @@ fn is_real_limit(rate: Rate) -> bool {
 
 #[test]
 fn every_topic_and_protocol_has_a_rate_limit() {
-    for limits in [RateLimits::default(), RateLimits::local()] {
-        for topic in Topic::ALL {
-            let row = limits.topic(topic);
-            assert!(is_real_limit(row.peer_messages), "{topic:?}");
-            assert!(is_real_limit(row.peer_bytes), "{topic:?}");
-            assert!(is_real_limit(row.signer_messages), "{topic:?}");
-            assert!(limits.verify_share(topic) > 0, "{topic:?}");
-            let largest = u32::try_from(palisade_net::PAYLOAD_BYTES_MAX).unwrap();
-            assert!(row.peer_bytes.burst >= largest, "{topic:?}: a full frame must fit");
-        }
-        // One gossip message can bundle 64 transactions. They must fit into our sending limit,
-        // which is lower than the limit of our peers.
-        assert!(limits.tx.peer_messages.sending().burst >= 64);
-        for protocol in RequestProtocol::ALL {
-            let row = limits.protocol(protocol);
-            assert!(is_real_limit(row.requests), "{protocol:?}");
-            assert!(is_real_limit(row.response_bytes), "{protocol:?}");
-            let largest = u32::try_from(protocol.response_bytes_max()).unwrap();
-            assert!(row.response_bytes.burst >= largest, "{protocol:?}: an answer must fit");
-        }
+    let limits = RateLimits::default();
+    for topic in Topic::ALL {
+        let row = limits.topic(topic);
+        assert!(is_real_limit(row.peer_messages), "{topic:?}");
+        assert!(is_real_limit(row.peer_bytes), "{topic:?}");
+        assert!(is_real_limit(row.signer_messages), "{topic:?}");
+        assert!(limits.verify_share(topic) > 0, "{topic:?}");
+        let largest = u32::try_from(palisade_net::PAYLOAD_BYTES_MAX).unwrap();
+        assert!(row.peer_bytes.burst >= largest, "{topic:?}: a full frame must fit");
     }
+    // One gossip message can bundle 64 transactions. They must fit into our sending limit,
+    // which is lower than the limit of our peers.
+    assert!(limits.tx.peer_messages.sending().burst >= 64);
     for protocol in RequestProtocol::ALL {
+        let row = limits.protocol(protocol);
+        assert!(is_real_limit(row.requests), "{protocol:?}");
+        assert!(is_real_limit(row.response_bytes), "{protocol:?}");
+        let largest = u32::try_from(protocol.response_bytes_max()).unwrap();
+        assert!(row.response_bytes.burst >= largest, "{protocol:?}: an answer must fit");
         requests_above_the_burst_are_refused(protocol);
     }
 }
@@ -86,9 +83,7 @@ fn requests_above_the_burst_are_refused(protocol: RequestProtocol) {
     host.ignore_deliveries();
     block_on(async {
         let mut raw = Raw::handshaked(host.address(), protocol).await;
-        // The handshake has already used one `hello` request.
-        let spent = u32::from(protocol == RequestProtocol::Hello);
-        for nth in spent..burst {
+        for nth in 0..burst {
             let reply = raw.request(request(protocol)).await;
             assert!(matches!(reply, Reply::Answered(_)), "{protocol:?}: {nth} of {burst}");
         }
@@ -185,4 +180,21 @@ fn waiting_requests_keep_their_order() {
         clock.advance(Duration::from_millis(1_250));
         assert_eq!(next_height(&mut guest), height);
     }
+}
+
+/// The host has not yet seen the block that admits a peer, which sends at a validator's rate.
+#[test]
+fn a_validator_that_this_node_does_not_know_yet_is_not_penalized() {
+    let clock = Clock::manual();
+    let mut host = config_at(&clock, 1);
+    host.limits.input.requests.burst = 10;
+    let mut host = Node::start(host);
+    host.ignore_deliveries();
+    block_on(async {
+        let mut raw = Raw::handshaked(host.address(), RequestProtocol::Input).await;
+        for _ in 0..100 {
+            assert_ne!(raw.request(request(RequestProtocol::Input)).await, Reply::Disconnected);
+        }
+    });
+    assert_eq!(host.metric("p2p_rate_limited_total", &[("scope", "request")]), 90.0);
 }

@@ -24,7 +24,7 @@ fn without_silence_check(mut config: Config) -> Config {
 }
 
 /// The address of a node through a relay that can be cut.
-fn relayed_address(relay: &Relay, node: &Node) -> Multiaddr {
+pub(crate) fn relayed_address(relay: &Relay, node: &Node) -> Multiaddr {
     let port = relay.udp(socket_address(&node.address())).port();
     let address: Multiaddr = format!("/ip4/127.0.0.1/udp/{port}/quic-v1").parse().unwrap();
     address.with_p2p(node.handle.peer_id()).unwrap()
@@ -72,21 +72,16 @@ fn restart_within_a_second() -> Duration {
     since_crash.now()
 }
 
-/// The host dials a peer. After `seconds` the peer crashes, restarts and dials the host.
+/// The host dials a peer, which crashes, restarts and dials the host.
 /// Returns the time from the crash until gossip works again.
-fn restart_dialled_peer_after(seconds: u64) -> Duration {
+fn restart_dialled_peer() -> Duration {
     let relay = Relay::new();
     let guest = without_silence_check(config(2, Transport::Quic));
     let first = Node::start(guest.clone());
     let mut host = without_silence_check(config(1, Transport::Quic));
     host.static_peers = vec![relayed_address(&relay, &first)];
     let host = Node::start(host);
-    host.wait("the handshake", |view| {
-        let is_old_enough = |row: &palisade_net::PeerInfo| {
-            row.topics == TOPIC_COUNT && row.connected_seconds >= seconds
-        };
-        view.peers.iter().any(is_old_enough)
-    });
+    host.wait_for_peers(1);
     drop(relay);
     drop(first);
     let since_crash = Clock::system();
@@ -98,58 +93,15 @@ fn restart_dialled_peer_after(seconds: u64) -> Duration {
     since_crash.now()
 }
 
-/// The peer dials back after six seconds, which is too late to be taken for a simultaneous dial.
+/// The host then has an outbound and an inbound connection, as after simultaneous dials.
 #[test]
 fn a_dialled_peer_reconnects_after_a_restart() {
-    restart_dialled_peer_after(6);
-}
-
-/// The peer dials back within one second, in which both sides could have dialled at the same time.
-#[test]
-fn a_just_dialled_peer_reconnects_after_a_restart() {
-    restart_dialled_peer_after(0);
-}
-
-#[test]
-fn second_instance_connects_before_the_first_times_out() {
-    replace_an_old_connection();
-}
-
-/// Returns the time from the crash until gossip works again.
-fn replace_an_old_connection() -> Duration {
-    let mut host = Node::start(without_silence_check(config(1, Transport::Quic)));
-    let relay = Relay::new();
-    let guest = guest_via_relay(&relay, &host);
-    let first = Node::start(guest.clone());
-    let handshake =
-        host.wait("the handshake", |view| view.peers.iter().any(|row| row.connected_seconds > 2));
-    let old_address = handshake.peers[0].address.clone();
-    drop(relay);
-    drop(first);
-    let since_crash = Clock::system();
-
-    let mut second = Node::join(guest, &host);
-    let replaced = |view: &palisade_net::NetworkView| {
-        view.peers.len() == 1 && view.peers[0].address != old_address
-    };
-    host.wait("the old connection is gone", replaced);
-    second.wait_for_peers(1);
-    second.broadcast_vote(&vote(2, 7, 0, b"back"));
-    assert_eq!(host.next_vote().height.0, 7);
-    host.wait_for_peers(1);
-    host.broadcast_vote(&vote(1, 8, 0, b"welcome"));
-    assert_eq!(second.next_vote().height.0, 8);
-    since_crash.now()
+    restart_dialled_peer();
 }
 
 #[test]
 #[ignore = "speed: gossip works again within 20 s"]
 fn speed_gossip_does_not_wait_for_the_old_connection_to_time_out() {
-    let times = [
-        restart_within_a_second(),
-        restart_dialled_peer_after(0),
-        restart_dialled_peer_after(6),
-        replace_an_old_connection(),
-    ];
+    let times = [restart_within_a_second(), restart_dialled_peer()];
     assert!(times.iter().all(|took| *took < BEFORE_CONNECTION_TIMES_OUT), "{times:?}");
 }

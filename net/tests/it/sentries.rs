@@ -135,8 +135,7 @@ fn a_sentry_relays_requests_for_an_input_only_for_a_seat() {
 /// of three hidden validators, the last signs its proof with a wrong key.
 #[test]
 fn a_shared_sentry_proves_each_of_its_validators() {
-    let limits = RateLimits::local();
-    let config = |seed| Config { limits: limits.clone(), ..config(seed, Transport::Quic) };
+    let config = |seed| config(seed, Transport::Quic);
     let private_peers = [5, 6, 7].map(|seed| node_key(seed).peer_id()).into();
     let sentry =
         Node::start(Config { role: Role::Sentry, proof: None, private_peers, ..config(SENTRY) });

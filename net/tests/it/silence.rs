@@ -16,12 +16,12 @@ fn silent_validator_is_redialled_while_others_publish() {
     host.wait("two validators", |view| {
         view.peers.iter().filter(|row| row.validator.is_some()).count() == 2
     });
-    let redials_before = host.metric("p2p_gossip_redials_total", &[]);
+    let redials_before = host.metric("p2p_validator_disconnects_total", &[("reason", "silent")]);
     let mut height = 0;
     poll("a redial", || {
         height += 1;
         validators[0].broadcast_vote(&vote(2, height, 0, b"block"));
-        host.metric("p2p_gossip_redials_total", &[]) > redials_before
+        host.metric("p2p_validator_disconnects_total", &[("reason", "silent")]) > redials_before
     });
     host.wait("both validators are connected again", |view| view.peers.len() == 2);
 }

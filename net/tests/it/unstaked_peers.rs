@@ -5,12 +5,12 @@ use palisade_protocol::codec::encode;
 use std::time::Duration;
 
 use palisade_net::{
-    BlobRequest, CHUNK_BYTES, Clock, Config, DecidedBlock, FetchFailure, PeerProof, RateLimits,
-    RequestProtocol, Role,
+    BlobRequest, CHUNK_BYTES, Clock, Config, DecidedBlock, FetchFailure, RateLimits,
+    RequestProtocol,
 };
 use palisade_net_fixtures::raw::{Raw, frame};
 use palisade_net_fixtures::support::{
-    Node, Transport, chain, config, next, node_key, poll, session_key, unstaked, validator,
+    Node, Transport, config, config_at, next, poll, unstaked, validator,
 };
 use palisade_net_fixtures::world::lock;
 use palisade_protocol::digest::{JobId, sha256};
@@ -27,11 +27,7 @@ fn unstaked_peers_that_use_up_their_share_leave_validators_theirs() {
     let host = Node::start(host);
     let request = BlobRequest { key: sha256(&[7; CHUNK_BYTES]), offset: 0 };
     *lock(&host.world.blob) = vec![7; CHUNK_BYTES];
-    let (key, peer) = (session_key(2), node_key(2).peer_id());
-    let proof =
-        PeerProof::sign(&key, &chain(), Role::Validator, validator(2), peer, clock.unix_ms());
-    let mut seat =
-        Node::connect(Config { proof: Some(proof), ..config(2, Transport::Quic) }, &host);
+    let mut seat = Node::connect(config_at(&clock, 2), &host);
     let runtime = Runtime::new().unwrap();
     for _ in 0..16 {
         let mut raw = runtime.block_on(Raw::handshaked(host.address(), RequestProtocol::Blob));
@@ -85,12 +81,7 @@ fn check_chunks_served_at_once(uplink_bytes_per_second: u32, model_chunks: usize
     });
     *lock(&host.world.blob) = vec![7; CHUNK_BYTES];
     lock(&host.world.seats).push(validator(2));
-    let (key, peer) = (session_key(2), node_key(2).peer_id());
-    let proof =
-        PeerProof::sign(&key, &chain(), Role::Validator, validator(2), peer, clock.unix_ms());
-    let limits = RateLimits::local();
-    let mut seat =
-        Node::connect(Config { proof: Some(proof), limits, ..config(2, Transport::Quic) }, &host);
+    let mut seat = Node::connect(config_at(&clock, 2), &host);
     let mut first_failure = |request| {
         (0..100).find_map(|served| {
             seat.fetch_chunk(&host, request);
@@ -166,7 +157,7 @@ fn speed_silent_and_lying_unstaked_peers_do_not_hold_up_the_relay_of_a_sentry() 
 
 /// Returns how long the three searches took.
 fn relay_among_hostile_unstaked_peers() -> Duration {
-    let (mut hidden, sentry, public) = start_with(&RateLimits::local());
+    let (mut hidden, sentry, public) = start_with(&RateLimits::default());
     lock(&sentry.world.seats).extend([validator(HIDDEN), validator(PUBLIC)]);
     let full_node = Node::connect(unstaked(50, Transport::Quic), &sentry);
     let runtime = Runtime::new().unwrap();
@@ -194,7 +185,7 @@ fn relay_among_hostile_unstaked_peers() -> Duration {
 /// Method: the full node's disk is blocked until the first attempt has failed, and then for good.
 #[test]
 fn a_sentry_keeps_the_late_piece_of_an_unstaked_peer_for_the_next_attempt() {
-    let (mut hidden, sentry, _public) = start_with(&RateLimits::local());
+    let (mut hidden, sentry, _public) = start_with(&RateLimits::default());
     lock(&sentry.world.seats).push(validator(HIDDEN));
     let full_node = Node::connect(unstaked(50, Transport::Quic), &sentry);
     let mut disk = lock(&full_node.world.blob);
@@ -212,7 +203,7 @@ fn a_sentry_keeps_the_late_piece_of_an_unstaked_peer_for_the_next_attempt() {
 /// Method: the disk of the public validator is blocked after its first piece.
 #[test]
 fn a_sentry_does_not_deny_an_input_that_a_validator_sends_slowly() {
-    let (mut hidden, sentry, public) = start_with(&RateLimits::local());
+    let (mut hidden, sentry, public) = start_with(&RateLimits::default());
     lock(&sentry.world.seats).push(validator(HIDDEN));
     *lock(&public.world.blob) = b"first".to_vec();
     attempts_to_fetch(&mut hidden, &sentry, 1, b"first");

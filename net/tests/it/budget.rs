@@ -1,0 +1,138 @@
+//! Goal: unstaked peers cannot fill the tables of gossipsub. Method: they write gossipsub's protobuf
+//! by hand to a host whose clock stands still, so that no budget refills.
+
+use std::time::Duration;
+
+use libp2p::StreamProtocol;
+use palisade_net::{Admission, Clock, Config};
+use palisade_net_fixtures::raw::{Raw, Reply, frame, hello};
+use palisade_net_fixtures::support::{Node, Transport, chain, config_at, poll, unstaked, vote};
+use palisade_net_fixtures::world::lock;
+use palisade_protocol::envelope::seal_vote;
+use tokio::runtime::Runtime;
+
+const IGNORED_HEIGHT: u64 = 9;
+
+/// Prepends the length as a varint.
+fn delimited(bytes: &[u8]) -> Vec<u8> {
+    let (mut out, mut length) = (Vec::new(), bytes.len());
+    while length > 0x7f {
+        out.push(length.to_le_bytes()[0] | 0x80);
+        length >>= 7;
+    }
+    [&out, &length.to_le_bytes()[..1], bytes].concat()
+}
+
+fn field(number: u8, bytes: &[u8]) -> Vec<u8> {
+    [vec![number << 3 | 2], delimited(bytes)].concat()
+}
+
+fn topic(number: u8) -> Vec<u8> {
+    field(number, format!("/palisade/{}/cons/1", &chain().to_string()[..8]).as_bytes())
+}
+
+fn publish(envelope: &[u8]) -> Vec<u8> {
+    delimited(&field(2, &[field(2, envelope), topic(4)].concat()))
+}
+
+fn control(kind: u8, fields: &[u8]) -> Vec<u8> {
+    delimited(&field(3, &field(kind, fields)))
+}
+
+/// Connects a new peer, and waits until the host has read its RPCs.
+fn send(runtime: &Runtime, host: &Node, rpcs: Vec<u8>) -> Raw {
+    runtime.block_on(async {
+        let protocol = StreamProtocol::new("/meshsub/1.2.0");
+        let mut raw = Raw::dial(host.address(), None, protocol).await.unwrap();
+        assert!(matches!(raw.send_hello(frame(&hello())).await, Reply::Answered(_)));
+        raw.request(rpcs).await;
+        raw
+    })
+}
+
+fn over_budget(host: &Node) -> f64 {
+    host.metric("p2p_rate_limited_total", &[("scope", "unstaked")])
+}
+
+#[test]
+fn ignored_messages_share_one_budget_and_valid_ones_are_refunded() {
+    let (clock, runtime) = (Clock::manual(), Runtime::new().unwrap());
+    let configured = Node::start(unstaked(51, Transport::Quic));
+    let mut host = Node::connect(config_at(&clock, 1), &configured);
+    lock(&host.world.admissions).insert(IGNORED_HEIGHT, Admission::Ignore);
+    let validator = Node::connect(config_at(&clock, 2), &host);
+    let honest = Node::connect(unstaked(50, Transport::Quic), &host);
+    let mut envelope = seal_vote(&vote(3, IGNORED_HEIGHT, 0, b""));
+    let mut junk = (0_u32..).map(|number| {
+        *envelope.last_chunk_mut().unwrap() = number.to_be_bytes();
+        publish(&envelope)
+    });
+    let _flooders =
+        [(); 4].map(|()| send(&runtime, &host, junk.by_ref().take(1_000).flatten().collect()));
+    let cached = || host.metric("p2p_messages_total", &[("outcome", "ignored")]);
+    poll("the flood", || cached() + over_budget(&host) == 4_000.0);
+    assert!(cached() < 2_048.0, "{}", cached());
+    let before = over_budget(&host);
+    let _grafter = send(&runtime, &host, control(3, &topic(1)).repeat(100));
+    poll("control messages are charged too", || over_budget(&host) > before + 90.0);
+
+    let mut assert_heard = |node: &Node, seed| {
+        for height in 10..60 {
+            let vote = vote(seed, height, 0, b"");
+            node.broadcast_vote(&vote);
+            assert_eq!(host.next_vote(), vote.message);
+        }
+    };
+    assert_heard(&validator, 2);
+    assert_heard(&configured, 4);
+    // Without refunds, this income would pay for a few votes. Some may be sent before it is paid out.
+    clock.advance(Duration::from_millis(50));
+    let mut height = 100;
+    poll("the income", || {
+        height += 1;
+        honest.broadcast_vote(&vote(6, height, 0, b""));
+        host.metric("p2p_messages_total", &[("outcome", "accepted")]) >= 150.0
+    });
+    assert_eq!(host.metric("p2p_rate_limited_total", &[("scope", "relayer")]), 0.0, "no offence");
+}
+
+#[test]
+fn a_peer_with_too_many_control_messages_is_muted() {
+    let (host, runtime) = (Node::start(config_at(&Clock::manual(), 1)), Runtime::new().unwrap());
+    let _flooder = send(&runtime, &host, control(2, &field(1, &[7; 20])).repeat(510));
+    host.wait_count("p2p_rate_limited_total", &[("scope", "relayer")], 10.0);
+    // A change of the validators refreshes the view.
+    host.handle.set_validators(Vec::new()).unwrap();
+    host.wait_count("p2p_muted_peers", &[], 1.0);
+}
+
+/// Each peer subscribes, which puts it into the mesh, and asks to leave it for 10 or 127 seconds.
+#[test]
+fn only_a_prune_with_the_usual_backoff_is_obeyed() {
+    let (clock, runtime) = (Clock::manual(), Runtime::new().unwrap());
+    let mut host = Node::start(config_at(&clock, 1));
+    let _peers = [(1, 10), (2, 127), (3, 127)].map(|(height, backoff)| {
+        let subscribe = delimited(&field(1, &[vec![1 << 3, 1], topic(2)].concat()));
+        let prune = control(4, &[topic(1), vec![3 << 3, backoff]].concat());
+        let last = publish(&seal_vote(&vote(2, height, 0, b"")));
+        (send(&runtime, &host, [subscribe, prune, last].concat()), host.next_vote())
+    });
+    clock.advance(Duration::from_secs(1));
+    host.wait_count("p2p_gossip_mesh_peers", &[("topic", "cons")], 2.0);
+}
+
+/// Padded to the limit of an RPC, two forwarded messages would break the stream to the neighbour.
+#[test]
+fn padding_is_not_forwarded() {
+    let (clock, runtime, relay) =
+        (Clock::system(), Runtime::new().unwrap(), crate::relay::Relay::new());
+    let host = Node::start(config_at(&clock, 1));
+    let static_peers = vec![crate::restarts::relayed_address(&relay, &host)];
+    let mut neighbour = Node::start(Config { static_peers, ..config_at(&clock, 2) });
+    host.wait_count("p2p_gossip_mesh_peers", &[("topic", "cons")], 1.0);
+    let (envelope, key) = (seal_vote(&vote(3, 5, 0, b"")), field(6, &vec![0; 60_000]));
+    let _peer =
+        send(&runtime, &host, delimited(&field(2, &[field(2, &envelope), topic(4), key].concat())));
+    neighbour.next_vote();
+    assert!(lock(&relay.recording).len() < 60_000);
+}
