@@ -30,11 +30,10 @@ names! {
 }
 
 names! {
-    /// What a peer may send on gossip: everything, nothing, or only consensus messages.
+    /// What a peer may send on gossip: everything or nothing.
     pub enum PeerState {
         Open = "open",
         Muted = "muted",
-        Quarantined = "quarantined",
     }
 }
 
@@ -72,7 +71,6 @@ pub struct PeerCounts {
     pub inbound: usize,
     pub outbound: usize,
     pub muted: usize,
-    pub quarantined: usize,
 }
 
 /// The members of the validator set to which a node has a direct connection.

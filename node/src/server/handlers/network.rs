@@ -31,7 +31,7 @@ fn public_peers<'a>(peers: &'a [PeerInfo], private_ids: &[String]) -> Vec<&'a Pe
     peers.iter().filter(is_public).collect()
 }
 
-/// `GET /v1/network`: numbers of peers by direction and gossip standing (muted, quarantined), the
+/// `GET /v1/network`: numbers of peers by direction and gossip standing, the
 /// directly connected validators, and the peers' software versions.
 pub(crate) fn network(shared: &Arc<ApiState>, _: &ApiRequest) -> Result<Network, Problem> {
     let network = shared.node.network();
@@ -62,7 +62,6 @@ pub(crate) fn network(shared: &Arc<ApiState>, _: &ApiRequest) -> Result<Network,
             inbound: count(&|peer| peer.direction == palisade_net::Direction::Inbound),
             outbound: count(&|peer| peer.direction == palisade_net::Direction::Outbound),
             muted: count_standing(PeerState::Muted),
-            quarantined: count_standing(PeerState::Quarantined),
         },
         validators: validator_connections(&snapshot.next_validator_set(), connected),
         bans: network.bans.len(),
