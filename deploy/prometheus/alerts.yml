@@ -355,6 +355,21 @@ groups:
           summary: "Too few peers, or a sentry is not connected"
           impact: "One more loss may cut it off."
           runbook_url: docs/operations/runbooks.md#few-peers
+      - alert: PalisadeValidatorLinksUnstable
+        expr: 'sum without(reason) (increase(palisade_p2p_validator_disconnects_total{reason="unstable"}[5m])) > 2'
+        for: 10m
+        labels: { incident_level: INC-3, severity: ticket }
+        annotations:
+          summary: "Connections to validators keep breaking"
+          impact: "Votes arrive late, and blocks may slow down."
+          runbook_url: docs/operations/runbooks.md#validator-links-unstable
+      - alert: PalisadeValidatorPenalized
+        expr: 'sum without(reason) (increase(palisade_p2p_validator_penalties_total[10m])) > 0'
+        labels: { incident_level: INC-3, severity: ticket }
+        annotations:
+          summary: "A validator or sentry sent invalid messages"
+          impact: "It is faulty, or runs an incompatible release."
+          runbook_url: docs/operations/runbooks.md#validator-penalized
       - alert: PalisadeDiskFilling
         expr: palisade_storage_disk_free_bytes / palisade_storage_disk_size_bytes < 0.15
         for: 10m

@@ -640,6 +640,36 @@ tests:
               summary: "Too few peers, or a sentry is not connected"
               impact: "One more loss may cut it off."
               runbook_url: "docs/operations/runbooks.md#few-peers"
+  - name: ValidatorLinksUnstable
+    interval: 1m
+    input_series:
+      - { series: 'palisade_p2p_validator_disconnects_total{job="palisade",instance="alice",reason="unstable"}', values: '0+2x20' }
+      # Bob sees a rolling restart of a large set, in which some nodes restart twice.
+      - { series: 'palisade_p2p_validator_disconnects_total{job="palisade",instance="bob",reason="closed"}', values: '0+3x20' }
+      - { series: 'palisade_p2p_validator_disconnects_total{job="palisade",instance="bob",reason="unstable"}', values: '0x11 4x8' }
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: PalisadeValidatorLinksUnstable
+        exp_alerts:
+          - exp_labels: {"incident_level": "INC-3", "severity": "ticket", "job": "palisade", "instance": "alice"}
+            exp_annotations:
+              summary: "Connections to validators keep breaking"
+              impact: "Votes arrive late, and blocks may slow down."
+              runbook_url: "docs/operations/runbooks.md#validator-links-unstable"
+  - name: ValidatorPenalized
+    interval: 1m
+    input_series:
+      - { series: 'palisade_p2p_validator_penalties_total{job="palisade",instance="alice",reason="bad_signature"}', values: '0x11 1x8' }
+      - { series: 'palisade_p2p_validator_penalties_total{job="palisade",instance="bob",reason="bad_signature"}', values: '0x20' }
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: PalisadeValidatorPenalized
+        exp_alerts:
+          - exp_labels: {"incident_level": "INC-3", "severity": "ticket", "job": "palisade", "instance": "alice"}
+            exp_annotations:
+              summary: "A validator or sentry sent invalid messages"
+              impact: "It is faulty, or runs an incompatible release."
+              runbook_url: "docs/operations/runbooks.md#validator-penalized"
   - name: DiskFilling
     interval: 1m
     input_series:
