@@ -195,6 +195,10 @@ impl Gossip {
         id: MessageId,
         message: Message,
     ) -> Vec<Offence> {
+        // This is from `Publisher::forward_bundle`.
+        if peer == self.env.local {
+            return Vec::new();
+        }
         let bytes = message.data;
         self.env.metrics.count_bytes(INBOUND, bytes.len() as u64);
         let Some(topic) = self.env.topics.find(&message.topic) else {

@@ -78,7 +78,7 @@ impl Forwarder {
 }
 
 /// Forwards a message unchanged if all its parts are valid, new and within the rate limit.
-/// Otherwise, if it is a bundle of transactions, publishes those that qualify in a new bundle.
+/// Otherwise, if it is a bundle of transactions, forwards those that qualify in a new bundle.
 /// The parts of a bundle are its transactions; any other message is a single part.
 fn forward_now(connections: &mut Connections, publisher: &Publisher, message: Forward) {
     let Forward { topic, source, id, validated, skipped } = message;
@@ -98,7 +98,7 @@ fn forward_now(connections: &mut Connections, publisher: &Publisher, message: Fo
     report_validation(connections, &id, &source, MessageAcceptance::Ignore);
     parts.truncate(allowed);
     if topic == Topic::Tx && !parts.is_empty() {
-        publisher.publish_now(connections, topic, tx_bundle::pack(&parts, 0));
+        publisher.forward_bundle(connections, tx_bundle::pack(&parts, 0));
     }
 }
 

@@ -12,13 +12,13 @@ use std::sync::Arc;
 use std::task::Context;
 use std::time::Duration;
 
-use libp2p::gossipsub::PublishError;
+use libp2p::gossipsub::{MessageAcceptance, PublishError};
 use palisade_protocol::digest::Digest;
 use palisade_protocol::envelope::EnvelopeHeader;
 use tokio::time::Sleep;
 
 use super::direct::repairable_header;
-use super::forwarding::stop_needless_announcements;
+use super::forwarding::{report_validation, stop_needless_announcements};
 use super::message_history::message_digest;
 use super::vote_slots::has_slot;
 use crate::clock::Clock;
@@ -28,6 +28,7 @@ use crate::metrics::OUTBOUND;
 use crate::rate_limits::TopicLimits;
 use crate::rate_limits::seen_cache::SeenCache;
 use crate::rate_limits::token_bucket::{Taken, TokenBuckets};
+use crate::swarm::gossip_settings::message_id;
 use crate::wire::topic::Topic;
 use crate::wire::tx_bundle;
 
@@ -242,6 +243,14 @@ impl Publisher {
         };
         self.env.metrics.count_messages(topic, OUTBOUND, outcome, message_count);
         sent
+    }
+
+    /// Sends a bundle of verified transactions to the mesh. Publishing it would let its sender fill
+    /// the send queues of all peers.
+    pub(super) fn forward_bundle(&self, connections: &mut Connections, bundle: Vec<u8>) {
+        let id = message_id(self.env.topics.hash(Topic::Tx).as_str(), &bundle);
+        connections.behaviour_mut().gossip_filter.inject(self.env.local, Topic::Tx, bundle);
+        report_validation(connections, &id, &self.env.local, MessageAcceptance::Accept);
     }
 
     /// Counts parts of a message against our rate limit, and returns how many of them it allows.

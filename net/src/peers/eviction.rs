@@ -18,10 +18,19 @@ pub(crate) struct Candidate {
 }
 
 /// Chooses among the peers that were never useful, if any, and then from the host with the most peers.
+/// Among equals the oldest quarter stays, because those peers were probably there before an attack.
 pub(crate) fn least_useful(candidates: &[Candidate]) -> Option<PeerId> {
     let order = |it: &&Candidate| {
         let same_host = candidates.iter().filter(|other| other.host == it.host).count();
-        (it.useful_at.is_some(), Reverse((same_host, it.discarded)), it.useful_at, it.since)
+        let older = candidates.iter().filter(|other| other.since < it.since).count();
+        let is_senior = older < candidates.len() / 4;
+        (
+            it.useful_at.is_some(),
+            Reverse((same_host, it.discarded)),
+            is_senior,
+            it.useful_at,
+            it.since,
+        )
     };
     candidates.iter().min_by_key(order).map(|candidate| candidate.peer)
 }
@@ -39,10 +48,11 @@ mod tests {
             discarded: 0,
             since: Duration::from_secs(number.into()),
         });
-        peers[0].useful_at = Some(Duration::ZERO);
-        assert_eq!(least_useful(&peers), Some(peers[1].peer), "the oldest useless one");
-        peers[2].discarded = 1;
-        assert_eq!(least_useful(&peers), Some(peers[2].peer), "one that floods");
+        assert_eq!(least_useful(&peers), Some(peers[1].peer), "the oldest but for a quarter");
+        peers[1].useful_at = Some(Duration::ZERO);
+        assert_eq!(least_useful(&peers), Some(peers[2].peer), "a useless one");
+        peers[0].discarded = 1;
+        assert_eq!(least_useful(&peers), Some(peers[0].peer), "one that floods");
         peers[3].host = peers[4].host;
         assert_eq!(least_useful(&peers), Some(peers[3].peer), "one of a crowd");
     }

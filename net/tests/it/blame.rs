@@ -32,6 +32,7 @@ fn without_proof(seed: u8) -> Config {
 fn forged_copies_of_known_transactions_are_not_forwarded() {
     let mut host = Node::start(without_proof(1));
     let mut neighbour = Node::connect(without_proof(2), &host);
+    host.wait_count("p2p_gossip_mesh_peers", &[("topic", "tx")], 1.0);
     let first = Node::connect(unstaked(50, Transport::Quic), &host);
     publish_bundle(&first, bundle(&[transfer(100, 0), transfer(101, 0), forged(102, 0)]));
     let second = Node::connect(unstaked(51, Transport::Quic), &host);
