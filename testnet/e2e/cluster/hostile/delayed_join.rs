@@ -21,7 +21,7 @@ use palisade_net::{
     RequestProtocol, Role,
 };
 use palisade_net_fixtures::raw::{Raw, frame, protocol_name, record};
-use palisade_net_fixtures::support::{Node, Transport, chain, next, stranger};
+use palisade_net_fixtures::support::{Node, Transport, chain, next, unstaked};
 use palisade_net_fixtures::world::{World, lock};
 use palisade_protocol::codec::decode_canonical;
 use palisade_protocol::digest::{Digest, JobId, ValidatorId, sha256};
@@ -89,7 +89,7 @@ fn true_offer(net: &Cluster) -> SnapshotOffer {
 
 fn config_at(seed: u8, ip: &str) -> Config {
     let listen = vec![format!("/ip4/{ip}/udp/0/quic-v1").parse().unwrap()];
-    Config { listen, allow_private: true, ..stranger(seed, Transport::Quic) }
+    Config { listen, allow_private: true, ..unstaked(seed, Transport::Quic) }
 }
 
 /// The chunks of a hostile peer, each of which takes `delay`.
@@ -157,7 +157,7 @@ async fn flooder(number: u16) -> (Multiaddr, impl Future<Output = ()>) {
         panic!("{}", peer.address());
     };
     let now_ms = Clock::system().unix_ms();
-    let mut response = 32_u16.to_be_bytes().to_vec();
+    let mut response = 32_u64.to_be_bytes().to_vec();
     response.extend(record(&peer.node_key(), &chain(), now_ms, (FLOODER, port)));
     for invented in number * 31..(number + 1) * 31 {
         let key = SecretKey::from_bytes(sha256(&invented.to_be_bytes()).as_bytes()).unwrap();

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use palisade_fixtures::cluster::NAMES;
 use palisade_net::{Config, Role};
-use palisade_net_fixtures::support::{Node, Transport, stranger};
+use palisade_net_fixtures::support::{Node, Transport, unstaked};
 
 use super::founded_chain::{FoundedChain, ticks};
 
@@ -35,7 +35,7 @@ fn start_peer(chain: &FoundedChain, seed: u8, [host, victim]: [&str; 2]) -> Node
         listen: vec![format!("/ip4/127.{seed}.0.1/udp/0/quic-v1").parse().unwrap()],
         static_peers: vec![address(host)],
         announce: Some(vec![address(victim)]),
-        ..stranger(seed, Transport::Quic)
+        ..unstaked(seed, Transport::Quic)
     };
     chain.beside(host, || Node::start(config))
 }

@@ -9,7 +9,7 @@ use palisade_fixtures::cluster::{Cluster, JOB_GENESIS, NAMES, STAKE, WAIT_TIMEOU
 use palisade_fixtures::memory::memory_kib;
 use palisade_fixtures::metrics::metric;
 use palisade_net::Multiaddr;
-use palisade_net_fixtures::support::{Node, Transport, set_chain, stranger};
+use palisade_net_fixtures::support::{Node, Transport, set_chain, unstaked};
 use palisade_protocol::keys::{PublicKey, SecretKey};
 use palisade_testnet::address_slot::SLOTS;
 use palisade_testnet::files::NetDir;
@@ -42,7 +42,7 @@ pub(crate) struct HonestNet {
 /// identity is derived from `seed`.
 pub(crate) fn connect_stranger(cluster: &Cluster, seed: u8, from: &str) -> Node {
     set_chain(cluster.endpoints().chain_id.parse().unwrap());
-    let mut config = stranger(seed, Transport::Quic);
+    let mut config = unstaked(seed, Transport::Quic);
     config.listen = vec![format!("/ip4/{from}/udp/0/quic-v1").parse().unwrap()];
     config.static_peers = vec![cluster.endpoint(NAMES[0]).p2p.parse().unwrap()];
     let node = Node::start(config);

@@ -213,6 +213,6 @@ fn costly_request(number: usize, file: Digest) -> (RequestProtocol, Vec<u8>, usi
     match number {
         0 | 1 => (RequestProtocol::Sync, 1_u64.to_be_bytes().to_vec(), 2),
         2 => (RequestProtocol::Snapshot, vec![0; 8], 1),
-        _ => (RequestProtocol::Blob, [file.as_ref(), &[0; 8]].concat(), 8),
+        _ => (RequestProtocol::Blob, [file.as_ref(), &[0; 9]].concat(), 8),
     }
 }
