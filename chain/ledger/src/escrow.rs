@@ -44,7 +44,7 @@ pub struct EscrowAmounts {
     pub locked: Amount,
     /// Not paid out yet; zero once the job has ended (I3).
     pub held: Amount,
-    /// Paid to seats from escrow. Rewards that come from slashed stake are not included.
+    /// Paid to seats from escrow.
     pub paid: Amount,
     /// Moved to the reward pool: protocol fee, reservation fee and priority fee.
     pub fee: Amount,

@@ -51,8 +51,6 @@ pub enum Reason {
     StorageFee,
     /// The part of a slash that nobody receives. The other `Slash` variants name the receiver.
     SlashBurn,
-    /// To a correct seat of a dispute.
-    SlashClaim,
     SlashReporter,
 }
 

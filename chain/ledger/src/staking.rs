@@ -61,7 +61,7 @@ pub use downtime::Turns;
 pub(crate) use downtime::record_turns;
 pub use held_slash::{Cause, HeldSlash};
 pub(crate) use held_slash::{
-    add_claim, cancel_slashes, execute_held_slashes, hold_double_signing, hold_wrong_result,
+    cancel_slashes, execute_held_slashes, hold_double_signing, hold_wrong_result,
 };
 pub(crate) use host_memory::set_model_bytes_max;
 pub use hosts::CountedHosts;

@@ -14,7 +14,7 @@ pub enum EarningKind {
     Commission,
     /// Rewards of bonded stake, when they are claimed.
     Rewards,
-    /// A part of another validator's slash, for reporting it or for a correct seat in its dispute.
+    /// A part of another validator's slash, for reporting it.
     Compensation,
     /// Stake that a slash has taken.
     Slash,

@@ -186,7 +186,7 @@ events! {
         /// The validator will lose `amount` when the hold ends, at height `until` at the earliest. The amount
         /// for double signing rises if others have signed twice too.
         SlashHeld { validator: ValidatorId, offence: Offence, job: Option<JobId>, amount: Amount, until: Height }
-        /// The reporter, or a seat of a dispute, was paid out of the slash of `validator`.
+        /// The reporter of the evidence was paid out of the slash of `validator`.
         SlashPaid { validator: ValidatorId, to: Address, amount: Amount }
         /// Stake was slashed: `amount` in total, of which `burned` was burned.
         Slashed {

@@ -31,7 +31,7 @@ fn job_with_seat(net: &Cluster, digits: &JobFiles, node: &str) -> Job {
 }
 
 /// The job is contested, and the three others make the true answer final. The client pays for two seats
-/// as always. The slash is held and then executed, and pays what the later seats lack.
+/// as always. The slash is held and then burned.
 #[test]
 fn wrong_result_is_outvoted_and_slashed_after_the_hold() {
     let net = Cluster::without_reward_pool("wrong-result");
@@ -67,7 +67,7 @@ fn wrong_result_is_outvoted_and_slashed_after_the_hold() {
         let [slash] = slashes.as_slice() else { panic!("{node}: {slashes:?}") };
         assert_eq!((slash.offence, slash.job), (Offence::WrongResult, Some(job.id)));
         assert_eq!(slash.amount.0, amount, "{node}");
-        assert_eq!(slash.burned.0, amount - 2 * (reward - reward / 2), "{node}");
+        assert_eq!(slash.burned.0, amount, "{node}");
         assert!(slash.height.0 >= number(&held["until"]), "{slash:?} {held}");
         net.wait(&format!("height(alice) >= {}", slash.height.0));
         assert!(

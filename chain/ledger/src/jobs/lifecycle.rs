@@ -158,7 +158,7 @@ fn drop_seats(ctx: &mut Context, validator: ValidatorId) -> Result<(), Invariant
     for job in running.map(|(job, ..)| job).collect::<Vec<_>>() {
         ctx.update_job(job, |head| {
             for seat in head.seats.iter_mut().filter(|seat| seat.validator == validator) {
-                seat.state = SeatState::Dropped { verdict };
+                seat.state = SeatState::Dropped;
             }
             head.due = verdict;
         })?;

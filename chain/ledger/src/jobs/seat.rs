@@ -35,10 +35,8 @@ pub enum SeatState {
     Attested(Attestation),
     Declined(DeclineReason),
     Missed,
-    /// Its holder was found to have attested a wrong result of another job, at height `verdict`.
-    Dropped {
-        verdict: Height,
-    },
+    /// Its holder was found to have attested a wrong result of another job.
+    Dropped,
     /// The job became final without it, and its node has yet to show that it runs.
     Overdue,
     /// The job was decided without it, and nothing more is expected.

@@ -5,10 +5,9 @@
 //! 1. A correct seat of the first call earns R. The client never pays for more seats than the first
 //!    call has, so nothing that validators do raises its price.
 //! 2. What seats of the first call did not earn is divided among the correct later seats, up to R each.
-//! 3. In a dispute, these seats claim what they still lack of R from the held slashes.
-//! 4. A job with a result also pays for the fuel that it has reserved and not used.
-//! 5. A job without a result costs its client only if the job is to blame.
-//! 6. The priority fee is paid when the job leaves the queue, unless it is displaced.
+//! 3. A job with a result also pays for the fuel that it has reserved and not used.
+//! 4. A job without a result costs its client only if the job is to blame.
+//! 5. The priority fee is paid when the job leaves the queue, unless it is displaced.
 //!
 //! Fees go to the reward pool, so that no validator can pay them to itself.
 
@@ -23,9 +22,7 @@ use palisade_protocol::units::{Amount, Height};
 use super::{JobHead, Phase, Seat, SeatState};
 use crate::context::Context;
 use crate::escrow;
-use crate::layout::PeriodKey;
 use crate::money::{InvariantBroken, Reason};
-use crate::staking::add_claim;
 
 fn final_answer(job: JobId, head: &JobHead) -> Result<Answer, InvariantBroken> {
     head.answer.ok_or_else(|| InvariantBroken(format!("job {job} is not final")))
@@ -99,28 +96,7 @@ fn pay_seats(
             paid = paid.saturating_add(amount);
         }
     }
-    escrow::charge_fee(ctx, job, protocol_fee(paid), Reason::ProtocolFee)?;
-
-    let slashes = slashes_of_dispute(head);
-    let parts = u64::try_from(slashes.len()).unwrap_or(u64::MAX);
-    let claim = reward.saturating_sub(later_pay).share(1, parts);
-    for slash in slashes {
-        for seat in &later {
-            add_claim(ctx, slash, seat.validator, claim);
-        }
-    }
-    Ok(())
-}
-
-/// The keys of the held slashes from which the later seats of this job are paid. A seat that was dropped
-/// may have caused the dispute too.
-fn slashes_of_dispute(head: &JobHead) -> Vec<PeriodKey> {
-    let verdict = |seat: &Seat| match seat.state {
-        SeatState::Attested(own) if Some(own.answer) != head.answer => head.decided,
-        SeatState::Dropped { verdict } if head.is_contested() => Some(verdict),
-        _ => None,
-    };
-    head.seats.iter().filter_map(|seat| Some((seat.validator, verdict(seat)?))).collect()
+    escrow::charge_fee(ctx, job, protocol_fee(paid), Reason::ProtocolFee)
 }
 
 /// Ends a job in which every validator has attested or given up.

@@ -12,7 +12,6 @@ use palisade_protocol::codec::Canonical;
 use palisade_protocol::digest::{Address, EvidenceId, JobId, ValidatorId};
 use palisade_protocol::events::{Event, JailReason, Offence};
 use palisade_protocol::fault_injection::InjectedFault;
-use palisade_protocol::limits::VALIDATORS_MAX;
 use palisade_protocol::units::{Amount, Height, Round, Shares};
 
 use super::activation::limit_active_stake;
@@ -21,7 +20,7 @@ use super::jail::put_in_jail;
 use super::slashing::{DoubleSigning, for_double_signing, for_wrong_result, reporter_reward};
 use crate::context::{BlockContext, Context};
 use crate::deadline::Deadline;
-use crate::layout::{PeriodKey, SlashKey};
+use crate::layout::SlashKey;
 use crate::money::{Compartment, InvariantBroken, Reason};
 use crate::state::State;
 use crate::table::Record;
@@ -40,8 +39,6 @@ pub enum Cause {
     WrongResult {
         /// The job in which the validator was found wrong.
         job: JobId,
-        /// What the correct seats of its disputes lack of their rewards, for each holder.
-        claims: Vec<(ValidatorId, Amount)>,
     },
     DoubleSigning {
         offence: Offence,
@@ -51,7 +48,7 @@ pub enum Cause {
 }
 
 impl Canonical for HeldSlash {
-    const BYTES_MAX: usize = 128 + VALIDATORS_MAX * (32 + 8);
+    const BYTES_MAX: usize = 128;
 }
 
 impl Record for HeldSlash {
@@ -73,7 +70,7 @@ impl HeldSlash {
     #[must_use]
     pub const fn job(&self) -> Option<JobId> {
         match self.cause {
-            Cause::WrongResult { job, .. } => Some(job),
+            Cause::WrongResult { job } => Some(job),
             Cause::DoubleSigning { .. } => None,
         }
     }
@@ -148,7 +145,7 @@ pub(crate) fn hold_wrong_result(
     if ctx.state.held_slashes_of(&validator).all(|(_, row)| row.offence() != Offence::WrongResult) {
         let own = ctx.validator(&validator)?.pool.value(operator_shares(ctx, validator)?);
         let amount = for_wrong_result(ctx.state.params(), own);
-        hold(ctx, validator, Cause::WrongResult { job, claims: Vec::new() }, amount);
+        hold(ctx, validator, Cause::WrongResult { job }, amount);
     }
     Ok(())
 }
@@ -179,27 +176,6 @@ fn update_double_signings(ctx: &mut Context) -> Result<(), InvariantBroken> {
         }
     }
     Ok(())
-}
-
-/// Adds to what a validator is paid out of the slash for a wrong result, if that is still held.
-pub(crate) fn add_claim(
-    ctx: &mut Context,
-    (offender, verdict): PeriodKey,
-    claimant: ValidatorId,
-    amount: Amount,
-) {
-    let key = (offender, verdict, Offence::WrongResult);
-    if amount > Amount::ZERO
-        && let Some(mut row) = ctx.state.held_slashes.get(&key).cloned()
-        && let Cause::WrongResult { claims, .. } = &mut row.cause
-    {
-        if let Some((_, claim)) = claims.iter_mut().find(|(id, _)| *id == claimant) {
-            *claim = claim.saturating_add(amount);
-        } else if claims.len() < VALIDATORS_MAX {
-            claims.push((claimant, amount));
-        }
-        ctx.state.held_slashes.put(key, row);
-    }
 }
 
 /// Removes the [`State::cancellable_slashes`] of a validator.
@@ -247,7 +223,7 @@ fn take(ctx: &mut Context, key @ &(validator, ..): &SlashKey) -> Result<(), Inva
     limit_active_stake(ctx, validator)
 }
 
-/// Pays the claims against a slash, of which the operator bears `own_loss`, and burns the rest.
+/// Burns a slash, of which the operator bears `own_loss`, except for the reward of its reporter.
 fn pay_out(
     ctx: &mut Context,
     validator: ValidatorId,
@@ -255,26 +231,16 @@ fn pay_out(
     own_loss: Amount,
 ) -> Result<(), InvariantBroken> {
     let (amount, from) = (slash.amount, Compartment::Stake(validator));
-    let (claims, reason, evidence) = match &slash.cause {
-        Cause::WrongResult { claims, .. } => {
-            let claims = claims.iter().map(|(id, claim)| Ok((ctx.payout_of(id)?, *claim)));
-            (claims.collect::<Result<_, _>>()?, Reason::SlashClaim, None)
-        }
+    let (burned, evidence) = match slash.cause {
+        Cause::WrongResult { .. } => (amount, None),
         Cause::DoubleSigning { evidence, reporter, .. } => {
-            (vec![(*reporter, reporter_reward(amount))], Reason::SlashReporter, Some(*evidence))
+            // An operator that reports itself must still lose, however much its delegators have bonded.
+            let reward = reporter_reward(amount).min(own_loss.share(1, 2));
+            ctx.move_money(from, Compartment::Balance(reporter), reward, Reason::SlashReporter)?;
+            ctx.emit(Event::SlashPaid { validator, to: reporter, amount: reward });
+            (amount.saturating_sub(reward), Some(evidence))
         }
     };
-    // At most half of the operator's own loss is paid out, so an operator that collects every claim itself
-    // still loses, however much its delegators have bonded.
-    let claimed = claims.iter().fold(Amount::ZERO, |sum, (_, claim)| sum.saturating_add(*claim));
-    let payable = claimed.min(own_loss.share(1, 2));
-    let mut burned = amount;
-    for (to, claim) in claims {
-        let amount = claim.share(payable.0, claimed.0);
-        ctx.move_money(from, Compartment::Balance(to), amount, reason)?;
-        ctx.emit(Event::SlashPaid { validator, to, amount });
-        burned = burned.saturating_sub(amount);
-    }
     ctx.move_money(from, Compartment::Burned, burned, Reason::SlashBurn)?;
     let (offence, job) = (slash.offence(), slash.job());
     ctx.emit(Event::Slashed { validator, offence, amount, burned, job, evidence });

@@ -3,7 +3,7 @@
 //! |offence|slashed|paid out of it|
 //! |---|---|---|
 //! |double signing ([`crate::evidence`])|(3x)² of the whole pool, from 5 % to all|5 % to the reporter, at most 1,000 PAL|
-//! |wrong result|5 % of the operator's own stake, at least `wrong_slash_min`|what the seats of its disputes lack|
+//! |wrong result|5 % of the operator's own stake, at least `wrong_slash_min`|nothing|
 //!
 //! x is the share of the power that has signed twice at about the same time, as in Polkadot's slash for
 //! equivocation. An accident of a small validator costs 5 %, and a fork by a third of the stake costs
@@ -79,7 +79,7 @@ pub(super) fn for_double_signing(state: &State, own: &DoubleSigning, tokens: Amo
     tokens.share(tripled.saturating_pow(2), PARTS.pow(2)).max(tokens.share(5, 100))
 }
 
-/// What the reporter of the evidence claims of a slash for double signing.
+/// What the reporter of the evidence gets of a slash for double signing.
 pub(super) fn reporter_reward(slashed: Amount) -> Amount {
     slashed.share(5, 100).min(REPORTER_REWARD_MAX)
 }

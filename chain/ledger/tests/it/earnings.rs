@@ -50,7 +50,6 @@ fn the_operator_alone_bears_a_wrong_result() {
     let sums = sums(&world);
     assert_eq!(sums[&(address("mallory/operator"), Slash)], Amount::pal(50).0);
     assert_eq!(sums.keys().filter(|(_, kind)| *kind == Slash).count(), 1);
-    assert!(sums.keys().any(|(_, kind)| *kind == Compensation));
 }
 
 #[test]
@@ -68,5 +67,6 @@ fn a_slash_for_double_signing_is_divided_by_shares_to_the_last_upal() {
     let losses =
         ["mallory/operator", "client-0", "client-1"].map(|name| sums[&(address(name), Slash)]);
     assert_eq!(losses[0] + losses[1] + losses[2], slashed);
+    assert!(sums.keys().any(|(_, kind)| *kind == Compensation));
     assert!(losses[1].abs_diff(7_000_001 - world.stake("client-0", "mallory").0) <= 1);
 }

@@ -26,7 +26,7 @@ fn unbond(world: &mut World, name: &str, pal: u64) {
 }
 
 #[test]
-fn a_wrong_result_is_slashed_after_the_hold_and_pays_the_dispute() {
+fn a_wrong_result_is_slashed_after_the_hold() {
     let mut world = World { block_ms: 100, ..World::with_params(short_hold()) };
     world.tell(["mallory"], Conduct::Wrong(1));
     let job = world.submit_to(&["mallory", "alice"]);
@@ -41,7 +41,6 @@ fn a_wrong_result_is_slashed_after_the_hold_and_pays_the_dispute() {
     let price = palisade_protocol::params::price_with_fee(REWARD, 2);
     assert!(head.cost().0 <= price.0 + 2 * RESERVATION);
     assert!(!world.state.is_callable(&world.validator("mallory")));
-    let before = world.balance("bob/operator");
     // The five blocks of the hold pass long before its three seconds.
     world.step_until(|world| {
         world.state.held_slashes.is_empty() || {
@@ -51,9 +50,7 @@ fn a_wrong_result_is_slashed_after_the_hold_and_pays_the_dispute() {
         }
     });
     assert_eq!(world.height(), head.decided.unwrap().plus(30));
-    let lack = REWARD.0 - half;
-    assert_eq!(slashed(&world), [(Amount::pal(50), Amount(50_000_000 - 2 * lack))]);
-    assert_eq!(world.balance("bob/operator").0, before.0 + lack);
+    assert_eq!(slashed(&world), [(Amount::pal(50), Amount::pal(50))]);
     assert!(world.is_member("mallory", world.height().next()));
     assert!(!world.is_member("mallory", world.height().plus(2)));
 }
@@ -67,12 +64,11 @@ fn the_hold_also_waits_for_its_blocks() {
 }
 
 #[test]
-fn the_slash_has_a_minimum_and_at_most_half_is_paid_out() {
-    let params =
-        Params { wrong_slash_min: Amount::pal(60), seat_base: Amount::pal(100), ..short_hold() };
+fn the_slash_has_a_minimum() {
+    let params = Params { wrong_slash_min: Amount::pal(60), ..short_hold() };
     let mut world = World::with_params(params);
     world.slash_for_wrong_result("mallory");
-    assert_eq!(slashed(&world), [(Amount::pal(60), Amount::pal(30))]);
+    assert_eq!(slashed(&world), [(Amount::pal(60), Amount::pal(60))]);
 }
 
 /// A validator lies in all its seats, some of them after the first verdict, and then unbonds.
@@ -91,9 +87,8 @@ fn many_wrong_results_are_one_offence_and_unbonding_does_not_escape_it() {
         let reports = ["alice", "bob", "carol"].map(|name| world.report_of(name, conduct));
         world.block(&reports.into_iter().flatten().collect::<Vec<_>>());
     }
-    let verdict = world.height();
     for job in &jobs[1..] {
-        assert_eq!(world.seat(*job, "mallory").state, SeatState::Dropped { verdict });
+        assert_eq!(world.seat(*job, "mallory").state, SeatState::Dropped);
     }
     world.tell(["mallory"], Conduct::Wrong(1));
     for job in jobs {

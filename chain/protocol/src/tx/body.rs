@@ -328,7 +328,7 @@ pub struct ChangePeer {
 }
 
 /// Names the account that receives the earnings of the sender's validator: rewards of seats and of its
-/// own bond, commission, and shares of slashes. Unbonded stake still returns to the operator.
+/// own bond, and commission. Unbonded stake still returns to the operator.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct SetPayout {
     pub to: Address,

@@ -234,7 +234,7 @@ pub(super) const fn seat_state(state: &SeatState) -> document::SeatState {
         SeatState::Attested(_) => document::SeatState::Attested,
         SeatState::Declined(_) => document::SeatState::Declined,
         SeatState::Missed => document::SeatState::Missed,
-        SeatState::Dropped { .. } => document::SeatState::Dropped,
+        SeatState::Dropped => document::SeatState::Dropped,
         SeatState::Overdue => document::SeatState::Overdue,
         SeatState::Released => document::SeatState::Released,
     }

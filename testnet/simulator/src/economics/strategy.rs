@@ -69,8 +69,7 @@ pub(super) enum Behaviour {
     Lie,
     /// Lie only with most of the seats of the first call.
     LieWithMajority,
-    /// The first member lies in all its open seats at once, so that the others get later seats, which
-    /// its slash pays.
+    /// The first member lies in all its open seats at once, so that the others get later seats.
     ProvokeDisputes,
     /// Give the input only to members, which attest this many different wrong results.
     HideInput {

@@ -98,9 +98,7 @@ fn reward_position(view: &BlockView<'_>) -> usize {
         _ => false,
     };
     slash
-        .and_then(|slash| {
-            events[..slash].iter().rposition(|it| !matches!(it, Event::SlashPaid { .. }))
-        })
+        .and_then(|slash| slash.checked_sub(1))
         .filter(|last| is_own_claim(&events[*last]))
         .unwrap_or(events.len())
 }

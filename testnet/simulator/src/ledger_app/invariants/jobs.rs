@@ -276,7 +276,7 @@ fn is_allowed(
         seat.called.plus(params.work_blocks(work)) <= height
     };
     Ok(match (old.state, seat.state) {
-        (Open | Attested(_), Dropped { .. }) => {
+        (Open | Attested(_), Dropped) => {
             is_found_wrong && head.decided.is_none_or(|at| at == height)
         }
         (Open | Attested(_), Open | Attested(_)) if is_running && is_found_wrong => false,

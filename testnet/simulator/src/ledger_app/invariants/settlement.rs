@@ -28,7 +28,7 @@ use crate::ledger_app::sandbox::correct_result;
 use crate::ledger_app::scenario::JobKind;
 
 /// The movements of money that are predicted.
-const CHECKED_REASONS: [Reason; 9] = [
+const CHECKED_REASONS: [Reason; 8] = [
     Reason::PriorityFee,
     Reason::ReservationFee,
     Reason::SeatPay,
@@ -36,7 +36,6 @@ const CHECKED_REASONS: [Reason; 9] = [
     Reason::Refund,
     Reason::WastedWork,
     Reason::SlashBurn,
-    Reason::SlashClaim,
     Reason::SlashReporter,
 ];
 
@@ -51,7 +50,6 @@ struct HeldSlash {
     /// `None` for double signing, whose amount changes during the hold.
     amount: Option<u64>,
     verdict_ms: TimeMs,
-    claims: BTreeMap<ValidatorId, u64>,
     reporter: Option<Address>,
 }
 
@@ -196,7 +194,6 @@ impl Settlement {
         let held = HeldSlash {
             amount: None,
             verdict_ms: view.block.header.time_ms,
-            claims: BTreeMap::new(),
             reporter: Some(reporter),
         };
         self.held.insert((validator, view.height(), offence), held);
@@ -239,14 +236,13 @@ impl Settlement {
             self.held.entry((id, view.height(), Offence::WrongResult)).or_insert(HeldSlash {
                 amount: Some((own / 20).max(view.after().params().wrong_slash_min.0).min(own)),
                 verdict_ms: view.block.header.time_ms,
-                claims: BTreeMap::new(),
                 reporter: None,
             });
         }
         Ok(())
     }
 
-    fn add_settled(&mut self, expected: &mut Expected<'_>, job: &JobId) -> CheckResult {
+    fn add_settled(&self, expected: &mut Expected<'_>, job: &JobId) -> CheckResult {
         let view = expected.view;
         let (head, spec, (reward, price)) =
             (view.head(job)?, view.spec(job)?, expected.reward_and_price(job, &self.terms[job])?);
@@ -281,21 +277,6 @@ impl Settlement {
             refund.ok_or_else(|| Violation::new("E3", format!("job {job} exceeds its price")))?;
         expected.add_flow(Compartment::RewardPool, Reason::ProtocolFee, fee);
         expected.add_flow(Compartment::Balance(head.payer), Reason::Refund, refund);
-
-        let verdict = |seat: &Seat| match seat.state {
-            SeatState::Dropped { verdict } if head.is_contested() => {
-                Some((seat.validator, verdict))
-            }
-            _ if is_wrong(head, seat) => Some((seat.validator, head.decided?)),
-            _ => None,
-        };
-        let verdicts: Vec<_> = head.seats.iter().filter_map(verdict).collect();
-        let claim = share(reward - later_pay, 1, verdicts.len() as u64);
-        for (offender, verdict) in &verdicts {
-            if let Some(held) = self.held.get_mut(&(*offender, *verdict, Offence::WrongResult)) {
-                later.iter().for_each(|id| *held.claims.entry(*id).or_default() += claim);
-            }
-        }
         Ok(())
     }
 
@@ -317,14 +298,7 @@ impl Settlement {
                 expected.add_flow(Compartment::Burned, Reason::SlashBurn, slashed - reward);
                 continue;
             }
-            let claimed: u64 = held.claims.values().sum();
-            let mut burned = slashed;
-            for (claimant, claim) in &held.claims {
-                let pay = share(*claim, claimed.min(payable), claimed);
-                expected.add_flow(expected.operator(claimant)?, Reason::SlashClaim, pay);
-                burned -= pay;
-            }
-            expected.add_flow(Compartment::Burned, Reason::SlashBurn, burned);
+            expected.add_flow(Compartment::Burned, Reason::SlashBurn, slashed);
 
             let until = height.plus(params.jail_wrong_blocks);
             // A term that is running is not shortened.
