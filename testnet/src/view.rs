@@ -488,7 +488,6 @@ mod tests {
             id: JobId::ZERO,
             height: Height(9),
             client: Address([1; 20]),
-            payer: Address([1; 20]),
             state: JobState::Settled,
             reason: None,
             answer: None,

@@ -76,7 +76,7 @@ impl Job {
             expiry,
         };
         let id = spec.job_id(&chain, &key.public().address(), nonce);
-        let body = TxBody::SubmitJob(SubmitJob { spec, sponsor: None });
+        let body = TxBody::SubmitJob(SubmitJob { spec });
         let tx = Tx { fee: Amount(100_000), ..Tx::of_account(key.public(), nonce, expiry, body) };
         Self { id, tx: Signed::sign(tx, key, &chain), manifest, bundle }
     }

@@ -132,7 +132,7 @@ impl Chain {
             priority_fee: Amount::ZERO,
             expiry: Height(40),
         };
-        self.signed(nonce, TxBody::SubmitJob(SubmitJob { spec, sponsor: None }))
+        self.signed(nonce, TxBody::SubmitJob(SubmitJob { spec }))
     }
 
     fn transfer(&self, nonce: u64, amount: Amount) -> Signed<Tx> {

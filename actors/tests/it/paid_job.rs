@@ -107,7 +107,7 @@ pub(crate) fn submit_with(cluster: &Cluster, client: u8, tensor: [u8; 4]) -> Amo
         priority_fee: Amount::ZERO,
         expiry: cluster.node(0).snapshot().height.plus(100),
     };
-    let body = TxBody::SubmitJob(SubmitJob { spec, sponsor: None });
+    let body = TxBody::SubmitJob(SubmitJob { spec });
     cluster.submit(0, &wallet(client), body);
     max_price
 }

@@ -101,7 +101,6 @@ tx_errors! {
     FuelLimit { fuel: u64, max: u64 } = "job.fuel_limit", "the fuel limit must be a multiple of 100000 from 100000 to {max}, not {fuel}";
     PriceTooLow { price: Amount, needed: Amount } = "job.price_too_low", "the max price of {price} upal is below the required {needed}";
     BadExpiry { expiry: Height, first: Height, last: Height } = "job.bad_expiry", "the expiry height must be {first} to {last}, not {expiry}";
-    BadSponsor = "job.bad_sponsor", "the sponsor's signature does not verify";
     UnknownJob { job: JobId } = "job.unknown", "no live job {job}";
     NotClient = "job.not_yours", "only the client may cancel a job";
     NotQueued = "job.not_queued", "the job is not queued any more";

@@ -78,7 +78,6 @@ fn statement(ctx: &Context, job: JobId, conformance: Digest) -> Result<Statement
         time_ms: ctx.block.time_ms,
         job,
         client: head.client,
-        payer: head.payer,
         model_root: spec.model_root(),
         input_root: spec.input_root(),
         outputs: spec.params.outputs.clone(),

@@ -101,8 +101,6 @@ impl Phase {
 pub struct JobHead {
     pub version: u8,
     pub client: Address,
-    /// The account that locked the price: the sponsor's or the client's.
-    pub payer: Address,
     pub phase: Phase,
     /// The final answer; set exactly in `Final` and `Settled`.
     pub answer: Option<Answer>,
@@ -212,7 +210,7 @@ impl JobHead {
             || self.answer.is_some() && self.answer == self.sole_supported_answer()
     }
 
-    /// What a decided job costs its payer, without the transaction's fee. That of a `Final` job falls
+    /// What a decided job costs its client, without the transaction's fee. That of a `Final` job falls
     /// only if seats turn out to have earned nothing.
     #[must_use]
     pub const fn cost(&self) -> Amount {

@@ -5,7 +5,7 @@
 //! | money | in the successor |
 //! |---|---|
 //! | balance | stays |
-//! | escrow of an open job | refunded to its payer |
+//! | escrow of an open job | refunded to its client |
 //! | stake of the operator and the delegators of a validator that continues | stays bonded, with the same voting power |
 //! | other bonded stake, unbonding stake and unclaimed rewards | in the owner's balance |
 //! | held slash | executed as at the end of its hold, but without jail |
@@ -98,7 +98,7 @@ impl State {
             *balance = balance.saturating_add(amount);
         };
         for (_, job) in self.jobs.iter() {
-            pay(job.payer, job.amounts.held);
+            pay(job.client, job.amounts.held);
         }
         for (id, Validator { pool, operator, .. }) in self.validators.iter() {
             for (delegator, delegation) in self.delegations_to(*id, None) {

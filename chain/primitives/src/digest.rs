@@ -251,8 +251,6 @@ tags! {
     Possession = "palisade/possession/v1";
     /// Proof that a validator's node is running, required for activation and unjailing.
     Heartbeat = "palisade/heartbeat/v1";
-    /// A sponsor's consent to pay for another account's job.
-    Sponsor = "palisade/sponsor/v1";
     /// Seed of the order in which validators are called to a job.
     Call = "palisade/call/v1";
     /// A random number derived from the seed of that order.

@@ -30,8 +30,6 @@ pub struct Statement {
     pub time_ms: TimeMs,
     pub job: JobId,
     pub client: Address,
-    /// The client, or its sponsor.
-    pub payer: Address,
     pub model_root: Digest,
     pub input_root: Digest,
     /// Names of the requested outputs; empty for all.
@@ -47,7 +45,7 @@ pub struct Statement {
     pub outcome: String,
     /// `None` if the validators did not agree on a result.
     pub run: Option<Run>,
-    /// The most that the job costs its payer, without the transaction's fee.
+    /// The most that the job costs its client, without the transaction's fee.
     pub cost_max: Amount,
     /// Whether two validators attested different results.
     pub is_contested: bool,

@@ -59,7 +59,6 @@ pub struct Job {
     /// Milliseconds since 1970, UTC.
     pub time_ms: Integer,
     pub client: String,
-    pub payer: String,
     pub engine: u16,
     pub conformance: String,
     pub outcome: String,
@@ -169,7 +168,6 @@ impl Job {
             height: statement.height.0.into(),
             time_ms: statement.time_ms.0.into(),
             client: statement.client.to_string(),
-            payer: statement.payer.to_string(),
             engine: statement.engine,
             conformance: statement.conformance.to_string(),
             outcome: escape(&statement.outcome),

@@ -11,24 +11,15 @@ pub use palisade_primitives::job_secret::JobSecret;
 
 use crate::codec::{Canonical, CodecError, byte_enum, decode_canonical, encode};
 use crate::digest::{Address, ChainId, Digest, JobId, Tag, tagged_hash};
-use crate::keys::{PublicKey, Signature};
 use crate::limits::{OUTPUT_BYTES_MAX, OUTPUT_NAME_BYTES_MAX, OUTPUTS_MAX};
 use crate::manifest::ManifestRef;
 use crate::params::Params;
 use crate::tx::TxKind;
 use crate::units::{Amount, Fuel, Height};
 
-/// The rule by which two results count as equal.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Encode, Decode)]
-pub enum Agreement {
-    /// Outcome, result root and fuel are the same.
-    Exact,
-}
-
 /// Settings of a run, chosen by the client.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct JobParams {
-    pub agreement: Agreement,
     /// Names of the outputs to return, in this order; empty for all, in the model's order.
     pub outputs: Vec<String>,
     /// Maximum length of the output blob ([`crate::result`]), with names and shapes, in bytes.
@@ -53,12 +44,7 @@ impl JobParams {
 
 impl Default for JobParams {
     fn default() -> Self {
-        Self {
-            agreement: Agreement::Exact,
-            outputs: Vec::new(),
-            out_bytes: OUTPUT_BYTES_MAX,
-            mem_bytes: 2 << 30,
-        }
+        Self { outputs: Vec::new(), out_bytes: OUTPUT_BYTES_MAX, mem_bytes: 2 << 30 }
     }
 }
 
@@ -168,20 +154,6 @@ pub fn spec_hash(spec: &[u8]) -> Digest {
 pub fn job_id(chain: &ChainId, client: &Address, nonce: u64, spec: &Digest) -> JobId {
     let nonce = nonce.to_be_bytes();
     JobId(tagged_hash(Tag::Job, &[chain.as_ref(), client.as_ref(), &nonce, spec.as_ref()]))
-}
-
-/// An account that pays the price of a job instead of the client.
-#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
-pub struct Sponsor {
-    pub key: PublicKey,
-    /// Signature of the [`sponsor_digest`] by this key.
-    pub signature: Signature,
-}
-
-/// The digest that a sponsor signs.
-#[must_use]
-pub fn sponsor_digest(job: &JobId) -> Digest {
-    tagged_hash(Tag::Sponsor, &[job.as_ref()])
 }
 
 byte_enum! {

@@ -124,7 +124,6 @@ const TX_REFUSED: &[ErrorCode] = &[
     JobFuelLimit,
     JobPriceTooLow,
     JobBadExpiry,
-    JobBadSponsor,
     JobNotYours,
     JobNotQueued,
     JobPaused,

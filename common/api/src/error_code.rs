@@ -309,7 +309,6 @@ registry! {
         EvidenceOffenderOut "evidence.offender_out";
         JobBadExpiry "job.bad_expiry";
         JobBadParams "job.bad_params";
-        JobBadSponsor "job.bad_sponsor";
         JobFuelLimit "job.fuel_limit";
         JobPriceTooLow "job.price_too_low";
         JobUnknownEngine "job.unknown_engine";

@@ -104,9 +104,6 @@ pub struct Job {
     #[serde(with = "wire")]
     #[schema(value_type = wire::Address)]
     pub client: Address,
-    #[serde(with = "wire")]
-    #[schema(value_type = wire::Address)]
-    pub payer: Address,
     pub state: JobState,
     /// What the job waits for, or why it ended without a result. For `failed` jobs a code:
     /// `input_missing`, `run_aborted`, `not_attested` or `upgrade`.
@@ -151,7 +148,7 @@ pub struct Job {
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
     pub priority_fee: Amount,
-    /// What the job costs its payer, without the fee of the transaction: `locked` minus `refunded`.
+    /// What the job costs its client, without the fee of the transaction: `locked` minus `refunded`.
     /// Null while it is queued or running.
     #[serde(with = "wire")]
     #[schema(required, value_type = Option<wire::Amount>)]

@@ -83,7 +83,6 @@ pub(crate) fn show(job: &Job, events: &[Event], names: &Names) -> Markup {
             section #escrow {
                 h2 { "Escrow" }
                 (fields(&[
-                    cell("payer", job.payer),
                     cell("locked", job.locked),
                     cell("of it, priority fee", job.priority_fee),
                     cell("paid", job.paid),

@@ -95,7 +95,6 @@ pub(super) fn job() -> Job {
         id: JobId::ZERO,
         height: Height::ZERO,
         client: Address::default(),
-        payer: Address::default(),
         state: JobState::Settled,
         reason: None,
         answer: None,

@@ -73,7 +73,6 @@ fn statement(job: u64, height: u64) -> Statement {
         time_ms: TimeMs(500 * height),
         job: id(job),
         client: CLIENT,
-        payer: CLIENT,
         model_root: hash("model", 0),
         input_root: hash("input", job),
         outputs: Vec::new(),

@@ -152,7 +152,7 @@ fn a_rerun_has_a_verdict_of_its_own() {
     let shown = stdout(&run_line(dir, &format!("verify {rerun}"))) + &alone.to_string();
     assert!(shown.starts_with("Reproduced: "), "{shown}");
     let claims =
-        [&both["chain"]["id"], &both["chain"]["name"], &both["job"]["payer"], &both["checkpoint"]];
+        [&both["chain"]["id"], &both["chain"]["name"], &both["job"]["client"], &both["checkpoint"]];
     for claim in claims.map(text).into_iter().chain(["roven", "UTC", "time_ms"]) {
         assert!(!shown.contains(claim), "{claim}: {shown}");
     }

@@ -194,7 +194,7 @@ fn a_forged_certificate_fails_the_command() {
     let (_, body) = fake_node::statement_of(&example::chain(), &agreed().job());
     let mut forged: CertifiedStatement = serde_json::from_slice(&body).unwrap();
     // The header matches the forged statement, so only its certificate is wrong.
-    forged.statement.payer = Address([7; 20]);
+    forged.statement.client = Address([7; 20]);
     let path = forged.path.history_path(&forged.statement).unwrap();
     forged.light_block.header.history = path.checkpoint().unwrap();
     setup.node.replace("/statement", 200, &serde_json::to_vec(&forged).unwrap());

@@ -142,8 +142,7 @@ fn the_text_has_the_headline_first_all_caveats_and_nothing_unproven() {
         let unwrapped = own_words.split_whitespace().collect::<Vec<_>>().join(" ");
         let caveats =
             case.report["caveats"].as_array().unwrap().iter().map(|caveat| &caveat["text"]);
-        let facts =
-            "/checkpoint /chain/id /model/root /job/id /job/client /job/payer /job/conformance";
+        let facts = "/checkpoint /chain/id /model/root /job/id /job/client /job/conformance";
         for part in facts.split(' ').map(|fact| case.report.pointer(fact).unwrap()).chain(caveats) {
             assert_contains(&unwrapped, part.as_str().unwrap());
         }

@@ -72,7 +72,7 @@ struct StrategyRow {
     /// The profit of the same members when they work honestly.
     honest: i64,
     edge: Sample,
-    /// What a job costs its payer.
+    /// What a job costs its client.
     price: u64,
     /// Blocks from the submission of a job to its result or failure, in tenths.
     tenths_of_blocks: u64,

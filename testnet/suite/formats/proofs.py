@@ -40,7 +40,6 @@ class Statement(Record):
     time_ms: U64
     job: Hash
     client: Address
-    payer: Address
     model_root: Hash
     input_root: Hash
     outputs: list[str]

@@ -50,7 +50,7 @@ pub(super) fn refund_excess(ctx: &mut Context, job: JobId) -> Result<(), Invaria
     escrow::refund(
         ctx,
         job,
-        head.payer,
+        head.client,
         head.amounts.held.saturating_sub(price).saturating_sub(fee),
     )
 }
@@ -159,7 +159,7 @@ pub(super) fn displace(ctx: &mut Context, job: JobId) -> Result<(), InvariantBro
 pub(super) fn end(ctx: &mut Context, job: JobId, phase: Phase) -> Result<(), InvariantBroken> {
     let head = ctx.job(job)?;
     if !(InjectedFault::MissingRefund.is_active() && phase == Phase::Expired) {
-        escrow::refund(ctx, job, head.payer, head.amounts.held)?;
+        escrow::refund(ctx, job, head.client, head.amounts.held)?;
     }
     let mut head = ctx.job(job)?;
     (head.phase, head.decided) = (phase, head.decided.or(Some(ctx.block.height)));

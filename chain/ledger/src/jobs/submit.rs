@@ -2,10 +2,10 @@
 //! price in escrow and queues it; `lifecycle` performs all later steps.
 
 use palisade_protocol::attestation::Threshold;
-use palisade_protocol::digest::{Address, JobId, TxId};
+use palisade_protocol::digest::{Address, TxId};
 use palisade_protocol::engine::{ENGINE_ONNX, ENGINE_PROBE};
 use palisade_protocol::events::Event;
-use palisade_protocol::job::{JobSpec, sponsor_digest};
+use palisade_protocol::job::JobSpec;
 use palisade_protocol::limits::{
     FUEL_STEP, JOB_EXPIRY_BLOCKS_MAX, OUTPUT_NAME_BYTES_MAX, OUTPUT_STEP_BYTES, OUTPUTS_MAX,
 };
@@ -32,15 +32,13 @@ pub(crate) fn submit(
     check_spec(ctx, spec)?;
     check_expiry(ctx, spec)?;
     let job = spec.job_id(&ctx.state.chain_id(), &client, nonce);
-    let payer = payer(client, body, job)?;
-    check_balance(ctx, payer, spec.max_price)?;
+    check_balance(ctx, client, spec.max_price)?;
     let model_root = spec.model_root();
     ctx.state.check_ready(model_root, ctx.block.time_ms)?;
     let params = ctx.state.params();
     let mut head = JobHead {
         version: 1,
         client,
-        payer,
         phase: Phase::Queued,
         answer: None,
         threshold: Threshold::Third,
@@ -64,21 +62,9 @@ pub(crate) fn submit(
     head.place = queue::enter(ctx, &head)?;
     ctx.state.requests.put(job, request);
     ctx.state.put_job(job, head);
-    escrow::lock(ctx, job, payer, spec.max_price)?;
+    escrow::lock(ctx, job, client, spec.max_price)?;
     ctx.emit(Event::Queued { job, client, tx });
     Ok(())
-}
-
-/// The account that pays: the client's, or that of a sponsor, whose signature must then be valid.
-fn payer(client: Address, body: &SubmitJob, job: JobId) -> Result<Address, TxError> {
-    match &body.sponsor {
-        None => Ok(client),
-        Some(sponsor) => {
-            let consent = sponsor.key.verify(&sponsor_digest(&job), &sponsor.signature);
-            consent.map_err(|_| TxError::BadSponsor)?;
-            Ok(sponsor.key.address())
-        }
-    }
 }
 
 /// Checks engine, fuel limit, lengths, outputs and price.

@@ -209,15 +209,15 @@ fn moving_stake_around_a_verdict_does_not_change_the_slash() {
 fn no_delegator_leaves_a_pool_that_has_signed_twice() {
     let mut world = World::with(Params::local(), &[("a", 100_000), ("mallory", 1_000)]);
     world.back("rich", "mallory", 100);
-    world.back("sponsor", "mallory", 100);
+    world.back("backer", "mallory", 100);
     world.block(&[world.undelegate("rich", "mallory", Amount::pal(100))]);
     world.blocks(60);
     let evidence = double_vote(&world, "mallory", world.height()).message().body.clone();
     world.block(&[world.session("a", evidence)]);
-    world.block(&[world.undelegate("sponsor", "mallory", Amount::pal(100))]);
-    let due = ["rich", "sponsor"].map(|name| world.balance(name).saturating_add(Amount::pal(95)));
+    world.block(&[world.undelegate("backer", "mallory", Amount::pal(100))]);
+    let due = ["rich", "backer"].map(|name| world.balance(name).saturating_add(Amount::pal(95)));
     world.step_until(|world| world.state.unbonding.is_empty());
-    assert_eq!(["rich", "sponsor"].map(|name| world.balance(name)), due);
+    assert_eq!(["rich", "backer"].map(|name| world.balance(name)), due);
 }
 
 #[test]
@@ -246,11 +246,11 @@ fn the_slash_for_double_signing_grows_with_the_stake_that_takes_part() {
 #[test]
 fn an_operator_does_not_profit_from_reporting_itself() {
     let mut world = World::with(Params::local(), &[("a", 100), ("b", 100_000)]);
-    world.back("sponsor", "a", 1_900);
+    world.back("backer", "a", 1_900);
     world.block(&[double_vote(&world, "a", world.height())]);
     world.end_holds();
     assert_eq!(
-        (world.stake("a/operator", "a"), world.stake("sponsor", "a")),
+        (world.stake("a/operator", "a"), world.stake("backer", "a")),
         (Amount::pal(95), Amount::pal(1_805))
     );
     // Five percent of the slash would be all that the operator has lost.

@@ -39,7 +39,7 @@ pub(crate) fn genesis_of(params: Params, stakes: &[(&str, u64)]) -> Genesis {
         pool: None,
     });
     let operators = stakes.iter().map(|(name, _)| format!("{name}/operator"));
-    let accounts = ["client-0", "client-1", "sponsor", "rich"]
+    let accounts = ["client-0", "client-1", "backer", "rich"]
         .into_iter()
         .map(str::to_owned)
         .chain(operators)

@@ -81,7 +81,7 @@ impl BalanceModel {
     }
 }
 
-const WALLETS: [&str; 4] = ["client-0", "client-1", "sponsor", "rich"];
+const WALLETS: [&str; 4] = ["client-0", "client-1", "backer", "rich"];
 const VALIDATORS: [&str; 6] = ["alice", "bob", "carol", "dave", "erin", "mallory"];
 
 /// A chain that receives random transactions; `oracle.rs` uses it too.
@@ -140,7 +140,7 @@ impl Run {
         let price_min = self.world.state.price_min(&spec).0;
         spec.max_price = Amount(price_min - 1 + self.rng.below(100_000));
         spec.expiry = self.world.height().plus(3 + self.rng.below(40));
-        TxBody::SubmitJob(SubmitJob { spec, sponsor: None })
+        TxBody::SubmitJob(SubmitJob { spec })
     }
 
     fn operation(&mut self) -> Option<(String, TxBody)> {

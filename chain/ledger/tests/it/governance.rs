@@ -136,7 +136,7 @@ fn more_than_half_veto_during_the_timelock() {
 fn stake_that_is_bonded_after_a_proposal_has_no_vote() {
     let mut world = World::of_equals(3);
     let proposal = world.propose("a", Action::SetPause { blocks: 9 });
-    world.back("sponsor", "a", 4_900);
+    world.back("backer", "a", 4_900);
     world.names.push("new".to_owned());
     world.block(&[registration(&world, "new", "rich", 1_000)]);
     let propose = TxBody::Propose(Propose {
@@ -147,7 +147,7 @@ fn stake_that_is_bonded_after_a_proposal_has_no_vote() {
     world.blocks(5);
     world.block(&[activate(&world, "new")]);
     world.blocks(2);
-    for account in ["rich", "sponsor"] {
+    for account in ["rich", "backer"] {
         assert_eq!(
             world.refused(world.wallet(account, TxBody::Vote(Vote { proposal, yes: true }))),
             TxError::NotVoter

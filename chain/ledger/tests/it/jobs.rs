@@ -5,16 +5,16 @@ use palisade_ledger::jobs::{Phase, SeatState};
 use palisade_protocol::attestation::Answer;
 use palisade_protocol::digest::JobId;
 use palisade_protocol::events::FailCode;
-use palisade_protocol::job::{DeclineReason, JobSpec, Sponsor, sponsor_digest};
+use palisade_protocol::job::{DeclineReason, JobSpec};
 use palisade_protocol::limits::REPORT_ENTRIES_MAX;
 use palisade_protocol::params::Params;
 use palisade_protocol::tx::{
-    CancelJob, HostStatus, Report, ReportEntry, Statement, SubmitJob, TxBody, UnavailableReason,
+    CancelJob, HostStatus, Report, ReportEntry, Statement, TxBody, UnavailableReason,
 };
 use palisade_protocol::units::{Amount, Fuel, Height};
 
 use crate::seats::{Conduct, JOB_FUEL, RESERVATION, REWARD, answer, trace};
-use crate::world::{World, address, key};
+use crate::world::World;
 
 /// Two rewards, the protocol's fee, and the reservation fee.
 const PRICE: u64 = 2 * 10_011 + 400 + 2 * RESERVATION;
@@ -378,35 +378,6 @@ fn records_leave_the_state() {
     world.step();
     assert_eq!(world.step_until(|world| !world.state.jobs.contains(&job)), 40);
     assert!(world.state.requests.is_empty());
-}
-
-#[test]
-fn sponsors_lock_and_get_the_rest_back() {
-    let mut world = World::new();
-    let mut spec = world.spec("m");
-    spec.max_price = Amount(100_000);
-    let job = spec.job_id(&world.chain(), &address("client-0"), 0);
-    let sponsor = Sponsor {
-        key: key("sponsor").public(),
-        signature: key("sponsor").sign(&sponsor_digest(&job)),
-    };
-    let forged = Sponsor { key: key("rich").public(), ..sponsor.clone() };
-    let body =
-        |sponsor| TxBody::SubmitJob(SubmitJob { spec: spec.clone(), sponsor: Some(sponsor) });
-    let tx = world.wallet("client-0", body(forged));
-    assert_eq!(world.state.admit(&tx).unwrap_err(), TxError::BadSponsor);
-    let tx = world.wallet("client-0", body(sponsor));
-    let fee = tx.message().fee;
-    world.block(&[tx]);
-    let affected = ["client-0", "sponsor"].map(address);
-    let outcomes = &world.last.as_ref().unwrap().outcomes;
-    assert_eq!(outcomes[0].accounts, affected);
-    assert_eq!(world.balance("sponsor"), Amount(5_000_000_000 - 100_000));
-    assert_eq!(world.balance("client-0"), Amount(5_000_000_000 - fee.0));
-    world.step();
-    assert_eq!([world.statements()[0].client, world.statements()[0].payer], affected);
-    world.run(job);
-    assert_eq!(world.balance("sponsor"), Amount(5_000_000_000 - PRICE));
 }
 
 #[test]

@@ -12,7 +12,7 @@ use palisade_protocol::units::Amount;
 use crate::world::{World, address};
 
 fn guardian() -> Guardian {
-    Guardian { addresses: ["rich", "sponsor", "client-1"].map(address).to_vec(), threshold: 2 }
+    Guardian { addresses: ["rich", "backer", "client-1"].map(address).to_vec(), threshold: 2 }
 }
 
 impl World {
@@ -47,7 +47,7 @@ fn a_guardian_pauses_once_and_does_nothing_else() {
         world.block(&[world.pause("rich")]);
     }
     world.blocks(60);
-    world.block(&[world.pause("sponsor")]);
+    world.block(&[world.pause("backer")]);
     assert!(!world.is_paused(), "the first request counts once, and has expired");
     world.block(&[world.pause("rich")]);
     assert_eq!(world.step_until(|world| !world.is_paused()), 60);
@@ -56,7 +56,7 @@ fn a_guardian_pauses_once_and_does_nothing_else() {
     world.enact(Action::SetGuardian { guardian: guardian(), blocks: 5 });
     world.block(&[world.pause("rich")]);
     world.blocks(4);
-    assert_eq!(world.refused(world.pause("sponsor")), TxError::NotGuardian, "the role has expired");
+    assert_eq!(world.refused(world.pause("backer")), TxError::NotGuardian, "the role has expired");
 }
 
 #[test]
@@ -67,13 +67,13 @@ fn a_pause_stops_new_jobs_and_nothing_else() {
     let specs = [expiring, world.spec("cancelled"), world.spec("waiting")];
     let (jobs, mut txs): (Vec<_>, Vec<_>) =
         (1..).zip(specs).map(|(nonce, spec)| world.submission("client-0", nonce, spec)).unzip();
-    txs.extend([world.pause("rich"), world.pause("sponsor")]);
+    txs.extend([world.pause("rich"), world.pause("backer")]);
     world.block(&txs);
     assert_eq!(world.refused(world.job_of("client-1", world.spec("new")).1).code(), "job.paused");
     world.block(&[
         world.wallet("client-0", TxBody::CancelJob(CancelJob { job: jobs[1] })),
-        world.transfer("rich", "sponsor", Amount(1)),
-        world.delegate("sponsor", "bob", Amount::pal(1)),
+        world.transfer("rich", "backer", Amount(1)),
+        world.delegate("backer", "bob", Amount::pal(1)),
     ]);
     assert_eq!((world.run(running), world.run(jobs[0])), (Phase::Settled, Phase::Expired));
     assert_eq!([jobs[0], jobs[1]].map(|job| world.head(job).cost()), [Amount::ZERO; 2]);
@@ -87,5 +87,5 @@ fn a_guardian_cannot_shorten_the_pause_of_the_validators() {
     let mut world = World::new().guarded();
     world.block(&[world.pause("rich")]);
     world.enact(Action::SetPause { blocks: 600 });
-    assert_eq!(world.refused(world.pause("sponsor")).code(), "job.paused");
+    assert_eq!(world.refused(world.pause("backer")).code(), "job.paused");
 }

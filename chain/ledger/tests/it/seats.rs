@@ -114,7 +114,7 @@ impl World {
         spec: JobSpec,
     ) -> (JobId, Verified<Tx>) {
         let job = spec.job_id(&self.chain(), &address(name), nonce);
-        let body = TxBody::SubmitJob(SubmitJob { spec, sponsor: None });
+        let body = TxBody::SubmitJob(SubmitJob { spec });
         (job, self.wallet_at(name, nonce, body))
     }
 

@@ -4,14 +4,15 @@
 
 use palisade_ledger::{BlockInvalid, State, TxError, select};
 use palisade_protocol::digest::{JobId, sha256};
-use palisade_protocol::job::{DeclineReason, Sponsor, sponsor_digest};
+use palisade_protocol::job::DeclineReason;
 use palisade_protocol::signed::Verified;
 use palisade_protocol::tx::{
-    HostStatus, KeyKind, ReportEntry, Statement, SubmitJob, Transfer, Tx, TxBody, UnavailableReason,
+    HostStatus, KeyKind, ReportEntry, Statement, Transfer, Tx, TxBody, UnavailableReason,
 };
 use palisade_protocol::units::{Amount, Height, TimeMs};
 
-use crate::world::{World, address, key, transfer_to};
+use crate::registry::model;
+use crate::world::{World, address, transfer_to};
 
 /// A small transfer with this nonce and fee.
 fn with_fee(world: &World, from: &str, nonce: u64, fee: u64) -> Verified<Tx> {
@@ -61,7 +62,7 @@ fn transactions_are_ordered_by_class_fee_and_nonce() {
     let seats = world.reports().into_iter().take(2);
     let mut pool = vec![
         with_fee(&world, "client-1", 0, 2_000),
-        with_fee(&world, "sponsor", 0, 2_000),
+        with_fee(&world, "backer", 0, 2_000),
         with_fee(&world, "client-0", 3, 9_000),
         with_fee(&world, "client-0", 2, 1_000),
     ];
@@ -155,23 +156,17 @@ fn a_failing_transaction_is_dropped_with_the_later_ones_of_its_sender() {
     world.block(&[pool[3].clone()]);
 }
 
-/// Submits a job that the account `sponsor` pays for, and whose price is that account's whole
-/// balance.
-fn sponsored(world: &World, client: &str, fee: u64) -> Verified<Tx> {
-    let mut spec = world.spec("m");
-    spec.max_price = world.balance("sponsor");
-    let job = spec.job_id(&world.chain(), &address(client), 0);
-    let sponsor = key("sponsor");
-    let consent = Sponsor { key: sponsor.public(), signature: sponsor.sign(&sponsor_digest(&job)) };
-    let body = TxBody::SubmitJob(SubmitJob { spec, sponsor: Some(consent) });
+/// Registers a model that takes half of the registry, so that no second one fits.
+fn largest_lease(world: &World, client: &str, fee: u64) -> Verified<Tx> {
+    let body = world.lease_of(model(client, world.state.params().model_bytes_max), 0);
     let mut tx = world.draft(client, KeyKind::Wallet, 0, body);
     tx.fee = Amount(fee);
     world.sign(client, tx)
 }
 
 /// Goal: an attacker whose transactions fail cannot keep others out of a block, and pays fees.
-/// Method: 80 clients submit jobs that all spend the same balance, at ten times the fee of an
-/// honest transfer. The first job succeeds, the next 64 (`FREE_DROPS_MAX`) are dropped, and the
+/// Method: 80 clients ask for the same space in the registry, at ten times the fee of an
+/// honest transfer. The first lease succeeds, the next 64 (`FREE_DROPS_MAX`) are dropped, and the
 /// remaining 15 are included after the transfer and fail.
 #[test]
 fn many_failing_transactions_pay_their_fees_at_the_end_of_the_block() {
@@ -179,13 +174,13 @@ fn many_failing_transactions_pay_their_fees_at_the_end_of_the_block() {
     let mut world = World::new();
     let names: Vec<String> = (0..ATTACKERS).map(|number| format!("crowd-{number}")).collect();
     let fund = |(nonce, name): (u64, &String)| {
-        let (to, amount) = (address(name), Amount::pal(1));
+        let (to, amount) = (address(name), Amount::pal(20));
         world.wallet_at("rich", nonce, TxBody::Transfer(Transfer { to, amount }))
     };
     let funds: Vec<_> = (0..).zip(&names).map(fund).collect();
     world.block(&funds);
 
-    let attacks = names.iter().map(|name| sponsored(&world, name, 20_000));
+    let attacks = names.iter().map(|name| largest_lease(&world, name, 20_000));
     let mut pool: Vec<_> = attacks.collect();
     assert!(pool.iter().all(|tx| world.state.admit(tx).is_ok()));
     pool.push(with_fee(&world, "client-0", 0, 2_000));
@@ -200,6 +195,6 @@ fn many_failing_transactions_pay_their_fees_at_the_end_of_the_block() {
     let outcomes = &world.last.as_ref().unwrap().outcomes;
     let without_effect = outcomes.iter().filter(|tx| tx.refused.is_some());
     assert_eq!(without_effect.count(), ATTACKERS - 65);
-    assert_eq!(world.balance("crowd-79"), Amount(980_000), "it paid its fee");
-    assert_eq!(world.balance("crowd-1"), Amount::pal(1));
+    assert_eq!(world.balance("crowd-79"), Amount(19_980_000), "it paid its fee");
+    assert_eq!(world.balance("crowd-1"), Amount::pal(20));
 }

@@ -20,7 +20,7 @@ use crate::seats::Conduct;
 use crate::staking::unjail;
 use crate::world::{World, address};
 
-const DELEGATORS: [&str; 3] = ["rich", "sponsor", "client-1"];
+const DELEGATORS: [&str; 3] = ["rich", "backer", "client-1"];
 
 #[derive(Clone, Copy, Debug)]
 enum Step {

@@ -35,7 +35,7 @@ fn escrow_is_refunded_and_the_stake_of_lost_validators_is_released() {
     let bond = world.bond_own("bob/operator", Amount::pal(20));
     world.block(&[unbond, bond]);
     let job = world.submit(world.spec("open"));
-    let (payer, held) = (world.head(job).payer, world.head(job).amounts.held);
+    let (client, held) = (world.head(job).client, world.head(job).amounts.held);
     assert!(held > Amount::ZERO);
 
     let (genesis, state) = successor(&world, &["carol", "mallory"]);
@@ -45,7 +45,7 @@ fn escrow_is_refunded_and_the_stake_of_lost_validators_is_released() {
     assert_eq!(bonds, [("alice", Amount::pal(990)), ("bob", Amount::pal(1_000))]);
     let gain = |account| state.balance(&account).saturating_sub(world.state.balance(&account));
     let rewards = |name: &str| world.rewards(&format!("{name}/operator"), name);
-    assert_eq!(gain(payer), held);
+    assert_eq!(gain(client), held);
     assert_eq!(gain(address("alice/operator")), Amount::pal(10).saturating_add(rewards("alice")));
     assert_eq!(
         gain(address("carol/operator")),

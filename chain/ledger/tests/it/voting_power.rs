@@ -44,10 +44,10 @@ fn an_operator_limits_the_delegation_that_it_accepts() {
     world.block(&[world.delegate("rich", "a", Amount::pal(60))]);
     let (amount, accepted) = (Amount::pal(41), Amount::pal(40));
     assert_eq!(
-        world.refused(world.delegate("sponsor", "a", amount)),
+        world.refused(world.delegate("backer", "a", amount)),
         TxError::DelegationLimit { amount, accepted }
     );
-    world.block(&[world.delegate("sponsor", "a", accepted)]);
+    world.block(&[world.delegate("backer", "a", accepted)]);
     // A lower limit removes nobody, and does not apply to the operator.
     world.block(&[world.limit("a/operator", Some(Amount::ZERO))]);
     world.block(&[world.bond_own("a/operator", Amount::pal(20))]);
@@ -70,9 +70,9 @@ fn a_validator_outside_a_full_set_is_waiting_as_its_preview_says() {
         (world.state_name("new"), world.state.scheduled_power(&id)),
         ("waiting", Amount::ZERO)
     );
-    world.previewed(world.delegate("sponsor", "new", Amount::pal(301)));
+    world.previewed(world.delegate("backer", "new", Amount::pal(301)));
     assert_eq!(["new", "c"].map(|name| world.state_name(name)), ["active", "waiting"]);
-    world.previewed(world.undelegate("sponsor", "new", Amount::pal(2)));
+    world.previewed(world.undelegate("backer", "new", Amount::pal(2)));
     assert_eq!(["new", "c"].map(|name| world.state_name(name)), ["waiting", "active"]);
 }
 
@@ -87,6 +87,6 @@ fn a_preview_names_whoever_rises_above_a_third() {
     assert_eq!(rising(world.previewed(world.delegate("rich", "a", Amount::pal(3_000)))), [a]);
     // One PAL of the operator takes all delegated power with it.
     assert_eq!(rising(world.previewed(world.unbond_own("a/operator", Amount::pal(1)))), [b]);
-    let transfer = transfer_to("sponsor", Amount(1));
+    let transfer = transfer_to("backer", Amount(1));
     assert!(world.state.preview_stake(address("rich"), &transfer).unwrap().is_none());
 }

@@ -212,7 +212,6 @@ impl Job {
             time_ms: TimeMs(1_798_761_600_123),
             job: JobId(sha256(input_root.as_ref())),
             client: Address([1; 20]),
-            payer: Address([2; 20]),
             model_root: self.model.reference().model_root(),
             input_root,
             outputs: Vec::new(),

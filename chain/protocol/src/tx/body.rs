@@ -8,7 +8,7 @@ use super::Report;
 use crate::digest::{Address, BlockId, ChainId, Digest, JobId, Tag, ValidatorId, tagged_hash};
 use crate::evidence::EvidenceKind;
 use crate::governance::Action;
-use crate::job::{JobSpec, Sponsor};
+use crate::job::JobSpec;
 use crate::keys::{PublicKey, SecretKey, Signature};
 use crate::manifest::ManifestRef;
 use crate::units::{Amount, Height, Shares, TimeMs};
@@ -147,7 +147,7 @@ impl TxBody {
                     _ => 2,
                 })
             }
-            Self::SubmitJob(SubmitJob { sponsor: Some(_), .. }) | Self::ReplaceOperator(_) => 2,
+            Self::ReplaceOperator(_) => 2,
             _ => 1,
         }
     }
@@ -372,8 +372,6 @@ pub struct RegisterModel {
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct SubmitJob {
     pub spec: JobSpec,
-    /// The account that pays the price, if it is not the client's.
-    pub sponsor: Option<Sponsor>,
 }
 
 /// Cancels a job that has not started, and refunds its price.

@@ -7,7 +7,7 @@ use crate::audit::Anchor;
 use crate::digest::{Address, JobId, ValidatorId, sha256};
 use crate::evidence::EvidenceKind;
 use crate::governance::{Action, Guardian, Upgrade};
-use crate::job::{DeclineReason, JobParams, JobSpec, Outcome, Sponsor};
+use crate::job::{DeclineReason, JobParams, JobSpec, Outcome};
 use crate::keys::SecretKey;
 use crate::limits::ANCHOR_PROOF_HASHES_MAX;
 use crate::manifest::ManifestRef;
@@ -82,7 +82,7 @@ fn every_body() -> Vec<TxBody> {
         TxBody::Bond(Bond { validator, amount: Amount(1) }),
         TxBody::Unbond(Unbond { validator, shares: Shares(1) }),
         TxBody::Unjail(heartbeat),
-        TxBody::SubmitJob(SubmitJob { spec, sponsor: Some(Sponsor { key: pk, signature }) }),
+        TxBody::SubmitJob(SubmitJob { spec }),
         TxBody::CancelJob(CancelJob { job }),
         TxBody::Report(Report {
             seen: Height(4),

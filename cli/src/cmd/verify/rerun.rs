@@ -1,7 +1,7 @@
 //! `verify --rerun`: runs the recipient's own model on the input in a file.
 //!
 //! This needs no checkpoint, and it is the only check that shows whether the validators lied. It says
-//! nothing about chain, time, payer or note, which a forger can invent around a true answer.
+//! nothing about chain, time, client or note, which a forger can invent around a true answer.
 
 use std::fmt;
 

@@ -204,7 +204,6 @@ fn job(page: &mut Page, job: &Job) {
     let time = rfc3339(unsigned(job.time_ms) / 1_000).replace('T', " ").replace('Z', " UTC");
     page.field("time", format!("{time}, in block {}", job.height));
     page.field("client", &job.client);
-    page.field("payer", &job.payer);
     page.field("cost", format!("at most {}", format_pal(unsigned(job.cost_max_upal))));
     if job.outcome != OUTCOME_OK {
         page.quoted_field("outcome", &job.outcome);

@@ -53,7 +53,7 @@ impl<'a> PreparedJob<'a> {
         let (spec, payment) = self.rejected_before(slot).unwrap_or_else(|| {
             let spec =
                 JobSpec { expiry: slot.height.plus(self.quote.expiry_blocks), ..self.spec.clone() };
-            let body = TxBody::SubmitJob(SubmitJob { spec: spec.clone(), sponsor: None });
+            let body = TxBody::SubmitJob(SubmitJob { spec: spec.clone() });
             let tx = SignedTx::sign(chain, &wallet.key, slot.nonce, slot.height, body);
             (spec, Payment::of_job(tx, self.files.clone()))
         });

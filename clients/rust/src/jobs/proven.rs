@@ -107,7 +107,7 @@ impl ProvenJob {
         self.statement().job
     }
 
-    /// The most that the job costs its payer, without the fee of the transaction that submitted it.
+    /// The most that the job costs its client, without the fee of the transaction that submitted it.
     #[must_use]
     pub const fn cost(&self) -> Amount {
         self.statement().cost_max
@@ -193,7 +193,6 @@ impl ProvenJob {
         let members = [
             ("id", job.id == proven.job),
             ("client", job.client == proven.client),
-            ("payer", job.payer == proven.payer),
             ("answer", run == proven.run),
             ("state", outcome == Some(&proven.outcome)),
             ("contested", job.contested == proven.is_contested),

@@ -49,7 +49,7 @@ fn computed_vectors() -> Vec<(&'static str, String)> {
 
     let tx = |nonce, body| Tx::of_account(key.public(), nonce, Height(300), body);
     let id = |tx: Tx| Signed::sign(tx, &key, &chain).tx_id(&chain).to_string();
-    let submission = tx(7, TxBody::SubmitJob(SubmitJob { spec: spec.clone(), sponsor: None }));
+    let submission = tx(7, TxBody::SubmitJob(SubmitJob { spec: spec.clone() }));
     let transfer = tx(7, TxBody::Transfer(Transfer { to: Address([5; 20]), amount: Amount(3) }));
     let lease = RegisterModel {
         model: model.manifest.reference(),

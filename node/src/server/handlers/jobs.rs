@@ -98,7 +98,6 @@ fn api_job(state: &State, id: &JobId, head: &JobHead, spec: &JobSpec) -> Job {
         id: *id,
         height: state.height(),
         client: head.client,
-        payer: head.payer,
         state: job_state(head.phase),
         reason: reason(state, head, spec),
         answer: head.answer.map(Into::into),

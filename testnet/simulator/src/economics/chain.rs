@@ -136,7 +136,7 @@ impl Chain {
 
     pub(super) fn submit(&mut self, client: Signer, spec: JobSpec) {
         let spec = JobSpec { max_price: self.state.price_min(&spec), ..spec };
-        self.send(client, TxBody::SubmitJob(SubmitJob { spec, sponsor: None }));
+        self.send(client, TxBody::SubmitJob(SubmitJob { spec }));
     }
 
     /// Asks for the shortest lease, at any rent.

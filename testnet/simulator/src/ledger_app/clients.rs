@@ -28,8 +28,8 @@ use crate::keys::{Keyring, Purpose};
 use evidence::DelayedReport;
 use jobs::PlannedJob;
 
-/// The account that pays for sponsored jobs.
-const SPONSOR: usize = CLIENTS;
+/// The account that leases models which it never uploads.
+const SQUATTER: usize = CLIENTS;
 /// The account that reports evidence.
 const REPORTER: usize = CLIENTS + 1;
 /// The first of the `BURST_CLIENTS` accounts that submit many jobs at once.
@@ -277,7 +277,7 @@ fn transfer_body(shared: &ClusterState, cx: &mut Context<'_>, max: Amount) -> Tx
 fn transfer(shared: &mut ClusterState, cx: &mut Context<'_>, client: usize) {
     if cx.rng.chance_permille(150) {
         let amount = Amount::pal(1_000_000);
-        let to = shared.clients.wallets[SPONSOR].address();
+        let to = shared.clients.wallets[SQUATTER].address();
         return send_without_retry(shared, cx, client, TxBody::Transfer(Transfer { to, amount }));
     }
     let body = transfer_body(shared, cx, Amount::pal(2));

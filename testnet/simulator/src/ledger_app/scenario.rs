@@ -32,15 +32,13 @@ pub(super) enum JobKind {
     HiddenInput,
     /// The ledger refuses the job, because its price is below the minimum.
     Underpaid,
-    /// Another account pays for the job.
-    Sponsored,
 }
 
 impl JobKind {
     /// The kinds from which jobs are drawn. A repeated kind is more likely.
-    pub(super) const WEIGHTED: [Self; 11] = {
+    pub(super) const WEIGHTED: [Self; 10] = {
         use JobKind::*;
-        [Plain, Plain, Plain, Plain, Plain, Long, Trap, Endless, HiddenInput, Underpaid, Sponsored]
+        [Plain, Plain, Plain, Plain, Plain, Long, Trap, Endless, HiddenInput, Underpaid]
     };
 }
 

@@ -41,10 +41,6 @@ impl Wallet {
         self.address
     }
 
-    pub(super) const fn key(&self) -> &SecretKey {
-        &self.key
-    }
-
     /// Describes the oldest transaction that is not in a block, if there is one.
     pub(super) fn describe_oldest_pending(&self, state: &State) -> Option<String> {
         let next = state.account(&self.address).nonce;
@@ -144,7 +140,7 @@ fn cost(tx: &Tx) -> Amount {
         TxBody::RegisterValidator(register) => register.self_bond,
         TxBody::RotateKey(_) => VALIDATOR_FEE,
         TxBody::RegisterModel(register) => register.max_rent,
-        TxBody::SubmitJob(job) if job.sponsor.is_none() => job.spec.max_price,
+        TxBody::SubmitJob(job) => job.spec.max_price,
         _ => Amount::ZERO,
     };
     tx.fee.saturating_add(spent)

@@ -3,12 +3,12 @@
 use palisade_ledger::jobs::Phase;
 use palisade_protocol::digest::{Digest, sha256};
 use palisade_protocol::engine::ENGINE_ONNX;
-use palisade_protocol::job::{JobParams, JobSpec, Sponsor, sponsor_digest};
+use palisade_protocol::job::{JobParams, JobSpec};
 use palisade_protocol::manifest::ManifestRef;
 use palisade_protocol::tx::{CancelJob, RegisterModel, SubmitJob, TxBody};
 use palisade_protocol::units::{Amount, Fuel, Height, TimeMs};
 
-use super::{SPONSOR, send, send_without_retry};
+use super::{SQUATTER, send, send_without_retry};
 use crate::app::Context;
 use crate::ledger_app::cluster_state::ClusterState;
 use crate::ledger_app::scenario::JobKind;
@@ -56,7 +56,7 @@ pub(super) fn submit_planned(shared: &mut ClusterState, cx: &mut Context<'_>) {
 /// Registers models that no node has.
 pub(super) fn squat(shared: &mut ClusterState, cx: &mut Context<'_>, models: u8) {
     for number in 0..models {
-        register(shared, cx, SPONSOR, ManifestRef::new(1, sha256(&[number; 2])));
+        register(shared, cx, SQUATTER, ManifestRef::new(1, sha256(&[number; 2])));
     }
 }
 
@@ -84,14 +84,7 @@ fn submit_job(shared: &mut ClusterState, cx: &mut Context<'_>, client: usize, ki
         JobKind::Underpaid => state.price_min(&spec).saturating_sub(Amount(1)),
         _ => state.price_min(&spec).saturating_add(Amount(cx.rng.below(50_000))),
     };
-    let wallets = &mut shared.clients.wallets;
-    let nonce = wallets[client].next_nonce(state);
-    let job = spec.job_id(&state.chain_id(), &wallets[client].address(), nonce);
-    let sponsor = (kind == JobKind::Sponsored).then(|| {
-        let key = wallets[SPONSOR].key();
-        Sponsor { key: key.public(), signature: key.sign(&sponsor_digest(&job)) }
-    });
-    let body = TxBody::SubmitJob(SubmitJob { spec, sponsor });
+    let body = TxBody::SubmitJob(SubmitJob { spec });
     if kind == JobKind::Underpaid {
         return send_without_retry(shared, cx, client, body);
     }

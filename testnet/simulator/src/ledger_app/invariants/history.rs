@@ -138,7 +138,6 @@ impl Decision {
             time_ms: view.block.header.time_ms,
             job,
             client: head.client,
-            payer: head.payer,
             model_root: spec.model_root(),
             input_root: spec.input_root(),
             outputs: spec.params.outputs.clone(),

@@ -139,8 +139,8 @@ impl Settlement {
                     expected.add_flow(Compartment::RewardPool, Reason::PriorityFee, fee);
                 }
                 Event::Displaced { job, .. } => {
-                    let payer = Compartment::Balance(view.head(job)?.payer);
-                    expected.add_flow(payer, Reason::Refund, view.spec(job)?.max_price.0);
+                    let client = Compartment::Balance(view.head(job)?.client);
+                    expected.add_flow(client, Reason::Refund, view.spec(job)?.max_price.0);
                 }
                 Event::Final { job, .. } => self.add_final(&mut expected, job)?,
                 Event::Settled { job, .. } => self.add_settled(&mut expected, job)?,
@@ -225,7 +225,7 @@ impl Settlement {
         let refund = spec.max_price.0.checked_sub(price + reservation + spec.priority_fee.0);
         let refund =
             refund.ok_or_else(|| Violation::new("E3", format!("job {job} exceeds its price")))?;
-        expected.add_flow(Compartment::Balance(head.payer), Reason::Refund, refund);
+        expected.add_flow(Compartment::Balance(head.client), Reason::Refund, refund);
         for seat in head.seats.iter().filter(|seat| is_wrong(head, seat)) {
             let (id, pool) = (seat.validator, expected.pools[&seat.validator]);
             let mut earlier = self.held.keys().filter(|(_, verdict, _)| *verdict < view.height());
@@ -276,7 +276,7 @@ impl Settlement {
         let refund =
             refund.ok_or_else(|| Violation::new("E3", format!("job {job} exceeds its price")))?;
         expected.add_flow(Compartment::RewardPool, Reason::ProtocolFee, fee);
-        expected.add_flow(Compartment::Balance(head.payer), Reason::Refund, refund);
+        expected.add_flow(Compartment::Balance(head.client), Reason::Refund, refund);
         Ok(())
     }
 
@@ -398,7 +398,7 @@ impl<'a> Expected<'a> {
         let refund =
             refund.ok_or_else(|| Violation::new("E3", format!("job {job} exceeds its price")))?;
         self.add_flow(Compartment::Burned, Reason::WastedWork, burned);
-        self.add_flow(Compartment::Balance(head.payer), Reason::Refund, refund);
+        self.add_flow(Compartment::Balance(head.client), Reason::Refund, refund);
         Ok(())
     }
 
