@@ -117,7 +117,7 @@ build_rehearsal() {
 build_simulator() {
     once simulator cargo build --release --quiet --package palisade-simulator \
         --config=profile.release.package.{'"*"',palisade-net,palisade-onnx}.opt-level=0 \
-        --config=profile.release.package.{sha2,crc32c,k256,secp256k1-sys,curve25519-dalek}.opt-level=3
+        --config=profile.release.package.{sha2,crc32c,k256,secp256k1-sys}.opt-level=3
 }
 
 # Sets `$engine` to the program with which the Python suites run the engine.

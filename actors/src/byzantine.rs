@@ -24,7 +24,6 @@ use palisade_protocol::signed::Signed;
 use palisade_protocol::tx::{Report, Tx};
 use palisade_protocol::units::Height;
 use palisade_protocol::vote::{Proposal, RelayedCertificate, Vote};
-use palisade_protocol::vrf::VrfSecretKey;
 
 /// A consensus message for the network. Honest nodes use this type as well.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,8 +47,6 @@ pub struct ByzantineContext {
     pub consensus_key: Option<Arc<SecretKey>>,
     /// Signs blocks, validator transactions and relayed certificates.
     pub session_key: Option<Arc<SecretKey>>,
-    /// Proves the validator's part of the random beacon.
-    pub vrf_key: Option<Arc<VrfSecretKey>>,
     pub sender: Arc<dyn ByzantineSender>,
 }
 
@@ -60,7 +57,6 @@ impl ByzantineContext {
         Some(palisade_ledger::BuilderKeys {
             id: self.validator?,
             session: self.session_key.as_deref()?,
-            vrf: self.vrf_key.as_deref()?,
         })
     }
 

@@ -1,6 +1,6 @@
 //! The validator's keys, shared by the actors that sign.
 //!
-//! A validator has a consensus key, a session key and a VRF key. During a key rotation the host
+//! A validator has a consensus key and a session key. During a key rotation the host
 //! holds the old and the new key of a role, and the state of the chain determines which of them
 //! signs.
 
@@ -15,7 +15,6 @@ use palisade_protocol::keys::{PublicKey, SecretKey, Signature};
 use palisade_protocol::signing::Signable;
 use palisade_protocol::tx::Heartbeat;
 use palisade_protocol::units::Height;
-use palisade_protocol::vrf::{VrfPublicKey, VrfSecretKey};
 use palisade_signer_link::ConsensusKey;
 
 use crate::byzantine::{ByzantineContext, ByzantineSender};
@@ -32,12 +31,9 @@ pub struct NodeKeys {
     pub consensus: Option<ConsensusKey>,
     /// Signs blocks, validator transactions and peer proofs; `None` on a non-validator.
     pub session: Option<SecretKey>,
-    /// Proves the validator's part of the random beacon; `None` on a non-validator.
-    pub vrf: Option<VrfSecretKey>,
     /// The `next_*` keys are those of an unfinished rotation. The chain may already use them.
     pub next_consensus: Option<ConsensusKey>,
     pub next_session: Option<SecretKey>,
-    pub next_vrf: Option<VrfSecretKey>,
 }
 
 /// The identity and keys with which this validator builds a block. Owns the keys that
@@ -45,12 +41,11 @@ pub struct NodeKeys {
 pub(crate) struct Builder {
     id: ValidatorId,
     session: Arc<SecretKey>,
-    vrf: Arc<VrfSecretKey>,
 }
 
 impl Builder {
     pub(crate) fn keys(&self) -> BuilderKeys<'_> {
-        BuilderKeys { id: self.id, session: &self.session, vrf: &self.vrf }
+        BuilderKeys { id: self.id, session: &self.session }
     }
 }
 
@@ -58,7 +53,6 @@ impl Builder {
 struct SecretKeys {
     consensus: BTreeMap<PublicKey, ConsensusKey>,
     session: BTreeMap<PublicKey, Arc<SecretKey>>,
-    vrf: BTreeMap<VrfPublicKey, Arc<VrfSecretKey>>,
 }
 
 /// The keys of [`NodeKeys`], shared by the actors.
@@ -69,8 +63,6 @@ pub(crate) struct ValidatorKeys {
     consensus: Option<PublicKey>,
     /// The session key with which the node started.
     session: Option<PublicKey>,
-    /// The VRF key with which the node started.
-    vrf: Option<VrfPublicKey>,
     secrets: Arc<RwLock<SecretKeys>>,
 }
 
@@ -90,7 +82,6 @@ impl ValidatorKeys {
                 _ => None,
             },
             session_key: self.session(state),
-            vrf_key: self.vrf(state),
             sender,
         }
     }
@@ -99,12 +90,10 @@ impl ValidatorKeys {
         let shared = Self {
             consensus: keys.consensus.as_ref().map(ConsensusKey::public),
             session: keys.session.as_ref().map(SecretKey::public),
-            vrf: keys.vrf.as_ref().map(VrfSecretKey::public),
             secrets: Arc::default(),
         };
         shared.add_consensus(keys.consensus.into_iter().chain(keys.next_consensus));
         shared.add_session(keys.session.into_iter().chain(keys.next_session));
-        shared.add_vrf(keys.vrf.into_iter().chain(keys.next_vrf));
         shared
     }
 
@@ -117,12 +106,6 @@ impl ValidatorKeys {
     pub(crate) fn add_session(&self, keys: impl IntoIterator<Item = SecretKey>) {
         let keys = keys.into_iter().map(|key| (key.public(), Arc::new(key)));
         self.secrets_mut().session.extend(keys);
-    }
-
-    /// Adds VRF keys of a rotation.
-    pub(crate) fn add_vrf(&self, keys: impl IntoIterator<Item = VrfSecretKey>) {
-        let keys = keys.into_iter().map(|key| (key.public(), Arc::new(key)));
-        self.secrets_mut().vrf.extend(keys);
     }
 
     /// Drops the keys that rotations have replaced at least [`RETIRED_KEY_BLOCKS`] ago.
@@ -143,9 +126,6 @@ impl ValidatorKeys {
         };
         secrets.consensus.retain(|key, _| is_needed(key));
         secrets.session.retain(|key, _| is_needed(key));
-        secrets.vrf.retain(|key, _| {
-            !state.is_vrf_key_taken(key) || needed.iter().any(|keys| keys.vrf_pk == *key)
-        });
     }
 
     fn secrets(&self) -> RwLockReadGuard<'_, SecretKeys> {
@@ -209,13 +189,6 @@ impl ValidatorKeys {
         self.find_session(&registered.or(self.session)?)
     }
 
-    /// Returns the VRF key of the next height, by the rule of [`Self::consensus`].
-    pub(crate) fn vrf(&self, state: &State) -> Option<Arc<VrfSecretKey>> {
-        let registered = self.record(state).map(|row| row.vrf_pk);
-        let public = registered.or(self.vrf)?;
-        self.secrets().vrf.get(&public).cloned()
-    }
-
     /// Gives the consensus machine the key of the next height if a rotation has replaced the current one.
     /// `state` is the ledger state after the last decided height. If this host lacks the new key,
     /// the machine keeps the old one. That key is no longer in the validator set, so the node only
@@ -229,23 +202,15 @@ impl ValidatorKeys {
     }
 
     /// The keys for a registration or a takeover. A node that replaces another at a remote signer has the
-    /// registered consensus key, but session and VRF keys of its own.
-    pub(crate) fn to_register(
-        &self,
-        state: &State,
-    ) -> Option<(ConsensusKey, Arc<SecretKey>, Arc<VrfSecretKey>)> {
+    /// registered consensus key, but a session key of its own.
+    pub(crate) fn to_register(&self, state: &State) -> Option<(ConsensusKey, Arc<SecretKey>)> {
         let session = self.session(state).or_else(|| self.find_session(&self.session?))?;
-        let vrf = self.vrf(state).or_else(|| self.secrets().vrf.get(&self.vrf?).cloned())?;
-        Some((self.consensus(state)?, session, vrf))
+        Some((self.consensus(state)?, session))
     }
 
     /// The identity and keys that sign the next block.
     pub(crate) fn builder(&self, state: &State) -> Option<Builder> {
-        Some(Builder {
-            id: self.validator(state)?,
-            session: self.session(state)?,
-            vrf: self.vrf(state)?,
-        })
+        Some(Builder { id: self.validator(state)?, session: self.session(state)? })
     }
 
     /// Prepares a heartbeat over the last block. Returns the consensus key, what it has to sign, and the
@@ -258,11 +223,10 @@ impl ValidatorKeys {
         snapshot.header.as_ref()?;
         let (state, height, block) = (&snapshot.state, snapshot.height, snapshot.block);
         let (chain, key) = (state.chain_id(), self.consensus(state)?);
-        let Builder { id, session, vrf } = self.builder(state)?;
+        let Builder { id, session } = self.builder(state)?;
         let message = Signable::Heartbeat { key: key.public(), validator: id, block };
-        let complete = move |signature| {
-            Heartbeat::complete(&chain, &id, (height, block), signature, &session, &vrf)
-        };
+        let complete =
+            move |signature| Heartbeat::complete(&chain, &id, (height, block), signature, &session);
         Some((key, message, complete))
     }
 }
@@ -291,7 +255,6 @@ mod tests {
             operator: secret(4).public().address(),
             consensus_pk: secret(1).public(),
             session_pk: secret(2).public(),
-            vrf_pk: VrfSecretKey::from_bytes(&[3; 32]).public(),
             peer_id: String::new(),
             self_bond: Amount::pal(1_000),
             pool: None,
@@ -318,14 +281,12 @@ mod tests {
     #[test]
     fn retired_keys_leave_the_memory() {
         let (mut state, _) = chain_of_one();
-        let (chain, vrf) = (state.chain_id(), |seed| VrfSecretKey::from_bytes(&[seed; 32]));
+        let chain = state.chain_id();
         let keys = ValidatorKeys::new(NodeKeys {
             consensus: Some(secret(1).into()),
             session: Some(secret(2)),
-            vrf: Some(vrf(3)),
             next_consensus: Some(secret(5).into()),
             next_session: Some(secret(6)),
-            next_vrf: Some(vrf(7)),
         });
         keys.add_session([secret(8)]);
         let held = || {
@@ -347,7 +308,6 @@ mod tests {
                 serial: 1,
                 consensus: Some(registrant.prove(&secret(5))),
                 session: Some(registrant.prove(&secret(6))),
-                vrf: Some(registrant.prove_vrf(&vrf(7))),
             }),
         };
         tx.fee = tx.fee_min();
@@ -362,7 +322,6 @@ mod tests {
             keys.drop_retired(&state);
         }
         assert_eq!(held(), [false, false, true, true, true]);
-        assert!(keys.secrets().vrf.keys().eq([&vrf(7).public()]));
     }
 
     /// Goal: a copy of the host that lacks one of the current keys does not serve seats.

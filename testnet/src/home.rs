@@ -16,7 +16,6 @@ use palisade_pool::access::BrokerAddress;
 use palisade_protocol::digest::{ChainId, Tag, tagged_hash};
 use palisade_protocol::keys::SecretKey;
 use palisade_protocol::units::Height;
-use palisade_protocol::vrf::VrfSecretKey;
 use palisade_storage::file_system::OsFileSystem;
 use palisade_storage::home::HomeLock;
 use palisade_storage::sign::export::StoppedSignState;
@@ -31,15 +30,13 @@ const PASSWORD_FILE: &str = "password";
 /// temporary folder.
 const DISK_RESERVE: Size = Size(64 << 20);
 
-/// The five keys of one validator.
+/// The four keys of one validator.
 #[derive(Debug)]
 pub struct NodeKeys {
     /// Signs proposals and votes.
     pub consensus: SecretKey,
     /// Signs block headers, validator transactions, relayed certificates and peer proofs.
     pub session: SecretKey,
-    /// Secret bytes of the VRF key, which [`Self::vrf()`] converts.
-    pub vrf: SecretKey,
     /// The libp2p identity, from which the peer id is derived.
     pub peer: SecretKey,
     /// Key of the account that owns the validator and bonds its stake.
@@ -93,16 +90,9 @@ impl NodeKeys {
         Ok(Self {
             consensus: key("consensus")?,
             session: key("session")?,
-            vrf: key("vrf")?,
             peer: key("peer")?,
             operator,
         })
-    }
-
-    /// The VRF key, with which the validator contributes to the random beacon.
-    #[must_use]
-    pub fn vrf(&self) -> VrfSecretKey {
-        VrfSecretKey::from_bytes(&self.vrf.expose())
     }
 }
 
@@ -181,7 +171,6 @@ pub(crate) fn write_home(spec: &HomeSpec<'_>) -> Result<()> {
     let keys = [
         (KeyRole::Consensus, &spec.keys.consensus),
         (KeyRole::Session, &spec.keys.session),
-        (KeyRole::Vrf, &spec.keys.vrf),
         (KeyRole::Peer, &spec.keys.peer),
         (KeyRole::Operator, &spec.keys.operator),
     ];

@@ -269,7 +269,6 @@ impl<'a> Setup<'a> {
             operator: node.keys.operator.public().address(),
             consensus_pk: node.keys.consensus.public(),
             session_pk: node.keys.session.public(),
-            vrf_pk: node.keys.vrf().public(),
             peer_id: node.peer_id.clone(),
             self_bond: node.stake,
             pool: None,

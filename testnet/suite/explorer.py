@@ -116,7 +116,7 @@ def api(palisade, tmp_path_factory):
         genesis.write_bytes(response.read())
     home = ["--home", stranger / "home", "--password-file", password, "--api", net["api"]]
     palisade(*home, "init", "--chain", genesis, "--genesis-hash", net["chain_id"], "--role", "validator")
-    for role in ["consensus", "session", "vrf", "peer", "operator"]:
+    for role in ["consensus", "session", "peer", "operator"]:
         key = palisade(*home, "keys", "new", "--role", role)
     palisade("account", "transfer", key["address"], "200PAL")
     palisade(*home, "validator", "join", "--self-bond", "100PAL", "--moniker", HOSTILE, "--yes")

@@ -269,7 +269,7 @@ impl ConsensusActor {
     }
 
     /// Builds a block from the mempool's transactions and passes it to the machine. Does nothing if
-    /// the height is decided already, or if this host lacks the validator's session or VRF key.
+    /// the height is decided already, or if this host lacks the validator's session key.
     fn build_block(&mut self, height: Height, round: Round, txs: &[Arc<Verified<Tx>>]) {
         let stale = height != self.machine.height() || self.pending_commit.is_some();
         let builder = self.parts.keys.builder(self.executor.state());

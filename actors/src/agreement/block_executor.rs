@@ -99,7 +99,7 @@ impl BlockExecutor {
             return Ok(executed.clone());
         }
         let block = Block::from_bytes(bytes)?;
-        // Check the builder's signature and VRF proof first, because checking the body is expensive.
+        // Check the builder's signature first, because checking the body is expensive.
         let context = self.state.check_header(&block.header)?;
         let txs = self.verify(&block)?;
         let applied = self.state.apply_checked(context, &txs)?;

@@ -15,7 +15,6 @@ use palisade_protocol::keys::{PublicKey, SecretKey};
 use palisade_protocol::signed::{Signed, Verified};
 use palisade_protocol::tx::{Heartbeat, RegisterValidator, Registrant, Tx, UnavailableReason};
 use palisade_protocol::units::{Amount, Height};
-use palisade_protocol::vrf::VrfSecretKey;
 use palisade_signer_link::ConsensusKey;
 use palisade_storage::handle::{Storage, StorageHandle};
 use thiserror::Error;
@@ -225,11 +224,6 @@ impl NodeHandle {
         self.node.keys.add_session([key]);
     }
 
-    /// Adds a new VRF key for a key rotation.
-    pub fn add_vrf_key(&self, key: VrfSecretKey) {
-        self.node.keys.add_vrf([key]);
-    }
-
     /// Number of models that can run at once on this host. Zero if it has workers or no sandbox.
     #[must_use]
     pub fn slots(&self) -> usize {
@@ -309,11 +303,10 @@ impl NodeHandle {
         registrant: &Registrant,
         moniker: String,
     ) -> Option<Result<RegisterValidator, Problem>> {
-        let (consensus, session, vrf) = self.node.keys.to_register(&self.snapshot().state)?;
+        let (consensus, session) = self.node.keys.to_register(&self.snapshot().state)?;
         let peer_id = self.node.net.peer_id().to_string();
-        let register = |proven| {
-            registrant.register_proven(moniker, peer_id, Amount::ZERO, proven, &session, &vrf)
-        };
+        let register =
+            |proven| registrant.register_proven(moniker, peer_id, Amount::ZERO, proven, &session);
         Some(consensus.prove(registrant).map(register))
     }
 

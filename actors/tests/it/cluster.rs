@@ -25,7 +25,7 @@ use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
 use crate::fake::{FakeEngine, Gate};
-use crate::node::{Configure, JOINER_SEED, NODES_MAX, Node, key, node_key, start_node, vrf_key};
+use crate::node::{Configure, JOINER_SEED, NODES_MAX, Node, key, node_key, start_node};
 
 /// Timeout for all conditions, far longer than any of them needs.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(180);
@@ -59,7 +59,6 @@ pub(crate) fn genesis(validators: u8) -> Genesis {
         operator: operator(seed).public().address(),
         consensus_pk: key(seed, "consensus").public(),
         session_pk: key(seed, "session").public(),
-        vrf_pk: vrf_key(seed).public(),
         peer_id: node_key(seed).peer_id().to_string(),
         self_bond: Amount::pal(1_000),
         pool: None,

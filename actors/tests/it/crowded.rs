@@ -20,7 +20,7 @@ use palisade_protocol::tx::{ACCOUNT_FEE, RegisterModel, Tx, TxBody};
 use palisade_protocol::units::{Amount, Height, Round, TimeMs};
 
 use crate::cluster::{WALLETS, genesis, transfer, wallet};
-use crate::node::{key, vrf_key};
+use crate::node::key;
 
 /// Pending transactions of one client.
 const TXS_PER_CLIENT: u64 = 150;
@@ -61,12 +61,9 @@ fn conflicting_transactions_do_not_fill_a_block() {
     assert!(offered_bytes > BLOCK_BYTES_MAX, "{offered_bytes} bytes do not fill a block");
 
     let executor = BlockExecutor::new(state, VerifiedTxs::default());
-    let (session, vrf) = (key(1, "session"), vrf_key(1));
-    let builder = BuilderKeys {
-        id: genesis.validators[0].id(&genesis.chain_id),
-        session: &session,
-        vrf: &vrf,
-    };
+    let session = key(1, "session");
+    let builder =
+        BuilderKeys { id: genesis.validators[0].id(&genesis.chain_id), session: &session };
     let built = executor.build((builder, Round::ZERO), genesis.time_ms, &pool.candidates());
     let built = built.unwrap();
     let txs = built.block.body.0.iter();

@@ -5,7 +5,7 @@ use palisade_actors::byzantine::{ByzantineContext, ByzantineProfile, Outgoing};
 use palisade_actors::evidence::pairs;
 use palisade_actors::evidence::workflow::Evidence;
 use palisade_ledger::{BlockContext, State};
-use palisade_protocol::digest::{BlockId, Digest, sha256};
+use palisade_protocol::digest::{BlockId, sha256};
 use palisade_protocol::events::Event;
 use palisade_protocol::evidence::Equivocation;
 use palisade_protocol::signed::Signed;
@@ -98,7 +98,6 @@ fn included_evidence_is_redundant_except_against_the_own_key() {
         id: BlockId::ZERO,
         builder: genesis.validators[0].id(&chain),
         round: Round::ZERO,
-        beacon: Digest::ZERO,
     };
     let before = State::genesis(&genesis).unwrap();
     let applied = before.apply_checked(block, &[report.verify(&chain).unwrap()]);

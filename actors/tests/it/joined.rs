@@ -7,7 +7,7 @@ use palisade_protocol::tx::{HostKeys, Registrant, TxBody};
 use palisade_protocol::units::Amount;
 
 use crate::cluster::{Cluster, is_signed_by, operator, transfer, wallet};
-use crate::node::{JOINER, JOINER_SEED, OBSERVER, key, node_key, vrf_key};
+use crate::node::{JOINER, JOINER_SEED, OBSERVER, key, node_key};
 
 #[test]
 fn an_observer_follows_the_chain_and_accepts_transactions() {
@@ -35,7 +35,7 @@ fn a_registered_node_votes_after_its_activation() {
         operator: operator.public().address(),
         nonce: 0,
     };
-    let keys = HostKeys { consensus: &consensus, session: &session, vrf: &vrf_key(JOINER_SEED) };
+    let keys = HostKeys { consensus: &consensus, session: &session };
     let peer_id = node_key(JOINER_SEED).peer_id().to_string();
     let body = registrant.register("joiner".to_owned(), peer_id, Amount::pal(1_000), keys);
     cluster.submit(0, &operator, TxBody::RegisterValidator(body));

@@ -21,7 +21,7 @@ use palisade_protocol::tx::{HostStatus, Report, SubmitJob, Tx, TxBody, Unavailab
 use palisade_protocol::units::{Amount, Height, Round};
 
 use crate::cluster::{genesis, operator, transfer, wallet};
-use crate::node::{key, vrf_key};
+use crate::node::key;
 use crate::paid_job::registration;
 
 const DRAINED: HostStatus = HostStatus::Unavailable(UnavailableReason::Drained);
@@ -65,9 +65,9 @@ impl Chain {
     }
 
     fn commit_with(&mut self, txs: &[Arc<Verified<Tx>>]) -> usize {
-        let (session, vrf) = (key(1, "session"), vrf_key(1));
+        let session = key(1, "session");
         let id = self.genesis.validators[0].id(&self.genesis.chain_id);
-        let builder = (BuilderKeys { id, session: &session, vrf: &vrf }, Round::ZERO);
+        let builder = (BuilderKeys { id, session: &session }, Round::ZERO);
         let block = self.executor.build(builder, self.genesis.time_ms, txs).unwrap().block;
         let applied = self.executor.validate(block.id(), &block.to_bytes()).unwrap().applied;
         self.executor.advance(applied.state.clone());

@@ -18,7 +18,6 @@ use palisade_protocol::genesis::Genesis;
 use palisade_protocol::history::Checkpoint;
 use palisade_protocol::keys::SecretKey;
 use palisade_protocol::units::Height;
-use palisade_protocol::vrf::VrfSecretKey;
 use palisade_storage::file_system::OsFileSystem;
 use palisade_storage::paths::SegmentSizes;
 use palisade_storage::sign::export::StoppedSignState;
@@ -42,10 +41,6 @@ pub(crate) const JOINER_SEED: u8 = 11;
 pub(crate) fn key(seed: u8, purpose: &str) -> SecretKey {
     let bytes = sha256(&[&[seed], purpose.as_bytes()].concat());
     SecretKey::from_bytes(bytes.as_bytes()).unwrap()
-}
-
-pub(crate) fn vrf_key(seed: u8) -> VrfSecretKey {
-    VrfSecretKey::from_bytes(sha256(&[seed, 98]).as_bytes())
 }
 
 pub(crate) fn node_key(seed: u8) -> NodeKey {
@@ -96,7 +91,6 @@ pub(crate) fn start_node(
         _ => NodeKeys {
             consensus: Some(consensus.into()),
             session: Some(key(seed, "session")),
-            vrf: Some(vrf_key(seed)),
             ..NodeKeys::default()
         },
     };

@@ -51,8 +51,8 @@ pub struct AdmittedTx {
 }
 
 impl State {
-    /// The context of the next block. Its id and beacon are not known yet, so those of the last
-    /// block serve as placeholders.
+    /// The context of the next block. Its id is not known yet, so that of the last block serves as a
+    /// placeholder.
     pub(crate) fn next_context(&self, builder: ValidatorId, time_ms: TimeMs) -> BlockContext {
         let head = self.head();
         BlockContext {
@@ -61,7 +61,6 @@ impl State {
             id: head.block,
             builder,
             round: Round::ZERO,
-            beacon: self.beacon(),
         }
     }
 

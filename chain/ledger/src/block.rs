@@ -161,7 +161,7 @@ fn end_block(
     ctx: &mut Context,
     outcomes: &[TxOutcome],
 ) -> Result<Option<ValidatorSet>, InvariantBroken> {
-    let BlockContext { height, time_ms, id, builder, beacon, .. } = ctx.block;
+    let BlockContext { height, time_ms, id, builder, .. } = ctx.block;
     staking::reward_builder(ctx, fees::of_builder(outcomes))?;
     #[cfg(feature = "rehearsal")]
     crate::rehearsal::end_block(ctx)?;
@@ -175,10 +175,13 @@ fn end_block(
     staking::pay_matured(ctx)?;
     evidence::remove_expired(ctx);
     let next_set = staking::schedule_set(ctx);
+    let scheduled_proposer = ctx.state.advance_priorities();
     let head =
         ChainHead { height, time_ms, block: id, has_txs: !outcomes.is_empty(), ..ctx.state.head() };
     ctx.state.chain.put(SingletonKey, head);
-    ctx.state.blocks.put(height, BlockRecord { version: 1, block: id, time_ms, beacon });
+    ctx.state
+        .blocks
+        .put(height, BlockRecord { version: 1, block: id, time_ms, scheduled_proposer });
     ctx.state.prune_blocks(height, time_ms);
     governance::begin_upgrade(ctx);
     let txs = u32::try_from(outcomes.len()).unwrap_or(u32::MAX);

@@ -2,7 +2,7 @@
 
 use bincode::{Decode, Encode};
 use palisade_protocol::codec::Canonical;
-use palisade_protocol::digest::{BlockId, Digest};
+use palisade_protocol::digest::{BlockId, ValidatorId};
 use palisade_protocol::limits::RECENT_BLOCKS;
 use palisade_protocol::units::{Height, TimeMs};
 
@@ -46,8 +46,8 @@ pub struct BlockRecord {
     pub version: u8,
     pub block: BlockId,
     pub time_ms: TimeMs,
-    /// Randomness for the proposers two heights later.
-    pub beacon: Digest,
+    /// The proposer of round 0 two heights later, at the height whose validator set this block has fixed.
+    pub scheduled_proposer: ValidatorId,
 }
 
 impl Canonical for BlockRecord {
@@ -61,13 +61,6 @@ impl Record for BlockRecord {
 }
 
 impl State {
-    /// The beacon of the last block.
-    #[must_use]
-    pub fn beacon(&self) -> Digest {
-        let last = self.blocks.get(&self.height());
-        last.map_or(Digest::ZERO, |block| block.beacon)
-    }
-
     /// Thins out the records of old blocks, and deletes the oldest with the voting powers of its
     /// heights once neither evidence nor a running job can refer to them.
     pub(crate) fn prune_blocks(&mut self, now: Height, time: TimeMs) {

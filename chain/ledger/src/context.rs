@@ -1,7 +1,7 @@
 //! Execution context of a block. Every transaction handler and end-of-block step receives a
 //! [`Context`], changes the state in it, and appends its events and money movements.
 
-use palisade_protocol::digest::{Address, BlockId, Digest, JobId, ValidatorId};
+use palisade_protocol::digest::{Address, BlockId, JobId, ValidatorId};
 use palisade_protocol::events::Event;
 use palisade_protocol::units::{Height, Round, TimeMs};
 
@@ -11,8 +11,8 @@ use crate::money::{InvariantBroken, Move};
 use crate::staking::Validator;
 use crate::state::State;
 
-/// The properties of the block that is being executed. Transaction handlers must not read `id`, `round`
-/// or `beacon`: they are placeholders during mempool admission and while a block is built.
+/// The properties of the block that is being executed. Transaction handlers must not read `id` or
+/// `round`: they are placeholders during mempool admission and while a block is built.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BlockContext {
     pub height: Height,
@@ -22,8 +22,6 @@ pub struct BlockContext {
     pub builder: ValidatorId,
     /// The round for which it did so.
     pub round: Round,
-    /// The random value of this block ([`palisade_protocol::beacon`]).
-    pub beacon: Digest,
 }
 
 /// State, events and money movements during the execution of a block.

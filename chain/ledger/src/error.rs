@@ -152,8 +152,6 @@ pub enum BlockInvalid {
     BuildRound { builder: ValidatorId, round: Round },
     #[error("the builder's signature does not verify")]
     BuilderSignature,
-    #[error("the builder's VRF proof does not verify")]
-    BeaconProof,
     #[error("transaction {index}: {error}")]
     Decode { index: usize, error: TxDecodeError },
     #[error("transaction {index}: signature does not verify")]

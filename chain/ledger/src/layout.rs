@@ -14,6 +14,7 @@
 //! ||4|validator 32, height 8, offence 1|[`HeldSlash`](crate::staking::HeldSlash)|
 //! ||5|validator 32|[`Payout`](crate::staking::Payout)|
 //! ||6|validator 32, address 20|[`Delegation`](crate::staking::Delegation)|
+//! ||7|–|[`ProposerPriorities`](crate::staking::ProposerPriorities)|
 //! |3 escrow|0|–|[`Pools`](crate::escrow::Pools)|
 //! |4 jobs|0|job 32|[`JobHead`](crate::jobs::JobHead)|
 //! ||1|job 32|[`JobRequest`](crate::jobs::JobRequest)|

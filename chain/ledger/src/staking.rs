@@ -49,7 +49,6 @@ use palisade_protocol::keys::PublicKey;
 use palisade_protocol::limits::{MONIKER_BYTES_MAX, PEER_ID_BYTES_MAX};
 use palisade_protocol::params::Params;
 use palisade_protocol::units::{Amount, Height};
-use palisade_protocol::vrf::VrfPublicKey;
 
 pub(crate) use activation::activate;
 pub(crate) use anchors::update_anchor;
@@ -79,8 +78,8 @@ pub(crate) use rewards::{claim_rewards, reward_builder, set_commission};
 pub use rotation::{SigningKeys, new_keys_valid_from};
 pub(crate) use rotation::{apply_rotations, rotate};
 pub use slashing::DoubleSigning;
-pub use validator_set::Power;
 pub(crate) use validator_set::schedule_set;
+pub use validator_set::{Power, ProposerPriorities};
 
 use crate::state::State;
 use crate::table::Record;
@@ -97,8 +96,6 @@ pub struct Validator {
     pub consensus_pk: PublicKey,
     /// Signs validator transactions, block headers, relayed certificates and peer proofs.
     pub session_pk: PublicKey,
-    /// Verifies its contributions to the chain's randomness ([`palisade_protocol::beacon`]).
-    pub vrf_pk: VrfPublicKey,
     /// libp2p peer id of its node.
     pub peer_id: String,
     pub pool: Pool,
@@ -135,7 +132,7 @@ pub struct LastReport {
 }
 
 impl Canonical for Validator {
-    const BYTES_MAX: usize = 778 + MONIKER_BYTES_MAX + PEER_ID_BYTES_MAX;
+    const BYTES_MAX: usize = 746 + MONIKER_BYTES_MAX + PEER_ID_BYTES_MAX;
 }
 
 impl Record for Validator {
@@ -149,7 +146,7 @@ impl Validator {
     pub(crate) fn new(
         operator: Address,
         (moniker, peer_id): (&str, &str),
-        (consensus_pk, session_pk, vrf_pk): (PublicKey, PublicKey, VrfPublicKey),
+        (consensus_pk, session_pk): (PublicKey, PublicKey),
     ) -> Self {
         Self {
             version: 1,
@@ -157,7 +154,6 @@ impl Validator {
             moniker: moniker.to_owned(),
             consensus_pk,
             session_pk,
-            vrf_pk,
             peer_id: peer_id.to_owned(),
             pool: Pool::default(),
             commission: Commission::INITIAL,

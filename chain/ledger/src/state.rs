@@ -29,7 +29,9 @@ use crate::layout::SingletonKey;
 use crate::money::InvariantBroken;
 use crate::registry::Lease;
 use crate::root::{Proof, Tree};
-use crate::staking::{Delegation, HeldSlash, Payout, Power, SigningKeys, Unbonding, Validator};
+use crate::staking::{
+    Delegation, HeldSlash, Payout, Power, ProposerPriorities, SigningKeys, Unbonding, Validator,
+};
 use crate::table::{LeafChange, Record, Table, leaf_key};
 use index::Index;
 
@@ -63,6 +65,8 @@ pub struct State {
     pub payouts: Table<Payout>,
     /// The shares of each account, the operator included, by validator and address.
     pub delegations: Table<Delegation>,
+    /// Table with a single row.
+    pub(crate) priorities: Table<ProposerPriorities>,
     /// Table with a single row: supply, reward pool and burned money.
     pub(crate) pools: Table<Pools>,
     /// The part of each job that changes, such as its phase and seats.
@@ -91,6 +95,7 @@ impl State {
             inherited_blocks: genesis.history.size(),
             params: Arc::new(genesis.params.clone()),
             delegations: Table::default(),
+            priorities: Table::default(),
             governance: Table::default(),
             changed_params: Table::default(),
             proposals: Table::default(),
@@ -157,15 +162,9 @@ impl State {
             next_unbonding: 0,
         };
         self.chain.put(SingletonKey, head);
-        self.blocks.put(
-            Height::ZERO,
-            BlockRecord {
-                version: 1,
-                block,
-                time_ms,
-                beacon: palisade_protocol::beacon::genesis(&self.chain_id()),
-            },
-        );
+        let scheduled_proposer = self.advance_priorities();
+        self.blocks
+            .put(Height::ZERO, BlockRecord { version: 1, block, time_ms, scheduled_proposer });
     }
 
     /// The id of the chain.
@@ -283,6 +282,7 @@ impl State {
         self.held_slashes.drain_changes(&mut changes)?;
         self.payouts.drain_changes(&mut changes)?;
         self.delegations.drain_changes(&mut changes)?;
+        self.priorities.drain_changes(&mut changes)?;
         self.pools.drain_changes(&mut changes)?;
         self.jobs.drain_changes(&mut changes)?;
         self.requests.drain_changes(&mut changes)?;

@@ -13,7 +13,8 @@
 //! | burned money | gone |
 //!
 //! Only members of the last validator set continue. They keep their commission, delegation limit and payout
-//! address. Models keep their leases, and validators report again which of them they hold.
+//! address. Models keep their leases, and validators report again which of them they hold. The proposers' round
+//! robin starts with equal priorities, as in every genesis.
 //!
 //! It has the last parameters, no guardian, and the protocol and the engine of the release that writes it. That
 //! is how a chain is upgraded that can no longer vote. It continues the history, so its checkpoints prove the
@@ -138,7 +139,6 @@ impl State {
             operator: row.operator,
             consensus_pk: row.consensus_pk,
             session_pk: row.session_pk,
-            vrf_pk: row.vrf_pk,
             peer_id: row.peer_id.clone(),
             self_bond: row.self_bond(),
             pool: Some(pool),

@@ -293,13 +293,9 @@ tags! {
     Body = "palisade/body/v1";
     /// The part of a header that its builder signs.
     Header = "palisade/header/v1";
-    /// The randomness beacon of a height.
-    Beacon = "palisade/beacon/v1";
-    /// VRF input of a builder's contribution to the beacon.
-    BeaconIn = "palisade/beacon-in/v1";
     /// Digest of a validator set.
     Set = "palisade/set/v1";
-    /// Random numbers that determine the proposer order.
+    /// Draws the proposers of the rounds after the first.
     Proposer = "palisade/proposer/v1";
     /// A peer's proof that it serves a validator.
     PeerProof = "palisade/peer-proof/v1";

@@ -12,14 +12,12 @@ use crate::history::Checkpoint;
 use crate::keys::{SecretKey, Signature};
 use crate::limits::BLOCK_BYTES_MAX;
 use crate::units::{Height, Round, TimeMs};
-use crate::vrf::VrfProof;
 
 /// Version of the header's layout.
 pub const HEADER_VERSION: u8 = 1;
 /// Length of every encoded header: version, height, time, five 32-byte hashes (`parent` to
-/// `builder`), history, round, VRF proof and signature.
-pub const HEADER_BYTES: usize =
-    1 + 8 + 8 + 5 * 32 + Checkpoint::LEN + 4 + VrfProof::LEN + Signature::LEN;
+/// `builder`), history, round and signature.
+pub const HEADER_BYTES: usize = 1 + 8 + 8 + 5 * 32 + Checkpoint::LEN + 4 + Signature::LEN;
 
 /// Header of a block. Its tagged hash is the block id, which validators vote on.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
@@ -46,10 +44,8 @@ pub struct Header {
     pub builder: ValidatorId,
     /// The round for which the block was built.
     pub build_round: Round,
-    /// VRF proof of the builder's contribution to the beacon ([`crate::beacon`]).
-    pub proof: VrfProof,
     /// Signature over all other fields by the builder's session key ([`crate::tx`]). Without it,
-    /// other validators could use the builder's published VRF proof for their own blocks.
+    /// a later proposer could pass off its own block as that of an earlier round's proposer.
     pub signature: Signature,
 }
 
@@ -70,7 +66,6 @@ impl Header {
         next_set: Digest::ZERO,
         builder: ValidatorId::ZERO,
         build_round: Round::ZERO,
-        proof: VrfProof([0; VrfProof::LEN]),
         signature: Signature([0; Signature::LEN]),
     };
 
@@ -212,7 +207,7 @@ mod tests {
         signed.signature = Signature([1; Signature::LEN]);
         assert_eq!(signed.signing_digest(&chain), digest);
         assert_ne!(signed.id(), header.id(), "the id covers the signature too");
-        signed.proof.0[VrfProof::LEN - 1] = 1;
+        signed.build_round = Round(1);
         assert_ne!(signed.signing_digest(&chain), digest);
         assert_ne!(header.signing_digest(&ChainId::of_genesis(b"two")), digest);
     }

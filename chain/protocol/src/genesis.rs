@@ -12,7 +12,7 @@
 //! [params]                     # one key for each field of `Params`
 //! [guardian]                   # addresses = ["pal1…", …], threshold
 //! [[account]]                  # address = "pal1…", balance in upal (1 PAL = 10^6 upal)
-//! [[validator]]                # moniker operator consensus_pk session_pk vrf_pk peer_id self_bond
+//! [[validator]]                # moniker operator consensus_pk session_pk peer_id self_bond
 //! ```
 //! All keys are required, except `history`, `[guardian]` and `[[account]]`. Unknown keys are
 //! refused. `features` lists the protocol extensions that a node must support. This
@@ -37,7 +37,6 @@ use crate::limits::{CHAIN_NAME_BYTES_MAX, MONIKER_BYTES_MAX, PEER_ID_BYTES_MAX, 
 use crate::merkle::Frontier;
 use crate::params::{Params, ParamsError};
 use crate::units::{Amount, TimeMs};
-use crate::vrf::VrfPublicKey;
 use inherited::{RawLease, RawPool};
 
 /// Name prefixes that mark a chain as local. A local chain allows development keys and the sandbox
@@ -89,8 +88,6 @@ pub struct GenesisValidator {
     pub consensus_pk: PublicKey,
     /// Key that signs block headers and the transactions that the node sends itself.
     pub session_pk: PublicKey,
-    /// Key that proves the validator's contributions to the randomness [beacon](crate::beacon).
-    pub vrf_pk: VrfPublicKey,
     pub peer_id: String,
     /// Initial stake. It is not deducted from the operator's balance.
     pub self_bond: Amount,
@@ -195,7 +192,6 @@ struct RawValidator {
     operator: String,
     consensus_pk: String,
     session_pk: String,
-    vrf_pk: String,
     peer_id: String,
     self_bond: u64,
     pool: Option<RawPool>,
@@ -292,7 +288,6 @@ impl Genesis {
             writeln!(out, "operator = \"{}\"", validator.operator)?;
             writeln!(out, "consensus_pk = \"{}\"", validator.consensus_pk)?;
             writeln!(out, "session_pk = \"{}\"", validator.session_pk)?;
-            writeln!(out, "vrf_pk = \"{}\"", validator.vrf_pk)?;
             writeln!(out, "peer_id = {:?}", validator.peer_id)?;
             writeln!(out, "self_bond = {}", validator.self_bond)?;
             if let Some(pool) = &validator.pool {
@@ -315,7 +310,6 @@ impl Genesis {
         check_unique("operator", self.validators.iter().map(|validator| validator.operator))?;
         let keys = self.validators.iter().flat_map(|v| [v.consensus_pk, v.session_pk]);
         check_unique("key", keys)?;
-        check_unique("vrf_pk", self.validators.iter().map(|v| v.vrf_pk))?;
         check_unique("lease", self.leases.iter().map(|lease| lease.model.model_root()))?;
         self.check_validators()
     }
@@ -442,7 +436,6 @@ fn read_validator(raw: RawValidator) -> Result<GenesisValidator, GenesisError> {
         operator: parse_field("operator", &raw.operator)?,
         consensus_pk: parse_field("consensus_pk", &raw.consensus_pk)?,
         session_pk: parse_field("session_pk", &raw.session_pk)?,
-        vrf_pk: parse_field("vrf_pk", &raw.vrf_pk)?,
         moniker: raw.moniker,
         peer_id: raw.peer_id,
         self_bond: Amount(raw.self_bond),
@@ -457,7 +450,6 @@ mod tests {
     use super::*;
     use crate::keys::SecretKey;
     use crate::manifest::ManifestRef;
-    use crate::vrf::VrfSecretKey;
 
     fn public(byte: u8) -> PublicKey {
         SecretKey::from_bytes(&[byte; 32]).unwrap().public()
@@ -469,7 +461,6 @@ mod tests {
             operator: public(byte).address(),
             consensus_pk: public(byte + 10),
             session_pk: public(byte + 20),
-            vrf_pk: VrfSecretKey::from_bytes(&[byte; 32]).public(),
             peer_id: "16Uiu2HAmPLe7Mzm8TsYUubgCAW1aJoeFScxrLj8ppHFivPo97bUZ".to_owned(),
             self_bond: Amount::pal(1_000),
             pool: None,
@@ -578,8 +569,8 @@ mod tests {
     fn errors_name_the_invalid_value() {
         let alone = parse_with("threshold = 2", "threshold = 1");
         assert!(matches!(alone, Err(GenesisError::Value { key: "guardian", .. })));
-        let feature = parse_with("features = []", "features = [\"beacon\"]");
-        assert_eq!(feature, Err(GenesisError::Feature("beacon".to_owned())));
+        let feature = parse_with("features = []", "features = [\"sharding\"]");
+        assert_eq!(feature, Err(GenesisError::Feature("sharding".to_owned())));
         let windows = parse_with("unbonding_blocks = 100", "unbonding_blocks = 41");
         assert!(matches!(windows, Err(GenesisError::Params(ParamsError::Relation { .. }))));
         let negative = parse_with("unbonding_blocks = 100", "unbonding_blocks = -1");
@@ -633,9 +624,6 @@ mod tests {
             "key",
             "a session key must differ from every consensus key"
         );
-        let mut twice = genesis();
-        twice.validators[1].vrf_pk = twice.validators[0].vrf_pk;
-        assert_eq!(key(parse(&twice.to_toml())), "vrf_pk");
     }
 
     #[test]

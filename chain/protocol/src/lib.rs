@@ -7,7 +7,7 @@
 //! light_client                      verification of headers without the blocks between them
 //! statement history merkle tiles    what the chain records of jobs for ever, in a Merkle tree
 //! signing                           the last-signed watermark, which prevents double signing
-//! vrf beacon roster                 randomness, and the order of proposers
+//! roster                            the order of proposers
 //! tx job evidence events            inputs of the ledger, and the events that it emits
 //! attestation call_order            when a result is final, and who is asked for it
 //! output_grant                      a client's permission to hand out an output
@@ -42,7 +42,6 @@
 
 pub mod attestation;
 pub mod audit;
-pub mod beacon;
 pub mod block;
 pub mod call_order;
 pub mod earnings;
@@ -65,7 +64,6 @@ pub mod snapshot;
 pub mod tx;
 pub mod validators;
 pub mod vote;
-pub mod vrf;
 
 pub use palisade_primitives::{
     codec, digest, history, limits, manifest, merkle, result, statement, text, tiles, units,

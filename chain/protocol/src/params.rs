@@ -143,7 +143,7 @@ params! {
     /// Minimum bond of an operator with which its validator votes and gets seats.
     self_bond_min: Amount = Amount::pal(10_000), Amount::pal(100);
     /// Delay in blocks before a new validator can be activated, and before rotated keys are valid.
-    activation_blocks: u64 = 1_800_u64, 5_u64;
+    activation_blocks: u64 = 30_u64, 5_u64;
     /// Unbonding period in blocks. Stake is paid out once `unbonding_ms` has passed too.
     unbonding_blocks: u64 = 907_200_u64, 100_u64;
     /// Unbonding period in block time.

@@ -1,27 +1,77 @@
 //! Proposer selection: the validators of a height and the order in which they propose.
 //!
-//! Each validator `i` gets a pseudo-random ticket, which tends to be lower the more power it has.
-//! `TH` is the tagged hash of [`crate::digest`].
-//!
-//! ```text
-//! u_i      = first 8 bytes of TH("palisade/proposer/v1", chain ‖ height ‖ seed ‖ id_i), over 2^64
-//! ticket_i = -log2(u_i) / power_i
-//! ```
-//! The seed of height h is the randomness [beacon](crate::beacon) of block h-2. That block also
-//! fixes the validator set. Validators propose in ascending order of their tickets, one per round,
-//! and then in the same order again. This is weighted sampling without replacement (Efraimidis and
-//! Spirakis, 2006), so with k faulty validators an honest one proposes within k+1 rounds.
-//!
-//! A ticket does not depend on other validators. Bonding or unbonding does not change the order of
-//! the others, and less power never gives an earlier round, so a validator cannot gain by grinding
-//! the amount of its stake.
+//! Validators take turns at round 0, by the weighted round robin of CometBFT
+//! (`spec/consensus/proposer-selection.md`); see [`Priorities`]. Each later round takes one of the
+//! remaining validators, so with k faulty validators an honest one proposes within k+1 rounds; see
+//! [`Roster::new`].
 
-use crate::digest::{ChainId, Digest, Tag, ValidatorId, tagged_hash};
+use std::cmp::Reverse;
+
+use bincode::{Decode, Encode};
+
+use crate::digest::{Tag, ValidatorId, tagged_hash};
 use crate::units::{Height, Round};
 use crate::validators::{ValidatorEntry, ValidatorSet};
 
-/// Number of fractional bits of a logarithm.
-const FRACTION_BITS: u32 = 32;
+/// The state of the round robin: a priority for each member of the last set, sorted by id. A
+/// priority grows by the validator's power at each height, and falls by the total power at its turn.
+///
+/// Priorities stay within a few times the total power, which is a `u64`, so nothing here saturates.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
+pub struct Priorities(Vec<(ValidatorId, i128)>);
+
+impl Priorities {
+    /// Advances by one height, which has this set, and returns its proposer of round 0: the member
+    /// with the highest priority, and among equals the lowest id. An empty set gives the zero id.
+    pub fn advance(&mut self, set: &ValidatorSet) -> ValidatorId {
+        let total = i128::from(set.total_power());
+        // A turn costs the total power. Entering costs more, or a validator would leave after each
+        // of its turns and come back.
+        let entry = total.saturating_add(total / 8).saturating_neg();
+        self.0 = set.members().iter().map(|it| (it.id, self.of(&it.id).unwrap_or(entry))).collect();
+        self.scale(total.saturating_mul(2));
+        self.centre();
+        for ((_, priority), member) in self.0.iter_mut().zip(set.members()) {
+            *priority = priority.saturating_add(member.power.into());
+        }
+        let highest = self.0.iter_mut().max_by_key(|(id, priority)| (*priority, Reverse(*id)));
+        let Some((id, priority)) = highest else {
+            return ValidatorId::ZERO;
+        };
+        *priority = priority.saturating_sub(total);
+        *id
+    }
+
+    fn of(&self, id: &ValidatorId) -> Option<i128> {
+        let index = self.0.binary_search_by_key(id, |(id, _)| *id).ok()?;
+        self.0.get(index).map(|(_, priority)| *priority)
+    }
+
+    fn values(&self) -> impl Iterator<Item = i128> {
+        self.0.iter().map(|(_, priority)| *priority)
+    }
+
+    /// Divides all priorities so that they are at most `range_max` apart. Otherwise, when much power
+    /// has left, the validator at the back would take very long to catch up.
+    fn scale(&mut self, range_max: i128) {
+        let range =
+            self.values().max().unwrap_or(0).saturating_sub(self.values().min().unwrap_or(0));
+        let rounded_up = range.saturating_add(range_max).saturating_sub(1);
+        let divisor = rounded_up.checked_div(range_max).unwrap_or(1).max(1);
+        for (_, priority) in &mut self.0 {
+            *priority = priority.checked_div(divisor).unwrap_or(0);
+        }
+    }
+
+    /// Subtracts the mean, which entries and exits move away from zero.
+    fn centre(&mut self) {
+        let count = i128::try_from(self.0.len()).unwrap_or(i128::MAX);
+        let mean = self.values().fold(0, i128::saturating_add).checked_div(count).unwrap_or(0);
+        for (_, priority) in &mut self.0 {
+            *priority = priority.saturating_sub(mean);
+        }
+    }
+}
 
 /// The validator set of a height with the order in which its members propose.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -32,25 +82,21 @@ pub struct Roster {
 }
 
 impl Roster {
-    /// Computes the order of proposers of a height.
+    /// The order of a height at which it is the turn of `first`.
+    ///
+    /// The others follow in an order that is weighted by power and differs from height to height. In
+    /// the order of their priorities, the same validator would get every turn of an absent one.
     #[must_use]
-    pub fn new(chain: &ChainId, height: Height, seed: &Digest, set: ValidatorSet) -> Self {
-        let minus_log2_u = |id: &ValidatorId| {
-            let height = height.0.to_be_bytes();
-            let parts = [chain.as_ref(), &height, seed.as_ref(), id.as_ref()];
-            let digest = tagged_hash(Tag::Proposer, &parts);
-            let first = digest.as_bytes().first_chunk().copied();
-            minus_log2(u64::from_be_bytes(first.unwrap_or_default()))
-        };
-        let members = set.members().iter().enumerate();
-        // Each entry is (numerator, power, index in the set); the ticket is numerator / power.
-        let mut tickets: Vec<(u128, u128, usize)> = members
-            .map(|(index, member)| (minus_log2_u(&member.id).into(), member.power.into(), index))
-            .collect();
-        // Cross-multiplication avoids the division: a / p < b / q exactly if a * q < b * p. The
-        // sort is stable, so members with equal tickets stay in the order of their ids.
-        tickets.sort_by(|(a, p, _), (b, q, _)| a.saturating_mul(*q).cmp(&b.saturating_mul(*p)));
-        let proposers = tickets.into_iter().map(|(_, _, index)| index).collect();
+    pub fn new(height: Height, first: ValidatorId, set: ValidatorSet) -> Self {
+        let mut left: Vec<_> = set.members().iter().enumerate().collect();
+        let mut next = left.iter().position(|(_, member)| member.id == first);
+        let mut proposers = Vec::new();
+        while let Some(place) = next {
+            let (index, _) = left.remove(place);
+            proposers.push(index);
+            let round = Round(u32::try_from(proposers.len()).unwrap_or(u32::MAX));
+            next = draw(height, round, left.iter().map(|(_, member)| member.power.into()));
+        }
         Self { set, proposers }
     }
 
@@ -60,7 +106,7 @@ impl Roster {
         &self.set
     }
 
-    /// The proposer of a round; `None` only if the set is empty.
+    /// The proposer of a round; `None` only if the set is empty. The order repeats once all have had a round.
     #[must_use]
     pub fn proposer(&self, round: Round) -> Option<&ValidatorEntry> {
         let turn = usize::try_from(round.0).ok()?.checked_rem(self.proposers.len())?;
@@ -68,134 +114,127 @@ impl Roster {
     }
 }
 
-/// Computes -log2(x / 2^64) in units of 2^-32, rounded up; the result is from 1 to 2^38.
+/// Lays the powers end to end, and returns the place of the one at a pseudo-random fraction of their sum.
 ///
-/// It uses only integers, so that all hosts get the same bits. Squaring the mantissa doubles its
-/// logarithm, so each squaring yields one fractional bit: 1 if the square is at least 2.
-fn minus_log2(x: u64) -> u64 {
-    let x = x.max(1);
-    // The mantissa is in [1, 2) and has 63 fractional bits, so its square has 126.
-    let mut mantissa = x.wrapping_shl(x.leading_zeros());
-    let mut log = u64::from(x.ilog2());
-    for _ in 0..FRACTION_BITS {
-        let square = u128::from(mantissa).saturating_mul(mantissa.into());
-        let carry = square >> 127;
-        let shifted = if carry == 1 { square >> 64 } else { square >> 63 };
-        mantissa = u64::try_from(shifted).unwrap_or(u64::MAX);
-        log = log.saturating_mul(2).saturating_add(u64::from(carry == 1));
-    }
-    (64_u64 << FRACTION_BITS).saturating_sub(log)
+/// The fraction depends on nothing that a validator can choose. With a remainder in place of a fraction,
+/// changing a stake by one upal would be a new draw.
+fn draw(
+    height: Height,
+    round: Round,
+    mut powers: impl Iterator<Item = u128> + Clone,
+) -> Option<usize> {
+    let digest = tagged_hash(Tag::Proposer, &[&height.0.to_be_bytes(), &round.0.to_be_bytes()]);
+    let fraction = u64::from_be_bytes(*digest.as_bytes().first_chunk()?);
+    let point = powers.clone().fold(0, u128::saturating_add).saturating_mul(fraction.into()) >> 64;
+    let mut passed = 0_u128;
+    powers.position(|power| {
+        passed = passed.saturating_add(power);
+        point < passed
+    })
 }
 
 #[cfg(test)]
 mod tests {
-    use std::collections::{BTreeMap, BTreeSet};
-
     use super::*;
-    use crate::digest::sha256;
+    use crate::digest::Digest;
     use crate::keys::SecretKey;
 
+    fn id(number: u8) -> ValidatorId {
+        ValidatorId(Digest([number; 32]))
+    }
+
+    /// Validators are numbered from 1. Those without power are not in the set.
     fn set(powers: &[u64]) -> ValidatorSet {
-        let entry = |(seed, power): (usize, &u64)| {
-            let seed = u8::try_from(seed + 1).unwrap();
-            ValidatorEntry {
-                id: ValidatorId(sha256(&[seed])),
-                consensus_key: SecretKey::from_bytes(&[seed; 32]).unwrap().public(),
-                power: *power,
-            }
-        };
-        ValidatorSet::new(powers.iter().enumerate().map(entry).collect())
+        let consensus_key = SecretKey::from_bytes(&[1; 32]).unwrap().public();
+        let entry = |(number, &power)| ValidatorEntry { id: id(number), consensus_key, power };
+        ValidatorSet::new((1..).zip(powers).map(entry).filter(|it| it.power > 0).collect())
     }
 
-    fn roster(powers: &[u64], height: u64) -> Roster {
-        let chain = ChainId::of_genesis(b"palisade-local");
-        Roster::new(&chain, Height(height), &sha256(b"lot"), set(powers))
+    /// The proposer of one height, and the priorities after it.
+    fn step(priorities: &[i128], powers: &[u64]) -> (u8, Vec<i128>) {
+        let mut priorities = Priorities((1..).map(id).zip(priorities.iter().copied()).collect());
+        (priorities.advance(&set(powers)).as_bytes()[0], priorities.values().collect())
     }
 
-    fn order(roster: &Roster, rounds: u32) -> Vec<ValidatorId> {
-        let turns = (0..rounds).map(|round| roster.proposer(Round(round)));
-        turns.map(|member| member.unwrap().id).collect()
+    fn turns(powers: &[u64], heights: usize) -> Vec<u8> {
+        let (mut priorities, set) = (Priorities::default(), set(powers));
+        (0..heights).map(|_| priorities.advance(&set).as_bytes()[0]).collect()
+    }
+
+    /// The proposers of ten rounds of a height at which it is the turn of validator 1.
+    fn rounds(set: &ValidatorSet, height: u64) -> Vec<u8> {
+        let roster = Roster::new(Height(height), id(1), set.clone());
+        (0..10).map(|round| roster.proposer(Round(round)).unwrap().id.as_bytes()[0]).collect()
     }
 
     #[test]
-    fn minus_log2_matches_known_values() {
-        let one = 1 << FRACTION_BITS;
-        for (x, expected) in [
-            (0, 64 * one),
-            (1, 64 * one),
-            (2, 63 * one),
-            (1 << 63, one),
-            (u64::MAX, 1),
-            // -log2(3/4) = 1 - 0.58496250072115618..., with the fraction rounded down.
-            (3 << 62, one - 2_512_394_809),
-        ] {
-            assert_eq!(minus_log2(x), expected, "{x}");
+    fn examples_of_the_cometbft_specification() {
+        assert_eq!(turns(&[1, 3], 8), [2, 1, 2, 2, 2, 1, 2, 2]);
+        assert_eq!(step(&[], &[1, 3]), (2, vec![1, -1]), "genesis");
+        assert_eq!(step(&[1, -1], &[1, 3]), (1, vec![-2, 2]), "a tie");
+        assert_eq!(step(&[1, -1], &[4, 3]), (1, vec![-2, 2]), "a change of power");
+        assert_eq!(step(&[1, 2, -3], &[1, 0, 3]), (1, vec![-1, 1]), "an exit");
+        assert_eq!(step(&[2, -2], &[1, 3, 8]), (1, vec![-5, 5, -1]), "an entry at -13");
+        // The range of 45,000 is 1,125 times too wide.
+        assert_eq!(step(&[75_000, -15_000, -60_000], &[0, 10, 10]), (2, vec![10, -10]));
+    }
+
+    #[test]
+    fn only_a_range_above_twice_the_power_is_scaled() {
+        assert_eq!(step(&[20, -20], &[10, 10]), (1, vec![10, -10]));
+        assert_eq!(step(&[21, -20], &[10, 10]), (1, vec![0, 0]));
+    }
+
+    #[test]
+    fn a_stable_set_gets_exactly_its_shares() {
+        for unit in [1, u64::MAX / 20] {
+            for cycle in turns(&[1, 3, 7, 9].map(|power| power * unit), 100).windows(20) {
+                let count = |number| cycle.iter().filter(|it| **it == number).count();
+                assert_eq!([1, 2, 3, 4].map(count), [1, 3, 7, 9]);
+            }
         }
     }
 
     #[test]
     fn each_member_proposes_once_before_any_twice() {
         for height in 1..50 {
-            let order = order(&roster(&[1, 5, 9, 100, 3], height), 10);
-            assert_eq!(order[..5].iter().collect::<BTreeSet<_>>().len(), 5);
-            assert_eq!(order[..5], order[5..]);
+            let mut order = rounds(&set(&[1, 5, 9, 100, 3]), height);
+            assert_eq!(order.split_off(5), order);
+            order[1..].sort_unstable();
+            assert_eq!(order, [1, 2, 3, 4, 5]);
         }
     }
 
-    /// Over 20,000 heights, each validator proposes round 0 in proportion to its stake, within four
-    /// standard deviations.
+    /// The tolerance is four standard deviations.
     #[test]
-    fn first_proposers_follow_stake() {
-        let powers = [100, 200, 300, 400];
-        let mut counts: BTreeMap<u64, f64> = BTreeMap::new();
-        let heights = 20_000;
-        for height in 0..heights {
-            let power = roster(&powers, height).proposer(Round(0)).unwrap().power;
-            *counts.entry(power).or_default() += 1.0;
+    fn the_turns_of_an_absent_validator_are_shared_by_power() {
+        let (set, mut counts) = (set(&[25, 10, 20, 30, 40]), [0_u32; 4]);
+        for turn in 0..10_000 {
+            counts[usize::from(rounds(&set, 5 * turn)[1] - 2)] += 1;
         }
-        for (power, count) in counts {
-            let (runs, share) = (heights as f64, power as f64 / 1_000.0);
-            let deviation = (runs * share * (1.0 - share)).sqrt();
-            let distance = (count - runs * share).abs();
-            assert!(distance < 4.0 * deviation, "{power}: {count}");
+        for (count, expected) in counts.into_iter().zip([1_000, 2_000, 3_000, 4_000]) {
+            assert!(count.abs_diff(expected) < 200, "{counts:?}");
         }
     }
 
-    /// The last member unbonds its stake in steps. It never proposes earlier as a result, and the
-    /// order of the others stays the same.
     #[test]
-    fn unbonding_only_delays_the_validators_own_round() {
-        let others = [100, 200, 300];
-        for height in 1..200 {
-            let without_own = order(&roster(&others, height), 3);
-            let own = ValidatorId(sha256(&[4]));
-            let mut last = 0;
-            for power in (1..=400).rev().step_by(7) {
-                let mut order = order(&roster(&[100, 200, 300, power], height), 4);
-                let turn = order.iter().position(|id| *id == own).unwrap();
-                order.remove(turn);
-                assert_eq!(order, without_own);
-                assert!(turn >= last, "height {height}, power {power}");
-                last = turn;
-            }
+    fn less_stake_never_wins_round_one() {
+        let sets: Vec<_> = (1..100).map(|power| set(&[50, 50, power, 50])).collect();
+        for height in 1..50 {
+            assert!(sets.iter().map(|set| rounds(set, height)[1] == 3).is_sorted(), "{height}");
         }
     }
 
     /// Test vector: other implementations must compute the same order.
     #[test]
     fn roster_vector() {
-        let set = set(&[4, 5, 6, 5, 4]);
-        let place = |id: &ValidatorId| set.members().iter().position(|m| m.id == *id).unwrap();
-        let orders = [1, 2].map(|height| {
-            let order = order(&roster(&[4, 5, 6, 5, 4], height), 5);
-            order.iter().map(place).collect::<Vec<_>>()
-        });
-        assert_eq!(orders, [[3, 2, 0, 4, 1], [3, 4, 0, 2, 1]]);
+        let orders = [1, 2].map(|height| rounds(&set(&[4, 5, 6, 5, 4]), height).split_off(5));
+        assert_eq!(orders, [[1, 5, 3, 4, 2], [1, 4, 2, 5, 3]]);
     }
 
     #[test]
     fn an_empty_set_has_no_proposer() {
-        assert!(roster(&[], 1).proposer(Round(0)).is_none());
-        assert!(Roster::default().proposer(Round(0)).is_none());
+        let first = Priorities::default().advance(&set(&[]));
+        assert!(Roster::new(Height(1), first, set(&[])).proposer(Round(0)).is_none());
     }
 }

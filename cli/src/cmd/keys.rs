@@ -1,6 +1,6 @@
 //! `palisade keys …`: creates, imports, lists and exports the keys in a node's home directory.
 //!
-//! Hot keys (consensus, session, VRF, peer) are those that a running node signs with. They are
+//! Hot keys (consensus, session, peer) are those that a running node signs with. They are
 //! random and have no backup. Wallet and operator keys are derived from a mnemonic.
 
 mod import;
@@ -23,7 +23,7 @@ use super::Context;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum KeysCommand {
-    /// Create the keys that a validator's node signs with: consensus, session, vrf and peer.
+    /// Create the keys that a validator's node signs with: consensus, session and peer.
     ///
     /// Keys that exist are kept. In a home with a genesis, a new consensus key gets its sign-state.
     /// After `palisade signer connect`, the consensus key is that of the signer.
@@ -108,7 +108,7 @@ struct KeyRow<'a> {
     name: &'a str,
     role: KeyRole,
     public_key: &'a str,
-    address: Option<String>,
+    address: String,
     peer_id: Option<String>,
     created: &'a str,
     dev: bool,
@@ -254,16 +254,13 @@ fn find(context: &Context, name: &str, role: Option<KeyRole>) -> Result<KeyFile>
 
 fn key_row(key_file: &KeyFile) -> Result<KeyRow<'_>> {
     let role = key_file.label.role;
-    // A VRF key has its own public key format, and no account address.
-    let public = (role != KeyRole::Vrf).then(|| key_file.public()).transpose()?;
+    let public = key_file.public()?;
     Ok(KeyRow {
         name: &key_file.name,
         role,
         public_key: &key_file.label.public_key,
-        address: public.map(|key| key.address().to_string()),
-        peer_id: public
-            .filter(|_| role == KeyRole::Peer)
-            .map(|key| palisade_home::peer_id::of(&key)),
+        address: public.address().to_string(),
+        peer_id: (role == KeyRole::Peer).then(|| palisade_home::peer_id::of(&public)),
         created: &key_file.label.created,
         dev: key_file.label.dev,
         moved: key_file.label.moved,
@@ -282,7 +279,7 @@ fn to_line(key_file: &KeyFile) -> Result<String> {
     let id = match key_file.label.role {
         KeyRole::Peer => palisade_home::peer_id::of(&key_file.public()?),
         KeyRole::Wallet | KeyRole::Operator => key_file.public()?.address().to_string(),
-        KeyRole::Consensus | KeyRole::Session | KeyRole::Vrf => key_file.label.public_key.clone(),
+        KeyRole::Consensus | KeyRole::Session => key_file.label.public_key.clone(),
     };
     let note = if key_file.store.is_remote() {
         "(at the signer)"

@@ -1,4 +1,4 @@
-//! Creates the registration of a validator: its peer id, and its consensus, session and VRF public
+//! Creates the registration of a validator: its peer id, and its consensus and session public
 //! keys with proofs of possession. `palisade validator join` sends it to a running chain;
 //! `palisade genesis` puts it into an entry for a new genesis file.
 
@@ -18,7 +18,6 @@ use palisade_protocol::keys::SecretKey;
 use palisade_protocol::params::Params;
 use palisade_protocol::tx::{RegisterValidator, Registrant};
 use palisade_protocol::units::Amount;
-use palisade_protocol::vrf::VrfSecretKey;
 use palisade_sdk::Wallet;
 use palisade_signer_link::ConsensusKey;
 
@@ -31,12 +30,11 @@ use crate::client::node_client::decrypt;
 pub(super) struct ValidatorKeys {
     consensus: ConsensusKey,
     session: SecretKey,
-    vrf: VrfSecretKey,
     pub(super) peer_id: String,
 }
 
 impl ValidatorKeys {
-    /// Opens the four hot keys of the home, to register them on this chain.
+    /// Opens the three hot keys of the home, to register them on this chain.
     pub(super) fn open(context: &Context, chain: ChainId) -> Result<Self> {
         let open = |role| open_key(context, role);
         let folder = context.home.keys_dir();
@@ -49,7 +47,6 @@ impl ValidatorKeys {
         Ok(Self {
             consensus,
             session: open(KeyRole::Session)?,
-            vrf: VrfSecretKey::from_bytes(&open(KeyRole::Vrf)?.expose()),
             peer_id: palisade_home::peer_id::of(&open(KeyRole::Peer)?.public()),
         })
     }
@@ -67,7 +64,6 @@ impl ValidatorKeys {
             Amount(self_bond),
             proven,
             &self.session,
-            &self.vrf,
         ))
     }
 }
@@ -167,7 +163,7 @@ pub(super) fn open_key(context: &Context, role: KeyRole) -> Result<SecretKey> {
             ),
             KeyRole::Wallet => new_key,
             _ => format!(
-                "palisade keys init creates all four keys of a node; {new_key} only this one."
+                "palisade keys init creates all three keys of a node; {new_key} only this one."
             ),
         };
         return Err(Problem::new(ErrorCode::KeyUnknown, text).hint(hint).into());

@@ -270,14 +270,12 @@ fn in_words(body: &TxBody, signer: &Registrant) -> Option<String> {
             format!("register the validator {moniker} with a stake of {stake} and the keys")
                 + &key_line("consensus", &body.consensus_pk)
                 + &key_line("session", &body.session_pk)
-                + &key_line("vrf", &body.vrf_pk)
                 + &key_line("peer", &printable(&body.peer_id))
         }
         TxBody::RotateKey(body) => {
             let keys = [
                 body.consensus.map(|new| key_line("consensus", &new.key)),
                 body.session.map(|new| key_line("session", &new.key)),
-                body.vrf.map(|new| key_line("vrf", &new.key)),
             ];
             format!(
                 "give the validator the new keys{}",

@@ -90,11 +90,11 @@ pub(crate) enum ValidatorCommand {
     },
     /// Return from jail after the jail period. The node must be running.
     Unjail(SenderArgs),
-    /// Replace the consensus, session and VRF keys with new ones from the running node or its signer.
+    /// Replace the consensus and session keys with new ones from the running node or its signer.
     Rotate {
         /// Replace only this key. `peer` generates no key: it publishes the peer id of the running
         /// node, after you have replaced its key file.
-        #[arg(long, value_parser = ["consensus", "session", "vrf", "peer"])]
+        #[arg(long, value_parser = ["consensus", "session", "peer"])]
         role: Option<String>,
         #[command(flatten)]
         sender: SenderArgs,
@@ -413,7 +413,6 @@ fn status_lines(
         ("peer id", row.peer_id.clone()),
         ("consensus key", row.consensus_pk.to_string()),
         ("session key", row.session_pk.to_string()),
-        ("vrf key", row.vrf_pk.to_string()),
     ]);
     lines.extend(row.next_keys_from.map(|from| ("new keys from", height(from))));
     lines.push(("next", next.clone()));
@@ -509,7 +508,6 @@ mod tests {
     use palisade_protocol::digest::{Address, Digest, JobId};
     use palisade_protocol::keys::SecretKey;
     use palisade_protocol::units::Fuel;
-    use palisade_protocol::vrf::VrfSecretKey;
 
     use super::*;
 
@@ -544,7 +542,6 @@ mod tests {
             peer_id: "b".to_owned(),
             consensus_pk: key,
             session_pk: key,
-            vrf_pk: VrfSecretKey::from_bytes(&[1; 32]).public(),
             next_keys_from: None,
             payout: Address([0; 20]),
             rotations: 0,

@@ -7,12 +7,11 @@ use palisade_protocol::digest::BlockId;
 use palisade_protocol::keys::{PublicKey, Signature};
 use palisade_protocol::tx;
 use palisade_protocol::units::Height;
-use palisade_protocol::vrf::{VrfProof, VrfPublicKey};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::network::Ban;
-use crate::wire::{self, Wire, names, schema_tag};
+use crate::wire::{self, names, schema_tag};
 
 /// How long a node works on a request for a change. A key rotation runs scrypt six times, which is slow
 /// by design.
@@ -39,22 +38,7 @@ names! {
         Operator = "operator",
         Consensus = "consensus",
         Session = "session",
-        Vrf = "vrf",
         Peer = "peer",
-    }
-}
-
-impl Wire for VrfProof {
-    type Json = String;
-
-    fn to_json(&self) -> String {
-        hex::encode(self.0)
-    }
-
-    fn from_json(text: String) -> Result<Self, String> {
-        let mut bytes = [0; 80];
-        hex::decode_to_slice(text, &mut bytes).map_err(|_| "expected 160 hexadecimal digits")?;
-        Ok(Self(bytes))
     }
 }
 
@@ -98,20 +82,17 @@ pub struct Heartbeat {
     #[serde(with = "wire")]
     #[schema(value_type = wire::Signature)]
     pub session: Signature,
-    #[serde(with = "wire")]
-    #[schema(value_type = wire::Hex)]
-    pub vrf: VrfProof,
 }
 
 impl From<tx::Heartbeat> for Heartbeat {
-    fn from(tx::Heartbeat { height, block, consensus, session, vrf }: tx::Heartbeat) -> Self {
-        Self { schema: HeartbeatSchema, height, block, consensus, session, vrf }
+    fn from(tx::Heartbeat { height, block, consensus, session }: tx::Heartbeat) -> Self {
+        Self { schema: HeartbeatSchema, height, block, consensus, session }
     }
 }
 
 impl From<Heartbeat> for tx::Heartbeat {
-    fn from(Heartbeat { height, block, consensus, session, vrf, .. }: Heartbeat) -> Self {
-        Self { height, block, consensus, session, vrf }
+    fn from(Heartbeat { height, block, consensus, session, .. }: Heartbeat) -> Self {
+        Self { height, block, consensus, session }
     }
 }
 
@@ -144,7 +125,7 @@ pub struct RotationRequest {
     #[schema(value_type = wire::Address)]
     pub operator: String,
     pub nonce: u64,
-    /// Any of `consensus`, `session` and `vrf`.
+    /// `consensus`, `session` or both.
     pub roles: Vec<KeyRole>,
     /// The last height that may include the transaction, after which the node erases keys that no block
     /// has registered. By default 1,000 blocks from now.
@@ -163,8 +144,6 @@ pub struct Rotation {
     pub consensus: Option<NewKey>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub session: Option<NewKey>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub vrf: Option<NewVrfKey>,
 }
 
 /// A signing key with its proof of possession.
@@ -176,17 +155,6 @@ pub struct NewKey {
     #[serde(with = "wire")]
     #[schema(value_type = wire::Signature)]
     pub proof: Signature,
-}
-
-/// A VRF key with its proof of possession.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct NewVrfKey {
-    #[serde(with = "wire")]
-    #[schema(value_type = wire::Hash)]
-    pub key: VrfPublicKey,
-    #[serde(with = "wire")]
-    #[schema(value_type = wire::Hex)]
-    pub proof: VrfProof,
 }
 
 /// Starts or ends draining.
@@ -254,7 +222,7 @@ pub struct NodeKey {
     /// Name of the key within its role.
     pub name: String,
     pub role: KeyRole,
-    /// In hexadecimal: 32 bytes for the role `vrf`, otherwise 33.
+    /// 33 bytes in hexadecimal.
     pub public_key: String,
     /// Time of creation in RFC 3339 format.
     pub created: String,

@@ -5,7 +5,6 @@ use palisade_protocol::events::{self, JailReason};
 use palisade_protocol::keys::PublicKey;
 use palisade_protocol::tx::UnavailableReason;
 use palisade_protocol::units::{Amount, Fuel, Height, TimeMs};
-use palisade_protocol::vrf::VrfPublicKey;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -98,10 +97,6 @@ pub struct Validator {
     #[serde(with = "wire")]
     #[schema(value_type = wire::PublicKey)]
     pub session_pk: PublicKey,
-    /// Key on edwards25519, 32 bytes.
-    #[serde(with = "wire")]
-    #[schema(value_type = wire::Hash)]
-    pub vrf_pk: VrfPublicKey,
     /// Height from which on new keys replace these, if a rotation was sent.
     #[serde(with = "wire")]
     #[schema(required, value_type = Option<u64>)]

@@ -5,7 +5,7 @@
 //!
 //! | type | JSON | schema |
 //! |---|---|---|
-//! | `Digest`, `ChainId`, `BlockId`, `TxId`, `JobId`, `EvidenceId`, `VrfPublicKey` | hexadecimal | [`Hash`](struct@Hash) |
+//! | `Digest`, `ChainId`, `BlockId`, `TxId`, `JobId`, `EvidenceId` | hexadecimal | [`Hash`](struct@Hash) |
 //! | `Address`, `ValidatorId` | bech32m | [`Address`], [`ValidatorId`] |
 //! | `PublicKey`, `Signature` | hexadecimal | [`PublicKey`], [`Signature`] |
 //! | `Amount` | decimal string, because JavaScript loses digits above 2^53 | [`Amount`] |
@@ -25,11 +25,11 @@
 use palisade_protocol::codec::{decode_canonical, encode};
 use palisade_protocol::digest::{self, BlockId, ChainId, Digest, EvidenceId, JobId, TxId};
 use palisade_protocol::history::{self, StatementPath};
+use palisade_protocol::keys;
 use palisade_protocol::light_client::{CheckpointBlock, LightBlock};
 use palisade_protocol::statement::Statement;
 use palisade_protocol::tx::{TxBody, TxKind};
 use palisade_protocol::units::{self, ByteLen, Fuel, Height, Round, TimeMs};
-use palisade_protocol::{keys, vrf};
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize as _, Deserializer, Serialize, Serializer};
 use utoipa::openapi::RefOr;
@@ -68,7 +68,7 @@ macro_rules! as_text {
     )*};
 }
 as_text!(Digest, ChainId, BlockId, TxId, JobId, EvidenceId);
-as_text!(digest::Address, keys::PublicKey, vrf::VrfPublicKey, history::Checkpoint);
+as_text!(digest::Address, keys::PublicKey, history::Checkpoint);
 
 macro_rules! as_encoding {
     ($($type:ty),*) => {$(

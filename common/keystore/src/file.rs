@@ -308,7 +308,7 @@ impl KeyFile {
         write_private(&self.path, self.store.labelled(label).to_text().as_bytes())
     }
 
-    /// The public key from the unencrypted label. Not for VRF keys, which have another type.
+    /// The public key from the unencrypted label.
     pub fn public(&self) -> Result<PublicKey, Problem> {
         self.label.public_key.parse().map_err(|_| {
             let text = "the label's public key is malformed";

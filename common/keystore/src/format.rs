@@ -50,7 +50,7 @@ pub struct KeyLabel {
 impl KeyLabel {
     /// The label of a key that is created or imported now.
     pub fn new(role: KeyRole, key: &SecretKey) -> Self {
-        Self::of_public(role, role.public_text(key))
+        Self::of_public(role, key.public().to_string())
     }
 
     fn of_public(role: KeyRole, public_key: String) -> Self {
@@ -176,7 +176,7 @@ impl Keystore {
 
     fn check_label(&self, key: &SecretKey) -> Result<(), Problem> {
         match &self.palisade {
-            Some(label) if label.public_key != label.role.public_text(key) => {
+            Some(label) if label.public_key != key.public().to_string() => {
                 Err(malformed("the label names another public key"))
             }
             _ => Ok(()),

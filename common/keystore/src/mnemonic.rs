@@ -14,7 +14,7 @@ pub fn derivation_path(role: KeyRole, index: u32) -> Option<String> {
     let account = match role {
         KeyRole::Wallet => 0,
         KeyRole::Operator => 1,
-        KeyRole::Consensus | KeyRole::Session | KeyRole::Vrf | KeyRole::Peer => return None,
+        KeyRole::Consensus | KeyRole::Session | KeyRole::Peer => return None,
     };
     Some(format!("m/44'/1'/{account}'/0/{index}"))
 }

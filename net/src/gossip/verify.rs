@@ -324,7 +324,6 @@ mod tests {
     use palisade_protocol::tx::{TX_VERSION, Transfer, TxBody};
     use palisade_protocol::units::{Amount, Height, Round, TimeMs};
     use palisade_protocol::vote::VoteKind;
-    use palisade_protocol::vrf::VrfProof;
 
     use super::*;
     use crate::wire::topic::topic_of;
@@ -438,7 +437,6 @@ mod tests {
             next_set: Digest::ZERO,
             builder: ValidatorId::ZERO,
             build_round: Round(0),
-            proof: VrfProof([0; VrfProof::LEN]),
             signature: Signature([0; Signature::LEN]),
         };
         (header.id(), [encode(&header), body.to_vec()].concat())

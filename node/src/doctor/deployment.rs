@@ -101,7 +101,7 @@ fn keys(home: &Home, chain: &Chain, is_validator: bool) -> CheckRow {
         }
     };
     let roles: &[KeyRole] = match is_validator {
-        true => &[KeyRole::Consensus, KeyRole::Session, KeyRole::Vrf, KeyRole::Peer],
+        true => &[KeyRole::Consensus, KeyRole::Session, KeyRole::Peer],
         false => &[KeyRole::Peer],
     };
     let count = |role: KeyRole| files.iter().filter(|key| key.label.role == role).count();

@@ -1,5 +1,5 @@
 //! Manages the key files during a key rotation, in which new keys replace the validator's
-//! consensus, session or VRF key.
+//! consensus or session key.
 //!
 //! ```text
 //! keys/ROLE-NAME.json            current key
@@ -32,7 +32,7 @@ use zeroize::Zeroizing;
 use super::remote;
 
 /// The keys that a rotation can replace.
-pub(crate) const ROTATED_ROLES: [KeyRole; 3] = [KeyRole::Consensus, KeyRole::Session, KeyRole::Vrf];
+pub(crate) const ROTATED_ROLES: [KeyRole; 2] = [KeyRole::Consensus, KeyRole::Session];
 
 fn next_dir(keys: &Path) -> PathBuf {
     keys.join("next")
@@ -282,7 +282,7 @@ mod tests {
     fn label(key: &SecretKey, dev: bool) -> KeyLabel {
         KeyLabel {
             role: ROLE,
-            public_key: ROLE.public_text(key),
+            public_key: key.public().to_string(),
             created: String::new(),
             dev,
             moved: false,

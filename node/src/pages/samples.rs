@@ -15,7 +15,6 @@ use palisade_protocol::history::Checkpoint;
 use palisade_protocol::job::Outcome;
 use palisade_protocol::keys::SecretKey;
 use palisade_protocol::units::{Amount, Fuel, Height, Round, TimeMs};
-use palisade_protocol::vrf::VrfSecretKey;
 
 pub(super) fn validator_id(number: u8) -> ValidatorId {
     ValidatorId(Digest([number; 32]))
@@ -52,7 +51,6 @@ pub(super) fn validator(number: u8) -> Validator {
         peer_id: String::new(),
         consensus_pk: key,
         session_pk: key,
-        vrf_pk: VrfSecretKey::from_bytes(&[number; 32]).public(),
         next_keys_from: None,
         payout: Address([0; 20]),
         rotations: 0,

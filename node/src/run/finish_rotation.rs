@@ -14,7 +14,6 @@ use palisade_keystore::KeyRole;
 use palisade_keystore::file::{self, KeyFile};
 use palisade_ledger::State;
 use palisade_protocol::keys::PublicKey;
-use palisade_protocol::vrf::VrfPublicKey;
 use palisade_storage::JournalError;
 
 use crate::keys::rotation;
@@ -52,16 +51,8 @@ enum Progress {
 }
 
 fn progress(state: &State, old: &KeyFile, new: &KeyFile) -> Result<Progress> {
-    let (is_registered, is_old_retired) = if new.label.role == KeyRole::Vrf {
-        let key: VrfPublicKey = new.label.public_key.parse()?;
-        let mut validators = state.validators.iter();
-        // An old VRF key is retired as soon as the new key is in use.
-        let is_in_use = validators.any(|(_, row)| row.vrf_pk == key);
-        (state.is_vrf_key_taken(&key), is_in_use)
-    } else {
-        let is_registered = state.key_holder(&new.public()?).is_some();
-        (is_registered, state.is_retired_key(&old.public()?))
-    };
+    let is_registered = state.key_holder(&new.public()?).is_some();
+    let is_old_retired = state.is_retired_key(&old.public()?);
     Ok(match (is_registered, is_old_retired) {
         (false, _) => Progress::Unregistered,
         (true, false) => Progress::OldKeyInUse,

@@ -20,7 +20,6 @@ use palisade_protocol::genesis::Genesis;
 use palisade_protocol::keys::SecretKey;
 use palisade_protocol::params::Params;
 use palisade_protocol::units::ByteLen;
-use palisade_protocol::vrf::VrfSecretKey;
 use palisade_sandbox::{Degradation, Sandbox, SandboxConfig, Tier};
 use palisade_signer_link::ConsensusKey;
 use palisade_storage::file_system::OsFileSystem;
@@ -86,20 +85,17 @@ pub(super) fn decrypt_keys(
     let mut keys = NodeKeys::default();
     if is_validator {
         let next = |role| rotation::find_next(&home.keys_dir(), role);
-        let vrf = |key: SecretKey| VrfSecretKey::from_bytes(&key.expose());
-        keys.vrf = decrypt(current(KeyRole::Vrf))?.map(vrf);
         keys.session = decrypt(current(KeyRole::Session))?;
         keys.next_session = decrypt(next(KeyRole::Session)?.as_ref())?;
-        keys.next_vrf = decrypt(next(KeyRole::Vrf)?.as_ref())?.map(vrf);
         let mut consensus = |file: Option<&KeyFile>| match file {
             Some(file) if file.store.is_remote() => Ok(Some(remote::open(file, signer.as_ref())?)),
             file => decrypt(file).map(|key| key.map(ConsensusKey::from)),
         };
         keys.consensus = consensus(current(KeyRole::Consensus))?;
         keys.next_consensus = consensus(next(KeyRole::Consensus)?.as_ref())?;
-        if keys.consensus.is_none() || keys.session.is_none() || keys.vrf.is_none() {
+        if keys.consensus.is_none() || keys.session.is_none() {
             let text = format!(
-                "a validator needs a consensus, a session and a vrf key in {}",
+                "a validator needs a consensus key and a session key in {}",
                 home.keys_dir().display()
             );
             let problem = Problem::new(ErrorCode::KeyUnknown, text);

@@ -108,8 +108,8 @@ impl Report {
                 median_and_range(&unpaced.cpu_ms_per_node_height, 2),
                 cpu / bound
             ),
-            "user and system time of the node's processes; the bound is 7 signature checks, n = 4. A header brings a VRF \
-             proof and its builder's signature to check besides (ADR 34 and 41)",
+            "user and system time of the node's processes; the bound is 7 signature checks, n = 4. A header brings its \
+             builder's signature to check besides (ADR 34)",
         );
         self.row(
             "memory of an idle validator",

@@ -9,8 +9,8 @@ use palisade_fixtures::cluster::{Cluster, NAMES};
 use palisade_protocol::codec::encode;
 
 /// Method: the attacker's model and inputs are only on its own node, which serves them slowly. Honest
-/// validators also miss seats, as they would if the empty blocks left out their last reports. The
-/// proposers are random, so a profile withholds those reports instead.
+/// validators also miss seats, as they would if the empty blocks left out their last reports. One
+/// proposer of four cannot do that, so a profile withholds those reports instead.
 #[test]
 fn a_minority_that_serves_slowly_and_builds_empty_blocks_stops_no_jobs() {
     let net = Cluster::with_network_rules("minority", "", &[]);

@@ -35,7 +35,7 @@ for rule in "idle_block_interval_ms = 500" "propose_timeout_ms = 500" \
 done
 (umask 077 && head -c 24 /dev/urandom | base64 > password)
 enter() {
-    for role in operator consensus session vrf peer; do
+    for role in operator consensus session peer; do
         palisade --home $1 --password-file password keys new --role $role > $1-$role.txt
     done
     palisade --home $1 --password-file password genesis entry rules.toml \

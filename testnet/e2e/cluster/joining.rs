@@ -15,7 +15,7 @@ genesis="--chain $1 --genesis-hash $2"
 (umask 077 && echo secret > password)
 palisade --home host init $genesis --role validator --moniker eve \
     --listen /ip4/127.0.0.1/udp/0/quic-v1 --peer $3
-for role in consensus session vrf peer; do
+for role in consensus session peer; do
     palisade --home host --password-file password keys new --role $role
 done
 palisade --home host sign-state init --floor 0

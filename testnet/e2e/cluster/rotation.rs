@@ -99,7 +99,6 @@ fn assert_old_keys_are_erased(net: &Cluster, before: &BTreeMap<String, String>) 
     for (role, key) in [
         ("consensus", registered.consensus_pk.to_string()),
         ("session", registered.session_pk.to_string()),
-        ("vrf", registered.vrf_pk.to_string()),
     ] {
         assert_ne!(now[role], before[role], "{role}");
         for entry in std::fs::read_dir(&folder).unwrap() {

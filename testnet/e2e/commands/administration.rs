@@ -94,8 +94,7 @@ fn expired_rotation_is_abandoned() {
     let node = SecureNode::start(&key, &key);
     let (operator, _) = node.node.account("operator-alice");
     let operator = operator.public().address();
-    let request =
-        format!(r#"{{"operator": "{operator}", "nonce": 0, "roles": ["session", "vrf"]}}"#);
+    let request = format!(r#"{{"operator": "{operator}", "nonce": 0, "roles": ["session"]}}"#);
     let path = "/v1/admin/rotation";
     let prepared = poll(Duration::from_secs(60), || {
         // The node refuses the request until it has its first block.

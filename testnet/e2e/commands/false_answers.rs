@@ -21,7 +21,6 @@ use palisade_protocol::signed::Signed;
 use palisade_protocol::tx::{HostKeys, Registrant};
 use palisade_protocol::units::{Amount, Height, Round};
 use palisade_protocol::vote::{Vote, VoteKind};
-use palisade_protocol::vrf::VrfSecretKey;
 use serde_json::{Value, json};
 
 /// Reads an HTTP request, and returns the lines of its head and its body.
@@ -242,8 +241,7 @@ fn keys_from_a_node_are_checked_before_the_operator_signs() {
         let join = "validator join --self-bond 1000PAL --yes";
         let output = administer(&node, join, move |registrant| {
             let registrant = registrant.unwrap();
-            let vrf = VrfSecretKey::from_bytes(&[3; 32]);
-            let keys = HostKeys { consensus: &key(1), session: &key(2), vrf: &vrf };
+            let keys = HostKeys { consensus: &key(1), session: &key(2) };
             let body = Registrant { nonce: registrant.nonce + shift, ..registrant }.register(
                 moniker.to_owned(),
                 "peer".to_owned(),

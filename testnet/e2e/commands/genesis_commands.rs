@@ -9,7 +9,6 @@ use palisade_protocol::genesis::founding::{registrant, sign_entry};
 use palisade_protocol::keys::SecretKey;
 use palisade_protocol::tx::HostKeys;
 use palisade_protocol::units::Amount;
-use palisade_protocol::vrf::VrfSecretKey;
 use serde_json::json;
 
 const CHAIN_NAME: &str = "aurora-1";
@@ -22,11 +21,7 @@ const PEER: &str =
 fn write_entry(dir: &Path, seed: u8) -> String {
     let [operator, consensus, session] =
         [0, 50, 100].map(|offset| SecretKey::from_bytes(&[seed + offset; 32]).unwrap());
-    let keys = HostKeys {
-        consensus: &consensus,
-        session: &session,
-        vrf: &VrfSecretKey::from_bytes(&[seed; 32]),
-    };
+    let keys = HostKeys { consensus: &consensus, session: &session };
     let (moniker, peer) = (format!("founder-{seed}"), "16Uiu2HAm".to_owned());
     let bond = Amount::pal(10_000);
     let body =

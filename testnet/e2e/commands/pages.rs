@@ -129,8 +129,8 @@ fn upload_model(signer: &Signer) -> String {
 fn register_validator(node: &Node) {
     let (operator, chain) = node.account("client-1");
     let keys = NodeKeys::make(KeySource::Dev(7), "hostile", operator).unwrap();
-    let (vrf, signer) = (keys.vrf(), keys.operator.public());
-    let host = HostKeys { consensus: &keys.consensus, session: &keys.session, vrf: &vrf };
+    let signer = keys.operator.public();
+    let host = HostKeys { consensus: &keys.consensus, session: &keys.session };
     let registrant = Registrant { chain, operator: signer.address(), nonce: 0 };
     let peer_id = PEER_ID.to_owned();
     let body = registrant.register(HOSTILE.to_owned(), peer_id, Amount::pal(200), host);

@@ -14,7 +14,7 @@ use palisade_protocol::digest::{ChainId, Digest, sha256};
 use palisade_protocol::evidence::Equivocation;
 use palisade_protocol::keys::PublicKey;
 use palisade_protocol::limits::BLOCK_TIME_STEP_MS_MAX;
-use palisade_protocol::roster::Roster;
+use palisade_protocol::roster::{Priorities, Roster};
 use palisade_protocol::units::{Height, Round, TimeMs};
 
 use super::app::{App, Committed, Context, Files, START_MS, Sender, Violation};
@@ -37,22 +37,24 @@ const LARGE_BLOCK_BYTES: usize = 60_000;
 /// State that all nodes of a run share.
 #[derive(Debug)]
 pub(crate) struct AgreementShared {
-    /// Cache of the validator set and proposer order of each height.
+    /// The validator set and proposer order of each height so far.
     rosters: BTreeMap<Height, Roster>,
+    priorities: Priorities,
     chain: ChainId,
 }
 
 impl AgreementShared {
     fn roster(&mut self, cx: &Context<'_>, height: Height) -> &Roster {
-        let compute = || roster_at(cx.plan, cx.keys, &self.chain, height);
-        self.rosters.entry(height).or_insert_with(compute)
+        self.schedule_up_to(cx.plan, cx.keys, height);
+        &self.rosters[&height]
     }
-}
 
-/// The validator set and proposer order of `height`. This layer has no randomness beacon, so the
-/// order is drawn with a beacon value of zero.
-fn roster_at(plan: &Plan, keys: &Keyring, chain: &ChainId, height: Height) -> Roster {
-    Roster::new(chain, height, &Digest::ZERO, plan.set_at(keys, height))
+    fn schedule_up_to(&mut self, plan: &Plan, keys: &Keyring, last: Height) {
+        for height in (self.rosters.len() as u64 + 1..=last.0).map(Height) {
+            let set = plan.set_at(keys, height);
+            self.rosters.insert(height, Roster::new(height, self.priorities.advance(&set), set));
+        }
+    }
 }
 
 /// The last committed block, with the state root after it.
@@ -106,11 +108,10 @@ impl App for AgreementApp {
 
     fn shared(plan: &Plan, keys: &Keyring, _: &mut Rng) -> AgreementShared {
         let chain = ChainId::of_genesis(&plan.seed.to_be_bytes());
-        let first = [1, 2].map(Height);
-        AgreementShared {
-            rosters: first.map(|h| (h, roster_at(plan, keys, &chain, h))).into(),
-            chain,
-        }
+        let mut shared =
+            AgreementShared { rosters: BTreeMap::new(), priorities: Priorities::default(), chain };
+        shared.schedule_up_to(plan, keys, Height(2));
+        shared
     }
 
     fn chain(shared: &AgreementShared) -> ChainId {

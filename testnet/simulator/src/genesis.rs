@@ -71,7 +71,6 @@ pub(crate) fn genesis(
         operator: address(Purpose::Operator, index),
         consensus_pk: keys.public(Purpose::Consensus, index),
         session_pk: keys.public(Purpose::Session, index),
-        vrf_pk: keys.vrf(index).public(),
         // The peer id is a placeholder, because the simulation does not use libp2p.
         peer_id: "16Uiu2HAm".to_owned(),
         self_bond: *bond,

@@ -4,7 +4,6 @@
 use palisade_protocol::digest::sha256;
 use palisade_protocol::keys::simulated::SimulatedKeyScope;
 use palisade_protocol::keys::{PublicKey, SecretKey};
-use palisade_protocol::vrf::VrfSecretKey;
 
 /// How signatures are made.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -28,7 +27,6 @@ pub(crate) enum Purpose {
     /// Signs the transactions of a validator's owner, such as bonding and unbonding.
     Operator = 3,
     Client = 4,
-    Vrf = 5,
 }
 
 /// Each key rotation adds this to the index of a validator's consensus key. It is larger than any
@@ -70,16 +68,6 @@ impl Keyring {
     pub(crate) fn consensus(&self, member: usize, rotations: u32) -> SecretKey {
         let rotations = usize::try_from(rotations).unwrap_or(0);
         self.secret(Purpose::Consensus, member + rotations * ROTATION_STEP)
-    }
-
-    pub(crate) fn vrf(&self, index: usize) -> VrfSecretKey {
-        let index = u64::try_from(index).unwrap_or(u64::MAX);
-        let number = (Purpose::Vrf as u64) << 32 | index;
-        let key_bytes = sha256(&[self.seed, number].map(u64::to_be_bytes).concat());
-        match self.signatures {
-            Signatures::Simulated => VrfSecretKey::simulated(&self.scope, number),
-            Signatures::Real => VrfSecretKey::from_bytes(key_bytes.as_bytes()),
-        }
     }
 
     pub(crate) fn public(&self, purpose: Purpose, index: usize) -> PublicKey {

@@ -181,8 +181,7 @@ impl App for LedgerApp {
     ) -> Block {
         let member = cx.member();
         let session = cx.keys.secret(Purpose::Session, member);
-        let vrf = cx.keys.vrf(member);
-        let builder = BuilderKeys { id: self.own, session: &session, vrf: &vrf };
+        let builder = BuilderKeys { id: self.own, session: &session };
         let mut pool = self.admission.pool().candidates();
         let fault = shared.facts.scenario.hosts[member].fault;
         if fault == SeatFault::EmptyBlocks {

@@ -21,7 +21,7 @@ pub enum Preset {
     /// [`Params::local`].
     #[default]
     Local,
-    /// [`Params::network`], except for the terms that no testnet would see the end of: activation,
+    /// [`Params::network`], except for the terms that no testnet would see the end of:
     /// unbonding, age of evidence, slash hold, jail and those of governance are those of [`Params::local`].
     Network,
 }
@@ -32,7 +32,6 @@ impl Preset {
         match self {
             Self::Local => local,
             Self::Network => Params {
-                activation_blocks: local.activation_blocks,
                 unbonding_blocks: local.unbonding_blocks,
                 unbonding_ms: local.unbonding_ms,
                 evidence_age_blocks: local.evidence_age_blocks,

@@ -61,8 +61,8 @@ class Header(Record):
     history: Checkpoint
     body: Hash
     next_set: Hash
-    # The proposer, its round, its VRF proof and its signature.
-    proposal: Annotated[bytes, 32 + 4 + 80 + 64]
+    # The proposer, its round and its signature.
+    proposal: Annotated[bytes, 32 + 4 + 64]
 
     @property
     def id(self):

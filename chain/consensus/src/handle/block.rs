@@ -113,8 +113,8 @@ impl Machine {
     /// Requests validation of the new blocks of this height.
     ///
     /// A block that was built for a later round waits until that round, unless it has a quorum. The
-    /// random beacon depends on a block's builder, so a proposer could otherwise bias the beacon by
-    /// choosing among the blocks of later proposers.
+    /// ledger counts all earlier rounds as missed turns, so a proposer could otherwise have honest
+    /// validators jailed by naming a later round.
     pub(crate) fn validate_new_blocks(&mut self) {
         let (height, round) = (self.host.height, self.round());
         if self.host.is_decided() {

@@ -49,7 +49,7 @@ fn locked_block_survives_the_replay_of_many_others() {
 }
 
 /// Goal: a block is not accepted before the round that it was built for. Otherwise a proposer could
-/// choose between its own random beacon and that in the block of a colluding later proposer.
+/// make the ledger count missed turns for the proposers of rounds that never began.
 /// Method: the machine logs a block when it accepts it, so the test counts logged blocks.
 #[test]
 fn a_block_waits_for_the_round_it_was_built_for() {

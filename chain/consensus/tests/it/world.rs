@@ -20,7 +20,7 @@ use palisade_protocol::digest::{BlockId, ChainId, Digest, ValidatorId, sha256};
 use palisade_protocol::envelope::{EnvelopeHeader, seal_proposal, seal_vote};
 use palisade_protocol::keys::{PublicKey, SecretKey};
 use palisade_protocol::params::Params;
-use palisade_protocol::roster::Roster;
+use palisade_protocol::roster::{Priorities, Roster};
 use palisade_protocol::signed::Signed;
 use palisade_protocol::signing::{Guard, SignPoint};
 use palisade_protocol::units::{Height, Round};
@@ -160,9 +160,13 @@ pub(crate) fn members(count: usize) -> ValidatorSet {
     ValidatorSet::new((0..count).map(|index| member(index, 10)).collect())
 }
 
-/// The proposer order of a height. Its seed is constant, because these tests have no beacon.
+/// The proposer order of a height.
 pub(crate) fn roster(set: fn(Height) -> ValidatorSet, height: Height) -> Roster {
-    Roster::new(&chain(), height, &Digest::ZERO, set(height))
+    let mut priorities = Priorities::default();
+    for earlier in 1..height.0 {
+        priorities.advance(&set(Height(earlier)));
+    }
+    Roster::new(height, priorities.advance(&set(height)), set(height))
 }
 
 pub(crate) fn timing() -> Timing {

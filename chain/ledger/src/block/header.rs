@@ -1,10 +1,9 @@
 //! Block headers: validation against the state, and creation by the builder.
 //!
 //! The builder is the proposer that created the block, in round `build_round`; later rounds may
-//! propose the same block again. Its VRF proof advances the beacon, the chain's source of
-//! randomness ([`palisade_protocol::beacon`]).
+//! propose the same block again. It earns the block's reward, and the proposers of earlier rounds
+//! have missed their turns.
 
-use palisade_protocol::beacon;
 use palisade_protocol::block::{Body, HEADER_VERSION, Header};
 use palisade_protocol::digest::{Digest, ValidatorId};
 use palisade_protocol::history::Checkpoint;
@@ -12,19 +11,16 @@ use palisade_protocol::keys::{SecretKey, Signature};
 use palisade_protocol::limits::{BLOCK_TIME_STEP_MS_MAX, BLOCK_TIME_STEP_MS_MIN};
 use palisade_protocol::units::{Height, Round, TimeMs};
 use palisade_protocol::validators::ValidatorSet;
-use palisade_protocol::vrf::VrfSecretKey;
 
 use crate::context::BlockContext;
 use crate::error::BlockInvalid;
 use crate::state::State;
 
-/// The validator that builds a block, with the keys that sign its header.
+/// The validator that builds a block, with the key that signs its header.
 #[derive(Clone, Copy, Debug)]
 pub struct BuilderKeys<'a> {
     pub id: ValidatorId,
     pub session: &'a SecretKey,
-    /// Key of its contribution to the beacon.
-    pub vrf: &'a VrfSecretKey,
 }
 
 impl State {
@@ -68,23 +64,19 @@ impl State {
         if header.next_set != next_set {
             return Err(BlockInvalid::NextSet { found: header.next_set, expected: next_set });
         }
+        self.check_builder(header)?;
         Ok(BlockContext {
             height: header.height,
             time_ms: header.time_ms,
             id: header.id(),
             builder: header.builder,
             round: header.build_round,
-            beacon: self.check_builder(header)?,
         })
     }
 
-    /// Verifies that the builder is the proposer of the build round and has signed the header, and
-    /// returns the new beacon.
-    ///
-    /// If any validator could build, colluding validators could pick the VRF output that suits
-    /// them. For the same reason, `consensus` does not validate a block before its build round,
-    /// unless it has a quorum.
-    fn check_builder(&self, header: &Header) -> Result<Digest, BlockInvalid> {
+    /// Verifies that the builder is the proposer of the build round and has signed the header.
+    /// That this round has begun is checked by `consensus`.
+    fn check_builder(&self, header: &Header) -> Result<(), BlockInvalid> {
         let (chain, builder, round) = (self.chain_id(), header.builder, header.build_round);
         let roster = self.roster(header.height);
         let roster = roster.filter(|roster| roster.set().get(&builder).is_some());
@@ -96,14 +88,7 @@ impl State {
         }
         let digest = header.signing_digest(&chain);
         let verified = row.session_pk.verify(&digest, &header.signature);
-        verified.map_err(|_| BlockInvalid::BuilderSignature)?;
-        let previous = self.beacon();
-        let alpha = beacon::alpha(&chain, header.height, &previous);
-        let output = row
-            .vrf_pk
-            .verify(alpha.as_ref(), &header.proof)
-            .map_err(|_| BlockInvalid::BeaconProof)?;
-        Ok(beacon::next(&previous, &output))
+        verified.map_err(|_| BlockInvalid::BuilderSignature)
     }
 
     /// The digest of the validator set of a height. The callers ask for the height after the next
@@ -123,7 +108,6 @@ impl State {
     ) -> Header {
         let head = self.head();
         let height = head.height.next();
-        let alpha = beacon::alpha(&self.chain_id(), height, &self.beacon());
         let header = Header {
             version: HEADER_VERSION,
             height,
@@ -135,7 +119,6 @@ impl State {
             next_set: self.validator_set_digest(height.next()),
             builder: builder.id,
             build_round: round,
-            proof: builder.vrf.prove(alpha.as_ref()),
             signature: Signature([0; Signature::LEN]),
         };
         header.signed(builder.session, &self.chain_id())

@@ -79,7 +79,6 @@ impl State {
                 id: BlockId(sha256(head.block.as_ref())),
                 builder: builder.ok_or_else(|| InvariantBroken("no proposer".to_owned()))?,
                 round,
-                beacon: sha256(state.beacon().as_ref()),
             };
             state = state.apply_checked(block, &[])?.state;
         }

@@ -76,7 +76,7 @@ pub(super) fn check_heartbeat(
         return Err(TxError::StaleHeartbeat { height, oldest });
     }
     let chain = ctx.state.chain_id();
-    if heartbeat.verifies(&chain, &id, &row.consensus_pk, &row.session_pk, &row.vrf_pk) {
+    if heartbeat.verifies(&chain, &id, &row.consensus_pk, &row.session_pk) {
         Ok(())
     } else {
         Err(TxError::BadHeartbeat)

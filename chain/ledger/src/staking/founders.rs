@@ -16,7 +16,7 @@ impl State {
         let mut row = Validator::new(
             founder.operator,
             (&founder.moniker, &founder.peer_id),
-            (founder.consensus_pk, founder.session_pk, founder.vrf_pk),
+            (founder.consensus_pk, founder.session_pk),
         );
         row.active_stake = founder.power();
         row.pool.tokens = founder.bonded();

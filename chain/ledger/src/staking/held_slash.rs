@@ -102,7 +102,6 @@ impl State {
             id: head.block,
             builder: ValidatorId::ZERO,
             round: Round::ZERO,
-            beacon: self.beacon(),
         };
         let mut ctx = Context::new(self.clone(), block);
         self.held_slashes.iter().try_for_each(|(key, _)| take(&mut ctx, key))?;

@@ -30,7 +30,7 @@ pub(crate) fn register(
     check_registration(ctx, operator, nonce, body)?;
     let id = ValidatorId::derive(&ctx.state.chain_id(), &operator, nonce);
     let active_from = ctx.block.height.plus(ctx.state.params().activation_blocks);
-    let keys = (body.consensus_pk, body.session_pk, body.vrf_pk);
+    let keys = (body.consensus_pk, body.session_pk);
     let row = Validator::new(operator, (&body.moniker, &body.peer_id), keys);
     ctx.state.add_validator(id, Validator { active_from, ..row });
     buy_shares(ctx, id, operator, body.self_bond)?;
@@ -76,8 +76,7 @@ fn check_registration(
     let state = &ctx.state;
     let taken = |key| state.key_holder(key).is_some();
     let keys_are_equal = body.consensus_pk == body.session_pk;
-    let vrf_key_taken = state.is_vrf_key_taken(&body.vrf_pk);
-    if keys_are_equal || vrf_key_taken || taken(&body.consensus_pk) || taken(&body.session_pk) {
+    if keys_are_equal || taken(&body.consensus_pk) || taken(&body.session_pk) {
         return Err(TxError::KeyTaken);
     }
     let registrant = Registrant { chain: state.chain_id(), operator, nonce };

@@ -1,14 +1,10 @@
-//! Rotation: a validator replaces its consensus, session or VRF key.
+//! Rotation: a validator replaces its consensus or session key.
 //!
 //! ```text
 //! RotateKey in block h ----- activation delay -----> height `from`: the new keys replace the old ones
 //! ```
 //! Votes are signed with the key that is valid at their height. Evidence against the old key is
 //! therefore accepted for heights before `from`, until it expires.
-//!
-//! A validator cannot bias the chain's randomness ([`palisade_protocol::beacon`]) by choosing between its
-//! old and new VRF key. The VRF input at `from` depends on all blocks in between, so it is unknown
-//! when the rotation is included, unless the validator proposes all of them.
 
 use bincode::{Decode, Encode};
 use palisade_protocol::codec::Canonical;
@@ -19,7 +15,6 @@ use palisade_protocol::limits::{KEY_ROTATIONS_MAX, RECENT_BLOCKS, SET_DELAY_BLOC
 use palisade_protocol::params::Params;
 use palisade_protocol::tx::{NewKey, Registrant, RotateKey, VALIDATOR_FEE};
 use palisade_protocol::units::Height;
-use palisade_protocol::vrf::VrfPublicKey;
 
 use super::registration::operated_validator;
 use crate::context::Context;
@@ -40,11 +35,10 @@ pub struct SigningKeys {
     pub serial: u32,
     pub consensus_pk: PublicKey,
     pub session_pk: PublicKey,
-    pub vrf_pk: VrfPublicKey,
 }
 
 impl Canonical for SigningKeys {
-    const BYTES_MAX: usize = 112;
+    const BYTES_MAX: usize = 80;
 }
 
 impl Record for SigningKeys {
@@ -77,7 +71,6 @@ pub(crate) fn rotate(
         serial: 0,
         consensus_pk: row.consensus_pk,
         session_pk: row.session_pk,
-        vrf_pk: row.vrf_pk,
     });
     let serial = current.serial.checked_add(1).ok_or(TxError::Overflow)?;
     if body.serial != serial {
@@ -91,7 +84,6 @@ pub(crate) fn rotate(
         serial,
         consensus_pk: new_or(body.consensus, current.consensus_pk),
         session_pk: new_or(body.session, current.session_pk),
-        vrf_pk: body.vrf.map_or(current.vrf_pk, |new| new.key),
     };
     // The first rotation also stores the registration keys, as the row of height 0.
     if current.serial == 0 {
@@ -111,18 +103,18 @@ fn check_new_keys(
 ) -> Result<(), TxError> {
     let new_keys: Vec<NewKey> = body.consensus.into_iter().chain(body.session).collect();
     let is_taken = |new: &NewKey| ctx.state.key_holder(&new.key).is_some();
-    let is_vrf_taken = body.vrf.is_some_and(|new| ctx.state.is_vrf_key_taken(&new.key));
     let are_equal = matches!(new_keys.as_slice(), [first, second] if first.key == second.key);
-    if new_keys.is_empty() && body.vrf.is_none() {
+    if new_keys.is_empty() {
         return Err(TxError::NoNewKey);
     }
-    if are_equal || is_vrf_taken || new_keys.iter().any(is_taken) {
+    if are_equal || new_keys.iter().any(is_taken) {
         return Err(TxError::KeyTaken);
     }
     let registrant = Registrant { chain: ctx.state.chain_id(), operator, nonce };
-    let key_checks = new_keys.iter().map(|new| registrant.check_key(new));
-    let vrf_check = body.vrf.iter().map(|new| registrant.check_vrf_key(new));
-    key_checks.chain(vrf_check).try_for_each(|result| result).map_err(|_| TxError::BadPossession)
+    new_keys
+        .iter()
+        .try_for_each(|new| registrant.check_key(new))
+        .map_err(|_| TxError::BadPossession)
 }
 
 /// Copies the keys that become valid at the next height to the records of their validators.
@@ -137,7 +129,6 @@ pub(crate) fn apply_rotations(ctx: &mut Context) -> Result<(), InvariantBroken> 
         ctx.update_validator(id, |row| {
             row.consensus_pk = keys.consensus_pk;
             row.session_pk = keys.session_pk;
-            row.vrf_pk = keys.vrf_pk;
         })?;
         ctx.emit(Event::KeysRotated { validator: id, serial: keys.serial });
     }

@@ -12,13 +12,13 @@ use palisade_protocol::codec::Canonical;
 use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::events::Event;
 use palisade_protocol::keys::PublicKey;
-use palisade_protocol::limits::SET_DELAY_BLOCKS;
-use palisade_protocol::roster::Roster;
+use palisade_protocol::limits::{SET_DELAY_BLOCKS, VALIDATORS_MAX};
+use palisade_protocol::roster::{Priorities, Roster};
 use palisade_protocol::units::{Amount, Height};
 use palisade_protocol::validators::{ValidatorEntry, ValidatorSet};
 
 use crate::context::Context;
-use crate::layout::PeriodKey;
+use crate::layout::{PeriodKey, SingletonKey};
 use crate::state::State;
 use crate::table::Record;
 
@@ -38,6 +38,23 @@ impl Record for Power {
     type Key = PeriodKey;
     const MODULE: u8 = 2;
     const KIND: u8 = 2;
+}
+
+/// The state of the proposers' round robin after the last height whose validator set is fixed.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct ProposerPriorities {
+    pub version: u8,
+    pub priorities: Priorities,
+}
+
+impl Canonical for ProposerPriorities {
+    const BYTES_MAX: usize = 16 + VALIDATORS_MAX * (32 + 16);
+}
+
+impl Record for ProposerPriorities {
+    type Key = SingletonKey;
+    const MODULE: u8 = 2;
+    const KIND: u8 = 7;
 }
 
 impl State {
@@ -80,14 +97,28 @@ impl State {
         self.set_from_powers(height)
     }
 
-    /// The validator set of a height with its order of proposers. The order is seeded by the block
+    /// The validator set of a height with its order of proposers. The order is fixed by the block
     /// [`SET_DELAY_BLOCKS`] earlier, so it is known only for the last
     /// [`RECENT_BLOCKS`](palisade_protocol::limits::RECENT_BLOCKS).
     #[must_use]
     pub fn roster(&self, height: Height) -> Option<Roster> {
         let set = self.set_at(height)?;
-        let seed = self.blocks.get(&height.minus(SET_DELAY_BLOCKS))?.beacon;
-        Some(Roster::new(&self.chain_id(), height, &seed, set))
+        let first = if height < Height(SET_DELAY_BLOCKS) {
+            // The genesis fixes two heights, and its record names the proposer of the second.
+            Priorities::default().advance(&set)
+        } else {
+            self.blocks.get(&height.minus(SET_DELAY_BLOCKS))?.scheduled_proposer
+        };
+        Some(Roster::new(height, first, set))
+    }
+
+    /// Advances the round robin by one height of the newest set, and returns whose turn that is.
+    pub(crate) fn advance_priorities(&mut self) -> ValidatorId {
+        let row = self.priorities.get(&SingletonKey);
+        let mut priorities = row.map(|row| row.priorities.clone()).unwrap_or_default();
+        let proposer = priorities.advance(self.last_set().unwrap_or(&ValidatorSet::default()));
+        self.priorities.put(SingletonKey, ProposerPriorities { version: 1, priorities });
+        proposer
     }
 
     /// Rebuilds the set of a height from the [`Power`] rows, without using the index of recent
@@ -123,7 +154,7 @@ impl State {
             powers.chain(keys).map(|from| from.max(oldest)).collect();
         let sets = first_heights.into_iter().filter_map(|from| Some((from, self.set_at(from)?)));
         let mut history: Vec<_> = sets.collect();
-        // A rotation of only the session or VRF key leaves the set unchanged.
+        // A rotation of only the session key leaves the set unchanged.
         history.dedup_by(|(_, later), (_, earlier)| later == earlier);
         history
     }
@@ -164,10 +195,11 @@ impl State {
         ValidatorSet::new(powers.into_iter().filter_map(entry).collect())
     }
 
-    /// Stores the first validator set, at genesis.
+    /// Stores the first validator set at genesis, and gives out the turn of its first height.
     pub(crate) fn init_validator_sets(&mut self, from: Height) {
         let set = self.set_from_active(from);
         self.store_set(from, set);
+        self.advance_priorities();
     }
 
     /// Stores the validator set that is in force from a height on, as rows for the powers that change.

@@ -5,7 +5,6 @@ use palisade_protocol::digest::{Address, ValidatorId};
 use palisade_protocol::keys::PublicKey;
 use palisade_protocol::units::{Amount, Height};
 use palisade_protocol::validators::ValidatorSet;
-use palisade_protocol::vrf::VrfPublicKey;
 use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 
 use super::State;
@@ -19,7 +18,6 @@ pub(super) struct Index {
     operators: RedBlackTreeMapSync<Address, ValidatorId>,
     /// All consensus and session keys: past, current and scheduled.
     keys: RedBlackTreeMapSync<PublicKey, ValidatorId>,
-    vrf_keys: RedBlackTreeSetSync<VrfPublicKey>,
     pub(super) jobs: JobIndex,
     pub(super) leases: LeaseIndex,
     /// Rows of `State::powers` that can be pruned, by the height from which they are not needed.
@@ -35,7 +33,6 @@ impl Default for Index {
         Self {
             operators: RedBlackTreeMapSync::new_sync(),
             keys: RedBlackTreeMapSync::new_sync(),
-            vrf_keys: RedBlackTreeSetSync::new_sync(),
             jobs: JobIndex::default(),
             leases: LeaseIndex::default(),
             superseded: RedBlackTreeSetSync::new_sync(),
@@ -57,7 +54,6 @@ impl Index {
     pub(super) fn index_validator(&mut self, id: ValidatorId, row: &Validator) {
         self.keys.insert_mut(row.consensus_pk, id);
         self.keys.insert_mut(row.session_pk, id);
-        self.vrf_keys.insert_mut(row.vrf_pk);
         // An operator's current validator takes precedence over those that have exited.
         if row.exit.is_none() || !self.operators.contains_key(&row.operator) {
             self.operators.insert_mut(row.operator, id);
@@ -68,7 +64,6 @@ impl Index {
     fn index_keys(&mut self, (id, from): PeriodKey, keys: &SigningKeys, next: Height) {
         self.keys.insert_mut(keys.consensus_pk, id);
         self.keys.insert_mut(keys.session_pk, id);
-        self.vrf_keys.insert_mut(keys.vrf_pk);
         if from > next {
             self.scheduled_keys.insert_mut((from, id));
         }
@@ -89,12 +84,6 @@ impl Index {
 }
 
 impl State {
-    /// Whether a validator has, had or will have this VRF key.
-    #[must_use]
-    pub fn is_vrf_key_taken(&self, key: &VrfPublicKey) -> bool {
-        self.index.vrf_keys.contains(key)
-    }
-
     pub(crate) fn add_validator(&mut self, id: ValidatorId, row: Validator) {
         self.index.index_validator(id, &row);
         self.validators.put(id, row);

@@ -42,7 +42,8 @@ impl State {
             .chain(self.signing_keys.leaves())
             .chain(self.held_slashes.leaves())
             .chain(self.payouts.leaves())
-            .chain(self.delegations.leaves());
+            .chain(self.delegations.leaves())
+            .chain(self.priorities.leaves());
         let jobs = self.jobs.leaves().chain(self.requests.leaves());
         chain
             .chain(self.accounts.leaves())
@@ -83,6 +84,7 @@ impl State {
         }
         if state.chain.is_empty()
             || state.history.is_empty()
+            || state.priorities.is_empty()
             || state.pools.is_empty()
             || state.governance.is_empty()
         {
@@ -112,6 +114,7 @@ impl State {
             .or_else(|| self.held_slashes.load(key, value))
             .or_else(|| self.payouts.load(key, value))
             .or_else(|| self.delegations.load(key, value))
+            .or_else(|| self.priorities.load(key, value))
             .or_else(|| self.governance.load(key, value))
             .or_else(|| self.changed_params.load(key, value))
             .or_else(|| self.proposals.load(key, value))

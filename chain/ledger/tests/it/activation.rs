@@ -9,7 +9,7 @@ use palisade_protocol::tx::{Heartbeat, TxBody};
 use palisade_protocol::units::Amount;
 
 use crate::staking::{activate, heartbeat, registration};
-use crate::world::{World, vrf};
+use crate::world::World;
 
 fn power(world: &World, name: &str) -> Amount {
     let id = world.validator(name);
@@ -68,12 +68,11 @@ fn heartbeats_must_be_recent_complete_and_of_the_same_validator() {
         let error = world.refused(activation_tx(&world, "late", body));
         assert!(matches!(error, TxError::StaleHeartbeat { .. }), "{error}");
     }
-    let (mut bad_consensus, mut bad_session, mut bad_vrf) = (good, good, good);
+    let (mut bad_consensus, mut bad_session) = (good, good);
     bad_consensus.consensus = Signature([3; 64]);
     bad_session.session = good.consensus;
-    bad_vrf.vrf = vrf("alice").prove(b"late");
     let other = heartbeat(&world, "alice", world.height());
-    for body in [bad_consensus, bad_session, bad_vrf, other] {
+    for body in [bad_consensus, bad_session, other] {
         assert_eq!(world.refused(activation_tx(&world, "late", body)), TxError::BadHeartbeat);
     }
     // The transaction applies to its sender, and all of bob's stake is already active.

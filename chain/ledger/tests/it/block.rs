@@ -114,8 +114,8 @@ fn golden_roots() {
     assert_eq!([genesis_root, world.state.root().to_string()], [GENESIS_ROOT, ROOT_AFTER_JOB]);
 }
 
-const GENESIS_ROOT: &str = "3971125ebaef8fe389abbb4605cbb5b3de757c631c4cdf1c8139f0046c857c99";
-const ROOT_AFTER_JOB: &str = "2ffdf99f4064fd7197e5bc2e85b35e5453511c00fc92cffc23c3f5ed4cbdd7f8";
+const GENESIS_ROOT: &str = "341501b6677186a353f867459d222f700404c0ecf500ef69f6a4cdf96ef394f7";
+const ROOT_AFTER_JOB: &str = "73741dbc526a594b29df28b74d2fb69833207ac8c93f0038037d3f1edb99f8e9";
 
 #[test]
 fn a_chain_that_is_ahead_of_the_clock_goes_on_only_by_the_least_step() {

@@ -6,7 +6,7 @@ use palisade_protocol::merkle::Frontier;
 use palisade_protocol::params::Params;
 use palisade_protocol::units::{Amount, TimeMs};
 
-use crate::world::{World, address, key, vrf};
+use crate::world::{World, address, key};
 
 const NAMES: [&str; 12] = ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l"];
 
@@ -33,7 +33,6 @@ pub(crate) fn genesis_of(params: Params, stakes: &[(&str, u64)]) -> Genesis {
         operator: address(&format!("{name}/operator")),
         consensus_pk: key(&format!("{name}/consensus")).public(),
         session_pk: key(&format!("{name}/session")).public(),
-        vrf_pk: vrf(name).public(),
         peer_id: "16Uiu2HAm".to_owned(),
         self_bond: Amount::pal(*pal),
         pool: None,

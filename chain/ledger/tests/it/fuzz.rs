@@ -181,7 +181,7 @@ impl Run {
             if served {
                 txs.push(crate::staking::unjail(world, &name, world.height()));
             } else if self.rng.below(40) == 0 {
-                let roles = [crate::rotation::ALL, &["consensus"], &["session", "vrf"]];
+                let roles = [crate::rotation::ALL, &["consensus"], &["session"]];
                 let roles = self.rng.pick(&roles);
                 txs.push(crate::rotation::rotation(world, &name, roles));
             }

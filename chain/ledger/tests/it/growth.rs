@@ -202,10 +202,11 @@ fn state_bytes(world: &World) -> u64 {
     bytes_of(world, |_| true)
 }
 
-/// The size of the state without the rows of voting power (key prefix `[2, 2]`). A validator has
-/// such a row only while it has stake in the set. Proposals (`[5, 2]`) are left out too: their number is bounded.
+/// The size of the state without the voting powers and priorities (key prefixes `[2, 2]` and `[2, 7]`).
+/// A validator has these only while it has stake in the set. Proposals (`[5, 2]`) are left out too:
+/// their number is bounded.
 fn permanent_bytes(world: &World) -> u64 {
-    bytes_of(world, |key| !key.starts_with(&[2, 2]) && !key.starts_with(&[5, 2]))
+    bytes_of(world, |key| !matches!(key, [2, 2 | 7, ..] | [5, 2, ..]))
 }
 
 #[test]

@@ -13,7 +13,6 @@ use palisade_protocol::keys::SecretKey;
 use palisade_protocol::merkle::Frontier;
 use palisade_protocol::params::Params;
 use palisade_protocol::units::{Amount, TimeMs};
-use palisade_protocol::vrf::VrfSecretKey;
 
 use crate::fuzz;
 
@@ -91,7 +90,6 @@ fn documented_state() -> State {
             operator: public(1).address(),
             consensus_pk: public(2),
             session_pk: public(3),
-            vrf_pk: VrfSecretKey::from_bytes(&[4; 32]).public(),
             peer_id: "16Uiu2HAm".to_owned(),
             self_bond: Amount::pal(1_000),
             pool: None,
@@ -118,7 +116,7 @@ fn the_published_leaves_are_the_real_ones() {
         .filter_map(|line| line.split_once(' '))
         .filter_map(|(key, value)| Some((hex::decode(key).ok()?, hex::decode(value).ok()?)))
         .collect();
-    assert_eq!(listed.len(), 10);
+    assert_eq!(listed.len(), 11);
     let leaves = listed.iter().map(|(key, value)| (key, Some(value)));
     assert_eq!(ReferenceTree::new().update(leaves), state.root());
 }

@@ -7,8 +7,7 @@
 use std::collections::BTreeMap;
 
 use palisade_ledger::money::Reason;
-use palisade_ledger::{BlockInvalid, State, TxError};
-use palisade_protocol::beacon;
+use palisade_ledger::{State, TxError};
 use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::events::Event;
 use palisade_protocol::keys::PublicKey;
@@ -16,17 +15,16 @@ use palisade_protocol::params::Params;
 use palisade_protocol::signed::Verified;
 use palisade_protocol::tx::{Registrant, RotateKey, Tx, TxBody};
 use palisade_protocol::units::{Amount, Height};
-use palisade_protocol::vrf::{VrfPublicKey, VrfSecretKey};
 
 use crate::evidence::double_vote_with;
 use crate::staking::{registration_body, unbond};
-use crate::world::{World, address, key, vrf};
+use crate::world::{World, address, key};
 
 /// Number of blocks from a rotation to the first height of its keys: the activation delay of five
 /// blocks, and two heights whose validator sets are already fixed.
 const DELAY: u64 = 7;
 /// The roles of all keys that a validator can rotate.
-pub(crate) const ALL: &[&str] = &["consensus", "session", "vrf"];
+pub(crate) const ALL: &[&str] = &["consensus", "session"];
 
 /// Finds the name of a validator's key from its role and public key.
 pub(crate) fn key_name(validator: &str, role: &str, public: PublicKey) -> String {
@@ -34,13 +32,6 @@ pub(crate) fn key_name(validator: &str, role: &str, public: PublicKey) -> String
     let later = (1..100).map(|serial| format!("{first} {serial}"));
     let mut names = std::iter::once(first.clone()).chain(later);
     names.find(|name| key(name).public() == public).unwrap()
-}
-
-/// Finds a validator's secret VRF key from its public key.
-pub(crate) fn vrf_key(validator: &str, public: VrfPublicKey) -> VrfSecretKey {
-    let later = (1..100).map(|serial| vrf(&format!("{validator}/vrf {serial}")));
-    let mut keys = std::iter::once(vrf(validator)).chain(later);
-    keys.find(|key| key.public() == public).unwrap()
 }
 
 /// The name of a validator's consensus key at a height, or of its current key if the validator is
@@ -67,13 +58,7 @@ fn rotation_body(world: &World, name: &str, serial: u32, roles: &[&str]) -> Rota
         let is_rotated = roles.contains(&role);
         is_rotated.then(|| registrant.prove(&key(&format!("{name}/{role} {serial}"))))
     };
-    let new_vrf = roles.contains(&"vrf").then(|| vrf(&format!("{name}/vrf {serial}")));
-    RotateKey {
-        serial,
-        consensus: new_key("consensus"),
-        session: new_key("session"),
-        vrf: new_vrf.map(|key| registrant.prove_vrf(&key)),
-    }
+    RotateKey { serial, consensus: new_key("consensus"), session: new_key("session") }
 }
 
 /// A rotation of these roles to the keys with the next serial number.
@@ -150,18 +135,17 @@ fn a_rotation_replaces_only_the_keys_that_it_contains() {
     assert_eq!(alice.session_pk, key("alice/session").public());
     assert_eq!(bob.consensus_pk, key("bob/consensus").public());
     assert_eq!(bob.session_pk, key("bob/session 1").public());
-    assert_eq!(bob.vrf_pk, vrf("bob").public());
 }
 
 #[test]
 fn rotations_are_refused_for_each_reason() {
     type Change = fn(&mut RotateKey);
     let mut world = World::new();
-    let cases: [(&str, Change); 10] = [
+    let cases: [(&str, Change); 8] = [
         ("staking.key_serial", |b| b.serial = 0),
         ("staking.key_serial", |b| b.serial = 2),
         ("staking.no_new_key", |b| {
-            (b.consensus, b.session, b.vrf) = (None, None, None);
+            (b.consensus, b.session) = (None, None);
         }),
         ("staking.key_taken", |b| b.session = b.consensus),
         ("staking.key_taken", |b| {
@@ -169,12 +153,6 @@ fn rotations_are_refused_for_each_reason() {
         }),
         ("staking.key_taken", |b| {
             b.consensus.as_mut().unwrap().key = key("bob/session").public();
-        }),
-        ("staking.key_taken", |b| {
-            b.vrf.as_mut().unwrap().key = vrf("bob").public();
-        }),
-        ("staking.bad_possession", |b| {
-            b.vrf.as_mut().unwrap().key = vrf("stranger").public();
         }),
         ("staking.bad_possession", |b| {
             b.consensus.as_mut().unwrap().key = key("stranger").public();
@@ -261,26 +239,6 @@ fn double_votes_with_the_old_key_are_slashed_after_the_rotation() {
     world.blocks(from.0 + age - world.height().0);
     let late = double_vote_with(&world, old, from.previous());
     assert_eq!(world.refused(late), TxError::EvidenceExpired);
-}
-
-/// Goal: a proposer cannot choose between the random values of its old and its new VRF key.
-#[test]
-fn exactly_one_vrf_key_is_valid_at_each_height() {
-    let mut world = World::with(Params::local(), &[("alice", 1_000)]);
-    world.block(&[rotation(&world, "alice", &["vrf"])]);
-    let from = world.height().plus(DELAY);
-    for _ in 0..2 * DELAY {
-        let is_new = world.height().next() >= from;
-        for (name, is_valid) in [("alice", !is_new), ("alice/vrf 1", is_new)] {
-            let mut header = world.header(&[]);
-            let alpha = beacon::alpha(&world.chain(), header.height, &world.state.beacon());
-            header.proof = vrf(name).prove(alpha.as_ref());
-            let refused = world.state.apply(&world.signed(header), &[]).err();
-            let expected = (!is_valid).then_some(BlockInvalid::BeaconProof);
-            assert_eq!(refused, expected, "{name} after {}", world.height());
-        }
-        world.blocks(1);
-    }
 }
 
 /// The keys change between a job's attestations and its trace.

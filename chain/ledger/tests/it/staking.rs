@@ -13,8 +13,8 @@ use palisade_protocol::tx::{
 };
 use palisade_protocol::units::{Amount, Height};
 
-use crate::rotation::{key_name, vrf_key};
-use crate::world::{World, address, key, vrf};
+use crate::rotation::key_name;
+use crate::world::{World, address, key};
 
 pub(crate) fn registration_body(
     world: &World,
@@ -30,7 +30,6 @@ pub(crate) fn registration_body(
     let keys = HostKeys {
         consensus: &key(&format!("{name}/consensus")),
         session: &key(&format!("{name}/session")),
-        vrf: &vrf(name),
     };
     registrant.register(name.to_owned(), "16Uiu2HAm".to_owned(), Amount::pal(pal), keys)
 }
@@ -51,7 +50,6 @@ pub(crate) fn heartbeat(world: &World, name: &str, height: Height) -> Heartbeat 
         (height, block),
         &key(&key_name(name, "consensus", row.consensus_pk)),
         &key(&key_name(name, "session", row.session_pk)),
-        &vrf_key(name, row.vrf_pk),
     )
 }
 
@@ -104,12 +102,10 @@ fn registrations_are_refused_for_each_reason() {
     let taken = registration(&world, "alice", "rich", 200);
     assert_eq!(world.refused(taken), TxError::KeyTaken);
     type Change = fn(&mut RegisterValidator);
-    let cases: [(&str, Change); 8] = [
+    let cases: [(&str, Change); 6] = [
         ("staking.key_taken", |b| b.session_pk = b.consensus_pk),
-        ("staking.key_taken", |b| b.vrf_pk = vrf("alice").public()),
         ("staking.bad_possession", |b| b.consensus_proof = b.session_proof),
         ("staking.bad_possession", |b| b.session_pk = key("stranger").public()),
-        ("staking.bad_possession", |b| b.vrf_pk = vrf("stranger").public()),
         ("staking.bad_moniker", |b| b.moniker = "m".repeat(33)),
         ("staking.bad_moniker", |b| b.moniker = "\u{7}".to_owned()),
         ("staking.bad_peer_id", |b| b.peer_id = "not base58!".to_owned()),

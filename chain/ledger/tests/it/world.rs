@@ -19,11 +19,10 @@ use palisade_protocol::params::Params;
 use palisade_protocol::signed::{Signed, Verified};
 use palisade_protocol::tx::{Bond, KeyKind, TX_VERSION, Transfer, Tx, TxBody, Unbond};
 use palisade_protocol::units::{Amount, Height, Round, Shares, TimeMs};
-use palisade_protocol::vrf::VrfSecretKey;
 
 use crate::founders::genesis_of;
 use crate::registry::with_common_model;
-use crate::rotation::{key_name, vrf_key};
+use crate::rotation::key_name;
 use crate::seats::Conduct;
 
 thread_local! {
@@ -40,10 +39,6 @@ pub(crate) fn key(name: &str) -> Rc<SecretKey> {
         keys.insert(name.to_owned(), Rc::clone(&key));
         key
     })
-}
-
-pub(crate) fn vrf(name: &str) -> VrfSecretKey {
-    VrfSecretKey::from_bytes(sha256(name.as_bytes()).as_bytes())
 }
 
 pub(crate) fn address(name: &str) -> Address {
@@ -185,7 +180,6 @@ impl World {
         let builder = BuilderKeys {
             id,
             session: &key(&key_name(&name, "session", self.row(&name).session_pk)),
-            vrf: &vrf_key(&name, self.row(&name).vrf_pk),
         };
         let clock = TimeMs(self.state.head().time_ms.0 + self.block_ms);
         self.state.header_for(&body, (builder, round), clock)

@@ -82,7 +82,6 @@ pub fn verify_entry(chain_name: &str, entry: &[u8]) -> Result<GenesisValidator, 
         operator,
         consensus_pk: body.consensus_pk,
         session_pk: body.session_pk,
-        vrf_pk: body.vrf_pk,
         peer_id: body.peer_id,
         self_bond: body.self_bond,
         pool: None,
@@ -192,7 +191,6 @@ pub fn build_genesis(
 mod tests {
     use super::*;
     use crate::tx::HostKeys;
-    use crate::vrf::VrfSecretKey;
 
     const CHAIN_NAME: &str = "aurora-1";
 
@@ -201,11 +199,7 @@ mod tests {
     }
 
     fn registration(chain_name: &str, seed: u8, consensus_key: &SecretKey) -> RegisterValidator {
-        let keys = HostKeys {
-            consensus: consensus_key,
-            session: &secret(seed + 100),
-            vrf: &VrfSecretKey::from_bytes(&[seed; 32]),
-        };
+        let keys = HostKeys { consensus: consensus_key, session: &secret(seed + 100) };
         let bond = Amount::pal(10_000);
         registrant(chain_name, secret(seed).public().address()).register(
             // A moniker may contain combining characters and a no-break space.

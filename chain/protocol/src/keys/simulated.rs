@@ -55,14 +55,9 @@ impl SecretKey {
     }
 }
 
-/// Whether this thread accepts simulated keys.
-pub(crate) fn is_in_scope() -> bool {
-    SCOPES.with(Cell::get) > 0
-}
-
 /// Whether the bytes are a simulated key and this thread accepts those.
 pub(super) fn is_key(bytes: &[u8; 33]) -> bool {
-    bytes.first() == Some(&TAG) && is_in_scope()
+    bytes.first() == Some(&TAG) && SCOPES.with(Cell::get) > 0
 }
 
 /// A fake signature: the digest followed by the key without its tag byte. It only has to differ for

@@ -12,7 +12,6 @@ use crate::job::JobSpec;
 use crate::keys::{PublicKey, SecretKey, Signature};
 use crate::manifest::ManifestRef;
 use crate::units::{Amount, Height, Shares, TimeMs};
-use crate::vrf::{VrfProof, VrfPublicKey, VrfSecretKey};
 
 /// Defines [`TxBody`] and [`TxKind`] from one row for each kind: number on the wire, fields, name.
 macro_rules! transactions {
@@ -129,24 +128,19 @@ impl TxKind {
 impl TxBody {
     /// Number of signature checks, including the transaction's own signature. It sets the minimum
     /// fee, if the kind has one, and the effort that a block builder counts for a failed attempt.
-    /// The VRF proof of a new key counts as three checks. That of a heartbeat is verified but not
-    /// counted, so `Unjail` pays for fewer checks than it causes.
     #[must_use]
     pub const fn signature_checks(&self) -> u64 {
         match self {
-            // The transaction, the proofs of the consensus and session keys, and the VRF proof.
-            Self::RegisterValidator(_) => 6,
+            // The transaction, and the proofs of the consensus and session keys.
+            Self::RegisterValidator(_) => 3,
             // The transaction, and the two signatures in the heartbeat or evidence.
             Self::Unjail(_) | Self::SubmitEvidence(_) | Self::Activate(_) => 3,
-            Self::RotateKey(body) => {
-                let vrf: u64 = if body.vrf.is_some() { 3 } else { 0 };
-                // The transaction, and one proof for each new consensus or session key.
-                vrf.saturating_add(match (&body.consensus, &body.session) {
-                    (Some(_), Some(_)) => 3,
-                    (None, None) => 1,
-                    _ => 2,
-                })
-            }
+            // The transaction, and one proof for each new key.
+            Self::RotateKey(body) => match (&body.consensus, &body.session) {
+                (Some(_), Some(_)) => 3,
+                (None, None) => 1,
+                _ => 2,
+            },
             Self::ReplaceOperator(_) => 2,
             _ => 1,
         }
@@ -170,13 +164,10 @@ pub struct RegisterValidator {
     /// Signs validator transactions, block headers, relayed certificates, and the proof that a
     /// libp2p peer belongs to the validator.
     pub session_pk: PublicKey,
-    /// Proves the validator's contributions to the randomness [beacon](crate::beacon).
-    pub vrf_pk: VrfPublicKey,
-    /// Proof of possession of the consensus key ([`Registrant`](super::Registrant)). The next two
-    /// fields prove the same for the session and VRF keys.
+    /// Proof of possession of the consensus key ([`Registrant`](super::Registrant)). The next
+    /// field proves the same for the session key.
     pub consensus_proof: Signature,
     pub session_proof: Signature,
-    pub vrf_proof: VrfProof,
     /// libp2p peer id of its node, in text form.
     pub peer_id: String,
     pub self_bond: Amount,
@@ -247,8 +238,6 @@ pub struct Heartbeat {
     pub block: BlockId,
     pub consensus: Signature,
     pub session: Signature,
-    /// Proof by the VRF key. It is required because a validator cannot propose without that key.
-    pub vrf: VrfProof,
 }
 
 impl Heartbeat {
@@ -260,10 +249,9 @@ impl Heartbeat {
         (height, block): (Height, BlockId),
         consensus: &SecretKey,
         session: &SecretKey,
-        vrf: &VrfSecretKey,
     ) -> Self {
         let consensus = consensus.sign(&heartbeat_digest(chain, validator, &block));
-        Self::complete(chain, validator, (height, block), consensus, session, vrf)
+        Self::complete(chain, validator, (height, block), consensus, session)
     }
 
     /// As [`Self::sign`], if the consensus key has signed already.
@@ -274,16 +262,9 @@ impl Heartbeat {
         (height, block): (Height, BlockId),
         consensus: Signature,
         session: &SecretKey,
-        vrf: &VrfSecretKey,
     ) -> Self {
         let digest = heartbeat_digest(chain, validator, &block);
-        Self {
-            height,
-            block,
-            consensus,
-            session: session.sign(&digest),
-            vrf: vrf.prove(digest.as_ref()),
-        }
+        Self { height, block, consensus, session: session.sign(&digest) }
     }
 
     /// Whether the signatures of all registered keys are valid.
@@ -294,17 +275,15 @@ impl Heartbeat {
         validator: &ValidatorId,
         consensus: &PublicKey,
         session: &PublicKey,
-        vrf: &VrfPublicKey,
     ) -> bool {
         let digest = heartbeat_digest(chain, validator, &self.block);
         [(consensus, self.consensus), (session, self.session)]
             .iter()
             .all(|(key, signature)| key.verify(&digest, signature).is_ok())
-            && vrf.verify(digest.as_ref(), &self.vrf).is_ok()
     }
 }
 
-/// Replaces one or several of the keys of the sender's validator.
+/// Replaces one or both of the keys of the sender's validator.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct RotateKey {
     /// Serial number of the new keys: one more than the current serial, and 1 for the first
@@ -315,8 +294,6 @@ pub struct RotateKey {
     pub consensus: Option<NewKey>,
     /// The new session key; `None` keeps the current key.
     pub session: Option<NewKey>,
-    /// The new VRF key; `None` keeps the current key.
-    pub vrf: Option<NewVrfKey>,
 }
 
 /// Names the node of the sender's validator after a change of its peer key. The old key does not
@@ -348,14 +325,6 @@ pub struct NewKey {
     pub key: PublicKey,
     /// Proof of possession, as for a registration ([`Registrant`](super::Registrant)).
     pub proof: Signature,
-}
-
-/// A VRF key that was never registered before.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
-pub struct NewVrfKey {
-    pub key: VrfPublicKey,
-    /// Proof of possession, as for a registration.
-    pub proof: VrfProof,
 }
 
 /// Creates or extends the lease of a model. Anybody may send it, and pays only for the time that it adds.

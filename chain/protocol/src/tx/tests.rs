@@ -12,7 +12,6 @@ use crate::keys::SecretKey;
 use crate::limits::ANCHOR_PROOF_HASHES_MAX;
 use crate::manifest::ManifestRef;
 use crate::units::{Fuel, Shares, TimeMs};
-use crate::vrf::{VrfProof, VrfSecretKey};
 
 fn key() -> SecretKey {
     SecretKey::from_bytes(&[1; 32]).unwrap()
@@ -38,9 +37,7 @@ fn every_body() -> Vec<TxBody> {
         block: crate::digest::BlockId(sha256(b"block")),
         consensus: signature,
         session: signature,
-        vrf: VrfProof([4; 80]),
     };
-    let vrf = VrfSecretKey::from_bytes(&[1; 32]);
     let validator = ValidatorId(sha256(b"validator"));
     let job = JobId(sha256(b"job"));
     let answer = Answer {
@@ -72,10 +69,8 @@ fn every_body() -> Vec<TxBody> {
             moniker: "alice".to_owned(),
             consensus_pk: pk,
             session_pk: pk,
-            vrf_pk: vrf.public(),
             consensus_proof: signature,
             session_proof: signature,
-            vrf_proof: vrf.prove(b"alpha"),
             peer_id: "16Uiu2".to_owned(),
             self_bond: Amount(1),
         }),
@@ -104,7 +99,6 @@ fn every_body() -> Vec<TxBody> {
             serial: 1,
             consensus: Some(NewKey { key: pk, proof: signature }),
             session: None,
-            vrf: None,
         }),
         TxBody::ChangePeer(ChangePeer { peer_id: "16Uiu2".to_owned() }),
         TxBody::SetPayout(SetPayout { to: pk.address() }),
@@ -241,7 +235,7 @@ fn fees_count_bytes_and_signatures() {
     let session = Tx { key_kind: KeyKind::Session, ..transfer() };
     assert_eq!(Signed::sign(session, &key(), &chain()).fee_min(), Amount::ZERO);
     let counts: Vec<_> = every_body().iter().map(TxBody::signature_checks).collect();
-    assert_eq!(counts, [1, 6, 1, 1, 3, 2, 1, 1, 3, 3, 2, 1, 1, 1, 1, 1, 1, 1, 1, 1, 2]);
+    assert_eq!(counts, [1, 3, 1, 1, 3, 1, 1, 1, 3, 3, 2, 1, 1, 1, 1, 1, 1, 1, 1, 1, 2]);
 }
 
 /// Fails on any change of the encoding.
@@ -256,16 +250,16 @@ fn transfer_id_and_bodies_match_golden_hashes() {
 const GOLDEN_TRANSFER_ID: &str = "9f6b551c8669490102127684aa96ac3f16059aa61d0ab928ec9070c4294be70c";
 const GOLDEN_BODIES: [&str; 21] = [
     "a23ac23ede6c07787c57b3927292a8eae91d5800c93cef3daee9e8d2c64ae720",
-    "71b64ffc49c71d921a61b546b0f3347b70a42070b8f4b1a514942b9e649247b7",
+    "4256e753d54d3335997b13e1820fb27ba13b3f56c129387548a4f9a24d72d961",
     "dfc8b408cb70aff8d01382e26241e797cc3da0d81a1e097fbdb973d0c72db5a5",
     "4bb0b0c9997aaedd0c4a519296f60fcfb9aac1a0fbffa0fd1a9f8aa7c896541f",
-    "c90abd1e6e6dfb84d8780634428406752b190bfbc7eca3be1593fcf4ec78ceac",
-    "45dcf97bd30044ef59b3f3e2c2f1397acb0adfe4fd18c89bc06f6ae714db2052",
+    "5d63245bc45b2423afe40a99f8e072fcf7a442b108c2570a079d8f17f19edd91",
+    "8e52a914b330e9839310ef27b173f1c41bb7ba57aa19990c081350da5d50b14e",
     "7f6f3750182503d60efd0cb857a2fe1b026ed2b1fbefca9593fa4819cba26b2a",
     "c72aeb1b52279e3b670447ee9348d864d6e15a4cc802b228a91aab47a5d5cd5c",
     "2868c2b5ddc77a795ca277e5270128f6f0d970be3a2a1f716675a4d02ffee030",
-    "2a9ba0e9d77bfb2b352bf696f99a3b83fa0399f60f80076655aa108dd8a2fcda",
-    "bcdc2dc7b14f4d0deb7b8d0d11babde34480ab3236b8937e0adf73c1497bd4c8",
+    "47f332daa93a525c188260f212f5e686eeec176d88037cabe0cd8a7eca30786c",
+    "d83efdc24e0c8b4175040f930adc579754e73b523137789b9e85edd9a4f787da",
     "68ef12238e97a1e00104d994dff359456c284279efd0fb567745c3da3cf1b0c1",
     "367437979e10b73c301d2ddb6e3408fb97b429ee981ab2b74e4a60ac008612b0",
     "e6a8c5412982d0916bc53d461212bb0a56673bcc693ce91249193a41a9f1ab74",

@@ -22,7 +22,7 @@ use crate::cmd::sign_state::describe;
 
 pub(super) fn init(context: &Context) -> Result<Exit> {
     let dir = context.home.keys_dir();
-    let mut roles = vec![KeyRole::Consensus, KeyRole::Session, KeyRole::Vrf, KeyRole::Peer];
+    let mut roles = vec![KeyRole::Consensus, KeyRole::Session, KeyRole::Peer];
     let existing = file::list(&dir)?;
     roles.retain(|role| existing.iter().all(|key| key.label.role != *role));
     if roles.is_empty() {

@@ -1,4 +1,4 @@
-//! `palisade validator rotate` and `takeover`: replace the validator's consensus, session or VRF key
+//! `palisade validator rotate` and `takeover`: replace the validator's consensus or session key
 //! with a `RotateKey` transaction, signed with the operator key.
 //!
 //! In a rotation, the validator's running node generates the new keys. In a takeover, they are those of
@@ -9,7 +9,7 @@ use palisade_api::admin::{KeyRole, Rotation, RotationRequest};
 use palisade_api::validators::ValidatorState;
 use palisade_api::{ErrorCode, Exit, Problem, refuse};
 use palisade_ledger::staking::new_keys_valid_from;
-use palisade_protocol::tx::{ChangePeer, NewKey, NewVrfKey, Registrant, RotateKey, TxBody};
+use palisade_protocol::tx::{ChangePeer, NewKey, Registrant, RotateKey, TxBody};
 use palisade_sdk::{Inclusion, SignedTx};
 use serde::Serialize;
 
@@ -20,7 +20,7 @@ use crate::cmd::registration::Host;
 use crate::cmd::sender::Sender;
 use crate::cmd::{Context, quorum};
 
-const ROLES: [KeyRole; 3] = [KeyRole::Consensus, KeyRole::Session, KeyRole::Vrf];
+const ROLES: [KeyRole; 2] = [KeyRole::Consensus, KeyRole::Session];
 
 #[derive(Serialize)]
 struct Rotated {
@@ -30,7 +30,7 @@ struct Rotated {
     from: u64,
 }
 
-/// Rotates the key of `role`, or all three keys if it is `None`. An interrupted command can be
+/// Rotates the key of `role`, or both keys if it is `None`. An interrupted command can be
 /// repeated, because the node returns the same keys until the rotation is included or expires.
 pub(super) fn rotate(context: &Context, operator: &Sender<'_>, role: Option<&str>) -> Result<Exit> {
     let mut roles = ROLES.to_vec();
@@ -95,10 +95,9 @@ pub(super) fn take_over(
             consensus: (!keeps_consensus_key)
                 .then_some(NewKey { key: keys.consensus_pk, proof: keys.consensus_proof }),
             session: Some(NewKey { key: keys.session_pk, proof: keys.session_proof }),
-            vrf: Some(NewVrfKey { key: keys.vrf_pk, proof: keys.vrf_proof }),
         }))
     };
-    let roles = if keeps_consensus_key { &[KeyRole::Session, KeyRole::Vrf][..] } else { &ROLES };
+    let roles = if keeps_consensus_key { &[KeyRole::Session][..] } else { &ROLES };
     operator.send(&[&peer, &keys], |tx, included| print(context, operator, roles, tx, included))
 }
 
@@ -132,12 +131,10 @@ fn checked_body(
         serial: prepared.serial,
         consensus: prepared.consensus.map(new_key),
         session: prepared.session.map(new_key),
-        vrf: prepared.vrf.map(|new| NewVrfKey { key: new.key, proof: new.proof }),
     };
     let proofs = [
         body.consensus.map(|key| registrant.check_key(&key)),
         body.session.map(|key| registrant.check_key(&key)),
-        body.vrf.map(|key| registrant.check_vrf_key(&key)),
     ];
     for (role, proof) in ROLES.iter().zip(proofs) {
         let fault = match (roles.contains(role), proof) {

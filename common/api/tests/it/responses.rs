@@ -85,7 +85,6 @@ const OPTIONAL: &[(&str, &str)] = &[
     ("palisade.node-config/1", "/config/"),
     ("palisade.params/1", "/params/"),
     ("palisade.rotation/1", "/session"),
-    ("palisade.rotation/1", "/vrf"),
     ("palisade.sandbox/1", "/ended/"),
     ("palisade.sandbox/1", "/kills/"),
     ("palisade.status/1", "/pool"),

@@ -20,9 +20,8 @@ use palisade_net::PeerId;
 use palisade_protocol::codec::encode;
 use palisade_protocol::digest::Address;
 use palisade_protocol::limits::VALID_UNTIL_BLOCKS_MAX;
-use palisade_protocol::tx::{NewKey, NewVrfKey, Registrant};
+use palisade_protocol::tx::{NewKey, Registrant};
 use palisade_protocol::units::Height;
-use palisade_protocol::vrf::VrfSecretKey;
 
 use super::network;
 use crate::keys::rotation::ROTATED_ROLES;
@@ -134,8 +133,7 @@ fn prepare_rotation(shared: &ApiState, body: &RotationRequest) -> Result<Rotatio
     let current = state.keys_at(&validator_id, next_height);
     // `serial` is the number of this rotation; the first one of a validator has number 1.
     let serial = current.map_or(1, |keys| keys.serial.saturating_add(1));
-    let mut rotation =
-        Rotation { schema: RotationSchema, serial, consensus: None, session: None, vrf: None };
+    let mut rotation = Rotation { schema: RotationSchema, serial, consensus: None, session: None };
     for role in body.roles.iter().copied().map(stored_role) {
         if !ROTATED_ROLES.contains(&role) {
             let text = format!("{role} keys cannot be rotated");
@@ -144,29 +142,20 @@ fn prepare_rotation(shared: &ApiState, body: &RotationRequest) -> Result<Rotatio
         let valid_until = body.valid_until.map_or(next_height.plus(ROTATION_BLOCKS), Height);
         let valid_until = valid_until.min(next_height.plus(VALID_UNTIL_BLOCKS_MAX));
         let folder = &shared.key_folder;
-        let (public, is_registered) = if role == KeyRole::Vrf {
-            let key = VrfSecretKey::from_bytes(&folder.next_key(role, valid_until)?.expose());
-            let NewVrfKey { key: public, proof } = registrant.prove_vrf(&key);
-            shared.node.add_vrf_key(key);
-            rotation.vrf = Some(admin::NewVrfKey { key: public, proof });
-            (public.to_string(), state.is_vrf_key_taken(&public))
+        let (member, NewKey { key: public, proof }) = if role == KeyRole::Consensus {
+            let key =
+                folder.next_consensus_key(valid_until, |key| state.key_holder(key).is_none())?;
+            shared.node.add_consensus_key(key.clone());
+            (&mut rotation.consensus, key.prove(&registrant)?)
         } else {
-            let (member, NewKey { key: public, proof }) = if role == KeyRole::Consensus {
-                let key = folder
-                    .next_consensus_key(valid_until, |key| state.key_holder(key).is_none())?;
-                shared.node.add_consensus_key(key.clone());
-                (&mut rotation.consensus, key.prove(&registrant)?)
-            } else {
-                let key = folder.next_key(role, valid_until)?;
-                let proven = registrant.prove(&key);
-                shared.node.add_session_key(key);
-                (&mut rotation.session, proven)
-            };
-            *member = Some(admin::NewKey { key: public, proof });
-            (public.to_string(), state.key_holder(&public).is_some())
+            let key = folder.next_key(role, valid_until)?;
+            let proven = registrant.prove(&key);
+            shared.node.add_session_key(key);
+            (&mut rotation.session, proven)
         };
+        *member = Some(admin::NewKey { key: public, proof });
         // The chain has this key from an earlier rotation, which the node has not finished yet.
-        if is_registered {
+        if state.key_holder(&public).is_some() {
             return Err(Problem::new(ErrorCode::KeyRotating, format!("{role} key {public}")));
         }
     }
@@ -179,7 +168,6 @@ const fn stored_role(role: admin::KeyRole) -> KeyRole {
         admin::KeyRole::Operator => KeyRole::Operator,
         admin::KeyRole::Consensus => KeyRole::Consensus,
         admin::KeyRole::Session => KeyRole::Session,
-        admin::KeyRole::Vrf => KeyRole::Vrf,
         admin::KeyRole::Peer => KeyRole::Peer,
     }
 }
@@ -190,7 +178,6 @@ const fn api_role(role: KeyRole) -> admin::KeyRole {
         KeyRole::Operator => admin::KeyRole::Operator,
         KeyRole::Consensus => admin::KeyRole::Consensus,
         KeyRole::Session => admin::KeyRole::Session,
-        KeyRole::Vrf => admin::KeyRole::Vrf,
         KeyRole::Peer => admin::KeyRole::Peer,
     }
 }

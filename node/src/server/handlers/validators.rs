@@ -135,7 +135,6 @@ fn describe(
         peer_id: validator.peer_id.clone(),
         consensus_pk: validator.consensus_pk,
         session_pk: validator.session_pk,
-        vrf_pk: validator.vrf_pk,
         next_keys_from: rotations.next().map(|(from, _)| from),
         rotations: state.keys_at(id, Height::MAX).map_or(0, |keys| keys.serial),
         last_vote: shared.node.seen_votes().height_of(&validator.consensus_pk),

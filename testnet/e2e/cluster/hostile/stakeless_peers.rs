@@ -21,7 +21,6 @@ use palisade_protocol::keys::SecretKey;
 use palisade_protocol::result::Dtype;
 use palisade_protocol::tx::{HostKeys, Registrant, TxBody, Unbond};
 use palisade_protocol::units::Shares;
-use palisade_protocol::vrf::VrfSecretKey;
 use palisade_sdk::npy;
 use serde_json::Value;
 use tokio::runtime::Runtime;
@@ -81,7 +80,7 @@ fn register_entries(net: &Cluster) {
         client.key = operator(seed);
         let operator = client.key.public().address();
         let (consensus, session) = (&consensus_key(seed), &session_key(seed));
-        let keys = HostKeys { consensus, session, vrf: &VrfSecretKey::from_bytes(&[seed; 32]) };
+        let keys = HostKeys { consensus, session };
         let (moniker, peer) = (format!("entry-{seed}"), node_key(seed).peer_id().to_string());
         let registrant = Registrant { chain: client.chain, operator, nonce: 0 };
         send(&client, TxBody::RegisterValidator(registrant.register(moniker, peer, bond, keys)));

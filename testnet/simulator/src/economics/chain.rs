@@ -206,8 +206,8 @@ impl Chain {
         }
         let txs: Vec<_> = selection.taken.iter().map(|index| pool[*index].clone()).collect();
         self.block_bytes_max = self.block_bytes_max.max(txs.iter().map(|tx| tx.byte_len()).sum());
-        let (session, vrf) = (self.keys.secret(Purpose::Session, index), self.keys.vrf(index));
-        let builder = BuilderKeys { id, session: &session, vrf: &vrf };
+        let session = self.keys.secret(Purpose::Session, index);
+        let builder = BuilderKeys { id, session: &session };
         let body = Body(txs.iter().map(|tx| tx.to_bytes()).collect());
         let header = state.header_for(&body, (builder, Round::ZERO), time);
         let applied = state.apply(&header, &txs).map_err(|error| error.to_string())?;

@@ -77,7 +77,7 @@ fn heartbeat(chain: &Chain) -> Heartbeat {
     let (keys, head) = (&chain.keys, chain.state.head());
     let (consensus, session) = (keys.consensus(0, 0), keys.secret(Purpose::Session, 0));
     let (id, block) = (chain.validators[0], (head.height, head.block));
-    Heartbeat::sign(&chain.state.chain_id(), &id, block, &consensus, &session, &keys.vrf(0))
+    Heartbeat::sign(&chain.state.chain_id(), &id, block, &consensus, &session)
 }
 
 /// Adds stake to the first validator, and waits until it votes.

@@ -90,7 +90,6 @@ pub(super) fn rotate_key(shared: &mut ClusterState, cx: &mut Context<'_>, member
         serial,
         consensus: Some(registrant.prove(&cx.keys.consensus(member, serial))),
         session: None,
-        vrf: None,
     };
     if !shared.facts.is_honest_member(member) {
         super::evidence::schedule_report(shared, cx, member, OLD_KEY_REPORT_BLOCKS);
@@ -109,7 +108,7 @@ pub(super) fn register_without_node(shared: &mut ClusterState, cx: &mut Context<
     let (operator, nonce) = (wallet.address(), wallet.next_nonce(state));
     let [consensus, session] =
         [Purpose::Consensus, Purpose::Session].map(|purpose| cx.keys.secret(purpose, NO_NODE));
-    let keys = HostKeys { consensus: &consensus, session: &session, vrf: &cx.keys.vrf(NO_NODE) };
+    let keys = HostKeys { consensus: &consensus, session: &session };
     let registrant = Registrant { chain: state.chain_id(), operator, nonce };
     let bond = state.balance(&operator).share(9, 10);
     // The peer id is a placeholder, because the simulation does not use libp2p.
@@ -156,8 +155,8 @@ pub(super) fn unjail_validators(shared: &mut ClusterState, cx: &mut Context<'_>)
         }
         let consensus = cx.keys.consensus(member, key_serial(&state, &id));
         let session = cx.keys.secret(Purpose::Session, member);
-        let (chain, vrf) = (state.chain_id(), cx.keys.vrf(member));
-        let heartbeat = Heartbeat::sign(&chain, &id, (height, block), &consensus, &session, &vrf);
+        let chain = state.chain_id();
+        let heartbeat = Heartbeat::sign(&chain, &id, (height, block), &consensus, &session);
         send(shared, cx, member, TxBody::Unjail(heartbeat));
     }
 }

@@ -22,8 +22,8 @@ impl LedgerApp {
         let (member, session) = (self.workflows.member, &self.workflows.session);
         let serial = key_serial(self.executor.state(), &self.own);
         let consensus = cx.keys.consensus(member, serial);
-        let (vrf, block) = (cx.keys.vrf(member), (head.height, head.block));
-        let heartbeat = Heartbeat::sign(&chain, &self.own, block, &consensus, session, &vrf);
+        let block = (head.height, head.block);
+        let heartbeat = Heartbeat::sign(&chain, &self.own, block, &consensus, session);
         self.submit(shared, cx, TxBody::Activate(heartbeat));
     }
 

@@ -1,0 +1,124 @@
+//! Whose turn it is to propose, and who may build a block.
+
+use palisade_ledger::{BlockInvalid, State};
+use palisade_protocol::digest::ValidatorId;
+use palisade_protocol::params::Params;
+use palisade_protocol::roster::Priorities;
+use palisade_protocol::signed::Verified;
+use palisade_protocol::tx::Tx;
+use palisade_protocol::units::{Amount, Height, Round};
+
+use crate::founders::short_hold;
+use crate::rotation::{ALL, rotation};
+use crate::staking::{activate, registration, unjail};
+use crate::world::World;
+
+fn turn(world: &World, height: u64) -> ValidatorId {
+    world.state.roster(Height(height)).unwrap().proposer(Round::ZERO).unwrap().id
+}
+
+fn all_turns(world: &World) -> Vec<ValidatorId> {
+    (1..=world.height().0 + 2).map(|height| turn(world, height)).collect()
+}
+
+#[test]
+fn priorities_advance_once_for_each_height_with_its_set() {
+    let mut world = World::new();
+    world.block(&[registration(&world, "late", "rich", 1_500)]);
+    world.blocks(5);
+    world.block(&[activate(&world, "late")]);
+    world.block(&[world.unbond_own("bob/operator", Amount::pal(600))]);
+    world.block(&[world.unbond_own("carol/operator", Amount::pal(1_000))]);
+    world.blocks(20);
+    let mut priorities = Priorities::default();
+    for (height, id) in (1..).map(Height).zip(all_turns(&world)) {
+        assert_eq!(id, priorities.advance(&world.state.set_at(height).unwrap()), "{height}");
+    }
+    assert!(all_turns(&world).contains(&world.validator("late")));
+    assert_eq!(world.state.roster(world.height().plus(3)), None);
+}
+
+#[test]
+fn new_keys_failed_rounds_and_snapshots_change_no_turn() {
+    let mut world = World::with(Params::local(), &[("a", 700), ("b", 1_100), ("c", 1_300)]);
+    let mut undisturbed = world.fork();
+    undisturbed.blocks(32);
+    world.block(&[rotation(&world, "a", ALL)]);
+    world.block(&[world.replacement("b/operator", "heir")]);
+    for round in 0..30 {
+        let applied =
+            world.state.apply(&world.header_of_round(Round(round % 4), &[]), &[]).unwrap();
+        world.state = State::from_leaves(&world.genesis, applied.state.leaves()).unwrap();
+    }
+    assert_eq!(all_turns(&world), all_turns(&undisturbed));
+}
+
+/// Among four equals, a validator's turns are four heights apart.
+#[test]
+fn a_validator_that_returns_waits_longer_than_one_that_stayed() {
+    for phase in 0..4 {
+        let mut left = World::with_params(Params { jail_wrong_blocks: 1, ..short_hold() });
+        left.blocks(phase);
+        let mut jailed = left.fork();
+        left.block(&[left.unbond_own("mallory/operator", Amount::pal(950))]);
+        left.block(&[left.bond_own("mallory/operator", Amount::pal(50))]);
+        left.block(&[left.delegate("rich", "mallory", Amount::pal(900))]);
+        left.block(&[activate(&left, "mallory")]);
+        jailed.slash_for_wrong_result("mallory");
+        jailed.block(&[unjail(&jailed, "mallory", jailed.height())]);
+        for mut world in [left, jailed] {
+            let (entry, id) = (world.height().0 + 2, world.validator("mallory"));
+            world.blocks(8);
+            let waited = (entry..=entry + 8).position(|height| turn(&world, height) == id);
+            assert!(waited >= Some(4), "{waited:?}");
+        }
+    }
+}
+
+#[test]
+fn a_newcomer_votes_after_about_a_minute_of_an_idle_network() {
+    let params = Params { self_bond_min: Amount::pal(1_000), ..Params::network() };
+    let mut world =
+        World { block_ms: params.idle_block_interval_ms.0, ..World::with_params(params) };
+    world.block(&[registration(&world, "late", "rich", 1_000)]);
+    world.blocks(60_000 / world.block_ms);
+    world.block(&[activate(&world, "late")]);
+    assert!(world.is_member("late", world.height().plus(2)));
+}
+
+/// Changes the header of an empty block without signing it again, and returns the resulting error.
+fn header_error(
+    world: &World,
+    change: impl FnOnce(&mut palisade_protocol::block::Header),
+) -> BlockInvalid {
+    let no_txs: [Verified<Tx>; 0] = [];
+    let mut header = world.header(&no_txs);
+    change(&mut header);
+    world.state.apply(&header, &no_txs).unwrap_err()
+}
+
+/// Goal: nobody can take the turn of another validator, or build a block in its name.
+/// Method: the test changes the body hash and the time of a signed
+/// header, then lets validators build for a round in which they are not the proposer.
+#[test]
+fn only_the_proposer_of_the_build_round_can_build() {
+    let mut world = World::new();
+    world.blocks(2);
+    let body = palisade_protocol::block::Body(vec![vec![1]]).hash();
+    let refused = header_error(&world, |header| header.body_hash = body);
+    assert_eq!(refused, BlockInvalid::BuilderSignature);
+    let refused = header_error(&world, |header| header.time_ms.0 += 1);
+    assert_eq!(refused, BlockInvalid::BuilderSignature);
+
+    let next = world.height().next();
+    let roster = world.state.roster(next).unwrap();
+    let proposer = |round| roster.proposer(Round(round)).unwrap().id;
+    for round in 1..4 {
+        let mut header = world.header_of_round(Round(round), &[]);
+        assert!(world.state.apply(&header, &[]).is_ok());
+        header.build_round = Round::ZERO;
+        let expected = BlockInvalid::BuildRound { builder: proposer(round), round: Round::ZERO };
+        let refused = world.state.apply(&world.signed(header), &[]);
+        assert_eq!(refused.unwrap_err(), expected);
+    }
+}
