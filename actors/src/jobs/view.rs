@@ -162,7 +162,10 @@ impl SeatView {
             }
             _ => SeatTask::Wait,
         };
-        let deadline = head.decided.map_or(seat.deadline, |at| at.plus(params.reveal_blocks));
+        let deadline = match task {
+            SeatTask::Reveal { .. } => head.due,
+            _ => head.decided.map_or(seat.deadline, |at| at.plus(params.reveal_blocks)),
+        };
         let transfer = spec
             .input
             .file_bytes

@@ -157,8 +157,8 @@ params! {
     seat_slack_blocks: u64 = 6_u64, 6_u64;
     /// Blocks for which a seat waits for an input of which nothing arrives. They extend its deadline.
     file_wait_blocks: u64 = 20_u64, 50_u64;
-    /// Blocks after a job has become final within which its trace must be revealed, and a late seat
-    /// must show that its node runs.
+    /// Blocks after a job has become final within which a late seat must show that its node runs. The
+    /// trace must be revealed within as many blocks, plus one for each validator.
     reveal_blocks: u64 = 10_u64, 30_u64;
     /// Fuel that a host is expected to execute in one block interval.
     fuel_per_block: Fuel = 500_000_000, 100_000_000;

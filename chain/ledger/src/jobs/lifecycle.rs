@@ -136,7 +136,10 @@ fn make_final(
     }
     (head.phase, head.answer, head.decided) = (Phase::Final, Some(answer), Some(height));
     head.waits_for_capacity = false;
-    head.due = height.plus(ctx.state.params().reveal_blocks);
+    // A job without a trace is free, so the wait must outlast proposers with adjacent turns that omit it.
+    let turns = ctx.state.starting_set().map_or(0, ValidatorSet::len);
+    let turns = u64::try_from(turns).unwrap_or(u64::MAX);
+    head.due = height.plus(ctx.state.params().reveal_blocks).plus(turns);
     loads::record_result(ctx, &mut head);
     ctx.emit(Event::Final { job, client: head.client, answer });
     let mut offenders = Vec::new();

@@ -309,12 +309,23 @@ fn without_a_trace_the_price_is_refunded_and_the_result_stands() {
     world.tell(world.names.clone(), Conduct::Withhold);
     let job = world.submit(world.spec("m"));
     world.step();
-    assert_eq!(world.step_until(|world| world.phase(job).is_end()), 30);
+    assert_eq!(world.step_until(|world| world.phase(job).is_end()), 30 + 4);
     let head = world.head(job);
     assert_eq!(
         (head.phase, head.answer, head.cost()),
         (Phase::Settled, Some(answer(job, 0)), Amount(2 * RESERVATION))
     );
+}
+
+/// Three of ten validators have adjacent turns, and leave the trace out of their blocks.
+#[test]
+fn adjacent_proposers_cannot_make_a_job_free() {
+    let mut world = World::of_equals(10).founded(|genesis| genesis.params.reveal_blocks = 3);
+    let job = world.submit(world.spec("m"));
+    world.step();
+    world.blocks(3);
+    assert_eq!(world.run(job), Phase::Settled);
+    assert!(world.head(job).seats.iter().all(|seat| seat.paid == REWARD));
 }
 
 #[test]

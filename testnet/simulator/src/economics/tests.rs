@@ -95,10 +95,9 @@ fn attacks_on_the_registry_cost_more_than_they_add_to_a_lease() {
     assert_eq!(attacks[0].cost / upal(1), 64);
 }
 
-/// A job is free if no trace is included in time. Builders with a third of the power get three blocks in a
-/// row once in 27 tries, and seven once in 2,187.
+/// A job is free if no trace is included in time.
 #[test]
-fn every_attester_has_seven_blocks_to_get_the_trace_included() {
+fn every_attester_has_the_turns_of_all_validators_to_get_the_trace_included() {
     let setup = ChainSetup::new(1, Group::One.bonds(16).1);
     let mut network = Network::new(setup, 0, Conduct::HONEST).unwrap();
     network.publish(Signer::Ordinary, &[small_model()]).unwrap();
@@ -113,7 +112,7 @@ fn every_attester_has_seven_blocks_to_get_the_trace_included() {
         SeatTask::Reveal { from } => seat.order.deadline.0 - from.0,
         _ => 0,
     });
-    assert_eq!(blocks.min(), Some(7));
+    assert_eq!(blocks.min(), Some(7 + 16));
 }
 
 /// Goal: the report can fail. Method: let the ledger pay seats whatever their seals.

@@ -104,9 +104,12 @@ impl Jobs {
             let params = state.params();
             let kept =
                 if head.seats.is_empty() { params.reveal_blocks } else { params.job_record_blocks };
-            ensure(head.decided.is_none_or(|at| height < at.plus(kept)), "J10", || {
-                format!("the record of job {job} is kept for more than {kept} blocks")
-            })?;
+            let is_needed = head.phase == Phase::Final && height < head.due;
+            ensure(
+                is_needed || head.decided.is_none_or(|at| height < at.plus(kept)),
+                "J10",
+                || format!("the record of job {job} is kept for more than {kept} blocks"),
+            )?;
             for (place, seat) in head.seats.iter().enumerate() {
                 let old = before.and_then(|before| before.seats.get(place));
                 ensure(is_allowed(view, job, old, seat)?, "J3", || {
@@ -268,7 +271,8 @@ fn is_allowed(
     let is_found_wrong =
         view.after().held_slashes.contains(&(seat.validator, height, Offence::WrongResult));
     let is_running = head.phase == Phase::Running;
-    let is_wait_over = head.decided.is_some_and(|at| at.plus(params.reveal_blocks) <= height);
+    let is_wait_over = head.phase.is_end()
+        && head.decided.is_some_and(|at| at.plus(params.reveal_blocks) <= height);
     let input_bytes = view.spec(job)?.input.file_bytes;
     let load = view.before.jobs.get(job).unwrap_or(head).load;
     let is_late = |answer: Answer| {

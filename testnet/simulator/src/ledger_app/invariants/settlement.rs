@@ -249,7 +249,10 @@ impl Settlement {
         let has_trace = view.applied.events.iter().any(
             |event| matches!(event, Event::TraceRevealed { job: revealed, .. } if revealed == job),
         );
-        let trace_deadline = head.decided.map(|at| at.plus(view.after().params().reveal_blocks));
+        let trace_deadline = head.decided.and_then(|at| {
+            let validators = view.after().set_at(at)?.len() as u64;
+            Some(at.plus(view.after().params().reveal_blocks + validators))
+        });
         ensure(has_trace || trace_deadline == Some(view.height()), "E1", || {
             format!("job {job} is settled without a trace, and not at its deadline")
         })?;
