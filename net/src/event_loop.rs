@@ -6,8 +6,9 @@
 //!
 //! Each call of [`EventLoop::turn`] handles at most [`ITEMS_PER_TURN`] items of each kind, in this
 //! order: verified messages, urgent commands, swarm events, responses read from disk, timers,
-//! queued requests of unstaked peers, resolved DNS names, bulk commands. Commands arrive on two channels, so that bulk commands
-//! (fetches and dials) cannot delay urgent ones, such as publishing a vote.
+//! queued requests of unstaked peers, resolved DNS names, bulk commands. Commands arrive on two
+//! channels, so that bulk commands (fetches and dials) cannot delay urgent ones, such as publishing
+//! a vote.
 //!
 //! All connections stall while the swarm is not polled, so nothing here may block:
 //! [`crate::gossip::verify`] checks signatures on its own threads, and disk reads run on blocking
