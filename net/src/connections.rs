@@ -365,6 +365,15 @@ impl Connections {
         }
     }
 
+    /// Disconnects unstaked peers while too much gossip waits for them.
+    pub(crate) fn disconnect_slow_subscribers(&mut self) {
+        let slow = self.behaviour().gossip_filter.throttle.lock().on_tick();
+        for peer in slow {
+            tracing::info!(event = "slow_reader_disconnected", %peer);
+            self.disconnect(&peer);
+        }
+    }
+
     /// For seeds: disconnects the peers that have been connected for `SEED_CONNECTION_TIME`.
     pub(crate) fn disconnect_old_peers(&mut self, now: Duration) {
         let is_old = |since: Duration| now.saturating_sub(since) >= SEED_CONNECTION_TIME;

@@ -271,6 +271,7 @@ impl EventLoop {
     fn on_tick(&mut self) {
         let now = self.env.now();
         self.connections.disconnect_without_handshake(now);
+        self.connections.disconnect_slow_subscribers();
         if self.env.config.role == Role::Seed {
             self.connections.disconnect_old_peers(now);
         }
@@ -373,6 +374,10 @@ impl EventLoop {
     fn on_filter_event(&mut self, event: FilterEvent) {
         match event {
             FilterEvent::Gossip(event) => self.on_gossip_event(event),
+            FilterEvent::Transactions { peer, bundle } => {
+                let offences = self.gossip.on_transactions(&mut self.connections, peer, &bundle);
+                self.penalize_each(peer, offences);
+            }
             FilterEvent::Malformed(peer) => self.penalize(peer, Offence::Malformed, 1),
             FilterEvent::Overflow { peer, count } => {
                 self.penalties.mute(&mut self.connections, &self.validators, peer);

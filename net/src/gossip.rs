@@ -31,6 +31,7 @@ use std::time::Duration;
 
 use libp2p::PeerId;
 use libp2p::gossipsub::{Message, MessageAcceptance, MessageId};
+use palisade_protocol::digest::sha256;
 use palisade_protocol::envelope::{Envelope, EnvelopeHeader, EnvelopeKind};
 use palisade_protocol::signed::Signed;
 use palisade_protocol::tx::Tx;
@@ -175,6 +176,7 @@ impl Gossip {
             self.publisher.publish_queued(connections, topic);
         }
         self.publisher.publish_bundles(connections, &mut self.history.seen);
+        self.forwarder.send_collected(connections, &self.publisher);
         self.history.rotate(now);
         self.missing_votes.request_missing_votes(connections, outbound);
     }
@@ -205,14 +207,13 @@ impl Gossip {
             report_validation(connections, &id, &peer, MessageAcceptance::Ignore);
             return Vec::new();
         };
-        let cost = message_cost(&bytes);
         let parts = match topic {
             Topic::Tx => tx_bundle::unpack(&bytes),
             Topic::Consensus | Topic::Evidence | Topic::ValidatorTx => Ok(vec![bytes]),
         };
         // A malformed bundle counts as one part.
         let part_count = parts.as_ref().map_or(1, Vec::len);
-        self.history.pending.add(&id, part_count, cost, self.env.now());
+        self.history.pending.add(&id, part_count, self.env.now());
         let source = EnvelopeSource::Gossip(id);
         let Ok(parts) = parts else {
             let result = PartResult::rejected(Offence::Malformed);
@@ -223,6 +224,33 @@ impl Gossip {
         for bytes in parts {
             if let Err(result) = self.validate(connections, topic, peer, source.clone(), bytes) {
                 self.finish_part(connections, topic, peer, &source, result.outcome, None);
+                offences.extend(result.offence);
+            }
+        }
+        offences
+    }
+
+    /// As [`Self::on_message`], for a bundle that has bypassed gossipsub.
+    #[must_use]
+    pub(crate) fn on_transactions(
+        &mut self,
+        connections: &mut Connections,
+        peer: PeerId,
+        bundle: &[u8],
+    ) -> Vec<Offence> {
+        self.env.metrics.count_bytes(INBOUND, bundle.len() as u64);
+        let mut offences = Vec::new();
+        // A malformed bundle counts as one malformed envelope.
+        for bytes in tx_bundle::unpack(bundle).unwrap_or_else(|_| vec![Vec::new()]) {
+            let (digest, length) = (sha256(&bytes), bytes.len());
+            let filter = &mut connections.behaviour_mut().gossip_filter;
+            if self.history.seen.contains(&digest) && filter.is_first_copy(&peer, digest.as_ref()) {
+                self.env.metrics.count_messages(Topic::Tx, INBOUND, "duplicate", 1);
+            } else if let Err(result) =
+                self.validate(connections, Topic::Tx, peer, EnvelopeSource::Uncached, bytes)
+            {
+                self.env.metrics.count_messages(Topic::Tx, INBOUND, result.outcome, 1);
+                connections.behaviour().gossip_filter.on_useless_tx(&peer, length);
                 offences.extend(result.offence);
             }
         }
@@ -244,7 +272,9 @@ impl Gossip {
         if let EnvelopeSource::Gossip(id) = source
             && let Some(validated) = self.history.pending.finish_part(id, forwardable)
         {
-            connections.behaviour_mut().gossip_filter.on_validated(&peer, id, validated.refund);
+            if validated.forwardable.is_empty() && outcome != "late" {
+                connections.behaviour_mut().gossip_filter.forget(id);
+            }
             let duration = self.env.now().saturating_sub(validated.received_at);
             let histogram = &self.env.metrics.validation_seconds;
             histogram.with_label_values(&[topic.name()]).observe(duration.as_secs_f64());
@@ -396,6 +426,13 @@ impl Gossip {
             }
         };
         let is_accepted = result.outcome == PartResult::ACCEPTED.outcome;
+        if matches!(job.source, EnvelopeSource::Uncached) {
+            if is_accepted {
+                self.forwarder.collect(connections, &self.publisher, vec![job.bytes.clone()]);
+            } else {
+                connections.behaviour().gossip_filter.on_useless_tx(&job.peer, job.bytes.len());
+            }
+        }
         let forwardable = is_accepted.then(|| std::mem::take(&mut job.bytes));
         self.finish_part(
             connections,
@@ -444,12 +481,12 @@ impl Gossip {
         {
             entry.useful_at = Some(self.env.now());
         }
-        let is_unpayable = job.topic == Topic::Tx && job.admission == Admission::Late;
-        if is_new
-            && !is_unpayable
-            && let EnvelopeSource::Gossip(id) = &job.source
-        {
-            self.history.pending.refund_part(id);
+        if is_new && matches!(job.source, EnvelopeSource::Gossip(_)) {
+            connections
+                .behaviour_mut()
+                .gossip_filter
+                .budget
+                .refund(&job.peer, message_cost(&job.bytes));
         }
         // A later copy with the block must not count as a duplicate.
         if !lacks_block && state == SlotState::Open {

@@ -5,5 +5,6 @@ pub(crate) mod behaviour;
 pub(crate) mod gossip_filter;
 pub(crate) mod gossip_settings;
 pub(crate) mod ip_guard;
-pub(crate) mod muxer;
+mod muxer;
+mod throttle;
 pub(crate) mod transport;

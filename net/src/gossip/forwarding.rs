@@ -41,6 +41,10 @@ pub(super) struct Forwarder {
     waiting: Vec<Forward>,
     /// Set while messages wait.
     timer: Option<Pin<Box<Sleep>>>,
+    /// Verified transactions that wait for a new bundle.
+    collected: Vec<Vec<u8>>,
+    /// Whether such a bundle was sent since the last tick.
+    has_sent_bundle: bool,
 }
 
 impl Forwarder {
@@ -57,8 +61,35 @@ impl Forwarder {
         } else if *topic == Topic::Consensus && !validated.forwardable.is_empty() {
             self.waiting.push(message);
             self.timer.get_or_insert_with(|| Box::pin(tokio::time::sleep(FORWARD_DELAY)));
+        } else if *topic == Topic::Tx && !validated.is_fully_forwardable {
+            report_validation(connections, id, source, MessageAcceptance::Ignore);
+            self.collect(connections, publisher, message.validated.forwardable);
         } else {
             forward_now(connections, publisher, message);
+        }
+    }
+
+    /// Forwards transactions in new bundles. All but the first of a tick wait for the next one, because
+    /// each bundle takes an entry in the cache of every node.
+    pub(super) fn collect(
+        &mut self,
+        connections: &mut Connections,
+        publisher: &Publisher,
+        mut txs: Vec<Vec<u8>>,
+    ) {
+        txs.truncate(publisher.take_forward_tokens(Topic::Tx, &txs));
+        self.collected.append(&mut txs);
+        if !self.has_sent_bundle {
+            self.send_collected(connections, publisher);
+        }
+    }
+
+    pub(super) fn send_collected(&mut self, connections: &mut Connections, publisher: &Publisher) {
+        self.has_sent_bundle = !self.collected.is_empty();
+        while !self.collected.is_empty() {
+            let count = tx_bundle::fitting(self.collected.iter()).len().max(1);
+            let txs: Vec<_> = self.collected.drain(..count).collect();
+            publisher.forward_bundle(connections, tx_bundle::pack(&txs, 0));
         }
     }
 
@@ -70,7 +101,8 @@ impl Forwarder {
         cx: &mut Context<'_>,
     ) {
         if self.timer.as_mut().is_some_and(|timer| timer.as_mut().poll(cx).is_ready()) {
-            for message in std::mem::take(self).waiting {
+            self.timer = None;
+            for message in std::mem::take(&mut self.waiting) {
                 forward_now(connections, publisher, message);
             }
         }
@@ -85,6 +117,8 @@ fn forward_now(connections: &mut Connections, publisher: &Publisher, message: Fo
     let mut parts = validated.forwardable;
     let allowed = publisher.take_forward_tokens(topic, &parts);
     if validated.is_fully_forwardable && allowed == parts.len() {
+        let bytes = parts.iter().map(Vec::len).sum();
+        connections.behaviour().gossip_filter.throttle.lock().on_gossiped(bytes);
         // Gossipsub takes no list of recipients, but it skips the peers that have sent it a copy.
         if let [envelope] = parts.as_slice() {
             let filter = &mut connections.behaviour_mut().gossip_filter;

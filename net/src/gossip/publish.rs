@@ -222,6 +222,7 @@ impl Publisher {
     ) -> bool {
         let length = bytes.len() as u64;
         let message_count = tx_bundle::message_count(topic, &bytes);
+        connections.behaviour().gossip_filter.throttle.lock().on_gossiped(bytes.len());
         let is_repairable = repairable_header(&bytes).is_some();
         let hash = self.env.topics.hash(topic).clone();
         let published = connections.behaviour_mut().gossip_filter.gossip.publish(hash, bytes);
@@ -248,6 +249,7 @@ impl Publisher {
     /// Sends a bundle of verified transactions to the mesh. Publishing it would let its sender fill
     /// the send queues of all peers.
     pub(super) fn forward_bundle(&self, connections: &mut Connections, bundle: Vec<u8>) {
+        connections.behaviour().gossip_filter.throttle.lock().on_gossiped(bundle.len());
         let id = message_id(self.env.topics.hash(Topic::Tx).as_str(), &bundle);
         connections.behaviour_mut().gossip_filter.inject(self.env.local, Topic::Tx, bundle);
         report_validation(connections, &id, &self.env.local, MessageAcceptance::Accept);

@@ -15,9 +15,6 @@ use libp2p::gossipsub::MessageId;
 struct PendingMessage {
     received_at: Duration,
     parts_left: usize,
-    /// What an unstaked sender has paid for each part.
-    part_cost: i64,
-    refund: i64,
     /// Parts that are valid and new.
     forwardable: Vec<Vec<u8>>,
     /// Whether any part must not be forwarded, for example because it is invalid or a duplicate.
@@ -31,8 +28,6 @@ pub(super) struct ValidatedMessage {
     /// Parts that are valid and new.
     pub(super) forwardable: Vec<Vec<u8>>,
     pub(super) is_fully_forwardable: bool,
-    /// What an unstaked sender has paid for the new valid parts.
-    pub(super) refund: i64,
 }
 
 /// Messages that are being verified. Entries need no timeout, because every part gets a result.
@@ -40,27 +35,10 @@ pub(super) struct ValidatedMessage {
 pub(super) struct PendingMessages(HashMap<MessageId, PendingMessage>);
 
 impl PendingMessages {
-    pub(super) fn add(
-        &mut self,
-        id: &MessageId,
-        part_count: usize,
-        cost: i64,
-        received_at: Duration,
-    ) {
-        let part_cost = cost / part_count.max(1) as i64;
-        let message = PendingMessage {
-            received_at,
-            parts_left: part_count,
-            part_cost,
-            ..PendingMessage::default()
-        };
+    pub(super) fn add(&mut self, id: &MessageId, part_count: usize, received_at: Duration) {
+        let message =
+            PendingMessage { received_at, parts_left: part_count, ..PendingMessage::default() };
         self.0.insert(id.clone(), message);
-    }
-
-    pub(super) fn refund_part(&mut self, id: &MessageId) {
-        if let Some(message) = self.0.get_mut(id) {
-            message.refund += message.part_cost;
-        }
     }
 
     pub(super) fn contains(&self, id: &MessageId) -> bool {
@@ -87,7 +65,6 @@ impl PendingMessages {
             received_at: message.received_at,
             forwardable: message.forwardable,
             is_fully_forwardable: !message.has_excluded_part,
-            refund: message.refund,
         })
     }
 }
@@ -100,7 +77,7 @@ mod tests {
 
     fn validated(parts: &[Option<u8>]) -> ValidatedMessage {
         let (mut pending, id) = (PendingMessages::default(), MessageId::new(b"m"));
-        pending.add(&id, parts.len(), 0, RECEIVED_AT);
+        pending.add(&id, parts.len(), RECEIVED_AT);
         let finish = |pending: &mut PendingMessages, part: &Option<u8>| {
             pending.finish_part(&id, part.map(|byte| vec![byte]))
         };
@@ -125,7 +102,6 @@ mod tests {
         ] {
             let expected = ValidatedMessage {
                 received_at: RECEIVED_AT,
-                refund: 0,
                 forwardable: forwardable.iter().map(|byte| vec![*byte]).collect(),
                 is_fully_forwardable,
             };

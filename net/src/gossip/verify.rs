@@ -44,6 +44,8 @@ const RESULTS_MAX: usize = 4_096;
 pub(crate) enum EnvelopeSource {
     /// By gossip. Gossipsub waits for the result of this message.
     Gossip(MessageId),
+    /// In a bundle of an unstaked peer, which gossipsub has not seen.
+    Uncached,
     /// In a request or response of [`RequestProtocol::Voteset`](crate::RequestProtocol::Voteset).
     Request,
 }

@@ -177,10 +177,10 @@ impl InboundRequests {
         request: &Request,
     ) -> RequestAdmission {
         let length = match request {
-            Request::Bytes(bytes) => bytes.len() as u64,
+            Request::Bytes(bytes) => bytes.len(),
             Request::Malformed => 0,
         };
-        self.env.metrics.count_bytes(INBOUND, length);
+        self.env.metrics.count_bytes(INBOUND, length as u64);
         let peers = connections.peers();
         // The first `Hello` is limited by the rate of connections.
         let is_handshaked = peers.is_handshaked(&peer);
@@ -210,6 +210,7 @@ impl InboundRequests {
         let admission = if !take(&self.validator_limits) {
             RequestAdmission::RateLimited
         } else if peers.is_validator(&peer) || take(&self.request_limits) {
+            connections.behaviour().gossip_filter.throttle.lock().on_used(&peer, length);
             return RequestAdmission::Admitted;
         } else {
             // The peer may have become a validator in a block that this node lacks.

@@ -34,9 +34,9 @@ use crate::rate_limits::seen_cache::SeenCache;
 use crate::rate_limits::token_bucket::{Taken, TokenBuckets};
 use crate::rate_limits::unstaked_budget::{Origin, UnstakedBudget};
 use crate::swarm::gossip_settings::{
-    CONTROL_BYTES_MAX, PRUNE_BACKOFF_SECONDS, SCORE_SILENCED, SubscriptionFilter, message_id,
+    PRUNE_BACKOFF_SECONDS, SCORE_SILENCED, SubscriptionFilter, message_id,
 };
-use crate::swarm::muxer::Throttle;
+use crate::swarm::throttle::{BYTE_TIME, Throttle};
 use crate::wire::topic::{PAYLOAD_BYTES_MAX, Topic, Topics};
 use crate::wire::tx_bundle::message_count;
 
@@ -50,13 +50,12 @@ type EventBuilder = Box<dyn Fn(RawMessage) -> HandlerEvent + Send>;
 
 /// Control messages and empty RPCs of one peer. An honest one sends a few in each heartbeat.
 const CONTROL_RATE: Rate = Rate::per_second(50, 500);
-/// What the [`Throttle`] is charged for an RPC, a message and a byte that are discarded. One peer alone
+/// What the [`Throttle`] is charged for a discarded RPC and message, besides their bytes. One peer alone
 /// is still read fast enough to exceed its own rate limits.
 const RPC_TIME: Duration = Duration::from_micros(100);
 const MESSAGE_TIME: Duration = Duration::from_micros(10);
-const BYTE_TIME: Duration = Duration::from_nanos(120);
-/// Maximal number of offences that wait for the event loop. Further ones are not reported.
-const OFFENCES_MAX: usize = 1_024;
+/// Maximal number of events that wait for the event loop. Further ones are dropped.
+const EVENTS_MAX: usize = 1_024;
 
 /// Why a message is dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,13 +70,25 @@ enum DropReason {
     /// An unstaked peer's first copy of a known message. Honest peers send many, so it is free.
     /// Gossipsub would record the sender of each.
     FirstCopy,
+    /// It becomes a [`FilterEvent::Transactions`].
+    Uncached,
 }
 
 #[derive(Debug)]
 pub(crate) enum FilterEvent {
     Gossip(gossipsub::Event),
+
+    /// A bundle of an unstaked peer. It bypasses gossipsub and the budget: anybody can create valid
+    /// transactions to fill the cache, or have an honest peer spend its share on relaying useless ones.
+    Transactions {
+        peer: PeerId,
+        bundle: Vec<u8>,
+    },
     Malformed(PeerId),
-    Overflow { peer: PeerId, count: u32 },
+    Overflow {
+        peer: PeerId,
+        count: u32,
+    },
 }
 
 /// State of a connected peer.
@@ -104,7 +115,7 @@ pub(crate) struct GossipFilter {
     pub(crate) gossip: Gossip,
     pub(crate) budget: UnstakedBudget,
     pub(crate) failed_checks: FailedChecks,
-    pub(super) throttle: Throttle,
+    pub(crate) throttle: Throttle,
     topics: Topics,
     clock: Clock,
     metrics: Metrics,
@@ -116,7 +127,7 @@ pub(crate) struct GossipFilter {
     /// Pairs of such an id and an unstaked peer that has sent a copy.
     copies: SeenCache,
     peers: HashMap<PeerId, FilteredPeer>,
-    offences: VecDeque<FilterEvent>,
+    events: VecDeque<FilterEvent>,
     /// Gossipsub does not export the type of an RPC, so this holds an emptied copy of the first one.
     /// A peer's subscriptions set it, before there is any message to inject.
     event_builder: Option<EventBuilder>,
@@ -142,7 +153,7 @@ impl GossipFilter {
             known: SeenCache::default(),
             copies: SeenCache::default(),
             peers: HashMap::new(),
-            offences: VecDeque::new(),
+            events: VecDeque::new(),
             event_builder: None,
         }
     }
@@ -161,15 +172,36 @@ impl GossipFilter {
             let score = if standing == PeerStanding::Open { score } else { SCORE_SILENCED };
             self.gossip.set_application_score(&peer, score);
             self.budget.set_origin(peer, origin);
+            let mut links = self.throttle.lock();
+            if origin.is_some() {
+                links.limit(peer);
+            } else {
+                links.forget(&peer);
+            }
+            if entry.has_subscribed {
+                links.on_subscribed(&peer);
+            }
         }
     }
 
-    /// Refunds what was new and valid of a message. If nothing was, its copies are not free either.
-    pub(crate) fn on_validated(&mut self, peer: &PeerId, id: &MessageId, refund: i64) {
-        self.budget.refund(peer, refund);
-        if refund == 0 {
-            self.known.remove(&sha256(&id.0));
-        }
+    /// Forgets a message that was of no use, so that its copies are not free.
+    pub(crate) fn forget(&mut self, id: &MessageId) {
+        self.known.remove(&sha256(&id.0));
+    }
+
+    /// Whether a peer sends the message or transaction with this id for the first time.
+    pub(crate) fn is_first_copy(&mut self, peer: &PeerId, id: &[u8]) -> bool {
+        let copy = sha256(&[id, &peer.to_bytes()].concat());
+        let is_first = !self.copies.contains(&copy);
+        self.copies.insert(&copy, self.clock.now());
+        is_first
+    }
+
+    /// Throttles a peer for a useless part of its [`FilterEvent::Transactions`].
+    pub(crate) fn on_useless_tx(&self, peer: &PeerId, length: usize) {
+        self.throttle
+            .lock()
+            .charge(peer, RPC_TIME + BYTE_TIME * u32::try_from(length).unwrap_or(u32::MAX));
     }
 
     /// The peers to which gossipsub forwards the messages of a topic, besides explicit peers.
@@ -237,12 +269,11 @@ impl GossipFilter {
             return Ok(());
         }
         let id = message_id(message.topic.as_str(), data);
-        if self.known.contains(&sha256(&id.0)) {
-            let copy = sha256(&[id.0, peer.to_bytes()].concat());
-            if !self.copies.contains(&copy) {
-                self.copies.insert(&copy, now);
-                return Err(DropReason::FirstCopy);
-            }
+        if self.known.contains(&sha256(&id.0)) && self.is_first_copy(peer, &id.0) {
+            return Err(DropReason::FirstCopy);
+        }
+        if topic == Topic::Tx {
+            return Err(DropReason::Uncached);
         }
         self.budget.take_message(peer, data).then_some(()).ok_or(DropReason::Budget("unstaked"))
     }
@@ -257,9 +288,21 @@ impl GossipFilter {
 
     /// Returns whether gossipsub may see a message.
     fn admit(&mut self, peer: &PeerId, message: &RawMessage, discarded: &mut Discarded) -> bool {
-        let Err(reason) = self.check_message(peer, message) else { return true };
+        let checked = self.check_message(peer, message);
+        if matches!(checked, Ok(()) | Err(DropReason::FirstCopy | DropReason::Uncached)) {
+            self.throttle.lock().on_used(peer, message.data.len() + message.topic.as_str().len());
+        }
+        let Err(reason) = checked else { return true };
         let outcome = match reason {
             DropReason::FirstCopy => return false,
+            DropReason::Uncached => {
+                self.events.push_back(FilterEvent::Transactions {
+                    peer: *peer,
+                    bundle: message.data.clone(),
+                });
+                self.events.truncate(EVENTS_MAX);
+                return false;
+            }
             DropReason::NoHandshake => "early",
             DropReason::Overflow | DropReason::Budget(_) => "overflow",
             DropReason::Malformed => "malformed",
@@ -270,43 +313,42 @@ impl GossipFilter {
             self.metrics.count_messages(topic, INBOUND, outcome, count);
         }
         self.metrics.count_bytes(INBOUND, length as u64);
-        self.discard(discarded, reason, count, length);
+        self.discard(discarded, reason, count);
         false
     }
 
-    fn discard(&self, discarded: &mut Discarded, reason: DropReason, count: u32, length: usize) {
-        discarded.time += MESSAGE_TIME + BYTE_TIME * u32::try_from(length).unwrap_or(u32::MAX);
+    fn discard(&self, discarded: &mut Discarded, reason: DropReason, count: u32) {
+        discarded.time += MESSAGE_TIME;
         match reason {
             DropReason::Overflow => discarded.overflow += count,
             DropReason::Malformed => discarded.is_malformed = true,
             DropReason::Budget(scope) => self.metrics.count_rate_limited(scope, count.into()),
-            DropReason::NoHandshake | DropReason::FirstCopy => {}
+            DropReason::NoHandshake | DropReason::FirstCopy | DropReason::Uncached => {}
         }
     }
 
     /// Throttles the sender of an RPC unless it is exempt, and reports its offences.
     fn on_discarded(&mut self, peer: PeerId, discarded: &Discarded) {
-        if let Some(entry) = self.peers.get_mut(&peer)
-            && (entry.standing == PeerStanding::NoHandshake || self.budget.applies_to(&peer))
-        {
+        if let Some(entry) = self.peers.get_mut(&peer) {
             entry.discarded += u64::from(entry.standing != PeerStanding::NoHandshake);
-            self.throttle.charge(peer, RPC_TIME + discarded.time);
         }
+        self.throttle.lock().charge(&peer, RPC_TIME + discarded.time);
         let count = discarded.overflow;
-        self.offences.extend(discarded.is_malformed.then_some(FilterEvent::Malformed(peer)));
-        self.offences.extend((count > 0).then_some(FilterEvent::Overflow { peer, count }));
-        self.offences.truncate(OFFENCES_MAX);
+        self.events.extend(discarded.is_malformed.then_some(FilterEvent::Malformed(peer)));
+        self.events.extend((count > 0).then_some(FilterEvent::Overflow { peer, count }));
+        self.events.truncate(EVENTS_MAX);
     }
 }
 
 /// Whether gossipsub may see this control message of an unstaked peer. IHAVE and IDONTWANT would fill
 /// its tables with ids of any length, and a PRUNE can ask to be remembered for an hour. Gossipsub does
 /// not export the type, so only the debug output tells the kinds apart.
-fn is_harmless(control: &impl Debug) -> bool {
+fn is_harmless(control: &impl Debug, peer: &PeerId, throttle: &Throttle) -> bool {
     let mut kind = [0; 5];
     let _ends_when_full = write!(&mut kind[..], "{control:?}");
     match &kind {
-        b"Graft" | b"IWant" => true,
+        b"Graft" => true,
+        b"IWant" => throttle.lock().admit_iwant(peer),
         b"Prune" => format!("{control:?}").ends_with(&format!("Some({PRUNE_BACKOFF_SECONDS}) }})")),
         _ => false,
     }
@@ -345,11 +387,13 @@ impl NetworkBehaviour for GossipFilter {
                 let entry = self.peers.entry(peer).or_default();
                 if entry.standing == PeerStanding::NoHandshake {
                     self.gossip.set_application_score(&peer, SCORE_SILENCED);
+                    self.throttle.lock().limit(peer);
                 }
             }
             FromSwarm::ConnectionClosed(closed) if closed.remaining_established == 0 => {
                 self.peers.remove(&closed.peer_id);
                 self.budget.set_origin(closed.peer_id, None);
+                self.throttle.lock().forget(&closed.peer_id);
             }
             _ => {}
         }
@@ -371,21 +415,24 @@ impl NetworkBehaviour for GossipFilter {
         let controls =
             u32::try_from(controls.max(rpc.messages.is_empty().into())).unwrap_or(u32::MAX);
         // A node subscribes once. That may overtake its `Hello`, and must not be lost.
-        if !rpc.subscriptions.is_empty() && std::mem::replace(&mut entry.has_subscribed, true) {
+        if entry.has_subscribed {
             rpc.subscriptions.clear();
+        } else if !rpc.subscriptions.is_empty() {
+            entry.has_subscribed = true;
+            self.throttle.lock().on_subscribed(&peer);
         }
         let mut discarded = Discarded::default();
         if controls > 0
             && let Err(reason) = self.check_control(&peer, controls)
         {
-            self.discard(&mut discarded, reason, controls, CONTROL_BYTES_MAX);
+            self.discard(&mut discarded, reason, controls);
             rpc.control_msgs.clear();
         } else if self.budget.applies_to(&peer) {
-            rpc.control_msgs.retain(is_harmless);
+            rpc.control_msgs.retain(|control| is_harmless(control, &peer, &self.throttle));
         }
-        for (message, _) in invalid_messages {
+        for _ in invalid_messages {
             let reason = self.check_standing(&peer).err().unwrap_or(DropReason::Malformed);
-            self.discard(&mut discarded, reason, 1, message.data.len());
+            self.discard(&mut discarded, reason, 1);
         }
         let messages = std::mem::take(&mut rpc.messages);
         self.metrics.gossip_copies.inc_by(messages.len() as u64);
@@ -416,7 +463,7 @@ impl NetworkBehaviour for GossipFilter {
         &mut self,
         cx: &mut Context<'_>,
     ) -> Poll<ToSwarm<Self::ToSwarm, THandlerInEvent<Self>>> {
-        if let Some(event) = self.offences.pop_front() {
+        if let Some(event) = self.events.pop_front() {
             return Poll::Ready(ToSwarm::GenerateEvent(event));
         }
         let event = self.gossip.poll(cx);

@@ -27,7 +27,7 @@ const _: () = assert!(CERTIFICATE_BYTES_MAX + ENVELOPE_HEADER_BYTES + 64 <= PAYL
 /// Maximal number of outbound messages that wait for one connection.
 const CONNECTION_QUEUE_MAX: usize = 512;
 /// Maximal length of the control messages of an RPC. Decoding can take thirty times as much memory.
-pub(super) const CONTROL_BYTES_MAX: usize = 4 << 10;
+const CONTROL_BYTES_MAX: usize = 4 << 10;
 /// Maximal number of ids, of 22 bytes each, that this node announces or requests at once. A peer closes
 /// the stream at a longer control message, so anybody could break it by publishing many messages.
 const CONTROL_IDS_MAX: usize = (CONTROL_BYTES_MAX - 128) / 22;

@@ -1,80 +1,67 @@
 //! A wrapper around every connection, for three things that libp2p has no setting for.
 //!
 //! - An inbound connection reaches the swarm only when its peer [uses it](Muxer::wait_until_used).
-//! - Peers whose gossip is discarded are read slowly ([`Throttle`]).
+//! - The [`Throttle`] learns what is read and written, and can pause the reading.
 //! - Closing does not wait for the peer.
 
-use std::collections::HashMap;
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, ready};
-use std::time::Duration;
 
 use futures::{AsyncRead, AsyncWrite, FutureExt};
 use libp2p::PeerId;
 use libp2p::core::muxing::{
     StreamMuxer, StreamMuxerBox, StreamMuxerEvent, StreamMuxerExt, SubstreamBox,
 };
-use tokio::time::{Instant, Sleep};
+use tokio::time::Sleep;
 
-/// How much time a peer may owe before its connections are paused.
-const THROTTLE_BURST: Duration = Duration::from_secs(1);
-const PAUSE_MAX: Duration = Duration::from_secs(5);
+use crate::swarm::throttle::Throttle;
 
-/// Discarding gossip saves memory, but not the work of receiving it. So each discarded frame is charged
-/// some time, and a peer that owes too much is not read. Flow control then slows its sender down.
-///
-/// The map has the time at which each peer's debt ends.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Throttle(Arc<Mutex<HashMap<PeerId, Instant>>>);
-
-impl Throttle {
-    /// The peers in debt share the time equally, so that more of them cause no more work.
-    pub(crate) fn charge(&self, peer: PeerId, time: Duration) {
-        let (mut debts, now) =
-            (self.0.lock().unwrap_or_else(PoisonError::into_inner), Instant::now());
-        debts.retain(|_, until| *until > now);
-        let start = debts.remove(&peer).unwrap_or(now);
-        let debtors = u32::try_from(debts.len() + 1).unwrap_or(u32::MAX);
-        debts.insert(peer, (start + time * debtors).min(now + THROTTLE_BURST + PAUSE_MAX));
-    }
-
-    fn pause_of(&self, peer: &PeerId) -> Option<Duration> {
-        let until = *self.0.lock().unwrap_or_else(PoisonError::into_inner).get(peer)?;
-        until.saturating_duration_since(Instant::now()).checked_sub(THROTTLE_BURST)
-    }
+/// What is not read while a peer is paused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum PauseAt {
+    /// For TCP. Yamux has no usable limit on its buffers, so its streams must always be emptied.
+    Socket,
+    /// For QUIC, whose windows limit what waits in the streams.
+    Streams,
 }
 
-/// A connection or stream that obeys the [`Throttle`].
-pub(super) struct Throttled<T> {
-    inner: T,
+/// The pauses of one connection or stream.
+struct Gate {
     peer: PeerId,
     throttle: Throttle,
+    at: PauseAt,
     pause: Option<Pin<Box<Sleep>>>,
 }
 
-impl<T> Throttled<T> {
-    fn poll_unpaused(&mut self, cx: &mut Context<'_>) -> Poll<&mut T> {
+impl Gate {
+    fn poll_open(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         if self.pause.is_none() {
-            self.pause = self.throttle.pause_of(&self.peer).map(tokio::time::sleep).map(Box::pin);
+            self.pause =
+                self.throttle.lock().pause_of(&self.peer).map(tokio::time::sleep).map(Box::pin);
         }
         if let Some(pause) = &mut self.pause {
             ready!(pause.poll_unpin(cx));
             self.pause = None;
         }
-        Poll::Ready(&mut self.inner)
+        Poll::Ready(())
     }
 }
 
 pub(super) struct Muxer {
-    connection: Throttled<StreamMuxerBox>,
+    inner: StreamMuxerBox,
+    gate: Gate,
     first_stream: Option<SubstreamBox>,
 }
 
 impl Muxer {
-    pub(super) const fn new(inner: StreamMuxerBox, peer: PeerId, throttle: Throttle) -> Self {
-        Self { connection: Throttled { inner, peer, throttle, pause: None }, first_stream: None }
+    pub(super) const fn new(
+        inner: StreamMuxerBox,
+        peer: PeerId,
+        throttle: Throttle,
+        at: PauseAt,
+    ) -> Self {
+        Self { inner, gate: Gate { peer, throttle, at, pause: None }, first_stream: None }
     }
 
     /// Waits until the peer opens a stream, as it does for its `Hello`.
@@ -83,81 +70,125 @@ impl Muxer {
     /// own. The validator abandons that connection when it sees who has answered. If the swarm knew of
     /// it, it would send requests there, and they would be lost.
     pub(super) async fn wait_until_used(&mut self) -> io::Result<()> {
-        let stream = std::future::poll_fn(|cx| self.connection.inner.poll_inbound_unpin(cx));
+        let stream = std::future::poll_fn(|cx| self.inner.poll_inbound_unpin(cx));
         self.first_stream = Some(stream.await?);
         Ok(())
     }
 
-    fn throttled(&self, inner: SubstreamBox) -> Throttled<SubstreamBox> {
-        let Throttled { peer, throttle, .. } = &self.connection;
-        Throttled { inner, peer: *peer, throttle: throttle.clone(), pause: None }
+    fn stream(&self, inner: SubstreamBox, kind: StreamKind) -> Stream {
+        let gate = Gate { throttle: self.gate.throttle.clone(), pause: None, ..self.gate };
+        Stream { inner, gate, kind }
     }
 }
 
 type IoPoll<T> = Poll<io::Result<T>>;
 
 impl StreamMuxer for Muxer {
-    type Substream = Throttled<SubstreamBox>;
+    type Substream = Stream;
     type Error = io::Error;
 
     fn poll_inbound(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> IoPoll<Self::Substream> {
         if let Some(stream) = self.first_stream.take() {
-            return Poll::Ready(Ok(self.throttled(stream)));
+            return Poll::Ready(Ok(self.stream(stream, StreamKind::Inbound)));
         }
-        let stream = ready!(self.connection.poll_unpaused(cx)).poll_inbound_unpin(cx);
-        stream.map_ok(|stream| self.throttled(stream))
+        ready!(self.gate.poll_open(cx));
+        self.inner.poll_inbound_unpin(cx).map_ok(|stream| self.stream(stream, StreamKind::Inbound))
     }
 
     fn poll_outbound(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> IoPoll<Self::Substream> {
-        self.connection.inner.poll_outbound_unpin(cx).map_ok(|stream| self.throttled(stream))
+        self.inner.poll_outbound_unpin(cx).map_ok(|stream| self.stream(stream, StreamKind::Opening))
     }
 
     /// A peer that does not read could otherwise keep its connection, with all its queues.
     fn poll_close(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> IoPoll<()> {
-        let _maybe_pending = Pin::new(&mut self.connection.inner).poll_close(cx)?;
+        let _maybe_pending = Pin::new(&mut self.inner).poll_close(cx)?;
         Poll::Ready(Ok(()))
     }
 
-    /// Pauses too, because yamux would go on moving data from its socket into memory.
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> IoPoll<StreamMuxerEvent> {
-        Pin::new(ready!(self.connection.poll_unpaused(cx))).poll(cx)
+        ready!(self.gate.poll_open(cx));
+        Pin::new(&mut self.inner).poll(cx)
     }
 }
 
-impl<T: AsyncRead + Unpin> AsyncRead for Throttled<T> {
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum StreamKind {
+    /// Opened by the peer, which is still sending.
+    Inbound,
+    /// Opened by this node, which has not named a protocol yet.
+    Opening,
+    /// Carries this node's gossip.
+    Gossip,
+    /// Carries a request or response of this node.
+    Other,
+}
+
+pub(super) struct Stream {
+    inner: SubstreamBox,
+    gate: Gate,
+    kind: StreamKind,
+}
+
+impl Stream {
+    fn report<T>(&self, progress: Poll<T>) -> Poll<T> {
+        if self.kind == StreamKind::Gossip {
+            self.gate.throttle.lock().on_gossip_stream(&self.gate.peer, &progress);
+        }
+        progress
+    }
+
+    fn on_write<T>(&self, progress: IoPoll<T>) -> IoPoll<T> {
+        // The peer is blocking the negotiation, during which yamux would buffer all that it sends.
+        if progress.is_pending()
+            && (self.kind, self.gate.at) == (StreamKind::Inbound, PauseAt::Socket)
+        {
+            return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
+        }
+        self.report(progress)
+    }
+}
+
+impl Drop for Stream {
+    fn drop(&mut self) {
+        let _never_ready = self.report(Poll::<()>::Pending);
+    }
+}
+
+impl AsyncRead for Stream {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut [u8]) -> IoPoll<usize> {
-        Pin::new(ready!(self.poll_unpaused(cx))).poll_read(cx, buf)
+        if (self.kind, self.gate.at) == (StreamKind::Inbound, PauseAt::Streams) {
+            ready!(self.gate.poll_open(cx));
+        }
+        let progress = Pin::new(&mut self.inner).poll_read(cx, buf);
+        match (self.kind, &progress) {
+            (StreamKind::Inbound, Poll::Ready(Ok(0))) if !buf.is_empty() => {
+                self.kind = StreamKind::Other
+            }
+            (StreamKind::Inbound, Poll::Ready(Ok(bytes))) => {
+                self.gate.throttle.lock().on_read(&self.gate.peer, *bytes)
+            }
+            _ => {}
+        }
+        self.report(progress)
     }
 }
 
-impl<T: AsyncWrite + Unpin> AsyncWrite for Throttled<T> {
+impl AsyncWrite for Stream {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> IoPoll<usize> {
-        Pin::new(&mut self.inner).poll_write(cx, buf)
+        if self.kind == StreamKind::Opening {
+            let is_gossip = buf.split(|byte| *byte == b'/').any(|part| part == b"meshsub");
+            self.kind = if is_gossip { StreamKind::Gossip } else { StreamKind::Other };
+        }
+        let progress = Pin::new(&mut self.inner).poll_write(cx, buf);
+        self.on_write(progress)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> IoPoll<()> {
-        Pin::new(&mut self.inner).poll_flush(cx)
+        let progress = Pin::new(&mut self.inner).poll_flush(cx);
+        self.on_write(progress)
     }
 
     fn poll_close(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> IoPoll<()> {
         Pin::new(&mut self.inner).poll_close(cx)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use futures::AsyncReadExt;
-
-    use super::*;
-
-    #[tokio::test]
-    async fn only_a_peer_in_debt_is_paused() {
-        let (throttle, flooder) = (Throttle::default(), PeerId::random());
-        throttle.charge(flooder, PAUSE_MAX * 2);
-        for peer in [flooder, PeerId::random()] {
-            let (inner, throttle) = (futures::io::repeat(1), throttle.clone());
-            let mut stream = Throttled { inner, peer, throttle, pause: None };
-            assert_eq!(stream.read(&mut [0]).now_or_never().is_none(), peer == flooder);
-        }
     }
 }

@@ -10,13 +10,14 @@ use libp2p::core::transport::timeout::TransportTimeout;
 use libp2p::core::upgrade::{
     InboundConnectionUpgrade, OutboundConnectionUpgrade, SelectUpgrade, UpgradeInfo, Version,
 };
+use libp2p::multiaddr::Protocol;
 use libp2p::{PeerId, Swarm, Transport, noise, quic, swarm, tcp, tls, yamux};
 use thiserror::Error;
 
 use crate::config::{Config, TcpSecurity};
 use crate::swarm::abortable_upgrade::{AbortableTransport, LatestUpgrade};
 use crate::swarm::behaviour::Behaviour;
-use crate::swarm::muxer::Muxer;
+use crate::swarm::muxer::{Muxer, PauseAt};
 
 /// Time limit for opening a connection, including its security handshake and the first inbound stream.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
@@ -24,10 +25,10 @@ const TCP_BACKLOG: u32 = 256;
 /// Maximal number of open streams of a connection.
 const YAMUX_STREAMS_MAX: usize = 64;
 const QUIC_STREAMS_MAX: u32 = 64;
-/// Flow control windows. Every peer can fill them, so they are only as large as a download needs: a
-/// chunk for each stream, and four chunks beside the gossip for each connection.
+/// Flow control windows. Every peer can fill them: 64 connections hold up to 48 MiB. A chunk of a file
+/// fits into the window of a stream.
 const QUIC_STREAM_WINDOW: u32 = 384 << 10;
-const QUIC_CONNECTION_WINDOW: u32 = 1_280 << 10;
+const QUIC_CONNECTION_WINDOW: u32 = 768 << 10;
 const QUIC_IDLE_TIMEOUT_MS: u32 = 30_000;
 
 /// Why the transport could not be set up.
@@ -158,7 +159,9 @@ pub(crate) fn swarm(
     };
     let throttle = behaviour.gossip_filter.throttle.clone();
     let transport = transport.and_then(move |(peer, muxer), endpoint| async move {
-        let mut muxer = Muxer::new(muxer, peer, throttle);
+        let is_quic = endpoint.get_remote_address().iter().any(|part| part == Protocol::QuicV1);
+        let pause_at = if is_quic { PauseAt::Streams } else { PauseAt::Socket };
+        let mut muxer = Muxer::new(muxer, peer, throttle, pause_at);
         if endpoint.is_listener() {
             muxer.wait_until_used().await?;
         }

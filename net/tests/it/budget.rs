@@ -3,12 +3,20 @@
 
 use std::time::Duration;
 
-use libp2p::StreamProtocol;
-use palisade_net::{Admission, Clock, Config};
+use futures::AsyncWriteExt;
+use libp2p::core::muxing::StreamMuxerExt;
+use libp2p::core::transport::{DialOpts, PortUse};
+use libp2p::core::{Endpoint, upgrade};
+use libp2p::{StreamProtocol, Transport as _, identity, tcp, tls, yamux};
+use palisade_net::{Admission, Clock, Config, Topic};
 use palisade_net_fixtures::raw::{Raw, Reply, frame, hello};
-use palisade_net_fixtures::support::{Node, Transport, chain, config_at, poll, unstaked, vote};
+use palisade_net_fixtures::support::{
+    Node, Transport, chain, config, config_at, next, poll, unstaked, vote,
+};
+use palisade_net_fixtures::transfers::{bundle, transfer, transfer_until};
 use palisade_net_fixtures::world::lock;
 use palisade_protocol::envelope::seal_vote;
+use palisade_protocol::units::Height;
 use tokio::runtime::Runtime;
 
 const IGNORED_HEIGHT: u64 = 9;
@@ -85,6 +93,12 @@ fn ignored_messages_share_one_budget_and_valid_ones_are_refunded() {
     };
     assert_heard(&validator, 2);
     assert_heard(&configured, 4);
+    // A peer without any balance relays useless transactions, and still gets its own through.
+    for nonce in 0..20 {
+        honest.publish(Topic::Tx, transfer_until(Height(IGNORED_HEIGHT), 100, nonce));
+    }
+    honest.publish(Topic::Tx, transfer(101, 0));
+    next(&mut host.events.tx, "the transaction", Some);
     // Without refunds, this income would pay for a few votes. Some may be sent before it is paid out.
     clock.advance(Duration::from_millis(50));
     let mut height = 100;
@@ -135,4 +149,84 @@ fn padding_is_not_forwarded() {
         send(&runtime, &host, delimited(&field(2, &[field(2, &envelope), topic(4), key].concat())));
     neighbour.next_vote();
     assert!(lock(&relay.recording).len() < 60_000);
+}
+
+#[test]
+fn single_transactions_are_forwarded_in_few_bundles() {
+    let (clock, runtime) = (Clock::system(), Runtime::new().unwrap());
+    let host = Node::start(config_at(&clock, 1));
+    let neighbour = Node::connect(config_at(&clock, 2), &host);
+    host.wait_count("p2p_gossip_mesh_peers", &[("topic", "tx")], 1.0);
+    let topic = field(4, format!("/palisade/{}/tx/1", &chain().to_string()[..8]).as_bytes());
+    let message =
+        |nonce| field(2, &[field(2, &bundle(&[transfer(100, nonce)])), topic.clone()].concat());
+    let _peer = send(&runtime, &host, delimited(&Vec::from_iter((0..100).flat_map(message))));
+    neighbour.wait_count("p2p_messages_total", &[("outcome", "accepted")], 100.0);
+    assert!(neighbour.metric("p2p_gossip_copies_total", &[]) < 50.0);
+}
+
+/// The runtime of the subscribers stops. The reader, an older peer, would be the first to go if its
+/// backlog were counted.
+#[test]
+fn subscribers_that_do_not_read_are_disconnected() {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let host = Node::start(config(1, Transport::Noise));
+    let mut reader = Node::connect(unstaked(50, Transport::Noise), &host);
+    let mut padded = seal_vote(&vote(1, IGNORED_HEIGHT, 0, b""));
+    padded.resize(10_000, 0);
+    lock(&reader.world.admissions).insert(IGNORED_HEIGHT, Admission::Ignore);
+    let mut gossip = |number: u32| {
+        *padded.last_chunk_mut().unwrap() = number.to_be_bytes();
+        host.publish(Topic::Consensus, padded.clone());
+        // A reader that falls behind would have a backlog too.
+        reader.wait_count("p2p_gossip_copies_total", &[], f64::from(number + 1));
+    };
+    gossip(0);
+    let subscribe = delimited(&field(1, &[vec![1 << 3, 1], topic(2)].concat()));
+    let _subscribers = [(); 16].map(|()| send(&runtime, &host, subscribe.clone()));
+    let is_half_gone = (1..1_000).any(|number| {
+        gossip(number);
+        host.handle.view().peers.len() <= 9
+    });
+    assert!(is_half_gone, "each holds 5 MB");
+    assert!(!reader.has(|event| matches!(event, palisade_net::ConsensusEvent::PeerDown { .. })));
+}
+
+/// The padding is in a field that gossipsub's decoder skips. No machine can be faster than the limit.
+#[test]
+#[ignore = "speed: 50 MB of padding take more than 4 s"]
+fn speed_padding_is_read_slowly() {
+    let (clock, runtime) = (Clock::system(), Runtime::new().unwrap());
+    let mut host = Node::start(config(1, Transport::Quic));
+    let rpc = |height| {
+        let message = [field(2, &seal_vote(&vote(2, height, 0, b""))), topic(4)].concat();
+        delimited(&[field(2, &message), field(15, &vec![0; 50_000])].concat())
+    };
+    let _peer = send(&runtime, &host, [rpc(1).repeat(1_000), rpc(2)].concat());
+    while host.next_vote().height != Height(2) {}
+    assert!(clock.now() > Duration::from_secs(4), "50 MB at 8 MB a second");
+}
+
+/// The peer keeps asking for the list of protocols, and reads no answer. What it sends after that
+/// would stay in the host's memory.
+#[test]
+#[ignore = "speed: aborted within 8 s, before a timeout has the same effect"]
+fn speed_a_blocked_negotiation_is_aborted() {
+    let host = Node::start(Config { clock: Clock::manual(), ..config(1, Transport::Tls) });
+    Runtime::new().unwrap().block_on(async {
+        let security = tls::Config::new(&identity::Keypair::generate_secp256k1()).unwrap();
+        let mut transport = tcp::tokio::Transport::default()
+            .upgrade(upgrade::Version::V1)
+            .authenticate(security)
+            .multiplex(yamux::Config::default());
+        let options = DialOpts { role: Endpoint::Dialer, port_use: PortUse::New };
+        let (_, mut muxer) =
+            Box::pin(transport.dial(host.address(), options).unwrap()).await.unwrap();
+        let mut stream = std::future::poll_fn(|cx| muxer.poll_outbound_unpin(cx)).await.unwrap();
+        tokio::spawn(std::future::poll_fn(move |cx| muxer.poll_unpin(cx)));
+        let bytes =
+            [delimited(b"/multistream/1.0.0\n"), delimited(b"ls\n").repeat(1 << 18)].concat();
+        let written = tokio::time::timeout(Duration::from_secs(8), stream.write_all(&bytes)).await;
+        assert!(written.expect("aborted before the negotiation times out").is_err());
+    });
 }
