@@ -95,7 +95,6 @@ fn job_records(applied: &AppliedBlock) -> BTreeMap<JobId, Vec<u8>> {
     let records = applied.events.iter().filter_map(|event| match event {
         Event::Settled { job, .. }
         | Event::Failed { job, .. }
-        | Event::Ambiguous { job, .. }
         | Event::Cancelled { job, .. }
         | Event::Displaced { job, .. }
         | Event::Expired { job, .. } => Some((*job, encode(applied.state.jobs.get(job)?))),

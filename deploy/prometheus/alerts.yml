@@ -221,7 +221,7 @@ groups:
           impact: "A validator is byzantine, or a model gives different results on different hosts."
           runbook_url: docs/operations/runbooks.md#jobs-contested
       - alert: PalisadeJobsFailing
-        expr: 'sum without(outcome) (increase(palisade_jobs_settled_total{outcome=~"failed|ambiguous|expired"}[1h])) / sum without(outcome) (increase(palisade_jobs_settled_total[1h])) > 0.05'
+        expr: 'sum without(outcome) (increase(palisade_jobs_settled_total{outcome=~"failed|expired"}[1h])) / sum without(outcome) (increase(palisade_jobs_settled_total[1h])) > 0.05'
         for: 10m
         labels: { incident_level: INC-3, severity: ticket }
         annotations:

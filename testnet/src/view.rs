@@ -210,9 +210,7 @@ impl<'a> LiveView<'a> {
     fn jobs(&self, outcome: &str) -> Option<u64> {
         let states: &[JobState] = match outcome {
             "paid" => &[JobState::Settled],
-            "refunded" => {
-                &[JobState::Cancelled, JobState::Expired, JobState::Displaced, JobState::Ambiguous]
-            }
+            "refunded" => &[JobState::Cancelled, JobState::Expired, JobState::Displaced],
             _ => &[JobState::Failed],
         };
         let mut count = 0;

@@ -116,7 +116,6 @@ impl JobFiles {
                     }
                 }
                 Event::Failed { job, .. }
-                | Event::Ambiguous { job, .. }
                 | Event::Cancelled { job, .. }
                 | Event::Displaced { job, .. }
                 | Event::Expired { job, .. } => _ = self.decided(job, inputs.is_proven(job)),

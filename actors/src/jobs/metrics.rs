@@ -29,7 +29,7 @@ impl JobsMetrics {
                 "Jobs that ended",
                 &[(
                     "outcome",
-                    &["settled", "failed", "ambiguous", "cancelled", "expired", "displaced"],
+                    &["settled", "failed", "cancelled", "expired", "displaced"],
                 )],
             )?,
             seats: registry.counters(
@@ -73,7 +73,6 @@ model_bytes_max: registry.gauge("palisade_seats_model_limit_bytes", "Length of t
                 Event::Final { .. } => (&self.stages, "final"),
                 Event::Settled { .. } => (&self.ended, "settled"),
                 Event::Failed { .. } => (&self.ended, "failed"),
-                Event::Ambiguous { .. } => (&self.ended, "ambiguous"),
                 Event::Cancelled { .. } => (&self.ended, "cancelled"),
                 Event::Expired { .. } => (&self.ended, "expired"),
                 Event::Displaced { .. } => (&self.ended, "displaced"),

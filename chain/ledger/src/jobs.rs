@@ -4,8 +4,7 @@
 //! Queued  -> Running | Cancelled | Expired | Displaced
 //! Running -> Final       one answer has reached the threshold (palisade_protocol::attestation)
 //!                        or nobody is left to call, and exactly one answer has more than a third
-//!         -> Failed      every validator has attested or given up, with at most one answer; or an upgrade
-//!         -> Ambiguous   the same, with several answers
+//!         -> Failed      every validator has attested or given up without such an answer; or an upgrade
 //! Final   -> Settled     the seats are paid
 //! ```
 //! Silence never counts for an answer. It only makes the ledger call further validators, so hiding an
@@ -58,7 +57,6 @@ pub enum Phase {
     Final,
     Settled,
     Failed(FailCode),
-    Ambiguous,
     Cancelled,
     /// Could not start in time, or its price no longer covers a first call.
     Expired,
@@ -88,7 +86,6 @@ impl Phase {
             Self::Final => "final",
             Self::Settled => "settled",
             Self::Failed(_) => "failed",
-            Self::Ambiguous => "ambiguous",
             Self::Cancelled => "cancelled",
             Self::Expired => "expired",
             Self::Displaced => "displaced",

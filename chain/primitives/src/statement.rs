@@ -40,7 +40,7 @@ pub struct Statement {
     /// Digest of the engine's conformance vectors, which identifies the bits that it computes.
     pub conformance: Digest,
     /// With a `run`, how that ended: `ok`, `model_trap` and so on. Without, why there is none:
-    /// `cancelled`, `expired`, `displaced`, `ambiguous`, or the name of the failure. It is a name and not a
+    /// `cancelled`, `expired`, `displaced`, or the name of the failure. It is a name and not a
     /// number, so that an old verifier can show an outcome that was added later.
     pub outcome: String,
     /// `None` if the validators did not agree on a result.

@@ -106,7 +106,7 @@ named_enum! {
         /// The sandboxes of validators with more than a third of the voting power ended the load or the run.
         /// The client pays for the job's whole work, and the load.
         RunAborted = "run_aborted",
-        /// Too few validators attested, and the job is not to blame. The client pays nothing.
+        /// Too few validators attested the same answer, and the job is not to blame. The client pays nothing.
         NotAttested = "not_attested",
         /// It still ran in the last block before an upgrade. The client pays nothing.
         Upgrade = "upgrade",
@@ -219,10 +219,8 @@ events! {
         Final { job: JobId, client: Address, answer: Answer }
         /// The seats of a final job were paid, or the price was refunded because no trace came.
         Settled { job: JobId, client: Address }
-        /// Every validator has attested or given up, and there is at most one answer.
+        /// Every validator has attested or given up, and no single answer has enough stake.
         Failed { job: JobId, client: Address, code: FailCode }
-        /// Every validator has attested or given up, and none of several answers has enough stake.
-        Ambiguous { job: JobId, client: Address }
         Cancelled { job: JobId, client: Address }
         /// The job could not start before its expiry, or its price no longer covers a first call.
         Expired { job: JobId, client: Address }
@@ -310,7 +308,6 @@ impl Event {
             | Self::Final { job, .. }
             | Self::Settled { job, .. }
             | Self::Failed { job, .. }
-            | Self::Ambiguous { job, .. }
             | Self::Cancelled { job, .. }
             | Self::Displaced { job, .. }
             | Self::Expired { job, .. }
@@ -335,7 +332,6 @@ impl Event {
             | Self::Final { client, .. }
             | Self::Settled { client, .. }
             | Self::Failed { client, .. }
-            | Self::Ambiguous { client, .. }
             | Self::Cancelled { client, .. }
             | Self::Displaced { client, .. }
             | Self::Expired { client, .. } => Some(*client),

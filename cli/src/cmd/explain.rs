@@ -128,7 +128,7 @@ const JOB_ENDS: &[(&str, &str, &str)] = &[
     ),
     (
         "not_attested",
-        "The job failed: too few validators attested a result. Its price is refunded",
+        "The job failed: too few validators attested the same result. Its price is refunded",
         "Submit it again; palisade job explain JOB shows what each seat did.",
     ),
     (
@@ -141,12 +141,6 @@ const JOB_ENDS: &[(&str, &str, &str)] = &[
         "Two attestations of a job differ, so an answer needs more than half of the voting power for as \
          long as further validators can be called",
         "palisade job explain JOB shows who attested what.",
-    ),
-    (
-        "ambiguous",
-        "The job has no result: every validator was called, and no single answer has enough \
-         voting power",
-        "The engine may differ between hosts: report it with the model. palisade job explain JOB.",
     ),
     (
         "expired",

@@ -190,7 +190,6 @@ events! {
         Final { job: JobId, client: Address, answer: Answer } = Final { job, client, answer };
         Settled { job: JobId, client: Address } = Settled { job, client };
         Failed { job: JobId, client: Address, code: FailCode } = Failed { job, client, code };
-        Ambiguous { job: JobId, client: Address } = Ambiguous { job, client };
         Cancelled { job: JobId, client: Address } = Cancelled { job, client };
         Expired { job: JobId, client: Address } = Expired { job, client };
         Displaced { job: JobId, client: Address } = Displaced { job, client };

@@ -26,7 +26,6 @@ names! {
         Final = "final",
         Settled = "settled",
         Failed = "failed",
-        Ambiguous = "ambiguous",
         Cancelled = "cancelled",
         Expired = "expired",
         Displaced = "displaced",

@@ -122,12 +122,7 @@ pub(super) fn end_without_result(ctx: &mut Context, job: JobId) -> Result<(), In
             ctx.state.params_of(job)?.blame_price(ctx.state.spec(job)?, blame, head.first_call);
         escrow::burn(ctx, job, price)?;
     }
-    let client = head.client;
-    if head.tally().len() > 1 {
-        ctx.emit(Event::Ambiguous { job, client });
-        return end(ctx, job, Phase::Ambiguous);
-    }
-    ctx.emit(Event::Failed { job, client, code });
+    ctx.emit(Event::Failed { job, client: head.client, code });
     end(ctx, job, Phase::Failed(code))
 }
 

@@ -402,7 +402,7 @@ fn every_job_terminates() {
         assert!(trial.height() <= height_max, "{:?}", trial.conduct);
         assert_eq!(trial.head(job).amounts.held, Amount::ZERO);
     }
-    for end in ["Settled", "Ambiguous", "Failed(NotAttested)", "Failed(InputMissing)"] {
+    for end in ["Settled", "Failed(NotAttested)", "Failed(InputMissing)"] {
         assert!(ends.contains_key(end), "{end} was never reached: {ends:?}");
     }
 }

@@ -45,7 +45,6 @@ fn every_decision_has_exactly_one_statement() {
     for (phase, outcome, attesters) in [
         (Phase::Final, OUTCOME_OK, 2),
         (Phase::Failed(FailCode::NotAttested), "not_attested", 0),
-        (Phase::Ambiguous, "ambiguous", 0),
         (Phase::Cancelled, "cancelled", 0),
         (Phase::Expired, "expired", 0),
     ] {
@@ -130,9 +129,7 @@ fn the_last_block_before_an_upgrade_names_the_old_engine() {
 
 #[test]
 fn no_two_outcomes_have_the_same_name() {
-    let mut names = [Phase::Ambiguous, Phase::Cancelled, Phase::Expired, Phase::Displaced]
-        .map(Phase::name)
-        .to_vec();
+    let mut names = [Phase::Cancelled, Phase::Expired, Phase::Displaced].map(Phase::name).to_vec();
     names.extend(Outcome::ALL.iter().map(|outcome| outcome.name()));
     names.extend(FailCode::ALL.iter().map(|code| code.name()));
     assert_eq!(names.iter().collect::<BTreeSet<_>>().len(), names.len(), "{names:?}");

@@ -98,10 +98,8 @@ pub(crate) fn reach(phase: Phase) -> (World, JobId) {
         return (world, job);
     }
     let job = world.submit_to(&["alice", "bob"]);
-    match phase {
-        Phase::Failed(_) => world.tell(["bob", "carol", "mallory"], BUSY),
-        Phase::Ambiguous => world.tell(["bob", "carol"], Conduct::Wrong(1)),
-        _ => {}
+    if matches!(phase, Phase::Failed(_)) {
+        world.tell(["bob", "carol", "mallory"], BUSY);
     }
     world.step_until(|world| world.phase(job) == phase);
     (world, job)
@@ -117,7 +115,6 @@ fn every_pair_of_phase_and_transaction() {
         (Phase::Final, [false, false, false, true]),
         (Phase::Settled, [false; 4]),
         (Phase::Failed(FailCode::NotAttested), [false; 4]),
-        (Phase::Ambiguous, [false; 4]),
         (Phase::Cancelled, [false; 4]),
         (Phase::Expired, [false; 4]),
     ] {
@@ -347,9 +344,13 @@ fn a_job_without_a_result_costs_only_if_it_is_to_blame() {
         ([silent; 4], Phase::Failed(FailCode::NotAttested), 0),
         // The client gives its input to an accomplice only.
         ([wrong, NO_INPUT, NO_INPUT, NO_INPUT], Phase::Failed(FailCode::InputMissing), INPUT_BLAME),
-        ([wrong, Conduct::Wrong(2), NO_INPUT, NO_INPUT], Phase::Ambiguous, INPUT_BLAME),
-        ([wrong, honest, BUSY, silent], Phase::Ambiguous, 0),
-        ([wrong, honest, honest, wrong], Phase::Ambiguous, 0),
+        (
+            [wrong, Conduct::Wrong(2), NO_INPUT, NO_INPUT],
+            Phase::Failed(FailCode::InputMissing),
+            INPUT_BLAME,
+        ),
+        ([wrong, honest, BUSY, silent], Phase::Failed(FailCode::NotAttested), 0),
+        ([wrong, honest, honest, wrong], Phase::Failed(FailCode::NotAttested), 0),
     ] {
         let mut world = World::new();
         world.conduct = world.names.iter().cloned().zip(conducts).collect();

@@ -75,9 +75,6 @@ impl Story<'_> {
             JobEvent::Final { answer, .. } => format!("final: {}", describe(answer)),
             JobEvent::Settled { .. } => "settled".to_owned(),
             JobEvent::Failed { code, .. } => format!("failed: {}", explain_failure(code.name())),
-            JobEvent::Ambiguous { .. } => {
-                "no result: everybody was called, and no answer has enough stake".to_owned()
-            }
             JobEvent::Displaced { .. } => "displaced from a full queue by a job that ranks higher".to_owned(),
             JobEvent::ModelRegistered { .. } | JobEvent::ModelHeld { .. } | JobEvent::ModelLost { .. } | JobEvent::LeaseEnded { .. } => "the registry of models changed".to_owned(),
             JobEvent::Cancelled { .. } => "cancelled by its client".to_owned(),

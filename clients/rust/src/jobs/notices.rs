@@ -206,7 +206,6 @@ fn decided_job(event: &Event) -> Option<JobId> {
             JobEvent::Final { job, .. }
             | JobEvent::Settled { job, .. }
             | JobEvent::Failed { job, .. }
-            | JobEvent::Ambiguous { job, .. }
             | JobEvent::Displaced { job, .. }
             | JobEvent::Cancelled { job, .. }
             | JobEvent::Expired { job, .. },

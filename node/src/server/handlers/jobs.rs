@@ -131,7 +131,6 @@ const fn job_state(phase: Phase) -> JobState {
         Phase::Final => JobState::Final,
         Phase::Settled => JobState::Settled,
         Phase::Failed(_) => JobState::Failed,
-        Phase::Ambiguous => JobState::Ambiguous,
         Phase::Cancelled => JobState::Cancelled,
         Phase::Expired => JobState::Expired,
         Phase::Displaced => JobState::Displaced,
@@ -162,7 +161,6 @@ fn reason(state: &State, head: &JobHead, spec: &JobSpec) -> Option<String> {
         }
         Phase::Running => "the seats run the model",
         Phase::Failed(code) => code.name(),
-        Phase::Ambiguous => "attestations differ, and no single answer got enough voting power",
         Phase::Expired => {
             "the job could not start before its expiry, or the validator set changed so that its \
              price no longer covers a first call"

@@ -106,7 +106,6 @@ impl Network {
             match event {
                 Event::Settled { job, .. }
                 | Event::Failed { job, .. }
-                | Event::Ambiguous { job, .. }
                 | Event::Displaced { job, .. }
                 | Event::Expired { job, .. } => self.count_ended(job)?,
                 Event::SlashHeld { validator, .. } if !self.hosts.members.contains(validator) => {

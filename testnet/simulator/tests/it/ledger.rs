@@ -32,9 +32,8 @@ fn invariants_hold_under_every_profile_with_a_ledger() {
 /// name in `tally`, and each expected name must occur in some run.
 #[test]
 fn seeds_reach_every_job_outcome_and_every_penalty() {
-    const EXPECTED: [&str; 43] = [
+    const EXPECTED: [&str; 42] = [
         "Settled",
-        "Ambiguous",
         "Contested",
         "final_by_fallback",
         "Dropped",
@@ -80,7 +79,7 @@ fn seeds_reach_every_job_outcome_and_every_penalty() {
     let mut missing: BTreeSet<&str> = EXPECTED.into();
     let mut tally: BTreeMap<&str, u64> = BTreeMap::new();
     for seed in 0..120 {
-        // An ambiguous job usually takes two liars, and therefore seven validators.
+        // Two liars in one job take seven validators.
         for (nodes, profile) in [(4, Profile::Byzantine), (7, Profile::Mixed)] {
             let outcome = run_checked(seed, nodes, profile);
             for (name, count) in outcome.tally.into_iter().filter(|(_, count)| *count > 0) {

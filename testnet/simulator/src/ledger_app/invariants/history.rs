@@ -115,7 +115,6 @@ impl Decision {
         let (outcome, answer) = match event {
             Event::Final { answer, .. } => (answer.outcome.name(), Some(*answer)),
             Event::Failed { code, .. } => (code.name(), None),
-            Event::Ambiguous { .. } => ("ambiguous", None),
             Event::Cancelled { .. } => ("cancelled", None),
             Event::Expired { .. } => ("expired", None),
             Event::Displaced { .. } => ("displaced", None),

@@ -62,8 +62,7 @@ pub(super) fn end_without_result(head: &JobHead) -> (Phase, Option<Blame>) {
     } else {
         (FailCode::NotAttested, None)
     };
-    let answers: BTreeSet<_> = head.seats.iter().filter_map(Seat::answer).collect();
-    (if answers.len() > 1 { Phase::Ambiguous } else { Phase::Failed(code) }, blame)
+    (Phase::Failed(code), blame)
 }
 
 /// Whether a validator gets no seat in this block. Slashes are executed after the calls.

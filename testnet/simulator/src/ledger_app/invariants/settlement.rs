@@ -145,7 +145,6 @@ impl Settlement {
                 Event::Final { job, .. } => self.add_final(&mut expected, job)?,
                 Event::Settled { job, .. } => self.add_settled(&mut expected, job)?,
                 Event::Failed { job, .. }
-                | Event::Ambiguous { job, .. }
                 | Event::Cancelled { job, .. }
                 | Event::Expired { job, .. } => {
                     expected.add_job_without_result(job, &self.terms[job])?
