@@ -103,7 +103,7 @@ tx_errors! {
     BadExpiry { expiry: Height, first: Height, last: Height } = "job.bad_expiry", "the expiry height must be {first} to {last}, not {expiry}";
     UnknownJob { job: JobId } = "job.unknown", "no live job {job}";
     NotClient = "job.not_yours", "only the client may cancel a job";
-    NotQueued = "job.not_queued", "the job is not queued any more";
+    NotQueued = "job.not_queued", "the job has left the queue, or is the next to start";
     QueueFull { lane: &'static str, fee: Amount } = "job.queue_full", "the queue of {lane} jobs is full; a priority fee of {fee} upal would outbid its last job";
 
     ModelNotRegistered { model: Digest } = "model.not_registered", "model {model} is not registered, or its lease has ended";

@@ -66,7 +66,7 @@ pub struct JobSpec {
     /// The part of `max_price` that buys an earlier place in the queue ([`priority`](crate::params::priority)).
     /// It is refunded only if another job displaces this one.
     pub priority_fee: Amount,
-    /// The last height at which the job may start.
+    /// The last height at which the job may start, or become the next to start in its lane.
     pub expiry: Height,
 }
 

@@ -63,7 +63,7 @@ pub(crate) enum JobCommand {
     },
     /// Show a job's timeline: who ran it, their answers and payments, and what it waits for.
     Explain(JobArg),
-    /// Cancel a job that has not started.
+    /// Cancel a queued job, unless it is the next to start.
     Cancel(JobArg),
 }
 

@@ -203,7 +203,7 @@ registry! {
         JobInDoubt "job.in_doubt" 503 InDoubt "The job was submitted, but this command did not get its result" "Do not submit it again: palisade job watch JOB.";
         JobNotDecided "job.not_decided" 409 Unavailable "The job is not decided yet" "palisade job watch JOB";
         JobNotPaid "job.not_paid" 422 JobFailed "The job ended without a result" "palisade job show JOB";
-        JobNotQueued "job.not_queued" 422 Rejected "The job cannot be cancelled" "Only a job that has not started can be. palisade job show JOB shows its state and what it costs.";
+        JobNotQueued "job.not_queued" 422 Rejected "The job cannot be cancelled" "Only a queued job can be, unless it is the next to start. palisade job show JOB shows its state and what it costs.";
         JobNotYours "job.not_yours" 422 Rejected "The job belongs to another client" "palisade job show JOB shows its client; select that key with --key.";
         JobPaused "job.paused" 422 Rejected "New jobs are paused" "palisade gov status shows until when. Results, refunds and transfers continue.";
         JobPriceLimit "job.price_limit" 422 Rejected "The job costs more than the limit allows" "The job was not sent. palisade job estimate shows its price; raise the limit, or lower the fuel limit or the priority fee.";

@@ -173,7 +173,7 @@ pub struct Job {
     #[serde(with = "wire")]
     #[schema(value_type = u64)]
     pub inclusion_height: Height,
-    /// The last height at which the job may start.
+    /// The last height at which the job may start, or become the next to start in its lane.
     #[serde(with = "wire")]
     #[schema(value_type = u64)]
     pub expiry: Height,
@@ -301,7 +301,7 @@ pub struct JobPrice {
     pub lane: Lane,
     /// Number of jobs that wait in that lane, at most the parameter `queue_jobs_max`.
     pub queued_jobs: u64,
-    /// The priority fee with which such a job would start next; 0 if no job waits.
+    /// The priority fee with which such a job outbids all that wait; 0 if no job waits.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
     pub priority_fee: Amount,

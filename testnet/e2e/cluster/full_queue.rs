@@ -73,12 +73,13 @@ fn the_suggested_priority_fee_passes_a_flood_that_fills_the_queue() {
 
     set_profile("off");
     let start = net.wait_until_settled(&[id])[0].seats[0].called_height;
-    for earlier in net.wait_until_settled(&running) {
-        assert!(Some(start) <= earlier.end_height, "it started at {start}, after {earlier:?}");
-    }
-    for other in queued.iter().filter_map(find) {
-        assert!(other.seats.iter().all(|seat| seat.called_height >= start), "{other:?}");
-    }
+    // Only the job that was already the next of its lane may start before it.
+    let mut earlier: Vec<_> = queued.iter().filter_map(find).collect();
+    earlier.retain(|job| job.seats.iter().any(|seat| seat.called_height < start));
+    assert!(earlier.len() <= 1, "{earlier:?}");
+    let capacity_free =
+        net.wait_until_settled(&running).iter().filter_map(|job| job.end_height).max();
+    assert!(Some(start) <= capacity_free, "it started at {start}, after {capacity_free:?}");
     for peak in peaks {
         assert!(peak.growth_mib() < 32, "{} MiB", peak.growth_mib());
     }

@@ -14,7 +14,7 @@ use palisade_protocol::limits::JOB_EXPIRY_BLOCKS_MAX;
 use palisade_protocol::units::{Amount, Height};
 use palisade_protocol::validators::ValidatorSet;
 
-use super::{JobHead, Phase, Seat, SeatState, settlement};
+use super::{JobHead, Phase, QueuePlace, Seat, SeatState, queue, settlement};
 use crate::context::Context;
 use crate::money::InvariantBroken;
 use crate::staking::CountedHosts;
@@ -189,7 +189,8 @@ impl State {
     }
 }
 
-/// Makes the first call of a queued job, or lets it expire. Returns whether it has left the queue.
+/// Makes the first call of a queued job, lets it expire, or makes it the next job of its lane. Returns whether
+/// it has left the queue.
 pub(super) fn start(
     ctx: &mut Context,
     job: JobId,
@@ -198,18 +199,27 @@ pub(super) fn start(
 ) -> Result<bool, InvariantBroken> {
     let (state, height) = (&ctx.state, ctx.block.height);
     let (mut head, spec) = (ctx.job(job)?, state.spec(job)?);
+    // A block clears only a limited number of expired jobs.
+    if head.due < height {
+        settlement::expire(ctx, job)?;
+        return Ok(true);
+    }
     let Some(call) = state.first_call(&job, among, |id| state.has_room(id, &head, hosts)) else {
+        if !head.place.is_next {
+            queue::set_place(ctx, job, QueuePlace { is_next: true, ..head.place })?;
+        }
         return Ok(false);
     };
     let seats = u16::try_from(call.len()).unwrap_or(u16::MAX);
     // The price falls short only if the set has changed since the submission. Waiting for it to change
     // back would let such jobs clog the queue.
-    if spec.expiry < height || spec.max_price < state.params_of(job)?.price_min(spec, seats) {
+    if spec.max_price < state.params_of(job)?.price_min(spec, seats) {
         settlement::expire(ctx, job)?;
         return Ok(true);
     }
     (head.phase, head.total_stake, head.first_call) =
         (Phase::Running, state.starting_power(), seats);
+    head.place.is_next = false;
     head.load = state.load_of(head.lane, &head.model_root, head.model_bytes);
     give_seats(ctx, job, &mut head, call, hosts);
     head.due = next_due(&head, None, height);

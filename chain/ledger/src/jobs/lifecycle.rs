@@ -18,7 +18,7 @@ use palisade_protocol::params::Lane;
 use palisade_protocol::units::Height;
 use palisade_protocol::validators::ValidatorSet;
 
-use super::{JobHead, Phase, Seat, SeatState, calls, loads, queue, settlement};
+use super::{JobHead, Phase, QueuePlace, Seat, SeatState, calls, loads, queue, settlement};
 use crate::context::Context;
 use crate::money::InvariantBroken;
 use crate::staking::{CountedHosts, hold_wrong_result, mark_silent};
@@ -51,9 +51,18 @@ pub(crate) fn end_block(ctx: &mut Context) -> Result<(), InvariantBroken> {
         let mut line: Vec<_> = ctx.state.waiting_jobs(lane).collect();
         if starts_jobs {
             queue::reorder(ctx, lane)?;
+            // Being next protects a job from queued ones. It does not pass the running jobs ahead of it.
+            if let Some((next, _)) = ctx.state.queue(lane).next().filter(|(place, _)| place.is_next)
+            {
+                for (place, _) in &mut line {
+                    place.is_next = *place <= QueuePlace { is_next: false, ..next };
+                }
+            }
             line.extend(ctx.state.queue(lane));
             // The sort is stable, so running jobs stay ahead of queued ones with the same place.
             line.sort_by_key(|(place, _)| *place);
+        } else {
+            queue::release_next(ctx, lane)?;
         }
         serve(ctx, line.into_iter().map(|(_, job)| job), &mut sets, &hosts)?;
     }

@@ -1,9 +1,14 @@
 //! The queue of each lane: its order, and who stays when it is full.
+//!
+//! The first job that lacks only capacity becomes the lane's *next* job, and no other starts before it.
+//! Otherwise small jobs with a higher priority could take each bit of capacity or memory as it becomes
+//! free. Hosts are kept idle for the next job, so it cannot be cancelled, be displaced or expire (ADR 117).
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::BTreeMap;
 
 use bincode::{Decode, Encode};
+use palisade_protocol::digest::JobId;
 use palisade_protocol::params::{Lane, priority, priority_fee_for};
 use palisade_protocol::units::{Amount, Fuel, Height};
 
@@ -16,6 +21,8 @@ use crate::state::State;
 /// The place of a job in its queue. The lesser place starts first, and the fields count in their order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub struct QueuePlace {
+    /// It is the next job of its lane, which no fee can pass.
+    pub is_next: bool,
     /// Too few holders of its model are available to start it, so it must not keep others waiting.
     pub lacks_holders: bool,
     /// The [`priority`] that its fee buys for its work and its load; the highest is first. Without the load,
@@ -28,7 +35,9 @@ pub struct QueuePlace {
 
 impl Ord for QueuePlace {
     fn cmp(&self, other: &Self) -> Ordering {
-        let key = |place: &Self| (place.lacks_holders, Reverse(place.priority), place.rank);
+        let key = |place: &Self| {
+            (!place.is_next, place.lacks_holders, Reverse(place.priority), place.rank)
+        };
         key(self).cmp(&key(other))
     }
 }
@@ -56,18 +65,21 @@ impl ModelStatus {
 
     fn place(self, head: &JobHead, rank: Height) -> QueuePlace {
         let priority = priority(head.priority_fee, head.work.saturating_add(self.load));
-        QueuePlace { lacks_holders: self.lacks_holders, priority, rank }
+        let is_next = head.place.is_next && !self.lacks_holders;
+        QueuePlace { is_next, lacks_holders: self.lacks_holders, priority, rank }
     }
 }
 
 impl State {
-    /// The least priority fee that puts a job ahead of all that wait in a lane; zero if none waits that could
-    /// start. `work` includes the job's [load](Self::load_of).
+    /// The least priority fee that outbids all jobs that wait in a lane; zero if none waits that could start.
+    /// `work` includes the job's [load](Self::load_of).
+    ///
+    /// The next job counts although it cannot be passed, because its client may send another like it.
     #[must_use]
     pub fn suggested_priority_fee(&self, lane: Lane, work: Fuel) -> Amount {
-        let queued = self.queue(lane).next().filter(|(place, _)| !place.lacks_holders);
-        let first = self.waiting_jobs(lane).take(1).chain(queued).min();
-        first.map_or(Amount::ZERO, |(place, _)| fee_to_outbid(place, work))
+        let queued = self.queue(lane).take(2).filter(|(place, _)| !place.lacks_holders);
+        let leaders = self.waiting_jobs(lane).take(1).chain(queued);
+        leaders.map(|(place, _)| fee_to_outbid(place, work)).max().unwrap_or(Amount::ZERO)
     }
 
     /// The blocks that the busiest validator needs for its open seats in a lane, if it also gets a seat in
@@ -118,8 +130,23 @@ pub(super) fn reorder(ctx: &mut Context, lane: Lane) -> Result<(), InvariantBrok
             models.entry(head.model_root).or_insert_with(|| ModelStatus::of(&ctx.state, &head));
         let place = model.place(&head, old.rank);
         if place != old {
-            ctx.state.put_job(job, JobHead { place, ..head });
+            set_place(ctx, job, place)?;
         }
     }
     Ok(())
+}
+
+/// Makes the next job of a lane an ordinary one again, so that a pause does not lock its client's money.
+pub(super) fn release_next(ctx: &mut Context, lane: Lane) -> Result<(), InvariantBroken> {
+    let next = ctx.state.queue(lane).next().filter(|(place, _)| place.is_next);
+    next.map_or(Ok(()), |(place, job)| set_place(ctx, job, QueuePlace { is_next: false, ..place }))
+}
+
+pub(super) fn set_place(
+    ctx: &mut Context,
+    job: JobId,
+    place: QueuePlace,
+) -> Result<(), InvariantBroken> {
+    let due = if place.is_next { Height::MAX } else { ctx.state.spec(job)?.expiry };
+    ctx.update_job(job, |head| (head.place, head.due) = (place, due))
 }

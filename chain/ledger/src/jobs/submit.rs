@@ -140,14 +140,14 @@ fn check_expiry(ctx: &Context, spec: &JobSpec) -> Result<(), TxError> {
     Ok(())
 }
 
-/// Cancels a job that has not started, and refunds its price except for the priority fee.
+/// Cancels a job that has not started and is not the next, and refunds its price except for the priority fee.
 pub(crate) fn cancel(ctx: &mut Context, client: Address, body: &CancelJob) -> Result<(), TxError> {
     let job = body.job;
     let head = ctx.state.jobs.get(&job).ok_or(TxError::UnknownJob { job })?;
     if head.client != client {
         return Err(TxError::NotClient);
     }
-    if head.phase != Phase::Queued {
+    if head.phase != Phase::Queued || head.place.is_next {
         return Err(TxError::NotQueued);
     }
     ctx.emit(Event::Cancelled { job, client });

@@ -76,7 +76,7 @@ fn large_jobs_take_no_capacity_from_others_and_extend_no_deadline_of_theirs() {
 }
 
 #[test]
-fn a_fee_passes_all_jobs_of_ten_minutes_that_do_not_run_yet() {
+fn a_fee_passes_all_jobs_of_ten_minutes_that_neither_run_nor_start_next() {
     let mut world = World::new();
     let large = world.submit_many("client-1", &largest(&world), 8);
     assert_eq!(count(&world, &large, Phase::Running), 2);

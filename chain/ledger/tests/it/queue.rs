@@ -3,13 +3,14 @@
 use palisade_ledger::jobs::Phase;
 use palisade_ledger::money::{Compartment, Reason};
 use palisade_ledger::{BlockInvalid, TxError};
+use palisade_protocol::governance::Action;
 use palisade_protocol::job::{DeclineReason, JobSpec};
 use palisade_protocol::params::{Lane, Params};
 use palisade_protocol::tx::{CancelJob, TxBody};
 use palisade_protocol::units::{Amount, Fuel};
 
 use crate::capacity::small;
-use crate::registry::{GIB, model};
+use crate::registry::{COMMON_MODEL, GIB, model};
 use crate::seats::Conduct;
 use crate::world::World;
 
@@ -48,7 +49,7 @@ fn the_suggested_fee_starts_a_job_as_soon_as_running_work_allows() {
     let job = world.submit(spec);
     assert_eq!((world.phase(last), world.head(last).cost()), (Phase::Displaced, Amount::ZERO));
     assert_eq!(world.statements()[0].outcome, "displaced");
-    assert_eq!(world.state.queued_jobs(Lane::Short).next(), Some(job));
+    assert_eq!(world.state.queued_jobs(Lane::Short).nth(1), Some(job));
     world.step();
     assert_eq!(world.phase(job), Phase::Running);
     let moves = &world.last.as_ref().unwrap().moves;
@@ -76,12 +77,13 @@ fn a_token_fee_does_not_put_a_flood_ahead_of_other_clients() {
     let mut world = busy();
     world.submit_many("client-1", &heavy(&world, 249), QUEUE);
     let job = world.submit(small(&world));
-    assert_eq!(world.state.queued_jobs(Lane::Short).next(), Some(job));
+    assert_eq!(world.state.queued_jobs(Lane::Short).nth(1), Some(job));
 }
 
 #[test]
 fn the_priority_fee_is_kept_on_cancellation_and_on_expiry() {
     let mut world = busy();
+    world.submit(heavy(&world, 0));
     let cancelled = world.submit(heavy(&world, 900));
     let expired = world.submit(JobSpec { expiry: world.height().plus(2), ..heavy(&world, 900) });
     world.block(&[world.wallet("client-0", TxBody::CancelJob(CancelJob { job: cancelled }))]);
@@ -93,11 +95,12 @@ fn the_priority_fee_is_kept_on_cancellation_and_on_expiry() {
 #[test]
 fn a_flood_that_displaces_itself_leaves_a_bounded_state() {
     let mut world = busy();
+    world.submit(heavy(&world, 0));
     for priority in 1..=60 {
-        world.submit_many("client-1", &heavy(&world, 250 * priority), QUEUE);
+        world.submit_many("client-1", &heavy(&world, 250 * priority), QUEUE - 1);
         assert_eq!(world.state.queue_len(Lane::Short), QUEUE);
     }
-    let displaced = QUEUE * world.state.params().reveal_blocks;
+    let displaced = (QUEUE - 1) * world.state.params().reveal_blocks;
     assert_eq!(world.state.jobs.len() as u64, 8 + QUEUE + displaced);
 }
 
@@ -138,4 +141,45 @@ fn jobs_without_inputs_do_not_keep_the_capacity_for_their_later_calls() {
     world.step();
     assert_eq!(world.phase(job), Phase::Running);
     assert!(flood.iter().all(|job| !world.phase(*job).is_decided()));
+}
+
+#[test]
+fn tiny_jobs_with_a_high_priority_cannot_keep_a_model_out_of_memory() {
+    let mut world = World::with(Params::local(), &[("a", 100), ("b", 100)]);
+    let tiny = ["a", "b"].map(|name| world.distribute(model(name, GIB)));
+    let tiny = tiny.map(|spec| world.priced(JobSpec { priority_fee: Amount::pal(1), ..spec }));
+    let attack = |world: &mut World, mut txs: Vec<_>| {
+        txs.extend(world.reports());
+        txs.push(world.job_of("client-1", tiny[0].clone()).1);
+        txs.push(world.job_of("rich", tiny[1].clone()).1);
+        world.select_block(&txs);
+    };
+    attack(&mut world, Vec::new());
+    let (job, tx) = world.job_of("client-0", with_suggested_fee(&world, small(&world)));
+    attack(&mut world, vec![tx]);
+    assert_eq!((world.phase(job), world.head(job).priority_fee), (Phase::Queued, Amount::ZERO));
+    attack(&mut world, Vec::new());
+    assert_eq!(world.phase(job), Phase::Running);
+}
+
+#[test]
+fn the_next_job_keeps_its_place_for_as_long_as_it_lacks_only_capacity() {
+    let mut world = busy();
+    let job = world.submit(JobSpec { expiry: world.height().next(), ..heavy(&world, 0) });
+    for fee in [250, 500] {
+        world.submit_many("client-1", &heavy(&world, fee), QUEUE - 1);
+    }
+    let cancel = world.wallet("client-0", TxBody::CancelJob(CancelJob { job }));
+    assert_eq!(world.refused(cancel), TxError::NotQueued);
+    assert_eq!(world.state.queued_jobs(Lane::Short).next(), Some(job));
+    assert_eq!(with_suggested_fee(&world, small(&world)).priority_fee, Amount(3 * 5));
+
+    let mut without_holders = world.fork();
+    without_holders.block(&[world.loses("b", COMMON_MODEL)]);
+    assert_eq!(without_holders.phase(job), Phase::Expired);
+    let mut paused = world.fork();
+    let proposal = paused.propose("a", Action::SetPause { blocks: 50 });
+    paused.vote(&["a", "b"], proposal, true);
+    assert_eq!(paused.phase(job), Phase::Expired);
+    assert_eq!(world.run(job), Phase::Settled);
 }

@@ -150,6 +150,10 @@ fn reason(state: &State, head: &JobHead, spec: &JobSpec) -> Option<String> {
         Phase::Queued if spec.max_price < state.price_min(spec) => {
             "the validator set has changed, and the max price may no longer cover the first call"
         }
+        Phase::Queued if head.place.is_next => {
+            "the job starts next, when the validators have the capacity; meanwhile it cannot expire \
+             or be cancelled"
+        }
         Phase::Queued => {
             "the available validators are busy with other jobs; a priority fee would start it sooner"
         }

@@ -128,7 +128,7 @@ pub(super) const HOST_ATTACKS: [Attack; 6] = {
     ]
 };
 
-pub(super) const ATTACKS: [Attack; 17] = {
+pub(super) const ATTACKS: [Attack; 18] = {
     let blaming = Some((Behaviour::ClaimNoInput, Omission::Nothing));
     let stalling = Some((Behaviour::Silent, Omission::Everything));
     let working = Some((Behaviour::Honest, Omission::Nothing));
@@ -157,6 +157,12 @@ pub(super) const ATTACKS: [Attack; 17] = {
             ..BUSY
         },
         Attack { name: "cycle large models", ..LARGE_MODELS },
+        Attack {
+            name: "hold two large models",
+            models: (2, 1 << 30),
+            priority: 100,
+            ..LARGE_MODELS
+        },
         Attack { name: "large models, no inputs", payload: Payload::MissingInput, ..LARGE_MODELS },
         Attack {
             name: "large models, promises",

@@ -1,10 +1,12 @@
 //! Invariants of the queue of each lane, by their names in docs/simulator.md:
 //!
 //! - Q1: the queue never exceeds its length, and a job is displaced only from a full queue.
-//! - Q2: no job starts while one waits that pays more for its work, or as much with an earlier rank.
+//! - Q2: no job starts while one waits that pays more for its work, or as much with an earlier rank,
+//!   unless it is the next job of its lane.
 //! - Q3: first calls stay within each validator's capacity and memory for models.
 //! - Q4: a running job begins to wait for capacity only if more than a third of the voting power is overloaded,
 //!   and no job with a later place starts while it has no open seat.
+//! - Q5: the first job that lacks only capacity becomes the next, and stays so until it starts.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -17,10 +19,12 @@ use palisade_protocol::params::Lane;
 
 use super::loads::Loads;
 use super::{BlockView, CheckResult, ensure};
+use crate::app::Violation;
 
 pub(super) fn check(view: &BlockView<'_>, loads: &Loads) -> CheckResult {
     for &lane in Lane::ALL {
         check_length(view, lane)?;
+        let next = check_next(view, lane)?;
         let heads = view.after().jobs.iter().map(|(_, head)| head);
         let heads: Vec<_> = heads.filter(|head| head.lane == lane).collect();
         let place = |head: &JobHead| {
@@ -30,14 +34,58 @@ pub(super) fn check(view: &BlockView<'_>, loads: &Loads) -> CheckResult {
         let waiting =
             heads.iter().filter(|it| it.phase == Phase::Queued && !it.place.lacks_holders);
         let first = waiting.map(|head| place(head)).min();
+        for head in heads.iter().filter(|head| is_next(head) && next != Some(**head)) {
+            ensure(Some(place(head)) == first, "Q5", || format!("{head:?} is not the first"))?;
+        }
         for head in heads.iter().filter(|head| head.started() == Some(view.height())) {
-            ensure(first.is_none_or(|first| place(head) <= first), "Q2", || {
-                format!("a job at {:?} starts before one at {first:?}", place(head))
-            })?;
+            ensure(
+                next == Some(*head) || first.is_none_or(|first| place(head) <= first),
+                "Q2",
+                || format!("a job at {:?} starts before one at {first:?}", place(head)),
+            )?;
             head.seats.iter().try_for_each(|seat| check_capacity(view, lane, &heads, seat))?;
         }
     }
     check_waiting(view)
+}
+
+fn is_next(head: &JobHead) -> bool {
+    head.phase == Phase::Queued && head.place.is_next
+}
+
+/// Returns the new record of the job that was the next of this lane before the block.
+fn check_next<'a>(view: &'a BlockView<'_>, lane: Lane) -> Result<Option<&'a JobHead>, Violation> {
+    let state = view.after();
+    let heads = || state.jobs.iter().map(|(_, head)| head).filter(|head| head.lane == lane);
+    let is_paused = state.check_not_paused().is_err();
+    let lacks_capacity =
+        !is_paused && heads().any(|it| it.phase == Phase::Queued && !it.place.lacks_holders);
+    let count = heads().filter(|head| is_next(head)).count();
+    let is_held_up = count == 0 && heads().any(|head| head.waits_for_capacity);
+    ensure(count == usize::from(lacks_capacity) || is_held_up, "Q5", || {
+        format!("the {} lane has {count} next jobs", lane.name())
+    })?;
+
+    let Some((job, _)) = view.before.jobs.iter().find(|(_, it)| it.lane == lane && is_next(it))
+    else {
+        return Ok(None);
+    };
+    let (head, spec) = (view.head(job)?, view.spec(job)?);
+    let is_released = is_paused || head.place.lacks_holders;
+    let holds = match head.phase {
+        Phase::Running => true,
+        Phase::Queued => {
+            is_released || is_next(head) && heads().all(|it| it.started() != Some(view.height()))
+        }
+        Phase::Expired => {
+            let prices = state.requests.get(job).map_or(state.params().prices(), |it| it.prices);
+            let params = state.params().with_prices(prices);
+            is_released || spec.max_price < params.price_min(spec, view.before.first_call_max())
+        }
+        _ => false,
+    };
+    ensure(holds, "Q5", || format!("job {job} has lost its place: {head:?}"))?;
+    Ok(Some(head))
 }
 
 /// The hosts of a validator that count in this block.
