@@ -257,7 +257,7 @@ groups:
         labels: { incident_level: INC-3, severity: ticket }
         annotations:
           summary: "The model registry is more than three quarters full"
-          impact: "Rent is over 16 times its base price, which clients refuse by default."
+          impact: "Rent is over 16 times its base price, which clients refuse by default above 5 PAL."
           runbook_url: docs/operations/runbooks.md#registry-filling
       - alert: PalisadeValidatorUnavailable
         expr: 'palisade_validator_availability{state!="available"} == 1'

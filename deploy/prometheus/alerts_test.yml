@@ -459,7 +459,7 @@ tests:
           - exp_labels: {"incident_level": "INC-3", "severity": "ticket", "job": "palisade", "instance": "alice"}
             exp_annotations:
               summary: "The model registry is more than three quarters full"
-              impact: "Rent is over 16 times its base price, which clients refuse by default."
+              impact: "Rent is over 16 times its base price, which clients refuse by default above 5 PAL."
               runbook_url: "docs/operations/runbooks.md#registry-filling"
   - name: ValidatorUnavailable
     interval: 1m

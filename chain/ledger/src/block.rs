@@ -170,7 +170,7 @@ fn end_block(
     // A pause or a cancellation that passes in this block comes in time for its jobs and slashes.
     governance::end_block(ctx)?;
     jobs::end_block(ctx)?;
-    registry::remove_ended(ctx);
+    registry::end_block(ctx);
     staking::execute_held_slashes(ctx)?;
     staking::pay_matured(ctx)?;
     evidence::remove_expired(ctx);

@@ -4,6 +4,7 @@
 //! ```text
 //! unregistered -> pending        RegisterModel pays the rent of a lease
 //! pending     <-> ready          holders with the memory for it have more than half of the voting power
+//! pending      -> unregistered   the model has never been ready, and the time for its upload is over
 //! any          -> unregistered   the lease has ended, and so have the model's jobs
 //! ```
 //! Hostile validators have less than a third, so an honest one holds every ready model and can supply the
@@ -28,6 +29,9 @@ use crate::money::{Compartment, Reason};
 use crate::state::State;
 use crate::table::Record;
 
+/// The time that a new model has to become ready, besides a second for each MiB.
+const UPLOAD_BASE_MS: u64 = 3_600_000;
+
 /// A registered model. Its key is the model's root, which covers the length of the file, so a registration
 /// with a false length is that of another model.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
@@ -36,13 +40,16 @@ pub struct Lease {
     pub model: ManifestRef,
     /// The block time from which no further job is accepted.
     pub until: TimeMs,
+    /// The block time at which the lease is dropped, unless the model has become ready. A renewal does not
+    /// change it. `None` once the model has been ready, and for the leases of a genesis.
+    pub ready_by: Option<TimeMs>,
     /// The validators that have reported that they store the file, in ascending order. Some may have left
     /// the set since.
     pub holders: Vec<ValidatorId>,
 }
 
 impl Canonical for Lease {
-    const BYTES_MAX: usize = 64 + VALIDATORS_MAX * 32;
+    const BYTES_MAX: usize = 80 + VALIDATORS_MAX * 32;
 }
 
 impl Record for Lease {
@@ -55,7 +62,7 @@ impl Lease {
     /// A lease without holders.
     #[must_use]
     pub const fn new(model: ManifestRef, until: TimeMs) -> Self {
-        Self { version: 1, model, until, holders: Vec::new() }
+        Self { version: 1, model, until, ready_by: None, holders: Vec::new() }
     }
 
     #[must_use]
@@ -73,8 +80,9 @@ impl State {
     /// The voting power in the next block of those holders of a model that have the memory for it.
     #[must_use]
     pub fn held_power(&self, lease: &Lease) -> Amount {
-        let members = self.starting_set().into_iter().flat_map(|set| set.members());
-        let holders = members.filter(|member| self.can_run(&member.id, lease));
+        let (set, bytes) = (self.starting_set(), lease.model.file_bytes);
+        let holders = lease.holders.iter().filter(|id| self.has_memory_for(id, bytes));
+        let holders = holders.filter_map(|id| set?.get(id));
         Support::of(holders.map(|member| Amount(member.power))).stake
     }
 
@@ -132,8 +140,13 @@ pub(crate) fn register(
         return Err(TxError::RentTooHigh { rent, max: body.max_rent });
     }
     check_balance(ctx, payer, rent)?;
-    let holders = old.map(|lease| lease.holders.clone()).unwrap_or_default();
-    ctx.state.put_lease(Lease { holders, ..Lease::new(body.model, until) });
+    let upload_ms = UPLOAD_BASE_MS.saturating_add(bytes.saturating_mul(1_000).div_ceil(1 << 20));
+    let ready_by = Some(now.saturating_add(TimeMs(upload_ms)));
+    let lease = match old {
+        Some(old) => Lease { until, ..old.clone() },
+        None => Lease { ready_by, ..Lease::new(body.model, until) },
+    };
+    ctx.state.put_lease(lease);
     ctx.move_money(Compartment::Balance(payer), Compartment::RewardPool, rent, Reason::Rent)?;
     ctx.emit(Event::ModelRegistered { model, payer, until, rent });
     Ok(())
@@ -167,10 +180,19 @@ pub(crate) fn remove_holder(ctx: &mut Context, validator: ValidatorId, model: Di
     true
 }
 
-/// Removes the leases that have ended, unless jobs still need their models.
-pub(crate) fn remove_ended(ctx: &mut Context) {
-    for model in ctx.state.leases_ended_at(ctx.block.time_ms) {
-        if !ctx.state.has_undecided_jobs(&model) || InjectedFault::EarlyLeaseEnd.is_active() {
+/// Notes which models have become ready. Removes the leases that have ended or have missed their
+/// [`Lease::ready_by`], unless jobs still need their models.
+pub(crate) fn end_block(ctx: &mut Context) {
+    let (now, half) = (ctx.block.time_ms, ctx.state.starting_power().share(1, 2));
+    for (&model, lease) in ctx.state.leases.clone().iter() {
+        let has_jobs = |state: &State| state.has_undecided_jobs(&model);
+        let mut ready_by = lease.ready_by;
+        if ready_by.is_some() && (has_jobs(&ctx.state) || ctx.state.held_power(lease) > half) {
+            ready_by = None;
+            ctx.state.put_lease(Lease { ready_by, ..lease.clone() });
+        }
+        let is_over = lease.until <= now || ready_by.is_some_and(|time| time <= now);
+        if is_over && (!has_jobs(&ctx.state) || InjectedFault::EarlyLeaseEnd.is_active()) {
             ctx.state.remove_lease(model);
             ctx.emit(Event::LeaseEnded { model });
         }

@@ -5,7 +5,6 @@
 
 mod index;
 mod job_index;
-mod lease_index;
 mod leaves;
 
 use std::sync::Arc;

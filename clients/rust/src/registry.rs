@@ -12,7 +12,7 @@ use std::time::Duration;
 use palisade_api::amount::format_pal;
 use palisade_api::registry::{Lease, LeaseState};
 use palisade_api::{ErrorCode, Problem, refuse};
-use palisade_clock::Deadline;
+use palisade_clock::{Deadline, Stopwatch};
 use palisade_keystore::file::private_dir;
 use palisade_protocol::digest::Digest;
 use palisade_protocol::params::{Params, counted_bytes};
@@ -26,6 +26,9 @@ use crate::{Charge, Client, Model, Result, SignedTx, Transport, Wallet, lock};
 
 /// Without a limit, a client pays at most this multiple of the rent in an empty registry.
 const RENT_FACTOR_MAX: u64 = 16;
+/// The default limit is never lower, so that filling the registry does not lock out small models, whose rent
+/// is still little.
+const RENT_LIMIT_MIN: Amount = Amount::pal(5);
 /// Time after which a renewal that has failed is tried again.
 const RENEWAL_PAUSE: Duration = Duration::from_secs(60);
 /// Number of turns that nodes get to make a model ready. A turn lasts this part of the transport's
@@ -47,7 +50,7 @@ pub struct LeaseOrder {
     /// How long from now the model stays registered. By default the chain's shortest lease is taken,
     /// unless half of that time is still left.
     pub duration: Option<Duration>,
-    /// The most to pay; by default 16 times the rent in an empty registry.
+    /// The most to pay; by default 5 PAL, or 16 times the rent in an empty registry if higher.
     pub max_rent: Option<Amount>,
 }
 
@@ -103,7 +106,8 @@ impl LeaseOrder {
                 params.registry_bytes_max
             );
         };
-        let limit = self.max_rent.unwrap_or(Amount(if_empty.0.saturating_mul(RENT_FACTOR_MAX)));
+        let default = Amount(if_empty.0.saturating_mul(RENT_FACTOR_MAX)).max(RENT_LIMIT_MIN);
+        let limit = self.max_rent.unwrap_or(default);
         if expected > limit {
             let (rent, limit) = (format_pal(expected.0), format_pal(limit.0));
             let text = format!("the model's rent is {rent}, but the limit leaves {limit} for it");
@@ -128,6 +132,7 @@ impl Client {
     /// Uploads a model, which publishes it, and pays for its lease. Jobs do this by themselves, so it
     /// is needed only to prepare ahead of time, for a longer lease, or to pay the rent for others.
     /// It is safe to repeat, because only added time is charged, and an interrupted upload resumes.
+    /// Before it adds days to a pending lease, it waits until the model is ready.
     ///
     /// # Errors
     /// `model.rent_too_high`, `model.registry_full`, `model.lease_too_long`, or as [`Self::transact`].
@@ -147,6 +152,19 @@ impl Client {
                 max / 3_600_000,
                 span.div_ceil(3_600_000)
             );
+        }
+        // Somebody else may have taken a pending lease long ago. It can then be dropped at any moment, with all
+        // the time that was added to it.
+        let lease = self.lease(model)?;
+        if lease.state == LeaseState::Pending
+            && span.saturating_sub(ms_left(&lease)) >= params.lease_ms_min.0
+        {
+            self.offer_model(wallet, model);
+            if let Err(problem) = self.wait_until_ready(wallet, model)
+                && self.lease(model)?.state == LeaseState::Pending
+            {
+                return Err(problem);
+            }
         }
         let tenancy = Tenancy { wallet, model, order, job_price: Amount::ZERO };
         let (rent, tx) = self.register(tenancy, &mut |_| Ok(()))?.unzip();
@@ -289,7 +307,7 @@ impl Client {
         });
         sent.map_err(|problem| {
             let hint = format!(
-                "{} Repeating the command resumes the upload, without a second rent.",
+                "{} Repeating the command resumes the upload, without a second rent while the lease lasts.",
                 problem.hint
             );
             problem.hint(hint)
@@ -381,13 +399,19 @@ impl Client {
         mut begin_turn: impl FnMut() -> Result<()>,
     ) -> Result<Lease> {
         let (root, transport) = (model.root(), &self.transport);
-        let turn = transport.timeouts().retry / TURNS
-            + Duration::from_secs(model.manifest.file.size >> 20);
-        let (mut turns, mut turn_end) = (1, Deadline::after(turn));
+        let short_turn = transport.timeouts().retry / TURNS;
+        let turn = short_turn + Duration::from_secs(model.manifest.file.size >> 20);
+        let (mut turns, mut turn_start) = (1, Stopwatch::start());
         let mut report_at = Deadline::after(Duration::ZERO);
         loop {
+            let mut patience = turn;
             let state = match transport.on_any_node(|node| node.lease(&root)) {
                 Ok(lease) if lease.state == LeaseState::Ready => return Ok(lease),
+                // The lease was dropped, or this node is behind. There is no download to wait for.
+                Ok(lease) if lease.state == LeaseState::Unregistered => {
+                    patience = short_turn;
+                    "it has no lease".to_owned()
+                }
                 Ok(lease) => check_loadable(&lease, model)
                     .map_or_else(|problem| problem.detail, |()| describe_holders(&lease)),
                 Err(problem) => problem.detail,
@@ -396,16 +420,17 @@ impl Client {
                 transport.progress(&format!("waiting for validators to fetch the model: {state}"));
                 report_at = Deadline::after(PROGRESS_INTERVAL);
             }
-            if !turn_end.passed() {
+            if turn_start.elapsed() < patience {
                 std::thread::sleep(POLL_INTERVAL);
             } else if turns < TURNS {
                 transport.leave();
                 begin_turn()?;
-                (turns, turn_end) = (turns + 1, Deadline::after(turn));
+                (turns, turn_start) = (turns + 1, Stopwatch::start());
             } else {
                 let text = format!("model {root}: {state}; nothing but its lease was paid for");
                 return Err(Problem::new(ErrorCode::ModelNotReady, text).hint(format!(
-                    "Try again later, which costs no second rent: palisade model show {root}"
+                    "Try again later, which costs no second rent while the lease lasts: \
+                     palisade model show {root}"
                 )));
             }
         }

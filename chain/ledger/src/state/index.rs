@@ -1,16 +1,17 @@
 //! Indexes over the rows of the state. They are not part of the state root and are rebuilt when a state
 //! is loaded.
 
-use palisade_protocol::digest::{Address, ValidatorId};
+use palisade_protocol::digest::{Address, Digest, ValidatorId};
 use palisade_protocol::keys::PublicKey;
+use palisade_protocol::params::counted_bytes;
 use palisade_protocol::units::{Amount, Height};
 use palisade_protocol::validators::ValidatorSet;
 use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 
 use super::State;
 use super::job_index::JobIndex;
-use super::lease_index::LeaseIndex;
 use crate::layout::PeriodKey;
+use crate::registry::Lease;
 use crate::staking::{Power, SigningKeys, Validator};
 
 #[derive(Clone, Debug)]
@@ -19,7 +20,7 @@ pub(super) struct Index {
     /// All consensus and session keys: past, current and scheduled.
     keys: RedBlackTreeMapSync<PublicKey, ValidatorId>,
     pub(super) jobs: JobIndex,
-    pub(super) leases: LeaseIndex,
+    registry_bytes: u64,
     /// Rows of `State::powers` that can be pruned, by the height from which they are not needed.
     superseded: RedBlackTreeSetSync<(Height, PeriodKey)>,
     /// Pending key rotations, by the height at which the new keys become valid.
@@ -34,7 +35,7 @@ impl Default for Index {
             operators: RedBlackTreeMapSync::new_sync(),
             keys: RedBlackTreeMapSync::new_sync(),
             jobs: JobIndex::default(),
-            leases: LeaseIndex::default(),
+            registry_bytes: 0,
             superseded: RedBlackTreeSetSync::new_sync(),
             scheduled_keys: RedBlackTreeSetSync::new_sync(),
             sets: RedBlackTreeMapSync::new_sync(),
@@ -173,6 +174,27 @@ impl State {
         self.index.sets.iter()
     }
 
+    /// The [`counted_bytes`] of all registered models.
+    #[must_use]
+    pub const fn registry_bytes(&self) -> u64 {
+        self.index.registry_bytes
+    }
+
+    pub(crate) fn put_lease(&mut self, lease: Lease) {
+        let (model, bytes) = (lease.model.model_root(), counted_bytes(lease.model.file_bytes));
+        if !self.leases.contains(&model) {
+            self.index.registry_bytes = self.index.registry_bytes.saturating_add(bytes);
+        }
+        self.leases.put(model, lease);
+    }
+
+    pub(crate) fn remove_lease(&mut self, model: Digest) {
+        let bytes =
+            self.leases.get(&model).map_or(0, |lease| counted_bytes(lease.model.file_bytes));
+        self.index.registry_bytes = self.index.registry_bytes.saturating_sub(bytes);
+        self.leases.remove(&model);
+    }
+
     pub(super) fn rebuild_index(&mut self) {
         let mut index = Index::default();
         for (id, row) in self.validators.iter() {
@@ -183,9 +205,8 @@ impl State {
             index.index_keys(*key, row, next);
         }
         index.jobs = self.index_jobs();
-        for (model, lease) in self.leases.iter() {
-            index.leases.add(*model, lease);
-        }
+        let leased = self.leases.iter().map(|(_, lease)| counted_bytes(lease.model.file_bytes));
+        index.registry_bytes = leased.fold(0, u64::saturating_add);
         // Rows are sorted by validator, then by height.
         let mut previous: Option<PeriodKey> = None;
         for (key, row) in self.powers.iter() {

@@ -198,3 +198,26 @@ fn only_members_of_the_set_count_as_holders() {
     assert_eq!(world.state.leases.get(&spec.model_root()).unwrap().holders.len(), 2);
     assert_eq!(world.refusal_of_job(spec.model), None);
 }
+
+#[test]
+fn a_lease_that_has_never_been_ready_is_dropped_without_a_refund() {
+    let mut world = World { block_ms: 60_000, ..World::new() };
+    let once_ready = world.distribute(model("once ready", 100)).model;
+    world.block(&["alice", "bob"].map(|name| world.loses(name, once_ready)));
+    let missing = model("missing", 120 << 20);
+    world.rent("rich", missing, 0);
+    // It has 62 minutes. Neither a renewal nor too few holders add to them.
+    world.rent("rich", missing, 3 * DAY_MS);
+    world.block(&["alice", "bob"].map(|name| world.holds(name, missing)));
+    world.blocks(59);
+    let (mut in_time, balance) = (world.fork(), world.balance("rich"));
+    in_time.block(&[world.holds("carol", missing)]);
+    assert_eq!(in_time.refusal_of_job(missing), None);
+    world.blocks(1);
+    assert_eq!(world.refusal_of_job(missing), Some("model.not_registered"));
+    assert_eq!(world.refusal_of_job(once_ready), Some("model.not_ready"));
+    assert_eq!(
+        (world.balance("rich"), world.state.registry_bytes()),
+        (balance, 2 * LEASE_BYTES_MIN)
+    );
+}

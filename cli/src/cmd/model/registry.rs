@@ -30,7 +30,7 @@ pub(crate) struct PushArgs {
     /// default the chain's shortest lease, unless half of that is still left.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     days: Option<u32>,
-    /// The most rent to pay, such as 2PAL; by default 16 times the rent in an empty registry.
+    /// The most rent to pay, such as 2PAL; by default 5 PAL, or 16 times the rent in an empty registry if higher.
     #[arg(long, value_name = "AMOUNT", value_parser = parse_amount)]
     max_rent: Option<u64>,
     /// Do not wait until enough validators hold the model.

@@ -53,7 +53,7 @@ pub(crate) struct LeaseRequest {
     model: String,
     /// From now; the chain's shortest lease by default.
     days: Option<u32>,
-    /// In upal; 16 times the rent in an empty registry by default.
+    /// In upal; by default 5 PAL, or 16 times the rent in an empty registry if higher.
     max_rent: Option<u64>,
 }
 

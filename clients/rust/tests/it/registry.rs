@@ -30,7 +30,7 @@ fn claim(lease: &mut Value, state: &str, ms_left: u64) {
 }
 
 fn claim_crowded(lease: &mut Value) {
-    lease["registry_bytes"] = json!(genesis().params.registry_bytes_max / 10 * 9);
+    lease["registry_bytes"] = json!(genesis().params.registry_bytes_max / 40 * 39);
 }
 
 #[test]
@@ -86,6 +86,26 @@ fn a_model_that_validators_cannot_load_is_refused_unless_another_node_disagrees(
 }
 
 #[test]
+fn a_rent_of_a_few_pal_needs_no_consent() {
+    let net = Net::start();
+    let leased = genesis().params.registry_bytes_max / 10 * 9;
+    edit_leases(&net.nodes[0], move |lease| lease["registry_bytes"] = json!(leased));
+    with_new_model(|order| net.client(&[&net.nodes[0]]).run(&wallet(), &order)).unwrap();
+}
+
+#[test]
+fn no_days_are_added_to_a_lease_that_stays_pending() {
+    let net = Net::start();
+    edit_leases(&net.nodes[0], |lease| claim(lease, "pending", 80_000_000));
+    let timeouts = Timeouts { retry: Duration::from_secs(2), ..Timeouts::default() };
+    let client = net.client_with(&[&net.nodes[0]], timeouts);
+    let week = LeaseOrder { duration: Some(Duration::from_secs(7 * 86_400)), max_rent: None };
+    let refused =
+        with_new_model(|order| client.push_model(&wallet(), order.model, week)).unwrap_err();
+    assert_eq!((refused.code, net.included().len()), (ErrorCode::ModelNotReady, 0));
+}
+
+#[test]
 fn the_rent_of_a_crowded_registry_needs_consent() {
     let net = Net::start();
     edit_leases(&net.nodes[0], claim_crowded);
@@ -93,7 +113,7 @@ fn the_rent_of_a_crowded_registry_needs_consent() {
     with_new_model(|order| {
         let refused = client.run(&wallet(), &order).unwrap_err();
         assert!(refused.hint.contains("--max-rent") && net.included().is_empty(), "{refused}");
-        let terms = LeaseOrder { max_rent: Some(Amount::pal(5)), ..LeaseOrder::default() };
+        let terms = LeaseOrder { max_rent: Some(Amount::pal(50)), ..LeaseOrder::default() };
         client.push_model(&wallet(), order.model, terms).unwrap();
         client.run(&wallet(), &order).unwrap();
     });

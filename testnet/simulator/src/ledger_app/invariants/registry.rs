@@ -1,7 +1,8 @@
 //! Invariants of the registry of models, by their names in docs/simulator.md:
 //!
 //! - K1: a registration fits the registry, has an allowed length of time, and pays its rent.
-//! - K2: a lease stays until its end, and after that exactly as long as its model has undecided jobs.
+//! - K2: a lease stays until its end, and after that exactly as long as its model has undecided jobs. One
+//!   that has never been ready ends after the time for its upload.
 //! - K3: holders change only by their own reports, and a job is accepted only for a ready model.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,7 +19,16 @@ use crate::app::Violation;
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Lease {
     until: TimeMs,
+    ready_by: Option<TimeMs>,
     holders: BTreeSet<ValidatorId>,
+}
+
+impl Lease {
+    fn is_held(&self, view: &BlockView<'_>) -> bool {
+        let set = view.before.set_at(view.height()).unwrap_or_default();
+        let held: u64 = self.holders.iter().filter_map(|id| set.get(id)).map(|it| it.power).sum();
+        2 * held > set.total_power()
+    }
 }
 
 /// Every simulated model counts with [`LEASE_BYTES_MIN`].
@@ -63,12 +73,21 @@ impl Registry {
         let undecided = state.jobs.iter().filter(|(_, head)| !head.phase.is_decided());
         let needed: BTreeSet<_> = undecided.map(|(_, head)| head.model_root).collect();
         let now = view.block.header.time_ms;
-        self.leases.retain(|model, lease| now < lease.until || needed.contains(model));
+        self.leases.retain(|model, lease| {
+            lease.ready_by =
+                lease.ready_by.filter(|_| !lease.is_held(view) && !needed.contains(model));
+            now < lease.until && lease.ready_by.is_none_or(|time| now < time)
+                || needed.contains(model)
+        });
         ensure(state.leases.iter().map(|(model, _)| model).eq(self.leases.keys()), "K2", || {
             format!("{} leases, the rules say {:?}", state.leases.len(), self.leases.keys())
         })?;
         state.leases.iter().try_for_each(|(model, row)| {
-            let lease = Lease { until: row.until, holders: row.holders.iter().copied().collect() };
+            let lease = Lease {
+                until: row.until,
+                ready_by: row.ready_by,
+                holders: row.holders.iter().copied().collect(),
+            };
             ensure(lease == self.leases[model], "K3", || {
                 format!("model {model} has {lease:?}, the rules say {:?}", self.leases[model])
             })
@@ -83,7 +102,9 @@ impl Registry {
         until: TimeMs,
     ) -> Result<u64, Violation> {
         let (params, now) = (view.before.params(), view.block.header.time_ms.0);
-        let old = std::mem::replace(&mut self.leases.entry(model).or_default().until, until).0;
+        // An hour, and a millisecond for the model's one byte.
+        let new = Lease { ready_by: Some(TimeMs(now + 3_600_001)), ..Lease::default() };
+        let old = std::mem::replace(&mut self.leases.entry(model).or_insert(new).until, until).0;
         let earliest = if now < old { old + 1 } else { now + params.lease_ms_min.0 };
         let used = self.leases.len() as u64 * LEASE_BYTES_MIN;
         let is_allowed = used < params.registry_bytes_max
@@ -105,13 +126,9 @@ impl Registry {
     }
 
     fn check_ready(&self, view: &BlockView<'_>, job: &JobId) -> CheckResult {
-        let set = view.before.set_at(view.height()).unwrap_or_default();
         let lease = self.leases.get(&view.spec(job)?.model_root());
-        let is_ready = lease.is_some_and(|lease| {
-            let held: u64 =
-                lease.holders.iter().filter_map(|id| set.get(id)).map(|it| it.power).sum();
-            view.block.header.time_ms < lease.until && 2 * held > set.total_power()
-        });
+        let is_ready =
+            lease.is_some_and(|it| view.block.header.time_ms < it.until && it.is_held(view));
         ensure(is_ready, "K3", || format!("job {job} is accepted with {lease:?}"))
     }
 }
