@@ -7,6 +7,7 @@ use palisade_protocol::tx::{Registrant, ReplaceOperator, VALIDATOR_FEE};
 
 use super::Unbonding;
 use super::registration::operated_validator;
+use super::rotation::drop_pending_keys;
 use crate::context::Context;
 use crate::error::TxError;
 use crate::fees;
@@ -48,6 +49,7 @@ pub(crate) fn replace_operator(
     if ctx.state.payouts.get(&validator).is_some_and(|payout| payout.to == from) {
         ctx.state.payouts.remove(&validator);
     }
+    drop_pending_keys(ctx, validator);
     ctx.update_validator(validator, |row| row.operator = to)?;
     ctx.state.reindex_operator(validator, from, to);
     ctx.emit(Event::OperatorReplaced { validator, from, to });

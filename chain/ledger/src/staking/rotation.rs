@@ -26,8 +26,8 @@ use crate::state::State;
 use crate::table::Record;
 
 /// The signing keys of a validator, valid from the height in the row's `PeriodKey` until the
-/// validator's next row. A validator that has never changed its keys has no row. Rows are never
-/// deleted, so that no key can be registered again.
+/// validator's next row. A validator that has never changed its keys has no row. Rows that have
+/// taken effect are never deleted, so that their keys cannot be registered again.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct SigningKeys {
     pub version: u8,
@@ -115,6 +115,15 @@ fn check_new_keys(
         .iter()
         .try_for_each(|new| registrant.check_key(new))
         .map_err(|_| TxError::BadPossession)
+}
+
+/// Cancels a validator's pending rotation, which a thief of its operator key may have sent. Keys that are
+/// valid from the next height on stay, because the validator set of that height is fixed.
+pub(super) fn drop_pending_keys(ctx: &mut Context, id: ValidatorId) {
+    let pending = ctx.state.keys_since(id, ctx.block.height.plus(SET_DELAY_BLOCKS)).next();
+    if let Some((from, _)) = pending {
+        ctx.state.remove_keys((id, from));
+    }
 }
 
 /// Copies the keys that become valid at the next height to the records of their validators.

@@ -118,6 +118,21 @@ impl State {
         self.signing_keys.put(key, row);
     }
 
+    /// Removes keys that are not valid yet.
+    pub(crate) fn remove_keys(&mut self, (id, from): PeriodKey) {
+        if let Some((new, row)) = self.signing_keys.get(&(id, from)).zip(self.validators.get(&id)) {
+            for (new, current) in
+                [(new.consensus_pk, row.consensus_pk), (new.session_pk, row.session_pk)]
+            {
+                if new != current {
+                    self.index.keys.remove_mut(&new);
+                }
+            }
+        }
+        self.unschedule_keys((from, id));
+        self.signing_keys.remove(&(id, from));
+    }
+
     /// The height and validator of the earliest pending key rotation.
     pub(crate) fn first_scheduled_keys(&self) -> Option<(Height, ValidatorId)> {
         self.index.scheduled_keys.first().copied()

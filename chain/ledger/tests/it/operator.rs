@@ -7,6 +7,7 @@ use palisade_protocol::tx::{Registrant, ReplaceOperator, SetPayout, Tx, TxBody, 
 use palisade_protocol::units::Amount;
 
 use crate::founders::short_hold;
+use crate::rotation::rotation;
 use crate::world::{World, address, key};
 
 const OLD: &str = "mallory/operator";
@@ -106,4 +107,27 @@ fn the_new_key_must_be_free_and_consent_to_this_transaction() {
         assert_eq!(world.refused(tx).code(), "staking.bad_possession");
     }
     assert_eq!(world.row("mallory").operator, address(OLD));
+}
+
+#[test]
+fn a_replacement_drops_the_keys_that_no_validator_set_contains_yet() {
+    // The keys are valid seven blocks after their rotation, and sets are fixed two blocks ahead.
+    for (blocks_between, is_dropped) in [(0, true), (4, true), (5, false)] {
+        let mut world = World::new();
+        let (id, old) = (world.validator("mallory"), world.row("mallory"));
+        world.block(&[rotation(&world, "mallory", &["consensus"])]);
+        world.blocks(blocks_between);
+        world.replace_and_fund();
+        world.blocks(8);
+        assert_eq!(world.row("mallory").consensus_pk == old.consensus_pk, is_dropped);
+        let loaded = State::from_leaves(&world.genesis, world.state.leaves()).unwrap();
+        for state in [&world.state, &loaded] {
+            assert_eq!(state.member_at(world.height(), &old.consensus_pk).is_some(), is_dropped);
+            assert_eq!(
+                state.key_holder(&key("mallory/consensus 1").public()).is_none(),
+                is_dropped
+            );
+            assert_eq!(state.session_holder(&old.session_pk), Some(id));
+        }
+    }
 }
