@@ -95,6 +95,9 @@ pub const SMALL_INPUT_BYTES_MAX: usize = 64 << 10;
 pub const OUTPUTS_MAX: usize = 64;
 /// Length of an output's name. The output blob stores this length in one byte.
 pub const OUTPUT_NAME_BYTES_MAX: usize = 255;
+/// Length of the names of all outputs that a job requests. They are the only part of a statement whose length
+/// the client chooses, and one block can decide all queued jobs.
+pub const REQUESTED_NAMES_BYTES_MAX: usize = 1 << 10;
 /// Upper bound of the parameter `output_bytes_max`.
 pub const OUTPUT_BYTES_MAX: u64 = 16 << 20;
 /// Upper bound of the parameter `model_bytes_max`.

@@ -15,7 +15,9 @@ use palisade_model_files::{ModelFile, describe, external, npy};
 use palisade_protocol::codec::{decode_canonical, encode};
 use palisade_protocol::digest::{Digest, sha256};
 use palisade_protocol::job::JobSecret;
-use palisade_protocol::limits::{INPUT_BYTES_MAX, OUTPUTS_MAX, SMALL_INPUT_BYTES_MAX};
+use palisade_protocol::limits::{
+    INPUT_BYTES_MAX, OUTPUTS_MAX, REQUESTED_NAMES_BYTES_MAX, SMALL_INPUT_BYTES_MAX,
+};
 use palisade_protocol::manifest::{
     CHUNK_BYTES, FileDigest, InputManifest, InputSpec, ModelManifest,
 };
@@ -182,7 +184,7 @@ impl Model {
     /// Checks that a job can return the outputs with these names. No name means all outputs.
     ///
     /// # Errors
-    /// `output.refused` if a name is unknown or repeated, or there are too many outputs.
+    /// `output.refused` if a name is unknown or repeated, or the names are too many or too long.
     pub fn check_outputs(&self, names: &[String]) -> Result<()> {
         let known = || self.manifest.outputs.iter().map(|output| &output.name);
         let count = if names.is_empty() { known().len() } else { names.len() };
@@ -193,6 +195,8 @@ impl Model {
             format!("unknown output {name:?}")
         } else if let Some(name) = names.iter().find(is_repeated) {
             format!("output {name:?} is chosen twice")
+        } else if names.iter().map(String::len).sum::<usize>() > REQUESTED_NAMES_BYTES_MAX {
+            format!("the chosen names have more than {REQUESTED_NAMES_BYTES_MAX} bytes together")
         } else {
             return Ok(());
         };

@@ -1,6 +1,8 @@
 //! The transactions `SubmitJob` and `CancelJob`. Submission validates the job, locks its maximum
 //! price in escrow and queues it; `lifecycle` performs all later steps.
 
+use std::collections::BTreeSet;
+
 use palisade_protocol::attestation::Threshold;
 use palisade_protocol::digest::{Address, TxId};
 use palisade_protocol::engine::{ENGINE_ONNX, ENGINE_PROBE};
@@ -8,6 +10,7 @@ use palisade_protocol::events::Event;
 use palisade_protocol::job::JobSpec;
 use palisade_protocol::limits::{
     FUEL_STEP, JOB_EXPIRY_BLOCKS_MAX, OUTPUT_NAME_BYTES_MAX, OUTPUT_STEP_BYTES, OUTPUTS_MAX,
+    REQUESTED_NAMES_BYTES_MAX,
 };
 use palisade_protocol::params::Params;
 use palisade_protocol::tx::{CancelJob, SubmitJob};
@@ -122,11 +125,10 @@ fn check_outputs(names: &[String]) -> Result<(), TxError> {
     if names.iter().any(|name| name.is_empty() || name.len() > OUTPUT_NAME_BYTES_MAX) {
         return refuse("output names must have 1 to 255 bytes");
     }
-    if names
-        .iter()
-        .enumerate()
-        .any(|(index, name)| names.iter().skip(index).skip(1).any(|later| later == name))
-    {
+    if names.iter().map(String::len).fold(0, usize::saturating_add) > REQUESTED_NAMES_BYTES_MAX {
+        return refuse("output names must have at most 1024 bytes together");
+    }
+    if BTreeSet::from_iter(names).len() < names.len() {
         return refuse("an output is requested twice");
     }
     Ok(())
