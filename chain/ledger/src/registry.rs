@@ -16,7 +16,7 @@ use palisade_protocol::codec::Canonical;
 use palisade_protocol::digest::{Address, Digest, ValidatorId};
 use palisade_protocol::events::Event;
 use palisade_protocol::fault_injection::InjectedFault;
-use palisade_protocol::limits::VALIDATORS_MAX;
+use palisade_protocol::limits::{LEASE_MS_MAX, VALIDATORS_MAX};
 use palisade_protocol::manifest::ManifestRef;
 use palisade_protocol::params::counted_bytes;
 use palisade_protocol::tx::RegisterModel;
@@ -116,7 +116,7 @@ pub(crate) fn register(
     if bytes == 0 || bytes > params.model_bytes_max {
         return Err(TxError::ModelLength { bytes, max: params.model_bytes_max });
     }
-    let latest = now.saturating_add(params.lease_ms_max);
+    let latest = now.saturating_add(TimeMs(LEASE_MS_MAX));
     if body.until > latest {
         return Err(TxError::LeaseTooLong { until: body.until, latest });
     }

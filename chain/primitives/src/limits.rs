@@ -80,6 +80,8 @@ pub const OPEN_SEATS_MAX: u32 = 2_048;
 /// A smaller model counts as this long in the registry and in the memory of a lane, which bounds the number
 /// of models in both.
 pub const LEASE_BYTES_MIN: u64 = 16 << 20;
+/// How far ahead a lease may end, in block time: 30 days.
+pub const LEASE_MS_MAX: u64 = 30 * 86_400_000;
 /// The fuel of an answer and the fuel limit of a job are multiples of this, so that the public number says
 /// little about the data.
 pub const FUEL_STEP: u64 = 100_000;

@@ -182,8 +182,6 @@ params! {
     rent_per_gib_day: Amount = Amount::pal(1), Amount::pal(1);
     /// The shortest new lease in block time. Its rent pays for sending the model to all validators.
     lease_ms_min: TimeMs = 86_400_000, 86_400_000;
-    /// How far ahead a lease may end, in block time.
-    lease_ms_max: TimeMs = 2_592_000_000, 2_592_000_000;
     /// The highest fuel limit that a job may have; 1000000000 is about a second of computation.
     job_fuel_max: Fuel = 600_000_000_000, 600_000_000_000;
     /// Maximum length of a model file in bytes.
@@ -220,8 +218,6 @@ params! {
     downtime_ms: TimeMs = 600_000, 600_000;
     /// Jail term in blocks for downtime.
     jail_absence_blocks: u64 = 1_800_u64, 20_u64;
-    /// The share of all active stake, in percent, beyond which nobody is jailed for downtime.
-    downtime_jailed_percent: u64 = 10_u64, 10_u64;
     /// Blocks within which a proposal must pass. It is rejected once `voting_ms` has passed too.
     voting_blocks: u64 = 302_400_u64, 40_u64;
     /// The voting period in block time.

@@ -15,6 +15,7 @@ use palisade_api::{ErrorCode, Problem, refuse};
 use palisade_clock::{Deadline, Stopwatch};
 use palisade_keystore::file::private_dir;
 use palisade_protocol::digest::Digest;
+use palisade_protocol::limits::LEASE_MS_MAX;
 use palisade_protocol::params::{Params, counted_bytes};
 use palisade_protocol::tx::{RegisterModel, TxBody};
 use palisade_protocol::units::{Amount, TimeMs};
@@ -144,7 +145,7 @@ impl Client {
     ) -> Result<Registration> {
         let params = self.params()?;
         model.check_size(&params)?;
-        let (span, max) = (order.span(&params).0, params.lease_ms_max.0);
+        let (span, max) = (order.span(&params).0, LEASE_MS_MAX);
         if span > max {
             refuse!(
                 ErrorCode::ModelLeaseTooLong,

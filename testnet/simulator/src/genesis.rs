@@ -50,7 +50,6 @@ pub(crate) fn cluster_params() -> Params {
         registry_bytes_max: 10 * LEASE_BYTES_MIN,
         rent_per_gib_day: Amount::pal(1_000),
         lease_ms_min: TimeMs(4_000),
-        lease_ms_max: TimeMs(30_000),
         model_warm_ms: TimeMs(3_000),
         job_record_blocks: 16,
         ..Params::local()

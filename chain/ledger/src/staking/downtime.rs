@@ -2,7 +2,7 @@
 //! earlier rounds have missed a turn.
 //!
 //! Jail raises everybody else's share of the power, also that of an attacker who makes honest rounds fail.
-//! So it takes at most `downtime_jailed_percent` of the stake, and nobody of a small set. Stake that stays
+//! So it takes at most a tenth of the stake, and nobody of a small set. Stake that stays
 //! jailed for a whole unbonding period no longer counts, or abandoned validators would use up that budget.
 
 use bincode::{Decode, Encode};
@@ -75,6 +75,6 @@ impl State {
             .active_validators()
             .iter()
             .fold(jailed, |sum, (_, stake)| sum.saturating_add(*stake));
-        jailed.saturating_add(stake) <= all.share(self.params().downtime_jailed_percent, 100)
+        jailed.saturating_add(stake) <= all.share(1, 10)
     }
 }

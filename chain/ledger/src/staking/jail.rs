@@ -31,7 +31,7 @@ pub struct Jail {
     /// Release is possible from this height.
     pub until: Height,
     /// One unbonding period after the jailing. From then on, the stake no longer counts against
-    /// `downtime_jailed_percent`.
+    /// the tenth that can be jailed for downtime.
     pub abandoned: Deadline,
 }
 

@@ -114,8 +114,8 @@ fn golden_roots() {
     assert_eq!([genesis_root, world.state.root().to_string()], [GENESIS_ROOT, ROOT_AFTER_JOB]);
 }
 
-const GENESIS_ROOT: &str = "341501b6677186a353f867459d222f700404c0ecf500ef69f6a4cdf96ef394f7";
-const ROOT_AFTER_JOB: &str = "73741dbc526a594b29df28b74d2fb69833207ac8c93f0038037d3f1edb99f8e9";
+const GENESIS_ROOT: &str = "59037fe85a0224b3359a8651a3f55e742be3c0b56896da19cd8afb70ac8a679f";
+const ROOT_AFTER_JOB: &str = "665184ff248dbb505066277049eaab16b3de442eb9430b4a465e5749549622e5";
 
 #[test]
 fn a_chain_that_is_ahead_of_the_clock_goes_on_only_by_the_least_step() {

@@ -7,9 +7,9 @@
 use super::{Params, ParamsError, counted_bytes};
 use crate::engine::RUN_NS_PER_FUEL;
 use crate::limits::{
-    BLOCK_TIME_STEP_MS_MAX, INPUT_BYTES_MAX, JOB_FUEL_MAX, JOB_MEM_BYTES_MAX, MODEL_BYTES_MAX,
-    OUTPUT_BYTES_MAX, OUTPUT_STEP_BYTES, PARAM_BLOCKS_MAX, PARAM_MS_MAX, SEAT_WORK_MIN,
-    SET_DELAY_BLOCKS, SLACK_BLOCKS_MIN, SUPPLY_MAX, TIMEOUT_MS_MAX, VALIDATORS_MAX,
+    BLOCK_TIME_STEP_MS_MAX, INPUT_BYTES_MAX, JOB_FUEL_MAX, JOB_MEM_BYTES_MAX, LEASE_MS_MAX,
+    MODEL_BYTES_MAX, OUTPUT_BYTES_MAX, OUTPUT_STEP_BYTES, PARAM_BLOCKS_MAX, PARAM_MS_MAX,
+    SEAT_WORK_MIN, SET_DELAY_BLOCKS, SLACK_BLOCKS_MIN, SUPPLY_MAX, TIMEOUT_MS_MAX, VALIDATORS_MAX,
 };
 use crate::units::Amount;
 
@@ -169,7 +169,7 @@ impl Params {
     }
 
     /// Requires that the registry can take the largest model, and that leases are bounded.
-    fn model_relations(&self) -> [Relation; 7] {
+    fn model_relations(&self) -> [Relation; 6] {
         let (registry, longest) = (self.registry_bytes_max, counted_bytes(self.model_bytes_max));
         [
             ("1 TiB >= registry_bytes_max", REGISTRY_BYTES_MAX, registry),
@@ -179,8 +179,7 @@ impl Params {
                 MODEL_BYTES_MAX,
                 self.short_model_bytes_max,
             ),
-            ("10 years >= lease_ms_max", PARAM_MS_MAX, self.lease_ms_max.0),
-            ("lease_ms_max >= lease_ms_min", self.lease_ms_max.0, self.lease_ms_min.0),
+            ("30 days >= lease_ms_min", LEASE_MS_MAX, self.lease_ms_min.0),
             ("10 years >= model_warm_ms", PARAM_MS_MAX, self.model_warm_ms.0),
             ("maximum supply >= rent_per_gib_day", SUPPLY_MAX, self.rent_per_gib_day.0),
         ]
@@ -221,7 +220,7 @@ impl Params {
 
     /// Requires that a slash can be cancelled in time, that a pause outlasts the timelock of a remedy, and
     /// that jail for downtime cannot take a third of the stake.
-    const fn governance_relations(&self) -> [Relation; 9] {
+    const fn governance_relations(&self) -> [Relation; 8] {
         [
             (
                 "slash_hold_blocks >= 2 * voting_blocks",
@@ -241,7 +240,6 @@ impl Params {
             ("pause_ms >= timelock_ms + 1", self.pause_ms.0, self.timelock_ms.0.saturating_add(1)),
             ("10 years >= pause_ms", PARAM_MS_MAX, self.pause_ms.0),
             ("10 years >= downtime_ms", PARAM_MS_MAX, self.downtime_ms.0),
-            ("33 >= downtime_jailed_percent", 33, self.downtime_jailed_percent),
             ("1000 >= delegation_ratio_max", 1_000, self.delegation_ratio_max),
             ("maximum supply >= reward_divisor", SUPPLY_MAX, self.reward_divisor),
         ]
@@ -277,9 +275,8 @@ impl Params {
     }
 }
 
-/// Parameters that may be zero, which disables the charge or the jail that they set.
-const MAY_BE_ZERO: [&str; 3] =
-    ["fuel_price_per_million", "byte_price_per_mib", "downtime_jailed_percent"];
+/// Parameters that may be zero, which disables the charge that they set.
+const MAY_BE_ZERO: [&str; 2] = ["fuel_price_per_million", "byte_price_per_mib"];
 
 /// Tests of `Params::check`, which enforces named inequalities (relations) between the chain
 /// parameters.
@@ -363,8 +360,7 @@ mod tests {
         ("supported length of a model >= short_model_bytes_max", |p| {
             p.short_model_bytes_max = u64::MAX;
         }),
-        ("10 years >= lease_ms_max", |p| p.lease_ms_max.0 = u64::MAX),
-        ("lease_ms_max >= lease_ms_min", |p| p.lease_ms_max.0 = 1),
+        ("30 days >= lease_ms_min", |p| p.lease_ms_min.0 = u64::MAX),
         ("10 years >= model_warm_ms", |p| p.model_warm_ms.0 = u64::MAX),
         ("maximum supply >= rent_per_gib_day", |p| p.rent_per_gib_day = Amount::MAX),
         ("maximum supply >= self_bond_min", |p| p.self_bond_min = Amount::MAX),
@@ -380,7 +376,6 @@ mod tests {
         ("pause_ms >= timelock_ms + 1", |p| p.timelock_ms.0 = 30_000),
         ("10 years >= pause_ms", |p| p.pause_ms.0 = u64::MAX),
         ("10 years >= downtime_ms", |p| p.downtime_ms.0 = u64::MAX),
-        ("33 >= downtime_jailed_percent", |p| p.downtime_jailed_percent = 34),
         ("1000 >= delegation_ratio_max", |p| p.delegation_ratio_max = 1_001),
         ("maximum supply >= reward_divisor", |p| p.reward_divisor = u64::MAX),
     ];

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use palisade_ledger::money::{Compartment, Reason};
 use palisade_protocol::digest::{Digest, JobId, ValidatorId};
 use palisade_protocol::events::Event;
-use palisade_protocol::limits::LEASE_BYTES_MIN;
+use palisade_protocol::limits::{LEASE_BYTES_MIN, LEASE_MS_MAX};
 use palisade_protocol::units::TimeMs;
 
 use super::{BlockView, CheckResult, ensure};
@@ -107,8 +107,8 @@ impl Registry {
         let old = std::mem::replace(&mut self.leases.entry(model).or_insert(new).until, until).0;
         let earliest = if now < old { old + 1 } else { now + params.lease_ms_min.0 };
         let used = self.leases.len() as u64 * LEASE_BYTES_MIN;
-        let is_allowed = used < params.registry_bytes_max
-            && (earliest..=now + params.lease_ms_max.0).contains(&until.0);
+        let is_allowed =
+            used < params.registry_bytes_max && (earliest..=now + LEASE_MS_MAX).contains(&until.0);
         ensure(is_allowed, "K1", || format!("a lease from {now} to {until:?} uses byte {used}"))?;
 
         let [bytes, used, total, span_ms, price] = [
