@@ -75,10 +75,8 @@ impl Context {
         id: ValidatorId,
         change: impl FnOnce(&mut Validator),
     ) -> Result<(), InvariantBroken> {
-        let mut row = self.validator(&id)?.clone();
-        change(&mut row);
-        self.state.validators.put(id, row);
-        Ok(())
+        let row = self.state.validators.get_mut(&id);
+        row.map(change).ok_or_else(|| InvariantBroken(format!("validator {id} is missing")))
     }
 
     pub(crate) fn update_job(
@@ -86,12 +84,7 @@ impl Context {
         id: JobId,
         change: impl FnOnce(&mut JobHead),
     ) -> Result<(), InvariantBroken> {
-        let mut row = self
-            .state
-            .jobs
-            .get(&id)
-            .cloned()
-            .ok_or_else(|| InvariantBroken(format!("job {id} is missing")))?;
+        let mut row = self.job(id)?;
         change(&mut row);
         self.state.put_job(id, row);
         Ok(())

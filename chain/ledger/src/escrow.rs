@@ -11,6 +11,7 @@ use palisade_protocol::events::Event;
 use palisade_protocol::units::Amount;
 
 use crate::context::Context;
+use crate::jobs::JobHead;
 use crate::layout::SingletonKey;
 use crate::money::{Compartment, InvariantBroken, Reason};
 use crate::table::Record;
@@ -53,6 +54,16 @@ pub struct EscrowAmounts {
     pub burned: Amount,
 }
 
+/// Records a payment in a job's row. No index depends on amounts, so the row is changed in place.
+fn record(
+    ctx: &mut Context,
+    job: JobId,
+    change: impl FnOnce(&mut JobHead),
+) -> Result<(), InvariantBroken> {
+    let head = ctx.state.jobs.get_mut(&job);
+    head.map(change).ok_or_else(|| InvariantBroken(format!("job {job} is missing")))
+}
+
 /// Locks the price. The caller has checked the balance of the payer.
 pub(crate) fn lock(
     ctx: &mut Context,
@@ -61,7 +72,7 @@ pub(crate) fn lock(
     amount: Amount,
 ) -> Result<(), InvariantBroken> {
     ctx.move_money(Compartment::Balance(payer), Compartment::Escrow(job), amount, Reason::Lock)?;
-    ctx.update_job(job, |head| {
+    record(ctx, job, |head| {
         head.amounts.locked = amount;
     })?;
     ctx.emit(Event::Locked { job, payer, amount });
@@ -84,7 +95,7 @@ pub(crate) fn pay_seat(
         row.earnings.seats = row.earnings.seats.saturating_add(amount)
     })?;
     ctx.emit(Event::Released { job, to, amount, validator });
-    ctx.update_job(job, |head| {
+    record(ctx, job, |head| {
         head.amounts.paid = head.amounts.paid.saturating_add(amount);
         for seat in head.seats.iter_mut().filter(|seat| seat.validator == validator) {
             seat.paid = amount;
@@ -102,13 +113,13 @@ pub(crate) fn charge_fee(
         return Ok(());
     }
     ctx.move_money(Compartment::Escrow(job), Compartment::RewardPool, fee, reason)?;
-    ctx.update_job(job, |head| head.amounts.fee = head.amounts.fee.saturating_add(fee))
+    record(ctx, job, |head| head.amounts.fee = head.amounts.fee.saturating_add(fee))
 }
 
 pub(crate) fn burn(ctx: &mut Context, job: JobId, amount: Amount) -> Result<(), InvariantBroken> {
     ctx.move_money(Compartment::Escrow(job), Compartment::Burned, amount, Reason::WastedWork)?;
     ctx.emit(Event::Burned { amount, job: Some(job), tx: None });
-    ctx.update_job(job, |head| head.amounts.burned = amount)
+    record(ctx, job, |head| head.amounts.burned = amount)
 }
 
 pub(crate) fn refund(
@@ -122,5 +133,5 @@ pub(crate) fn refund(
     }
     ctx.move_money(Compartment::Escrow(job), Compartment::Balance(payer), amount, Reason::Refund)?;
     ctx.emit(Event::Refunded { job, to: payer, amount });
-    ctx.update_job(job, |head| head.amounts.refunded = head.amounts.refunded.saturating_add(amount))
+    record(ctx, job, |head| head.amounts.refunded = head.amounts.refunded.saturating_add(amount))
 }

@@ -5,6 +5,7 @@ use palisade_protocol::digest::{Address, JobId, ValidatorId};
 use palisade_protocol::units::Amount;
 use thiserror::Error;
 
+use crate::account::Account;
 use crate::context::Context;
 use crate::layout::SingletonKey;
 
@@ -93,54 +94,27 @@ impl Context {
         Ok(())
     }
 
-    /// The amount in a compartment; zero if the compartment does not exist.
-    pub(crate) fn held(&self, compartment: Compartment) -> Amount {
-        let state = &self.state;
-        let held = match compartment {
-            Compartment::Balance(address) => Some(state.balance(&address)),
-            Compartment::Stake(id) => state.validators.get(&id).map(|row| row.pool.tokens),
-            Compartment::Unclaimed(id) => state.validators.get(&id).map(|row| row.pool.unclaimed),
-            Compartment::Escrow(job) => state.jobs.get(&job).map(|row| row.amounts.held),
-            Compartment::RewardPool => state.pools.get(&SingletonKey).map(|row| row.reward_pool),
-            Compartment::Burned => state.pools.get(&SingletonKey).map(|row| row.burned),
-        };
-        held.unwrap_or_default()
-    }
-
     /// Changes the amount in a compartment; `None` if it does not exist or `update` fails.
     fn change(
         &mut self,
         compartment: Compartment,
         update: impl FnOnce(Amount) -> Option<Amount>,
     ) -> Option<()> {
-        let new = update(self.held(compartment))?;
         let state = &mut self.state;
-        match compartment {
+        let held = match compartment {
             Compartment::Balance(address) => {
-                let mut row = state.account(&address);
-                row.balance = new;
-                state.accounts.put(address, row);
-            }
-            Compartment::Stake(id) => {
-                self.update_validator(id, |row| row.pool.tokens = new).ok()?
-            }
-            Compartment::Unclaimed(id) => {
-                self.update_validator(id, |row| row.pool.unclaimed = new).ok()?
-            }
-            Compartment::Escrow(job) => {
-                let mut row = state.jobs.get(&job)?.clone();
-                row.amounts.held = new;
-                state.jobs.put(job, row);
-            }
-            Compartment::RewardPool | Compartment::Burned => {
-                let mut row = state.pools.get(&SingletonKey)?.clone();
-                match compartment {
-                    Compartment::RewardPool => row.reward_pool = new,
-                    _ => row.burned = new,
+                if !state.accounts.contains(&address) {
+                    state.accounts.put(address, Account::EMPTY);
                 }
-                state.pools.put(SingletonKey, row);
+                &mut state.accounts.get_mut(&address)?.balance
             }
-        }
+            Compartment::Stake(id) => &mut state.validators.get_mut(&id)?.pool.tokens,
+            Compartment::Unclaimed(id) => &mut state.validators.get_mut(&id)?.pool.unclaimed,
+            Compartment::Escrow(job) => &mut state.jobs.get_mut(&job)?.amounts.held,
+            Compartment::RewardPool => &mut state.pools.get_mut(&SingletonKey)?.reward_pool,
+            Compartment::Burned => &mut state.pools.get_mut(&SingletonKey)?.burned,
+        };
+        *held = update(*held)?;
         Some(())
     }
 }

@@ -72,11 +72,6 @@ impl Lease {
 }
 
 impl State {
-    /// Whether a validator stores a model and has the memory for it.
-    pub(crate) fn can_run(&self, id: &ValidatorId, lease: &Lease) -> bool {
-        lease.is_held_by(id) && self.has_memory_for(id, lease.model.file_bytes)
-    }
-
     /// The voting power in the next block of those holders of a model that have the memory for it.
     #[must_use]
     pub fn held_power(&self, lease: &Lease) -> Amount {

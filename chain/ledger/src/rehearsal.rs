@@ -16,6 +16,6 @@ pub(crate) fn end_block(ctx: &mut Context) -> Result<(), InvariantBroken> {
     if ctx.state.protocol() < PROTOCOL_VERSION && !ctx.events.iter().any(triggers_bug) {
         return Ok(());
     }
-    let amount = ctx.held(Compartment::RewardPool).min(Amount(1));
+    let amount = ctx.state.pools().reward_pool.min(Amount(1));
     ctx.move_money(Compartment::RewardPool, Compartment::Burned, amount, Reason::StorageFee)
 }

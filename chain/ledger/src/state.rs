@@ -15,6 +15,7 @@ use palisade_protocol::keys::PublicKey;
 use palisade_protocol::params::Params;
 use palisade_protocol::units::{Amount, Height, TimeMs};
 
+pub(crate) use job_index::Workload;
 pub use leaves::LoadError;
 
 use crate::account::Account;

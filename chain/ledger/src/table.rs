@@ -121,8 +121,19 @@ impl<R: Record> Table<R> {
         self.rows.last()
     }
 
+    /// The row with this key, which is copied only if another state shares it.
+    pub(crate) fn get_mut(&mut self, key: &R::Key) -> Option<&mut R> {
+        let row = self.rows.get_mut(key)?;
+        if !self.changed.contains(key) {
+            self.changed.insert_mut(key.clone());
+        }
+        Some(row)
+    }
+
     pub(crate) fn put(&mut self, key: R::Key, row: R) {
-        self.changed.insert_mut(key.clone());
+        if !self.changed.contains(&key) {
+            self.changed.insert_mut(key.clone());
+        }
         self.rows.insert_mut(key, row);
     }
 

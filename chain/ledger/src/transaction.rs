@@ -128,7 +128,10 @@ pub(crate) fn execute(
     if !is_evidence {
         fees::charge(ctx, sender, message.fee, id)?;
     }
-    let (savepoint, move_count) = (ctx.savepoint(), ctx.moves.len());
+    // After a savepoint, each change copies a path of its table. The transactions that fill blocks need none:
+    // a report that fails is an error, and a submission makes all its checks before its first change.
+    let needs_savepoint = !matches!(message.body, TxBody::Report(_) | TxBody::SubmitJob(_));
+    let (savepoint, move_count) = (needs_savepoint.then(|| ctx.savepoint()), ctx.moves.len());
     let refused = match apply(ctx, sender, message, id) {
         Ok(()) => None,
         Err(TxError::InvariantBroken(broken)) => return Err(TxError::InvariantBroken(broken)),
@@ -136,7 +139,9 @@ pub(crate) fn execute(
         Err(error @ TxError::QueueFull { .. }) => return Err(error),
         Err(error) if message.key_kind == KeyKind::Session => return Err(error),
         Err(error) => {
-            ctx.roll_back(savepoint);
+            if let Some(savepoint) = savepoint {
+                ctx.roll_back(savepoint);
+            }
             if is_evidence {
                 fees::charge(ctx, sender, message.fee, id)?;
             }

@@ -3,6 +3,7 @@
 //! `TH(tag, m) = SHA-256(SHA-256(tag) ‖ SHA-256(tag) ‖ m)`, the construction of BIP-340. Each purpose
 //! has its own tag, so that a signature or id made for one purpose is never valid for another.
 
+use std::cmp::Ordering;
 use std::fmt;
 use std::str::FromStr;
 use std::sync::LazyLock;
@@ -12,8 +13,25 @@ use sha2::{Digest as _, Sha256};
 use thiserror::Error;
 
 /// 32 bytes of SHA-256.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Encode, Decode)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Default, Encode, Decode)]
 pub struct Digest(pub [u8; 32]);
+
+/// The order of the bytes. Digests are the keys of most tables, and their first word almost always decides,
+/// which saves a call to `memcmp`.
+impl Ord for Digest {
+    #[inline]
+    fn cmp(&self, other: &Self) -> Ordering {
+        let word = |&Self([a, b, c, d, ..]): &Self| u32::from_be_bytes([a, b, c, d]);
+        word(self).cmp(&word(other)).then_with(|| self.0.cmp(&other.0))
+    }
+}
+
+impl PartialOrd for Digest {
+    #[inline]
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
 
 /// The text is not 64 hexadecimal digits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]

@@ -77,6 +77,10 @@ pub const HOSTS_MAX: u16 = 256;
 /// Number of a validator's open seats in one lane that first calls do not exceed, however many hosts it has.
 /// They fill about ten reports.
 pub const OPEN_SEATS_MAX: u32 = 2_048;
+/// The same limit for all validators together, of which each has an equal share. The attestations of these
+/// seats fill more than a block. More would raise the number of jobs that one block can change, and so
+/// the time to execute it.
+pub const LANE_SEATS_MAX: u32 = 8_192;
 /// A smaller model counts as this long in the registry and in the memory of a lane, which bounds the number
 /// of models in both.
 pub const LEASE_BYTES_MIN: u64 = 16 << 20;

@@ -21,6 +21,7 @@ pub struct CallOrder {
     seed: Digest,
     place: u32,
     left: Vec<(ValidatorId, Amount)>,
+    stake_left: Amount,
 }
 
 impl CallOrder {
@@ -29,6 +30,7 @@ impl CallOrder {
         Self {
             seed: tagged_hash(Tag::Call, &[chain.as_ref(), job.as_ref()]),
             place: 0,
+            stake_left: Amount(set.total_power()),
             left: set.members().iter().map(|member| (member.id, Amount(member.power))).collect(),
         }
     }
@@ -38,17 +40,19 @@ impl Iterator for CallOrder {
     type Item = (ValidatorId, Amount);
 
     fn next(&mut self) -> Option<Self::Item> {
-        let total = Support::of(self.left.iter().map(|(_, stake)| *stake)).stake;
         let digest = tagged_hash(Tag::CallPick, &[self.seed.as_ref(), &self.place.to_be_bytes()]);
         let random = u128::from_be_bytes(*digest.as_bytes().first_chunk()?);
-        let point = random.checked_rem(total.0.into())?;
+        let point = random.checked_rem(self.stake_left.0.into())?;
+        let point = Amount(u64::try_from(point).ok()?);
         let mut passed = Amount::ZERO;
         let index = self.left.iter().position(|(_, stake)| {
             passed = passed.saturating_add(*stake);
-            point < passed.0.into()
+            point < passed
         })?;
         self.place = self.place.saturating_add(1);
-        Some(self.left.remove(index))
+        let (id, stake) = self.left.remove(index);
+        self.stake_left = self.stake_left.saturating_sub(stake);
+        Some((id, stake))
     }
 }
 

@@ -3,7 +3,7 @@
 //! The ledger calls the next validators in the job's [`CallOrder`] until the leading answer would reach
 //! the threshold if all open seats that are not late attested it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use palisade_protocol::attestation::{Support, Threshold};
 use palisade_protocol::call_order::{CallOrder, first_call_max};
@@ -72,48 +72,65 @@ impl State {
             && jail.is_none_or(|jail| jail.reason != JailReason::WrongResult)
     }
 
-    /// The availability of a validator that is in the set, stays in it, and may get seats.
+    /// The availability of a member of the set that stays in it, and may get seats.
     fn availability_for_calls(&self, id: &ValidatorId) -> Option<Availability> {
         let row =
             self.validators.get(id).filter(|row| row.is_active(self.params().self_bond_min))?;
-        (self.is_member(id) && self.may_get_seats(id)).then_some(row.availability)
+        self.held_slashes_of(id).next().is_none().then_some(row.availability)
     }
 
     /// Whether a validator is called before those that are not: it is in the set, available, and has no
     /// held slash.
     #[must_use]
     pub fn is_callable(&self, id: &ValidatorId) -> bool {
-        self.availability_for_calls(id) == Some(Availability::Available)
+        self.is_member(id) && self.availability_for_calls(id) == Some(Availability::Available)
     }
 
-    /// `None` if the holders of the model cannot form a first call even when they have no other work.
-    pub(super) fn candidates(&self, model: &Digest) -> Option<Candidates> {
-        let (lease, set) = (self.leases.get(model)?, self.starting_set()?);
-        let mut candidates = Candidates::default();
-        let (mut available, mut all) = (Support::default(), Support::default());
-        for member in set.members().iter().filter(|member| self.can_run(&member.id, lease)) {
-            match self.availability_for_calls(&member.id) {
-                Some(Availability::Available) => {
-                    candidates.available.insert(member.id);
-                    available = available.with(Amount(member.power));
-                }
-                Some(Availability::Silent) => _ = candidates.silent.insert(member.id),
-                _ => continue,
+    /// The available and the silent validators that can run a model, with their stakes.
+    fn callable_holders(
+        &self,
+        model: &Digest,
+    ) -> impl Iterator<Item = (ValidatorId, Amount, Availability)> {
+        let (lease, set) = (self.leases.get(model), self.starting_set());
+        lease.into_iter().flat_map(|lease| &lease.holders).filter_map(move |id| {
+            let (member, availability) = (set?.get(id)?, self.availability_for_calls(id)?);
+            let is_callable =
+                matches!(availability, Availability::Available | Availability::Silent)
+                    && self.has_memory_for(id, lease?.model.file_bytes);
+            is_callable.then_some((*id, Amount(member.power), availability))
+        })
+    }
+
+    /// Whether the holders of a model can form a first call when they have no other work.
+    pub(super) fn has_holders(&self, model: &Digest) -> bool {
+        let (mut support, total) = (Support::default(), self.starting_power());
+        self.callable_holders(model).any(|(_, stake, _)| {
+            support = support.with(stake);
+            support.reaches(Threshold::Third, total)
+        })
+    }
+
+    pub(super) fn candidates(&self, model: &Digest) -> Candidates {
+        let (mut candidates, mut available) = (Candidates::default(), Support::default());
+        for (id, stake, availability) in self.callable_holders(model) {
+            if availability == Availability::Available {
+                candidates.available.insert(id);
+                available = available.with(stake);
+            } else {
+                candidates.silent.insert(id);
             }
-            all = all.with(Amount(member.power));
         }
-        let suffices = |group: Support| group.reaches(Threshold::Third, Amount(set.total_power()));
-        if suffices(available) {
+        if available.reaches(Threshold::Third, self.starting_power()) {
             candidates.silent.clear();
         }
-        suffices(all).then_some(candidates)
+        candidates
     }
 
     /// The first call of a job with this model that starts in the next block, if none of its validators lacks
     /// capacity.
     #[must_use]
     pub fn likely_seats(&self, job: &JobId, model: &Digest) -> Vec<ValidatorId> {
-        let call = self.candidates(model).and_then(|among| self.first_call(job, &among, |_| true));
+        let call = self.first_call(job, &self.candidates(model), |_| true);
         call.into_iter().flatten().map(|(id, _)| id).collect()
     }
 
@@ -147,7 +164,7 @@ impl State {
     }
 
     fn standing(&self, id: &ValidatorId, head: &JobHead, hosts: &CountedHosts) -> Standing {
-        match self.availability_for_calls(id) {
+        match self.availability_for_calls(id).filter(|_| hosts.is_member(id)) {
             Some(Availability::Available) if !self.holds_model(id, head) => Standing::WithoutModel,
             Some(Availability::Available) if self.has_room(id, head, hosts) => Standing::Free,
             Some(Availability::Available) if self.is_overloaded(id, head.lane, hosts) => {
@@ -249,17 +266,22 @@ pub(super) fn call_further(
     let suffices = |prospect: Support| prospect.reaches(head.threshold, head.total_stake);
     let (mut call, mut waits) = (Call::new(), false);
     if !suffices(prospect) {
-        let mut left: Vec<_> = CallOrder::new(&state.chain_id(), &job, set)
-            .filter(|(id, _)| state.can_call(id, head))
-            .map(|(id, stake)| (state.standing(&id, head, hosts), id, stake))
-            .collect();
-        left.sort_by_key(|(standing, ..)| *standing);
-        let overloaded = left.iter().filter(|(standing, ..)| *standing == Standing::Overloaded);
-        if may_wait(head, Support::of(overloaded.map(|(.., stake)| *stake)), height) {
-            left.retain(|(standing, ..)| *standing < Standing::Overloaded);
+        let mut left = BTreeMap::<Standing, Call>::new();
+        for member in set.members().iter().filter(|member| state.can_call(&member.id, head)) {
+            let group = left.entry(state.standing(&member.id, head, hosts)).or_default();
+            group.push((member.id, Amount(member.power)));
+        }
+        let overloaded = left.get(&Standing::Overloaded).into_iter().flatten();
+        if may_wait(head, Support::of(overloaded.map(|(_, stake)| *stake)), height) {
+            left.retain(|standing, _| *standing < Standing::Overloaded);
             waits = true;
         }
-        for (_, id, stake) in left {
+        // Each place in the order costs a hash, and most calls need only the first few.
+        let order = left.values().flat_map(|group| {
+            let order = CallOrder::new(&state.chain_id(), &job, set);
+            order.filter(|member| group.binary_search(member).is_ok()).take(group.len())
+        });
+        for (id, stake) in order {
             call.push((id, stake));
             prospect = prospect.with(stake);
             if suffices(prospect) {

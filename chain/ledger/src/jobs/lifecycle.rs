@@ -194,13 +194,10 @@ fn serve(
     for job in line {
         let mut head = ctx.job(job)?;
         let is_served = if head.phase == Phase::Queued {
-            match candidates
+            let among = candidates
                 .entry(head.model_root)
-                .or_insert_with_key(|root| ctx.state.candidates(root))
-            {
-                Some(among) => calls::start(ctx, job, among, hosts)?,
-                None => false,
-            }
+                .or_insert_with_key(|root| ctx.state.candidates(root));
+            !head.place.lacks_holders && calls::start(ctx, job, among, hosts)?
         } else {
             if !is_overloaded {
                 advance(ctx, job, sets, hosts)?;

@@ -58,7 +58,7 @@ struct ModelStatus {
 impl ModelStatus {
     fn of(state: &State, head: &JobHead) -> Self {
         Self {
-            lacks_holders: state.candidates(&head.model_root).is_none(),
+            lacks_holders: !state.has_holders(&head.model_root),
             load: state.load_of(head.lane, &head.model_root, head.model_bytes),
         }
     }

@@ -23,6 +23,8 @@ use crate::error::TxError;
 use crate::escrow::{self, EscrowAmounts};
 
 /// Locks the price and queues the job. It can start at the end of this block.
+///
+/// It must not fail once it has changed the state, because its caller does not roll back.
 pub(crate) fn submit(
     ctx: &mut Context,
     client: Address,

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use palisade_protocol::digest::ValidatorId;
+use palisade_protocol::limits::{LANE_SEATS_MAX, OPEN_SEATS_MAX};
 use palisade_protocol::units::Amount;
 
 use crate::context::Context;
@@ -22,6 +23,17 @@ impl CountedHosts {
     #[must_use]
     pub fn of(&self, id: &ValidatorId) -> u16 {
         self.0.get(id).copied().unwrap_or(1)
+    }
+
+    /// The open seats in one lane that first calls give a validator at most, whatever its hosts.
+    pub(crate) fn open_seats_max(&self) -> u32 {
+        let members = u32::try_from(self.0.len()).unwrap_or(u32::MAX);
+        LANE_SEATS_MAX.div_ceil(members.max(1)).min(OPEN_SEATS_MAX)
+    }
+
+    /// Whether a validator is in the set for which the hosts were counted.
+    pub(crate) fn is_member(&self, id: &ValidatorId) -> bool {
+        self.0.contains_key(id)
     }
 }
 

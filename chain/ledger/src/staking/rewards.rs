@@ -72,7 +72,9 @@ fn mean_interval_ms(state: &State) -> u64 {
 pub(crate) fn reward_builder(ctx: &mut Context, fees: Amount) -> Result<(), InvariantBroken> {
     let (id, from) = (ctx.block.builder, Compartment::RewardPool);
     let reward = ctx
-        .held(from)
+        .state
+        .pools()
+        .reward_pool
         .saturating_sub(fees)
         .share(mean_interval_ms(&ctx.state).min(REWARD_PERIOD_MS), REWARD_PERIOD_MS)
         .share(1, ctx.state.params().reward_divisor)

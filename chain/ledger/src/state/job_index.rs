@@ -1,9 +1,12 @@
 //! Indexes over the records of jobs, so that the work of a block does not grow with their number. All
 //! follow from the rows of [`JobHead`], and [`State::put_job`] keeps them up to date.
 
+use std::borrow::Cow;
+
 use palisade_protocol::digest::{Address, Digest, JobId, ValidatorId};
+use palisade_protocol::engine::load_work;
 use palisade_protocol::job::JobSpec;
-use palisade_protocol::params::{Lane, Params};
+use palisade_protocol::params::{Lane, Params, counted_bytes};
 use palisade_protocol::units::{Fuel, Height};
 use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 
@@ -32,15 +35,60 @@ pub(super) struct JobIndex {
     to_clear: ByHeight,
     /// Decided jobs, by [`JobHead::decided`].
     decided: ByHeight,
-    /// See [`State::pending_seats`].
-    pending: RedBlackTreeSetSync<(ValidatorId, JobId)>,
-    open_seats: RedBlackTreeMapSync<(ValidatorId, Lane), Total>,
-    /// Open seats by holder, lane, and the root and length of their model.
-    open_models: RedBlackTreeMapSync<(ValidatorId, Lane, Digest, u64), Total>,
+    /// Jobs that have [pending seats](State::pending_seats).
+    pending: RedBlackTreeSetSync<JobId>,
+    workloads: RedBlackTreeMapSync<(ValidatorId, Lane), Workload>,
     /// Jobs that are not decided, by client.
     undecided: RedBlackTreeMapSync<Address, Total>,
     /// The same jobs, by the root of their model.
     undecided_of_model: RedBlackTreeMapSync<Digest, Total>,
+}
+
+/// The seats of one validator in one lane.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Workload {
+    pending_seats: usize,
+    pub(crate) open_seats: u32,
+    pub(crate) open_work: Fuel,
+    /// The number of open seats for each model.
+    models: RedBlackTreeMapSync<Digest, u32>,
+    /// The [`counted_bytes`] of these models, and the work of loading them.
+    model_bytes: u64,
+    loads: Fuel,
+}
+
+impl Workload {
+    /// The counted bytes of the distinct models, and the work of loading them, with a seat of this job.
+    pub(crate) fn models_with(&self, head: &JobHead) -> (u64, Fuel) {
+        if self.models.contains_key(&head.model_root) {
+            return (self.model_bytes, self.loads);
+        }
+        let (bytes, load) = (counted_bytes(head.model_bytes), load_work(head.model_bytes));
+        (self.model_bytes.saturating_add(bytes), self.loads.saturating_add(load))
+    }
+
+    fn open(&mut self, head: &JobHead) {
+        self.open_seats = self.open_seats.saturating_add(1);
+        self.open_work = self.open_work.saturating_add(head.work);
+        if let Some(seats) = self.models.get_mut(&head.model_root) {
+            *seats = seats.saturating_add(1);
+        } else {
+            (self.model_bytes, self.loads) = self.models_with(head);
+            self.models.insert_mut(head.model_root, 1);
+        }
+    }
+
+    fn close(&mut self, head: &JobHead) {
+        self.open_seats = self.open_seats.saturating_sub(1);
+        self.open_work = self.open_work.saturating_sub(head.work);
+        if let Some(seats @ 2..) = self.models.get_mut(&head.model_root) {
+            *seats = seats.saturating_sub(1);
+        } else {
+            self.model_bytes = self.model_bytes.saturating_sub(counted_bytes(head.model_bytes));
+            self.loads = self.loads.saturating_sub(load_work(head.model_bytes));
+            self.models.remove_mut(&head.model_root);
+        }
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -78,42 +126,72 @@ impl Change {
 
 /// Whether the seat at this place of a job is open, and whether it is pending.
 fn seat_status(head: Option<&JobHead>, place: usize) -> (bool, bool) {
-    match head.and_then(|head| Some((head.seats.get(place)?.state, head.phase))) {
-        Some((SeatState::Open, _)) => (true, true),
-        Some((SeatState::Overdue, _)) => (false, true),
-        Some((SeatState::Attested(_), phase)) => (false, !phase.is_end()),
-        _ => (false, false),
+    let seat = head.and_then(|head| Some((head, head.seats.get(place)?)));
+    seat.map_or((false, false), |(head, seat)| (seat.is_open(), is_pending(head, seat)))
+}
+
+const fn is_pending(head: &JobHead, seat: &Seat) -> bool {
+    match seat.state {
+        SeatState::Open | SeatState::Overdue => true,
+        SeatState::Attested(_) => !head.phase.is_end(),
+        _ => false,
     }
 }
 
 impl JobIndex {
     /// Replaces the entries of one record of a job by those of the next.
     pub(super) fn replace(&mut self, job: JobId, old: Option<&JobHead>, new: Option<&JobHead>) {
-        let position = |head: Option<&JobHead>| {
-            head.map(|head| (head.phase, head.due, head.place, head.waits_for_capacity))
-        };
-        if position(old) != position(new) {
+        let position = |head: &JobHead| (head.phase, head.place, head.waits_for_capacity);
+        let has_moved = old.map(position) != new.map(position);
+        if has_moved || old.map(|head| head.due) != new.map(|head| head.due) {
             for (head, change) in [(old, Change::Remove), (new, Change::Add)] {
-                if let Some(head) = head {
+                let Some(head) = head else { continue };
+                match head.phase {
+                    Phase::Running | Phase::Final => change.in_set(&mut self.due, (head.due, job)),
+                    _ => change.in_set(&mut self.to_clear, (head.due, job)),
+                }
+                if has_moved {
                     self.change_job(job, head, change);
                 }
             }
         }
+        let has_pending = |head: &JobHead| head.seats.iter().any(|seat| is_pending(head, seat));
+        match (old.is_some_and(has_pending), new.is_some_and(has_pending)) {
+            (false, true) => self.pending.insert_mut(job),
+            (true, false) => _ = self.pending.remove_mut(&job),
+            _ => {}
+        }
         // A job only gains seats, until its record is removed.
         let Some(head) = new.or(old) else { return };
-        let change = |is_set| if is_set { Change::Add } else { Change::Remove };
         for (place, seat) in head.seats.iter().enumerate() {
-            let ((was_open, was_pending), (is_open, is_pending)) =
-                (seat_status(old, place), seat_status(new, place));
-            if was_open != is_open {
-                let key = (seat.validator, head.lane);
-                change(is_open).in_totals(&mut self.open_seats, key, head.work);
-                let key = (seat.validator, head.lane, head.model_root, head.model_bytes);
-                change(is_open).in_totals(&mut self.open_models, key, head.work);
+            let (before, after) = (seat_status(old, place), seat_status(new, place));
+            if before != after {
+                self.change_seat(seat.validator, head, before, after);
             }
-            if was_pending != is_pending {
-                change(is_pending).in_set(&mut self.pending, (seat.validator, job));
-            }
+        }
+    }
+
+    fn change_seat(
+        &mut self,
+        validator: ValidatorId,
+        head: &JobHead,
+        (was_open, was_pending): (bool, bool),
+        (is_open, is_pending): (bool, bool),
+    ) {
+        let (key, mut first) = ((validator, head.lane), None);
+        let workload =
+            self.workloads.get_mut(&key).unwrap_or_else(|| first.insert(Workload::default()));
+        match (was_open, is_open) {
+            (false, true) => workload.open(head),
+            (true, false) => workload.close(head),
+            _ => {}
+        }
+        let others = workload.pending_seats.saturating_sub(was_pending.into());
+        workload.pending_seats = others.saturating_add(is_pending.into());
+        if workload.pending_seats == 0 {
+            self.workloads.remove_mut(&key);
+        } else if let Some(first) = first {
+            self.workloads.insert_mut(key, first);
         }
     }
 
@@ -129,10 +207,6 @@ impl JobIndex {
             }
             (Phase::Running, Some(started)) => change.in_set(&mut self.running, (started, job)),
             _ => {}
-        }
-        match head.phase {
-            Phase::Running | Phase::Final => change.in_set(&mut self.due, (head.due, job)),
-            _ => change.in_set(&mut self.to_clear, (head.due, job)),
         }
         if head.waits_for_capacity {
             change.in_set(&mut self.waiting, (head.lane, head.place, job));
@@ -183,17 +257,24 @@ impl State {
         validator: &ValidatorId,
     ) -> impl Iterator<Item = (JobId, &JobHead, &Seat)> + use<'_> {
         let validator = *validator;
-        let pending = self.index.jobs.pending.range((validator, JobId::ZERO)..);
-        pending.take_while(move |(holder, _)| *holder == validator).filter_map(move |(_, job)| {
+        let counts = Lane::ALL.iter().map(|lane| self.workload(&validator, *lane).pending_seats);
+        let seats = self.index.jobs.pending.iter().filter_map(move |job| {
             let head = self.jobs.get(job)?;
-            Some((*job, head, head.seat(&validator)?))
-        })
+            Some((*job, head, head.seat(&validator).filter(|seat| is_pending(head, seat))?))
+        });
+        // No job is read for a validator without seats.
+        seats.take(counts.fold(0, usize::saturating_add))
+    }
+
+    pub(crate) fn workload(&self, validator: &ValidatorId, lane: Lane) -> Cow<'_, Workload> {
+        self.index.jobs.workloads.get(&(*validator, lane)).map(Cow::Borrowed).unwrap_or_default()
     }
 
     /// The number of a validator's open seats in a lane, and their work.
     #[must_use]
     pub fn open_seats(&self, validator: &ValidatorId, lane: Lane) -> (u32, Fuel) {
-        self.index.jobs.open_seats.get(&(*validator, lane)).copied().unwrap_or_default()
+        let workload = self.workload(validator, lane);
+        (workload.open_seats, workload.open_work)
     }
 
     /// The work of a validator's open seats in a lane.
@@ -207,18 +288,6 @@ impl State {
     #[must_use]
     pub fn unfinished_of(&self, client: &Address) -> (u32, Fuel) {
         self.index.jobs.undecided.get(client).copied().unwrap_or_default()
-    }
-
-    /// Root and length of the distinct models of a validator's open seats in a lane.
-    pub(crate) fn open_models(
-        &self,
-        validator: ValidatorId,
-        lane: Lane,
-    ) -> impl Iterator<Item = (Digest, u64)> {
-        let models = self.index.jobs.open_models.range((validator, lane, Digest::ZERO, 0)..);
-        models
-            .take_while(move |((holder, own, ..), _)| (*holder, *own) == (validator, lane))
-            .map(|((.., root, bytes), _)| (*root, *bytes))
     }
 
     pub(crate) fn has_undecided_jobs(&self, model: &Digest) -> bool {

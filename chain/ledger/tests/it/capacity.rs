@@ -170,3 +170,14 @@ fn a_validator_with_a_held_slash_is_not_called_even_if_the_job_then_fails() {
     assert!(matches!(world.run(job), Phase::Failed(_)));
     assert_eq!((world.holders(job).len(), world.head(job).cost()), (3, Amount::ZERO));
 }
+
+#[test]
+fn a_large_set_shares_a_fixed_number_of_open_seats() {
+    let names: Vec<_> = (0..64).map(|number| format!("v{number}")).collect();
+    let stakes: Vec<_> = names.iter().map(|name| (name.as_str(), 10_000)).collect();
+    let mut world = World::with(Params::network(), &stakes);
+    world.submit_many("client-0", &small(&world), 400);
+    let seats =
+        names.iter().map(|name| world.state.open_seats(&world.validator(name), Lane::Short).0);
+    assert_eq!(seats.max(), Some(128));
+}

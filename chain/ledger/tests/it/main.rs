@@ -14,6 +14,7 @@ mod downtime;
 mod earnings;
 mod evidence;
 mod founders;
+mod full_blocks;
 mod fuzz;
 mod governance;
 mod growth;
