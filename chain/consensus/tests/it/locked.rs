@@ -24,14 +24,8 @@ fn logged_blocks(driver: &ManualDriver) -> usize {
 fn locked_block_survives_the_replay_of_many_others() {
     let mut driver = boot(Node::validator(OWN));
     // The machine locks on the first block of another proposer, after a polka (prevote quorum).
-    let mut round = 0;
-    let locked = loop {
-        if driver.proposer((HEIGHT, round)) != OWN {
-            break driver.propose((HEIGHT, round), BodyPlace::Inline);
-        }
-        round += 1;
-        driver.enter(round);
-    };
+    let (mut round, _) = driver.turns(HEIGHT, 0..2)[0];
+    let locked = driver.propose((HEIGHT, round), BodyPlace::Inline);
     (0..2).for_each(|node| driver.vote(node, VoteKind::Prevote, round, Some(locked)));
     // Sixteen valid blocks without a polka follow: twice as many as the machine keeps per height.
     while logged_blocks(&driver) < 17 {
