@@ -66,7 +66,7 @@ pub struct State {
     /// The shares of each account, the operator included, by validator and address.
     pub delegations: Table<Delegation>,
     /// Table with a single row.
-    pub(crate) priorities: Table<ProposerPriorities>,
+    pub priorities: Table<ProposerPriorities>,
     /// Table with a single row: supply, reward pool and burned money.
     pub(crate) pools: Table<Pools>,
     /// The part of each job that changes, such as its phase and seats.

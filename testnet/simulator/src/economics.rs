@@ -10,6 +10,7 @@
 //!   congestion     attacks on hosts and queues
 //!   squatting      attacks on the registry of models
 //!   stake          attacks on slashes and rewards
+//!   turns          attacks on the order of proposers
 //!   stats, table   means with 95 % confidence intervals, and the report as text
 //!   throughput     jobs a second
 //! ```
@@ -33,6 +34,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 mod throughput;
+mod turns;
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -47,6 +49,7 @@ use stake::{ClockRow, SlashRow};
 use stats::Sample;
 use strategy::{STRATEGIES, Strategy};
 pub use throughput::{ThroughputReport, throughput};
+use turns::TurnsRow;
 
 /// Number of batches of jobs per strategy. Each batch gives one sample for the confidence interval.
 const BATCHES: u64 = 20;
@@ -100,6 +103,7 @@ pub struct EconomicsReport {
     squatting: Vec<SquattingRow>,
     slashes: Vec<SlashRow>,
     clock_ahead: ClockRow,
+    turns: Vec<TurnsRow>,
     /// The rows without a result for a job that honest hosts can run, or with a
     /// positive edge although the strategy harms others.
     pub violations: Vec<String>,
@@ -123,6 +127,9 @@ pub fn report(args: &EconomicsArgs) -> Result<EconomicsReport, String> {
         .map(|attack| attack.play(ATTACK_BLOCKS, seed).map_err(named(attack.name)));
     let squatting =
         squatting::ATTACKS.iter().map(|attack| attack.play(seed).map_err(named(attack.name)));
+    let turns = turns::ATTACKS
+        .iter()
+        .map(|attack| attack.play(turns::BLOCKS, seed).map_err(named(attack.name)));
     Ok(EconomicsReport {
         schema: "palisade.economics/1",
         seed,
@@ -133,6 +140,7 @@ pub fn report(args: &EconomicsArgs) -> Result<EconomicsReport, String> {
         squatting: squatting.collect::<Result<_, _>>()?,
         slashes: stake::slashes(seed)?,
         clock_ahead: stake::clock_ahead(seed)?,
+        turns: turns.collect::<Result<_, _>>()?,
     })
 }
 

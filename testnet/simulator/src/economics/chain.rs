@@ -14,7 +14,7 @@ use palisade_protocol::limits::{BLOCK_BYTES_MAX, JOB_EXPIRY_BLOCKS_MAX, VALIDATO
 use palisade_protocol::manifest::ManifestRef;
 use palisade_protocol::params::Params;
 use palisade_protocol::signed::{Signed, Verified};
-use palisade_protocol::tx::{KeyKind, RegisterModel, SubmitJob, Tx, TxBody};
+use palisade_protocol::tx::{Heartbeat, KeyKind, RegisterModel, SubmitJob, Tx, TxBody};
 use palisade_protocol::units::{Amount, Fuel, Round, TimeMs};
 
 use crate::genesis::genesis;
@@ -82,6 +82,8 @@ pub(super) struct Chain {
     pub(super) keys: Keyring,
     /// In the order of their keys.
     pub(super) validators: Vec<ValidatorId>,
+    /// A validator whose rounds fail.
+    pub(super) absent: Option<ValidatorId>,
     pub(super) attackers: Vec<Address>,
     /// The transactions that wait for a block. They get their nonces when one is built.
     pub(super) pending: Vec<(Signer, TxBody)>,
@@ -98,7 +100,15 @@ impl Chain {
         let validators = genesis.validators.iter().map(|row| row.id(&genesis.chain_id)).collect();
         let attackers = genesis.accounts[2..balances.len()].iter().map(|row| row.address).collect();
         let state = State::genesis(&genesis).map_err(|error| error.to_string())?;
-        Ok(Self { state, keys, validators, attackers, pending: Vec::new(), block_bytes_max: 0 })
+        Ok(Self {
+            state,
+            keys,
+            validators,
+            absent: None,
+            attackers,
+            pending: Vec::new(),
+            block_bytes_max: 0,
+        })
     }
 
     pub(super) fn address(&self, signer: Signer) -> Address {
@@ -165,12 +175,25 @@ impl Chain {
         offered.iter().map(sign).collect()
     }
 
+    /// The heartbeat of the validator with this index over the last block.
+    pub(super) fn heartbeat(&self, index: usize) -> Heartbeat {
+        let (keys, head) = (&self.keys, self.state.head());
+        let (consensus, session) = (keys.consensus(index, 0), keys.secret(Purpose::Session, index));
+        let (id, block) = (self.validators[index], (head.height, head.block));
+        Heartbeat::sign(&self.state.chain_id(), &id, block, &consensus, &session)
+    }
+
     /// The index of the validator that builds the next block.
     pub(super) fn builder(&self) -> Result<usize, String> {
+        self.builder_and_round().map(|(index, _)| index)
+    }
+
+    fn builder_and_round(&self) -> Result<(usize, Round), String> {
         let roster = self.state.roster(self.state.height().next()).ok_or("no validator set")?;
-        let proposer = roster.proposer(Round::ZERO).ok_or("empty validator set")?;
-        let index = self.validators.iter().position(|id| *id == proposer.id);
-        Ok(index.ok_or("unknown proposer")?)
+        let proposer = |round| roster.proposer(round).map(|member| member.id);
+        let round = Round((proposer(Round::ZERO) == self.absent).into());
+        let index = self.validators.iter().position(|id| Some(*id) == proposer(round));
+        Ok((index.ok_or("unknown proposer")?, round))
     }
 
     /// Builds a block from `offered`, `after` the last one, and applies it. Honest clients retry what did not
@@ -180,7 +203,8 @@ impl Chain {
         after: TimeMs,
         offered: Vec<(Signer, TxBody)>,
     ) -> Result<Vec<Event>, String> {
-        let (state, index, pool) = (&self.state, self.builder()?, self.sign(&offered));
+        let (state, (index, round), pool) =
+            (&self.state, self.builder_and_round()?, self.sign(&offered));
         let (id, time) = (self.validators[index], state.head().time_ms.saturating_add(after));
         let selection =
             select(state, id, time, &Vec::from_iter(&pool), BLOCK_BYTES_MAX - HEADER_BYTES)
@@ -209,7 +233,7 @@ impl Chain {
         let session = self.keys.secret(Purpose::Session, index);
         let builder = BuilderKeys { id, session: &session };
         let body = Body(txs.iter().map(|tx| tx.to_bytes()).collect());
-        let header = state.header_for(&body, (builder, Round::ZERO), time);
+        let header = state.header_for(&body, (builder, round), time);
         let applied = state.apply(&header, &txs).map_err(|error| error.to_string())?;
         self.state = applied.state;
         Ok(applied.events)

@@ -2,15 +2,14 @@
 
 use palisade_protocol::events::Event;
 use palisade_protocol::params::Params;
-use palisade_protocol::tx::{Bond, Heartbeat, TxBody, Unbond};
+use palisade_protocol::tx::{Bond, TxBody, Unbond};
 use palisade_protocol::units::{Amount, Height, Round, Shares, TimeMs};
 use serde::Serialize;
 
-use super::chain::{Chain, ChainSetup, Signer};
+use super::chain::{ChainSetup, Signer};
 use super::network::Network;
 use super::play::{FUEL, small_model};
 use super::strategy::{Behaviour, Conduct, Group, MEMBERS_CLIENT};
-use crate::keys::Purpose;
 use crate::ledger_app::double_vote;
 
 /// Holds and unbonding last for weeks, so this many blocks stand for a day.
@@ -73,19 +72,12 @@ fn short_days() -> Params {
     params
 }
 
-fn heartbeat(chain: &Chain) -> Heartbeat {
-    let (keys, head) = (&chain.keys, chain.state.head());
-    let (consensus, session) = (keys.consensus(0, 0), keys.secret(Purpose::Session, 0));
-    let (id, block) = (chain.validators[0], (head.height, head.block));
-    Heartbeat::sign(&chain.state.chain_id(), &id, block, &consensus, &session)
-}
-
 /// Adds stake to the first validator, and waits until it votes.
 fn delegate(network: &mut Network, delegator: Signer, amount: Amount) -> Result<(), String> {
     let (validator, power) = (network.chain.validators[0], network.chain.state.starting_power());
     network.chain.send(delegator, TxBody::Bond(Bond { validator, amount }));
     network.add_block()?;
-    network.chain.send(Signer::Session(0), TxBody::Activate(heartbeat(&network.chain)));
+    network.chain.send(Signer::Session(0), TxBody::Activate(network.chain.heartbeat(0)));
     network.run_until(|chain| chain.state.starting_power() > power)
 }
 
@@ -125,7 +117,7 @@ fn keep_lying(attack: &'static str, liar: Liar, seed: u64) -> Result<SlashRow, S
         let chain = &mut network.chain;
         let jail = chain.state.validators.get(&validator).and_then(|row| row.jail);
         if liar == Liar::Operator && jail.is_some_and(|jail| jail.until <= chain.state.height()) {
-            chain.send(Signer::Operator(0), TxBody::Unjail(heartbeat(chain)));
+            chain.send(Signer::Operator(0), TxBody::Unjail(chain.heartbeat(0)));
         }
         if block.is_multiple_of(2) {
             chain.submit(Signer::Ordinary, chain.spec(small_model(), FUEL));

@@ -4,6 +4,7 @@ use super::congestion::{CongestionRow, Service};
 use super::squatting::SquattingRow;
 use super::stake::SlashRow;
 use super::throughput::Case;
+use super::turns::{Tally, TurnsRow};
 use super::{BATCHES, EconomicsReport, RUN_COST_PERMILLE, StrategyRow, ThroughputReport};
 
 impl EconomicsReport {
@@ -37,6 +38,8 @@ impl EconomicsReport {
             "\na clock 950 ms ahead: {}/1000 of the blocks, {}/1000 of the rewards",
             self.clock_ahead.blocks_permille, self.clock_ahead.rewards_permille
         ));
+        lines.push(TurnsRow::HEADING.to_owned());
+        lines.extend(self.turns.iter().map(TurnsRow::line));
         lines.join("\n")
     }
 }
@@ -86,6 +89,19 @@ stake                      slashes    loses PAL    loses PAL    waits days";
             pal(self.operator_loss),
             delegator.unwrap_or_default()
         )
+    }
+}
+
+impl TurnsRow {
+    const HEADING: &str = "
+                                               attacker    luckiest one
+turns to propose            set changes   share   built   share   built";
+
+    fn line(&self) -> String {
+        let Self { attack, set_changes, .. } = self;
+        let [attacker, luckiest] = [self.attacker, self.luckiest]
+            .map(|Tally { share, built }| format!("{share:>7} {built:>7}"));
+        format!("{attack:<26} {set_changes:>12} {attacker} {luckiest}")
     }
 }
 

@@ -9,7 +9,7 @@ use super::network::Network;
 use super::play::{FUEL, play_batch, small_model};
 use super::stake::Payout;
 use super::strategy::{Behaviour, Conduct, Group, STRATEGIES, Strategy};
-use super::{Section, congestion, squatting, stake, throughput};
+use super::{Section, congestion, squatting, stake, throughput, turns};
 
 fn strategy(name: &str) -> &'static Strategy {
     STRATEGIES.iter().find(|strategy| strategy.name == name).unwrap()
@@ -93,6 +93,21 @@ fn attacks_on_the_registry_cost_more_than_they_add_to_a_lease() {
     }
     // Half of the registry costs 32 GiB times 64/64 times 64/32.
     assert_eq!(attacks[0].cost / upal(1), 64);
+}
+
+#[test]
+fn no_validator_proposes_noticeably_more_than_its_share() {
+    let [attacks @ .., absent, calm] = turns::ATTACKS.map(|attack| attack.play(1_000, 1).unwrap());
+    for row in attacks.iter().chain([&calm]) {
+        // Rounding, and a fraction of a turn for each change of the total power.
+        assert!(row.luckiest.built <= row.luckiest.share + 1 + row.set_changes / 6, "{row:?}");
+    }
+    // These attackers have at most the stake of the calm one, and take it away at times.
+    for row in &attacks[1..6] {
+        assert!(row.set_changes > 20 && row.attacker.built < calm.attacker.built, "{row:?}");
+    }
+    // Four standard deviations. A fixed successor would get 119 blocks too many.
+    assert!(absent.luckiest.built <= absent.luckiest.share + 18, "{absent:?}");
 }
 
 /// A job is free if no trace is included in time.
