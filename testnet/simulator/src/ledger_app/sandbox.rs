@@ -37,7 +37,7 @@ pub(super) fn run(
     if JobKind::of(spec) == JobKind::Endless {
         return (duration_ms, Err(DeclineReason::CpuLimit));
     }
-    if rng.chance_permille(plan.decline_permille) {
+    if JobKind::of(spec) == JobKind::Killed || rng.chance_permille(plan.decline_permille) {
         return (duration_ms, Err(DeclineReason::Unavailable));
     }
     let duration_ms = if rng.chance_permille(plan.slow_permille) { SLOW_MS } else { duration_ms };

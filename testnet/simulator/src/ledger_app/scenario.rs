@@ -32,13 +32,15 @@ pub(super) enum JobKind {
     HiddenInput,
     /// The ledger refuses the job, because its price is below the minimum.
     Underpaid,
+    /// The run is killed from outside on every host, so nobody blames the job.
+    Killed,
 }
 
 impl JobKind {
     /// The kinds from which jobs are drawn. A repeated kind is more likely.
-    pub(super) const WEIGHTED: [Self; 10] = {
+    pub(super) const WEIGHTED: [Self; 11] = {
         use JobKind::*;
-        [Plain, Plain, Plain, Plain, Plain, Long, Trap, Endless, HiddenInput, Underpaid]
+        [Plain, Plain, Plain, Plain, Plain, Long, Trap, Endless, HiddenInput, Underpaid, Killed]
     };
 }
 
