@@ -218,8 +218,7 @@ impl Params {
         ]
     }
 
-    /// Requires that a slash can be cancelled in time, that a pause outlasts the timelock of a remedy, and
-    /// that jail for downtime cannot take a third of the stake.
+    /// Requires that a slash can be cancelled in time, and that a pause outlasts the timelock of a remedy.
     const fn governance_relations(&self) -> [Relation; 8] {
         [
             (
