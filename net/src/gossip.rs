@@ -244,7 +244,9 @@ impl Gossip {
         for bytes in tx_bundle::unpack(bundle).unwrap_or_else(|_| vec![Vec::new()]) {
             let (digest, length) = (sha256(&bytes), bytes.len());
             let filter = &mut connections.behaviour_mut().gossip_filter;
-            if self.history.seen.contains(&digest) && filter.is_first_copy(&peer, digest.as_ref()) {
+            if self.history.seen.contains(&digest)
+                && filter.record_copy(&peer, digest.as_ref(), length)
+            {
                 self.env.metrics.count_messages(Topic::Tx, INBOUND, "duplicate", 1);
             } else if let Err(result) =
                 self.validate(connections, Topic::Tx, peer, EnvelopeSource::Uncached, bytes)

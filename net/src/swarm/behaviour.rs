@@ -152,3 +152,26 @@ fn request_behaviour(protocol: RequestProtocol, prefix: &str) -> RequestBehaviou
         .with_max_concurrent_streams(2 * protocol.streams_max());
     RequestBehaviour::with_codec(FrameCodec(protocol), [(name, ProtocolSupport::Full)], config)
 }
+
+#[cfg(test)]
+mod tests {
+    use libp2p::PeerId;
+    use palisade_protocol::digest::ChainId;
+
+    use super::*;
+    use crate::identity::node_key::NodeKey;
+
+    #[test]
+    fn a_flood_of_first_copies_is_read_slowly() {
+        let (chain, peer) = (ChainId::of_genesis(b"copies"), PeerId::random());
+        let config = Config::new(chain, NodeKey::from_bytes([1; 32]).unwrap(), Role::Client);
+        let metrics = Metrics::new(&palisade_metrics::Registry::new()).unwrap();
+        let mut filter = gossip_filter(&config, &Topics::new(&chain), &metrics).unwrap();
+        filter.throttle.lock().limit(peer);
+        let paused_after = (0..10_000_u32).find(|id| {
+            assert!(filter.record_copy(&peer, &id.to_be_bytes(), 32 << 10));
+            filter.throttle.lock().pause_of(&peer).is_some()
+        });
+        assert!(paused_after >= Some(240), "8 MB pass at once: {paused_after:?}");
+    }
+}

@@ -36,7 +36,7 @@ use crate::rate_limits::unstaked_budget::{Origin, UnstakedBudget};
 use crate::swarm::gossip_settings::{
     PRUNE_BACKOFF_SECONDS, SCORE_SILENCED, SubscriptionFilter, message_id,
 };
-use crate::swarm::throttle::{BYTE_TIME, Throttle};
+use crate::swarm::throttle::{Throttle, time_of};
 use crate::wire::topic::{PAYLOAD_BYTES_MAX, Topic, Topics};
 use crate::wire::tx_bundle::message_count;
 
@@ -67,8 +67,8 @@ enum DropReason {
     Malformed,
     /// The budget with this label in the metrics is used up. That is no offence.
     Budget(&'static str),
-    /// An unstaked peer's first copy of a known message. Honest peers send many, so it is free.
-    /// Gossipsub would record the sender of each.
+    /// An unstaked peer's first copy of a known message. Honest peers send many, so it costs nothing of
+    /// the budget. Gossipsub would record the sender of each.
     FirstCopy,
     /// It becomes a [`FilterEvent::Transactions`].
     Uncached,
@@ -189,19 +189,23 @@ impl GossipFilter {
         self.known.remove(&sha256(&id.0));
     }
 
-    /// Whether a peer sends the message or transaction with this id for the first time.
-    pub(crate) fn is_first_copy(&mut self, peer: &PeerId, id: &[u8]) -> bool {
+    /// Records a peer's copy of a known message or transaction, and returns whether it is its first.
+    ///
+    /// Even that one is throttled a little: many peers can send a copy of the same long message, or so
+    /// many copies that earlier ones are forgotten.
+    pub(crate) fn record_copy(&mut self, peer: &PeerId, id: &[u8], length: usize) -> bool {
         let copy = sha256(&[id, &peer.to_bytes()].concat());
         let is_first = !self.copies.contains(&copy);
         self.copies.insert(&copy, self.clock.now());
+        if is_first {
+            self.throttle.lock().charge(peer, MESSAGE_TIME + time_of(length));
+        }
         is_first
     }
 
     /// Throttles a peer for a useless part of its [`FilterEvent::Transactions`].
     pub(crate) fn on_useless_tx(&self, peer: &PeerId, length: usize) {
-        self.throttle
-            .lock()
-            .charge(peer, RPC_TIME + BYTE_TIME * u32::try_from(length).unwrap_or(u32::MAX));
+        self.throttle.lock().charge(peer, RPC_TIME + time_of(length));
     }
 
     /// The peers to which gossipsub forwards the messages of a topic, besides explicit peers.
@@ -269,7 +273,7 @@ impl GossipFilter {
             return Ok(());
         }
         let id = message_id(message.topic.as_str(), data);
-        if self.known.contains(&sha256(&id.0)) && self.is_first_copy(peer, &id.0) {
+        if self.known.contains(&sha256(&id.0)) && self.record_copy(peer, &id.0, data.len()) {
             return Err(DropReason::FirstCopy);
         }
         if topic == Topic::Tx {

@@ -19,13 +19,18 @@ use tokio::time::Instant;
 const DEBT_FREE: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// All peers together may send 8 MB of useless bytes a second.
-pub(super) const BYTE_TIME: Duration = Duration::from_nanos(120);
+const BYTE_TIME: Duration = Duration::from_nanos(120);
 /// Bytes that a peer may send before their use is known: a few RPCs, or one request.
 const UNEXPLAINED_BYTES_MAX: usize = 256 << 10;
 /// Limit on the sum of all backlogs.
 const BACKLOG_BYTES_MAX: usize = 16 << 20;
 /// Number of ticks for which peers can request a message from gossipsub's cache.
 const CACHE_TICKS: usize = 31;
+
+/// The time that is charged for this many useless bytes.
+pub(super) fn time_of(bytes: usize) -> Duration {
+    BYTE_TIME * u32::try_from(bytes).unwrap_or(u32::MAX)
+}
 
 #[derive(Debug, Default)]
 struct Link {
@@ -89,8 +94,8 @@ impl Links {
         let Some(link) = self.limited.get_mut(peer) else { return };
         let total = link.unexplained_bytes + bytes;
         link.unexplained_bytes = total.min(UNEXPLAINED_BYTES_MAX);
-        if let Ok(useless @ 1..) = u32::try_from(total - link.unexplained_bytes) {
-            self.charge(peer, BYTE_TIME * useless);
+        if let useless @ 1.. = total - link.unexplained_bytes {
+            self.charge(peer, time_of(useless));
         }
     }
 
