@@ -55,8 +55,8 @@ pub(crate) struct SubmitArgs {
     /// within --max-price or else up to the job's own price.
     #[arg(long, value_name = "AMOUNT|auto")]
     priority_fee: Option<PriorityFee>,
-    /// Number of blocks after which a job that has not started expires; by default 500 plus the
-    /// estimated wait for queued jobs.
+    /// Number of blocks after which a job that has not started expires, unless it is the next to start;
+    /// by default 500 plus the estimated wait for queued jobs.
     #[arg(long)]
     expiry: Option<u64>,
     /// Do not run the job on this machine first.
