@@ -82,8 +82,8 @@ impl fmt::Debug for ByzantineContext {
 
 /// Sends the messages of a profile.
 pub trait ByzantineSender: Send + Sync {
-    /// Publishes a signed transaction to all peers.
-    fn publish_tx(&self, tx: &Signed<Tx>);
+    /// Publishes up to 64 transactions of wallets in one message to all peers.
+    fn publish_txs(&self, txs: &[Signed<Tx>]);
     fn publish(&self, message: Outgoing);
 }
 

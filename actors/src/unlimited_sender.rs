@@ -1,12 +1,12 @@
 //! Implements [`ByzantineSender`], through which a byzantine profile (deliberate misbehaviour on a
-//! test network) sends its messages. `publish_tx` bypasses the outgoing rate limits of an honest
+//! test network) sends its messages. `publish_txs` bypasses the outgoing rate limits of an honest
 //! node; `publish` takes the usual path.
 
-use palisade_net::{CommandError, NetHandle, Topic};
+use palisade_net::{CommandError, NetHandle};
 use palisade_protocol::codec::encode;
 use palisade_protocol::envelope::{EnvelopeKind, seal_tx};
 use palisade_protocol::signed::Signed;
-use palisade_protocol::tx::{KeyKind, Tx};
+use palisade_protocol::tx::Tx;
 
 use crate::byzantine::{ByzantineSender, Outgoing};
 use crate::network::sender::NetworkSender;
@@ -18,29 +18,33 @@ pub(crate) struct UnlimitedSender {
 }
 
 impl UnlimitedSender {
-    /// Publishes an envelope. Without the feature `byzantine`, the rate limits still apply.
+    /// Without the feature `byzantine`, the rate limits still apply.
     #[cfg(not(feature = "byzantine"))]
-    fn publish_sealed(&self, topic: Topic, bytes: Vec<u8>) -> Result<(), CommandError> {
-        self.net.publish(topic, bytes)
+    fn publish_sealed(&self, envelopes: &[Vec<u8>]) -> Result<(), CommandError> {
+        envelopes
+            .iter()
+            .try_for_each(|bytes| self.net.publish(palisade_net::Topic::Tx, bytes.clone()))
     }
 
     #[cfg(feature = "byzantine")]
-    fn publish_sealed(&self, topic: Topic, bytes: Vec<u8>) -> Result<(), CommandError> {
-        self.net.publish_unpaced(topic, bytes)
+    fn publish_sealed(&self, envelopes: &[Vec<u8>]) -> Result<(), CommandError> {
+        self.net.publish_unpaced(envelopes)
     }
 }
 
 impl ByzantineSender for UnlimitedSender {
-    fn publish_tx(&self, tx: &Signed<Tx>) {
-        let message = &tx.message;
-        let (kind, topic) = match message.key_kind {
-            KeyKind::Wallet => (EnvelopeKind::Tx, Topic::Tx),
-            KeyKind::Session => (EnvelopeKind::ValidatorTx, Topic::ValidatorTx),
+    fn publish_txs(&self, txs: &[Signed<Tx>]) {
+        let seal = |Signed { message, signature }: &Signed<Tx>| {
+            seal_tx(
+                EnvelopeKind::Tx,
+                &encode(message),
+                message.signer,
+                message.valid_until,
+                signature,
+            )
         };
-        let bytes = encode(message);
-        let sealed = seal_tx(kind, &bytes, message.signer, message.valid_until, &tx.signature);
         // If the queue of the network is full, the message is lost.
-        let _dropped = self.publish_sealed(topic, sealed);
+        let _dropped = self.publish_sealed(&Vec::from_iter(txs.iter().map(seal)));
     }
 
     fn publish(&self, message: Outgoing) {

@@ -151,19 +151,15 @@ impl NetHandle {
         self.send_urgent(UrgentCommand::PublishRaw { topic, bytes })
     }
 
-    /// Publishes a single envelope without a rate limit, as a flooding peer would.
+    /// Publishes one bundle of at most 64 transactions without a rate limit, as a flooding peer would.
     ///
     /// # Errors
     /// [`CommandError::Busy`] if the command queue is three quarters full, so that the flood does
     /// not make this node's own event loop seem stuck.
     #[cfg(feature = "hostile")]
-    pub fn publish_unpaced(&self, topic: Topic, envelope: Vec<u8>) -> Result<(), CommandError> {
+    pub fn publish_unpaced(&self, envelopes: &[Vec<u8>]) -> Result<(), CommandError> {
         command::check_room_for_tx(&self.urgent)?;
-        let bytes = match topic {
-            Topic::Tx => crate::wire::tx_bundle::pack(&[envelope], 0),
-            Topic::Consensus | Topic::Evidence | Topic::ValidatorTx => envelope,
-        };
-        self.publish_raw(topic, bytes)
+        self.publish_raw(Topic::Tx, crate::wire::tx_bundle::pack(envelopes, 0))
     }
 
     /// Exchanges the votes and proposal of a round with the peers that belong to validators, or

@@ -15,6 +15,8 @@ use palisade_protocol::units::{Amount, Height};
 
 /// Number of transactions per second.
 pub(crate) const FLOOD_RATE: u32 = 5_000;
+/// With a message for each transaction, a busy machine could not exceed the rate limit.
+const BUNDLE_TXS: usize = 64;
 /// Maximum duration of a flood, even if the profile is not switched off.
 const FLOOD_MAX: Duration = Duration::from_secs(60);
 /// Fee of each transfer, well above the minimum for its length.
@@ -36,10 +38,13 @@ impl ByzantineProfile for Flood {
         };
         let (stop, context) = (self.stop.clone(), context.clone());
         let flood = move || {
-            let mut tx = flood_transfer(&key, &context.chain);
+            let (mut tx, mut bundle) = (flood_transfer(&key, &context.chain), Vec::new());
             repeat_at_rate(FLOOD_RATE, FLOOD_MAX, &stop, |number| {
                 tx.message.nonce = number.into();
-                context.sender.publish_tx(&tx);
+                bundle.push(tx.clone());
+                if bundle.len() == BUNDLE_TXS {
+                    context.sender.publish_txs(&std::mem::take(&mut bundle));
+                }
             });
         };
         if let Err(error) = std::thread::Builder::new().name("flood".into()).spawn(flood) {
