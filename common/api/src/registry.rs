@@ -44,6 +44,11 @@ pub struct Lease {
     #[serde(with = "wire")]
     #[schema(required, value_type = Option<u64>)]
     pub until_ms: Option<TimeMs>,
+    /// The block time at which the lease is dropped without a refund, unless the model has become ready.
+    /// Absent once it has been ready.
+    #[serde(with = "wire", default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<u64>)]
+    pub ready_by_ms: Option<TimeMs>,
     /// The members of the validator set that have reported that they store the file.
     pub holders: Vec<Holder>,
     /// Voting power of those holders that have the memory for the model.

@@ -79,22 +79,25 @@ pub(crate) fn show(lease: &Lease, details: Option<&ModelDetails>) -> Markup {
     let held = held_share(lease).value.text();
     let size = lease.size.or(details.map(|details| details.model.size));
     html! {
-        (FullId(lease.root).format())
-        (tiles(&[
-            tile("state", "State", State(lease.state.name()), meaning),
-            tile("held", "Held by", held, "of the voting power; it needs over half"),
-            tile("lease", "Lease ends", lease.until_ms, "anybody can extend it"),
-            tile("size", "Size", size.map(ByteLen), ""),
-        ]))
-        section { h2 { "Holders" } (table("holder-rows", holders, "None.")) }
-        div #file {
-            @if let Some(details) = details {
-                (file(details))
-            } @else {
-                p { "This node does not store the file, so it cannot show its name, inputs or outputs." }
+            (FullId(lease.root).format())
+            (tiles(&[
+                tile("state", "State", State(lease.state.name()), meaning),
+                tile("held", "Held by", held, "of the voting power; it needs over half"),
+                match lease.ready_by_ms.filter(|deadline| Some(*deadline) < lease.until_ms) {
+     None => tile("lease", "Lease ends", lease.until_ms, "anybody can extend it"),
+     deadline => tile("lease", "Lease ends", deadline, "unless the model becomes ready"),
+    },
+                tile("size", "Size", size.map(ByteLen), ""),
+            ]))
+            section { h2 { "Holders" } (table("holder-rows", holders, "None.")) }
+            div #file {
+                @if let Some(details) = details {
+                    (file(details))
+                } @else {
+                    p { "This node does not store the file, so it cannot show its name, inputs or outputs." }
+                }
             }
         }
-    }
 }
 
 /// Renders the manifest of a model, with its input and output tensors.

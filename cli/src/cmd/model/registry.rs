@@ -132,6 +132,10 @@ pub(super) fn describe(lease: &Lease) -> String {
     let Some(until) = lease.until_ms.filter(|_| lease.state != LeaseState::Unregistered) else {
         return lease.state.to_string();
     };
+    let (until, purpose) = match lease.ready_by_ms {
+        Some(deadline) if deadline < until => (deadline, " to become ready"),
+        _ => (until, ""),
+    };
     let left = match until.0.saturating_sub(lease.time_ms.0).div_ceil(60_000) {
         minutes @ ..120 => format!("{minutes} min"),
         minutes @ ..4_320 => format!("{} h", minutes / 60),
@@ -140,5 +144,5 @@ pub(super) fn describe(lease: &Lease) -> String {
     let percent = lease.held_power.share(100, lease.total_power.0.max(1)).0;
     let lacks_memory = lease.size.is_some_and(|bytes| bytes > lease.loadable_bytes_max);
     let cause = if lacks_memory { " (too few validators have the memory for it)" } else { "" };
-    format!("{}{cause}, held by {percent} % of the voting power, {left} left", lease.state)
+    format!("{}{cause}, held by {percent} % of the voting power, {left} left{purpose}", lease.state)
 }

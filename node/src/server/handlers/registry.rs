@@ -53,6 +53,7 @@ pub(super) fn api_lease(state: &State, root: Digest) -> Lease {
         },
         size: row.map(|row| row.model.file_bytes),
         until_ms: row.map(|row| row.until),
+        ready_by_ms: row.and_then(|row| row.ready_by),
         holders: holders.collect(),
         held_power: row.map(|row| state.held_power(row)).unwrap_or_default(),
         total_power: state.starting_power(),
