@@ -137,7 +137,10 @@ pub(super) fn format_job(job: &Job, false_seals: &[ValidatorId]) -> String {
     let heights = match (job.end_height, job.state) {
         (Some(end), _) => format!("submitted at {}, decided at {end}", job.inclusion_height),
         (None, JobState::Queued) if job.height < job.expiry => {
-            format!("submitted at {}, expires after {}", job.inclusion_height, job.expiry)
+            format!(
+                "submitted at {}, expires after {} unless it is next",
+                job.inclusion_height, job.expiry
+            )
         }
         (None, _) => format!("submitted at {}, now {}", job.inclusion_height, job.height),
     };

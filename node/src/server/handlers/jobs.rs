@@ -155,7 +155,8 @@ fn reason(state: &State, head: &JobHead, spec: &JobSpec) -> Option<String> {
              or be cancelled"
         }
         Phase::Queued => {
-            "the available validators are busy with other jobs; a priority fee would start it sooner"
+            "the available validators are busy with other jobs; after the one that starts next, \
+             higher priority fees go first"
         }
         Phase::Running if head.waits_for_capacity => {
             "the job needs further validators, which are busy with other jobs"
