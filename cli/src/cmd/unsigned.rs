@@ -200,7 +200,9 @@ fn consent(context: &Context, old: &Registrant, to: Address, yes: bool) -> Resul
 }
 
 pub(super) fn replacement_in_words(to: Address) -> String {
-    format!("give the validator, and all your stake in it, to {to} for good")
+    format!(
+        "give the validator, and all your stake in it, to {to} for good, and cancel any pending key rotation"
+    )
 }
 
 /// The wallet or operator key of an account.
