@@ -178,7 +178,8 @@ impl Metrics {
             )?,
             validator_disconnects: registry.counters(
                 "palisade_p2p_validator_disconnects_total",
-                "Times that the last connection to a validator or sentry ended.",
+                "Times that the last connection to a validator or sentry ended: within its first minute \
+                 (unstable), later (closed), or because its gossip had stopped (silent).",
                 &[("reason", &DISCONNECT_REASONS)],
             )?,
             validator_penalties: registry.counters(
