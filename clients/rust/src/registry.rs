@@ -158,7 +158,7 @@ impl Client {
         // the time that was added to it.
         let lease = self.lease(model)?;
         if lease.state == LeaseState::Pending
-            && span.saturating_sub(ms_left(&lease)) >= params.lease_ms_min.0
+            && span.saturating_sub(ms_left(&lease)) > params.lease_ms_min.0
         {
             self.offer_model(wallet, model);
             if let Err(problem) = self.wait_until_ready(wallet, model)
