@@ -7,6 +7,7 @@ use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::limits::{OPEN_SEATS_MAX, SEAT_WORK_MIN};
 use palisade_protocol::params::{Lane, counted_bytes};
 use palisade_protocol::units::Fuel;
+use palisade_protocol::validators::ValidatorSet;
 
 use super::JobHead;
 use crate::staking::CountedHosts;
@@ -62,6 +63,15 @@ impl State {
         let runs = backlog(&workload, hosts.of(id)).min(params.backlog_max(head.lane));
         let (_, loads) = workload.models_with(head);
         let work = runs.saturating_add(head.work).saturating_add(loads);
-        params.deadline_blocks(work, if self.holds_model(id, head) { 0 } else { head.model_bytes })
+        let download = if self.holds_model(id, head) { 0 } else { head.model_bytes };
+        params.deadline_blocks(work, download).saturating_add(self.extra_slack_blocks())
+    }
+
+    /// What a deadline adds to `seat_slack_blocks`, so that its slack is at least one block for each validator.
+    /// Otherwise proposers with adjacent turns could omit an attestation until its seat is missed.
+    #[must_use]
+    pub fn extra_slack_blocks(&self) -> u64 {
+        let turns = self.starting_set().map_or(0, ValidatorSet::len);
+        u64::try_from(turns).unwrap_or(u64::MAX).saturating_sub(self.params().seat_slack_blocks)
     }
 }

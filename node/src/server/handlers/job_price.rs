@@ -29,7 +29,9 @@ pub(crate) fn estimate(shared: &Arc<ApiState>, request: &ApiRequest) -> Result<J
         fuel_limit: spec.fuel_limit,
         seat_price: params.seat_price_max(&spec),
         max_price: state.price_min(&spec),
-        deadline_blocks: params.deadline_blocks(work.saturating_add(full_load), 0),
+        deadline_blocks: params
+            .deadline_blocks(work.saturating_add(full_load), 0)
+            .saturating_add(state.extra_slack_blocks()),
         queue_blocks: state.queue_blocks(lane),
         lane,
         queued_jobs: state.queue_len(lane),

@@ -33,6 +33,13 @@ fn no_strategy_falsifies_or_blocks_a_result_or_gains_from_harm() {
     assert!(row("share a run").edge.mean > 0);
 }
 
+/// The 33 members have adjacent turns, in which they omit all honest attestations.
+#[test]
+fn adjacent_proposers_cannot_outlast_the_deadline_of_a_seat() {
+    let batch = play_batch(strategy("lie, others drained"), 100, 8, 0).unwrap();
+    assert_eq!((batch.totals.jobs, batch.totals.none), (8, 0));
+}
+
 /// Goal: each promise that `Network` checks can fail. Method: give the attacker most of the power.
 #[test]
 fn a_hostile_majority_breaks_each_promise() {
