@@ -18,7 +18,7 @@ use palisade_protocol::params::Lane;
 use palisade_protocol::units::Height;
 use palisade_protocol::validators::ValidatorSet;
 
-use super::{JobHead, Phase, QueuePlace, Seat, SeatState, calls, loads, queue, settlement};
+use super::{JobHead, Phase, Seat, SeatState, calls, loads, queue, settlement};
 use crate::context::Context;
 use crate::money::InvariantBroken;
 use crate::staking::{CountedHosts, hold_wrong_result, mark_silent};
@@ -51,11 +51,12 @@ pub(crate) fn end_block(ctx: &mut Context) -> Result<(), InvariantBroken> {
         let mut line: Vec<_> = ctx.state.waiting_jobs(lane).collect();
         if starts_jobs {
             queue::reorder(ctx, lane)?;
-            // Being next protects a job from queued ones. It does not pass the running jobs ahead of it.
+            // Only running jobs with a higher priority get seats before the next job. If all older ones did, a
+            // job with a fee would wait for all of them too.
             if let Some((next, _)) = ctx.state.queue(lane).next().filter(|(place, _)| place.is_next)
             {
                 for (place, _) in &mut line {
-                    place.is_next = *place <= QueuePlace { is_next: false, ..next };
+                    place.is_next = place.priority > next.priority;
                 }
             }
             line.extend(ctx.state.queue(lane));

@@ -157,7 +157,8 @@ fn a_validator_that_declares_much_and_declines_drowns_nobody_and_earns_nothing()
         assert_eq!([open_seats(&world, "b"), open_seats(&world, "c")], [7, 7]);
         assert!(world.state.is_job_index_consistent());
     }
-    assert!(queued > 0 && count(&world, &jobs, Phase::Queued) == queued);
+    assert!(queued > 1);
+    assert_eq!(count(&world, &jobs, Phase::Queued), queued - 1, "only the next job has started");
     world.tell(["b", "c"], Conduct::Honest);
     world.step_until(|world| jobs.iter().all(|job| world.phase(*job).is_end()));
     assert_eq!(count(&world, &jobs, Phase::Settled), jobs.len());

@@ -5,14 +5,14 @@
 //!   unless it is the next job of its lane.
 //! - Q3: first calls stay within each validator's capacity and memory for models.
 //! - Q4: a running job begins to wait for capacity only if more than a third of the voting power is overloaded,
-//!   and no job with a later place starts while it has no open seat.
+//!   and no job with a later place starts while it has no open seat, except a next job of its priority.
 //! - Q5: the first job that lacks only capacity becomes the next, and stays so until it starts.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use palisade_ledger::jobs::{JobHead, Phase, Seat};
-use palisade_protocol::digest::ValidatorId;
+use palisade_protocol::digest::{JobId, ValidatorId};
 use palisade_protocol::events::Event;
 use palisade_protocol::limits::LEASE_BYTES_MIN;
 use palisade_protocol::params::Lane;
@@ -103,12 +103,13 @@ fn check_waiting(view: &BlockView<'_>) -> CheckResult {
     let state = view.after();
     for (job, head) in state.jobs.iter().filter(|(_, head)| head.waits_for_capacity) {
         let holds = if view.before.jobs.get(job).is_some_and(|old| old.waits_for_capacity) {
-            let overtakes = |other: &JobHead| {
+            let overtakes = |(id, other): (&JobId, &JobHead)| {
+                let was_next = view.before.jobs.get(id).is_some_and(is_next);
                 (other.lane, other.started()) == (head.lane, Some(view.height()))
                     && other.place >= head.place
+                    && !(was_next && other.place.priority == head.place.priority)
             };
-            head.seats.iter().any(Seat::is_open)
-                || !state.jobs.iter().any(|(_, other)| overtakes(other))
+            head.seats.iter().any(Seat::is_open) || !state.jobs.iter().any(overtakes)
         } else {
             let set = head.started().and_then(|at| state.set_at(at)).unwrap_or_default();
             let backlog_max = state.params().backlog_max(head.lane).0;
