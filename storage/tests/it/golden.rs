@@ -132,7 +132,7 @@ const SLOT_HASH: &str = "1f661e36590ec1d3c5a825f432837fc730f5fec3d01af48a73bcbca
 const CHECKPOINT_HASH: &str = "c6ead17c242261e1cf286cedb0f30ffae82462f04bad7e89b661b0d70a8884f3";
 /// Hashes of the first segment of the WAL, the block log and the evidence log.
 const FILE_HASHES: [&str; 3] = [
-    "7aa03b588fe0663f4099503a75e13198d6e4f5e1da695aba3f7132f1c115099b",
-    "75e00ad6fe636b3294440eb8b37cc724c8f94cb48a3fecb9b4dde919e987627d",
+    "722d105ecafd76419644440cc47bcffa815a552b6d2b902924b2bc068b9cfdd7",
+    "aa734ff4a16e44aadc8dcedc92dedff46e72368b21c3638a0361bbd3be90ced2",
     "f66721f6448a83d649ccff070f1780e80f720a9113c9c53dd21fe4ab850732a3",
 ];
