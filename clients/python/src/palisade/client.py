@@ -216,8 +216,8 @@ class Client:
         """Registers a model ahead of its jobs, and waits until the validators have it.
 
         The lease then lasts `days` from now, by default the chain's shortest time. Only time that
-        is added is paid for, so it is safe to repeat this. `max_rent` is in upal; the default is the
-        higher of 5 PAL and 16 times the rent in an empty registry.
+        is added is paid for, so it is safe to repeat this. `max_rent` is in upal; the default is
+        the higher of 5 PAL and 16 times the rent in an empty registry.
         """
         deadline, gateway = Deadline(timeout), self._jobs().gateway
         root = open_model(gateway, model, deadline).root
