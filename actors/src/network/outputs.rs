@@ -22,7 +22,7 @@ use palisade_protocol::codec::decode_canonical;
 use palisade_protocol::digest::{Address, JobId, ValidatorId};
 use palisade_protocol::manifest::CHUNK_BYTES;
 use palisade_protocol::output_grant::{GrantError, OutputGrant};
-use palisade_protocol::result::root_of_blob;
+use palisade_protocol::tensor::root_of_blob;
 use palisade_storage::handle::StorageHandle;
 use thiserror::Error;
 use tokio::sync::{Semaphore, mpsc, watch};

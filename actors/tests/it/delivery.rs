@@ -25,7 +25,7 @@ use palisade_protocol::job::{JobParams, JobSpec, input_proof};
 use palisade_protocol::keys::SecretKey;
 use palisade_protocol::manifest::InputManifest;
 use palisade_protocol::output_grant::{GrantError, OutputGrant};
-use palisade_protocol::result::root_of_blob;
+use palisade_protocol::tensor::root_of_blob;
 use palisade_protocol::signed::Signed;
 use palisade_protocol::tx::{SubmitJob, Tx, TxBody};
 use palisade_protocol::units::{Amount, Fuel, TimeMs};

@@ -8,7 +8,7 @@ use palisade_executor::{Capacity, Engine, RunEnd, RunSlot, SeatResult, SeatWork}
 use palisade_protocol::attestation::{Answer, TraceHasher};
 use palisade_protocol::job::{DeclineReason, JobSecret, Outcome};
 use palisade_protocol::manifest::ModelManifest;
-use palisade_protocol::result::{Dtype, OutputTensor, encode_blob, root_of_blob};
+use palisade_protocol::tensor::{Dtype, Tensor, encode_blob, root_of_blob};
 use palisade_protocol::units::Fuel;
 use palisade_sandbox::{CancelToken, SharedFile};
 
@@ -86,7 +86,7 @@ impl RunSlot for FakeSlot {
         assert_ne!(tensor.first(), Some(&PANIC_BYTE), "the input requests a panic");
         let sum = tensor.iter().fold(0, |sum: u8, byte| sum.wrapping_add(*byte));
         let count: u32 = if tensor.first() == Some(&LONG_OUTPUT_BYTE) { 300_000 } else { 1 };
-        let outputs = [OutputTensor {
+        let outputs = [Tensor {
             name: "sum".to_owned(),
             dtype: Dtype::U8,
             dims: vec![u64::from(count)],

@@ -11,7 +11,7 @@ use palisade_protocol::manifest::{
     DimSpec, FileDigest, InputManifest, InputSpec, InputTensor, MANIFEST_VERSION, ManifestRef,
     ModelKind, ModelManifest, OutputSpec,
 };
-use palisade_protocol::result::{Dtype, root_of_blob};
+use palisade_protocol::tensor::{Dtype, root_of_blob};
 use palisade_protocol::tx::{RegisterModel, SubmitJob, TxBody};
 use palisade_protocol::units::{Amount, Fuel, TimeMs};
 use palisade_storage::blobs::Sender;

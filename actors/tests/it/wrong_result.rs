@@ -5,7 +5,7 @@ use palisade_actors::byzantine::ByzantineProfile;
 use palisade_executor::SeatResult;
 use palisade_protocol::digest::JobId;
 use palisade_protocol::events::{Event, Offence};
-use palisade_protocol::result::root_of_blob;
+use palisade_protocol::tensor::root_of_blob;
 use palisade_protocol::units::{Amount, Height};
 
 use crate::cluster::Cluster;

@@ -80,7 +80,6 @@ fn statement(ctx: &Context, job: JobId, conformance: Digest) -> Result<Statement
         client: head.client,
         model_root: spec.model_root(),
         input_root: spec.input_root(),
-        outputs: spec.params.outputs.clone(),
         limits: JobLimits {
             fuel: spec.fuel_limit,
             output_bytes: spec.params.out_bytes,

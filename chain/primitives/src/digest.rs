@@ -281,17 +281,19 @@ tags! {
     TraceHash = "palisade/trace-hash/v1";
     /// A validator's proof that it knows the trace.
     Seal = "palisade/seal/v1";
-    /// Derives the salt of a job's outputs from its secret.
-    OutputSalt = "palisade/output-salt/v1";
-    /// Derives a job's secret from its client's note.
-    Note = "palisade/note/v1";
+    /// Derives the salt of a request from its job's secret.
+    RequestSalt = "palisade/request-salt/v1";
+    /// Derives the salt of a response from its job's secret.
+    ResponseSalt = "palisade/response-salt/v1";
+    Request = "palisade/request/v1";
+    Response = "palisade/response/v1";
     /// A client's permission to hand out the output of its job.
     OutputGrant = "palisade/output-grant/v1";
     /// Derives the key that encrypts one request for an output and its response.
     OutputChannel = "palisade/output-channel/v1";
     /// Result root of a failed run: the hash of its outcome and detail code.
     Outcome = "palisade/outcome/v1";
-    /// Result root of a successful run: the hash that identifies its outputs.
+    /// Result root of a successful run: the hash that identifies its requests and responses.
     Result = "palisade/result/v1";
     /// Derives the root that identifies a model from its manifest.
     Model = "palisade/model/v1";

@@ -16,11 +16,20 @@ impl JobSecret {
         bundle.first_chunk().copied().map(Self)
     }
 
-    /// The salt with which the job's output begins: `TH("palisade/output-salt/v1", job ‖ secret)`.
-    /// Showing it reveals nothing about the input.
+    /// `TH("palisade/request-salt/v1", secret ‖ job ‖ index)`. One salt reveals nothing about any other.
     #[must_use]
-    pub fn output_salt(&self, job: &JobId) -> Digest {
-        tagged_hash(Tag::OutputSalt, &[job.as_ref(), &self.0])
+    pub fn request_salt(&self, job: &JobId, index: u32) -> Digest {
+        self.salt(Tag::RequestSalt, job, index)
+    }
+
+    /// `TH("palisade/response-salt/v1", secret ‖ job ‖ index)`.
+    #[must_use]
+    pub fn response_salt(&self, job: &JobId, index: u32) -> Digest {
+        self.salt(Tag::ResponseSalt, job, index)
+    }
+
+    fn salt(&self, tag: Tag, job: &JobId, index: u32) -> Digest {
+        tagged_hash(tag, &[&self.0, job.as_ref(), &index.to_be_bytes()])
     }
 }
 

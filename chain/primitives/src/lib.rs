@@ -4,7 +4,8 @@
 //! ```text
 //! units digest text           quantities, hashes, and the text form of ids
 //! codec limits                the canonical encoding, and the size limits of all chains
-//! manifest result job_secret  models, inputs and outputs
+//! manifest tensor             models, and what their graphs take
+//! job_files job_secret        the requests and responses of a job, and their hashes
 //! merkle tiles                the trees of RFC 9162, and their form as static files
 //! statement history           what the chain records of a job for ever
 //! ```
@@ -27,12 +28,13 @@
 pub mod codec;
 pub mod digest;
 pub mod history;
+pub mod job_files;
 pub mod job_secret;
 pub mod limits;
 pub mod manifest;
 pub mod merkle;
-pub mod result;
 pub mod statement;
+pub mod tensor;
 pub mod text;
 pub mod tiles;
 pub mod units;

@@ -89,21 +89,15 @@ pub const LEASE_MS_MAX: u64 = 30 * 86_400_000;
 /// The fuel of an answer and the fuel limit of a job are multiples of this, so that the public number says
 /// little about the data.
 pub const FUEL_STEP: u64 = 100_000;
-/// An output is padded to a multiple of this length, for the same reason.
-pub const OUTPUT_STEP_BYTES: u64 = 256;
+/// Inputs and outputs are padded to a multiple of this length, for the same reason.
+pub const PADDING_STEP_BYTES: u64 = 256;
 /// The least work of a seat, in fuel: five milliseconds, for starting a sandbox and storing the result.
 pub const SEAT_WORK_MIN: u64 = 5_000_000;
 /// Length of an input with its manifest that is sent along with its job, and pushed to the seats.
 pub const SMALL_INPUT_BYTES_MAX: usize = 64 << 10;
 
-/// Number of outputs that a job may request. Language models need many, because they return two
-/// cache tensors for each layer.
-pub const OUTPUTS_MAX: usize = 64;
-/// Length of an output's name. The output blob stores this length in one byte.
-pub const OUTPUT_NAME_BYTES_MAX: usize = 255;
-/// Length of the names of all outputs that a job requests. They are the only part of a statement whose length
-/// the client chooses, and one block can decide all queued jobs.
-pub const REQUESTED_NAMES_BYTES_MAX: usize = 1 << 10;
+/// Number of requests of one job.
+pub const REQUESTS_MAX: u32 = 16_384;
 /// Upper bound of the parameter `output_bytes_max`.
 pub const OUTPUT_BYTES_MAX: u64 = 16 << 20;
 /// Upper bound of the parameter `model_bytes_max`.

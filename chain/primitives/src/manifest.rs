@@ -1,8 +1,8 @@
 //! Manifests of models and inputs: small records that describe a file.
 //!
 //! A manifest contains the SHA-256 of the file and of each 256 KiB chunk, so that chunks from
-//! untrusted peers can be verified one by one. It also describes the tensors, so that a job's
-//! inputs can be checked against a model without either file.
+//! untrusted peers can be verified one by one. A model's manifest also says what the model takes, so
+//! that a client can write requests without its file.
 //!
 //! A model or input is identified by its root: the [tagged hash](crate::digest) of the file's
 //! length and a hash of the manifest ([`ManifestRef`]). The root covers the length, so that a job
@@ -17,9 +17,8 @@ use thiserror::Error;
 
 use crate::codec::{Canonical, encode};
 use crate::digest::{Digest, sha256};
-use crate::job_secret::JobSecret;
 use crate::limits::{INPUT_BYTES_MAX, MODEL_BYTES_MAX};
-use crate::result::{Dtype, TENSOR_NAME_BYTES_MAX, TENSOR_RANK_MAX};
+use crate::tensor::{Dtype, TENSOR_NAME_BYTES_MAX, TENSOR_RANK_MAX, Tensor};
 
 pub use reference::{ManifestRef, ModelSummary, verify_manifest};
 
@@ -29,14 +28,16 @@ pub const MANIFEST_VERSION: u8 = 1;
 pub const CHUNK_BYTES: usize = 256 << 10;
 /// Maximum number of inputs of a model. Models of tabular data have one for each column.
 pub const INPUT_TENSORS_MAX: usize = 256;
-/// Maximum number of outputs of a model. A job may request fewer ([`crate::limits::OUTPUTS_MAX`]).
+/// Maximum number of outputs of a model.
 pub const MODEL_OUTPUTS_MAX: usize = 1_024;
 /// Maximum length of a model's name, and of its licence.
 pub const LABEL_BYTES_MAX: usize = 64;
 /// Maximum length of a model's card: enough for hundreds of source files and thousands of labels.
 pub const CARD_BYTES_MAX: usize = 128 << 10;
+/// Maximum length of a model's encoded [`Origin`].
+pub const ORIGIN_BYTES_MAX: usize = 512;
 /// Maximum length of an input's manifest.
-pub const INPUT_MANIFEST_BYTES_MAX: usize = 320 << 10;
+pub const INPUT_MANIFEST_BYTES_MAX: usize = 16 << 10;
 /// Maximum length of a model's manifest. Proofs contain only its [`ModelSummary`].
 pub const MANIFEST_BYTES_MAX: usize = 2_304 << 10;
 // The chunk hashes of the largest model, 32 bytes for each `CHUNK_BYTES`, leave room for the rest.
@@ -116,6 +117,22 @@ pub struct OutputSpec {
     pub rank: Option<u8>,
 }
 
+/// The arguments of the import that built a model, according to its author. Anybody can claim any origin.
+/// It is confirmed only by importing it again and getting the same root.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct Origin {
+    /// `owner/name` on the Hugging Face Hub.
+    pub repository: String,
+    pub commit: String,
+    pub task: String,
+    /// How the weights are stored: `f32`, `int8` or `int4`.
+    pub precision: String,
+    /// The version of the rules by which the graph was written.
+    pub recipe: u32,
+    /// Further options that the root depends on, such as `--pooling cls`.
+    pub options: Vec<String>,
+}
+
 /// Description of a model: its file, inputs and outputs.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct ModelManifest {
@@ -126,8 +143,9 @@ pub struct ModelManifest {
     pub name: String,
     /// For information only: an SPDX expression if there is one.
     pub licence: String,
-    /// What the model's tensors mean, for those who read its proofs (`palisade_proof::Card`); empty if
-    /// its author does not say. Validators do not interpret it.
+    /// `None` unless the model was built from a public repository.
+    pub origin: Option<Origin>,
+    /// The model's task and what it needs (`palisade_requests::Card`); empty if it only takes tensors.
     pub card: Vec<u8>,
     pub file: FileDigest,
     /// In the graph's order.
@@ -140,25 +158,11 @@ impl Canonical for ModelManifest {
     const BYTES_MAX: usize = MANIFEST_BYTES_MAX;
 }
 
-/// One input of one job.
-#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
-pub struct InputTensor {
-    /// Name of the model's input.
-    pub name: String,
-    pub dtype: Dtype,
-    pub dims: Vec<u64>,
-    /// Offset of its elements in the bundle ([`InputManifest`]), in bytes.
-    pub offset: u64,
-}
-
-/// The inputs of a job. The bundle is the file with the [`JobSecret`] and then the elements of all
-/// inputs, in this order.
+/// Describes the bundle of a job: the file with its [requests](crate::job_files).
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct InputManifest {
     /// Layout version; must be [`MANIFEST_VERSION`].
     pub version: u8,
-    /// In the model's order.
-    pub inputs: Vec<InputTensor>,
     pub bundle: FileDigest,
 }
 
@@ -177,6 +181,8 @@ pub enum ManifestError {
     TooLong { bytes: usize },
     #[error("name and licence may have at most {LABEL_BYTES_MAX} bytes each")]
     Label,
+    #[error("the origin may have at most {ORIGIN_BYTES_MAX} bytes")]
+    Origin,
     #[error("a card of {bytes} bytes, at most {CARD_BYTES_MAX} allowed")]
     Card { bytes: usize },
     #[error("a file of {size} bytes, 1 to {max} allowed")]
@@ -198,9 +204,6 @@ pub enum ManifestError {
         "tensor {0} has an axis of length 0, more than {TENSOR_RANK_MAX} axes, or too many elements"
     )]
     Shape(String),
-    /// The inputs do not fill the bundle after the job secret exactly: there is a gap or an overlap.
-    #[error("the length of input {0} does not fit its shape, or its offset is wrong")]
-    Offset(String),
     /// The names or the order of the job's inputs differ from the model's.
     #[error(
         "the model takes input {:?}, the job gives {:?}",
@@ -269,15 +272,6 @@ fn check_names<'a>(names: impl Iterator<Item = &'a String>) -> Result<(), Manife
     Ok(())
 }
 
-/// Checks the rank of a tensor and returns its length in bytes, without the text of strings.
-fn tensor_len(name: &str, dtype: Dtype, dims: &[u64]) -> Result<u64, ManifestError> {
-    let shape = || ManifestError::Shape(name.to_owned());
-    if dims.len() > TENSOR_RANK_MAX {
-        return Err(shape());
-    }
-    dtype.tensor_bytes(dims).ok_or_else(shape)
-}
-
 impl ModelManifest {
     /// The reference by which jobs name this model.
     #[must_use]
@@ -292,7 +286,7 @@ impl ModelManifest {
             file_bytes: self.file.size,
             name: self.name.clone(),
             licence: self.licence.clone(),
-            card: self.card.clone(),
+            origin: self.origin.clone(),
             manifest: sha256(&encode(self)),
         }
     }
@@ -311,6 +305,9 @@ impl ModelManifest {
         check_version_and_len(self.version, encode(self).len())?;
         if self.name.len() > LABEL_BYTES_MAX || self.licence.len() > LABEL_BYTES_MAX {
             return Err(ManifestError::Label);
+        }
+        if encode(&self.origin).len() > ORIGIN_BYTES_MAX {
+            return Err(ManifestError::Origin);
         }
         if self.card.len() > CARD_BYTES_MAX {
             return Err(ManifestError::Card { bytes: self.card.len() });
@@ -354,10 +351,10 @@ impl ModelManifest {
     ///
     /// # Errors
     /// [`ManifestError`] for the first input that does not fit.
-    pub fn accepts(&self, job: &InputManifest) -> Result<(), ManifestError> {
-        let longest = self.inputs.len().max(job.inputs.len());
+    pub fn accepts(&self, tensors: &[Tensor]) -> Result<(), ManifestError> {
+        let longest = self.inputs.len().max(tensors.len());
         for index in 0..longest {
-            let (spec, input) = (self.inputs.get(index), job.inputs.get(index));
+            let (spec, input) = (self.inputs.get(index), tensors.get(index));
             match (spec, input) {
                 (Some(spec), Some(input)) if spec.name == input.name => spec.accepts(input)?,
                 _ => {
@@ -373,7 +370,7 @@ impl ModelManifest {
 }
 
 impl InputSpec {
-    fn accepts(&self, input: &InputTensor) -> Result<(), ManifestError> {
+    fn accepts(&self, input: &Tensor) -> Result<(), ManifestError> {
         let name = self.name.clone();
         if self.dtype != input.dtype {
             let (expected, found) = (self.dtype, input.dtype);
@@ -394,6 +391,12 @@ impl InputSpec {
 }
 
 impl InputManifest {
+    /// The manifest of this bundle.
+    #[must_use]
+    pub fn of(bundle: &[u8]) -> Self {
+        Self { version: MANIFEST_VERSION, bundle: FileDigest::of(bundle) }
+    }
+
     /// The reference by which its job names this input.
     #[must_use]
     pub fn reference(&self) -> ManifestRef {
@@ -412,30 +415,7 @@ impl InputManifest {
     /// [`ManifestError`] for the first rule that is broken.
     pub fn check(&self) -> Result<(), ManifestError> {
         check_version_and_len(self.version, encode(self).len())?;
-        self.bundle.check(INPUT_BYTES_MAX)?;
-        if self.inputs.is_empty() || self.inputs.len() > INPUT_TENSORS_MAX {
-            let count = self.inputs.len();
-            return Err(ManifestError::InputCount { count });
-        }
-        check_names(self.inputs.iter().map(|input| &input.name))?;
-        let follows_secret =
-            |input: &InputTensor| usize::try_from(input.offset) == Ok(JobSecret::LEN);
-        if let Some(first) = self.inputs.first().filter(|first| !follows_secret(first)) {
-            return Err(ManifestError::Offset(first.name.clone()));
-        }
-        let ends = self.inputs.iter().skip(1).map(|next| next.offset);
-        for (input, end) in self.inputs.iter().zip(ends.chain([self.bundle.size])) {
-            let needed = tensor_len(&input.name, input.dtype, &input.dims)?;
-            let fits = end.checked_sub(input.offset).is_some_and(|bytes| match input.dtype {
-                // The text of strings is not part of `needed`.
-                Dtype::String => bytes >= needed,
-                _ => bytes == needed,
-            });
-            if !fits {
-                return Err(ManifestError::Offset(input.name.clone()));
-            }
-        }
-        Ok(())
+        self.bundle.check(INPUT_BYTES_MAX)
     }
 }
 

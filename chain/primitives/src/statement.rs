@@ -7,13 +7,13 @@ use bincode::{Decode, Encode};
 
 use crate::codec::{Canonical, encode};
 use crate::digest::{Address, ChainId, Digest, JobId, ValidatorId};
-use crate::limits::{OUTPUT_NAME_BYTES_MAX, OUTPUTS_MAX, VALIDATORS_MAX};
+use crate::limits::VALIDATORS_MAX;
 use crate::merkle::leaf_hash;
 use crate::units::{Amount, Fuel, Height, TimeMs};
 
 /// Version of the layout of [`Statement`].
 pub const STATEMENT_VERSION: u8 = 1;
-/// The [`Statement::outcome`] of a job whose model ran to its end.
+/// The [`Statement::outcome`] of a job in which each request has a response, which may be an error.
 pub const OUTCOME_OK: &str = "ok";
 
 /// How a job ended.
@@ -32,14 +32,12 @@ pub struct Statement {
     pub client: Address,
     pub model_root: Digest,
     pub input_root: Digest,
-    /// Names of the requested outputs; empty for all.
-    pub outputs: Vec<String>,
     pub limits: JobLimits,
     /// Number of the engine.
     pub engine: u16,
     /// Digest of the engine's conformance vectors, which identifies the bits that it computes.
     pub conformance: Digest,
-    /// With a `run`, how that ended: `ok`, `model_trap` and so on. Without, why there is none:
+    /// With a `run`, how that ended: `ok`, `engine_refused` and so on. Without, why there is none:
     /// `cancelled`, `expired`, `displaced`, or the name of the failure. It is a name and not a
     /// number, so that an old verifier can show an outcome that was added later.
     pub outcome: String,
@@ -66,7 +64,7 @@ pub struct JobLimits {
 /// The result on which the attesters agreed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct Run {
-    /// Hash of the [output](crate::result), or of the failure.
+    /// Hash of the [output](crate::job_files), or of the failure.
     pub result_root: Digest,
     /// Length of the padded output; 0 unless the outcome is `ok`.
     pub output_bytes: u32,
@@ -84,10 +82,7 @@ pub struct Attester {
 impl Canonical for Statement {
     const BYTES_MAX: usize = 32 << 10;
 }
-const _: () = assert!(
-    1_024 + OUTPUTS_MAX * (8 + OUTPUT_NAME_BYTES_MAX) + VALIDATORS_MAX * (32 + 8)
-        <= Statement::BYTES_MAX
-);
+const _: () = assert!(1_024 + VALIDATORS_MAX * (32 + 8) <= Statement::BYTES_MAX);
 
 impl Statement {
     /// Its hash in the tree of its block's statements.
@@ -96,7 +91,7 @@ impl Statement {
         leaf_hash(&encode(self))
     }
 
-    /// The hash of the job's output; `None` unless the model ran to its end.
+    /// The hash of the job's output; `None` unless the outcome is `ok`.
     #[must_use]
     pub fn output_root(&self) -> Option<Digest> {
         self.run.filter(|_| self.outcome == OUTCOME_OK).map(|run| run.result_root)

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use half::{bf16, f16};
-use palisade_primitives::result::{Dtype, string_elements};
+use palisade_primitives::tensor::{Dtype, string_elements};
 use serde::{Serialize, Serializer};
 
 use crate::card::Card;

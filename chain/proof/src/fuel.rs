@@ -51,7 +51,7 @@ impl FuelFormula {
 
 #[cfg(test)]
 mod tests {
-    use palisade_primitives::result::Dtype;
+    use palisade_primitives::tensor::Dtype;
 
     use super::*;
 

@@ -8,8 +8,8 @@ use palisade_primitives::digest::{Digest, Tag, tagged_hash};
 use palisade_primitives::history::{Checkpoint, HistoryPath, StatementPath};
 use palisade_primitives::job_secret::JobSecret;
 use palisade_primitives::manifest::{FileDigest, InputManifest, ModelSummary};
-pub use palisade_primitives::result::OutputTensor as Tensor;
-use palisade_primitives::result::decode_blob;
+pub use palisade_primitives::tensor::Tensor;
+use palisade_primitives::tensor::decode_blob;
 use palisade_primitives::statement::{STATEMENT_VERSION, Statement};
 
 use crate::card::Card;

@@ -3,7 +3,7 @@
 //! A sender can withhold any part of a proof, and a client can give any input an odd form. So each sign
 //! is read from as few tensors as possible, whether or not the job can be shown as text.
 
-use palisade_primitives::result::Dtype;
+use palisade_primitives::tensor::Dtype;
 use serde::Serialize;
 
 use crate::card::ports;

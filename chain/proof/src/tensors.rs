@@ -1,6 +1,6 @@
 //! Reads the numbers in the tensors of a text model.
 
-use palisade_primitives::result::Dtype;
+use palisade_primitives::tensor::Dtype;
 
 use crate::proof::Tensor;
 

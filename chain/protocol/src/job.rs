@@ -11,7 +11,7 @@ pub use palisade_primitives::job_secret::JobSecret;
 
 use crate::codec::{Canonical, CodecError, byte_enum, decode_canonical, encode};
 use crate::digest::{Address, ChainId, Digest, JobId, Tag, tagged_hash};
-use crate::limits::{OUTPUT_BYTES_MAX, OUTPUT_NAME_BYTES_MAX, OUTPUTS_MAX};
+use crate::limits::OUTPUT_BYTES_MAX;
 use crate::manifest::ManifestRef;
 use crate::params::Params;
 use crate::tx::TxKind;
@@ -20,31 +20,24 @@ use crate::units::{Amount, Fuel, Height};
 /// Settings of a run, chosen by the client.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct JobParams {
-    /// Names of the outputs to return, in this order; empty for all, in the model's order.
-    pub outputs: Vec<String>,
-    /// Maximum length of the output blob ([`crate::result`]), with names and shapes, in bytes.
+    /// Maximum length of the [output](crate::job_files) in bytes.
     pub out_bytes: u64,
-    /// Maximum memory of the model's tensors at one time in bytes, without its weights. A run that needs
-    /// more ends as [`Outcome::ModelTrap`].
+    /// Maximum memory limit of a request in bytes.
     pub mem_bytes: u64,
 }
 
 impl JobParams {
-    /// Settings that request all outputs, with the chain's maximum for their length and for memory.
+    /// The chain's maximum for the length of the output and for memory.
     /// Only what a run uses is paid for.
     #[must_use]
     pub fn of(params: &Params) -> Self {
-        Self {
-            out_bytes: params.output_bytes_max,
-            mem_bytes: params.job_mem_bytes_max,
-            ..Self::default()
-        }
+        Self { out_bytes: params.output_bytes_max, mem_bytes: params.job_mem_bytes_max }
     }
 }
 
 impl Default for JobParams {
     fn default() -> Self {
-        Self { outputs: Vec::new(), out_bytes: OUTPUT_BYTES_MAX, mem_bytes: 2 << 30 }
+        Self { out_bytes: OUTPUT_BYTES_MAX, mem_bytes: 2 << 30 }
     }
 }
 
@@ -71,11 +64,11 @@ pub struct JobSpec {
 }
 
 impl Canonical for JobSpec {
-    const BYTES_MAX: usize = 256 + OUTPUTS_MAX * (OUTPUT_NAME_BYTES_MAX + 8);
+    const BYTES_MAX: usize = 256;
 }
 
 /// Proof that a client has the bytes of an input: `TH("palisade/input-proof/v1", client ‖ bundle)`,
-/// where `bundle` is the file with the secret and all input tensors. The hash of an input is public, so without
+/// where `bundle` is the file with the secret and all requests. The hash of an input is public, so without
 /// this proof anyone could submit a job on another client's input. The ledger does not have
 /// the bundle, so each seat checks the proof before it runs the job ([`Outcome::InputNotShown`]).
 #[must_use]
@@ -160,17 +153,16 @@ byte_enum! {
     /// How a run ended. An outcome depends only on the job, so honest hosts agree on it, and seats
     /// are paid even if it is not `Ok`. Failures that depend on the host are a [`DeclineReason`].
     Outcome, "not an outcome" {
+        /// Each request has a response, which may be an error.
         Ok = 0, "ok";
-        /// The model failed while running.
-        ModelTrap = 1, "model_trap";
-        /// The run needs more fuel than its limit.
+        /// The input is not a list of requests, or their limits do not fit those of the job.
+        InputRefused = 1, "input_refused";
+        /// Opening the model has left too little of the job's fuel for its requests.
         FuelExhausted = 2, "fuel_exhausted";
-        /// The outputs are longer than the client allows.
-        OutputTooLarge = 3, "output_too_large";
         /// The engine does not support this model.
-        EngineRefused = 4, "engine_refused";
+        EngineRefused = 3, "engine_refused";
         /// The job's [`input_proof`] does not match the input.
-        InputNotShown = 5, "input_not_shown";
+        InputNotShown = 4, "input_not_shown";
     }
 }
 
@@ -233,7 +225,7 @@ impl DeclineReason {
 
 impl Outcome {
     /// The result root of a failed run: a hash of the outcome and its detail `code`. `None` for
-    /// [`Self::Ok`], whose root is computed from the outputs ([`crate::result`]).
+    /// [`Self::Ok`], whose root is computed from the output ([`crate::job_files`]).
     #[must_use]
     pub fn root(self, code: u32) -> Option<Digest> {
         match self {

@@ -66,5 +66,6 @@ pub mod validators;
 pub mod vote;
 
 pub use palisade_primitives::{
-    codec, digest, history, limits, manifest, merkle, result, statement, text, tiles, units,
+    codec, digest, history, job_files, limits, manifest, merkle, statement, tensor, text, tiles,
+    units,
 };

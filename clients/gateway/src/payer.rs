@@ -31,7 +31,7 @@ use palisade_keystore::file::private_dir;
 use palisade_proof::Note;
 use palisade_protocol::digest::{Address, JobId, sha256};
 use palisade_protocol::params::Params;
-use palisade_protocol::result::OutputTensor;
+use palisade_protocol::tensor::Tensor;
 use palisade_protocol::tx::fee_for;
 use palisade_protocol::units::{Amount, Fuel};
 use palisade_sdk::{Client, Input, JobOrder, PriorityFee, TrialRun, Wallet};
@@ -117,7 +117,7 @@ pub(crate) struct Job {
 /// The verified outputs of a job.
 pub(crate) struct Proven {
     pub(crate) id: JobId,
-    pub(crate) outputs: Vec<OutputTensor>,
+    pub(crate) outputs: Vec<Tensor>,
 }
 
 pub(crate) struct Payer {

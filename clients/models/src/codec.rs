@@ -11,7 +11,7 @@ mod trial;
 use palisade_api::{ErrorCode, Problem};
 use palisade_proof::{Card, Vocabulary};
 use palisade_protocol::manifest::ModelManifest;
-use palisade_protocol::result::{Dtype, OutputTensor};
+use palisade_protocol::tensor::{Dtype, Tensor};
 use palisade_sdk::Result;
 use palisade_sdk::npy::Array;
 use palisade_text::{ShownToken, TextSettings, Tokenizer, WorkerOptions};
@@ -68,7 +68,7 @@ impl ImportedModel {
     }
 }
 
-fn output<'a>(outputs: &'a [OutputTensor], name: &str) -> Result<&'a OutputTensor> {
+fn output<'a>(outputs: &'a [Tensor], name: &str) -> Result<&'a Tensor> {
     let found = outputs.iter().find(|output| output.name == name);
     found.ok_or_else(|| refused(format!("the job has no output {name}")))
 }

@@ -306,7 +306,7 @@ fn describe_inputs(model: &ModelManifest) -> String {
 mod tests {
     use palisade_api::Exit;
     use palisade_protocol::manifest::{DimSpec, OutputSpec};
-    use palisade_protocol::result::Dtype;
+    use palisade_protocol::tensor::Dtype;
 
     use super::*;
 

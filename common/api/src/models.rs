@@ -2,7 +2,7 @@
 
 use palisade_protocol::digest::Digest;
 use palisade_protocol::manifest::{self, DimSpec, ModelManifest};
-use palisade_protocol::result::Dtype;
+use palisade_protocol::tensor::Dtype;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

@@ -44,7 +44,7 @@ by_name! {
     /// Short and long jobs each have their own queue, capacity and memory for models.
     Lane = palisade_protocol::params::Lane;
     /// Type of the elements of a tensor.
-    ElementType = palisade_protocol::result::Dtype;
+    ElementType = palisade_protocol::tensor::Dtype;
     /// The part of the system that an event belongs to.
     Domain = palisade_protocol::events::Domain;
     /// A proposal accepts votes while it is `voting` or `scheduled`.

@@ -12,7 +12,7 @@ use palisade_protocol::limits::{INPUT_BYTES_MAX, MODEL_BYTES_MAX};
 use palisade_protocol::manifest::{
     DimSpec, InputSpec, MANIFEST_VERSION, ManifestError, ModelKind, ModelManifest, OutputSpec,
 };
-use palisade_protocol::result::{Dtype, TENSOR_RANK_MAX};
+use palisade_protocol::tensor::{Dtype, TENSOR_RANK_MAX};
 use thiserror::Error;
 
 use crate::ModelFile;

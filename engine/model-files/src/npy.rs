@@ -12,7 +12,7 @@ use palisade_protocol::limits::INPUT_BYTES_MAX;
 use palisade_protocol::manifest::{
     FileDigest, InputManifest, InputTensor, MANIFEST_VERSION, ManifestError, ModelManifest,
 };
-use palisade_protocol::result::{Dtype, OutputTensor, string_elements};
+use palisade_protocol::tensor::{Dtype, Tensor, string_elements};
 use thiserror::Error;
 
 const MAGIC: &[u8] = b"\x93NUMPY";
@@ -28,7 +28,7 @@ const PADDED_BYTES_MAX: usize = 1 << 30;
 pub struct Array {
     pub dtype: Dtype,
     pub dims: Vec<u64>,
-    /// The elements as in [`OutputTensor::elements`].
+    /// The elements as in [`Tensor::elements`].
     pub elements: Vec<u8>,
 }
 
@@ -262,8 +262,8 @@ pub fn write(array: &Array) -> Result<Vec<u8>, NpyError> {
     Ok(file)
 }
 
-impl From<&OutputTensor> for Array {
-    fn from(output: &OutputTensor) -> Self {
+impl From<&Tensor> for Array {
+    fn from(output: &Tensor) -> Self {
         Self { dtype: output.dtype, dims: output.dims.clone(), elements: output.elements.clone() }
     }
 }

@@ -9,7 +9,7 @@ use palisade_protocol::codec::Canonical;
 use palisade_protocol::digest::Digest;
 use palisade_protocol::job::{DeclineReason, Outcome};
 use palisade_protocol::limits::OUTPUT_BYTES_MAX;
-use palisade_protocol::result::root_of_blob;
+use palisade_protocol::tensor::root_of_blob;
 use palisade_protocol::units::Fuel;
 
 pub(crate) const REMARK_BYTES_MAX: usize = 1_024;
@@ -75,7 +75,7 @@ pub enum RunnerResult {
     /// The run has computed all requested outputs.
     Completed {
         fuel: Fuel,
-        /// The outputs, encoded as [`palisade_protocol::result`] defines.
+        /// The outputs, encoded as [`palisade_protocol::tensor`] defines.
         blob: Vec<u8>,
     },
     /// The run failed for a reason that is the same on every honest host.

@@ -16,7 +16,7 @@ use palisade_protocol::digest::Digest;
 use palisade_protocol::job::{DeclineReason, JobSecret, Outcome};
 use palisade_protocol::limits::{OUTPUT_BYTES_MAX, OUTPUTS_MAX};
 use palisade_protocol::manifest::{ManifestError, ModelKind};
-use palisade_protocol::result::{blob_len, encode_blob};
+use palisade_protocol::tensor::{blob_len, encode_blob};
 use palisade_protocol::units::Fuel;
 
 use crate::report::{MEMORY_EXCEEDED, OPERATOR_FAILED, RefusalReason, RunnerReport, RunnerResult};

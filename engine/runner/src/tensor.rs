@@ -3,7 +3,7 @@
 
 use palisade_onnx::{Data, Tensor};
 use palisade_protocol::manifest::InputTensor;
-use palisade_protocol::result::{Dtype, OutputTensor};
+use palisade_protocol::tensor::{Dtype, Tensor};
 
 use crate::report::RefusalReason;
 use crate::run::RunFailure;
@@ -68,8 +68,8 @@ pub(crate) fn encoded_bytes(tensor: &Tensor) -> u64 {
 
 /// Converts an output to the protocol's type. Returns `None` for an ONNX sequence that the engine
 /// could not stack into one tensor, because the protocol has no sequences.
-pub(crate) fn encode_output(name: &str, tensor: &Tensor) -> Option<OutputTensor> {
-    Some(OutputTensor {
+pub(crate) fn encode_output(name: &str, tensor: &Tensor) -> Option<Tensor> {
+    Some(Tensor {
         name: name.to_owned(),
         dtype: dtype_of(tensor.dtype())?,
         dims: tensor.dims().iter().map(|dim| *dim as u64).collect(),

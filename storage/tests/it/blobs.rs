@@ -7,7 +7,7 @@ use palisade_protocol::digest::{Address, Digest, sha256};
 use palisade_protocol::manifest::{
     FileDigest, InputManifest, InputTensor, MANIFEST_VERSION, ModelKind, ModelManifest, OutputSpec,
 };
-use palisade_protocol::result::Dtype;
+use palisade_protocol::tensor::Dtype;
 use palisade_protocol::units::{ByteLen, TimeMs};
 use palisade_storage::blobs::{BlobConfig, BlobError, BlobStore, CHUNK_BYTES, Retention, Sender};
 

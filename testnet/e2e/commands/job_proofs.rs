@@ -13,7 +13,7 @@ use palisade_fixtures::command::{
 use palisade_fixtures::node::Node;
 use palisade_fixtures::paths::example;
 use palisade_protocol::digest::Digest;
-use palisade_protocol::result::{encode_blob, root_of_blob};
+use palisade_protocol::tensor::{encode_blob, root_of_blob};
 use palisade_sdk::proof::Proof;
 use palisade_sdk::{read_array, read_proof};
 use serde_json::Value;

@@ -6,7 +6,7 @@ use palisade_executor::SeatResult;
 use palisade_protocol::attestation::Trace;
 use palisade_protocol::digest::{Digest, JobId, sha256};
 use palisade_protocol::job::Outcome;
-use palisade_protocol::result::{Dtype, decode_blob, encode_blob, root_of_blob};
+use palisade_protocol::tensor::{Dtype, decode_blob, encode_blob, root_of_blob};
 
 /// Changes the output of every successful run.
 #[derive(Debug)]

@@ -4,7 +4,7 @@ use palisade_net::{Chunk, FetchFailure, RequestProtocol};
 use palisade_protocol::codec::encode;
 use palisade_protocol::digest::{JobId, sha256};
 use palisade_protocol::manifest::{InputManifest, InputTensor, MANIFEST_VERSION};
-use palisade_protocol::result::Dtype;
+use palisade_protocol::tensor::Dtype;
 
 use super::tests::{PATIENCE, model_of};
 use super::*;

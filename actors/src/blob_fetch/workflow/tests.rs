@@ -8,7 +8,7 @@ use palisade_protocol::digest::{JobId, sha256};
 use palisade_protocol::manifest::{
     InputManifest, InputTensor, MANIFEST_VERSION, ModelKind, ModelManifest, OutputSpec,
 };
-use palisade_protocol::result::Dtype;
+use palisade_protocol::tensor::Dtype;
 
 use super::peer_backoff::{FIRST_PAUSE, ROUND_PAUSE};
 use super::pending_requests::LATE_AFTER;

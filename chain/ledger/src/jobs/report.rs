@@ -9,7 +9,7 @@ use palisade_protocol::digest::{TxId, ValidatorId};
 use palisade_protocol::events::Event;
 use palisade_protocol::job::JobSpec;
 use palisade_protocol::limits::{
-    FUEL_STEP, HOSTS_MAX, OUTPUT_STEP_BYTES, REPORT_ENTRIES_MAX, REPORT_MODELS_MAX,
+    FUEL_STEP, HOSTS_MAX, PADDING_STEP_BYTES, REPORT_ENTRIES_MAX, REPORT_MODELS_MAX,
 };
 use palisade_protocol::tx::{Report, ReportEntry, Statement};
 
@@ -153,5 +153,5 @@ fn is_possible(answer: &Answer, spec: &JobSpec) -> bool {
     answer.fuel <= spec.fuel_limit
         && answer.fuel.0.is_multiple_of(FUEL_STEP)
         && output_bytes <= spec.params.out_bytes
-        && output_bytes.is_multiple_of(OUTPUT_STEP_BYTES)
+        && output_bytes.is_multiple_of(PADDING_STEP_BYTES)
 }

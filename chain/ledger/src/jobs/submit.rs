@@ -8,10 +8,7 @@ use palisade_protocol::digest::{Address, TxId};
 use palisade_protocol::engine::{ENGINE_ONNX, ENGINE_PROBE};
 use palisade_protocol::events::Event;
 use palisade_protocol::job::JobSpec;
-use palisade_protocol::limits::{
-    FUEL_STEP, JOB_EXPIRY_BLOCKS_MAX, OUTPUT_NAME_BYTES_MAX, OUTPUT_STEP_BYTES, OUTPUTS_MAX,
-    REQUESTED_NAMES_BYTES_MAX,
-};
+use palisade_protocol::limits::{FUEL_STEP, JOB_EXPIRY_BLOCKS_MAX, PADDING_STEP_BYTES};
 use palisade_protocol::params::Params;
 use palisade_protocol::tx::{CancelJob, SubmitJob};
 use palisade_protocol::units::{Amount, Fuel};
@@ -87,10 +84,9 @@ fn check_spec(ctx: &Context, spec: &JobSpec) -> Result<(), TxError> {
         return Err(TxError::FuelLimit { fuel, max });
     }
     check_sizes(params, spec)?;
-    if !spec.params.out_bytes.is_multiple_of(OUTPUT_STEP_BYTES) {
+    if !spec.params.out_bytes.is_multiple_of(PADDING_STEP_BYTES) {
         return Err(TxError::BadParams { what: "out_bytes must be a multiple of 256" });
     }
-    check_outputs(&spec.params.outputs)?;
     let needed = ctx.state.price_min(spec);
     if spec.max_price < needed {
         return Err(TxError::PriceTooLow { price: spec.max_price, needed });
@@ -117,23 +113,6 @@ fn check_sizes(params: &Params, spec: &JobSpec) -> Result<(), TxError> {
     ];
     let violated = limits.iter().find(|(value, max, _)| *value == 0 || value > max);
     violated.map_or(Ok(()), |(_, _, what)| Err(TxError::BadParams { what }))
-}
-
-fn check_outputs(names: &[String]) -> Result<(), TxError> {
-    let refuse = |what| Err(TxError::BadParams { what });
-    if names.len() > OUTPUTS_MAX {
-        return refuse("at most 64 outputs can be requested");
-    }
-    if names.iter().any(|name| name.is_empty() || name.len() > OUTPUT_NAME_BYTES_MAX) {
-        return refuse("output names must have 1 to 255 bytes");
-    }
-    if names.iter().map(String::len).fold(0, usize::saturating_add) > REQUESTED_NAMES_BYTES_MAX {
-        return refuse("output names must have at most 1024 bytes together");
-    }
-    if BTreeSet::from_iter(names).len() < names.len() {
-        return refuse("an output is requested twice");
-    }
-    Ok(())
 }
 
 fn check_expiry(ctx: &Context, spec: &JobSpec) -> Result<(), TxError> {

@@ -6,7 +6,7 @@
 
 use bincode::{Decode, Encode};
 
-use super::{CARD_BYTES_MAX, FileDigest, InputManifest, ModelManifest};
+use super::{FileDigest, InputManifest, ModelManifest, ORIGIN_BYTES_MAX, Origin};
 use crate::codec::{Canonical, decode_canonical, encode};
 use crate::digest::{Digest, Tag, sha256, tagged_hash};
 
@@ -43,20 +43,20 @@ impl ManifestRef {
     }
 }
 
-/// What a model's root commits to directly. The chunk hashes are behind `manifest`, so a proof can show
-/// name and card of a large model in a few bytes.
+/// What a model's root commits to directly. Card and chunk hashes are behind `manifest`, so a proof can show
+/// name and origin of a large model in a few bytes.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct ModelSummary {
     pub file_bytes: u64,
     pub name: String,
     pub licence: String,
-    pub card: Vec<u8>,
+    pub origin: Option<Origin>,
     /// SHA-256 of the whole manifest.
     pub manifest: Digest,
 }
 
 impl Canonical for ModelSummary {
-    const BYTES_MAX: usize = CARD_BYTES_MAX + 1_024;
+    const BYTES_MAX: usize = ORIGIN_BYTES_MAX + 512;
 }
 
 impl ModelSummary {

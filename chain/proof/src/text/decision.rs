@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use palisade_primitives::result::Dtype;
+use palisade_primitives::tensor::Dtype;
 use serde::Serialize;
 
 use super::rows::Rows;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use palisade_primitives::result::Dtype;
+use palisade_primitives::tensor::Dtype;
 use serde::Serialize;
 
 use super::{Piece, if_disclosed, is_control, piece, pieces};

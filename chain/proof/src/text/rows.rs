@@ -1,6 +1,6 @@
 //! [`Rows`]: the texts, or pairs of texts, that a model embeds, classifies or ranks.
 
-use palisade_primitives::result::Dtype;
+use palisade_primitives::tensor::Dtype;
 
 use super::{if_disclosed, is_control};
 use crate::card::Task;

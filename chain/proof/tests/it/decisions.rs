@@ -1,6 +1,6 @@
 //! Decisions in words, and the ways in which a client could force one.
 
-use palisade_primitives::result::Dtype;
+use palisade_primitives::tensor::Dtype;
 use palisade_proof::report::{End, Overridden, Piece, Text};
 use palisade_proof::{Expected, Proof, Report, Task};
 

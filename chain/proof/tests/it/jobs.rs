@@ -3,7 +3,7 @@
 use palisade_primitives::digest::{Address, ChainId, JobId, ValidatorId, sha256};
 use palisade_primitives::history::StatementPath;
 use palisade_primitives::manifest::{FileDigest, InputManifest, InputTensor, ModelSummary};
-use palisade_primitives::result::{Dtype, encode_blob, root_of_blob};
+use palisade_primitives::tensor::{Dtype, encode_blob, root_of_blob};
 use palisade_primitives::statement::{Attester, JobLimits, Run, Statement};
 use palisade_primitives::units::{Amount, Fuel, Height, TimeMs};
 use palisade_proof::{

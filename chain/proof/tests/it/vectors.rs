@@ -11,7 +11,7 @@ use palisade_primitives::codec::encode;
 use palisade_primitives::digest::{Digest, JobId, Tag, tagged_hash};
 use palisade_primitives::history::{Checkpoint, StatementPath};
 use palisade_primitives::manifest::InputManifest;
-use palisade_primitives::result::Dtype;
+use palisade_primitives::tensor::Dtype;
 use palisade_primitives::statement::Statement;
 use palisade_proof::{
     Expected, ExpectedModel, Origin, Precision, Proof, Report, SourceFile, verify,

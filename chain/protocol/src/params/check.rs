@@ -8,7 +8,7 @@ use super::{Params, ParamsError, counted_bytes};
 use crate::engine::RUN_NS_PER_FUEL;
 use crate::limits::{
     BLOCK_TIME_STEP_MS_MAX, INPUT_BYTES_MAX, JOB_FUEL_MAX, JOB_MEM_BYTES_MAX, LEASE_MS_MAX,
-    MODEL_BYTES_MAX, OUTPUT_BYTES_MAX, OUTPUT_STEP_BYTES, PARAM_BLOCKS_MAX, PARAM_MS_MAX,
+    MODEL_BYTES_MAX, OUTPUT_BYTES_MAX, PADDING_STEP_BYTES, PARAM_BLOCKS_MAX, PARAM_MS_MAX,
     SEAT_WORK_MIN, SET_DELAY_BLOCKS, SLACK_BLOCKS_MIN, SUPPLY_MAX, TIMEOUT_MS_MAX, VALIDATORS_MAX,
 };
 use crate::units::Amount;
@@ -161,7 +161,7 @@ impl Params {
             ),
             (
                 "output_bytes_max rounded down to a multiple of 256 >= output_bytes_max",
-                self.output_bytes_max.saturating_sub(self.output_bytes_max % OUTPUT_STEP_BYTES),
+                self.output_bytes_max.saturating_sub(self.output_bytes_max % PADDING_STEP_BYTES),
                 self.output_bytes_max,
             ),
             ("supported length of a queue >= queue_jobs_max", QUEUE_JOBS_MAX, self.queue_jobs_max),

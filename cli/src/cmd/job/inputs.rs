@@ -60,7 +60,7 @@ mod tests {
         model.inputs = ["x", "y"]
             .map(|name| InputSpec {
                 name: name.to_owned(),
-                dtype: palisade_protocol::result::Dtype::U8,
+                dtype: palisade_protocol::tensor::Dtype::U8,
                 dims: vec![DimSpec::Fixed(1)],
             })
             .to_vec();

@@ -9,7 +9,7 @@ use anyhow::Result;
 use palisade_api::{ErrorCode, Problem, printable};
 use palisade_fs::Access;
 use palisade_protocol::digest::JobId;
-use palisade_protocol::result::{Dtype, OutputTensor, string_elements};
+use palisade_protocol::tensor::{Dtype, Tensor, string_elements};
 use palisade_sdk::npy;
 use serde::Serialize;
 
@@ -31,8 +31,8 @@ pub(in crate::cmd) struct OutputDocument {
     values: Option<Vec<Element>>,
 }
 
-impl From<&OutputTensor> for OutputDocument {
-    fn from(output: &OutputTensor) -> Self {
+impl From<&Tensor> for OutputDocument {
+    fn from(output: &Tensor) -> Self {
         Self {
             name: output.name.clone(),
             dtype: output.dtype.to_string(),
@@ -69,7 +69,7 @@ impl fmt::Display for Element {
 }
 
 /// Decodes and formats the elements of an output; `None` if there are too many to print.
-fn elements<T>(output: &OutputTensor, format: impl Fn(Element) -> T) -> Option<Vec<T>> {
+fn elements<T>(output: &Tensor, format: impl Fn(Element) -> T) -> Option<Vec<T>> {
     if is_too_long(output) {
         return None;
     }
@@ -122,7 +122,7 @@ fn f16_to_f32(bits: u16) -> f32 {
 }
 
 /// Formats an output as one line of text.
-pub(in crate::cmd) fn to_text(output: &OutputTensor) -> String {
+pub(in crate::cmd) fn to_text(output: &Tensor) -> String {
     let name = printable(&output.name);
     let head = format!("{name} {} {:?}", output.dtype, output.dims);
     match elements(output, |element| element.to_string()) {
@@ -132,7 +132,7 @@ pub(in crate::cmd) fn to_text(output: &OutputTensor) -> String {
 }
 
 /// As [`to_text`], for a command that has `--output-dir`. `file` is where the output was written.
-pub(in crate::cmd) fn to_text_with_file(output: &OutputTensor, file: Option<&str>) -> String {
+pub(in crate::cmd) fn to_text_with_file(output: &Tensor, file: Option<&str>) -> String {
     let text = to_text(output);
     match file {
         Some(path) => format!("{text}\n  written to {path}"),
@@ -141,13 +141,13 @@ pub(in crate::cmd) fn to_text_with_file(output: &OutputTensor, file: Option<&str
     }
 }
 
-fn is_too_long(output: &OutputTensor) -> bool {
+fn is_too_long(output: &Tensor) -> bool {
     output.dims.iter().product::<u64>() > PRINTED_ELEMENTS_MAX
 }
 
 /// Returns a unique file stem for each output. The names come from the untrusted model, so they are
 /// truncated and unsafe characters become `_`. A duplicate gets the index of its output appended.
-pub(in crate::cmd) fn file_names(outputs: &[OutputTensor]) -> Vec<String> {
+pub(in crate::cmd) fn file_names(outputs: &[Tensor]) -> Vec<String> {
     let sanitize = |c: char| {
         if c.is_ascii_alphanumeric() || c == '-' || c == '_' { c } else { '_' }
     };
@@ -186,7 +186,7 @@ pub(in crate::cmd) fn create_writable_dir(dir: &Path) -> Result<()> {
 pub(in crate::cmd) fn write(
     dir: &Path,
     name: &str,
-    output: &OutputTensor,
+    output: &Tensor,
     job: Option<JobId>,
 ) -> Result<String> {
     let path = dir.join(format!("{name}.npy"));
@@ -219,11 +219,11 @@ fn write_problem(path: &Path, error: &dyn fmt::Display) -> Problem {
 mod tests {
     use super::*;
 
-    fn tensor() -> OutputTensor {
-        OutputTensor { name: "a".to_owned(), dtype: Dtype::U8, dims: vec![1], elements: vec![7] }
+    fn tensor() -> Tensor {
+        Tensor { name: "a".to_owned(), dtype: Dtype::U8, dims: vec![1], elements: vec![7] }
     }
 
-    fn to_json(output: &OutputTensor) -> serde_json::Value {
+    fn to_json(output: &Tensor) -> serde_json::Value {
         serde_json::to_value(OutputDocument::from(output)).unwrap()
     }
 
@@ -266,7 +266,7 @@ mod tests {
 
     #[test]
     fn output_dir_is_advised_only_if_it_was_not_given() {
-        let long = OutputTensor { dims: vec![65], elements: vec![0; 65], ..tensor() };
+        let long = Tensor { dims: vec![65], elements: vec![0; 65], ..tensor() };
         assert!(to_text_with_file(&long, None).ends_with("too long to print: use --output-dir"));
         assert!(to_text_with_file(&long, Some("a")).ends_with("too long to print\n  written to a"));
     }
@@ -305,7 +305,7 @@ mod tests {
             (Dtype::F16, vec![0x00, 0xbe], "-1.5"),
             (Dtype::String, b"\x02\0\0\0ab".to_vec(), "\"ab\""),
         ] {
-            let output = OutputTensor { dtype, elements, ..tensor() };
+            let output = Tensor { dtype, elements, ..tensor() };
             assert_eq!(to_text(&output), format!("a {dtype} [1] = {shown}"));
             assert_eq!(to_json(&output)["values"][0].to_string(), shown);
         }
@@ -315,7 +315,7 @@ mod tests {
 
     #[test]
     fn no_output_overwrites_another() {
-        let output = |name: &str| OutputTensor {
+        let output = |name: &str| Tensor {
             name: name.to_owned(),
             dtype: Dtype::U8,
             dims: vec![1],

@@ -6,7 +6,7 @@ use palisade_protocol::manifest::{
     FileDigest, InputManifest, InputTensor, LABEL_BYTES_MAX, MANIFEST_VERSION, ModelKind,
     ModelManifest, OutputSpec,
 };
-use palisade_protocol::result::Dtype;
+use palisade_protocol::tensor::Dtype;
 use palisade_sdk::{Input, Model};
 
 /// A model whose file contains only the name of the attack.

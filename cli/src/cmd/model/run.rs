@@ -11,7 +11,7 @@ use palisade_api::{ErrorCode, Exit, Problem, printable, refuse};
 use palisade_models::{Generation, Store, TextCodec};
 use palisade_protocol::job::Outcome;
 use palisade_protocol::params::Params;
-use palisade_protocol::result::{OutputTensor, decode_blob};
+use palisade_protocol::tensor::{Tensor, decode_blob};
 use palisade_sdk::proof::{Card, Task};
 use palisade_sdk::{Input, LICENCE_UNKNOWN};
 use serde::Serialize;
@@ -174,7 +174,7 @@ impl Prompt {
 }
 
 /// Formats the outputs as text, with the file that each was written to.
-fn format_outputs(tensors: &[OutputTensor], files: &[String]) -> String {
+fn format_outputs(tensors: &[Tensor], files: &[String]) -> String {
     let mut files = files.iter().map(String::as_str);
     let line = |output| format!("{}\n", outputs::to_text_with_file(output, files.next()));
     tensors.iter().map(line).collect()

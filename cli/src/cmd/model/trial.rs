@@ -6,7 +6,7 @@ use anyhow::Result;
 use palisade_api::{ErrorCode, Problem, refuse};
 use palisade_models::TextCodec;
 use palisade_protocol::params::Params;
-use palisade_protocol::result::decode_blob;
+use palisade_protocol::tensor::decode_blob;
 use palisade_runner::{RunnerResult, Trial, check_cpu_features};
 use palisade_sdk::Model;
 

@@ -8,7 +8,7 @@ use std::fmt;
 use palisade_protocol::digest::Digest;
 use palisade_protocol::engine::{CONFORMANCE_DIGEST, ENGINE_ONNX};
 use palisade_protocol::limits::{JOB_FUEL_MAX, JOB_MEM_BYTES_MAX, OUTPUT_BYTES_MAX};
-use palisade_protocol::result::decode_blob;
+use palisade_protocol::tensor::decode_blob;
 use palisade_protocol::statement::JobLimits;
 use palisade_protocol::units::Fuel;
 use palisade_runner::RunnerResult;

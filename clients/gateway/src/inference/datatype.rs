@@ -1,6 +1,6 @@
 //! [`Datatype`]: the protocol's names for the types of elements.
 
-use palisade_protocol::result::Dtype;
+use palisade_protocol::tensor::Dtype;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use utoipa::openapi::{ObjectBuilder, RefOr, Schema, Type};

@@ -6,7 +6,7 @@
 use std::fmt;
 
 use half::{bf16, f16};
-use palisade_protocol::result::{Dtype, string_elements};
+use palisade_protocol::tensor::{Dtype, string_elements};
 use serde::de::{DeserializeSeed, Error, SeqAccess, Visitor};
 use serde::{Deserializer, Serialize, Serializer};
 use serde_json::Value;

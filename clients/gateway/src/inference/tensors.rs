@@ -1,6 +1,6 @@
 //! Tensors of the inference protocol. In binary, their elements are encoded as those of a job.
 
-use palisade_protocol::result::{Dtype, OutputTensor, string_elements};
+use palisade_protocol::tensor::{Dtype, Tensor, string_elements};
 use palisade_sdk::npy::Array;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -79,13 +79,13 @@ impl RequestInput<'_> {
 }
 
 impl<'a> ResponseOutput<'a> {
-    pub(super) fn json(tensor: &'a OutputTensor) -> Self {
-        let OutputTensor { name, dims, dtype, elements } = tensor;
+    pub(super) fn json(tensor: &'a Tensor) -> Self {
+        let Tensor { name, dims, dtype, elements } = tensor;
         let data = Some(Elements(*dtype, elements));
         Self { name, shape: dims, datatype: Datatype(*dtype), parameters: None, data }
     }
 
-    pub(crate) fn binary(tensor: &'a OutputTensor) -> Self {
+    pub(crate) fn binary(tensor: &'a Tensor) -> Self {
         let parameters = Some(TensorParameters { binary_data_size: Some(tensor.elements.len()) });
         Self { parameters, data: None, ..Self::json(tensor) }
     }

@@ -2,7 +2,7 @@
 
 use palisade_constraint::Constraint;
 use palisade_proof::{Tensor, ports};
-use palisade_protocol::result::Dtype;
+use palisade_protocol::tensor::Dtype;
 use palisade_sdk::Result;
 
 use super::refused;

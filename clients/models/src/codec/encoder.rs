@@ -2,7 +2,7 @@
 
 use palisade_proof::{Activation, InputAxis, SCORES_MAX, Task, ports};
 use palisade_protocol::params::Params;
-use palisade_protocol::result::{Dtype, OutputTensor, blob_len};
+use palisade_protocol::tensor::{Dtype, Tensor, blob_len};
 use palisade_sdk::{Input, Result};
 use palisade_text::{Row, RowLimit, Side};
 
@@ -73,7 +73,7 @@ impl TextCodec {
     pub fn encoder_output(
         &self,
         rows: &[&Row],
-        outputs: &[OutputTensor],
+        outputs: &[Tensor],
         activation: Option<Activation>,
     ) -> Result<Vec<Vec<f32>>> {
         let Some(head) = &self.card.head else {
@@ -105,8 +105,8 @@ impl TextCodec {
         self.card.head.as_ref().map_or(&[], |head| &head.labels)
     }
 
-    fn read_rows(&self, rows: &[&Row], tensor: &OutputTensor) -> Result<Vec<Vec<f32>>> {
-        let OutputTensor { name, dims, .. } = tensor;
+    fn read_rows(&self, rows: &[&Row], tensor: &Tensor) -> Result<Vec<Vec<f32>>> {
+        let Tensor { name, dims, .. } = tensor;
         let (numbers, labels) = (tensor.elements.as_chunks().0, self.labels().len());
         let width = numbers.len().checked_div(rows.len()).unwrap_or(0);
         let shape = match self.card.task {

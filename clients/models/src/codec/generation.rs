@@ -3,7 +3,7 @@
 use palisade_constraint::Automaton;
 use palisade_proof::{InputAxis, ports};
 use palisade_protocol::digest::sha256;
-use palisade_protocol::result::{Dtype, OutputTensor};
+use palisade_protocol::tensor::{Dtype, Tensor};
 use palisade_protocol::units::Fuel;
 use palisade_sdk::npy::Array;
 use palisade_sdk::{Input, Result};
@@ -132,7 +132,7 @@ impl TextCodec {
     ///
     /// # Errors
     /// `input.refused` if the model's logits were not numbers, or no token was allowed.
-    pub fn continuation(&self, prompt: &[u32], outputs: &[OutputTensor]) -> Result<Continuation> {
+    pub fn continuation(&self, prompt: &[u32], outputs: &[Tensor]) -> Result<Continuation> {
         let logprobs = read_logprobs(outputs, ports::LOGPROBS)?;
         let top_logprobs = read_logprobs(outputs, ports::TOP_LOGPROBS)?;
         let (new, top) = (read_ids(outputs, ports::TOKENS)?, read_ids(outputs, ports::TOP_TOKENS)?);
@@ -150,18 +150,18 @@ impl TextCodec {
     }
 
     /// The text that a job which scored nothing has added to `context`.
-    pub fn generated_text(&self, context: &[u32], outputs: &[OutputTensor]) -> Result<String> {
+    pub fn generated_text(&self, context: &[u32], outputs: &[Tensor]) -> Result<String> {
         self.tokenizer.decode(context, &self.continuation(context, outputs)?.text_ids())
     }
 }
 
-fn read_ids(outputs: &[OutputTensor], name: &str) -> Result<Vec<u32>> {
+fn read_ids(outputs: &[Tensor], name: &str) -> Result<Vec<u32>> {
     let ids = output(outputs, name)?.elements.as_chunks().0.iter();
     let ids: Result<_, _> = ids.map(|id| u32::try_from(i64::from_le_bytes(*id))).collect();
     ids.map_err(|_| refused("the model can choose no token that the constraint allows"))
 }
 
-fn read_logprobs(outputs: &[OutputTensor], name: &str) -> Result<Vec<f32>> {
+fn read_logprobs(outputs: &[Tensor], name: &str) -> Result<Vec<f32>> {
     let numbers = output(outputs, name)?.elements.as_chunks().0.iter();
     let numbers: Vec<_> = numbers.map(|number| f32::from_le_bytes(*number)).collect();
     if numbers.iter().any(|number| number.is_nan()) {

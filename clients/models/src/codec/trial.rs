@@ -2,7 +2,7 @@
 
 use palisade_api::{ErrorCode, Problem, printable};
 use palisade_proof::{Task, ports};
-use palisade_protocol::result::OutputTensor;
+use palisade_protocol::tensor::Tensor;
 use palisade_sdk::{Input, Result};
 use palisade_text::Row;
 
@@ -44,7 +44,7 @@ impl TextCodec {
     ///
     /// # Errors
     /// `model.refused` if they are not finite numbers, or cannot be decoded.
-    pub fn trial_answer(&self, outputs: &[OutputTensor]) -> Result<String> {
+    pub fn trial_answer(&self, outputs: &[Tensor]) -> Result<String> {
         let described = match self.card.task {
             Task::Generation => self.generated_text(&[], outputs).map(|text| printable(&text)),
             Task::Embedding => describe_numbers(outputs, ports::EMBEDDING),
@@ -55,7 +55,7 @@ impl TextCodec {
     }
 }
 
-fn describe_numbers(outputs: &[OutputTensor], name: &str) -> Result<String> {
+fn describe_numbers(outputs: &[Tensor], name: &str) -> Result<String> {
     let tensor = output(outputs, name)?;
     let numbers = tensor.elements.as_chunks().0.iter().map(|one| f32::from_le_bytes(*one));
     if !numbers.clone().all(f32::is_finite) {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use palisade_protocol::digest::sha256;
 use palisade_protocol::params::Params;
-use palisade_protocol::result::{Dtype, OutputTensor, decode_blob};
+use palisade_protocol::tensor::{Dtype, Tensor, decode_blob};
 use palisade_runner::{RunnerResult, Trial};
 use palisade_sdk::npy::Array;
 use palisade_sdk::{Input, Model, Progress, Result};
@@ -88,7 +88,7 @@ pub(crate) fn safetensors_of(tensors: &[(String, Vec<usize>)]) -> Vec<u8> {
 pub(crate) fn run(
     model: &Model,
     inputs: &[(&str, Array)],
-) -> (BTreeMap<String, OutputTensor>, u64) {
+) -> (BTreeMap<String, Tensor>, u64) {
     let arrays = inputs.iter().map(|(name, array)| (Some((*name).to_owned()), array.clone()));
     let input = Input::new(&model.manifest, arrays.collect()).unwrap();
     let trial = Trial::load(model.manifest.clone(), model.file.reader()).unwrap();

@@ -11,7 +11,7 @@ use palisade_protocol::engine::ENGINE_ONNX;
 use palisade_protocol::job::{JobParams, JobSecret, JobSpec, input_proof};
 use palisade_protocol::keys::SecretKey;
 use palisade_protocol::output_grant::OutputGrant;
-use palisade_protocol::result::Dtype;
+use palisade_protocol::tensor::Dtype;
 use palisade_protocol::signed::Signed;
 use palisade_protocol::tx::{CancelJob, RegisterModel, SubmitJob, Transfer, Tx, TxBody, TxKind};
 use palisade_protocol::units::{Amount, Fuel, Height, TimeMs};

@@ -1,7 +1,7 @@
 //! Runs the classifier of handwritten digits in `examples/digits` on its sample images.
 
 use palisade_model_files::npy::{Array, read};
-use palisade_protocol::result::Dtype;
+use palisade_protocol::tensor::Dtype;
 
 use crate::support::{as_floats, as_ints, fuel, outputs, run};
 

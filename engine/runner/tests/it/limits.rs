@@ -4,7 +4,7 @@
 use palisade_model_files::npy::{Array, read};
 use palisade_onnx::{Image, Limits, Model};
 use palisade_protocol::job::{DeclineReason, Outcome};
-use palisade_protocol::result::Dtype;
+use palisade_protocol::tensor::Dtype;
 use palisade_protocol::units::Fuel;
 use palisade_runner::report::MEMORY_EXCEEDED;
 use palisade_runner::{RefusalReason, RunnerResult};
@@ -168,7 +168,7 @@ fn invalid_requests_are_refused() {
         (|r| r.input.inputs[0].dims = vec![2, 2], RefusalReason::ShapeMismatch),
         (|r| r.input.inputs[0].dims = vec![5], RefusalReason::ShapeMismatch),
         (
-            |r| r.input.inputs[0].dtype = palisade_protocol::result::Dtype::I32,
+            |r| r.input.inputs[0].dtype = palisade_protocol::tensor::Dtype::I32,
             RefusalReason::ShapeMismatch,
         ),
         (|r| r.model.outputs[0].name = "z".into(), RefusalReason::OutputMismatch),

@@ -1,7 +1,7 @@
 //! Models with several inputs and outputs of different types, and special float values.
 
 use palisade_model_files::npy::Array;
-use palisade_protocol::result::Dtype;
+use palisade_protocol::tensor::Dtype;
 
 use crate::onnx::{
     BOOL, Dim, FLOAT, Graph, INT32, INT64, STRING, UINT8, node, value_info, x_to_y_graph,

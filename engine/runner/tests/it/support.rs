@@ -8,7 +8,7 @@ use palisade_protocol::digest::{Digest, JobId};
 use palisade_protocol::job::{DeclineReason, JobSecret, Outcome};
 use palisade_protocol::manifest::ModelManifest;
 use palisade_protocol::params::Params;
-use palisade_protocol::result::{Dtype, OutputTensor, decode_blob};
+use palisade_protocol::tensor::{Dtype, Tensor, decode_blob};
 use palisade_protocol::units::Fuel;
 use palisade_runner::{
     ENGINE_ONNX, PreparedEngine, RefusalReason, RunRequest, RunnerReport, RunnerResult, prepare,
@@ -74,7 +74,7 @@ pub(crate) fn run_as(model: &ModelManifest, file: &[u8], array: Array) -> Runner
     engine().run(&request, file.to_vec(), &bytes)
 }
 
-pub(crate) fn outputs(report: &RunnerReport) -> Vec<OutputTensor> {
+pub(crate) fn outputs(report: &RunnerReport) -> Vec<Tensor> {
     match &report.result {
         RunnerResult::Completed { blob, .. } => {
             decode_blob(blob).expect("the output blob is valid")
@@ -91,12 +91,12 @@ pub(crate) fn fuel(report: &RunnerReport) -> u64 {
     }
 }
 
-pub(crate) fn as_floats(output: &OutputTensor) -> Vec<f32> {
+pub(crate) fn as_floats(output: &Tensor) -> Vec<f32> {
     assert_eq!(output.dtype, Dtype::F32);
     output.elements.chunks_exact(4).map(|e| f32::from_le_bytes(e.try_into().unwrap())).collect()
 }
 
-pub(crate) fn as_ints(output: &OutputTensor) -> Vec<i64> {
+pub(crate) fn as_ints(output: &Tensor) -> Vec<i64> {
     assert_eq!(output.dtype, Dtype::I64);
     output.elements.chunks_exact(8).map(|e| i64::from_le_bytes(e.try_into().unwrap())).collect()
 }

@@ -3,7 +3,7 @@
 
 use palisade_model_files::describe::{DescribeError, FREE_AXIS_MAX, create_manifest};
 use palisade_protocol::manifest::DimSpec;
-use palisade_protocol::result::Dtype;
+use palisade_protocol::tensor::Dtype;
 use palisade_runner::RefusalReason;
 
 use crate::onnx::{Bytes, Dim, FLOAT, Graph, INT64, int_attribute, node, value_info};

@@ -1,7 +1,7 @@
 //! Runs `examples/wine`, a classifier of tabular data, as scikit-learn's ONNX converter wrote it.
 
 use palisade_model_files::npy::read;
-use palisade_protocol::result::{Dtype, string_elements};
+use palisade_protocol::tensor::{Dtype, string_elements};
 
 use crate::support::{as_floats, outputs, run};
 

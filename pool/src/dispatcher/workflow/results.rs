@@ -10,7 +10,7 @@ use palisade_protocol::digest::JobId;
 use palisade_protocol::job::{JobSpec, Outcome};
 use palisade_protocol::limits::{FUEL_STEP, OUTPUT_BYTES_MAX};
 use palisade_protocol::manifest::CHUNK_BYTES;
-use palisade_protocol::result::root_of_blob;
+use palisade_protocol::tensor::root_of_blob;
 
 use super::{WorkerId, count};
 use crate::messages::{Data, LEASE_MS, Reply, ResultPart};

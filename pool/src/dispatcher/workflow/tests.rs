@@ -9,7 +9,7 @@ use palisade_protocol::attestation::{Answer, Trace};
 use palisade_protocol::digest::{Address, sha256};
 use palisade_protocol::job::{JobParams, JobSpec, Outcome};
 use palisade_protocol::manifest::{CHUNK_BYTES, ManifestRef};
-use palisade_protocol::result::{Dtype, OutputTensor, encode_blob, root_of_blob};
+use palisade_protocol::tensor::{Dtype, Tensor, encode_blob, root_of_blob};
 use palisade_protocol::units::{Amount, Fuel, Height};
 
 use super::*;
@@ -64,7 +64,7 @@ fn heartbeat() -> Heartbeat {
 /// The parts of a valid result with a tensor of this many bytes.
 fn parts(number: u8, bytes: usize) -> Vec<ResultPart> {
     let (name, dims, elements) = ("y".to_owned(), vec![bytes as u64], vec![1; bytes]);
-    let tensor = OutputTensor { name, dtype: Dtype::U8, dims, elements };
+    let tensor = Tensor { name, dtype: Dtype::U8, dims, elements };
     let (output, trace) = (encode_blob(&Digest::ZERO, &[tensor]).unwrap(), Trace(Digest::ZERO));
     let answer = Answer {
         outcome: Outcome::Ok,

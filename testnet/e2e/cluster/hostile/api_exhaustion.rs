@@ -15,7 +15,7 @@ use palisade_protocol::codec::encode;
 use palisade_protocol::digest::sha256;
 use palisade_protocol::keys::SecretKey;
 use palisade_protocol::output_grant::OutputGrant;
-use palisade_protocol::result::Dtype;
+use palisade_protocol::tensor::Dtype;
 use palisade_protocol::tx::{Transfer, Tx, TxBody};
 use palisade_protocol::units::{Amount, Fuel};
 use palisade_sdk::npy;

@@ -18,7 +18,7 @@ use palisade_net_fixtures::raw::{Raw, Reply, frame, hello, protocol_name};
 use palisade_net_fixtures::support::{Node, block_on, chain, consensus_key, node_key, session_key};
 use palisade_protocol::digest::{Digest, ValidatorId, sha256};
 use palisade_protocol::keys::SecretKey;
-use palisade_protocol::result::Dtype;
+use palisade_protocol::tensor::Dtype;
 use palisade_protocol::tx::{HostKeys, Registrant, TxBody, Unbond};
 use palisade_protocol::units::Shares;
 use palisade_sdk::npy;

@@ -8,7 +8,7 @@ use palisade_fixtures::cluster::Cluster;
 use palisade_fixtures::paths::example;
 use palisade_protocol::digest::Digest;
 use palisade_protocol::job::{JobSecret, input_proof};
-use palisade_protocol::result::Dtype;
+use palisade_protocol::tensor::Dtype;
 use palisade_runner::{ENGINE_ONNX, RunRequest};
 use palisade_sdk::{Input, JobOrder, Model, Wallet, npy};
 

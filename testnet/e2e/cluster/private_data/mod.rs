@@ -24,7 +24,7 @@ use palisade_fixtures::route_table;
 use palisade_protocol::digest::{Digest, JobId};
 use palisade_protocol::job::JobSecret;
 use palisade_protocol::output_grant::OutputGrant;
-use palisade_protocol::result::Dtype;
+use palisade_protocol::tensor::Dtype;
 use palisade_sdk::npy;
 use serde_json::Value;
 

@@ -3,7 +3,7 @@
 use anyhow::Result;
 use palisade_api::{ErrorCode, Problem, refuse};
 use palisade_models::{Aggregation, Label, TextCodec};
-use palisade_protocol::result::OutputTensor;
+use palisade_protocol::tensor::Tensor;
 use palisade_sdk::Input;
 use palisade_sdk::proof::Task;
 use palisade_text::Row;
@@ -43,7 +43,7 @@ impl<'a> EncodedText<'a> {
     }
 
     /// A line for each label or entity. `None` if the answer has only numbers.
-    pub(super) fn answer(&self, outputs: &[OutputTensor]) -> Result<Option<String>> {
+    pub(super) fn answer(&self, outputs: &[Tensor]) -> Result<Option<String>> {
         let Self { codec, text, row } = self;
         let scores = codec.encoder_output(&[row], outputs, None)?.concat();
         let show = |Label { label, score }: Label| format!("{score:.4}  {label}");

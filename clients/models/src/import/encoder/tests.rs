@@ -1,7 +1,7 @@
 //! What needs no reference. `tests/suite/test_encoders.py` compares the values with PyTorch's.
 
 use palisade_protocol::digest::sha256;
-use palisade_protocol::result::OutputTensor;
+use palisade_protocol::tensor::Tensor;
 use serde_json::{Value, json};
 
 use super::family::FAMILIES;
@@ -97,7 +97,7 @@ fn import(fixture: &Fixture) -> Result<ImportedModel> {
 }
 
 /// The first output for rows of these lengths, and the fuel. A row's tokens follow from its length.
-fn run_rows(imported: &ImportedModel, lengths: &[usize]) -> (OutputTensor, u64) {
+fn run_rows(imported: &ImportedModel, lengths: &[usize]) -> (Tensor, u64) {
     let (manifest, longest) = (&imported.model.manifest, *lengths.iter().max().unwrap());
     let inputs = manifest.inputs.iter().map(|input| {
         let element = |length: usize, at: usize| match input.name.as_str() {

@@ -1,0 +1,160 @@
+//! [`Card`]: the task of a model, and what a client needs to use it without its file.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use palisade_primitives::units::Fuel;
+use serde::{Deserialize, Serialize};
+
+/// Names of the inputs and outputs of the graph of a model that does not generate.
+pub mod ports {
+    /// Token ids: i64 `[1, length]`.
+    pub const INPUT_IDS: &str = "input_ids";
+    /// All 1: i64 `[1, length]`.
+    pub const ATTENTION_MASK: &str = "attention_mask";
+    /// 0, or 1 in the second text of a pair: i64 `[1, length]`. Not every model takes it.
+    pub const TOKEN_TYPE_IDS: &str = "token_type_ids";
+    /// f32 `[1, dimensions]`.
+    pub const EMBEDDING: &str = "embedding";
+    /// f32 `[1, labels]`, or `[1, length, labels]` if the model classifies tokens.
+    pub const LOGITS: &str = "logits";
+    /// The logits after the head's activation, in the same shape.
+    pub const SCORES: &str = "scores";
+}
+
+/// What a model does.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Task {
+    /// The task of a model without a card.
+    Tensors,
+    Embedding,
+    Generation,
+    Classification,
+    Reranking,
+    TokenClassification,
+}
+
+/// The card of a text model. Its manifest holds it as JSON, so the model's root covers it.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Card {
+    pub task: Task,
+    /// The most tokens of one text or pair, or of a prompt and its answer.
+    pub tokens_max: u32,
+    pub vocabulary_size: u32,
+    /// The length of an embedding.
+    pub dimensions: Option<u32>,
+    pub head: Option<Head>,
+    /// `None` for a model without a chat template.
+    pub chat: Option<ChatFeatures>,
+    /// The tokens with which the model ends an answer.
+    pub end_tokens: Vec<u32>,
+    pub fuel: FuelFormula,
+    /// The SHA-256 of each file that the import has read, by its path.
+    pub sources: BTreeMap<String, String>,
+}
+
+/// The meaning of the outputs of a model that classifies or ranks.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Head {
+    /// A name for each position on the last axis of [`ports::SCORES`].
+    pub labels: Vec<String>,
+    pub activation: Activation,
+}
+
+/// How a model computes its scores from its logits.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Activation {
+    Identity,
+    /// Over all labels, of which one applies.
+    Softmax,
+    /// For each label by itself.
+    Sigmoid,
+}
+
+/// What the import has found out about a chat template.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ChatFeatures {
+    /// Whether the model can think before it answers.
+    pub thinks: bool,
+    /// Whether it writes tool calls in a syntax that validators can parse.
+    pub calls_tools: bool,
+    /// Whether the template tells the model the date.
+    pub reads_date: bool,
+}
+
+/// An upper bound on the fuel of a model's graph, according to its author.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct FuelFormula {
+    /// The fuel for opening graph, tokenizer and template, which a job pays once.
+    pub setup: u64,
+    /// A polynomial for one text, pair or prompt.
+    pub terms: Vec<FuelTerm>,
+}
+
+/// The product of a coefficient and some numbers of tokens. A factor that is named twice is squared.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct FuelTerm {
+    pub coefficient: u64,
+    pub factors: Vec<Factor>,
+}
+
+/// Names a field of [`TokenCounts`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Factor {
+    Input,
+    Generated,
+    Scored,
+}
+
+/// The numbers of tokens on which fuel depends.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct TokenCounts {
+    pub input: u64,
+    pub generated: u64,
+    /// The tokens of the input that get a log-probability.
+    pub scored: u64,
+}
+
+impl Card {
+    /// The value of a manifest's `card`.
+    #[must_use]
+    pub fn to_bytes(&self) -> Vec<u8> {
+        serde_json::to_vec(self).expect("all keys are strings")
+    }
+
+    /// `None` if the bytes are empty or not a card.
+    #[must_use]
+    pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
+        serde_json::from_slice(bytes).ok()
+    }
+}
+
+impl FuelFormula {
+    /// The value of the polynomial, without [`Self::setup`]. It saturates.
+    #[must_use]
+    pub fn at(&self, tokens: TokenCounts) -> Fuel {
+        let value = |factor: &Factor| match factor {
+            Factor::Input => tokens.input,
+            Factor::Generated => tokens.generated,
+            Factor::Scored => tokens.scored,
+        };
+        let product = |term: &FuelTerm| {
+            term.factors.iter().map(value).fold(term.coefficient, u64::saturating_mul)
+        };
+        Fuel(self.terms.iter().map(product).fold(0, u64::saturating_add))
+    }
+}
+
+impl fmt::Display for Task {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.serialize(f)
+    }
+}

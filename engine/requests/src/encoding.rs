@@ -1,0 +1,154 @@
+//! The bytes of requests and responses: a line of JSON, and then the elements of its tensors.
+
+use palisade_primitives::tensor::TENSOR_RANK_MAX;
+use serde::Serialize;
+use thiserror::Error;
+
+use crate::{Request, RequestBody, Response, Tensor};
+
+/// Maximum length of the JSON of a request.
+pub const JSON_BYTES_MAX: usize = 2 << 20;
+
+/// Why bytes are not a request or a response.
+#[derive(Debug, Error)]
+pub enum DecodeError {
+    #[error("{0} bytes of JSON, at most {JSON_BYTES_MAX} allowed")]
+    TooLong(usize),
+    #[error("{0}")]
+    Json(#[from] serde_json::Error),
+    #[error("at byte {0}, a member is missing, repeated or not written in its shortest form")]
+    NotCanonical(usize),
+    #[error("the bytes after the JSON are not the elements of its tensors")]
+    Elements,
+}
+
+impl Request {
+    #[must_use]
+    pub fn to_bytes(&self) -> Vec<u8> {
+        append_elements(to_json(self), self.tensors())
+    }
+
+    /// # Errors
+    /// For anything that [`Self::to_bytes`] does not write.
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, DecodeError> {
+        let (json, rest) = split(bytes);
+        if json.len() > JSON_BYTES_MAX {
+            return Err(DecodeError::TooLong(json.len()));
+        }
+        let mut request: Self = serde_json::from_slice(json)?;
+        let canonical = to_json(&request);
+        if canonical != json {
+            let equal = canonical.iter().zip(json).take_while(|(left, right)| left == right);
+            return Err(DecodeError::NotCanonical(equal.count()));
+        }
+        match &mut request.body {
+            RequestBody::Tensors { tensors, .. } => read_elements(rest, tensors),
+            _ => read_elements(rest, &mut []),
+        }?;
+        Ok(request)
+    }
+
+    /// The length of the JSON with which an encoded request begins.
+    #[must_use]
+    pub fn json_len(bytes: &[u8]) -> usize {
+        split(bytes).0.len()
+    }
+
+    /// Empty for a text task.
+    #[must_use]
+    pub fn tensors(&self) -> &[Tensor] {
+        if let RequestBody::Tensors { tensors, .. } = &self.body { tensors } else { &[] }
+    }
+}
+
+impl Response {
+    #[must_use]
+    pub fn to_bytes(&self) -> Vec<u8> {
+        append_elements(to_json(self), self.tensors())
+    }
+
+    /// # Errors
+    /// If the bytes are not a response that this release knows.
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, DecodeError> {
+        let (json, rest) = split(bytes);
+        let mut response: Self = serde_json::from_slice(json)?;
+        match &mut response {
+            Self::Tensors { tensors, .. } | Self::Embedding { tensors, .. } => {
+                read_elements(rest, tensors)
+            }
+            _ => read_elements(rest, &mut []),
+        }?;
+        Ok(response)
+    }
+
+    /// The outputs of the graph, or the embedding. Empty for all other responses.
+    #[must_use]
+    pub fn tensors(&self) -> &[Tensor] {
+        match self {
+            Self::Tensors { tensors, .. } | Self::Embedding { tensors, .. } => tensors,
+            _ => &[],
+        }
+    }
+}
+
+fn to_json(value: &impl Serialize) -> Vec<u8> {
+    serde_json::to_vec(value).expect("all keys are strings")
+}
+
+/// Splits before the first line feed. Compact JSON has none.
+fn split(bytes: &[u8]) -> (&[u8], &[u8]) {
+    bytes.split_at(bytes.iter().position(|byte| *byte == b'\n').unwrap_or(bytes.len()))
+}
+
+fn append_elements(mut bytes: Vec<u8>, tensors: &[Tensor]) -> Vec<u8> {
+    bytes.extend(tensors.first().map(|_| b'\n'));
+    for tensor in tensors {
+        bytes.extend_from_slice(&tensor.elements);
+    }
+    bytes
+}
+
+fn read_elements(mut rest: &[u8], tensors: &mut [Tensor]) -> Result<(), DecodeError> {
+    if !tensors.is_empty() {
+        rest = rest.strip_prefix(b"\n").ok_or(DecodeError::Elements)?;
+    }
+    for Tensor { dtype, dims, elements, .. } in tensors {
+        let length = dtype.elements_len(dims, rest).filter(|_| dims.len() <= TENSOR_RANK_MAX);
+        let taken = length.and_then(|length| rest.split_off(..length));
+        *elements = taken.ok_or(DecodeError::Elements)?.to_vec();
+    }
+    if rest.is_empty() { Ok(()) } else { Err(DecodeError::Elements) }
+}
+
+/// Tensors in JSON, without their elements: `[{"name":"x","dtype":"f32","shape":[1,3]}]`.
+pub(crate) mod tensor_headers {
+    use serde::de::Error as _;
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    use crate::{Dtype, Tensor};
+
+    #[derive(Serialize, Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Header {
+        name: String,
+        dtype: String,
+        shape: Vec<u64>,
+    }
+
+    pub(crate) fn serialize<S: Serializer>(tensors: &[Tensor], out: S) -> Result<S::Ok, S::Error> {
+        out.collect_seq(tensors.iter().map(|tensor| Header {
+            name: tensor.name.clone(),
+            dtype: tensor.dtype.to_string(),
+            shape: tensor.dims.clone(),
+        }))
+    }
+
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(json: D) -> Result<Vec<Tensor>, D::Error> {
+        let tensor = |Header { name, dtype, shape }| {
+            let known = Dtype::ALL.iter().copied().find(|known| known.name() == dtype);
+            let dtype = known.ok_or_else(|| D::Error::custom("unknown dtype"))?;
+            Ok(Tensor { name, dtype, dims: shape, elements: Vec::new() })
+        };
+        Vec::deserialize(json)?.into_iter().map(tensor).collect()
+    }
+}

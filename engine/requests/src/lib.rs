@@ -1,0 +1,32 @@
+//! What a client asks a model, and what validators answer.
+//!
+//! Everything between the text that a person wrote and the answer that a person reads happens inside the
+//! job. So a [`Request`] has all that can influence its [`Response`], and a verifier only shows the two.
+//! A model's [`Card`] says which requests it takes.
+//!
+//! ```text
+//! {"task":"classification","text":"I assume you are right.","pair":null,"truncate":null,"reference":null}
+//! ```
+//! Both are one line of JSON. If that has the member `tensors`, a line feed and their elements follow.
+//!
+//! Invariant: a request has exactly one encoding, and validators refuse any other. No member can be
+//! unknown, repeated or missing, and a number is written as the model gets it.
+#![forbid(unsafe_code)]
+
+mod card;
+mod chat;
+mod encoding;
+mod error;
+mod json;
+mod request;
+mod response;
+
+pub use palisade_primitives::tensor::{Dtype, Tensor};
+
+pub use self::card::*;
+pub use self::chat::*;
+pub use self::encoding::{DecodeError, JSON_BYTES_MAX};
+pub use self::error::RequestError;
+pub use self::json::Json;
+pub use self::request::*;
+pub use self::response::*;

@@ -1,0 +1,197 @@
+//! [`Request`]: one question to a model.
+
+use serde::{Deserialize, Serialize};
+
+use crate::encoding::tensor_headers;
+use crate::{Chat, Json, Task, Tensor};
+
+/// One question to a model, which runs apart from the other requests of its job.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct Request {
+    #[serde(flatten)]
+    pub body: RequestBody,
+    /// The client's own label, such as a case number. Proofs show it, and the model does not read it.
+    pub reference: Option<String>,
+}
+
+/// What the model gets. It must be for the task in the model's card, or else tensors.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+#[serde(tag = "task", rename_all = "kebab-case", deny_unknown_fields)]
+pub enum RequestBody {
+    Tensors {
+        /// In the order of the model's inputs.
+        #[serde(with = "tensor_headers")]
+        tensors: Vec<Tensor>,
+        /// Names of the outputs to return, in this order; empty for all.
+        outputs: Vec<String>,
+    },
+    Embedding {
+        text: String,
+        truncate: Option<Truncate>,
+    },
+    Classification {
+        text: String,
+        /// A second text, such as the hypothesis after a premise.
+        pair: Option<String>,
+        truncate: Option<Truncate>,
+    },
+    TokenClassification {
+        text: String,
+        aggregation: Aggregation,
+        truncate: Option<Truncate>,
+    },
+    Reranking {
+        query: String,
+        documents: Vec<String>,
+        /// Applies to the query together with one document.
+        truncate: Option<Truncate>,
+        /// Also truncates each document by itself to this many tokens.
+        document_tokens: Option<u32>,
+    },
+    Generation(Box<Generation>),
+}
+
+/// Allows validators to shorten a text. Without it, a text that is too long is an error: an insult after
+/// 512 harmless tokens would otherwise be proven harmless.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Truncate {
+    /// The tokens that are kept, including control tokens. Of a pair, the longer text is cut first.
+    pub tokens: u32,
+    pub side: Side,
+}
+
+/// The end of a text from which tokens are removed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Side {
+    #[serde(alias = "Left")]
+    Left,
+    #[default]
+    #[serde(alias = "Right")]
+    Right,
+}
+
+/// How classified tokens are grouped into entities: the `aggregation_strategy` of `transformers`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Aggregation {
+    /// Each token is reported by itself.
+    None,
+    /// Each token keeps its label, so an entity may end inside a word.
+    #[default]
+    Simple,
+    /// A word has the scores of its first token.
+    First,
+    /// A word has the mean scores of its tokens.
+    Average,
+    /// A word has the scores of its most confident token.
+    Max,
+}
+
+/// Continues or scores a prompt.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Generation {
+    pub prompt: Prompt,
+    /// With 0, the prompt is only scored. The answer also ends when the model's context is full.
+    pub max_tokens: u32,
+    /// `None` takes the most likely token at each step.
+    pub sampling: Option<Sampling>,
+    /// The answer ends before the first of these texts, or at a control token with such a name.
+    pub stop: Vec<String>,
+    pub format: Option<Format>,
+    pub logprobs: Option<Logprobs>,
+    /// Its side must be [`Side::Left`].
+    pub truncate: Option<Truncate>,
+}
+
+/// What a model continues.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Prompt {
+    Chat(Chat),
+    Text(String),
+    /// Token ids, which are taken as they are. Verifiers show them as numbers, with a warning.
+    Tokens(Vec<u32>),
+}
+
+/// Draws each token at random.
+#[derive(Clone, Copy, PartialEq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Sampling {
+    /// Above 0, and at most 2.
+    pub temperature: f64,
+    /// Only this many of the most likely tokens are considered, or all if it is 0.
+    pub top_k: u32,
+    /// Of those, only the most likely are considered that together have this probability.
+    pub top_p: f64,
+    /// The random numbers follow from it.
+    pub seed: u32,
+}
+
+/// Restricts the answers that the model can give. The model does not read it.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Format {
+    /// JSON that validates against the schema.
+    JsonSchema(Json),
+    /// Any JSON object, to a bounded depth.
+    JsonObject,
+    /// Exactly one of these texts.
+    Choices(Vec<String>),
+    /// Text that the regular expression matches from start to end.
+    Regex(String),
+}
+
+/// Asks for the tokens of the answer with their log-probabilities.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Logprobs {
+    /// How many of the most likely tokens are listed at each position.
+    pub alternatives: u32,
+    /// Whether the prompt's tokens are listed too.
+    pub prompt: bool,
+}
+
+impl RequestBody {
+    #[must_use]
+    pub const fn task(&self) -> Task {
+        match self {
+            Self::Tensors { .. } => Task::Tensors,
+            Self::Embedding { .. } => Task::Embedding,
+            Self::Classification { .. } => Task::Classification,
+            Self::TokenClassification { .. } => Task::TokenClassification,
+            Self::Reranking { .. } => Task::Reranking,
+            Self::Generation(_) => Task::Generation,
+        }
+    }
+}
+
+impl Generation {
+    /// Takes the most likely tokens, without any restriction.
+    #[must_use]
+    pub const fn new(prompt: Prompt, max_tokens: u32) -> Self {
+        let (sampling, format, logprobs, truncate) = (None, None, None, None);
+        Self { prompt, max_tokens, sampling, stop: Vec::new(), format, logprobs, truncate }
+    }
+}
+
+impl From<RequestBody> for Request {
+    fn from(body: RequestBody) -> Self {
+        Self { body, reference: None }
+    }
+}
+
+impl From<Generation> for Request {
+    fn from(generation: Generation) -> Self {
+        RequestBody::Generation(Box::new(generation)).into()
+    }
+}
+
+/// Asks for all outputs.
+impl From<Vec<Tensor>> for Request {
+    fn from(tensors: Vec<Tensor>) -> Self {
+        RequestBody::Tensors { tensors, outputs: Vec::new() }.into()
+    }
+}
