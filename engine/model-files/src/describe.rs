@@ -69,6 +69,7 @@ pub fn create_manifest(
         kind: ModelKind::Onnx,
         name: name.to_owned(),
         licence: licence.to_owned(),
+        origin: None,
         card: Vec::new(),
         file: file.digest(drop)?,
         inputs: inputs.map(|input| input_spec(input, free_axis_max)).collect::<Result<_, _>>()?,

@@ -7,11 +7,7 @@
 use std::borrow::Cow;
 use std::num::NonZeroU64;
 
-use palisade_protocol::job::JobSecret;
-use palisade_protocol::limits::INPUT_BYTES_MAX;
-use palisade_protocol::manifest::{
-    FileDigest, InputManifest, InputTensor, MANIFEST_VERSION, ManifestError, ModelManifest,
-};
+use palisade_protocol::manifest::{ManifestError, ModelManifest};
 use palisade_protocol::tensor::{Dtype, Tensor, string_elements};
 use thiserror::Error;
 
@@ -57,13 +53,11 @@ pub enum NpyError {
 /// Why arrays are not valid inputs for a model.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 #[non_exhaustive]
-pub enum BundleError {
+pub enum InputError {
     #[error("input {0:?} is missing")]
     MissingInput(String),
     #[error("the model has no input {0:?}")]
     UnknownInput(String),
-    #[error("{bytes} bytes of inputs, at most {INPUT_BYTES_MAX} allowed")]
-    TooLong { bytes: usize },
     /// A type or shape does not match the model.
     #[error(transparent)]
     Manifest(#[from] ManifestError),
@@ -268,47 +262,32 @@ impl From<&Tensor> for Array {
     }
 }
 
-/// Builds the input of a job from named arrays. Returns the input manifest and the bundle, which is
-/// the secret and then the elements of all arrays in the order of the model's inputs. The name can be
+/// Turns named arrays into the tensors of a request, in the order of the model's inputs. The name can be
 /// omitted if the model has only one input.
 ///
 /// # Errors
-/// [`BundleError`] if the arrays do not match the inputs of the model.
-pub fn bundle(
+/// [`InputError`] if the arrays do not match the inputs of the model.
+pub fn tensors(
     model: &ModelManifest,
-    secret: &JobSecret,
     mut arrays: Vec<(Option<String>, Array)>,
-) -> Result<(InputManifest, Vec<u8>), BundleError> {
+) -> Result<Vec<Tensor>, InputError> {
     if let ([only], [(name @ None, _)]) = (model.inputs.as_slice(), arrays.as_mut_slice()) {
         *name = Some(only.name.clone());
     }
-    let mut inputs = Vec::new();
-    let mut bytes = secret.0.to_vec();
+    let mut tensors = Vec::new();
     for spec in &model.inputs {
         let index = arrays
             .iter()
             .position(|(name, _)| name.as_ref() == Some(&spec.name))
-            .ok_or_else(|| BundleError::MissingInput(spec.name.clone()))?;
-        let (_, array) = arrays.swap_remove(index);
-        inputs.push(InputTensor {
-            name: spec.name.clone(),
-            dtype: array.dtype,
-            dims: array.dims,
-            offset: bytes.len() as u64,
-        });
-        bytes.extend_from_slice(&array.elements);
+            .ok_or_else(|| InputError::MissingInput(spec.name.clone()))?;
+        let (_, Array { dtype, dims, elements }) = arrays.swap_remove(index);
+        tensors.push(Tensor { name: spec.name.clone(), dtype, dims, elements });
     }
     if let Some((name, _)) = arrays.pop() {
-        return Err(BundleError::UnknownInput(name.unwrap_or_default()));
+        return Err(InputError::UnknownInput(name.unwrap_or_default()));
     }
-    if bytes.len() as u64 > INPUT_BYTES_MAX {
-        return Err(BundleError::TooLong { bytes: bytes.len() });
-    }
-    let manifest =
-        InputManifest { version: MANIFEST_VERSION, inputs, bundle: FileDigest::of(&bytes) };
-    manifest.check()?;
-    model.accepts(&manifest)?;
-    Ok((manifest, bytes))
+    model.accepts(&tensors)?;
+    Ok(tensors)
 }
 
 #[cfg(test)]
