@@ -6,7 +6,7 @@ use palisade_protocol::codec::Canonical;
 use palisade_protocol::digest::{Digest, JobId};
 use palisade_protocol::history::block_leaf;
 use palisade_protocol::merkle::Frontier;
-use palisade_protocol::statement::{Attester, JobLimits, Run, STATEMENT_VERSION, Statement};
+use palisade_protocol::statement::{Attester, Run, STATEMENT_VERSION, Statement};
 
 use crate::context::Context;
 use crate::jobs::{Phase, Seat};
@@ -80,11 +80,7 @@ fn statement(ctx: &Context, job: JobId, conformance: Digest) -> Result<Statement
         client: head.client,
         model_root: spec.model_root(),
         input_root: spec.input_root(),
-        limits: JobLimits {
-            fuel: spec.fuel_limit,
-            output_bytes: spec.params.out_bytes,
-            memory_bytes: spec.params.mem_bytes,
-        },
+        limits: spec.limits(),
         engine: spec.engine,
         conformance,
         outcome: outcome.to_owned(),

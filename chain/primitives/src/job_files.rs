@@ -26,6 +26,10 @@ use crate::units::Fuel;
 /// The smallest limit for a response. Every error fits.
 pub const RESPONSE_BYTES_MIN: u64 = 512;
 const LENGTH_BYTES: u64 = 4;
+/// The secret and the count.
+const INPUT_HEADER_BYTES: u64 = 32 + LENGTH_BYTES;
+/// What the input holds for each request besides its bytes.
+const REQUEST_HEADER_BYTES: u64 = 3 * 8 + LENGTH_BYTES;
 /// What the output holds for each response besides its bytes.
 const RESPONSE_HEADER_BYTES: u64 = 32 + 32 + LENGTH_BYTES;
 
@@ -162,6 +166,13 @@ pub fn encode_input(
     write(secret.0.into(), INPUT_BYTES_MAX, requests, |one| (encode(&one.limits), one.bytes))
 }
 
+/// The length of an input with `count` requests that have `request_bytes` together.
+#[must_use]
+pub fn input_len(count: u32, request_bytes: u64) -> u64 {
+    let headers = REQUEST_HEADER_BYTES.saturating_mul(count.into());
+    padded_len(INPUT_HEADER_BYTES.saturating_add(headers).saturating_add(request_bytes))
+}
+
 /// The output of a job.
 ///
 /// # Errors
@@ -259,3 +270,6 @@ fn take_bytes<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
     let length = usize::try_from(u32::from_be_bytes(take(rest)?)).ok()?;
     rest.split_off(..length)
 }
+
+#[cfg(test)]
+mod tests;

@@ -68,7 +68,7 @@ pub enum ModelKind {
 pub enum DimSpec {
     /// Exactly this length.
     Fixed(u64),
-    /// Any length from 0 to this maximum, chosen by each job.
+    /// Any length from 0 to this maximum, chosen by each request.
     UpTo(u64),
     /// Any number of further axes of any length, for inputs without a declared shape. Allowed only
     /// as the last entry.
@@ -76,7 +76,7 @@ pub enum DimSpec {
 }
 
 impl DimSpec {
-    /// Whether a job may use this length.
+    /// Whether a request may use this length.
     #[must_use]
     pub fn allows(self, dim: u64) -> bool {
         match self {
@@ -170,7 +170,7 @@ impl Canonical for InputManifest {
     const BYTES_MAX: usize = INPUT_MANIFEST_BYTES_MAX;
 }
 
-/// Which rule a manifest breaks, or why a job's inputs do not fit a model.
+/// Which rule a manifest breaks, or why a request's tensors do not fit a model.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 #[non_exhaustive]
 pub enum ManifestError {
@@ -190,7 +190,7 @@ pub enum ManifestError {
     /// The number of chunk hashes does not follow from the size.
     #[error("{chunks} chunk hashes for {size} bytes")]
     Chunks { chunks: usize, size: u64 },
-    /// No job could run a model without inputs.
+    /// A model without inputs would always give the same answer.
     #[error("{count} inputs, 1 to {INPUT_TENSORS_MAX} allowed")]
     InputCount { count: usize },
     #[error("{count} outputs, 1 to {MODEL_OUTPUTS_MAX} allowed")]
@@ -204,16 +204,16 @@ pub enum ManifestError {
         "tensor {0} has an axis of length 0, more than {TENSOR_RANK_MAX} axes, or too many elements"
     )]
     Shape(String),
-    /// The names or the order of the job's inputs differ from the model's.
+    /// The names or the order of the request's inputs differ from the model's.
     #[error(
-        "the model takes input {:?}, the job gives {:?}",
+        "the model takes input {:?}, the request gives {:?}",
         .expected.as_deref().unwrap_or("(none)"),
         .found.as_deref().unwrap_or("(none)")
     )]
     Inputs {
         /// Name of the model's input at the first position that differs.
         expected: Option<String>,
-        /// Name of the job's input at that position.
+        /// Name of the request's input at that position.
         found: Option<String>,
     },
     #[error("input {name} must be {expected}, not {found}")]
@@ -313,7 +313,7 @@ impl ModelManifest {
             return Err(ManifestError::Card { bytes: self.card.len() });
         }
         self.file.check(MODEL_BYTES_MAX)?;
-        // Every job has at least one input, so a model must take one. Probe models ignore the job's inputs.
+        // Probe models ignore their requests.
         let has_inputs = !self.inputs.is_empty() || self.kind == ModelKind::Probe;
         if !has_inputs || self.inputs.len() > INPUT_TENSORS_MAX {
             let count = self.inputs.len();
@@ -347,7 +347,7 @@ impl ModelManifest {
         }
     }
 
-    /// Checks that a job's inputs have the names, order, types and shapes that this model takes.
+    /// Checks that a request's tensors have the names, order, types and shapes that this model takes.
     ///
     /// # Errors
     /// [`ManifestError`] for the first input that does not fit.
@@ -432,6 +432,14 @@ mod tests {
             kind: ModelKind::Onnx,
             name: "digits".into(),
             licence: "Apache-2.0".into(),
+            origin: Some(Origin {
+                repository: "owner/digits".into(),
+                commit: "abc".into(),
+                task: "tensors".into(),
+                precision: "f32".into(),
+                recipe: 1,
+                options: Vec::new(),
+            }),
             card: Vec::new(),
             file: FileDigest::of(&[7; CHUNK_BYTES + 1]),
             inputs: vec![InputSpec {
@@ -448,15 +456,15 @@ mod tests {
     }
 
     fn input() -> InputManifest {
-        InputManifest {
-            version: MANIFEST_VERSION,
-            inputs: vec![InputTensor {
-                name: "image".into(),
-                dtype: Dtype::F32,
-                dims: vec![2, 8],
-                offset: 32,
-            }],
-            bundle: FileDigest::of(&[0; 96]),
+        InputManifest::of(&[0; 256])
+    }
+
+    fn image(dims: &[u64]) -> Tensor {
+        Tensor {
+            name: "image".into(),
+            dtype: Dtype::F32,
+            dims: dims.to_vec(),
+            elements: Vec::new(),
         }
     }
 
@@ -469,6 +477,8 @@ mod tests {
         let mut other = model.clone();
         other.licence = "MIT".into();
         assert_ne!(model.root(), other.root());
+        assert_ne!(model.root(), ModelManifest { origin: None, ..model.clone() }.root());
+        assert_ne!(model.root(), ModelManifest { card: vec![0], ..model.clone() }.root());
         assert_ne!(model.root(), input.root());
     }
 
@@ -489,8 +499,8 @@ mod tests {
         let expected = [MODEL_ROOT, INPUT_ROOT];
         assert_eq!([model().root().to_string(), input().root().to_string()], expected);
     }
-    const MODEL_ROOT: &str = "27a366b47947422c897dbd078a66f382fbb0179e18bda24c054e334559c963b5";
-    const INPUT_ROOT: &str = "d63c7ebb8c05d2a3efcf8795813d09b217941329c88b13feb7322b8007eef33e";
+    const MODEL_ROOT: &str = "e33f738018d2a7706c6e33d5f1ed4692af876ac54e8101cb715867e26be2d25e";
+    const INPUT_ROOT: &str = "06075316fb910a8df6bb4e14f8321e9d5847141903016abda6b4ca294bde9068";
 
     #[test]
     fn the_largest_model_has_a_valid_manifest() {
@@ -511,6 +521,8 @@ mod tests {
         };
         assert_eq!(check_error(|m| m.version = 2), ManifestError::Version(2));
         assert_eq!(check_error(|m| m.name = "n".repeat(65)), ManifestError::Label);
+        let long_origin = check_error(|m| m.origin.as_mut().unwrap().commit = "c".repeat(512));
+        assert_eq!(long_origin, ManifestError::Origin);
         assert!(matches!(check_error(|m| m.file.size = 0), ManifestError::FileSize { .. }));
         let too_long = check_error(|m| m.file.size = MODEL_BYTES_MAX + 1);
         assert!(matches!(too_long, ManifestError::FileSize { .. }));
@@ -549,16 +561,8 @@ mod tests {
             change(&mut input);
             input.check().unwrap_err()
         };
-        assert!(matches!(check_error(|i| i.inputs[0].offset = 4), ManifestError::Offset(_)));
-        let without_secret = |i: &mut InputManifest| (i.inputs[0].offset, i.bundle.size) = (0, 64);
-        assert!(matches!(check_error(without_secret), ManifestError::Offset(_)));
-        assert_eq!(check_error(|i| i.inputs.clear()), ManifestError::InputCount { count: 0 });
-        assert!(matches!(check_error(|i| i.inputs[0].dims[0] = 3), ManifestError::Offset(_)));
-        assert!(matches!(check_error(|i| i.inputs[0].dims[0] = 0), ManifestError::Offset(_)));
-        assert!(matches!(
-            check_error(|i| i.inputs[0].dims = vec![u64::MAX, 8]),
-            ManifestError::Shape(_)
-        ));
+        assert_eq!(check_error(|i| i.version = 2), ManifestError::Version(2));
+        assert!(matches!(check_error(|i| i.bundle.chunks.clear()), ManifestError::Chunks { .. }));
         assert!(matches!(
             check_error(|i| i.bundle.size = 65 << 20),
             ManifestError::FileSize { .. }
@@ -566,30 +570,26 @@ mod tests {
     }
 
     #[test]
+    fn the_largest_input_has_a_valid_manifest() {
+        let mut input = input();
+        (input.bundle.size, input.bundle.chunks) = (INPUT_BYTES_MAX, vec![Digest::ZERO; 256]);
+        assert_eq!(input.check(), Ok(()));
+        assert_eq!(verify_manifest(&input.root(), &encode(&input)), Some(input.bundle));
+    }
+
+    #[test]
     fn inputs_must_fit_the_model() {
-        let accept_error = |change: fn(&mut InputManifest)| {
-            let mut input = input();
-            change(&mut input);
-            model().accepts(&input).unwrap_err()
-        };
-        assert_eq!(model().accepts(&input()), Ok(()));
+        let (model, good) = (model(), || image(&[2, 8]));
+        assert_eq!(model.accepts(&[good()]), Ok(()));
         // An axis may be empty, like the key-value cache of a transformer before its first token.
-        let mut empty = input();
-        empty.inputs[0].dims[0] = 0;
-        assert_eq!(model().accepts(&empty), Ok(()));
-        assert!(matches!(
-            accept_error(|i| i.inputs[0].name = "x".into()),
-            ManifestError::Inputs { .. }
-        ));
-        assert!(matches!(accept_error(|i| i.inputs.clear()), ManifestError::Inputs { .. }));
-        assert!(matches!(
-            accept_error(|i| i.inputs[0].dtype = Dtype::I32),
-            ManifestError::InputDtype { .. }
-        ));
+        assert_eq!(model.accepts(&[image(&[0, 8])]), Ok(()));
+        for tensors in [vec![Tensor { name: "x".into(), ..good() }], vec![], vec![good(); 2]] {
+            assert!(matches!(model.accepts(&tensors), Err(ManifestError::Inputs { .. })));
+        }
+        let integers = Tensor { dtype: Dtype::I32, ..good() };
+        assert!(matches!(model.accepts(&[integers]), Err(ManifestError::InputDtype { .. })));
         for dims in [vec![2, 0], vec![65, 8], vec![2, 9], vec![2, 8, 1]] {
-            let mut input = input();
-            input.inputs[0].dims = dims;
-            assert!(matches!(model().accepts(&input), Err(ManifestError::InputDims { .. })));
+            assert!(matches!(model.accepts(&[image(&dims)]), Err(ManifestError::InputDims { .. })));
         }
     }
 
@@ -602,9 +602,7 @@ mod tests {
         for (dims, fits) in
             [(vec![2], false), (vec![2, 9], false), (vec![2, 8], true), (vec![2, 8, 5, 7], true)]
         {
-            let mut input = input();
-            input.inputs[0].dims = dims;
-            assert_eq!(model.accepts(&input).is_ok(), fits, "{input:?}");
+            assert_eq!(model.accepts(&[image(&dims)]).is_ok(), fits, "{dims:?}");
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Append-only Merkle trees, as in Certificate Transparency (RFC 9162, section 2.1).
 //!
-//! The chain's history, the statements of a block, a model's vocabulary and a node's audit log are
+//! The chain's history, the statements of a block, the requests of a job and a node's audit log are
 //! such trees. A tree of `n` leaves consists of one complete [`Subtree`] for each set bit of `n`.
 
 use std::convert::Infallible;

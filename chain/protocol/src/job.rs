@@ -14,6 +14,7 @@ use crate::digest::{Address, ChainId, Digest, JobId, Tag, tagged_hash};
 use crate::limits::OUTPUT_BYTES_MAX;
 use crate::manifest::ManifestRef;
 use crate::params::Params;
+use crate::statement::JobLimits;
 use crate::tx::TxKind;
 use crate::units::{Amount, Fuel, Height};
 
@@ -87,6 +88,13 @@ impl JobSpec {
     #[must_use]
     pub fn input_root(&self) -> Digest {
         self.input.input_root()
+    }
+
+    /// What its requests may use together.
+    #[must_use]
+    pub const fn limits(&self) -> JobLimits {
+        let JobParams { out_bytes, mem_bytes } = self.params;
+        JobLimits { fuel: self.fuel_limit, output_bytes: out_bytes, memory_bytes: mem_bytes }
     }
 
     /// Declared length of model and input together.
@@ -254,16 +262,6 @@ mod tests {
     }
 
     #[test]
-    fn output_salt_vector() {
-        let secret = JobSecret::of_bundle(&[7; 40]).unwrap();
-        assert_eq!(
-            secret.output_salt(&JobId(Digest([1; 32]))).to_string(),
-            "2a484f13ba3445b97dffc54ce5b60203ab02f2834ffc92356f0d48714299aad2"
-        );
-        assert!(JobSecret::of_bundle(&[7; 31]).is_none());
-    }
-
-    #[test]
     fn outcome_and_decline_codes_round_trip() {
         for outcome in Outcome::ALL {
             assert_eq!(Outcome::from_code(outcome.code()), Some(*outcome));
@@ -272,14 +270,14 @@ mod tests {
         for reason in DeclineReason::ALL {
             assert_eq!(DeclineReason::from_code(reason.code()), Some(*reason));
         }
-        assert_eq!(Outcome::from_code(6), None);
+        assert_eq!(Outcome::from_code(5), None);
         assert_eq!(DeclineReason::from_code(0), None);
     }
 
     #[test]
     fn outcome_roots_differ_and_ok_has_none() {
         assert_eq!(Outcome::Ok.root(0), None);
-        assert_ne!(Outcome::ModelTrap.root(1), Outcome::EngineRefused.root(1));
+        assert_ne!(Outcome::InputRefused.root(1), Outcome::EngineRefused.root(1));
         assert_ne!(Outcome::EngineRefused.root(1), Outcome::EngineRefused.root(2));
     }
 
@@ -290,7 +288,7 @@ mod tests {
             engine: 1,
             input: ManifestRef::new(9, sha256(b"input")),
             input_proof: Digest::ZERO,
-            params: JobParams { outputs: vec!["probs".to_owned()], ..JobParams::default() },
+            params: JobParams::default(),
             fuel_limit: Fuel(1),
             max_price: Amount(9),
             priority_fee: Amount(1),

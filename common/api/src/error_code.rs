@@ -196,7 +196,7 @@ registry! {
         HomeExists "home.exists" 409 Rejected "The home directory already exists" "Select another with palisade --home HOME; nothing was changed.";
         HomeMissing "home.missing" 404 NotFound "The home directory does not exist" "palisade init --chain GENESIS --genesis-hash HEX --role validator, or --role client for a home that runs no node.";
         IdAmbiguous "id.ambiguous" 409 NotFound "Several ids begin with these digits" "Give more digits: palisade job list.";
-        InputRefused "input.refused" 422 Rejected "The input does not fit the model" "`palisade model show MODEL` lists the names, types and shapes of its inputs; save arrays with numpy.save and give one --input [NAME=]FILE each.";
+        InputRefused "input.refused" 422 Rejected "The input does not fit the model" "`palisade model show MODEL` shows its task, and the names, types and shapes of its inputs. For tensors, save arrays with numpy.save and give one --input [NAME=]FILE each.";
         Internal "internal" 500 Unexpected "Unexpected error" "This is a bug: report it with the request id and the log.";
         JobBlobMissing "job.blob_missing" 422 Rejected "The node does not store the job's input" "Upload the input to the node that gets the job, as `palisade job submit` does.";
         JobHopeless "job.hopeless" 422 JobFailed "The job would end without a result" "The detail gives the reason; docs/reference/models.md lists what is supported. Nothing was sent. `palisade model run FILE` tries a model for free.";
@@ -240,6 +240,7 @@ registry! {
         ProofFalse "proof.false" 422 CheckFailed "The proof is false" "Do not rely on anything that it claims. If the job is your own, ask another node: palisade proof fetch JOB --api URL.";
         ProofUndecided "proof.undecided" 422 Undecided "The proof is neither proven nor false" "The detail says what is missing. Usually it is a recent checkpoint from a source that you trust, never from the sender: palisade verify FILE --checkpoint URL.";
         QuorumAtRisk "quorum.at_risk" 409 Rejected "This would stop the chain" "Nothing was changed. Wait until the missing validators vote again (palisade chain validators), or add --force.";
+        RequestFailed "request.failed" 422 JobFailed "The job ran, but a request has no answer" "The detail has the error with which validators answered it. The job was paid for; `palisade model run` tries a request for free and says more.";
         SandboxAttackSucceeded "sandbox.attack_succeeded" 500 CheckFailed "The sandbox did not stop an attack" "Do not run jobs on this host; palisade doctor --sandbox.";
         SandboxFile "sandbox.file" 422 Usage "A file cannot be read or written" "The detail names it; palisade sandbox run --help.";
         SandboxMissing "sandbox.missing" 404 NotFound "Program not found" "Give its path: palisade sandbox run ./PROGRAM.";

@@ -65,7 +65,7 @@ pub struct Answer {
     #[serde(with = "wire")]
     #[schema(value_type = named::Outcome)]
     pub outcome: Outcome,
-    /// Salted hash of the output, or the hash of the failure.
+    /// Root of the salted hashes of all requests and responses, or the hash of the failure.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Hash)]
     pub result_root: Digest,

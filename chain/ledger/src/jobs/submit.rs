@@ -1,8 +1,6 @@
 //! The transactions `SubmitJob` and `CancelJob`. Submission validates the job, locks its maximum
 //! price in escrow and queues it; `lifecycle` performs all later steps.
 
-use std::collections::BTreeSet;
-
 use palisade_protocol::attestation::Threshold;
 use palisade_protocol::digest::{Address, TxId};
 use palisade_protocol::engine::{ENGINE_ONNX, ENGINE_PROBE};
@@ -69,7 +67,7 @@ pub(crate) fn submit(
     Ok(())
 }
 
-/// Checks engine, fuel limit, lengths, outputs and price.
+/// Checks engine, fuel limit, lengths and price.
 fn check_spec(ctx: &Context, spec: &JobSpec) -> Result<(), TxError> {
     let params = ctx.state.params();
     let engine_known = match spec.engine {

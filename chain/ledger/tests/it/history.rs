@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use palisade_ledger::State;
 use palisade_ledger::jobs::Phase;
-use palisade_protocol::codec::encode;
 use palisade_protocol::digest::sha256;
 use palisade_protocol::events::FailCode;
 use palisade_protocol::genesis::Genesis;
@@ -158,16 +157,4 @@ fn a_successor_continues_the_history() {
     let loaded = |genesis| State::from_leaves(genesis, world.state.leaves()).unwrap();
     assert_eq!(loaded(&world.genesis).history(), world.state.history());
     assert!(loaded(&World::new().genesis).check_invariants().unwrap_err().0.starts_with("I10"));
-}
-
-#[test]
-fn a_client_cannot_make_a_statement_longer_than_two_kib() {
-    let mut world = World::new();
-    let mut spec = world.spec("m");
-    spec.params.outputs = (0..64).map(|number| format!("{number:16}")).collect();
-    world.submit(spec.clone());
-    world.step();
-    assert!(encode(&world.only_statement()).len() <= 2_048);
-    spec.params.outputs[0].push('x');
-    assert_eq!(world.refused(world.job_of("client-0", spec).1).code(), "job.bad_params");
 }

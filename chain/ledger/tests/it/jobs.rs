@@ -410,10 +410,6 @@ fn every_field_of_the_spec_is_checked_at_submission() {
         ("job.bad_params", |s| s.model.file_bytes = (8 << 30) + 1),
         ("job.bad_params", |s| s.input.file_bytes = 0),
         ("job.bad_params", |s| s.params.mem_bytes = (4 << 30) + 1),
-        ("job.bad_params", |s| s.params.outputs = vec!["a".to_owned(); 65]),
-        ("job.bad_params", |s| s.params.outputs = vec!["a".to_owned(); 2]),
-        ("job.bad_params", |s| s.params.outputs = vec![String::new()]),
-        ("job.bad_params", |s| s.params.outputs = vec!["a".repeat(256)]),
         ("tx.insufficient_balance", |s| s.max_price = Amount::pal(9_000)),
     ];
     for (code, change) in rows {
