@@ -15,6 +15,8 @@
 
 mod card;
 mod chat;
+mod check;
+pub mod cost;
 mod encoding;
 mod error;
 mod json;
@@ -25,6 +27,7 @@ pub use palisade_primitives::tensor::{Dtype, Tensor};
 
 pub use self::card::*;
 pub use self::chat::*;
+pub use self::check::*;
 pub use self::encoding::{DecodeError, JSON_BYTES_MAX};
 pub use self::error::RequestError;
 pub use self::json::Json;

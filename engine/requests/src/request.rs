@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::encoding::tensor_headers;
-use crate::{Chat, Json, Task, Tensor};
+use crate::{Card, Chat, Json, Message, Role, Task, Tensor};
 
 /// One question to a model, which runs apart from the other requests of its job.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -154,7 +154,44 @@ pub struct Logprobs {
     pub prompt: bool,
 }
 
+impl Request {
+    /// What the model's task does with one text; `None` if it needs more. A language model gets the
+    /// text as a user's message if it has a chat template, and writes at most `max_tokens`.
+    #[must_use]
+    pub fn of_text(card: &Card, text: &str, max_tokens: u32) -> Option<Self> {
+        let (text, truncate, aggregation) = (text.to_owned(), None, Aggregation::default());
+        Some(match card.task {
+            Task::Tensors | Task::Reranking => return None,
+            Task::Embedding => RequestBody::Embedding { text, truncate }.into(),
+            Task::Classification => {
+                RequestBody::Classification { text, pair: None, truncate }.into()
+            }
+            Task::TokenClassification => {
+                RequestBody::TokenClassification { text, aggregation, truncate }.into()
+            }
+            Task::Generation if card.chat.is_some() => {
+                let chat = vec![Message::new(Role::User, text)].into();
+                Generation::new(Prompt::Chat(chat), max_tokens).into()
+            }
+            Task::Generation => Generation::new(Prompt::Text(text), max_tokens).into(),
+        })
+    }
+}
+
 impl RequestBody {
+    /// How validators may shorten its text.
+    #[must_use]
+    pub fn truncate(&self) -> Option<Truncate> {
+        match self {
+            Self::Tensors { .. } => None,
+            Self::Embedding { truncate, .. }
+            | Self::Classification { truncate, .. }
+            | Self::TokenClassification { truncate, .. }
+            | Self::Reranking { truncate, .. } => *truncate,
+            Self::Generation(generation) => generation.truncate,
+        }
+    }
+
     #[must_use]
     pub const fn task(&self) -> Task {
         match self {

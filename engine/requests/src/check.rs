@@ -1,0 +1,217 @@
+//! The rules for a request that need only the model's manifest, so that a client can apply them before it pays.
+
+use std::collections::BTreeSet;
+use std::fmt::Display;
+
+use palisade_primitives::manifest::ModelManifest;
+use thiserror::Error;
+
+use crate::{
+    Card, Chat, Generation, Prompt, Request, RequestBody, RequestError, Sampling, Side, Task,
+    ToolChoice, Tools, Truncate,
+};
+
+/// Maximum length of a request's reference.
+pub const REFERENCE_BYTES_MAX: usize = 16 << 10;
+/// Maximum number of tensors in a response.
+pub const OUTPUTS_MAX: usize = 64;
+/// Maximum number of documents that one request ranks.
+pub const DOCUMENTS_MAX: usize = 2_048;
+/// Maximum number of stop texts.
+pub const STOPS_MAX: usize = 16;
+/// Maximum length of a stop text.
+pub const STOP_BYTES_MAX: usize = 1_024;
+/// Maximum number of the most likely tokens that are listed at one position.
+pub const ALTERNATIVES_MAX: u32 = 20;
+/// Maximum number of messages in a chat.
+pub const MESSAGES_MAX: usize = 4_096;
+/// Maximum number of functions that a model is offered.
+pub const FUNCTIONS_MAX: usize = 128;
+const FUNCTION_NAME_BYTES_MAX: usize = 64;
+
+/// Why a model does not take a request.
+#[derive(Clone, PartialEq, Eq, Debug, Error)]
+#[error("{message}")]
+pub struct Refusal {
+    /// What validators would answer.
+    pub error: RequestError,
+    /// An explanation for the caller. It may quote the request and the manifest.
+    pub message: String,
+}
+
+impl Refusal {
+    /// A JSON pointer to the member at fault.
+    #[must_use]
+    pub fn member(&self) -> Option<&str> {
+        match &self.error {
+            RequestError::Invalid { member } | RequestError::TooLong { member, .. } => Some(member),
+            _ => None,
+        }
+    }
+
+    fn invalid(member: &str, message: impl Display) -> Self {
+        let error = RequestError::Invalid { member: member.to_owned() };
+        Self { error, message: message.to_string() }
+    }
+}
+
+macro_rules! require {
+    ($condition:expr, $member:expr, $($message:tt)+) => {
+        let holds: bool = $condition;
+        if !holds {
+            return Err(Refusal::invalid($member, format_args!($($message)+)));
+        }
+    };
+}
+
+impl Request {
+    /// The checks with which validators begin. `card` is that of the manifest. Whether a format is
+    /// supported is checked by the crate `constraint`.
+    ///
+    /// # Errors
+    /// For the first rule that the request breaks.
+    pub fn check(&self, manifest: &ModelManifest, card: Option<&Card>) -> Result<(), Refusal> {
+        let bytes = self.reference.as_ref().map_or(0, String::len);
+        require!(
+            bytes <= REFERENCE_BYTES_MAX,
+            "/reference",
+            "the reference has {bytes} bytes, at most {REFERENCE_BYTES_MAX} allowed"
+        );
+        let task = self.body.task();
+        match (&self.body, card.filter(|card| card.task == task)) {
+            (RequestBody::Tensors { tensors, outputs }, _) => {
+                manifest.accepts(tensors).map_err(|error| Refusal::invalid("/tensors", error))?;
+                check_outputs(outputs, manifest)?;
+            }
+            (_, None) => {
+                let model_task = card.map_or(Task::Tensors, |card| card.task);
+                let message = format!("the model's task is {model_task}, not {task}");
+                return Err(Refusal { error: RequestError::WrongTask { model_task }, message });
+            }
+            (RequestBody::Reranking { documents, document_tokens, .. }, _) => {
+                check_count(documents.len(), DOCUMENTS_MAX, "/documents")?;
+                let member = "/document_tokens";
+                require!(*document_tokens != Some(0), member, "keep at least one token");
+            }
+            (RequestBody::Generation(generation), Some(card)) => generation.check(card)?,
+            _ => {}
+        }
+        let keeps_a_token = self.body.truncate().is_none_or(|truncate| truncate.tokens > 0);
+        require!(keeps_a_token, "/truncate", "truncation must keep at least one token");
+        Ok(())
+    }
+}
+
+/// For a list that must not be empty.
+fn check_count(count: usize, max: usize, member: &str) -> Result<(), Refusal> {
+    let items = member.rsplit('/').next().unwrap_or_default();
+    require!((1..=max).contains(&count), member, "{count} {items}, 1 to {max} allowed");
+    Ok(())
+}
+
+fn check_outputs(names: &[String], manifest: &ModelManifest) -> Result<(), Refusal> {
+    let member = "/outputs";
+    let count = if names.is_empty() { manifest.outputs.len() } else { names.len() };
+    require!(
+        count <= OUTPUTS_MAX,
+        member,
+        "{count} outputs, at most {OUTPUTS_MAX} allowed; name those that you need"
+    );
+    for (index, name) in names.iter().enumerate() {
+        let is_known = manifest.outputs.iter().any(|output| output.name == *name);
+        require!(is_known, member, "the model has no output {name:?}");
+        require!(!names[..index].contains(name), member, "output {name:?} is requested twice");
+    }
+    Ok(())
+}
+
+impl Generation {
+    fn check(&self, card: &Card) -> Result<(), Refusal> {
+        match &self.prompt {
+            Prompt::Chat(chat) => chat.check(card)?,
+            Prompt::Text(_) => {}
+            Prompt::Tokens(ids) => check_ids(ids, self.truncate, card)?,
+        }
+        if let Some(Sampling { temperature, top_p, .. }) = self.sampling {
+            require!(
+                temperature > 0.0 && temperature <= 2.0,
+                "/sampling/temperature",
+                "temperature must be above 0 and at most 2; without sampling, the most likely \
+                 token is taken"
+            );
+            require!((0.0..=1.0).contains(&top_p), "/sampling/top_p", "top_p must be from 0 to 1");
+        }
+        let fits = |stop: &String| (1..=STOP_BYTES_MAX).contains(&stop.len());
+        require!(
+            self.stop.len() <= STOPS_MAX && self.stop.iter().all(fits),
+            "/stop",
+            "give at most {STOPS_MAX} stop texts, each of 1 to {STOP_BYTES_MAX} bytes"
+        );
+        require!(
+            self.logprobs.is_none_or(|logprobs| logprobs.alternatives <= ALTERNATIVES_MAX),
+            "/logprobs/alternatives",
+            "at most {ALTERNATIVES_MAX} alternatives can be listed for a token"
+        );
+        require!(
+            self.truncate.is_none_or(|truncate| truncate.side == Side::Left),
+            "/truncate",
+            "a prompt can only be truncated on the left, because the model continues its end"
+        );
+        Ok(())
+    }
+}
+
+fn check_ids(ids: &[u32], truncate: Option<Truncate>, card: &Card) -> Result<(), Refusal> {
+    let (member, size, tokens_max) = ("/prompt/tokens", card.vocabulary_size, card.tokens_max);
+    require!(!ids.is_empty(), member, "the prompt needs at least one token");
+    require!(ids.iter().all(|id| *id < size), member, "this model's token ids are below {size}");
+    let tokens = u32::try_from(ids.len()).unwrap_or(u32::MAX);
+    if tokens > tokens_max && truncate.is_none() {
+        let error = RequestError::TooLong { member: member.to_owned(), tokens, tokens_max };
+        let message = format!("the prompt has {tokens} tokens, and the model takes {tokens_max}");
+        return Err(Refusal { error, message });
+    }
+    Ok(())
+}
+
+impl Chat {
+    fn check(&self, card: &Card) -> Result<(), Refusal> {
+        let features = card.chat.ok_or_else(|| {
+            Refusal::invalid("/prompt/chat", "the model has no chat template; send a plain prompt")
+        })?;
+        check_count(self.messages.len(), MESSAGES_MAX, "/prompt/chat/messages")?;
+        require!(
+            self.date.is_some() || !features.reads_date,
+            "/prompt/chat/date",
+            "the model's chat template needs a date, such as 2027-01-31"
+        );
+        require!(
+            self.tools.is_none() || features.calls_tools,
+            "/prompt/chat/tools",
+            "the model writes tool calls in a syntax that is not supported; ask for a JSON schema"
+        );
+        self.tools.as_ref().map_or(Ok(()), Tools::check)
+    }
+}
+
+impl Tools {
+    fn check(&self) -> Result<(), Refusal> {
+        let member = "/prompt/chat/tools/functions";
+        check_count(self.functions.len(), FUNCTIONS_MAX, member)?;
+        let mut names = BTreeSet::new();
+        for name in self.functions.iter().map(|function| &function.name) {
+            let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte);
+            require!(
+                (1..=FUNCTION_NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_allowed),
+                member,
+                "a function's name has 1 to {FUNCTION_NAME_BYTES_MAX} letters, digits and _-."
+            );
+            require!(names.insert(name), member, "two functions have the name {name}");
+        }
+        if let ToolChoice::Function(name) = &self.choice {
+            let member = "/prompt/chat/tools/choice";
+            require!(names.contains(name), member, "the chosen function is not among the tools");
+        }
+        Ok(())
+    }
+}
