@@ -6,7 +6,7 @@ use std::fmt;
 use palisade_primitives::units::Fuel;
 use serde::{Deserialize, Serialize};
 
-/// Names of the inputs and outputs of the graph of a model that does not generate.
+/// Names of the inputs and outputs of the graph of a text model.
 pub mod ports {
     /// Token ids: i64 `[1, length]`.
     pub const INPUT_IDS: &str = "input_ids";
@@ -20,6 +20,8 @@ pub mod ports {
     pub const LOGITS: &str = "logits";
     /// The logits after the head's activation, in the same shape.
     pub const SCORES: &str = "scores";
+    /// A decoder gives this name to the length of its token ids if it cannot read a prompt in pieces.
+    pub const WHOLE_PROMPT: &str = "whole_prompt";
 }
 
 /// What a model does.

@@ -148,6 +148,17 @@ impl Generation {
             "give at most {STOPS_MAX} stop texts, each of 1 to {STOP_BYTES_MAX} bytes"
         );
         require!(
+            self.stop.is_empty() || !self.is_constrained(),
+            "/stop",
+            "a stop text could cut the answer so that it violates its format or the rules for \
+             its tools; omit one of them"
+        );
+        require!(
+            self.max_tokens > 0 || self.logprobs.is_some_and(|logprobs| logprobs.prompt),
+            "/max_tokens",
+            "max_tokens must be at least 1, unless the prompt's log-probabilities are asked for"
+        );
+        require!(
             self.logprobs.is_none_or(|logprobs| logprobs.alternatives <= ALTERNATIVES_MAX),
             "/logprobs/alternatives",
             "at most {ALTERNATIVES_MAX} alternatives can be listed for a token"

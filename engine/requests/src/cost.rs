@@ -25,6 +25,23 @@ pub const ENTRY_FUEL: u64 = 1_000;
 /// For copying and escaping a byte of a label.
 pub const LABEL_BYTE_FUEL: u64 = 8;
 
+/// For looking at a logit of a model that generates.
+pub const LOGIT_FUEL: u64 = 3;
+/// For turning a logit into a probability.
+pub const PROBABILITY_FUEL: u64 = 12;
+/// For comparing two logits while they are ranked.
+pub const COMPARISON_FUEL: u64 = 6;
+/// For finding out whether a format allows a token, and in addition for each byte that this reads.
+pub const FORMAT_TOKEN_FUEL: u64 = 20;
+pub const FORMAT_BYTE_FUEL: u64 = 8;
+/// The most that compiling a format and tools can take.
+pub const FORMAT_FUEL_MAX: u64 = 1_010_000_000;
+/// The tokens of a prompt that are read at once: enough to amortise reading the weights, and few enough
+/// for the activations to stay in the processor's cache.
+pub const PIECE_TOKENS: u32 = 128;
+/// How many steps of the model beyond `max_tokens` may be spent on the probabilities of choices.
+pub const CHOICE_STEPS: u32 = 48;
+
 // Upper bounds on what the crate `text` charges for ordinary texts.
 const TEXT_FUEL: u64 = 100_000;
 const TEXT_BYTE_FUEL: u64 = 3_000;
@@ -139,14 +156,35 @@ impl Generation {
     /// The answer is not shortened by the prompt, so that an estimate that is too high gives enough fuel.
     fn token_counts(&self, card: &Card, input: u64) -> TokenCounts {
         let scored = if self.logprobs.is_some_and(|logprobs| logprobs.prompt) { input } else { 0 };
-        TokenCounts { input, generated: self.max_tokens.min(card.tokens_max).into(), scored }
+        let choices = if self.is_constrained() { CHOICE_STEPS.into() } else { 0 };
+        let generated = u64::from(self.max_tokens.min(card.tokens_max)) + choices;
+        TokenCounts { input, generated, scored }
     }
 }
 
 /// An upper bound on the fuel for choosing and scoring tokens, outside the graph.
 fn generation_fuel(generation: &Generation, card: &Card, counts: TokenCounts) -> u64 {
-    let logits = (counts.generated + counts.scored).saturating_mul(card.vocabulary_size.into());
-    logits.saturating_mul(if generation.sampling.is_some() { 100 } else { 20 })
+    // Models round the number of their logits up.
+    let logits = u64::from(card.vocabulary_size) + 1_024;
+    let (mut once, mut scored) = (0, 50_000 + logits * LOGIT_FUEL);
+    if generation.logprobs.is_some() {
+        scored += 50_000 + logits * (PROBABILITY_FUEL + 3 * COMPARISON_FUEL);
+    }
+    let mut generated = scored;
+    if generation.sampling.is_some() {
+        generated += logits * (PROBABILITY_FUEL + COMPARISON_FUEL * u64::from(logits.ilog2() + 4));
+    }
+    if generation.is_constrained() {
+        // Each allowed value is tokenised once, and listed at each place that allows it. Published
+        // vocabularies have 6 to 8 bytes in a token.
+        let bytes = to_json(&(&generation.format, generation.tools())).len() as u64;
+        once = FORMAT_FUEL_MAX + 20_000 * bytes;
+        generated += 400 * bytes;
+        generated += logits * (PROBABILITY_FUEL + FORMAT_TOKEN_FUEL + 12 * FORMAT_BYTE_FUEL);
+    }
+    let [scored, generated] = [(counts.scored, scored), (counts.generated, generated)]
+        .map(|(tokens, fuel)| tokens.saturating_mul(fuel));
+    sum([once, scored, generated])
 }
 
 /// English has four letters in a token. Digits, punctuation and other scripts have far fewer.

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::encoding::tensor_headers;
-use crate::{Card, Chat, Json, Message, Role, Task, Tensor};
+use crate::{Card, Chat, Json, Message, Role, Task, Tensor, ToolChoice, Tools};
 
 /// One question to a model, which runs apart from the other requests of its job.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -211,6 +211,23 @@ impl Generation {
     pub const fn new(prompt: Prompt, max_tokens: u32) -> Self {
         let (sampling, format, logprobs, truncate) = (None, None, None, None);
         Self { prompt, max_tokens, sampling, stop: Vec::new(), format, logprobs, truncate }
+    }
+
+    /// The functions that a chat offers.
+    #[must_use]
+    pub const fn tools(&self) -> Option<&Tools> {
+        if let Prompt::Chat(chat) = &self.prompt { chat.tools.as_ref() } else { None }
+    }
+
+    /// Whether some answers are not allowed. Tools restrict the model only if the request asks for a
+    /// guarantee: that there is a call, that there is at most one, or that its arguments are valid.
+    #[must_use]
+    pub fn is_constrained(&self) -> bool {
+        let has_guarantee = |tools: &Tools| {
+            let is_strict = tools.functions.iter().any(|function| function.strict);
+            tools.choice != ToolChoice::Auto || !tools.parallel || is_strict
+        };
+        self.format.is_some() || self.tools().is_some_and(has_guarantee)
     }
 }
 

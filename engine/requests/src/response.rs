@@ -111,7 +111,7 @@ pub struct Rank {
 /// What a model has written.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Generated {
-    /// Without reasoning, tool calls and the stop text.
+    /// Without reasoning, tool calls and the stop text. Control tokens appear by their names.
     pub text: String,
     pub reasoning_content: Option<String>,
     pub tool_calls: Vec<FunctionCall>,
@@ -154,7 +154,8 @@ pub struct Choice {
     pub allowed: Vec<String>,
     /// The position of the chosen value in `allowed`.
     pub chosen: u32,
-    /// The probability of the chosen value among the allowed ones.
+    /// The probability of the chosen value among the allowed ones. If there were too many to score them
+    /// all, it is a lower bound.
     pub probability: f32,
     /// Its probability among everything that the model could have written there.
     pub unconstrained_probability: f32,
@@ -165,7 +166,8 @@ pub struct Choice {
 pub struct ScoredTokens {
     /// Empty unless the request asks for them.
     pub prompt: Vec<ScoredToken>,
-    /// Without the end token, and without the tokens from the stop text on.
+    /// All tokens before the stop text, also those of reasoning and tool calls. The end token is listed
+    /// unless the prompt is a chat.
     pub answer: Vec<ScoredToken>,
 }
 
