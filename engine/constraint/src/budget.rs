@@ -2,28 +2,70 @@
 
 use std::cell::Cell;
 
+use palisade_requests::cost::FORMAT_FUEL_MAX;
+
 use crate::error::{ConstraintError, Result};
 
 /// A step is a few machine instructions, such as one lookup in a table.
-const STEPS_MAX: usize = 400_000_000;
+const STEPS_MAX: usize = 200_000_000;
 const MEMORY_BYTES_MAX: usize = 48 << 20;
+const STEP_FUEL: usize = 4;
+const BYTE_FUEL: usize = 4;
+const _: () =
+    assert!((STEPS_MAX * STEP_FUEL + MEMORY_BYTES_MAX * BYTE_FUEL) as u64 <= FORMAT_FUEL_MAX);
 
+/// Counts work and memory, against fixed limits and against those of a request.
+///
 /// Sizes are estimates in plain numbers. With `size_of`, the compiler would decide what is refused.
-#[derive(Default)]
-pub(crate) struct Budget {
+#[derive(Debug)]
+pub struct Budget {
     steps: Cell<usize>,
     bytes: Cell<usize>,
+    fuel_limit: u64,
+    memory_limit: u64,
+}
+
+/// Only the fixed limits apply.
+impl Default for Budget {
+    fn default() -> Self {
+        Self::new(u64::MAX, u64::MAX)
+    }
 }
 
 impl Budget {
+    /// For a request that has this much fuel and memory left.
+    #[must_use]
+    pub fn new(fuel: u64, memory_bytes: u64) -> Self {
+        Self { steps: 0.into(), bytes: 0.into(), fuel_limit: fuel, memory_limit: memory_bytes }
+    }
+
+    /// It is above the limit if that was exceeded.
+    #[must_use]
+    pub fn fuel_used(&self) -> u64 {
+        (self.steps.get() * STEP_FUEL + self.bytes.get() * BYTE_FUEL) as u64
+    }
+
+    /// It is above the limit if that was exceeded.
+    #[must_use]
+    pub fn bytes_used(&self) -> u64 {
+        self.bytes.get() as u64
+    }
+
     pub(crate) fn work(&self, steps: usize) -> Result<()> {
-        self.steps.set(self.steps.get().saturating_add(steps));
-        at_most(self.steps.get(), STEPS_MAX, "steps to compile")
+        self.add(&self.steps, steps, STEPS_MAX, "steps to compile")
     }
 
     pub(crate) fn allocate(&self, bytes: usize) -> Result<()> {
-        self.bytes.set(self.bytes.get().saturating_add(bytes));
-        at_most(self.bytes.get(), MEMORY_BYTES_MAX, "bytes of memory")
+        self.add(&self.bytes, bytes, MEMORY_BYTES_MAX, "bytes of memory")
+    }
+
+    fn add(&self, count: &Cell<usize>, more: usize, max: usize, unit: &'static str) -> Result<()> {
+        at_most(count.get().saturating_add(more), max, unit)?;
+        count.set(count.get() + more);
+        if self.fuel_used() > self.fuel_limit || self.bytes_used() > self.memory_limit {
+            return Err(ConstraintError::OverBudget);
+        }
+        Ok(())
     }
 }
 

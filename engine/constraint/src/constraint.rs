@@ -1,23 +1,36 @@
-//! [`Constraint`]: a description of the answers that a job may give.
+//! [`Constraint`]: a description of the answers that a model may give.
 
-use palisade_proof::Vocabulary;
-use serde::{Deserialize, Serialize};
+use palisade_requests::{Format, Function, Generation, Json, ToolChoice, Tools};
+use serde::Serialize;
 
-use crate::automaton::{self, Automaton, END};
+use crate::automaton::{self, Automaton, END, MARK};
 use crate::budget::{Budget, at_most};
 use crate::dfa::Dfa;
 use crate::error::{ConstraintError, Result};
-use crate::json::Json;
 use crate::nfa::{Count, Nfa, NodeId};
 use crate::pattern::{Encoding, Pattern, any_character};
 use crate::schema;
 
-const NOTE_BYTES_MAX: usize = 128 << 10;
+const JSON_BYTES_MAX: usize = 128 << 10;
 
-/// The answers that a job may give, as the bytes of their tokens. The variants from [`Self::Text`] on
+/// Finds out, without a model, whether validators can enforce a request's format and tools. It usually
+/// takes milliseconds, and at worst about a second and 64 MB.
+///
+/// # Errors
+/// They name what is not supported, and its place in the schema.
+pub fn check(generation: &Generation) -> Result<()> {
+    if !generation.is_constrained() {
+        return Ok(());
+    }
+    let space = Constraint::Text(" ".to_owned());
+    let call = generation.tools().map(|tools| Constraint::of_call(tools, &space)).transpose()?;
+    let parts = call.into_iter().chain(generation.format.as_ref().map(Constraint::from));
+    Constraint::AnyOf(parts.collect()).compile(&Budget::default()).map(drop)
+}
+
+/// The answers that a model may give, as the bytes of their tokens. The variants from [`Self::Text`] on
 /// are the parts from which the syntax of tool calls is built.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case", deny_unknown_fields)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub enum Constraint {
     /// JSON that validates against the schema.
     JsonSchema(Json),
@@ -32,6 +45,8 @@ pub enum Constraint {
     TextWithout(String),
     /// The control token with this id. No other variant allows one.
     Token(u32),
+    /// No text. At the end of an alternative, it lets [`Automaton::is_marked`] tell that from the others.
+    Mark,
     Sequence(Vec<Constraint>),
     AnyOf(Vec<Constraint>),
     /// One item or more.
@@ -41,17 +56,50 @@ pub enum Constraint {
     },
 }
 
+impl From<&Format> for Constraint {
+    fn from(format: &Format) -> Self {
+        // Many models begin with a space, which JSON parsers skip.
+        match format.clone() {
+            Format::JsonSchema(schema) => Self::JsonSchema(schema).after_optional_space(),
+            Format::JsonObject => Self::JsonObject.after_optional_space(),
+            Format::Choices(choices) => Self::Choices(choices),
+            Format::Regex(source) => Self::Regex(source),
+        }
+    }
+}
+
 impl Constraint {
-    /// The automaton that allows these answers, each followed by one of `end_tokens`. It usually takes
-    /// milliseconds, and at worst about a second and 64 MB.
-    pub fn compile(&self, vocabulary: &Vocabulary, end_tokens: &[u32]) -> Result<Automaton> {
-        let (dfa, options) = self.to_dfa()?;
-        Automaton::new(&dfa, &options, vocabulary, end_tokens)
+    /// The name of a function that may be called, then `between`, and then its arguments.
+    ///
+    /// # Errors
+    /// If parameters that must be enforced are not those of an object.
+    pub fn of_call(tools: &Tools, between: &Self) -> Result<Self> {
+        let call = |name, arguments| Self::Sequence(vec![name, between.clone(), arguments]);
+        let (mut calls, mut lenient) = (Vec::new(), Vec::new());
+        for function in &tools.functions {
+            let name = Self::Text(function.name.clone());
+            match &tools.choice {
+                ToolChoice::Function(chosen) if *chosen != function.name => {}
+                ToolChoice::Auto if !function.strict => lenient.push(name),
+                _ => calls.push(call(name, Self::of_arguments(function)?)),
+            }
+        }
+        calls.extend((!lenient.is_empty()).then(|| call(Self::AnyOf(lenient), Self::JsonObject)));
+        Ok(Self::AnyOf(calls))
     }
 
-    /// Finds those errors of [`Self::compile`] that do not depend on the model.
-    pub fn check(&self) -> Result<()> {
-        self.to_dfa().map(drop)
+    fn of_arguments(function: &Function) -> Result<Self> {
+        let not_an_object = || ConstraintError::Parameters(function.name.clone());
+        let mut schema = match &function.parameters {
+            Some(Json::Object(schema)) if !schema.is_empty() => schema.clone(),
+            Some(Json::Object(_)) | None => return Ok(Self::Text("{}".to_owned())),
+            Some(_) => return Err(not_an_object()),
+        };
+        let object = Json::String("object".to_owned());
+        if *schema.entry("type".to_owned()).or_insert_with(|| object.clone()) != object {
+            return Err(not_an_object());
+        }
+        Ok(Self::JsonSchema(Json::Object(schema)))
     }
 
     /// Also allows the space that SentencePiece models put before their first word.
@@ -60,33 +108,20 @@ impl Constraint {
         Self::Sequence(vec![Self::Regex(" ?".to_owned()), self])
     }
 
-    /// The value of the entry `constraint` in a job's note, such as `{"choices":["yes","no"]}`.
-    #[must_use]
-    pub fn to_note(&self) -> String {
-        serde_json::to_string(self).expect("all keys are strings")
-    }
-
-    /// Decodes [`Self::to_note`].
-    pub fn from_note(note: &str) -> Result<Self> {
-        at_most(note.len(), NOTE_BYTES_MAX, "bytes of JSON")?;
-        serde_json::from_str(note).map_err(|error| ConstraintError::Unreadable(error.to_string()))
-    }
-
-    /// The automaton over bytes, and [`Nfa::options`].
-    pub(crate) fn to_dfa(&self) -> Result<(Dfa, Vec<String>)> {
-        // This bounds size and depth, and refuses what a verifier could not read.
-        Self::from_note(&self.to_note())?;
-        let budget = Budget::default();
-        let mut nfa = Nfa::new(&budget);
+    /// The automaton that allows these answers.
+    ///
+    /// # Errors
+    /// If the constraint is not supported, allows nothing, or exceeds the budget.
+    pub fn compile(&self, budget: &Budget) -> Result<Automaton> {
+        let bytes = serde_json::to_vec(self).expect("all keys are strings").len();
+        budget.work(8 * bytes)?;
+        at_most(bytes, JSON_BYTES_MAX, "bytes of JSON")?;
+        let mut nfa = Nfa::new(budget);
         let accept = nfa.accept()?;
-        let end = nfa.repeat(Count::at_least(1), accept, |nfa, next| nfa.literal([END], next))?;
-        let mut start = self.write(&mut nfa, end)?;
-        if matches!(self, Self::JsonSchema(_) | Self::JsonObject) {
-            // SentencePiece models begin with a space, which JSON parsers skip.
-            start = nfa.optional(" ", start)?;
-        }
+        let end = nfa.literal([END], accept)?;
+        let start = self.write(&mut nfa, end)?;
         let dfa = Dfa::intersection(&nfa, &[start])?.ok_or(ConstraintError::Unsatisfiable)?;
-        Ok((dfa, nfa.options))
+        Ok(Automaton { dfa, options: nfa.options })
     }
 
     fn write(&self, nfa: &mut Nfa, next: NodeId) -> Result<NodeId> {
@@ -106,6 +141,10 @@ impl Constraint {
                 nfa.all_of(&[text], next)
             }
             Self::Token(id) => nfa.literal(automaton::control_bytes(*id), next),
+            Self::Mark => {
+                let marked = nfa.literal([MARK], next)?;
+                nfa.fork(vec![marked, next])
+            }
             Self::Sequence(parts) => {
                 parts.iter().try_rfold(next, |next, part| part.write(nfa, next))
             }

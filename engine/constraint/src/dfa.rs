@@ -8,8 +8,7 @@ use crate::budget::{Budget, at_most};
 use crate::error::Result;
 use crate::nfa::{Edge, Nfa, Node, NodeId};
 
-/// A job's table has states as `i16`.
-const STATES_MAX: usize = i16::MAX as usize;
+const STATES_MAX: usize = 1 << 15;
 
 /// States are numbered breadth-first from the start, by ascending bytes, and each can reach an accepting
 /// one. Two automata of the same texts are therefore equal.
@@ -58,6 +57,7 @@ impl Dfa {
         end.is_some_and(|state| self.states[state].is_accepting)
     }
 
+    #[inline]
     pub(crate) fn step(&self, state: usize, byte: u8) -> Option<usize> {
         let edges = &self.states[state].edges;
         let edge = edges.get(edges.partition_point(|edge| edge.last < byte))?;
@@ -107,7 +107,7 @@ fn determinize(nfa: &Nfa, starts: &[NodeId]) -> Result<Vec<State>> {
 }
 
 /// Splits all bytes into ascending ranges, within which no edge starts or ends.
-pub(crate) fn byte_ranges<'a>(edges: impl IntoIterator<Item = &'a Edge>) -> Vec<(u8, u8)> {
+fn byte_ranges<'a>(edges: impl IntoIterator<Item = &'a Edge>) -> Vec<(u8, u8)> {
     let mut firsts = BTreeSet::from([0_u8]);
     firsts.extend(edges.into_iter().flat_map(|edge| [edge.first, edge.last.wrapping_add(1)]));
     let lasts = firsts.iter().skip(1).map(|first| first - 1).chain([u8::MAX]);
@@ -158,7 +158,7 @@ fn equivalent_states(states: &[State], budget: &Budget) -> Result<Vec<Option<usi
 }
 
 /// `starts`, and all that can be reached from them.
-pub(crate) fn reachable<I: IntoIterator<Item = usize>>(
+fn reachable<I: IntoIterator<Item = usize>>(
     starts: impl IntoIterator<Item = usize>,
     neighbours: impl Fn(usize) -> I,
 ) -> BTreeSet<usize> {

@@ -17,10 +17,8 @@ pub enum ConstraintError {
     TooLarge { limit: usize, unit: &'static str },
     #[error("no answer satisfies the constraint; look for rules that contradict each other")]
     Unsatisfiable,
-    #[error("the model has no tokens for the option `{0:.100}`; spell it with other characters")]
-    OptionUnwritable(String),
-    #[error("the model has no tokens to write and end such an answer; use another model")]
-    Unwritable,
-    #[error("the constraint cannot be read: {0:.200}")]
-    Unreadable(String),
+    #[error("`parameters` of the function {0:.100} must be a schema of type object")]
+    Parameters(String),
+    #[error("the constraint needs more fuel or memory than the request has left")]
+    OverBudget,
 }

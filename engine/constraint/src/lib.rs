@@ -1,16 +1,14 @@
-//! Turns a JSON schema, a list of choices or a regular expression into an automaton over a model's
-//! tokens, which a job applies while it generates.
+//! Turns a JSON schema, a list of choices or a regular expression into an automaton over bytes, which
+//! validators apply while a model generates.
 //!
 //! ```text
-//! Constraint ──► NFA over bytes ──► minimal DFA over bytes ──► Automaton over classes of tokens
+//! Constraint ──► NFA ──► minimal DFA
 //! ```
 //!
-//! - **Sound.** Text that reaches an end token satisfies the constraint. What cannot be enforced is
-//!   refused by name.
-//! - **Canonical.** The automaton depends only on the set of allowed texts and on the vocabulary, so the
-//!   recipient of a proof can derive it again. A released variant of [`Constraint`] must keep its set.
-//! - **Bounded.** Constraints and vocabularies are untrusted. Work and memory are counted, so every
-//!   machine refuses the same ones.
+//! - **Sound.** Text after which the automaton [can end](Automaton::can_end) satisfies the constraint. What
+//!   cannot be enforced is refused by name, and a client finds that out with [`check`] before it pays.
+//! - **Bounded.** Constraints are untrusted. Work and memory are counted in a [`Budget`], so every machine
+//!   charges the same fuel and refuses the same ones.
 #![forbid(unsafe_code)]
 
 mod automaton;
@@ -18,14 +16,15 @@ mod budget;
 mod constraint;
 mod dfa;
 mod error;
-mod json;
 mod nfa;
 mod pattern;
 mod schema;
 #[cfg(test)]
 mod testing;
+mod values;
 
-pub use automaton::Automaton;
-pub use constraint::Constraint;
+pub use automaton::{Automaton, State};
+pub use budget::Budget;
+pub use constraint::{Constraint, check};
 pub use error::ConstraintError;
-pub use json::Json;
+pub use values::{ValueKind, is_name_byte};

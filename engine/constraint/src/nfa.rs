@@ -5,6 +5,8 @@
 
 use std::collections::HashMap;
 
+use indexmap::IndexSet;
+
 use crate::budget::Budget;
 use crate::dfa::Dfa;
 use crate::error::Result;
@@ -58,8 +60,8 @@ impl Count {
 pub(crate) struct Nfa<'a> {
     pub(crate) budget: &'a Budget,
     pub(crate) nodes: Vec<Node>,
-    /// The texts among which the model decides. Its vocabulary must be able to spell each one.
-    pub(crate) options: Vec<String>,
+    /// The texts among which the model decides.
+    pub(crate) options: IndexSet<String>,
     edges: HashMap<Edge, NodeId>,
 }
 
@@ -69,7 +71,7 @@ impl<'a> Nfa<'a> {
 
     pub(crate) fn new(budget: &'a Budget) -> Self {
         let nodes = vec![Node::Fork(Vec::new())];
-        Self { budget, nodes, options: Vec::new(), edges: HashMap::new() }
+        Self { budget, nodes, options: IndexSet::new(), edges: HashMap::new() }
     }
 
     pub(crate) fn accept(&mut self) -> Result<NodeId> {
@@ -103,7 +105,7 @@ impl<'a> Nfa<'a> {
     /// A literal that is listed in [`Self::options`].
     pub(crate) fn option(&mut self, text: &str, next: NodeId) -> Result<NodeId> {
         self.budget.allocate(64 + text.len())?;
-        self.options.push(text.to_owned());
+        self.options.insert(text.to_owned());
         self.literal(text, next)
     }
 

@@ -5,7 +5,7 @@ mod class;
 mod tests;
 
 use regex_syntax::ast::parse::ParserBuilder;
-use regex_syntax::ast::{AssertionKind, Ast, RepetitionKind, RepetitionRange, Span};
+use regex_syntax::ast::{AssertionKind, Ast, GroupKind, RepetitionKind, RepetitionRange, Span};
 use regex_syntax::hir::ClassUnicode;
 use regex_syntax::utf8::Utf8Sequences;
 
@@ -92,6 +92,11 @@ impl Pattern {
     /// The error is the part that is not supported.
     fn translate(source: &str, ast: &Ast, mut sides: [Side; 2]) -> Result<Self, Span> {
         let core = match ast {
+            // Which other letters a name may have depends on the compiler's version of Unicode.
+            Ast::Group(group) if matches!(&group.kind, GroupKind::CaptureName { name, .. } if !name.name.is_ascii()) =>
+            {
+                return Err(group.span);
+            }
             Ast::Group(group) if group.flags().is_none_or(|flags| flags.items.is_empty()) => {
                 return Self::translate(source, &group.ast, sides);
             }

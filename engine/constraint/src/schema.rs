@@ -8,10 +8,11 @@ mod rules;
 mod tests;
 mod write;
 
+use palisade_requests::Json;
+
 use self::rules::{Kind, Rules, Schema};
 use self::write::Level;
 use crate::error::Result;
-use crate::json::Json;
 use crate::nfa::{Nfa, NodeId};
 
 pub(crate) fn write(nfa: &mut Nfa, root: &Json, next: NodeId) -> Result<NodeId> {

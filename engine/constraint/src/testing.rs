@@ -1,15 +1,21 @@
 //! Helpers of the tests.
 
-use crate::Constraint;
+use palisade_requests::Format;
+
 use crate::automaton::END;
+use crate::{Automaton, Budget, Constraint};
 
 pub(crate) fn schema(json: &str) -> Constraint {
-    Constraint::JsonSchema(serde_json::from_str(json).expect(json))
+    Constraint::from(&Format::JsonSchema(serde_json::from_str(json).expect(json)))
+}
+
+pub(crate) fn compiled(constraint: &Constraint) -> Automaton {
+    constraint.compile(&Budget::default()).unwrap_or_else(|error| panic!("{constraint:?}: {error}"))
 }
 
 /// Tells whether a text is a complete answer.
 pub(crate) fn matcher(constraint: &Constraint) -> impl Fn(&str) -> bool + use<> {
-    let (dfa, _) = constraint.to_dfa().unwrap_or_else(|error| panic!("{constraint:?}: {error}"));
+    let dfa = compiled(constraint).dfa;
     move |text| dfa.accepts(&[text.as_bytes(), &[END]].concat())
 }
 
@@ -20,7 +26,8 @@ pub(crate) fn check_table(parse: impl Fn(&str) -> Constraint, table: &str) {
     for line in table.trim().lines().map(str::trim) {
         match line.split_once(' ') {
             Some(("!", expected)) => {
-                let error = parse(source).check().expect_err(source).to_string();
+                let error =
+                    parse(source).compile(&Budget::default()).expect_err(source).to_string();
                 assert!(error.contains(expected), "{source}: {error}");
             }
             Some((sign @ ("+" | "-"), answers)) => {

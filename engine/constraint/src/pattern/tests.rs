@@ -38,6 +38,8 @@ fn what_dialects_disagree_on_is_avoided_or_refused() {
             ! look-around
         (a)\1
             ! backreferences
+        (?P<é>a)
+            ! without `(?P<é>a)`
         (?i)a
             ! without `(?i)`
         \p{L}

@@ -3,19 +3,19 @@
 use std::rc::Rc;
 
 use indexmap::IndexMap;
+use palisade_requests::Json;
 
 use super::format;
 use super::number::{Range, is_exact, safe_minimum};
 use super::rules::{Kind, Rules, Schema, refusal};
 use crate::budget::{Budget, at_most};
 use crate::error::{ConstraintError, Result};
-use crate::json::Json;
 use crate::pattern::Pattern;
 
 const DEPTH_MAX: usize = 40;
 /// How often a recursive schema may occur on the way to one value.
 const RECURSION_MAX: usize = 3;
-/// Pydantic gives its URLs a `maxLength` of 2083, which no table could count to.
+/// Pydantic gives its URLs a `maxLength` of 2083, which would take too many states.
 const URI_LENGTH_MAX: usize = 128;
 
 /// Keywords that no validator checks. Those that start with `x-` are annotations too.

@@ -3,11 +3,11 @@
 use std::rc::Rc;
 
 use indexmap::{IndexMap, IndexSet};
+use palisade_requests::Json;
 
 use super::number::Range;
 use crate::budget::Budget;
 use crate::error::{ConstraintError, Result};
-use crate::json::Json;
 use crate::nfa::Count;
 use crate::pattern::Pattern;
 

@@ -1,5 +1,5 @@
 use crate::testing::{all_texts, check_table, matcher, schema};
-use crate::{Constraint, ConstraintError};
+use crate::{Budget, Constraint, ConstraintError};
 
 #[test]
 fn objects_have_their_properties_once_and_in_order() {
@@ -222,11 +222,10 @@ fn hostile_constraints_reach_a_limit() {
         (regex(&"a".repeat(30_000)), "steps to compile"),
         (regex(&"a".repeat(200_000)), "bytes of JSON"),
     ] {
-        let error = constraint.check().unwrap_err();
+        let error = constraint.compile(&Budget::default()).unwrap_err();
         assert!(
             matches!(error, ConstraintError::TooLarge { unit, .. } if unit == expected),
             "{expected}: {error}"
         );
     }
-    assert!(Constraint::from_note(&r#"{"any_of":["#.repeat(10_000)).is_err());
 }

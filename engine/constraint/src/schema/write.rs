@@ -1,11 +1,11 @@
 //! Writes the JSON texts that satisfy a [`Schema`] into an [`Nfa`].
 
 use indexmap::IndexSet;
+use palisade_requests::Json;
 
 use super::rules::{Kind, Rules, Schema, refusal};
 use crate::dfa::Dfa;
 use crate::error::Result;
-use crate::json::Json;
 use crate::nfa::{Count, Nfa, NodeId};
 use crate::pattern::{Encoding, any_character};
 

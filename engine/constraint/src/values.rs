@@ -1,0 +1,183 @@
+//! Lists the values that were allowed at one place of an answer.
+//!
+//! They are read from the automaton, and not from the schema. A schema has many ways to make an `enum`
+//! of two values allow only one, but none of them can hide from the automaton that the model had to follow.
+
+use indexmap::IndexSet;
+
+use crate::automaton::{Automaton, END, MARK, State};
+use crate::budget::Budget;
+use crate::error::Result;
+
+/// A place counts as open if it allows more values than this that the constraint does not spell out.
+/// So a rating from 1 to 10 is a choice, and a year is not.
+const UNLISTED_MAX: usize = 16;
+
+/// What kind of text a value is, which says where it ends.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ValueKind {
+    /// All the rest of the answer.
+    Answer,
+    /// A string, number, boolean or null of JSON.
+    Scalar,
+    /// The name of a function.
+    Name,
+}
+
+/// What a byte means after the beginning of a value.
+enum Next {
+    Continues,
+    Ends,
+    /// No value begins here, as with white space.
+    Nothing,
+    /// Something begins that is not a value of this kind, such as an object.
+    Other,
+}
+
+/// Whether the name of a function, or a number or keyword of JSON, can have this byte.
+#[must_use]
+pub fn is_name_byte(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || b"_-.+".contains(&byte)
+}
+
+impl ValueKind {
+    fn next(self, value: &[u8], byte: u8) -> Next {
+        match (self, value, byte) {
+            (Self::Answer, _, END) => Next::Ends,
+            (Self::Answer, _, MARK..) => Next::Other,
+            (Self::Answer, ..) | (Self::Scalar, [], b'"') => Next::Continues,
+            (_, [b'"', content @ .., b'"'], _) if !ends_in_escape(content) => Next::Ends,
+            (_, [b'"', ..], _) => Next::Continues,
+            _ if is_name_byte(byte) => Next::Continues,
+            (_, [], b' ' | b'\n' | b']') => Next::Nothing,
+            (_, [], _) => Next::Other,
+            _ => Next::Ends,
+        }
+    }
+
+    /// `5.0` and `5` are one value.
+    fn shortest(self, value: &str) -> &str {
+        if self == Self::Scalar && value.contains('.') && !value.contains(['"', 'e']) {
+            return value.trim_end_matches('0').trim_end_matches('.');
+        }
+        value
+    }
+}
+
+fn ends_in_escape(content: &[u8]) -> bool {
+    content.iter().rev().take_while(|byte| **byte == b'\\').count() % 2 == 1
+}
+
+impl Automaton {
+    /// All values that can begin in `state`, and the position of `chosen` among them. `None` if the place
+    /// is open, as a free string is, or if `chosen` is not one of them.
+    ///
+    /// # Errors
+    /// If the budget is exceeded.
+    pub fn values(
+        &self,
+        state: State,
+        kind: ValueKind,
+        chosen: &str,
+        budget: &Budget,
+    ) -> Result<Option<(Vec<String>, usize)>> {
+        let Some(mut values) = self.search(state, kind, budget)? else { return Ok(None) };
+        let order = |value: &String| self.options.get_index_of(value).unwrap_or(usize::MAX);
+        values.sort_by_cached_key(|value| (order(value), value.len(), value.clone()));
+        let position = values.iter().position(|value| value == kind.shortest(chosen));
+        Ok(position.map(|position| {
+            chosen.clone_into(&mut values[position]);
+            (values, position)
+        }))
+    }
+
+    /// A depth-first search. Each branch leads to a value, so too many branches show an open place, and
+    /// that also ends the search in a cycle.
+    fn search(
+        &self,
+        start: State,
+        kind: ValueKind,
+        budget: &Budget,
+    ) -> Result<Option<Vec<String>>> {
+        let (mut values, mut unlisted, mut value) = (IndexSet::new(), 0, Vec::new());
+        // A state, with the length of the value before it and the byte that leads to it.
+        let mut pending = vec![(start.0, 0, None)];
+        while let Some((state, length, byte)) = pending.pop() {
+            value.truncate(length);
+            value.extend(byte);
+            let mut is_complete = false;
+            for edge in &self.dfa.states[state].edges {
+                for byte in edge.first..=edge.last {
+                    budget.work(8)?;
+                    match kind.next(&value, byte) {
+                        Next::Continues => pending.push((edge.next, value.len(), Some(byte))),
+                        Next::Ends => is_complete = true,
+                        Next::Nothing => {}
+                        Next::Other => return Ok(None),
+                    }
+                }
+            }
+            if is_complete {
+                budget.allocate(192 + 3 * value.len())?;
+                let text = kind.shortest(&String::from_utf8_lossy(&value)).to_owned();
+                let is_listed = self.options.contains(&text);
+                unlisted += usize::from(values.insert(text) && !is_listed);
+            }
+            if unlisted > UNLISTED_MAX || pending.len() > self.options.len() + UNLISTED_MAX {
+                return Ok(None);
+            }
+        }
+        Ok(Some(values.into_iter().collect()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Constraint::{self, Choices, Regex};
+    use crate::testing::{compiled, schema};
+
+    /// `answer` has `|` before the chosen value.
+    fn listed(constraint: &Constraint, kind: ValueKind, answer: &str) -> String {
+        let (automaton, (before, chosen)) = (compiled(constraint), answer.split_once('|').unwrap());
+        let step = |state, byte| automaton.after_byte(state, byte).unwrap();
+        let state = before.bytes().fold(State::default(), step);
+        let found = automaton.values(state, kind, chosen, &Budget::default()).unwrap();
+        found.map_or("open".to_owned(), |(values, position)| {
+            assert_eq!(values[position], chosen);
+            values.join(" ")
+        })
+    }
+
+    #[test]
+    fn a_place_lists_what_was_really_allowed_there() {
+        let branches = r#"{"items": {"enum": [1, 2, "yes", "no"]}, "anyOf": [
+            {"prefixItems": [{"const": 1}, {"const": "no"}]}, {"prefixItems": [{"const": 2}]}]}"#;
+        for (source, answer, expected) in [
+            (r#"{"enum": ["yes", "no", "no\"", "\\"]}"#, r#"|"no""#, r#""yes" "no" "no\"" "\\""#),
+            (r#"{"items": {"type": ["boolean", "null"]}}"#, "[|true", "null true false"),
+            (r#"{"enum": ["yes", "no"], "allOf": [{"const": "no"}]}"#, r#"|"no""#, r#""no""#),
+            (r#"{"enum": [1, "no"], "type": "string"}"#, r#"|"no""#, r#""no""#),
+            (r#"{"pattern": "^(yes|no)$", "maxLength": 2}"#, r#"|"no""#, r#""no""#),
+            (branches, r#"[1, |"no""#, r#""no""#),
+            (branches, r#"[2, |"no""#, r#"1 2 "yes" "no""#),
+            (r#"{"minimum": 50, "maximum": 50}"#, "|50.00", "50.00"),
+            (r#"{"type": "integer", "minimum": 8, "maximum": 11}"#, "|10", "8 9 10 11"),
+            (r#"{"type": "integer", "minimum": 0, "maximum": 99}"#, "|1", "open"),
+            (r#"{"minimum": 0, "maximum": 1}"#, "|1", "open"),
+            (r#"{"type": ["string", "null"]}"#, "|null", "open"),
+            (r#"{"type": ["object", "null"]}"#, "|null", "open"),
+            (r#"{"pattern": "^no+$"}"#, r#"|"no""#, "open"),
+        ] {
+            assert_eq!(listed(&schema(source), ValueKind::Scalar, answer), expected, "{source}");
+        }
+    }
+
+    #[test]
+    fn a_whole_answer_is_a_choice_if_it_has_few_or_only_listed_values() {
+        let regex = |source: &str| listed(&Regex(source.to_owned()), ValueKind::Answer, "|no");
+        assert_eq!(["n[o]", "not?|yes", "no+"].map(regex), ["no", "no not yes", "open"]);
+        let many: Vec<_> = (0..300).rev().map(|number| number.to_string()).collect();
+        assert_eq!(listed(&Choices(many.clone()), ValueKind::Answer, "|7"), many.join(" "));
+    }
+}
