@@ -238,6 +238,7 @@ registry! {
         OutputRefused "output.refused" 422 Rejected "A job cannot return these outputs" "The detail lists the model's outputs. Choose up to 64 with one `--output-name NAME` each; `palisade chain params` shows output_bytes_max.";
         PortTaken "port.taken" 409 Unavailable "A port is already in use" "Stop the process that uses it, or choose another port in node.toml; palisade doctor shows all ports.";
         ProofFalse "proof.false" 422 CheckFailed "The proof is false" "Do not rely on anything that it claims. If the job is your own, ask another node: palisade proof fetch JOB --api URL.";
+        ProofInconclusive "proof.inconclusive" 422 Undecided "The proof is true, but its model is unconfirmed or it shows no answer" "Name the model that you expect: palisade verify FILE --model MODEL, with its name, file or root.";
         ProofUndecided "proof.undecided" 422 Undecided "The proof is neither proven nor false" "The detail says what is missing. Usually it is a recent checkpoint from a source that you trust, never from the sender: palisade verify FILE --checkpoint URL.";
         QuorumAtRisk "quorum.at_risk" 409 Rejected "This would stop the chain" "Nothing was changed. Wait until the missing validators vote again (palisade chain validators), or add --force.";
         RequestFailed "request.failed" 422 JobFailed "The job ran, but a request has no answer" "The detail has the error with which validators answered it. The job was paid for; `palisade model run` tries a request for free and says more.";

@@ -92,6 +92,7 @@ exits! {
     /// submitted, but the command did not get its result.
     InDoubt = 9, NotApplicable;
     /// A proof is neither proven nor false, because something that its check needs is missing.
+    /// Or it is true, but its model is unconfirmed or it shows no answer.
     Undecided = 10, NotApplicable;
     /// A thread panicked or is stuck, an actor's mailbox overflowed with messages that must not be
     /// dropped, or a write failed for data that a restart rebuilds.
