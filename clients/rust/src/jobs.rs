@@ -4,6 +4,7 @@
 //! A statement with that id therefore proves a result for exactly the submitted model and input.
 
 mod attempts;
+mod batch;
 mod fuel;
 mod many;
 mod notices;
@@ -12,6 +13,7 @@ mod prepare;
 mod proven;
 mod quote;
 mod recorded;
+mod results;
 
 use std::sync::mpsc::channel;
 
@@ -19,21 +21,23 @@ use palisade_api::jobs::Job;
 use palisade_api::{ErrorCode, Exit, Problem, refuse};
 use palisade_clock::Deadline;
 use palisade_protocol::digest::JobId;
-use palisade_protocol::job::Outcome;
 use palisade_protocol::output_grant::OutputGrant;
 use palisade_protocol::units::{Amount, Fuel, TimeMs};
+use palisade_requests::Request;
 
-use self::attempts::{Attempts, OpenOrder};
+use self::attempts::{Attempts, OpenOrder, Responses, other_order};
+pub(crate) use self::batch::count_of;
 pub use self::fuel::TrialRun;
 pub use self::many::IN_FLIGHT_MAX;
 pub(crate) use self::notices::Notices;
 use self::pending::{JobEnd, PendingJob};
 pub(crate) use self::prepare::{JobFiles, Preparations};
 pub(crate) use self::proven::Certified;
-pub use self::proven::{JobResult, ProvenJob};
+pub use self::proven::ProvenJob;
 pub use self::quote::{PriorityFee, Quote};
 pub(crate) use self::recorded::Record;
 pub use self::recorded::{Charge, SentJob, SignedJob};
+pub use self::results::{Answer, JobResult, OrderResult};
 use crate::payments::is_retryable;
 use crate::transport::{POLL_INTERVAL, most_telling};
 use crate::{Client, Inclusion, Input, Model, Result, SignedTx, Transport, Wallet, optional};
@@ -42,18 +46,17 @@ use crate::{Client, Inclusion, Input, Model, Result, SignedTx, Transport, Wallet
 /// it, but validators may be busy with jobs that the node does not know yet.
 pub const EXPIRY_BLOCKS: u64 = 500;
 
-/// A job to submit.
+/// Requests for a model, which are submitted as one job.
 #[derive(Clone, Copy, Debug)]
 pub struct JobOrder<'a> {
     pub model: &'a Model,
-    /// Its secret is replaced by a fresh one for every job, except by [`Client::run_recorded`].
-    pub input: &'a Input,
-    /// Names of the outputs to return, in this order; all by default.
-    pub outputs: &'a [String],
-    /// Maximum computation of the run, which is rounded up to 100,000 and never raised. By default the
-    /// client chooses it, and tries again with more if it was too low.
+    /// Each runs apart from the others, and gets its own response and proof. [`Client::split`] divides a
+    /// list that is too long for one job.
+    pub requests: &'a [Request],
+    /// Maximum computation of the job, which is rounded up to 100,000. With it, nothing is resubmitted. By
+    /// default the client chooses all limits, and resubmits the requests for which they were too low.
     pub fuel_limit: Option<Fuel>,
-    /// Measures the fuel if neither the model's card nor an earlier job tells it.
+    /// Measures the fuel of tensors, unless an earlier job tells it.
     pub trial: Option<&'a dyn TrialRun>,
     /// The most that the order may cost, apart from the fees of its transactions: the model's rent,
     /// the priority fee and all attempts together. A job locks only its [`Quote::price`].
@@ -65,13 +68,12 @@ pub struct JobOrder<'a> {
 }
 
 impl<'a> JobOrder<'a> {
-    /// An order for all outputs, with defaults for everything else.
+    /// An order with defaults for everything else.
     #[must_use]
-    pub const fn new(model: &'a Model, input: &'a Input) -> Self {
+    pub const fn new(model: &'a Model, requests: &'a [Request]) -> Self {
         Self {
             model,
-            input,
-            outputs: &[],
+            requests,
             fuel_limit: None,
             trial: None,
             max_price: None,
@@ -84,17 +86,6 @@ impl<'a> JobOrder<'a> {
     #[must_use]
     pub const fn with_fuel_limit(self, fuel_limit: Fuel) -> Self {
         Self { fuel_limit: Some(fuel_limit), ..self }
-    }
-
-    /// Adds the lengths of the model's outputs to the error of a job that they were too large for.
-    fn explain(&self, outcome: &str, mut problem: Problem) -> Problem {
-        if outcome != Outcome::OutputTooLarge.name() {
-            return problem;
-        }
-        if let Some(sizes) = self.model.describe_output_sizes() {
-            problem.detail += &format!("; the model declares at least these bytes: {sizes}");
-        }
-        problem.hint("Choose smaller outputs with JobOrder::outputs.")
     }
 }
 
@@ -110,6 +101,16 @@ pub struct SubmittedJob {
     /// The terms that the client has chosen.
     pub quote: Quote,
     attempts: Attempts,
+    positions: Vec<usize>,
+    responses: Responses,
+}
+
+/// What follows the end of a [`SubmittedJob`].
+#[derive(Clone, Debug)]
+pub enum Conclusion {
+    /// Requests that did not fit have this new job.
+    Resubmitted(Box<SubmittedJob>),
+    Ended(Box<OrderResult>),
 }
 
 impl SubmittedJob {
@@ -119,7 +120,7 @@ impl SubmittedJob {
         self.attempts.rent.expected
     }
 
-    /// The cost of the order's earlier jobs, which ran out of fuel.
+    /// The cost of the order's earlier jobs.
     #[must_use]
     pub const fn earlier_cost(&self) -> Amount {
         self.attempts.cost
@@ -162,20 +163,17 @@ impl EndedJob {
 }
 
 impl Client {
-    /// Submits a job, waits until it is final, and returns its verified outputs. If a fuel limit that
-    /// the client has chosen is too low, further jobs follow within the order's `max_price`.
+    /// Submits a job, waits until it is final, and returns a verified response for each request. If limits
+    /// that the client has chosen are too low for some requests, only those get further jobs, within the
+    /// order's `max_price`. A response can be an error: see [`OrderResult::require_answers`].
     ///
     /// # Errors
-    /// Those of [`Self::submit`], [`Self::wait`] and [`Self::result`]. After `tx.in_doubt`,
-    /// `job.in_doubt` or `proof.false`, the job may be paid for: do not submit it again.
-    pub fn run(&self, wallet: &Wallet, order: &JobOrder<'_>) -> Result<JobResult> {
-        let (job, input) =
-            OpenOrder::new(self, wallet, *order).run(OpenOrder::fresh_files, &mut |_| Ok(()))?;
-        let explain =
-            |problem| order.explain(&job.statement().outcome, in_doubt(&job.job(), problem));
-        let mut result = self.result(&job, wallet).map_err(explain)?;
-        result.input = Some(input);
-        Ok(result)
+    /// Those of [`Self::submit`], [`Self::wait`] and [`Self::result`], unless a job has an output by then.
+    /// After `tx.in_doubt`, `job.in_doubt` or `proof.false`, the job may be paid for: do not submit it again.
+    pub fn run(&self, wallet: &Wallet, order: &JobOrder<'_>) -> Result<OrderResult> {
+        let mut open = OpenOrder::new(self, wallet, *order)?;
+        let result = open.run(&mut |_| Ok(())).or_else(|problem| open.abandon(problem))?;
+        result.require_outputs().map(|()| result)
     }
 
     /// Pays for a job, and waits until a block includes it. A model that is not registered is first
@@ -185,20 +183,30 @@ impl Client {
     /// # Errors
     /// `job.queue_full`, or as [`Self::quote`], [`Self::push_model`] and [`Self::wait_until_ready`].
     pub fn submit(&self, wallet: &Wallet, order: &JobOrder<'_>) -> Result<SubmittedJob> {
-        OpenOrder::new(self, wallet, *order).submit()
+        OpenOrder::new(self, wallet, *order)?.submit()
     }
 
-    /// Continues as [`Self::run`] would after the `end` of a submitted job: learns its fuel, and
-    /// submits another job if it ran out. Returns `None` if the order has ended.
-    pub fn resubmit(
+    /// Continues as [`Self::run`] would after the `end` of a submitted job: downloads its responses, and
+    /// submits another job for the requests that did not fit. A job without an output is no error here.
+    pub fn conclude(
         &self,
         wallet: &Wallet,
         order: &JobOrder<'_>,
         job: &SubmittedJob,
         end: &ProvenJob,
-    ) -> Result<Option<SubmittedJob>> {
-        let mut open = OpenOrder { client: self, wallet, order: *order, attempts: job.attempts };
-        open.conclude(end).is_none().then(|| open.submit()).transpose()
+    ) -> Result<Conclusion> {
+        if end.job() != job.id {
+            return Err(other_order());
+        }
+        let mut open = OpenOrder::new(self, wallet, *order)?;
+        (open.attempts, open.responses) = (job.attempts, job.responses.clone());
+        open.select(&job.positions)?;
+        let next =
+            open.collect(end, job.input.clone().into()).and_then(|()| match open.conclude() {
+                Some(result) => Ok(Conclusion::Ended(Box::new(result))),
+                None => open.submit().map(Box::new).map(Conclusion::Resubmitted),
+            });
+        next.or_else(|problem| open.abandon(problem).map(Box::new).map(Conclusion::Ended))
     }
 
     /// Waits, without a time limit, until a job is final or has ended without a result, and verifies
@@ -341,20 +349,6 @@ fn in_doubt(job: &JobId, problem: Problem) -> Problem {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn outputs_that_were_too_large_are_listed() {
-        let model = Model::read("../../examples/demo/echo.onnx").unwrap();
-        let input = Input::read(&model, "../../examples/demo/echo-x.npy").unwrap();
-        let order = JobOrder::new(&model, &input);
-        let explain = |outcome: Outcome| {
-            order.explain(outcome.name(), Problem::new(ErrorCode::JobNotPaid, "no"))
-        };
-        assert_eq!(explain(Outcome::ModelTrap).detail, "no");
-        let problem = explain(Outcome::OutputTooLarge);
-        assert_eq!(problem.detail, r#"no; the model declares at least these bytes: "y" 4"#);
-        assert!(problem.hint.contains("JobOrder::outputs"), "{}", problem.hint);
-    }
 
     /// Goal: once a job is paid for, the exit code never suggests that it is safe to submit again.
     #[test]

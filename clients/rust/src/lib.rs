@@ -25,12 +25,13 @@ pub use palisade_api::{self as api, ErrorCode, Problem};
 pub use palisade_model_files::{ModelFile, ModelReader, npy};
 pub use palisade_proof as proof;
 pub use palisade_protocol as protocol;
+pub use palisade_requests::{self as requests, Request, Response};
 
 pub use self::client::{Client, forget_chain, user_state_dir};
 pub use self::history::Mirrored;
 pub use self::jobs::{
-    Charge, EXPIRY_BLOCKS, EndedJob, IN_FLIGHT_MAX, JobOrder, JobResult, PriorityFee, ProvenJob,
-    Quote, SentJob, SignedJob, SubmittedJob, TrialRun,
+    Answer, Charge, Conclusion, EXPIRY_BLOCKS, EndedJob, IN_FLIGHT_MAX, JobOrder, JobResult,
+    OrderResult, PriorityFee, ProvenJob, Quote, SentJob, SignedJob, SubmittedJob, TrialRun,
 };
 pub use self::models::{Input, LICENCE_UNKNOWN, Model, read_array};
 pub use self::payments::{Inclusion, SignedTx, unknown_tx};

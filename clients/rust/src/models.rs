@@ -10,19 +10,20 @@ use std::path::Path;
 
 use palisade_api::{ErrorCode, Problem, printable, refuse};
 use palisade_keystore::file::read_user_file;
-use palisade_keystore::format::random;
 use palisade_model_files::{ModelFile, describe, external, npy};
 use palisade_protocol::codec::{decode_canonical, encode};
 use palisade_protocol::digest::{Digest, sha256};
 use palisade_protocol::job::JobSecret;
-use palisade_protocol::limits::{
-    INPUT_BYTES_MAX, OUTPUTS_MAX, REQUESTED_NAMES_BYTES_MAX, SMALL_INPUT_BYTES_MAX,
-};
+use palisade_protocol::job_files::{RequestLimits, RequestRecord, encode_input};
+use palisade_protocol::limits::{INPUT_BYTES_MAX, SMALL_INPUT_BYTES_MAX};
 use palisade_protocol::manifest::{
     CHUNK_BYTES, FileDigest, InputManifest, InputSpec, ModelManifest,
 };
 use palisade_protocol::params::Params;
+use palisade_protocol::statement::JobLimits;
+use palisade_requests::{Card, OUTPUTS_MAX, Request, RequestBody, Tensor};
 
+use crate::jobs::count_of;
 use crate::upload::{Meter, Upload};
 use crate::{Result, Transport};
 
@@ -39,11 +40,11 @@ pub struct Model {
     pub file: ModelFile,
 }
 
-/// The input tensors of a job, and a job secret that keeps others from guessing them.
+/// The requests of one job with their limits, and a job secret that keeps others from guessing them.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Input {
     pub manifest: InputManifest,
-    /// The job secret, then the elements of all tensors in the order of the model's inputs.
+    /// The file, as [`encode_input`] writes it.
     pub bundle: Vec<u8>,
 }
 
@@ -100,8 +101,7 @@ impl Model {
         Ok(Self { manifest, file })
     }
 
-    /// The same model with an encoded [`Card`](crate::proof::Card), which tells the readers of its proofs
-    /// what its tensors mean. The card is part of the root.
+    /// The same model with an encoded [`Card`], which names its task. The card is part of the root.
     ///
     /// # Errors
     /// `model.refused` if the card is too large.
@@ -109,6 +109,62 @@ impl Model {
         self.manifest.card = card;
         self.manifest.check().map_err(|error| Problem::new(ErrorCode::ModelRefused, error))?;
         Ok(self)
+    }
+
+    /// The model's task and what it needs; `None` if it only takes tensors.
+    #[must_use]
+    pub fn card(&self) -> Option<Card> {
+        Card::from_bytes(&self.manifest.card)
+    }
+
+    /// Turns arrays into the model's input tensors, of which `into` makes a request. The name can be
+    /// omitted if the model has only one input.
+    ///
+    /// # Errors
+    /// `input.refused` if names, types or shapes do not fit the model.
+    pub fn tensors(&self, arrays: Vec<(Option<String>, npy::Array)>) -> Result<Vec<Tensor>> {
+        npy::tensors(&self.manifest, arrays).map_err(|error| {
+            let text = format!("{error}; the model takes {}", describe_inputs(&self.manifest));
+            Problem::new(ErrorCode::InputRefused, printable(&text))
+        })
+    }
+
+    /// Reads a `.npy` file as a request for all outputs of a model that has only one input.
+    pub fn read_request(&self, path: impl AsRef<Path>) -> Result<Request> {
+        self.tensors(vec![(None, read_array(path.as_ref())?)]).map(Request::from)
+    }
+
+    /// Applies those of the validators' checks that need only the manifest. Whether a text is too long or a
+    /// schema is supported shows only in the job.
+    ///
+    /// # Errors
+    /// `input.refused` or `output.refused` for the first request that the model does not take.
+    pub fn check_requests(&self, requests: &[Request]) -> Result<()> {
+        if requests.is_empty() {
+            refuse!(ErrorCode::InputRefused, "a job needs at least one request");
+        }
+        let card = self.card();
+        for (index, request) in requests.iter().enumerate() {
+            self.check_request(request, card.as_ref()).map_err(|mut problem| {
+                if requests.len() > 1 {
+                    problem.detail = format!("request {index}: {}", problem.detail);
+                }
+                problem
+            })?;
+        }
+        Ok(())
+    }
+
+    fn check_request(&self, request: &Request, card: Option<&Card>) -> Result<()> {
+        let refused = |text: String| Problem::new(ErrorCode::InputRefused, printable(&text));
+        if let RequestBody::Tensors { outputs, .. } = &request.body {
+            self.check_outputs(outputs)?;
+        }
+        request.check(&self.manifest, card).map_err(|refusal| refused(refusal.message))?;
+        // This finds too much JSON, numbers that are not finite, and elements that do not match a shape.
+        Request::from_bytes(&request.to_bytes())
+            .map(drop)
+            .map_err(|error| refused(error.to_string()))
     }
 
     /// Downloads the manifest of a stored model, and verifies it against the root. There is no search
@@ -184,7 +240,7 @@ impl Model {
     /// Checks that a job can return the outputs with these names. No name means all outputs.
     ///
     /// # Errors
-    /// `output.refused` if a name is unknown or repeated, or the names are too many or too long.
+    /// `output.refused` if a name is unknown or repeated, or the names are too many.
     pub fn check_outputs(&self, names: &[String]) -> Result<()> {
         let known = || self.manifest.outputs.iter().map(|output| &output.name);
         let count = if names.is_empty() { known().len() } else { names.len() };
@@ -195,8 +251,6 @@ impl Model {
             format!("unknown output {name:?}")
         } else if let Some(name) = names.iter().find(is_repeated) {
             format!("output {name:?} is chosen twice")
-        } else if names.iter().map(String::len).sum::<usize>() > REQUESTED_NAMES_BYTES_MAX {
-            format!("the chosen names have more than {REQUESTED_NAMES_BYTES_MAX} bytes together")
         } else {
             return Ok(());
         };
@@ -218,42 +272,42 @@ impl Model {
 }
 
 impl Input {
-    /// Encodes arrays as the input of a model, with a random secret. The name can be omitted if the
-    /// model has only one input.
+    /// The input of a job whose requests get equal shares of its limits. Orders build their own inputs;
+    /// this is for running a job by other means.
     ///
     /// # Errors
-    /// `input.refused` if names, types or shapes do not fit the model.
-    pub fn new(model: &ModelManifest, arrays: Vec<(Option<String>, npy::Array)>) -> Result<Self> {
-        let (manifest, bundle) =
-            npy::bundle(model, &JobSecret(random()?), arrays).map_err(|error| {
-                let text = format!("{error}; the model takes {}", describe_inputs(model));
-                Problem::new(ErrorCode::InputRefused, printable(&text))
-            })?;
-        Ok(Self { manifest, bundle })
+    /// `input.refused` if the requests are more or longer than any chain allows.
+    pub fn new(secret: &JobSecret, requests: &[Request], job: JobLimits) -> Result<Self> {
+        let share = RequestLimits::share_of(job, count_of(requests));
+        Self::with_limits(secret, requests, std::iter::repeat(share))
     }
 
-    /// Reads a `.npy` file as the input of a model that has only one.
-    pub fn read(model: &Model, path: impl AsRef<Path>) -> Result<Self> {
-        Self::new(&model.manifest, vec![(None, read_array(path.as_ref())?)])
+    pub(crate) fn with_limits(
+        secret: &JobSecret,
+        requests: &[Request],
+        limits: impl Iterator<Item = RequestLimits>,
+    ) -> Result<Self> {
+        let encoded: Vec<_> = requests.iter().map(Request::to_bytes).collect();
+        let records: Vec<_> = encoded
+            .iter()
+            .zip(limits)
+            .map(|(bytes, limits)| RequestRecord { limits, bytes })
+            .collect();
+        encode_input(secret, &records)
+            .map(Self::from_bundle)
+            .map_err(|error| Problem::new(ErrorCode::InputRefused, error))
+    }
+
+    /// The input with this file, which is not checked.
+    #[must_use]
+    pub fn from_bundle(bundle: Vec<u8>) -> Self {
+        Self { manifest: InputManifest::of(&bundle), bundle }
     }
 
     /// The job secret; `None` if the bundle is too short to be valid.
     #[must_use]
     pub fn secret(&self) -> Option<JobSecret> {
         JobSecret::of_bundle(&self.bundle)
-    }
-
-    /// The same tensors with another secret.
-    #[must_use]
-    pub fn with_secret(&self, secret: &JobSecret) -> Self {
-        let bundle = [&secret.0, self.bundle.get(JobSecret::LEN..).unwrap_or_default()].concat();
-        let manifest = InputManifest { bundle: FileDigest::of(&bundle), ..self.manifest.clone() };
-        Self { manifest, bundle }
-    }
-
-    /// The same tensors with a new random secret.
-    pub fn with_fresh_secret(&self) -> Result<Self> {
-        Ok(self.with_secret(&JobSecret(random()?)))
     }
 
     /// Whether it is sent together with its job, instead of being uploaded before.
@@ -265,15 +319,6 @@ impl Input {
     #[must_use]
     pub fn root(&self) -> Digest {
         self.manifest.root()
-    }
-
-    /// Rejects an input that is larger than a chain allows.
-    pub fn check_size(&self, params: &Params) -> Result<()> {
-        let (bytes, max) = (self.manifest.bundle.size, params.input_bytes_max);
-        if bytes > max {
-            refuse!(ErrorCode::InputRefused, "{bytes} bytes of inputs, this chain allows {max}");
-        }
-        Ok(())
     }
 
     pub(crate) fn upload(&self, transport: &Transport) -> Result<()> {

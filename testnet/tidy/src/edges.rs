@@ -42,7 +42,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("keystore", "protocol fs clock api"),
     ("http", "clock api"),
     ("home", "protocol api keystore"),
-    ("sdk", "protocol proof fs clock ledger model-files api keystore"),
+    ("sdk", "protocol requests proof fs clock ledger model-files api keystore"),
     ("constraint", "proof"),
     ("text", "api constraint"),
     ("models", "text constraint protocol proof fs onnx-format model-files runner api keystore sdk"),

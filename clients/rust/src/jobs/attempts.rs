@@ -1,27 +1,31 @@
 //! What an order does when its first try is not enough: it sends a job again that nodes did not
-//! admit, and follows a job that ran out of fuel with another. All of that shares one price limit.
+//! admit, and resubmits requests that did not fit their limits. All of that shares one price limit.
+
+use std::sync::Arc;
 
 use palisade_api::amount::format_pal;
 use palisade_api::{ErrorCode, Problem};
 use palisade_clock::Deadline;
+use palisade_protocol::job::JobSecret;
 use palisade_protocol::tx::TxBody;
-use palisade_protocol::units::{Amount, Fuel};
+use palisade_protocol::units::Amount;
+use palisade_requests::{RequestError, Response};
 
+use super::batch::{Batch, Needs};
 use super::fuel::limit_max;
-use super::{JobOrder, ProvenJob, Record};
+use super::recorded::RecordedJob;
+use super::{Answer, JobOrder, OrderResult, ProvenJob, Quote, Record, in_doubt};
 use crate::payments::{Payment, is_not_admitted};
 use crate::registry::{Rent, Tenancy};
 use crate::transport::POLL_INTERVAL;
-use crate::{Client, LeaseOrder, Result, Wallet};
+use crate::{Client, Input, LeaseOrder, Result, Wallet};
 
 /// What an order has spent before its current job.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Attempts {
     pub(super) rent: Rent,
-    /// The proven cost of the jobs that ran out of fuel.
+    /// The proven cost of its earlier jobs.
     pub(super) cost: Amount,
-    /// The fuel limit of the last of them.
-    pub(super) exhausted: Option<Fuel>,
 }
 
 impl Attempts {
@@ -40,18 +44,47 @@ impl Attempts {
     }
 }
 
+/// What the jobs of an order have achieved so far.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Responses {
+    result: Option<OrderResult>,
+    needs: Needs,
+}
+
 /// An order that is being carried out.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub(super) struct OpenOrder<'a> {
     pub(super) client: &'a Client,
     pub(super) wallet: &'a Wallet,
     pub(super) order: JobOrder<'a>,
+    /// `None` draws a new one for each job.
+    pub(super) secret: Option<JobSecret>,
+    /// The requests of the current job.
+    pub(super) batch: Arc<Batch<'a>>,
     pub(super) attempts: Attempts,
+    pub(super) responses: Responses,
+    /// The jobs before the current one, as the caller stores them.
+    pub(super) ended: Vec<RecordedJob>,
 }
 
 impl<'a> OpenOrder<'a> {
-    pub(super) fn new(client: &'a Client, wallet: &'a Wallet, order: JobOrder<'a>) -> Self {
-        Self { client, wallet, order, attempts: Attempts::default() }
+    pub(super) fn new(client: &'a Client, wallet: &'a Wallet, order: JobOrder<'a>) -> Result<Self> {
+        let (batch, (attempts, responses, ended)) =
+            (Arc::new(Batch::first(&order)?), Default::default());
+        Ok(Self { client, wallet, order, secret: None, batch, attempts, responses, ended })
+    }
+
+    /// Continues with the requests of a job that was signed earlier. The first job has all of them.
+    pub(super) fn select(&mut self, positions: &[usize]) -> Result<()> {
+        if self.responses.result.is_some() {
+            let batch = Batch::resubmission(&self.order, &self.responses.needs, positions.to_vec());
+            self.batch = Arc::new(batch.ok_or_else(other_order)?);
+        }
+        if self.batch.positions == positions { Ok(()) } else { Err(other_order()) }
+    }
+
+    pub(super) fn quote(&self) -> Result<Quote> {
+        self.client.quote_next(&self.order, &self.batch, &self.attempts)
     }
 
     pub(super) fn make_ready(&mut self, job_price: Amount, record: Record<'_>) -> Result<()> {
@@ -102,7 +135,7 @@ impl<'a> OpenOrder<'a> {
             problem.detail += &format!("; rent and earlier attempts have cost {spent}");
         }
         if problem.code == ErrorCode::JobQueueFull
-            && let Ok(quote) = self.client.quote_next(&self.order, &self.attempts)
+            && let Ok(quote) = self.quote()
         {
             // All queued jobs lack holders then, and this one would have displaced them if it did not.
             if quote.suggested_priority_fee == Amount::ZERO && quote.queued_jobs > 0 {
@@ -121,26 +154,108 @@ impl<'a> OpenOrder<'a> {
         problem
     }
 
-    /// Learns from the end of the current job. Returns it with the costs of the whole order, or `None`
-    /// if another job with more fuel is to follow.
-    pub(super) fn conclude(&mut self, job: &ProvenJob) -> Option<ProvenJob> {
-        let (client, order) = (self.client, &self.order);
-        client.preparations.fuel.learn(order, job);
-        if let Some(limit) = job.exhausted_limit().filter(|_| order.fuel_limit.is_none())
-            && client.params().is_ok_and(|params| limit < limit_max(&params))
-        {
-            let cost = self.attempts.cost.saturating_add(job.cost());
-            let next = Attempts { cost, exhausted: Some(limit), ..self.attempts };
-            let text = format!("job {} ran out of its {limit} fuel", job.job());
-            match client.quote_next(order, &next) {
-                Ok(quote) => {
-                    client.transport.progress(&format!("{text}: trying {}", quote.fuel_limit));
-                    self.attempts = next;
-                    return None;
-                }
-                Err(problem) => client.transport.progress(&format!("{text}; no retry: {problem}")),
+    /// Counts the cost of the current job, downloads its responses, and learns from them.
+    pub(super) fn collect(&mut self, job: &ProvenJob, input: Arc<Input>) -> Result<()> {
+        let job = job.with_model(&self.order.model.manifest)?.after(self.attempts);
+        let download = || self.client.result(&job, self.wallet)?.with_input(input);
+        let output = job
+            .has_outputs()
+            .then(download)
+            .transpose()
+            .map_err(|problem| in_doubt(&job.job(), problem))?;
+        self.attempts.cost = self.attempts.cost.saturating_add(job.cost());
+        let (Responses { result, needs }, limits) = (&mut self.responses, job.statement().limits);
+        let result = result.get_or_insert_with(|| OrderResult::new(job.clone()));
+        match output {
+            Some(output) => {
+                self.client.preparations.fuel.learn(&self.batch, &output);
+                self.batch.note_responses(limits, &output.responses, needs);
+                result.push(output, &self.batch.positions);
+            }
+            None if job.is_out_of_fuel() => self.batch.note_exhaustion(limits, needs),
+            None => needs.clear(),
+        }
+        result.last = job;
+        Ok(())
+    }
+
+    /// Follows [`Self::collect`]. Returns the result of the order, or `None` if another job is to follow.
+    pub(super) fn conclude(&mut self) -> Option<OrderResult> {
+        let mut result = self.responses.result.take()?;
+        let text = match self.responses.needs.len() {
+            _ if result.last.is_out_of_fuel() => format!(
+                "job {} ran out of its {} fuel",
+                result.last.job(),
+                result.last.statement().limits.fuel
+            ),
+            count => format!(
+                "after job {}, {count} of the requests need higher limits",
+                result.last.job()
+            ),
+        };
+        match self.plan_resubmission(&result) {
+            Ok(Some(quote)) => {
+                self.client
+                    .transport
+                    .progress(&format!("{text}: trying {} fuel", quote.fuel_limit));
+                self.responses.result = Some(result);
+                return None;
+            }
+            Ok(None) => result.obstacle = self.obstacle(&result),
+            Err(problem) => {
+                let text = format!("no retry: {}", problem.detail);
+                result.obstacle = Some(Problem::new(ErrorCode::RequestFailed, text));
             }
         }
-        Some(job.clone().after(self.attempts))
+        Some(result)
     }
+
+    fn plan_resubmission(&mut self, result: &OrderResult) -> Result<Option<Quote>> {
+        let (order, needs) = (&self.order, &self.responses.needs);
+        if needs.is_empty() || order.fuel_limit.is_some() {
+            return Ok(None);
+        }
+        let params = self.client.params()?;
+        let batch = if result.results().is_empty() {
+            // The requests stay together until a job has an output, so either all have a response or none.
+            let can_grow = result.last.statement().limits.fuel < limit_max(&params);
+            Batch::resubmission(order, needs, self.batch.positions.clone()).filter(|_| can_grow)
+        } else {
+            Batch::next(order, needs, &params)
+        };
+        let Some(batch) = batch else {
+            return Ok(None);
+        };
+        self.batch = Arc::new(batch);
+        self.quote().map(Some)
+    }
+
+    /// What a caller should know besides the error of a request.
+    fn obstacle(&self, result: &OrderResult) -> Option<Problem> {
+        if !result.results().is_empty()
+            && let Err(problem) = result.last.require_outputs()
+        {
+            return Some(problem);
+        }
+        let mut responses = result.answers().map(Answer::response);
+        let is_too_large = self.batch.card.is_none()
+            && responses
+                .any(|it| matches!(it, Response::Error(RequestError::ResponseTooLarge { .. })));
+        let sizes = is_too_large.then(|| self.order.model.describe_output_sizes())??;
+        let text = format!("the model declares at least these bytes: {sizes}");
+        Some(Problem::new(ErrorCode::RequestFailed, text))
+    }
+
+    /// Ends the order after an error. The responses of earlier jobs are paid for, so they are not lost.
+    pub(super) fn abandon(self, problem: Problem) -> Result<OrderResult> {
+        let Some(mut result) = self.responses.result.filter(|it| !it.results().is_empty()) else {
+            return Err(problem);
+        };
+        result.obstacle = Some(problem);
+        Ok(result)
+    }
+}
+
+pub(super) fn other_order() -> Problem {
+    Problem::new(ErrorCode::Usage, "the recorded transaction is not a job for this order")
 }

@@ -1,13 +1,15 @@
 //! Chooses the fuel limit of a job whose order names none.
 //!
 //! Validators reserve the whole limit, so a generous one keeps other jobs from starting, while a job
-//! with too low a limit is paid for and has no outputs. The limit comes from the first of these:
+//! with too low a limit is paid for and has to be repeated.
 //!
-//! 1. the formula in the model's card;
-//! 2. an earlier job whose inputs had the same shapes;
-//! 3. a [`TrialRun`], if the program contains the engine;
-//! 4. the earlier jobs whose inputs were nearest in size;
-//! 5. the largest limit with which the job is short.
+//! For texts, the limit follows from the model's card and the number of tokens. That is estimated from bytes,
+//! and raised if recent responses had more. For tensors, it comes from the first of these:
+//!
+//! 1. an earlier job whose inputs had the same shapes;
+//! 2. a [`TrialRun`], if the program contains the engine;
+//! 3. the earlier jobs whose inputs were nearest in size;
+//! 4. the largest limit with which the job is short.
 //!
 //! `tests/data/fuel_limits.json` has examples of these rules.
 
@@ -16,29 +18,34 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::sync::Mutex;
 
-use palisade_proof::Card;
 use palisade_protocol::digest::Digest;
 use palisade_protocol::limits::FUEL_STEP;
 use palisade_protocol::params::Params;
 use palisade_protocol::units::Fuel;
+use palisade_requests::{Card, Request, RequestBody, Response};
 
-use super::{JobOrder, ProvenJob};
-use crate::{Result, lock};
+use super::batch::Batch;
+use super::{JobOrder, JobResult};
+use crate::{Model, Result, lock};
 
 /// The most models whose fuel is remembered, and the most shapes of each. The oldest is dropped first.
 const MODELS_MAX: usize = 64;
 const SHAPES_MAX: usize = 1_024;
 /// The factor by which a limit grows after it was too low. All failed attempts together then use at
 /// most a third of the last limit.
-const GROWTH: u64 = 4;
+pub(super) const GROWTH: u64 = 4;
+/// The most that is added to an estimate of tokens. No text has much more than one token for each byte.
+const EXTRA_TOKENS_PERCENT_MAX: u64 = 200;
+/// English text has fewer tokens than this part of its estimate.
+const LIKELY_TOKENS_PERCENT: u64 = 75;
 
 /// Runs a job on this machine, in a program that contains the engine.
 pub trait TrialRun: Sync {
-    /// The fuel that the order needs.
+    /// The fuel of a job with these requests, which are tensors.
     ///
     /// # Errors
-    /// If the job would have no outputs. It is then not submitted.
-    fn fuel(&self, order: &JobOrder<'_>, params: &Params) -> Result<Fuel>;
+    /// If a request would have no answer. The job is then not submitted.
+    fn fuel(&self, model: &Model, requests: &[Request], params: &Params) -> Result<Fuel>;
 }
 
 impl fmt::Debug for dyn TrialRun + '_ {
@@ -54,9 +61,9 @@ pub(super) struct FuelLimit {
     pub(super) is_guess: bool,
 }
 
-/// The dimensions of each input.
+/// The dimensions of each input of the largest request, after the number of requests.
 type Shapes = Vec<Vec<u64>>;
-/// The root of a model, and the chosen outputs.
+/// The root of a model, and the outputs that the first request chooses.
 type ModelKey = (Digest, Vec<String>);
 
 /// What a client has learnt about the fuel of its models.
@@ -66,7 +73,8 @@ pub(super) struct FuelPolicy(Mutex<VecDeque<(ModelKey, History)>>);
 #[derive(Debug, Default)]
 struct History {
     used: VecDeque<(Shapes, Fuel)>,
-    is_card_too_low: bool,
+    /// By how much recent texts have exceeded their estimated tokens.
+    extra_tokens_percent: u64,
 }
 
 /// The largest limit with which a job is short, and the largest of all.
@@ -77,52 +85,98 @@ struct Bounds {
 }
 
 impl FuelPolicy {
-    /// The limit for an order. `exhausted` is that of its last attempt, which was too low.
+    /// The limit for the next job of an order.
     pub(super) fn limit(
         &self,
         order: &JobOrder<'_>,
-        exhausted: Option<Fuel>,
+        batch: &Batch<'_>,
         params: &Params,
     ) -> Result<FuelLimit> {
         let known = |fuel| Ok(FuelLimit { fuel, is_guess: false });
         if let Some(given) = order.fuel_limit {
             return known(given.rounded_up());
         }
-        let (bounds, shapes) = (Bounds::of(order, params), shapes_of(order));
-        let (is_card_too_low, same) =
-            self.with(order, |history| (history.is_card_too_low, history.fuel_of(&shapes)));
-        if let Some(fuel) = card_limit(order).filter(|_| !is_card_too_low && exhausted.is_none()) {
-            return known(bounds.fit(fuel));
+        let (bounds, exhausted) = (Bounds::of(batch, params), batch.exhausted());
+        match (&batch.card, exhausted) {
+            (_, None) if batch.is_resubmission => known(bounds.fit(batch.fuel())),
+            (Some(_), Some(limit)) => known(bounds.after(limit)),
+            (Some(card), None) => known(self.limit_of_texts(batch, card, bounds)),
+            (None, _) => self.limit_of_tensors(batch, order.trial, params),
         }
-        if let Some(trial) = order.trial {
+    }
+
+    /// A job stays short if that is likely to suffice. A miss is cheap, because validators count the
+    /// tokens before they run the model.
+    fn limit_of_texts(&self, batch: &Batch<'_>, card: &Card, bounds: Bounds) -> Fuel {
+        let fuel_at = |percent: u64| {
+            let scale = |tokens: u32| {
+                u32::try_from((u64::from(tokens) * percent).div_ceil(100))
+                    .unwrap_or(u32::MAX)
+                    .min(card.tokens_max)
+            };
+            let fuel = batch.requests.iter().map(|request| {
+                let tokens: Vec<_> = request.estimate_tokens(card).into_iter().map(scale).collect();
+                request.fuel(card, &tokens)
+            });
+            fuel.fold(batch.setup(), Fuel::saturating_add)
+        };
+        bounds.fit(match self.with(batch, |history| history.extra_tokens_percent) {
+            0 if fuel_at(LIKELY_TOKENS_PERCENT) <= bounds.short => batch.fuel().min(bounds.short),
+            extra => fuel_at(100 + extra),
+        })
+    }
+
+    fn limit_of_tensors(
+        &self,
+        batch: &Batch<'_>,
+        trial: Option<&dyn TrialRun>,
+        params: &Params,
+    ) -> Result<FuelLimit> {
+        let known = |fuel| Ok(FuelLimit { fuel, is_guess: false });
+        let (bounds, shapes, exhausted) =
+            (Bounds::of(batch, params), shapes_of(batch), batch.exhausted());
+        if let Some(trial) = trial {
             let may_suffice = |fuel: &Fuel| exhausted.is_none_or(|limit| *fuel > limit);
             // The limit is public, so it must not tell more than the rounded fuel does.
-            let run = || trial.fuel(order, params).map(Fuel::rounded_up);
+            let run = || trial.fuel(batch.model, &batch.requests, params).map(Fuel::rounded_up);
+            let same = self.with(batch, |history| history.fuel_of(&shapes));
             let used = same.filter(may_suffice).map_or_else(run, Ok)?;
-            self.with(order, |history| history.record(shapes.clone(), used));
+            self.with(batch, |history| history.record(shapes.clone(), used));
             if may_suffice(&used) {
                 return known(bounds.with_margin(used));
             }
         }
         match exhausted {
             Some(limit) => known(bounds.after(limit)),
-            None => Ok(self.with(order, |history| history.estimate(&shapes, bounds))),
+            None => Ok(self.with(batch, |history| history.estimate(&shapes, bounds))),
         }
     }
 
-    /// Learns from the proven end of an order's job.
-    pub(super) fn learn(&self, order: &JobOrder<'_>, job: &ProvenJob) {
-        if let Some(run) = job.statement().run.as_ref().filter(|_| job.has_outputs()) {
-            self.with(order, |history| history.record(shapes_of(order), run.fuel));
-        } else if let Some(limit) = job.exhausted_limit()
-            && card_limit(order).is_some_and(|of_card| of_card <= limit)
+    /// Learns from the responses of a job.
+    pub(super) fn learn(&self, batch: &Batch<'_>, result: &JobResult) {
+        let is_error = |response: &Response| matches!(response, Response::Error(_));
+        if let Some(card) = &batch.card {
+            let percents =
+                batch.requests.iter().zip(&*result.responses).filter_map(|(request, response)| {
+                    let estimate = request.estimate_tokens(card).into_iter().map(u64::from).sum();
+                    (100 * u64::from(response.input()?.tokens)).checked_div(estimate)
+                });
+            if let Some(percent) = percents.max() {
+                self.with(batch, |history| history.record_tokens(percent));
+            }
+        } else if let Some(run) = result.statement().run
+            && !result.responses.iter().any(is_error)
         {
-            self.with(order, |history| history.is_card_too_low = true);
+            self.with(batch, |history| history.record(shapes_of(batch), run.fuel));
         }
     }
 
-    fn with<T>(&self, order: &JobOrder<'_>, action: impl FnOnce(&mut History) -> T) -> T {
-        let key = (order.model.root(), order.outputs.to_vec());
+    fn with<T>(&self, batch: &Batch<'_>, action: impl FnOnce(&mut History) -> T) -> T {
+        let outputs = match batch.requests.first().map(|request| &request.body) {
+            Some(RequestBody::Tensors { outputs, .. }) => outputs.clone(),
+            _ => Vec::new(),
+        };
+        let key = (batch.model.root(), outputs);
         let mut models = lock(&self.0);
         let position = models.iter().position(|(other, _)| *other == key).unwrap_or_else(|| {
             models.truncate(MODELS_MAX - 1);
@@ -134,6 +188,14 @@ impl FuelPolicy {
 }
 
 impl History {
+    /// Notes that a text had this part of its estimated tokens. The effect of one odd text fades, so that it
+    /// cannot make all later jobs reserve too much.
+    fn record_tokens(&mut self, percent: u64) {
+        let extra = if percent > 100 { percent + percent / 4 - 100 } else { 0 };
+        self.extra_tokens_percent =
+            extra.min(EXTRA_TOKENS_PERCENT_MAX).max(self.extra_tokens_percent * 3 / 4);
+    }
+
     fn fuel_of(&self, shapes: &Shapes) -> Option<Fuel> {
         self.used.iter().find(|(other, _)| other == shapes).map(|(_, fuel)| *fuel)
     }
@@ -179,8 +241,8 @@ impl History {
 }
 
 impl Bounds {
-    fn of(order: &JobOrder<'_>, params: &Params) -> Self {
-        let short = params.short_fuel_max(order.input.manifest.bundle.size);
+    fn of(batch: &Batch<'_>, params: &Params) -> Self {
+        let short = params.short_fuel_max(batch.input_bytes);
         Self { short: short.unwrap_or(params.short_work_max), max: limit_max(params) }
     }
 
@@ -204,12 +266,12 @@ pub(super) const fn limit_max(params: &Params) -> Fuel {
     Fuel(params.job_fuel_max.0 / FUEL_STEP * FUEL_STEP)
 }
 
-fn card_limit(order: &JobOrder<'_>) -> Option<Fuel> {
-    Card::from_bytes(&order.model.manifest.card)?.fuel.limit(&order.input.manifest.inputs)
-}
-
-fn shapes_of(order: &JobOrder<'_>) -> Shapes {
-    order.input.manifest.inputs.iter().map(|tensor| tensor.dims.clone()).collect()
+fn shapes_of(batch: &Batch<'_>) -> Shapes {
+    let count = [batch.requests.len() as u64];
+    let shapes = |request: &Request| {
+        request.tensors().iter().map(|tensor| [&count, &tensor.dims[..]].concat()).collect()
+    };
+    batch.requests.iter().map(shapes).max_by_key(elements).unwrap_or_default()
 }
 
 fn elements(shapes: &Shapes) -> u128 {
@@ -241,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn limits_match_the_vectors_that_python_shares() {
+    fn limits_match_the_vectors() {
         let Vectors { short, max, first, next } =
             serde_json::from_str(include_str!("../../tests/data/fuel_limits.json")).unwrap();
         let bounds = Bounds { short: Fuel(short), max: Fuel(max) };

@@ -20,7 +20,7 @@ use super::attempts::OpenOrder;
 use super::pending::{JobEnd, PendingJob};
 use super::prepare::PreparedJob;
 use crate::payments::{is_not_admitted, is_retryable};
-use crate::{Client, Problem, ProvenJob, Result, Wallet, lock};
+use crate::{Client, OrderResult, Problem, Result, Wallet, lock};
 
 /// The most jobs that [`Client::run_many`] keeps in flight. Nodes accept only so many transactions of
 /// one account ahead of the chain.
@@ -28,7 +28,7 @@ pub const IN_FLIGHT_MAX: usize = 960;
 /// The most jobs that are signed, recorded with one sync, and sent together.
 const BATCH_MAX: usize = 64;
 const _: () = assert!((IN_FLIGHT_MAX + BATCH_MAX) as u64 <= NONCE_AHEAD_MAX);
-/// Number of threads, and so of connections, that fetch statements.
+/// Number of threads, and so of connections, that fetch statements and outputs.
 const WORKERS: usize = 4;
 /// Least time between two checks that find nothing, so that their number does not grow with the
 /// number of jobs in flight.
@@ -102,8 +102,7 @@ impl Client {
     /// Runs many jobs of one account, up to `in_flight` at a time ([`IN_FLIGHT_MAX`] at most).
     ///
     /// An order is taken from `orders` just before it is sent. `on_end` gets its position there and
-    /// its proven end, or an error as from [`Self::run`]. It is called on several threads, in
-    /// the order in which jobs end, and may fetch the outputs with [`Self::result`].
+    /// what [`Self::run`] would return. It is called on several threads, as orders end.
     ///
     /// While the queue is full, the call waits, without a time limit. If nothing is known about the
     /// fuel of an order, its job runs before the next order is taken.
@@ -119,7 +118,7 @@ impl Client {
         wallet: &'a Wallet,
         orders: impl IntoIterator<Item = JobOrder<'a>>,
         in_flight: usize,
-        on_end: impl Fn(usize, Result<ProvenJob>) + Sync,
+        on_end: impl Fn(usize, Result<OrderResult>) + Sync,
     ) -> Result<()> {
         let ((wake, woken), (free, freed)) = (channel(), channel());
         let run = &Run {
@@ -146,7 +145,7 @@ impl Client {
     }
 }
 
-impl<'a, F: Fn(usize, Result<ProvenJob>) + Sync> Run<'a, F> {
+impl<'a, F: Fn(usize, Result<OrderResult>) + Sync> Run<'a, F> {
     fn wake(&self, job: Option<JobId>) {
         let _is_open = self.wake.send(job).is_ok();
     }
@@ -157,8 +156,12 @@ impl<'a, F: Fn(usize, Result<ProvenJob>) + Sync> Run<'a, F> {
         limit: usize,
         freed: &Receiver<Freed<'a>>,
     ) -> Result<()> {
-        let open = |order| OpenOrder::new(self.client, self.wallet, order);
-        let (mut orders, mut flight) = (orders.map(open).enumerate().fuse(), Flight::default());
+        let open = |(index, order)| {
+            let order = OpenOrder::new(self.client, self.wallet, order);
+            Some((index, order.map_err(|problem| (self.on_end)(index, Err(problem))).ok()?))
+        };
+        let (mut orders, mut flight) =
+            (orders.enumerate().filter_map(open).fuse(), Flight::default());
         loop {
             let batch = self.next_batch(&mut orders, limit, &mut flight);
             let is_idle = batch.is_empty();
@@ -195,8 +198,7 @@ impl<'a, F: Fn(usize, Result<ProvenJob>) + Sync> Run<'a, F> {
             let Some((index, mut order)) = flight.again.pop_front().or_else(take) else {
                 break;
             };
-            let files = flight.failure.clone().map_or_else(|| order.fresh_files(), Err);
-            match files.and_then(|files| order.prepare(files, &mut |_| Ok(()))) {
+            match flight.failure.clone().map_or_else(|| order.prepare(&mut |_| Ok(())), Err) {
                 Ok(job) => {
                     if job.quote.is_fuel_guessed && flight.guesses < GUESSES_AWAITED_MAX {
                         (flight.awaited_guess, flight.guesses) = (Some(index), flight.guesses + 1);
@@ -209,7 +211,7 @@ impl<'a, F: Fn(usize, Result<ProvenJob>) + Sync> Run<'a, F> {
                     if is_stuck || is_retryable(&problem, true) {
                         flight.failure = Some(problem.clone());
                     }
-                    self.fail(index, problem, flight);
+                    self.fail((index, order), problem, flight);
                 }
             }
         }
@@ -224,11 +226,14 @@ impl<'a, F: Fn(usize, Result<ProvenJob>) + Sync> Run<'a, F> {
             pending.push(PendingJob::new(client, id, Some(payment.clone()), &self.wake));
             Ok(payment)
         });
-        let sent = sent.unwrap_or_else(|problem| {
-            batch.iter().for_each(|((index, _), _)| self.fail(*index, problem.clone(), flight));
-            flight.failure = Some(problem);
-            Vec::new()
-        });
+        let sent = match sent {
+            Ok(sent) => sent,
+            Err(problem) => {
+                batch.into_iter().for_each(|(order, _)| self.fail(order, problem.clone(), flight));
+                flight.failure = Some(problem);
+                return;
+            }
+        };
         for (((order, _), mut job), sent) in batch.into_iter().zip(pending).zip(sent) {
             match sent {
                 Ok(sent) => {
@@ -238,7 +243,10 @@ impl<'a, F: Fn(usize, Result<ProvenJob>) + Sync> Run<'a, F> {
                     self.put_back(order, job);
                 }
                 Err(problem) if is_not_admitted(&problem) => refused.push((order, job)),
-                Err(problem) => self.fail(order.0, order.1.explain_refusal(problem), flight),
+                Err(problem) => {
+                    let problem = order.1.explain_refusal(problem);
+                    self.fail(order, problem, flight);
+                }
             }
         }
         refused.into_iter().for_each(|(order, job)| self.readmit(order, job, flight));
@@ -258,16 +266,17 @@ impl<'a, F: Fn(usize, Result<ProvenJob>) + Sync> Run<'a, F> {
             job.payment.as_ref().map(|it| order.readmit(it, &mut |_| Ok(())))
         {
             if problem.code != ErrorCode::JobQueueFull {
-                return self.fail(index, order.explain_refusal(problem), flight);
+                let problem = order.explain_refusal(problem);
+                return self.fail((index, order), problem, flight);
             }
             std::thread::sleep(QUEUE_PAUSE);
         }
         self.put_back((index, order), job);
     }
 
-    fn fail(&self, index: usize, problem: Problem, flight: &mut Flight<'a>) {
+    fn fail(&self, (index, order): Numbered<'a>, problem: Problem, flight: &mut Flight<'a>) {
         flight.close(index);
-        (self.on_end)(index, Err(problem));
+        (self.on_end)(index, order.abandon(problem));
     }
 
     fn put_back(&self, order: Numbered<'a>, job: PendingJob<'a>) {
@@ -323,10 +332,15 @@ impl<'a, F: Fn(usize, Result<ProvenJob>) + Sync> Run<'a, F> {
                 return false;
             }
             Ok(Some(JobEnd::Replaced)) => return again(order),
-            Ok(Some(JobEnd::Proven(proven))) => match order.1.conclude(&proven) {
-                Some(last) => Ok(last),
-                None => return again(order),
-            },
+            Ok(Some(JobEnd::Proven(proven))) => {
+                let files =
+                    job.payment.and_then(|it| it.files).expect("this call has sent the job");
+                match order.1.collect(&proven, files.input).map(|()| order.1.conclude()) {
+                    Ok(Some(result)) => result.require_outputs().map(|()| result),
+                    Ok(None) => return again(order),
+                    Err(problem) => Err(problem),
+                }
+            }
             Ok(Some(JobEnd::Expired(_))) if self.was_held_back.load(Ordering::Acquire) => {
                 return again(order);
             }
@@ -336,7 +350,7 @@ impl<'a, F: Fn(usize, Result<ProvenJob>) + Sync> Run<'a, F> {
             }
             Err(problem) => Err(job.explain(problem)),
         };
-        (self.on_end)(order.0, end);
+        (self.on_end)(order.0, end.or_else(|problem| order.1.abandon(problem)));
         free.send(Freed::Ended(order.0)).is_ok()
     }
 }

@@ -2,11 +2,14 @@
 
 use std::sync::Arc;
 
+use palisade_keystore::format::random;
 use palisade_protocol::digest::JobId;
 use palisade_protocol::job::{JobSecret, JobSpec, input_proof};
+use palisade_protocol::statement::JobLimits;
 use palisade_protocol::tx::{SubmitJob, TxBody};
 
 use super::attempts::OpenOrder;
+use super::batch::Batch;
 use super::fuel::FuelPolicy;
 use super::quote::{Prices, spec_of};
 use super::{Quote, Record};
@@ -41,6 +44,7 @@ impl JobFiles<'_> {
 #[derive(Debug)]
 pub(super) struct PreparedJob<'a> {
     pub(super) files: JobFiles<'a>,
+    batch: Arc<Batch<'a>>,
     spec: JobSpec,
     pub(super) quote: Quote,
     is_fuel_limit_given: bool,
@@ -79,7 +83,7 @@ impl<'a> PreparedJob<'a> {
             let is_alike = (&spec.model, &spec.params, spec.input.file_bytes)
                 == (&own.model, &own.params, own.input.file_bytes)
                 && (spec.fuel_limit == own.fuel_limit || !self.is_fuel_limit_given);
-            let input = is_alike.then(|| self.files.input.with_secret(&secret));
+            let input = is_alike.then(|| self.batch.input(&secret, spec.limits()).ok())?;
             let input = Arc::new(input.filter(|input| input.root() == spec.input_root())?);
             let files = JobFiles { input, ..self.files.clone() };
             Some((spec, Payment::of_job(earlier.tx.clone(), files)))
@@ -95,21 +99,22 @@ impl<'a> PreparedJob<'a> {
 }
 
 impl<'a> OpenOrder<'a> {
-    /// The order's files, with a new secret.
-    pub(super) fn fresh_files(&self) -> Result<JobFiles<'a>> {
-        let input = Arc::new(self.order.input.with_fresh_secret()?);
-        Ok(JobFiles { wallet: self.wallet, model: self.order.model, input, is_secret_drawn: true })
+    /// The files of the current job, if it has these limits.
+    pub(super) fn files(&self, limits: JobLimits) -> Result<JobFiles<'a>> {
+        let secret = self.secret.map_or_else(|| random().map(JobSecret), Ok)?;
+        let (input, is_secret_drawn) =
+            (Arc::new(self.batch.input(&secret, limits)?), self.secret.is_none());
+        Ok(JobFiles { wallet: self.wallet, model: self.order.model, input, is_secret_drawn })
     }
 
     /// Does all that may take long before the account is locked and the job is signed.
-    pub(super) fn prepare(
-        &mut self,
-        files: JobFiles<'a>,
-        record: Record<'_>,
-    ) -> Result<PreparedJob<'a>> {
-        let (client, account) = (self.client, self.wallet.address());
-        let quote = client.quote_next(&self.order, &self.attempts)?;
+    pub(super) fn prepare(&mut self, record: Record<'_>) -> Result<PreparedJob<'a>> {
+        let (client, account, batch) =
+            (self.client, self.wallet.address(), Arc::clone(&self.batch));
+        let quote = self.quote()?;
         self.make_ready(quote.price, record)?;
+        let spec = spec_of(&batch, quote.fuel_limit, &client.params()?);
+        let files = self.files(spec.limits())?;
         if !files.input.is_small() {
             // The node that takes the upload becomes the current one, and so gets the transaction.
             client.transport.on_any_ready_node(|node| {
@@ -126,9 +131,15 @@ impl<'a> OpenOrder<'a> {
             input_proof: input_proof(&account, &files.input.bundle),
             max_price: quote.price,
             priority_fee: quote.priority_fee,
-            ..spec_of(&self.order, quote.fuel_limit, &client.params()?)
+            ..spec
         };
-        Ok(PreparedJob { files, spec, quote, is_fuel_limit_given: self.order.fuel_limit.is_some() })
+        Ok(PreparedJob {
+            files,
+            batch,
+            spec,
+            quote,
+            is_fuel_limit_given: self.order.fuel_limit.is_some(),
+        })
     }
 }
 

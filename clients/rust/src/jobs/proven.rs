@@ -1,23 +1,23 @@
-//! [`ProvenJob`] and [`JobResult`], which only verification constructs.
+//! [`ProvenJob`], which only verification constructs.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 
 use palisade_api::amount::format_pal;
 use palisade_api::jobs::{Job, JobState};
 use palisade_api::{ErrorCode, Problem, printable, refuse};
-use palisade_proof::{Proof, Tensor};
+use palisade_proof::Proof;
 use palisade_protocol::digest::JobId;
 use palisade_protocol::history::Checkpoint;
 use palisade_protocol::job::Outcome;
 use palisade_protocol::manifest::ModelManifest;
 use palisade_protocol::statement::{Run, Statement};
-use palisade_protocol::units::{Amount, Fuel};
+use palisade_protocol::units::Amount;
 
 use super::attempts::Attempts;
 use crate::transport::{EncodedStatement, decode_hex};
 use crate::trust::false_proof;
-use crate::{Client, Input, Result, Transport, lock, not_proven};
+use crate::{Client, JobResult, Result, Transport, lock, not_proven};
 
 /// Number of [`Certified`] checkpoints. A client's jobs end roughly in the order of their blocks.
 const CERTIFIED_KEPT: usize = 8;
@@ -119,19 +119,17 @@ impl ProvenJob {
         self.attempts.rent.expected
     }
 
-    /// [`Self::cost`], [`Self::rent`], and the cost of earlier attempts that ran out of fuel.
+    /// [`Self::cost`], [`Self::rent`], and the cost of the order's earlier jobs.
     #[must_use]
     pub fn total_cost(&self) -> Amount {
         self.cost().saturating_add(self.attempts.spent())
     }
 
-    /// The fuel limit, if it was too low.
-    pub(super) fn exhausted_limit(&self) -> Option<Fuel> {
-        let Statement { outcome, limits, .. } = self.statement();
-        (outcome == Outcome::FuelExhausted.name()).then_some(limits.fuel)
+    pub(super) fn is_out_of_fuel(&self) -> bool {
+        self.statement().outcome == Outcome::FuelExhausted.name()
     }
 
-    /// Whether the model ran to its end, so that there are outputs.
+    /// Whether each request has a response, which may be an error.
     #[must_use]
     pub fn has_outputs(&self) -> bool {
         self.statement().output_root().is_some()
@@ -149,7 +147,7 @@ impl ProvenJob {
         Err(Problem::new(ErrorCode::JobNotPaid, text).hint(hint))
     }
 
-    /// Adds the name and the card of the job's model to the proof.
+    /// Adds the name and the origin of the job's model to the proof.
     ///
     /// # Errors
     /// `proof.false` if the job ran another model.
@@ -164,10 +162,7 @@ impl ProvenJob {
     /// `job.not_paid` if the job has no outputs, and `proof.false` if `blob` is not its output.
     pub fn with_output(&self, blob: Vec<u8>) -> Result<JobResult> {
         self.require_outputs()?;
-        let Ok(proof) = self.proof.clone().with_output(blob) else {
-            refuse!(ErrorCode::ProofFalse, "the output is not that of job {}", self.job());
-        };
-        Ok(JobResult { proof, input: None, total_cost: self.total_cost() })
+        JobResult::new(self, blob)
     }
 
     /// Compares a node's description of the job with the statement. The description may be newer, and
@@ -226,67 +221,5 @@ fn advice(outcome: &str) -> &'static str {
         "run_aborted" => "The sandbox stopped the model. Try it with palisade model run; see ",
         "not_attested" | "upgrade" | "expired" => "Submit it again; see ",
         _ => "",
-    }
-}
-
-/// The outputs of a [`ProvenJob`].
-#[derive(Clone, Debug)]
-pub struct JobResult {
-    proof: Proof,
-    pub(super) input: Option<Arc<Input>>,
-    total_cost: Amount,
-}
-
-impl JobResult {
-    /// The output tensors. Their names were chosen by the author of the model: escape them before
-    /// printing, and do not use them as paths.
-    #[must_use]
-    pub fn outputs(&self) -> &[Tensor] {
-        self.proof.outputs().unwrap_or_default()
-    }
-
-    /// The salt and all outputs, in the encoding whose hash the statement has.
-    #[must_use]
-    pub fn blob(&self) -> &[u8] {
-        self.proof.output_blob().unwrap_or_default()
-    }
-
-    /// The id of the job.
-    #[must_use]
-    pub const fn job(&self) -> JobId {
-        self.statement().job
-    }
-
-    /// What the chain has recorded about the job.
-    #[must_use]
-    pub const fn statement(&self) -> &Statement {
-        self.proof.statement()
-    }
-
-    /// As [`ProvenJob::total_cost`].
-    #[must_use]
-    pub const fn total_cost(&self) -> Amount {
-        self.total_cost
-    }
-
-    /// The input with the job's secret, if this result comes from [`Client::run`].
-    #[must_use]
-    pub fn input(&self) -> Option<&Input> {
-        self.input.as_deref()
-    }
-
-    /// The proof for others, with model and output. It does not disclose the input.
-    #[must_use]
-    pub const fn proof(&self) -> &Proof {
-        &self.proof
-    }
-
-    /// The proof that discloses the input too.
-    ///
-    /// # Errors
-    /// `proof.false` unless `input` is the job's, with its secret.
-    pub fn proof_with_input(&self, input: &Input) -> Result<Proof> {
-        let Input { manifest, bundle } = input.clone();
-        self.proof.clone().with_input(manifest, bundle).map_err(not_proven)
     }
 }

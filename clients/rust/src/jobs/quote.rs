@@ -15,11 +15,12 @@ use palisade_protocol::engine::{ENGINE_ONNX, ENGINE_PROBE};
 use palisade_protocol::job::{JobParams, JobSpec};
 use palisade_protocol::light_client::TrustedHeader;
 use palisade_protocol::limits::JOB_EXPIRY_BLOCKS_MAX;
-use palisade_protocol::manifest::ModelKind;
+use palisade_protocol::manifest::{ManifestRef, ModelKind};
 use palisade_protocol::params::{Lane, Params};
 use palisade_protocol::units::{Amount, Fuel, Height};
 
 use super::attempts::Attempts;
+use super::batch::Batch;
 use super::fuel::limit_max;
 use super::{EXPIRY_BLOCKS, JobOrder};
 use crate::{Client, Result, lock};
@@ -83,16 +84,22 @@ impl Client {
     ///
     /// # Errors
     /// `job.price_limit` or `model.rent_too_high` if it exceeds the order's `max_price`, and the
-    /// error of its trial run.
+    /// errors of its trial run and of [`Model::check_requests`](crate::Model::check_requests).
     pub fn quote(&self, order: &JobOrder<'_>) -> Result<Quote> {
-        self.quote_next(order, &Attempts::default())
+        self.quote_next(order, &Batch::first(order)?, &Attempts::default())
     }
 
-    pub(super) fn quote_next(&self, order: &JobOrder<'_>, attempts: &Attempts) -> Result<Quote> {
+    pub(super) fn quote_next(
+        &self,
+        order: &JobOrder<'_>,
+        batch: &Batch<'_>,
+        attempts: &Attempts,
+    ) -> Result<Quote> {
         let params = self.params()?;
         check(order, &params)?;
-        let limit = self.preparations.fuel.limit(order, attempts.exhausted, &params)?;
-        let spec = spec_of(order, limit.fuel, &params);
+        batch.check_size(&params)?;
+        let limit = self.preparations.fuel.limit(order, batch, &params)?;
+        let spec = spec_of(batch, limit.fuel, &params);
         let offer = self.node_price(&spec, &params)?;
         let mut priority_fee = match order.priority_fee {
             PriorityFee::Fixed(fee) => fee,
@@ -173,8 +180,6 @@ impl Client {
 /// Rejects what the ledger would reject only after the rent is paid.
 fn check(order: &JobOrder<'_>, params: &Params) -> Result<()> {
     order.model.check_size(params)?;
-    order.model.check_outputs(order.outputs)?;
-    order.input.check_size(params)?;
     for (name, value, min, max) in [
         ("fuel limit", order.fuel_limit.map(|fuel| fuel.0), 1, limit_max(params).0),
         // The expiry counts from the current height, and a job starts in a later block.
@@ -188,17 +193,17 @@ fn check(order: &JobOrder<'_>, params: &Params) -> Result<()> {
     Ok(())
 }
 
-/// The specification of a job, without what depends on its client, its price or the height.
-pub(super) fn spec_of(order: &JobOrder<'_>, fuel_limit: Fuel, params: &Params) -> JobSpec {
+/// The specification of a job, without what depends on its client, its secret, its price or the height.
+pub(super) fn spec_of(batch: &Batch<'_>, fuel_limit: Fuel, params: &Params) -> JobSpec {
     JobSpec {
-        model: order.model.manifest.reference(),
-        engine: match order.model.manifest.kind {
+        model: batch.model.manifest.reference(),
+        engine: match batch.model.manifest.kind {
             ModelKind::Onnx => ENGINE_ONNX,
             ModelKind::Probe => ENGINE_PROBE,
         },
-        input: order.input.manifest.reference(),
+        input: ManifestRef::new(batch.input_bytes, Digest::ZERO),
         input_proof: Digest::ZERO,
-        params: JobParams { outputs: order.outputs.to_vec(), ..JobParams::of(params) },
+        params: JobParams::of(params),
         fuel_limit,
         max_price: Amount::ZERO,
         priority_fee: Amount::ZERO,

@@ -6,14 +6,15 @@ use std::sync::mpsc::{Receiver, channel};
 use palisade_api::txs::TransactionStatus;
 use palisade_api::{ErrorCode, refuse};
 use palisade_protocol::digest::JobId;
-use palisade_protocol::signed::Signed;
-use palisade_protocol::tx::{Tx, TxBody};
+use palisade_protocol::job::JobSecret;
+use palisade_protocol::tx::{SubmitJob, TxBody};
 use palisade_protocol::units::Amount;
+use serde::{Deserialize, Serialize};
 
-use super::attempts::OpenOrder;
+use super::attempts::{OpenOrder, other_order};
 use super::pending::{JobEnd, PendingJob};
 use super::prepare::PreparedJob;
-use super::{JobFiles, JobOrder, PriorityFee, SubmittedJob};
+use super::{JobOrder, OrderResult, PriorityFee, SubmittedJob, in_doubt};
 use crate::payments::{Payment, Sent, TxOutcome, expired, is_not_admitted, require_applied};
 use crate::{Client, Input, ProvenJob, Result, SignedTx, Wallet};
 
@@ -24,6 +25,24 @@ pub struct SignedJob<'a> {
     pub tx: &'a SignedTx,
     /// The most that the job and its transaction can cost.
     pub cost_max: Amount,
+    /// What a call that repeats the order needs: this transaction and those of the order's earlier jobs,
+    /// with the positions of their requests. It contains neither the requests nor the secret.
+    pub record: &'a [u8],
+}
+
+/// An entry of [`SignedJob::record`], which is a list in JSON.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct RecordedJob {
+    /// In hex.
+    tx: String,
+    positions: Vec<usize>,
+}
+
+/// A recorded job with its input, which was built again.
+struct RestoredJob<'a> {
+    id: JobId,
+    payment: Payment<'a>,
+    input: Arc<Input>,
 }
 
 /// A job that a node has accepted. It may not be in a block yet.
@@ -45,66 +64,67 @@ pub enum Charge<'a> {
     Rent { tx: &'a SignedTx, cost_max: Amount },
     /// A job is about to be sent.
     Job(SignedJob<'a>),
-    /// The last recorded job has run out of fuel, and another is to follow.
-    Exhausted(&'a ProvenJob),
+    /// A job has ended, and its output is about to be downloaded. A call that repeats the order reports
+    /// all its jobs again.
+    Ended { job: &'a ProvenJob, tx: &'a SignedTx },
 }
 
 pub(crate) type Record<'a> = &'a mut dyn FnMut(Charge<'_>) -> Result<()>;
 
 impl Client {
-    /// Runs a job to its end, and verifies that. Unlike [`Self::run`], this uses the secret of
-    /// the order's input, which must be unpredictable and belong to this order alone.
+    /// As [`Self::run`], for a program that may be killed. All jobs of the order have this `secret`, which
+    /// must be unpredictable and belong to this order alone.
     ///
-    /// `record` is called before each transaction is sent, and must store those of jobs durably.
-    /// If it fails, nothing is sent. A call that repeats the order passes the last recorded bytes as
-    /// `earlier`. That job is then awaited, and another is signed only with proof that the chain
-    /// can never include it, or that it has run out of fuel. A job that was rejected can also be replaced
-    /// by one with its nonce and another priority fee.
+    /// `record` is called before each transaction is sent, and must store [`SignedJob::record`] durably.
+    /// If it fails, nothing is sent. A call that repeats the order passes the last stored bytes as
+    /// `earlier`. It downloads the responses of the recorded jobs again, and counts their cost against
+    /// `max_price`. A request gets another job only with proof that the chain can never include its last
+    /// one, or that it did not fit. A job that was rejected can also be replaced by one with its nonce and
+    /// another priority fee.
     ///
     /// # Errors
-    /// As [`Self::run`], and `usage` if `earlier` is not a job of this wallet for this order.
+    /// As [`Self::run`], and `usage` if `earlier` is not a record of this wallet for this order. A job
+    /// without an output is no error here, but a failed resubmission is, because the call can be repeated.
     pub fn run_recorded(
         &self,
         wallet: &Wallet,
         order: &JobOrder<'_>,
+        secret: &JobSecret,
         earlier: Option<&[u8]>,
         mut record: impl FnMut(Charge<'_>) -> Result<()>,
-    ) -> Result<ProvenJob> {
-        let input = Arc::new(order.input.clone());
-        let files = JobFiles { wallet, model: order.model, input, is_secret_drawn: false };
-        let mut open = OpenOrder::new(self, wallet, *order);
-        if let Some((id, payment)) = open.resend_earlier(earlier, &files, &mut record)?
-            && let JobEnd::Proven(proven) = open.await_earlier(id, payment, &mut record)?
+    ) -> Result<OrderResult> {
+        let mut open = OpenOrder { secret: Some(*secret), ..OpenOrder::new(self, wallet, *order)? };
+        if let Some(RestoredJob { id, payment, input }) = open.resume(earlier, &mut record)?
+            && let JobEnd::Proven(proven) = open.await_earlier(id, &payment, &mut record)?
         {
-            match open.conclude(&proven) {
-                Some(last) => return Ok(last),
-                None => record(Charge::Exhausted(&proven))?,
+            open.end_job(&proven, &payment.tx, input, &mut record)?;
+            if let Some(result) = open.conclude() {
+                return Ok(result);
             }
         }
-        open.run(|_| Ok(files.clone()), &mut record).map(|(job, _)| job)
+        open.run(&mut record)
     }
 
     /// The first half of [`Self::run_recorded`], which returns as soon as a node has accepted the job.
-    /// To get the result, pass the recorded transaction to that method.
+    /// To get the result, pass the stored record to that method.
     ///
     /// # Errors
-    /// As [`Self::submit`], and `usage` if `earlier` is not a job of this wallet for this order.
+    /// As [`Self::submit`], and `usage` if `earlier` is not a record of this wallet for this order.
     pub fn send_recorded(
         &self,
         wallet: &Wallet,
         order: &JobOrder<'_>,
+        secret: &JobSecret,
         earlier: Option<&[u8]>,
         mut record: impl FnMut(Charge<'_>) -> Result<()>,
     ) -> Result<SentJob> {
-        let input = Arc::new(order.input.clone());
-        let files = JobFiles { wallet, model: order.model, input, is_secret_drawn: false };
-        let mut open = OpenOrder::new(self, wallet, *order);
-        if let Some((id, payment)) = open.resend_earlier(earlier, &files, &mut record)?
+        let mut open = OpenOrder { secret: Some(*secret), ..OpenOrder::new(self, wallet, *order)? };
+        if let Some(RestoredJob { id, payment, .. }) = open.resume(earlier, &mut record)?
             && let TxOutcome::Included(found) = open.follow(&payment, &mut record)?
         {
             return require_applied(&found).map(|_| open.sent_job(id));
         }
-        let prepared = open.prepare(files, &mut record)?;
+        let prepared = open.prepare(&mut record)?;
         loop {
             let (id, sent) = open.send(&prepared, &mut record, |id, _| id)?;
             if !sent.is_accepted {
@@ -118,30 +138,14 @@ impl Client {
             return Ok(SentJob { is_fuel_guessed, ..open.sent_job(id) });
         }
     }
-
-    fn decode_job(&self, bytes: &[u8], files: &JobFiles<'_>) -> Option<(JobId, SignedTx)> {
-        let (chain, client) = (&self.genesis.chain_id, files.wallet.address());
-        let TxBody::SubmitJob(job) = Signed::<Tx>::from_bytes(bytes).ok()?.message.body else {
-            return None;
-        };
-        let tx = SignedTx::decode(chain, bytes)?;
-        let is_of_order = tx.signer.address() == client
-            && job.spec.model_root() == files.model.root()
-            && job.spec.input_root() == files.input.root();
-        is_of_order.then(|| (job.spec.job_id(chain, &client, tx.nonce), tx))
-    }
 }
 
 impl<'a> OpenOrder<'a> {
-    /// Pays for jobs until one ends the order. Returns the input with that job's secret too.
-    pub(super) fn run(
-        &mut self,
-        files: impl Fn(&Self) -> Result<JobFiles<'a>>,
-        record: Record<'_>,
-    ) -> Result<(ProvenJob, Arc<Input>)> {
+    /// Pays for jobs until one ends the order.
+    pub(super) fn run(&mut self, record: Record<'_>) -> Result<OrderResult> {
         let (client, (wake, woken)) = (self.client, channel());
         loop {
-            let prepared = self.prepare(files(self)?, record)?;
+            let prepared = self.prepare(record)?;
             let subscribe = |id, payment: &Payment<'a>| {
                 PendingJob::new(client, id, Some(payment.clone()), &wake)
             };
@@ -150,10 +154,17 @@ impl<'a> OpenOrder<'a> {
                 job.check_at_once();
             }
             match self.wait(job, &sent.payment, &woken, record)? {
-                JobEnd::Proven(proven) => match self.conclude(&proven) {
-                    Some(last) => return Ok((last, prepared.input_of(&sent.payment))),
-                    None => record(Charge::Exhausted(&proven))?,
-                },
+                JobEnd::Proven(proven) => {
+                    self.end_job(
+                        &proven,
+                        &sent.payment.tx,
+                        prepared.input_of(&sent.payment),
+                        record,
+                    )?;
+                    if let Some(result) = self.conclude() {
+                        return Ok(result);
+                    }
+                }
                 JobEnd::Expired(problem) => return Err(problem),
                 JobEnd::Replaced => {}
             }
@@ -163,7 +174,7 @@ impl<'a> OpenOrder<'a> {
     /// Pays for one job, and waits until a block includes it.
     pub(super) fn submit(&mut self) -> Result<SubmittedJob> {
         let record: Record<'_> = &mut |_| Ok(());
-        let prepared = self.prepare(self.fresh_files()?, record)?;
+        let prepared = self.prepare(record)?;
         loop {
             let (id, Sent { payment, .. }) = self.send(&prepared, record, |id, _| id)?;
             match self.follow(&payment, record)? {
@@ -176,6 +187,8 @@ impl<'a> OpenOrder<'a> {
                         tx: payment.tx,
                         quote: prepared.quote,
                         attempts: self.attempts,
+                        positions: self.batch.positions.clone(),
+                        responses: self.responses.clone(),
                     });
                 }
                 TxOutcome::Expired => return Err(expired(&payment.tx)),
@@ -184,8 +197,26 @@ impl<'a> OpenOrder<'a> {
         }
     }
 
+    fn end_job(
+        &mut self,
+        job: &ProvenJob,
+        tx: &SignedTx,
+        input: Arc<Input>,
+        record: Record<'_>,
+    ) -> Result<()> {
+        record(Charge::Ended { job, tx })?;
+        self.ended.push(self.entry(tx));
+        self.collect(job, input)
+    }
+
+    fn entry(&self, tx: &SignedTx) -> RecordedJob {
+        RecordedJob { tx: hex::encode(&tx.bytes), positions: self.batch.positions.clone() }
+    }
+
     fn sent_job(&self, id: JobId) -> SentJob {
-        let (rent, max_price) = (self.attempts.rent.expected, self.attempts.budget(&self.order));
+        let rent = self.attempts.rent.expected;
+        let max_price =
+            self.order.max_price.map(|limit| limit.saturating_sub(self.attempts.rent.max));
         SentJob { id, rent, max_price, is_fuel_guessed: false }
     }
 
@@ -210,7 +241,9 @@ impl<'a> OpenOrder<'a> {
         let sent = self.client.send_one(self.wallet, |slot| {
             let (id, payment) = prepared.sign(self.client, slot);
             let cost_max = prepared.quote.price.saturating_add(payment.tx.fee);
-            record(Charge::Job(SignedJob { id, tx: &payment.tx, cost_max }))?;
+            let jobs = [&self.ended[..], &[self.entry(&payment.tx)]].concat();
+            let bytes = serde_json::to_vec(&jobs).expect("it has only strings and numbers");
+            record(Charge::Job(SignedJob { id, tx: &payment.tx, cost_max, record: &bytes }))?;
             signed = Some((before(id, &payment), payment.clone()));
             Ok(payment)
         });
@@ -244,34 +277,59 @@ impl<'a> OpenOrder<'a> {
         }
     }
 
-    /// Decodes a recorded job, and sends it unless the node knows it.
+    /// Collects the responses of all recorded jobs but the last, and sends that unless the node knows it.
     ///
     /// Returns `None` if there is none, or if it was rejected and the order now has other terms. Signing
     /// then gives the new job the nonce of the rejected one, or else continues with that one.
-    fn resend_earlier<'f>(
+    fn resume(
         &mut self,
         earlier: Option<&[u8]>,
-        files: &JobFiles<'f>,
         record: Record<'_>,
-    ) -> Result<Option<(JobId, Payment<'f>)>> {
+    ) -> Result<Option<RestoredJob<'a>>> {
         let Some(bytes) = earlier else {
             return Ok(None);
         };
-        let Some((id, tx)) = self.client.decode_job(bytes, files) else {
-            refuse!(ErrorCode::Usage, "the recorded transaction is not a job for this order");
-        };
-        if self.has_other_terms(&tx) && self.client.is_rejected(&tx)? {
+        let jobs: Vec<RecordedJob> = serde_json::from_slice(bytes).map_err(|_| other_order())?;
+        let (last, ended) = jobs.split_last().ok_or_else(other_order)?;
+        for job in ended {
+            let RestoredJob { id, payment, input } = self.restore(job)?;
+            let proven = self.client.proven_job(&id).map_err(|problem| in_doubt(&id, problem))?;
+            self.end_job(&proven, &payment.tx, input, record)?;
+        }
+        let job = self.restore(last)?;
+        let payment = &job.payment;
+        if self.has_other_terms(&payment.tx) && self.client.is_rejected(&payment.tx)? {
             return Ok(None);
         }
-        let payment = Payment::of_job(tx, files.clone());
         // The wait would repeat a rejected transaction until its timeout.
         let found = self.client.transport.tx(&payment.tx.id.to_string());
         if found.is_ok_and(|found| found.status == TransactionStatus::Unknown) {
-            self.send_again(&payment, record)?;
+            self.send_again(payment, record)?;
         } else {
             self.client.forget_rejection(&payment.tx)?;
         }
-        Ok(Some((id, payment)))
+        Ok(Some(job))
+    }
+
+    /// Makes a recorded job the current one, and checks that it is for this order.
+    fn restore(&mut self, job: &RecordedJob) -> Result<RestoredJob<'a>> {
+        let (chain, account) = (&self.client.genesis.chain_id, self.wallet.address());
+        let tx = hex::decode(&job.tx)
+            .ok()
+            .and_then(|bytes| SignedTx::decode(chain, &bytes))
+            .ok_or_else(other_order)?;
+        let Some(TxBody::SubmitJob(SubmitJob { spec })) = tx.body() else {
+            return Err(other_order());
+        };
+        self.select(&job.positions)?;
+        let files = self.files(spec.limits())?;
+        if (tx.signer.address(), spec.model_root(), spec.input_root())
+            != (account, files.model.root(), files.input.root())
+        {
+            return Err(other_order());
+        }
+        let (id, input) = (spec.job_id(chain, &account, tx.nonce), Arc::clone(&files.input));
+        Ok(RestoredJob { id, payment: Payment::of_job(tx, files), input })
     }
 
     fn has_other_terms(&self, tx: &SignedTx) -> bool {
@@ -282,19 +340,20 @@ impl<'a> OpenOrder<'a> {
             PriorityFee::Fixed(fee) => job.spec.priority_fee != fee,
             PriorityFee::Auto => job.spec.priority_fee == Amount::ZERO,
         };
-        has_other_fee || self.order.max_price.is_some_and(|limit| job.spec.max_price > limit)
+        has_other_fee
+            || self.attempts.budget(&self.order).is_some_and(|limit| job.spec.max_price > limit)
     }
 
     /// Waits for a job that may have ended already.
     fn await_earlier(
         &mut self,
         id: JobId,
-        payment: Payment<'_>,
+        payment: &Payment<'_>,
         record: Record<'_>,
     ) -> Result<JobEnd> {
         let (wake, woken) = channel();
         let mut job = PendingJob::new(self.client, id, Some(payment.clone()), &wake);
         job.check_at_once();
-        self.wait(job, &payment, &woken, record)
+        self.wait(job, payment, &woken, record)
     }
 }

@@ -1,0 +1,270 @@
+//! The verified responses of a job, and those of all jobs of an order.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use palisade_api::amount::format_pal;
+use palisade_api::{ErrorCode, Exit, Problem, printable, refuse};
+use palisade_proof::{JobProofs, Proof};
+use palisade_protocol::digest::JobId;
+use palisade_protocol::statement::Statement;
+use palisade_protocol::units::Amount;
+use palisade_requests::{RequestError, Response};
+
+use crate::{Input, ProvenJob, Result};
+
+/// The output of a [`ProvenJob`]. Clones share it.
+#[derive(Clone, Debug)]
+pub struct JobResult {
+    proven: ProvenJob,
+    proofs: JobProofs,
+    blob: Arc<Vec<u8>>,
+    pub(super) responses: Arc<[Response]>,
+    input: Option<Arc<Input>>,
+}
+
+/// The verified response to one request.
+#[derive(Clone, Copy, Debug)]
+pub struct Answer<'a> {
+    result: &'a JobResult,
+    index: u32,
+}
+
+/// How an order has ended. It has more than one job if requests were resubmitted with higher limits.
+#[derive(Clone, Debug)]
+pub struct OrderResult {
+    pub(super) last: ProvenJob,
+    results: Vec<JobResult>,
+    /// For the position of a request: the last of `results` that has it, and its index there.
+    places: BTreeMap<usize, (usize, u32)>,
+    /// Why requests that did not fit got no further job.
+    pub(super) obstacle: Option<Problem>,
+}
+
+impl JobResult {
+    pub(super) fn new(proven: &ProvenJob, blob: Vec<u8>) -> Result<Self> {
+        let job = proven.job();
+        let Ok(proofs) = JobProofs::new(proven.proof().clone(), &blob) else {
+            refuse!(ErrorCode::ProofFalse, "the output is not that of job {job}");
+        };
+        let decode = |index| Response::from_bytes(proofs.response(index)?).ok();
+        let responses =
+            (0..proofs.count()).map(decode).collect::<Option<_>>().ok_or_else(|| {
+                let text = format!("job {job} has a response that this release cannot read");
+                Problem::new(ErrorCode::JobInDoubt, text).hint(format!(
+                    "Do not submit it again. With a newer release: palisade job watch {job}"
+                ))
+            })?;
+        Ok(Self { proven: proven.clone(), proofs, blob: Arc::new(blob), responses, input: None })
+    }
+
+    /// Adds the job's input, so that proofs show their requests.
+    ///
+    /// # Errors
+    /// `proof.false` unless it is the job's input, and the output has the hashes of exactly its requests.
+    pub fn with_input(self, input: impl Into<Arc<Input>>) -> Result<Self> {
+        let input = input.into();
+        let proofs = self.proofs.with_input(&input.bundle).map_err(|failure| {
+            let text =
+                format!("job {} has not answered these requests: {failure}", self.proven.job());
+            Problem::new(ErrorCode::ProofFalse, text)
+        })?;
+        Ok(Self { proofs, input: Some(input), ..self })
+    }
+
+    /// One for each request of the job.
+    pub fn answers(&self) -> impl ExactSizeIterator<Item = Answer<'_>> {
+        (0..self.proofs.count()).map(|index| Answer { result: self, index })
+    }
+
+    /// Fails with `request.failed` if any response is an error.
+    pub fn require_answers(&self) -> Result<()> {
+        self.answers().try_for_each(|answer| answer.require().map(drop))
+    }
+
+    /// The output file, with all responses and their salts.
+    #[must_use]
+    pub fn blob(&self) -> &[u8] {
+        &self.blob
+    }
+
+    /// The input with the job's secret. It is known for the jobs of an [`OrderResult`].
+    #[must_use]
+    pub fn input(&self) -> Option<&Input> {
+        self.input.as_deref()
+    }
+
+    /// The job without its output.
+    #[must_use]
+    pub const fn proven(&self) -> &ProvenJob {
+        &self.proven
+    }
+
+    /// The id of the job.
+    #[must_use]
+    pub const fn job(&self) -> JobId {
+        self.proven.job()
+    }
+
+    /// What the chain has recorded about the job.
+    #[must_use]
+    pub const fn statement(&self) -> &Statement {
+        self.proven.statement()
+    }
+}
+
+impl<'a> Answer<'a> {
+    /// The response, which may be an error. The model's author controls its texts and names: escape them
+    /// before printing, and do not use them as paths.
+    #[must_use]
+    pub fn response(self) -> &'a Response {
+        &self.result.responses[self.index as usize]
+    }
+
+    /// The response.
+    ///
+    /// # Errors
+    /// `request.failed` if it is an error.
+    pub fn require(self) -> Result<&'a Response> {
+        self.require_at_cost(self.result.proven.total_cost())
+    }
+
+    fn require_at_cost(self, cost: Amount) -> Result<&'a Response> {
+        let Response::Error(error) = self.response() else {
+            return Ok(self.response());
+        };
+        let text = format!(
+            "request {} has no answer: {error}; {} was charged",
+            self.id(),
+            format_pal(cost.0)
+        );
+        let problem = Problem::new(ErrorCode::RequestFailed, printable(&text));
+        Err(advice(error).into_iter().fold(problem, Problem::hint))
+    }
+
+    /// The file to give to others. It shows the response, and the request if the job's input is known. It
+    /// shows no other request of the job.
+    pub fn proof(self) -> Result<Proof> {
+        self.result
+            .proofs
+            .proof(self.index)
+            .ok_or_else(|| Problem::new(ErrorCode::Internal, "a response without a leaf"))
+    }
+
+    /// The id of the request: `JOB-INDEX`.
+    #[must_use]
+    pub fn id(self) -> String {
+        format!("{}-{}", self.job(), self.index)
+    }
+
+    /// The id of the job that has answered the request.
+    #[must_use]
+    pub const fn job(self) -> JobId {
+        self.result.job()
+    }
+
+    /// The position of the request in that job. After a resubmission it differs from that in the order.
+    #[must_use]
+    pub const fn index(self) -> u32 {
+        self.index
+    }
+
+    /// The whole output of that job.
+    #[must_use]
+    pub const fn result(self) -> &'a JobResult {
+        self.result
+    }
+}
+
+impl OrderResult {
+    pub(super) const fn new(last: ProvenJob) -> Self {
+        Self { last, results: Vec::new(), places: BTreeMap::new(), obstacle: None }
+    }
+
+    /// Adds the output of a job whose requests have these positions in the order.
+    pub(super) fn push(&mut self, result: JobResult, positions: &[usize]) {
+        let places = (0..).map(|index| (self.results.len(), index));
+        self.places.extend(positions.iter().copied().zip(places));
+        self.results.push(result);
+    }
+
+    /// One for each request, in the order's sequence. There is none if no job has an output.
+    pub fn answers(&self) -> impl ExactSizeIterator<Item = Answer<'_>> {
+        self.places.values().map(|&(job, index)| Answer { result: &self.results[job], index })
+    }
+
+    /// The answer to the first request, for an order that has only one.
+    ///
+    /// # Errors
+    /// As [`Self::require_answers`].
+    pub fn answer(&self) -> Result<Answer<'_>> {
+        self.require_answers()?;
+        self.answers()
+            .next()
+            .ok_or_else(|| Problem::new(ErrorCode::Internal, "an order without requests"))
+    }
+
+    /// Fails with `job.not_paid` unless each request has a response, which may be an error.
+    pub fn require_outputs(&self) -> Result<()> {
+        if self.results.is_empty() {
+            self.last.require_outputs().map_err(|problem| self.explain(problem))?;
+        }
+        Ok(())
+    }
+
+    /// As [`Self::require_outputs`], and fails with `request.failed` if any response is an error. If it is
+    /// unknown how a resubmission has ended, the error is that of the resubmission, such as `job.in_doubt`.
+    pub fn require_answers(&self) -> Result<()> {
+        self.require_outputs()?;
+        let require = |answer: Answer<'_>| answer.require_at_cost(self.total_cost()).map(drop);
+        self.answers().try_for_each(require).map_err(|problem| self.explain(problem))
+    }
+
+    fn explain(&self, problem: Problem) -> Problem {
+        let Some(obstacle) = self.obstacle.clone() else {
+            return problem;
+        };
+        let detail = format!("{}; {}", problem.detail, obstacle.detail);
+        match Exit::of(obstacle.exit_code) {
+            Exit::InDoubt | Exit::CheckFailed => Problem { detail, ..obstacle },
+            _ => Problem { detail, ..problem },
+        }
+    }
+
+    /// The jobs that have an output, each with its input.
+    #[must_use]
+    pub fn results(&self) -> &[JobResult] {
+        &self.results
+    }
+
+    /// The last job that has ended. It may lack an output although earlier jobs have one.
+    #[must_use]
+    pub const fn last_job(&self) -> &ProvenJob {
+        &self.last
+    }
+
+    /// The cost of all jobs and the rent, without the fees of transactions.
+    #[must_use]
+    pub fn total_cost(&self) -> Amount {
+        self.last.total_cost()
+    }
+
+    /// As [`ProvenJob::rent`].
+    #[must_use]
+    pub const fn rent(&self) -> Amount {
+        self.last.rent()
+    }
+}
+
+const fn advice(error: &RequestError) -> Option<&'static str> {
+    match error {
+        RequestError::FuelExhausted { .. } => {
+            Some("Raise the fuel limit or the price limit, or ask for less.")
+        }
+        RequestError::ResponseTooLarge { .. } => Some(
+            "Ask for fewer or smaller outputs; `palisade chain params` shows output_bytes_max.",
+        ),
+        RequestError::TooLong { .. } => Some("Shorten the text, or allow its truncation."),
+        _ => None,
+    }
+}
