@@ -132,6 +132,24 @@ impl Card {
         serde_json::to_vec(self).expect("all keys are strings")
     }
 
+    /// Bounds the lists that the runner reads for every request without charging for it.
+    ///
+    /// # Errors
+    /// The rule by which validators refuse a model with this card.
+    pub fn check(&self) -> Result<(), &'static str> {
+        let terms = &self.fuel.terms;
+        if terms.len() > 32 || terms.iter().any(|term| term.factors.len() > 4) {
+            return Err("a fuel formula has at most 32 terms of at most 4 factors");
+        }
+        if self.end_tokens.len() > 256 {
+            return Err("a model has at most 256 end tokens");
+        }
+        if self.task == Task::Tensors {
+            return Err("a model that takes only tensors has no card");
+        }
+        Ok(())
+    }
+
     /// `None` if the bytes are empty or not a card.
     #[must_use]
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {

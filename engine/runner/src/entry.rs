@@ -5,13 +5,15 @@
 
 use std::fs::File;
 use std::io::{self, Read, Seek, Write};
+use std::time::Duration;
 
+use nix::time::{ClockId, clock_gettime};
 use palisade_protocol::codec::{Canonical as _, decode_canonical, encode};
 use palisade_protocol::job::DeclineReason;
 use palisade_protocol::limits::INPUT_BYTES_MAX;
 
 use crate::ENGINE_PROBE;
-use crate::prepared::{PrepareError, prepare};
+use crate::prepared::{PrepareError, perform, prepare};
 use crate::report::RunnerReport;
 use crate::request::{LoadRequest, RunnerTask, TASK_BYTES_MAX};
 
@@ -22,7 +24,7 @@ pub struct RunnerFiles {
     pub task: File,
     /// What [`load`] has written, mapped at a page boundary. Not needed for a conformance check.
     pub model: Option<&'static [u8]>,
-    /// The encoded input tensors. Not needed for a conformance check.
+    /// The job's input file. Only needed for a run.
     pub bundle: Option<File>,
 }
 
@@ -86,7 +88,7 @@ fn perform_task(
     seal: impl FnOnce() -> io::Result<()>,
     attack: impl FnOnce(&str) -> AttackResult,
 ) -> Result<RunnerReport, Declined> {
-    let prepared = prepare(engine).map_err(prepare_failed)?;
+    prepare(engine).map_err(prepare_failed)?;
     seal().map_err(|error| unavailable(format!("cannot seal the sandbox: {error}")))?;
     let model = files.model.ok_or_else(|| unavailable("missing model".to_owned()));
     if engine == ENGINE_PROBE {
@@ -100,14 +102,16 @@ fn perform_task(
     let task = read(Some(files.task), TASK_BYTES_MAX as u64)?;
     let task = decode_canonical::<RunnerTask>(&task)
         .map_err(|error| unavailable(format!("malformed task: {error}")))?;
-    match task {
-        RunnerTask::CheckConformance => Ok(prepared.check_conformance()),
-        RunnerTask::MeasureSpeed => Ok(crate::speed::run(engine)),
-        RunnerTask::Run(request) => {
-            let bundle = read(files.bundle, INPUT_BYTES_MAX)?;
-            Ok(prepared.run_loaded(&request, model?, &bundle))
-        }
-    }
+    let bundle = match task {
+        RunnerTask::Run(_) => read(files.bundle, INPUT_BYTES_MAX)?,
+        _ => Vec::new(),
+    };
+    Ok(perform(&task, model.ok().and_then(crate::load::read), &bundle, Some(thread_cpu_time)))
+}
+
+/// On a host without this clock, only the sandbox limits a job's time.
+fn thread_cpu_time() -> Duration {
+    clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID).map_or(Duration::ZERO, Duration::from)
 }
 
 fn unavailable(remark: String) -> Declined {

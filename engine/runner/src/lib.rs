@@ -1,4 +1,4 @@
-//! Loads an ONNX model, or runs it on one input, inside the sandbox.
+//! Loads a model, or answers the requests of one job with it, inside the sandbox.
 //!
 //! Every honest validator must get the same result, byte for byte, or the same error. Neither the model
 //! nor the input is trusted. The node loads a model once, in a process that calls [`entry::load`]. For each job
@@ -6,17 +6,20 @@
 //!
 //! 1. [`prepare`] checks the CPU and the job's engine number ([`palisade_protocol::engine`]).
 //! 2. The sandbox installs a stricter seccomp filter. Only then are task, model and input read.
-//! 3. `run` opens and runs the model with the `onnx` crate.
-//! 4. The [`RunnerReport`] with the outputs or the error, and the trace, is written to stdout.
+//! 3. `run` opens the model, and `task` answers each request by itself.
+//! 4. The [`RunnerReport`] with the responses or the error, and the trace, is written to stdout.
 //!
-//! Reading order: [`request`], [`report`], [`entry`], `load`, `run`, `tensor`. [`check_model`]
-//! and [`Trial`] are for clients. [`conformance`] checks that a host computes correct results.
+//! Reading order: [`request`], [`report`], [`entry`], `load`, `run`, `context`, `task`.
+//! [`check_model`] and [`Trial`] are for clients. [`conformance`] checks that a host computes correct
+//! results.
 //!
 //! Invariants: a validator signs only outcomes that follow from the model and the input. Errors that the
-//! host may have caused are reported as [`RunnerResult::Declined`] and not signed.
+//! host may have caused are reported as [`RunnerResult::Declined`] and not signed. A response does
+//! not depend on the other requests of its job.
 #![forbid(unsafe_code)]
 
 pub mod conformance;
+mod context;
 pub mod entry;
 mod host_memory;
 mod load;
@@ -25,6 +28,7 @@ pub mod report;
 pub mod request;
 mod run;
 mod speed;
+mod task;
 mod tensor;
 mod trial;
 

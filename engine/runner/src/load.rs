@@ -1,9 +1,14 @@
 //! Loads a model once for all jobs that use it.
 //!
 //! The *loader* is a sandboxed process that gets the ONNX file and no input. Its result depends on the
-//! file alone, and is the same on every host: the engine's [`Image`], or the reason why the engine
-//! refuses the file. A last byte tells which. The node keeps these bytes in a sealed file without reading
+//! file alone, and is the same on every host: the images of graph and tokenizer, or the reason why the
+//! file is refused. A last byte tells which. The node keeps these bytes in a sealed file without reading
 //! them, and every runner maps that, so a model that was loaded long ago runs exactly as a new one.
+//!
+//! ```text
+//! file     [tokenizer, settings and template] ‖ graph
+//! result   image of the graph ‖ [image of the text files] ‖ length of the latter ‖ 0
+//! ```
 
 use std::io::{self, Read, Seek, SeekFrom, Write};
 
@@ -14,7 +19,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::report::{REMARK_BYTES_MAX, truncated};
 use crate::request::LoadRequest;
-use crate::run::RunFailure;
+use crate::run::{Graph, Loaded, RunFailure};
 
 const IMAGE: u8 = 0;
 const FAILURE: u8 = 1;
@@ -40,7 +45,8 @@ fn limits(file_bytes: u64) -> Limits {
     }
 }
 
-/// Runs all checks of the engine that need no input, in the calling process. No weights are read.
+/// Runs all checks of the engine that need no input, in the calling process. Neither weights nor
+/// a tokenizer are read.
 ///
 /// # Errors
 /// The outer error if the file cannot be read, and the inner one if validators would refuse it.
@@ -78,24 +84,35 @@ impl Read for HashingReader<'_> {
     }
 }
 
-/// Loads an ONNX file in one pass. The errors are those of [`check_model`].
+/// A model in the memory of the process that has read its file.
+pub(crate) struct Parts {
+    pub(crate) graph: Model,
+    /// The image of tokenizer and template; empty if the model has none.
+    pub(crate) text: Vec<u8>,
+}
+
+/// Loads a model's file in one pass. The errors are those of [`check_model`].
 pub(crate) fn load(
     request: &LoadRequest,
     file: &mut dyn Read,
-) -> io::Result<Result<Model, ModelError>> {
-    let limits = limits(request.file_bytes);
-    verified(request, file, |file| Model::read(file, request.file_bytes, &limits))
+) -> io::Result<Result<Parts, RunFailure>> {
+    verified(request, file, |file| {
+        let (text, rest_bytes, mut rest) = (Vec::new(), request.file_bytes, file);
+        let graph = Model::read(&mut rest, rest_bytes, &limits(request.file_bytes))?;
+        Ok(graph.map(|graph| Parts { graph, text }).map_err(RunFailure::from))
+    })
 }
 
 /// Writes what [`read`] reads.
-pub(crate) fn write(model: Result<Model, ModelError>, out: &mut dyn Write) -> io::Result<()> {
+pub(crate) fn write(model: Result<Parts, RunFailure>, out: &mut dyn Write) -> io::Result<()> {
     match model {
-        Ok(model) => {
-            model.write_image(out)?;
+        Ok(Parts { graph, text }) => {
+            graph.write_image(out)?;
+            out.write_all(&text)?;
+            out.write_all(&text.len().to_le_bytes())?;
             out.write_all(&[IMAGE])
         }
-        Err(error) => {
-            let mut failure = RunFailure::from(error);
+        Err(mut failure) => {
             failure.remark = truncated(&failure.remark);
             out.write_all(&encode(&failure))?;
             out.write_all(&[FAILURE])
@@ -104,10 +121,20 @@ pub(crate) fn write(model: Result<Model, ModelError>, out: &mut dyn Write) -> io
 }
 
 /// The result of loading; `None` if the bytes are not those of a loader.
-pub(crate) fn read(loaded: &'static [u8]) -> Option<Result<Image, RunFailure>> {
+pub(crate) fn read(loaded: &'static [u8]) -> Option<Result<Loaded<'static>, RunFailure>> {
     match loaded.split_last()? {
-        (&IMAGE, image) => Image::new(image).ok().map(Ok),
+        (&IMAGE, rest) => {
+            let (images, length) = rest.split_last_chunk()?;
+            let (graph, text) =
+                images.split_at(images.len().checked_sub(usize::from_le_bytes(*length))?);
+            open(Graph::Image(Image::new(graph).ok()?), text).map(Ok)
+        }
         (&FAILURE, failure) => decode_canonical(failure).ok().map(Err),
         _ => None,
     }
+}
+
+/// `None` if the image of the text files is damaged.
+pub(crate) fn open<'a>(graph: Graph<'a>, text: &'a [u8]) -> Option<Loaded<'a>> {
+    text.is_empty().then_some(Loaded { graph })
 }

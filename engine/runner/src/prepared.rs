@@ -5,11 +5,14 @@ use std::io::{self, Read, Write};
 
 use palisade_onnx::Image;
 use palisade_protocol::job::DeclineReason;
+use palisade_protocol::units::Fuel;
 use thiserror::Error;
 
-use crate::report::RunnerReport;
-use crate::request::{LoadRequest, RunRequest};
-use crate::{ENGINE_ONNX, ENGINE_PROBE, conformance, load, run};
+use crate::context::CpuClock;
+use crate::report::{RefusalReason, RunnerReport};
+use crate::request::{LoadRequest, RunRequest, RunnerTask};
+use crate::run::{Loaded, RunFailure};
+use crate::{ENGINE_ONNX, ENGINE_PROBE, conformance, load, run, speed};
 
 /// Why this host cannot run jobs.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
@@ -78,21 +81,24 @@ impl PreparedEngine {
         self.engine
     }
 
-    /// Loads the ONNX file `model` and runs it on `bundle`, the encoded input tensors, as a loader and
+    /// Loads the ONNX file `model` and runs it on `bundle`, the input file, as a loader and
     /// a runner would. The loaded model is never freed, so this is for tests and short programs.
     #[must_use]
     pub fn run(&self, request: &RunRequest, model: Vec<u8>, bundle: &[u8]) -> RunnerReport {
         let mut loaded = Vec::new();
         match self.load(&LoadRequest::of(&request.model), &mut io::Cursor::new(model), &mut loaded)
         {
-            Ok(()) => self.run_loaded(request, Image::leak(&loaded), bundle),
+            Ok(()) => {
+                let task = RunnerTask::Run(Box::new(request.clone()));
+                perform(&task, load::read(Image::leak(&loaded)), bundle, None)
+            }
             Err(error) => {
                 RunnerReport::declined(self.engine, DeclineReason::Unavailable, &error.to_string())
             }
         }
     }
 
-    /// Checks a model's file, and writes what [`Self::run_loaded`] takes.
+    /// Checks a model's file, and writes what runners map.
     pub(crate) fn load(
         &self,
         request: &LoadRequest,
@@ -105,23 +111,34 @@ impl PreparedEngine {
         }
     }
 
-    /// Never panics: a panic of the engine is reported as declined.
-    pub(crate) fn run_loaded(
-        &self,
-        request: &RunRequest,
-        model: &'static [u8],
-        bundle: &[u8],
-    ) -> RunnerReport {
-        let Some(image) = load::read(model) else {
-            let remark = "the loaded model is damaged";
-            return RunnerReport::declined(self.engine, DeclineReason::Unavailable, remark);
-        };
-        run::run(self.engine, request, image.map(run::Loaded::Image), bundle)
-    }
-
     /// Runs the [`conformance`] vectors and reports the digest of their results.
     #[must_use]
     pub fn check_conformance(&self) -> RunnerReport {
         conformance::check(self.engine)
     }
+}
+
+/// Performs a task of [`ENGINE_ONNX`]. `model` is `None` if it is missing or damaged.
+pub(crate) fn perform(
+    task: &RunnerTask,
+    model: Option<Result<Loaded<'_>, RunFailure>>,
+    bundle: &[u8],
+    clock: Option<CpuClock>,
+) -> RunnerReport {
+    match (task, model) {
+        (RunnerTask::CheckConformance, _) => conformance::check(ENGINE_ONNX),
+        (RunnerTask::MeasureSpeed, _) => speed::run(ENGINE_ONNX),
+        (RunnerTask::Run(request), Some(model)) => run::run(request, model, bundle, clock),
+        (RunnerTask::InspectText, Some(model)) => {
+            model.and_then(inspect).unwrap_or_else(|failure| failure.report(Fuel(0)))
+        }
+        (_, None) => {
+            let remark = "the loaded model is missing or damaged";
+            RunnerReport::declined(ENGINE_ONNX, DeclineReason::Unavailable, remark)
+        }
+    }
+}
+
+fn inspect(_: Loaded<'_>) -> Result<RunnerReport, RunFailure> {
+    Err(RunFailure::refused(RefusalReason::UnsupportedText, "the model has no tokenizer"))
 }

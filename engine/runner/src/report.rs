@@ -8,9 +8,10 @@ use palisade_protocol::attestation::{Answer, Trace};
 use palisade_protocol::codec::Canonical;
 use palisade_protocol::digest::Digest;
 use palisade_protocol::job::{DeclineReason, Outcome};
+use palisade_protocol::job_files::{decode_output, root_of_output};
 use palisade_protocol::limits::OUTPUT_BYTES_MAX;
-use palisade_protocol::tensor::root_of_blob;
 use palisade_protocol::units::Fuel;
+use palisade_requests::Response;
 
 pub(crate) const REMARK_BYTES_MAX: usize = 1_024;
 /// Maximal length of a report: the outputs and 64 KiB for the rest. `Limits::ceiling` of the
@@ -21,7 +22,7 @@ const _: () = assert!(REMARK_BYTES_MAX < 64 << 10);
 // A remark holds a list of outputs and a sentence.
 const _: () = assert!(OUTPUT_LIST_BYTES_MAX + 128 <= REMARK_BYTES_MAX);
 
-/// Why an engine refuses a model or an input, before or during a run.
+/// Why an engine refuses a model.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Encode, Decode)]
 pub enum RefusalReason {
     /// The model file or its manifest is malformed or inconsistent.
@@ -30,23 +31,20 @@ pub enum RefusalReason {
     UnsupportedOp,
     /// The engine does not support an element type, or the model has external data.
     UnsupportedType,
-    /// The inputs do not match the model.
-    ShapeMismatch,
+    /// The tokenizer or the chat template is malformed or not supported.
+    UnsupportedText,
     /// The model exceeds a size limit of the engine, or takes too much memory when it is read.
     LimitExceeded,
-    /// A requested output does not exist, is requested twice or cannot be encoded, or there are too many.
-    OutputMismatch,
 }
 
 impl RefusalReason {
     /// All reasons in the order of their codes.
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 5] = [
         Self::BadModel,
         Self::UnsupportedOp,
         Self::UnsupportedType,
-        Self::ShapeMismatch,
+        Self::UnsupportedText,
         Self::LimitExceeded,
-        Self::OutputMismatch,
     ];
 
     /// The code that validators sign together with [`Outcome::EngineRefused`].
@@ -56,26 +54,36 @@ impl RefusalReason {
             Self::BadModel => 1,
             Self::UnsupportedOp => 2,
             Self::UnsupportedType => 3,
-            Self::ShapeMismatch => 4,
+            Self::UnsupportedText => 4,
             Self::LimitExceeded => 5,
-            Self::OutputMismatch => 6,
         }
     }
 }
 
-/// Code of [`Outcome::ModelTrap`] if an operator failed on its inputs.
-pub(crate) const OPERATOR_FAILED: u32 = 1;
-/// Code of [`Outcome::ModelTrap`] if the tensors need more memory than the job has.
-pub const MEMORY_EXCEEDED: u32 = 2;
+/// What an import needs to know about a tokenizer and a chat template, which it does not run itself.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct TextFacts {
+    /// The fuel for opening the graph.
+    pub graph_fuel: u64,
+    /// The fuel for opening tokenizer and template.
+    pub text_fuel: u64,
+    pub vocabulary_size: u32,
+    /// The tokens that precede every text: control tokens and the default prompt.
+    pub prompt_tokens: u32,
+    // The fields of `ChatFeatures`, which are false without a template.
+    pub thinks: bool,
+    pub calls_tools: bool,
+    pub reads_date: bool,
+}
 
 /// Result of a [`crate::RunnerTask`]. Its fuel is exact, and can reveal the output: only that of
 /// [`RunnerReport::answer`] may be published.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub enum RunnerResult {
-    /// The run has computed all requested outputs.
+    /// Every request has a response, which may be an error.
     Completed {
         fuel: Fuel,
-        /// The outputs, encoded as [`palisade_protocol::tensor`] defines.
+        /// The job's [output file](palisade_protocol::job_files).
         blob: Vec<u8>,
     },
     /// The run failed for a reason that is the same on every honest host.
@@ -96,10 +104,12 @@ pub enum RunnerResult {
     },
     /// The model of `RunnerTask::MeasureSpeed` has run.
     Speed { fuel: Fuel },
+    /// The answer to `RunnerTask::InspectText`.
+    Inspected { facts: TextFacts },
 }
 
 impl RunnerResult {
-    /// The encoded outputs; empty unless the run has completed.
+    /// The output file; empty unless the run has completed.
     #[must_use]
     pub fn blob(&self) -> &[u8] {
         if let Self::Completed { blob, .. } = self { blob } else { &[] }
@@ -114,7 +124,8 @@ pub struct RunnerReport {
     pub result: RunnerResult,
     /// Trace of a run that has completed or failed.
     pub trace: Option<Trace>,
-    /// Explains the result in logs. Not signed, and may differ between hosts.
+    /// Explains the result, or the first error among the responses. It is not signed, and may differ between
+    /// hosts. That of a run or a panic can quote the input, so validators do not log it.
     pub remark: String,
 }
 
@@ -133,19 +144,27 @@ impl RunnerReport {
         Self::new(engine, RunnerResult::Declined { reason }, remark)
     }
 
+    /// The responses in the order of their requests; `None` unless the run has completed.
+    #[must_use]
+    pub fn responses(&self) -> Option<Vec<Response>> {
+        let records = decode_output(self.result.blob()).ok()?;
+        records.iter().map(|record| Response::from_bytes(record.bytes).ok()).collect()
+    }
+
     /// The answer that the validator attests; `None` if it attests nothing. The root is computed from
     /// the outputs and the fuel is rounded up here, because the runner process is not trusted.
     #[must_use]
     pub fn answer(&self) -> Option<Answer> {
         let (outcome, result_root, output_bytes, fuel) = match &self.result {
             RunnerResult::Completed { fuel, blob } => {
-                (Outcome::Ok, root_of_blob(blob).ok()?, u32::try_from(blob.len()).ok()?, *fuel)
+                (Outcome::Ok, root_of_output(blob).ok()?, u32::try_from(blob.len()).ok()?, *fuel)
             }
             RunnerResult::Failed { outcome, code, fuel } => {
                 (*outcome, outcome.root(*code)?, 0, *fuel)
             }
             RunnerResult::Declined { .. }
             | RunnerResult::Conformance { .. }
+            | RunnerResult::Inspected { .. }
             | RunnerResult::Speed { .. } => return None,
         };
         let fuel = fuel.rounded_up();
@@ -162,9 +181,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn refusal_codes_are_one_to_six() {
+    fn refusal_codes_are_one_to_five() {
         let codes: Vec<u32> = RefusalReason::ALL.iter().map(|refusal| refusal.code()).collect();
-        assert_eq!(codes, [1, 2, 3, 4, 5, 6]);
+        assert_eq!(codes, [1, 2, 3, 4, 5]);
     }
 
     #[test]

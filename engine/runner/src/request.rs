@@ -5,14 +5,14 @@ use bincode::{Decode, Encode};
 use palisade_protocol::codec::Canonical;
 use palisade_protocol::digest::{Digest, JobId};
 use palisade_protocol::engine::THREADS_MAX;
-use palisade_protocol::limits::{OUTPUT_NAME_BYTES_MAX, OUTPUTS_MAX};
-use palisade_protocol::manifest::{InputManifest, MANIFEST_BYTES_MAX, ModelManifest};
-use palisade_protocol::units::Fuel;
+use palisade_protocol::manifest::{
+    FileDigest, INPUT_MANIFEST_BYTES_MAX, InputManifest, MANIFEST_BYTES_MAX, MANIFEST_VERSION,
+    ModelManifest,
+};
+use palisade_protocol::statement::JobLimits;
 
-/// Maximal length of a task: two manifests, the output names with a length prefix of 8 bytes each,
-/// and 256 bytes for the remaining fields.
-pub(crate) const TASK_BYTES_MAX: usize =
-    2 * MANIFEST_BYTES_MAX + OUTPUTS_MAX * (OUTPUT_NAME_BYTES_MAX + 8) + 256;
+/// Maximal length of a task: two manifests, and 256 bytes for the remaining fields.
+pub(crate) const TASK_BYTES_MAX: usize = MANIFEST_BYTES_MAX + INPUT_MANIFEST_BYTES_MAX + 256;
 
 /// The threads of a run on a client's machine: one for each core, within the sandbox's limit.
 #[must_use]
@@ -25,19 +25,22 @@ pub fn local_threads() -> u16 {
 /// data are passed as separate files.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct RunRequest {
-    /// Enters the trace and the output salt. Any value will do for a run outside the chain.
+    /// Enters the trace and the salts. Any value will do for a run outside the chain.
     pub job: JobId,
     pub model: ModelManifest,
     pub input: InputManifest,
-    /// Names of the requested outputs. If empty, all outputs in the order of the manifest.
-    pub outputs: Vec<String>,
-    pub fuel_limit: Fuel,
-    /// Maximal length of the encoded outputs.
-    pub out_bytes: u64,
-    /// Maximal memory for the tensors of the run at one time, besides the weights.
-    pub mem_bytes: u64,
+    pub limits: JobLimits,
     /// Threads of the run, which change neither results nor fuel.
     pub threads: u16,
+}
+
+impl RunRequest {
+    /// For a run on a client's machine.
+    #[must_use]
+    pub fn local(model: &ModelManifest, bundle: &[u8], limits: JobLimits) -> Self {
+        let input = InputManifest { version: MANIFEST_VERSION, bundle: FileDigest::of(bundle) };
+        Self { job: JobId::ZERO, model: model.clone(), input, limits, threads: local_threads() }
+    }
 }
 
 /// The task of a runner process. Each process performs one task and exits.
@@ -49,6 +52,8 @@ pub enum RunnerTask {
     CheckConformance,
     /// Run a fixed model, whose time the caller measures.
     MeasureSpeed,
+    /// Report the [`TextFacts`](crate::report::TextFacts) of a loaded model, for its import.
+    InspectText,
 }
 
 impl Canonical for RunnerTask {

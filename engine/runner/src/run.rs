@@ -1,34 +1,43 @@
-//! Runs a model on an input and reports the result.
+//! Runs the requests of a job, one after another, and reports the result.
 //!
-//! A failure that depends only on the model and the input is a [`RunFailure`], which validators
-//! sign like a result. A failure that this host may have caused is reported as declined.
+//! A request that fails gets an error as its response. A failure of the whole job that depends only on
+//! model and input is a [`RunFailure`], which validators sign like a result. A failure that this host may
+//! have caused is reported as declined.
 //!
-//! The *bundle* is the file with the job secret and the elements of all inputs. [`Fuel`] meters
-//! computation, like gas.
+//! The *bundle* is the job's [input file](palisade_protocol::job_files). [`Fuel`] meters computation,
+//! like gas.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::time::Duration;
 
 use bincode::{Decode, Encode};
-use palisade_model_files::describe::list_output_sizes;
-use palisade_onnx::{Budget, ErrorKind, Image, Model, Tensor};
+use palisade_onnx::{ErrorKind, Image, Model, ModelError};
 use palisade_protocol::attestation::TraceHasher;
-use palisade_protocol::digest::Digest;
+use palisade_protocol::engine::RUN_NS_PER_FUEL;
 use palisade_protocol::job::{DeclineReason, JobSecret, Outcome};
-use palisade_protocol::limits::{OUTPUT_BYTES_MAX, OUTPUTS_MAX};
-use palisade_protocol::manifest::{ManifestError, ModelKind};
-use palisade_protocol::tensor::{blob_len, encode_blob};
+use palisade_protocol::job_files::{
+    RESPONSE_BYTES_MIN, RequestLimits, RequestRecord, decode_input, encode_output,
+};
+use palisade_protocol::limits::OUTPUT_BYTES_MAX;
+use palisade_protocol::manifest::{ModelKind, ModelManifest};
+use palisade_protocol::statement::JobLimits;
 use palisade_protocol::units::Fuel;
+use palisade_requests::RequestError;
+use palisade_requests::cost::{JSON_BYTE_FUEL, REQUEST_BYTE_FUEL, REQUEST_FUEL};
 
-use crate::report::{MEMORY_EXCEEDED, OPERATOR_FAILED, RefusalReason, RunnerReport, RunnerResult};
+use crate::context::{Context, CpuClock, Failure, GraphRuns};
+use crate::report::{RefusalReason, RunnerReport, RunnerResult};
 use crate::request::RunRequest;
-use crate::tensor;
+use crate::{ENGINE_ONNX, task};
 
-/// Fuel for each byte of the encoded outputs, which are copied and hashed on their way out. That takes
-/// 16 ns on a 2.0 GHz Xeon without SHA instructions, and the sandbox allows 5 ns for a unit of fuel.
-const FUEL_PER_OUTPUT_BYTE: u64 = 8;
+/// Processor time for each unit of fuel that is charged outside the graph. The sandbox's limit follows from
+/// the job's fuel *limit*, so a template could otherwise burn minutes and pay for a few instructions.
+const TEXT_NS_PER_FUEL: u64 = 4 * RUN_NS_PER_FUEL;
+/// Further time outside the graph, for the page faults of a new process on a busy host.
+const TEXT_TIME_MIN: Duration = Duration::from_millis(100);
 
-/// A failed run. Outcome and code follow from the model and the input alone.
-#[derive(Debug, Encode, Decode)]
+/// A failed job. Outcome and code follow from the model and the input alone.
+#[derive(Clone, Debug, Encode, Decode)]
 pub(crate) struct RunFailure {
     pub(crate) outcome: Outcome,
     pub(crate) code: u32,
@@ -36,240 +45,248 @@ pub(crate) struct RunFailure {
 }
 
 impl RunFailure {
-    pub(crate) fn refused(reason: RefusalReason, remark: impl Into<String>) -> Self {
-        Self { outcome: Outcome::EngineRefused, code: reason.code(), remark: remark.into() }
+    pub(crate) fn refused(reason: RefusalReason, remark: impl ToString) -> Self {
+        Self { outcome: Outcome::EngineRefused, code: reason.code(), remark: remark.to_string() }
     }
 
     /// A failure with an outcome that has no codes.
-    fn without_code(outcome: Outcome, remark: String) -> Self {
-        Self { outcome, code: 0, remark }
+    fn without_code(outcome: Outcome, remark: impl ToString) -> Self {
+        Self { outcome, code: 0, remark: remark.to_string() }
+    }
+
+    pub(crate) fn report(&self, fuel: Fuel) -> RunnerReport {
+        let result = RunnerResult::Failed { outcome: self.outcome, code: self.code, fuel };
+        RunnerReport::new(ENGINE_ONNX, result, &self.remark)
     }
 }
 
-impl From<palisade_onnx::ModelError> for RunFailure {
-    fn from(error: palisade_onnx::ModelError) -> Self {
-        let remark = error.to_string();
-        let refused = |reason: RefusalReason| (Outcome::EngineRefused, reason.code());
-        let (outcome, code) = match error.kind {
-            ErrorKind::BadModel => refused(RefusalReason::BadModel),
-            ErrorKind::UnsupportedOperator => refused(RefusalReason::UnsupportedOp),
-            ErrorKind::UnsupportedType => refused(RefusalReason::UnsupportedType),
-            ErrorKind::BadInput => refused(RefusalReason::ShapeMismatch),
-            ErrorKind::LimitExceeded => refused(RefusalReason::LimitExceeded),
-            ErrorKind::Trap => (Outcome::ModelTrap, OPERATOR_FAILED),
-            ErrorKind::MemoryExceeded => (Outcome::ModelTrap, MEMORY_EXCEEDED),
-            ErrorKind::FuelExhausted => (Outcome::FuelExhausted, 0),
+/// For an error of loading a model.
+impl From<ModelError> for RunFailure {
+    fn from(error: ModelError) -> Self {
+        let reason = match error.kind {
+            ErrorKind::BadModel | ErrorKind::BadInput | ErrorKind::Trap => RefusalReason::BadModel,
+            ErrorKind::UnsupportedOperator => RefusalReason::UnsupportedOp,
+            ErrorKind::UnsupportedType => RefusalReason::UnsupportedType,
+            ErrorKind::LimitExceeded | ErrorKind::MemoryExceeded | ErrorKind::FuelExhausted => {
+                RefusalReason::LimitExceeded
+            }
         };
-        Self { outcome, code, remark }
+        Self::refused(reason, error)
     }
 }
 
-/// A model that the engine has accepted. Both forms give the same reports.
+/// A model that the loader has accepted.
+pub(crate) struct Loaded<'a> {
+    pub(crate) graph: Graph<'a>,
+}
+
+/// Both forms give the same reports.
 #[derive(Clone, Copy)]
-pub(crate) enum Loaded<'a> {
+pub(crate) enum Graph<'a> {
     Image(Image),
-    /// A model in this process, and the fuel for opening its image.
+    /// A graph in this process, and the fuel for opening its image.
     Model(&'a Model, u64),
 }
 
-/// A request with what its bundle contains.
+impl Graph<'_> {
+    pub(crate) fn opening_fuel(self) -> u64 {
+        match self {
+            Self::Image(image) => image.fuel(),
+            Self::Model(_, fuel) => fuel,
+        }
+    }
+}
+
+/// Why a job has no output.
+enum Stop {
+    Failed(RunFailure),
+    /// It has taken too much processor time outside the graph.
+    TooSlow,
+}
+
+impl From<RunFailure> for Stop {
+    fn from(failure: RunFailure) -> Self {
+        Self::Failed(failure)
+    }
+}
+
+/// A job while it runs.
 struct Job<'a> {
     request: &'a RunRequest,
-    /// The elements of all inputs.
-    elements: &'a [u8],
-    salt: Digest,
-}
-
-/// The fuel of a job: that of the engine's run, and that for the work before and after it.
-struct Meter {
-    limit: u64,
-    used: u64,
-}
-
-impl Meter {
-    /// Work over the limit is not done, but uses up the remaining fuel.
-    fn charge(&mut self, fuel: u64, work: &str) -> Result<(), RunFailure> {
-        let left = self.limit - self.used;
-        self.used += fuel.min(left);
-        if fuel <= left {
-            return Ok(());
-        }
-        let remark = format!("{work} takes {fuel} fuel, and {left} is left");
-        Err(RunFailure::without_code(Outcome::FuelExhausted, remark))
-    }
+    secret: JobSecret,
+    fuel_used: u64,
+    runs: GraphRuns,
+    /// Explains the first error among the responses.
+    remark: Option<String>,
 }
 
 /// Runs a loaded model on an input. Declines if the engine panics, or if the length or SHA-256 of the
-/// bundle differs from that in its manifest: this host's copy may be damaged.
+/// bundle differs from that in its manifest: this host's copy may be damaged. Without a clock, time is
+/// not limited.
 pub(crate) fn run(
-    engine: u16,
     request: &RunRequest,
     model: Result<Loaded<'_>, RunFailure>,
     bundle: &[u8],
+    clock: Option<CpuClock>,
 ) -> RunnerReport {
+    let declined = |reason, remark: &str| RunnerReport::declined(ENGINE_ONNX, reason, remark);
     if !request.input.bundle.matches(bundle) {
-        let remark = "the input does not match its manifest";
-        return RunnerReport::declined(engine, DeclineReason::Unavailable, remark);
+        return declined(DeclineReason::Unavailable, "the input does not match its manifest");
     }
-    // A shorter bundle is refused below, because its manifest cannot be valid.
+    // A shorter bundle is refused below.
     let secret = JobSecret::of_bundle(bundle).unwrap_or(JobSecret([0; JobSecret::LEN]));
-    let job = Job {
-        request,
-        elements: bundle.get(JobSecret::LEN..).unwrap_or_default(),
-        salt: secret.output_salt(&request.job),
+    let runs = GraphRuns {
+        threads: request.threads.into(),
+        // Reading the clock is a system call, which a model without text steps does not need.
+        clock: clock.filter(|_| !request.model.card.is_empty()).unwrap_or(Duration::default),
+        trace: TraceHasher::new(&request.job, &secret),
+        fuel: 0,
+        cpu: Duration::ZERO,
     };
-    let mut trace = TraceHasher::new(&request.job, &secret);
-    match catch_unwind(AssertUnwindSafe(|| run_metered(&job, model, &mut trace))) {
-        Ok((result, remark)) => RunnerReport {
-            trace: Some(trace.finish(result.blob())),
-            ..RunnerReport::new(engine, result, &remark)
-        },
+    let mut job = Job { request, secret, fuel_used: 0, runs, remark: None };
+    let output = catch_unwind(AssertUnwindSafe(|| job.compute_output(&model?, bundle)));
+    let fuel = Fuel(job.fuel_used);
+    let report = match output {
+        Ok(Ok(blob)) => {
+            let remark = job.remark.unwrap_or_default();
+            RunnerReport::new(ENGINE_ONNX, RunnerResult::Completed { fuel, blob }, &remark)
+        }
+        Ok(Err(Stop::Failed(failure))) => failure.report(fuel),
+        Ok(Err(Stop::TooSlow)) => {
+            let remark = "tokenizer, template or format take far more time than their fuel";
+            return declined(DeclineReason::CpuLimit, remark);
+        }
         Err(panic) => {
             let text = panic
                 .downcast_ref::<String>()
                 .map(String::as_str)
                 .or_else(|| panic.downcast_ref::<&str>().copied());
             let remark = format!("the engine panicked: {}", text.unwrap_or("unknown reason"));
-            RunnerReport::declined(engine, DeclineReason::Crashed, &remark)
+            return declined(DeclineReason::Crashed, &remark);
         }
-    }
-}
-
-/// Runs the model within the fuel limit. Returns the result and a remark for the log. The result
-/// includes the fuel used even if the run fails.
-fn run_metered(
-    job: &Job<'_>,
-    model: Result<Loaded<'_>, RunFailure>,
-    trace: &mut TraceHasher,
-) -> (RunnerResult, String) {
-    let mut meter = Meter { limit: job.request.fuel_limit.0, used: 0 };
-    let outputs = model.and_then(|model| compute_outputs(job, model, &mut meter, trace));
-    let fuel = Fuel(meter.used);
-    match outputs {
-        Ok(blob) => (RunnerResult::Completed { fuel, blob }, String::new()),
-        Err(failure) => {
-            let result =
-                RunnerResult::Failed { outcome: failure.outcome, code: failure.code, fuel };
-            (result, failure.remark)
-        }
-    }
-}
-
-/// Runs the model and encodes the requested outputs.
-fn compute_outputs(
-    job: &Job<'_>,
-    model: Loaded<'_>,
-    meter: &mut Meter,
-    trace: &mut TraceHasher,
-) -> Result<Vec<u8>, RunFailure> {
-    let Job { request, elements, salt } = job;
-    let opened;
-    let model = match model {
-        Loaded::Image(image) => {
-            meter.charge(image.fuel(), "opening the model")?;
-            opened = image.open()?;
-            &opened
-        }
-        Loaded::Model(model, fuel) => meter.charge(fuel, "opening the model").map(|()| model)?,
     };
-    check_request(request, model)?;
-    let requested = requested_outputs(request, model)?;
-    check_memory(request, elements)?;
-    let inputs = tensor::decode_inputs(&request.input.inputs, elements)?;
-    let mut budget =
-        Budget::new(meter.limit - meter.used, request.mem_bytes).on_threads(request.threads.into());
-    let outputs = model.run_sampled(inputs, &mut budget, &mut |samples| trace.update(samples));
-    meter.charge(budget.fuel_used(), "the run")?;
-    let outputs = outputs?;
-    let outputs: Vec<(&str, &Tensor)> =
-        requested.iter().map(|(index, name)| (*name, &outputs[*index])).collect();
-    let sizes = outputs.iter().map(|(name, output)| {
-        let bytes = tensor::encoded_bytes(output);
-        (*name, output.rank(), bytes)
-    });
-    let (bytes, bytes_max) = (blob_len(sizes.clone()), request.out_bytes.min(OUTPUT_BYTES_MAX));
-    if bytes > bytes_max {
-        let each = list_output_sizes(sizes.map(|(name, _, bytes)| (name, bytes)));
-        let remark = format!("the outputs take {bytes} bytes, {bytes_max} allowed: {each}");
-        return Err(RunFailure::without_code(Outcome::OutputTooLarge, remark));
-    }
-    meter.charge(bytes * FUEL_PER_OUTPUT_BYTE, "encoding the outputs")?;
-    let mismatch = |remark: String| RunFailure::refused(RefusalReason::OutputMismatch, remark);
-    let encoded = outputs.iter().map(|(name, output)| {
-        // The engine has stacked every sequence that it could into one tensor.
-        let unstackable = || {
-            mismatch(format!(
-                "output {name:?} is a sequence that is empty or whose tensors differ in shape"
-            ))
-        };
-        tensor::encode_output(name, output).ok_or_else(unstackable)
-    });
-    let encoded = encoded.collect::<Result<Vec<_>, _>>()?;
-    encode_blob(salt, &encoded).map_err(|error| mismatch(error.to_string()))
+    RunnerReport { trace: Some(job.runs.trace.finish(report.result.blob())), ..report }
 }
 
-/// Checks the manifests, and that they name the inputs of the model. The command line checks
-/// this before it submits a job, but clients are not trusted.
-fn check_request(request: &RunRequest, model: &Model) -> Result<(), RunFailure> {
-    let bad_model = |remark: String| RunFailure::refused(RefusalReason::BadModel, remark);
-    if request.model.kind != ModelKind::Onnx {
-        return Err(bad_model("the manifest does not name an ONNX model".to_owned()));
+impl Job<'_> {
+    fn compute_output(&mut self, model: &Loaded<'_>, bundle: &[u8]) -> Result<Vec<u8>, Stop> {
+        let RunRequest { job, model: manifest, limits, .. } = self.request;
+        let setup = model.graph.opening_fuel() + manifest.card.len() as u64 * JSON_BYTE_FUEL;
+        self.charge(setup, "opening the model")?;
+        let graph = match model.graph {
+            Graph::Image(image) => &image.open().map_err(RunFailure::from)?,
+            Graph::Model(graph, _) => graph,
+        };
+        check_manifest(manifest, graph)?;
+        let records = read_requests(bundle, *limits)?;
+
+        let start = (self.runs.clock)();
+        let mut responses = Vec::with_capacity(records.len());
+        for (index, record) in records.iter().enumerate() {
+            let response = self.within_limits(graph, record, |context| {
+                task::respond(context, manifest, record.bytes)
+            })?;
+            responses.push(response.unwrap_or_else(|Failure { error, remark }| {
+                self.remark.get_or_insert_with(|| format!("request {index}: {remark}"));
+                task::encode_error(error)
+            }));
+            self.check_time(start)?;
+        }
+        let responses = records.iter().zip(&responses).zip(0..);
+        let responses: Vec<_> = responses
+            .map(|((record, response), index)| record.respond(&self.secret, job, index, response))
+            .collect();
+        Ok(encode_output(&responses).expect("each response is within its limit"))
     }
-    let manifest = request.model.check();
-    manifest.map_err(|error| bad_model(error.to_string()))?;
-    let mismatch =
-        |error: ManifestError| RunFailure::refused(RefusalReason::ShapeMismatch, error.to_string());
-    request.input.check().map_err(mismatch)?;
-    request.model.accepts(&request.input).map_err(mismatch)?;
-    let names = request.input.inputs.iter().map(|input| &input.name);
-    if !names.eq(model.inputs().iter().map(|input| &input.name)) {
-        let remark = "the inputs in the manifest are not those of the model";
-        return Err(RunFailure::refused(RefusalReason::ShapeMismatch, remark));
+
+    /// Calls `respond` with the limits of a request, and charges the job. The outer error ends the job: a
+    /// request that lacks fuel only because of its job must not get another response than it would alone.
+    fn within_limits(
+        &mut self,
+        graph: &Model,
+        record: &RequestRecord<'_>,
+        respond: impl FnOnce(&mut Context<'_>) -> Result<Vec<u8>, Failure>,
+    ) -> Result<Result<Vec<u8>, Failure>, RunFailure> {
+        let left = self.fuel_left();
+        // A request is hashed and answered even if its own limit is lower than this.
+        let least = REQUEST_FUEL + record.bytes.len() as u64 * REQUEST_BYTE_FUEL;
+        let mut context = Context::new(graph, &mut self.runs, record.limits, left);
+        let response =
+            context.charge(least).map_err(Failure::from).and_then(|()| respond(&mut context));
+        let used = match &response {
+            Err(Failure { error: RequestError::FuelExhausted { needed: None }, remark })
+                if left < record.limits.fuel.0 =>
+            {
+                self.fuel_used += left;
+                return Err(RunFailure::without_code(Outcome::FuelExhausted, remark));
+            }
+            _ => context.fuel_used().max(least),
+        };
+        self.charge(used, "answering a request")?;
+        Ok(response)
+    }
+
+    /// Stops the job if its time outside the graph, since `start`, is far beyond the fuel charged there.
+    fn check_time(&self, start: Duration) -> Result<(), Stop> {
+        let time = (self.runs.clock)().saturating_sub(start + self.runs.cpu);
+        let paid = (self.fuel_used - self.runs.fuel).saturating_mul(TEXT_NS_PER_FUEL);
+        if time <= TEXT_TIME_MIN + Duration::from_nanos(paid) { Ok(()) } else { Err(Stop::TooSlow) }
+    }
+
+    /// Work over the limit is not done, but uses up the remaining fuel.
+    fn charge(&mut self, fuel: u64, work: &str) -> Result<(), RunFailure> {
+        let left = self.fuel_left();
+        self.fuel_used += fuel.min(left);
+        if fuel <= left {
+            return Ok(());
+        }
+        let remark = format!("{work} takes {fuel} fuel, and {left} is left");
+        Err(RunFailure::without_code(Outcome::FuelExhausted, remark))
+    }
+
+    fn fuel_left(&self) -> u64 {
+        self.request.limits.fuel.0 - self.fuel_used
+    }
+}
+
+fn bad_model(remark: impl ToString) -> RunFailure {
+    RunFailure::refused(RefusalReason::BadModel, remark)
+}
+
+/// Requests are checked against the manifest, so that must name the inputs and outputs of the graph.
+fn check_manifest(manifest: &ModelManifest, graph: &Model) -> Result<(), RunFailure> {
+    if manifest.kind != ModelKind::Onnx {
+        return Err(bad_model("the manifest does not name an ONNX model"));
+    }
+    manifest.check().map_err(bad_model)?;
+    let inputs = manifest.inputs.iter().map(|input| &input.name);
+    let outputs = manifest.outputs.iter().map(|output| &output.name);
+    if inputs.ne(graph.inputs().iter().map(|input| &input.name))
+        || outputs.ne(graph.outputs().iter().map(|output| &output.name))
+    {
+        return Err(bad_model("the inputs and outputs in the manifest are not those of the model"));
     }
     Ok(())
 }
 
-/// Checks that the decoded inputs fit the job's memory limit, and fails with the same outcome as
-/// the run would. The check precedes decoding, which could exceed the memory of the sandbox.
-fn check_memory(request: &RunRequest, elements: &[u8]) -> Result<(), RunFailure> {
-    let bytes = tensor::decoded_bytes(&request.input.inputs, elements);
-    let bytes_max = request.mem_bytes;
-    if bytes <= bytes_max {
-        return Ok(());
+/// The requests of a bundle, if their limits fit those of the job.
+fn read_requests(bundle: &[u8], job: JobLimits) -> Result<Vec<RequestRecord<'_>>, RunFailure> {
+    let refused = |remark: String| RunFailure::without_code(Outcome::InputRefused, remark);
+    let records = decode_input(bundle).map_err(|error| refused(format!("the input: {error}")))?;
+    if records.iter().any(|record| record.limits.response_bytes < RESPONSE_BYTES_MIN) {
+        return Err(refused(format!(
+            "a request must allow a response of {RESPONSE_BYTES_MIN} bytes"
+        )));
     }
-    Err(RunFailure {
-        outcome: Outcome::ModelTrap,
-        code: MEMORY_EXCEEDED,
-        remark: format!("the inputs take {bytes} bytes, {bytes_max} allowed"),
-    })
-}
-
-/// Returns the index in the model and the name of each requested output. An empty request selects
-/// all outputs of the manifest.
-fn requested_outputs<'r>(
-    request: &'r RunRequest,
-    model: &Model,
-) -> Result<Vec<(usize, &'r str)>, RunFailure> {
-    let listed = request.model.outputs.iter().map(|output| &output.name);
-    let names: Vec<&String> = match request.outputs.as_slice() {
-        [] => listed.collect(),
-        names => names.iter().collect(),
-    };
-    let refused = |remark: String| RunFailure::refused(RefusalReason::OutputMismatch, remark);
-    if names.len() > OUTPUTS_MAX {
-        return Err(refused(format!("{} outputs, at most {OUTPUTS_MAX} allowed", names.len())));
-    }
-    let mut requested: Vec<(usize, &str)> = Vec::new();
-    for name in names {
-        let index = model
-            .outputs()
-            .iter()
-            .position(|output| output.name == *name)
-            .ok_or_else(|| refused(format!("unknown output {name:?}")))?;
-        if requested.iter().any(|(other, _)| *other == index) {
-            return Err(refused(format!("output {name:?} is requested twice")));
+    let total = RequestLimits::total(records.iter().map(|record| record.limits));
+    for (unit, wanted, allowed) in [
+        ("fuel", total.fuel.0, job.fuel.0),
+        ("bytes of output", total.output_bytes, job.output_bytes.min(OUTPUT_BYTES_MAX)),
+        ("bytes of memory", total.memory_bytes, job.memory_bytes),
+    ] {
+        if wanted > allowed {
+            return Err(refused(format!("the requests allow {wanted} {unit}, the job {allowed}")));
         }
-        requested.push((index, name));
     }
-    Ok(requested)
+    Ok(records)
 }

@@ -1,80 +1,102 @@
-//! Converts between the tensors of the `onnx` engine and their encoding in the protocol: decodes
-//! the inputs of a job from the elements in its bundle, and encodes its outputs.
+//! The task `tensors`: passes a request's tensors to the graph, and returns its outputs.
 
-use palisade_onnx::{Data, Tensor};
-use palisade_protocol::manifest::InputTensor;
-use palisade_protocol::tensor::{Dtype, Tensor};
+use palisade_model_files::describe::list_output_sizes;
+use palisade_onnx::Data;
+use palisade_protocol::tensor::TENSOR_RANK_MAX;
+use palisade_requests::{Dtype, RequestError, Response, Task, Tensor};
 
-use crate::report::RefusalReason;
-use crate::run::RunFailure;
+use crate::context::{Context, Failure};
+
+/// Fuel for describing an output, which is done even if the response is too large.
+const OUTPUT_FUEL: u64 = 1_000;
+
+/// The encoded response to a request that has passed [`palisade_requests::Request::check`].
+pub(crate) fn respond(
+    context: &mut Context<'_>,
+    inputs: Vec<Tensor>,
+    names: &[String],
+    model_task: Task,
+) -> Result<Vec<u8>, Failure> {
+    context.require_memory(inputs.iter().map(decoding_bytes).sum())?;
+    let outputs = context.run(inputs.into_iter().map(decode).collect::<Result<_, _>>()?)?;
+    let all = context.graph.outputs().iter().map(|output| output.name.as_str()).zip(&outputs);
+    let requested: Vec<_> = match names {
+        [] => all.collect(),
+        _ => names.iter().filter_map(|name| all.clone().find(|(other, _)| other == name)).collect(),
+    };
+    context.charge(requested.len() as u64 * OUTPUT_FUEL)?;
+    let tensors = requested.iter().map(|(name, output)| describe(name, output));
+    let mut response =
+        Response::Tensors { tensors: tensors.collect::<Result<_, _>>()?, model_task }.to_bytes();
+
+    // The elements are copied only when they are known to fit and are paid for.
+    let sizes = requested.iter().map(|(name, output)| (*name, encoded_bytes(output)));
+    let bytes = response.len() as u64 + sizes.clone().map(|(_, bytes)| bytes).sum::<u64>();
+    context.charge_response(bytes).map_err(|error| {
+        let remark = format!("{error}: {}", list_output_sizes(sizes));
+        Failure { error, remark }
+    })?;
+    // The engine has given all NaNs in its outputs the same bits.
+    requested.iter().for_each(|(_, output)| response.extend(output.to_bytes()));
+    response.shrink_to_fit();
+    Ok(response)
+}
 
 /// Converts an element type of the engine to one of the protocol. Both use the codes of ONNX.
 fn dtype_of(dtype: palisade_onnx::Dtype) -> Option<Dtype> {
     Dtype::from_code(u8::try_from(dtype.code()).ok()?)
 }
 
-/// Memory that the inputs of a job take when they are decoded, as the budget of a run counts it.
-pub(crate) fn decoded_bytes(specs: &[InputTensor], elements: &[u8]) -> u64 {
-    let strings = specs.iter().filter(|spec| spec.dtype == Dtype::String);
-    let prefix_bytes = strings.filter_map(|spec| spec.dtype.tensor_bytes(&spec.dims));
-    let string_count = prefix_bytes.sum::<u64>() / Dtype::String.width();
+/// Memory for an input in both of its forms, as the budget of a run counts it.
+fn decoding_bytes(Tensor { dtype, dims, elements, .. }: &Tensor) -> u64 {
+    let prefix_bytes = dtype.tensor_bytes(dims).filter(|_| *dtype == Dtype::String).unwrap_or(0);
     // Numbers keep their size. A string loses its length prefix and gains a fixed overhead.
     let extra_per_string = palisade_onnx::Dtype::String.width() as u64 - Dtype::String.width();
-    string_count * extra_per_string + elements.len() as u64
+    prefix_bytes / Dtype::String.width() * extra_per_string + 2 * elements.len() as u64
 }
 
-/// Decodes the inputs of a job, which follow one another in `elements`. The offsets in `specs` are
-/// not read: the length of a tensor follows from its shape, or from the prefixes of its strings.
-/// `InputManifest::check` cannot verify the offset after a string tensor exactly; a wrong one has
-/// no effect on the result.
-pub(crate) fn decode_inputs(
-    specs: &[InputTensor],
-    elements: &[u8],
-) -> Result<Vec<Tensor>, RunFailure> {
-    let mut rest = elements;
-    let mut tensors = Vec::with_capacity(specs.len());
-    for spec in specs {
-        let refused = |error: &str| {
-            let remark = format!("input {:?}: {error}", spec.name);
-            RunFailure::refused(RefusalReason::ShapeMismatch, remark)
-        };
-        let dtype = palisade_onnx::Dtype::from_code(spec.dtype.code().into())
-            .ok_or_else(|| refused("unsupported element type"))?;
-        let dims = spec
-            .dims
-            .iter()
-            .map(|dim| usize::try_from(*dim))
-            .collect::<Result<Vec<_>, _>>()
-            .map_err(|_| refused("an axis is too long"))?;
-        let tensor = Tensor::read(dtype, dims, &mut rest);
-        tensors.push(tensor.map_err(|error| refused(&error.why))?);
+fn decode(
+    Tensor { name, dtype, dims, elements }: Tensor,
+) -> Result<palisade_onnx::Tensor, Failure> {
+    let invalid = |why: &str| {
+        let error = RequestError::Invalid { member: "/tensors".to_owned() };
+        Failure::new(error, format!("input {name:?}: {why}"))
+    };
+    // A verifier could show any other byte differently from how the engine reads it.
+    if dtype == Dtype::Bool && elements.iter().any(|byte| *byte > 1) {
+        return Err(invalid("a bool is 0 or 1"));
     }
-    match rest {
-        [] => Ok(tensors),
-        _ => Err(RunFailure::refused(
-            RefusalReason::ShapeMismatch,
-            "the input bundle has trailing bytes",
-        )),
-    }
+    let dtype = palisade_onnx::Dtype::from_code(dtype.code().into())
+        .ok_or_else(|| invalid("unsupported element type"))?;
+    let dims: Result<Vec<_>, _> = dims.into_iter().map(usize::try_from).collect();
+    let dims = dims.map_err(|_| invalid("an axis is too long"))?;
+    palisade_onnx::Tensor::read(dtype, dims, &mut &elements[..])
+        .map_err(|error| invalid(&error.why))
 }
 
-/// Length of a tensor's elements in the encoded outputs. Strings have a length prefix of four bytes.
-pub(crate) fn encoded_bytes(tensor: &Tensor) -> u64 {
+/// Length of a tensor's elements in a response. Strings have a length prefix of four bytes.
+fn encoded_bytes(tensor: &palisade_onnx::Tensor) -> u64 {
     match tensor.data() {
         Data::String(texts) => texts.iter().map(|text| 4 + text.len() as u64).sum(),
         _ => tensor.bytes(),
     }
 }
 
-/// Converts an output to the protocol's type. Returns `None` for an ONNX sequence that the engine
-/// could not stack into one tensor, because the protocol has no sequences.
-pub(crate) fn encode_output(name: &str, tensor: &Tensor) -> Option<Tensor> {
-    Some(Tensor {
-        name: name.to_owned(),
-        dtype: dtype_of(tensor.dtype())?,
-        dims: tensor.dims().iter().map(|dim| *dim as u64).collect(),
-        elements: tensor.to_bytes(),
-    })
+/// An output without its elements.
+fn describe(name: &str, output: &palisade_onnx::Tensor) -> Result<Tensor, Failure> {
+    let bad = |why| Failure::new(RequestError::BadOutput, format!("output {name:?} {why}"));
+    // The engine has stacked every sequence that it could into one tensor.
+    let dtype = dtype_of(output.dtype())
+        .ok_or_else(|| bad("is a sequence that is empty or whose tensors differ in shape"))?;
+    let dims: Vec<u64> = output.dims().iter().map(|dim| *dim as u64).collect();
+    // The other axes of an empty tensor can have any length, which readers could not multiply.
+    let is_readable = dims.len() <= TENSOR_RANK_MAX
+        && dims.iter().all(|dim| *dim < 1 << 53)
+        && dtype.tensor_bytes(&dims).is_some();
+    if !is_readable {
+        return Err(bad("has too many or too long axes"));
+    }
+    Ok(Tensor { name: name.to_owned(), dtype, dims, elements: Vec::new() })
 }
 
 #[cfg(test)]
@@ -89,23 +111,6 @@ mod tests {
             if converted != Dtype::String {
                 assert_eq!(converted.width(), dtype.width() as u64, "{dtype}");
             }
-        }
-    }
-
-    #[test]
-    fn inputs_must_have_the_length_of_the_bundle() {
-        let spec = |dims: &[u64]| InputTensor {
-            name: "x".to_owned(),
-            dtype: Dtype::String,
-            dims: dims.to_vec(),
-            offset: 0,
-        };
-        let bundle = b"\x01\0\0\0a\0\0\0\0";
-        let texts = decode_inputs(&[spec(&[2])], bundle).unwrap();
-        assert_eq!(texts[0].elements::<String>().unwrap(), ["a", ""]);
-        for dims in [&[1][..], &[3], &[u64::MAX, 2]] {
-            let refused = decode_inputs(&[spec(dims)], bundle).unwrap_err();
-            assert_eq!(refused.code, RefusalReason::ShapeMismatch.code(), "{dims:?}");
         }
     }
 }

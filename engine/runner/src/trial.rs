@@ -1,25 +1,21 @@
 //! Runs a model in the calling process, so that a client learns the fuel of a job before it pays.
 //!
-//! There is no sandbox: this is for models that the client has chosen itself.
+//! There is no sandbox: clients use this only on a host that has none.
 
 use std::io::{self, Read};
 
-use palisade_onnx::{Model, ModelError};
-use palisade_protocol::digest::JobId;
-use palisade_protocol::job::JobParams;
-use palisade_protocol::manifest::{InputManifest, ModelManifest};
-use palisade_protocol::params::Params;
+use palisade_protocol::manifest::ModelManifest;
 use palisade_protocol::statement::JobLimits;
 
-use crate::{
-    ENGINE_ONNX, LoadRequest, RunRequest, RunnerReport, check_cpu_features, check_memory, load,
-    local_threads, run,
-};
+use crate::load::{self, Parts};
+use crate::prepared::perform;
+use crate::run::{Graph, RunFailure};
+use crate::{LoadRequest, RunRequest, RunnerReport, RunnerTask, check_cpu_features, check_memory};
 
 /// A loaded model.
 pub struct Trial {
     manifest: ModelManifest,
-    model: Result<Model, ModelError>,
+    model: Result<Parts, RunFailure>,
     opening_fuel: u64,
 }
 
@@ -39,51 +35,26 @@ impl Trial {
         check_cpu_features().map_err(io::Error::other)?;
         check_memory(manifest.file.size)?;
         let model = load::load(&LoadRequest::of(&manifest), &mut file)?;
-        let opening_fuel = model.as_ref().map_or(Ok(0), Model::image_fuel)?;
+        let opening_fuel = model.as_ref().map_or(Ok(0), |parts| parts.graph.image_fuel())?;
         Ok(Self { manifest, model, opening_fuel })
     }
 
-    /// Runs the model within the limits of a chain, with the most fuel that a job may have.
+    /// Runs the requests of an input file within the limits of a job.
     #[must_use]
-    pub fn run(
-        &self,
-        input: &InputManifest,
-        bundle: &[u8],
-        outputs: &[String],
-        params: &Params,
-    ) -> RunnerReport {
-        let JobParams { out_bytes, mem_bytes, .. } = JobParams::of(params);
-        let limits = JobLimits {
-            fuel: params.job_fuel_max,
-            output_bytes: out_bytes,
-            memory_bytes: mem_bytes,
-        };
-        self.run_within(input, bundle, outputs, limits)
+    pub fn run(&self, bundle: &[u8], limits: JobLimits) -> RunnerReport {
+        let request = RunRequest::local(&self.manifest, bundle, limits);
+        self.perform(&RunnerTask::Run(Box::new(request)), bundle)
     }
 
-    /// Runs the model within the limits of a job.
+    /// Gives the report of a runner process, but has no limit of time.
     #[must_use]
-    pub fn run_within(
-        &self,
-        input: &InputManifest,
-        bundle: &[u8],
-        outputs: &[String],
-        limits: JobLimits,
-    ) -> RunnerReport {
-        let request = RunRequest {
-            job: JobId::ZERO,
-            model: self.manifest.clone(),
-            input: input.clone(),
-            outputs: outputs.to_vec(),
-            fuel_limit: limits.fuel,
-            out_bytes: limits.output_bytes,
-            mem_bytes: limits.memory_bytes,
-            threads: local_threads(),
-        };
+    pub fn perform(&self, task: &RunnerTask, bundle: &[u8]) -> RunnerReport {
         let model = match &self.model {
-            Ok(model) => Ok(run::Loaded::Model(model, self.opening_fuel)),
-            Err(error) => Err(error.clone().into()),
+            Ok(Parts { graph, text }) => {
+                load::open(Graph::Model(graph, self.opening_fuel), text).map(Ok)
+            }
+            Err(failure) => Some(Err(failure.clone())),
         };
-        run::run(ENGINE_ONNX, &request, model, bundle)
+        perform(task, model, bundle, None)
     }
 }

@@ -29,7 +29,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("consensus", "protocol"),
     ("net", "protocol fs clock metrics"),
     ("storage", "protocol fs clock"),
-    ("runner", "protocol onnx model-files"),
+    ("runner", "protocol onnx model-files requests text constraint"),
     ("executor", "protocol metrics sandbox runner"),
     (
         "actors",
@@ -45,7 +45,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("sdk", "protocol requests proof fs clock ledger model-files api keystore"),
     ("constraint", "proof"),
     ("text", "api constraint"),
-    ("models", "text constraint protocol proof fs onnx-format model-files runner api keystore sdk"),
+    ("models", "text requests protocol fs onnx-format model-files runner api keystore sdk"),
     (
         "gateway",
         "protocol proof clock heap runner metrics api http keystore sdk text constraint models",

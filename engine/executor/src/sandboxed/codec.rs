@@ -28,10 +28,7 @@ pub(super) fn run_request(work: &SeatWork) -> Vec<u8> {
         job: work.order.job,
         model: work.model.clone(),
         input: work.input.clone(),
-        outputs: spec.params.outputs.clone(),
-        fuel_limit: spec.fuel_limit,
-        out_bytes: spec.params.out_bytes,
-        mem_bytes: spec.params.mem_bytes,
+        limits: spec.limits(),
         threads: work.allowance.threads,
     })))
 }
@@ -90,6 +87,7 @@ mod tests {
     use palisade_protocol::attestation::Trace;
     use palisade_protocol::digest::Digest;
     use palisade_protocol::job::Outcome;
+    use palisade_protocol::job_files::{ResponseRecord, encode_output};
 
     #[test]
     fn invalid_reports_are_declined() {
@@ -101,17 +99,23 @@ mod tests {
     }
 
     #[test]
-    fn the_text_of_a_panic_is_not_logged() {
-        let logged = |reason| {
+    fn a_remark_that_can_quote_the_input_is_not_logged() {
+        let is_logged = |result| {
             let log = tempfile::NamedTempFile::new().unwrap();
             let subscriber = tracing_subscriber::fmt().with_writer(log.reopen().unwrap()).finish();
-            let report = RunnerReport::new(1, RunnerResult::Declined { reason }, "index is 4711");
-            let decode = || run_report(1, &encode(&report));
-            assert_eq!(tracing::subscriber::with_default(subscriber, decode), Err(reason));
-            std::fs::read_to_string(log.path()).unwrap()
+            let report = RunnerReport::new(1, result, "index is 4711");
+            let report = RunnerReport { trace: Some(Trace(Digest::ZERO)), ..report };
+            let end =
+                tracing::subscriber::with_default(subscriber, || run_report(1, &encode(&report)));
+            assert_ne!(end, Err(DeclineReason::SandboxViolation));
+            std::fs::read_to_string(log.path()).unwrap().contains("index is 4711")
         };
-        assert!(logged(DeclineReason::Unavailable).contains("index is 4711"));
-        assert!(!logged(DeclineReason::Crashed).contains("index is"));
+        assert!(is_logged(RunnerResult::Declined { reason: DeclineReason::Unavailable }));
+        assert!(!is_logged(RunnerResult::Declined { reason: DeclineReason::Crashed }));
+        let response =
+            ResponseRecord { request_hash: Digest::ZERO, salt: Digest::ZERO, bytes: b"" };
+        let blob = encode_output(&[response]).unwrap();
+        assert!(!is_logged(RunnerResult::Completed { fuel: Fuel(1), blob }));
     }
 
     #[test]

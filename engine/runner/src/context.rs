@@ -1,0 +1,136 @@
+//! [`Context`]: the graph and the limits with which a task answers one request.
+
+use std::time::Duration;
+
+use palisade_onnx::{Budget, ErrorKind, Model, ModelError, Tensor};
+use palisade_protocol::attestation::TraceHasher;
+use palisade_protocol::job_files::RequestLimits;
+use palisade_requests::cost::RESPONSE_BYTE_FUEL;
+use palisade_requests::{Refusal, RequestError};
+
+/// Reads the processor time of the calling thread.
+pub(crate) type CpuClock = fn() -> Duration;
+
+/// Why a request has no answer.
+#[derive(Debug)]
+pub(crate) struct Failure {
+    /// The response, which validators sign.
+    pub(crate) error: RequestError,
+    /// An explanation for somebody who runs the model locally. It may quote the request.
+    pub(crate) remark: String,
+}
+
+impl Failure {
+    pub(crate) fn new(error: RequestError, remark: impl ToString) -> Self {
+        Self { error, remark: remark.to_string() }
+    }
+}
+
+impl From<RequestError> for Failure {
+    fn from(error: RequestError) -> Self {
+        Self { remark: error.to_string(), error }
+    }
+}
+
+impl From<Refusal> for Failure {
+    fn from(Refusal { error, message }: Refusal) -> Self {
+        Self { error, remark: message }
+    }
+}
+
+impl From<ModelError> for Failure {
+    fn from(error: ModelError) -> Self {
+        let code = match error.kind {
+            ErrorKind::FuelExhausted => RequestError::FuelExhausted { needed: None },
+            ErrorKind::MemoryExceeded => RequestError::MemoryExceeded,
+            _ => RequestError::ModelTrap,
+        };
+        Self::new(code, error)
+    }
+}
+
+/// What all runs of the graph in one job have in common. None of it can influence a response.
+pub(crate) struct GraphRuns {
+    pub(crate) threads: usize,
+    pub(crate) clock: CpuClock,
+    pub(crate) trace: TraceHasher,
+    /// The fuel of the runs so far.
+    pub(crate) fuel: u64,
+    /// Their time by `clock`.
+    pub(crate) cpu: Duration,
+}
+
+/// Everything that changes while a request runs. Each request gets a new one.
+pub(crate) struct Context<'a> {
+    pub(crate) graph: &'a Model,
+    runs: &'a mut GraphRuns,
+    limits: RequestLimits,
+    /// The request's own limit, or what its job has left if that is less.
+    fuel_max: u64,
+    fuel_used: u64,
+    memory_left: u64,
+    is_in_graph: bool,
+}
+
+impl<'a> Context<'a> {
+    pub(crate) fn new(
+        graph: &'a Model,
+        runs: &'a mut GraphRuns,
+        limits: RequestLimits,
+        job_fuel_left: u64,
+    ) -> Self {
+        let (fuel_max, memory_left) = (limits.fuel.0.min(job_fuel_left), limits.memory_bytes);
+        Self { graph, runs, limits, fuel_max, fuel_used: 0, memory_left, is_in_graph: false }
+    }
+
+    /// Runs the graph with the fuel and the memory that are left.
+    pub(crate) fn run(&mut self, inputs: Vec<Tensor>) -> Result<Vec<Tensor>, Failure> {
+        let mut budget =
+            Budget::new(self.fuel_left(), self.memory_left).on_threads(self.runs.threads);
+        let GraphRuns { clock, trace, fuel, cpu, .. } = &mut *self.runs;
+        let start = clock();
+        self.is_in_graph = true;
+        let outputs =
+            self.graph.run_sampled(inputs, &mut budget, &mut |samples| trace.update(samples));
+        self.is_in_graph = false;
+        *cpu += clock().saturating_sub(start);
+        *fuel += budget.fuel_used();
+        self.charge(budget.fuel_used())?;
+        Ok(outputs?)
+    }
+
+    /// Pays for work before it is done. Work over the limit uses up the remaining fuel.
+    pub(crate) fn charge(&mut self, fuel: u64) -> Result<(), RequestError> {
+        let left = self.fuel_left();
+        self.fuel_used += fuel.min(left);
+        if fuel <= left { Ok(()) } else { Err(RequestError::FuelExhausted { needed: None }) }
+    }
+
+    /// Pays for a response of this length, if the request allows it.
+    pub(crate) fn charge_response(&mut self, bytes: u64) -> Result<(), RequestError> {
+        if bytes > self.limits.response_bytes {
+            return Err(RequestError::ResponseTooLarge { bytes });
+        }
+        self.charge(bytes * RESPONSE_BYTE_FUEL)
+    }
+
+    /// Counts memory that stays in use until the request ends.
+    pub(crate) fn reserve(&mut self, bytes: u64) -> Result<(), RequestError> {
+        self.require_memory(bytes)?;
+        self.memory_left -= bytes;
+        Ok(())
+    }
+
+    /// Checks memory that is freed, or handed to the graph, before anything else is allocated.
+    pub(crate) fn require_memory(&self, bytes: u64) -> Result<(), RequestError> {
+        if bytes <= self.memory_left { Ok(()) } else { Err(RequestError::MemoryExceeded) }
+    }
+
+    pub(crate) fn fuel_left(&self) -> u64 {
+        self.fuel_max - self.fuel_used
+    }
+
+    pub(crate) fn fuel_used(&self) -> u64 {
+        self.fuel_used
+    }
+}

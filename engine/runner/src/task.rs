@@ -1,0 +1,83 @@
+//! Answers one request: decodes and checks it, and passes it to the code of its task.
+
+use palisade_protocol::job_files::RESPONSE_BYTES_MIN;
+use palisade_protocol::manifest::ModelManifest;
+use palisade_requests::cost::JSON_BYTE_FUEL;
+use palisade_requests::{
+    JSON_BYTES_MAX, OUTPUTS_MAX, Request, RequestBody, RequestError, Response, Task,
+};
+
+use crate::context::{Context, Failure};
+use crate::tensor;
+
+/// Memory for parsing a byte of JSON. The parser buffers all values twice, and a list takes two bytes.
+const JSON_BYTE_MEMORY: u64 = 256;
+/// Fuel for comparing two names of outputs.
+const NAME_FUEL: u64 = 20;
+
+/// The bytes of the answer to an encoded request.
+pub(crate) fn respond(
+    context: &mut Context<'_>,
+    manifest: &ModelManifest,
+    bytes: &[u8],
+) -> Result<Vec<u8>, Failure> {
+    // Longer JSON is not parsed.
+    let json = Some(Request::json_len(bytes)).filter(|json| *json <= JSON_BYTES_MAX).unwrap_or(0);
+    context.charge(json as u64 * JSON_BYTE_FUEL)?;
+    context.reserve(json as u64 * JSON_BYTE_MEMORY)?;
+    context.require_memory(bytes.len() as u64)?;
+    let request =
+        Request::from_bytes(bytes).map_err(|error| Failure::new(RequestError::Malformed, error))?;
+    if let RequestBody::Tensors { outputs, .. } = &request.body {
+        let comparisons = outputs.len().min(OUTPUTS_MAX) * manifest.outputs.len();
+        context.charge(comparisons as u64 * NAME_FUEL)?;
+    }
+    let card: Option<&palisade_requests::Card> = None;
+    request.check(manifest, card)?;
+    let model_task = card.map_or(Task::Tensors, |card| card.task);
+    if let RequestBody::Tensors { tensors, outputs } = request.body {
+        return tensor::respond(context, tensors, &outputs, model_task);
+    }
+    Err(RequestError::WrongTask { model_task }.into())
+}
+
+/// The response for an error. Its text is shortened until it fits the lowest limit of a request.
+pub(crate) fn encode_error(mut error: RequestError) -> Vec<u8> {
+    loop {
+        let bytes = Response::Error(error.clone()).to_bytes();
+        match &mut error {
+            RequestError::Invalid { member: text }
+            | RequestError::TooLong { member: text, .. }
+            | RequestError::ChatRefused { message: text }
+                if bytes.len() as u64 > RESPONSE_BYTES_MIN =>
+            {
+                text.truncate(text.floor_char_boundary(text.len() / 2));
+            }
+            _ => return bytes,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_error_fits_the_lowest_limit() {
+        // JSON writes a control character as six bytes.
+        for text in ["\u{1}", "é", "a"].map(|one| one.repeat(1_001)) {
+            for error in [
+                RequestError::Invalid { member: text.clone() },
+                RequestError::TooLong {
+                    member: text.clone(),
+                    tokens: u32::MAX,
+                    tokens_max: u32::MAX,
+                },
+                RequestError::ChatRefused { message: text },
+            ] {
+                let bytes = encode_error(error).len() as u64;
+                assert!((RESPONSE_BYTES_MIN / 2..=RESPONSE_BYTES_MIN).contains(&bytes), "{bytes}");
+            }
+        }
+    }
+}
