@@ -1,51 +1,47 @@
 //! The proof file: one JSON object whose members are all strings.
 //!
-//! Its parts are binary, in base64. So the file has no readable claim that a verifier does not check,
-//! and no number or nesting about which two JSON parsers could disagree.
+//! Request and response are JSON inside a string. So a person can read them, and a tool that sorts keys
+//! or rewrites numbers does not change their bytes. The file has no claim that a verifier does not check.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::fmt;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use palisade_primitives::codec::encode;
+use palisade_primitives::codec::{Canonical, decode_within, encode};
 use palisade_primitives::history::Checkpoint;
 use palisade_primitives::statement::STATEMENT_VERSION;
-use serde::de::{Error as _, MapAccess, Visitor};
-use serde::{Deserialize, Deserializer};
 
+use crate::exchange::Half;
 use crate::failure::{Failure, Part};
-use crate::note::Note;
-use crate::proof::Proof;
-use crate::reader::decode;
+use crate::json::Json;
+use crate::marks::is_hidden;
+use crate::proof::{Disclosure, Proof, require};
 
-/// Maximum length of a proof file: the largest input and output, and as much again for the rest.
+/// Maximum length of a proof file: enough for the largest request and response, with their escapes.
 pub const PROOF_BYTES_MAX: u64 = 256 << 20;
 
-const SCHEMA_FAMILY: &str = "palisade.proof/";
 const SCHEMA: &str = "palisade.proof/1";
-/// Leaves room for later versions, which must be recognised as such.
-const MEMBERS_MAX: usize = 32;
+/// Any change of a file's encoding or Unicode normal form changes these characters. That tells such an
+/// accident from an edited text.
+const CHARSET: &str = "\u{e9}e\u{301}\u{1f512}";
+/// The most that a forged length in a binary part can allocate.
+const ALLOCATION_BYTES_MAX: usize = 1 << 20;
 
 impl Proof {
     /// Reads a proof file, and checks that its parts match each other. Only [`crate::verify()`] shows
     /// that the job happened.
     ///
     /// # Errors
-    /// [`Failure::Malformed`], [`Failure::UnknownVersion`] or [`Failure::Altered`].
+    /// [`Failure::Altered`], or the reason why the file cannot be read.
     pub fn parse(file: &[u8]) -> Result<Self, Failure> {
-        let mut members = Members::parse(file).ok_or(Failure::Malformed)?;
-        match members.0.remove("schema").as_deref() {
-            Some(SCHEMA) => {}
-            Some(other) if other.starts_with(SCHEMA_FAMILY) => return Err(Failure::UnknownVersion),
-            _ => return Err(Failure::Malformed),
-        }
+        let mut members = Members::parse(file)?;
         let named = members.0.remove("checkpoint").and_then(|text| text.parse::<Checkpoint>().ok());
-        let (statement, path) = (members.take("statement")?, members.take("path")?);
-        let (model, output) = (members.take("model")?, members.take("output")?);
-        let (manifest, bundle) = (members.take("input_manifest")?, members.take("input")?);
-        let (note, vocabulary) = (members.take("note")?, members.take("vocabulary")?);
-        let is_complete = members.0.is_empty() && manifest.is_some() == bundle.is_some();
+        let (statement, path) = (members.binary("statement")?, members.binary("path")?);
+        let (model, leaf) = (members.binary("model")?, members.binary("leaf")?);
+        let (request, response) = (members.half(Half::REQUEST)?, members.half(Half::RESPONSE)?);
+        let is_complete =
+            members.0.is_empty() && leaf.is_some() == (request.is_some() || response.is_some());
         let (Some(named), Some(statement), Some(path), true) =
             (named, statement, path, is_complete)
         else {
@@ -55,97 +51,139 @@ impl Proof {
             return Err(Failure::UnknownVersion);
         }
 
-        let altered = Failure::Altered;
-        let (statement, path) =
-            decode(&statement).zip(decode(&path)).ok_or(altered(Part::Statement))?;
-        let mut proof = Self::new(statement, path)?;
-        if proof.checkpoint() != named {
-            return Err(altered(Part::Statement));
-        }
+        let mut proof =
+            Self::new(decode(&statement, Part::Statement)?, decode(&path, Part::Statement)?)?;
+        require(proof.checkpoint() == named, Part::Statement)?;
         if let Some(model) = model {
-            proof = proof.with_model(decode(&model).ok_or(altered(Part::Model))?)?;
+            proof = proof.with_model(decode(&model, Part::Model)?)?;
         }
-        if let Some(output) = output {
-            proof = proof.with_output(output)?;
-        }
-        if let Some((manifest, bundle)) = manifest.zip(bundle) {
-            proof = proof.with_input(decode(&manifest).ok_or(altered(Part::Input))?, bundle)?;
-        }
-        if let Some(note) = note {
-            proof = proof.with_note(Note::from_bytes(&note).ok_or(altered(Part::Note))?)?;
-        }
-        match vocabulary {
-            Some(excerpt) => proof.with_encoded_excerpt(&excerpt),
-            None => Ok(proof),
-        }
+        let Some(leaf) = leaf else { return Ok(proof) };
+        proof.with_disclosure(Disclosure { leaf: decode(&leaf, Part::Leaf)?, request, response })
     }
 
     /// Writes the proof file.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
-        let checkpoint = self.checkpoint();
-        let mut file =
-            format!("{{\n  \"schema\": \"{SCHEMA}\",\n  \"checkpoint\": \"{checkpoint}\"");
-        let mut write = |name: &str, bytes: Option<&[u8]>| {
-            if let Some(bytes) = bytes {
-                file.extend([",\n  \"", name, "\": \""]);
-                BASE64_STANDARD.encode_string(bytes, &mut file);
-                file.push('"');
+        let mut file = format!("{{\n  \"schema\": \"{SCHEMA}\"");
+        let request = self.request().map(|request| request.bytes);
+        for (half, bytes) in [(Half::REQUEST, request), (Half::RESPONSE, self.response())] {
+            if let Some((line, data)) = bytes.map(|bytes| half.split(bytes)) {
+                write_text(&mut file, half.name, line);
+                write_binary(&mut file, &format!("{}_data", half.name), data);
             }
-        };
-        write("statement", Some(&encode(self.statement())));
-        write("path", Some(&encode(self.path())));
-        write("model", self.model().map(encode).as_deref());
-        write("output", self.output_blob());
-        write("input_manifest", self.input_file().map(|(manifest, _)| encode(manifest)).as_deref());
-        write("input", self.input_file().map(|(_, bundle)| bundle));
-        write("note", self.note().map(encode).as_deref());
-        write("vocabulary", self.encoded_excerpt());
+        }
+        if !file.is_ascii() {
+            write_text(&mut file, "charset", CHARSET);
+        }
+        write_text(&mut file, "checkpoint", &self.checkpoint().to_string());
+        write_binary(&mut file, "statement", &encode(self.statement()));
+        write_binary(&mut file, "path", &encode(self.path()));
+        write_binary(&mut file, "model", &self.model().map(encode).unwrap_or_default());
+        write_binary(&mut file, "leaf", &self.request_leaf().map(encode).unwrap_or_default());
         file.push_str("\n}\n");
         file.into_bytes()
     }
 }
 
-/// The members of the file. A name may occur only once.
-#[derive(Default)]
+/// Escapes invisible characters too, which an editor would hide or obey.
+fn write_text(file: &mut String, name: &str, text: &str) {
+    file.extend([",\n  \"", name, "\": \""]);
+    for character in text.chars() {
+        match character {
+            '"' | '\\' => file.extend(['\\', character]),
+            _ if is_hidden(character) => file.extend(
+                character.encode_utf16(&mut [0; 2]).iter().map(|unit| format!("\\u{unit:04x}")),
+            ),
+            _ => file.push(character),
+        }
+    }
+    file.push('"');
+}
+
+fn write_binary(file: &mut String, name: &str, bytes: &[u8]) {
+    if !bytes.is_empty() {
+        file.extend([",\n  \"", name, "\": \""]);
+        BASE64_STANDARD.encode_string(bytes, file);
+        file.push('"');
+    }
+}
+
+fn decode<T: Canonical>(bytes: &[u8], part: Part) -> Result<T, Failure> {
+    decode_within::<T, ALLOCATION_BYTES_MAX>(bytes).map_err(|_| Failure::Altered(part))
+}
+
+fn fits(bytes: &[u8], max: u64) -> bool {
+    u64::try_from(bytes.len()).is_ok_and(|length| length <= max)
+}
+
+/// The members of a file that have not been read yet.
 struct Members(BTreeMap<String, String>);
 
 impl Members {
-    fn parse(file: &[u8]) -> Option<Self> {
-        let fits = u64::try_from(file.len()).is_ok_and(|bytes| bytes <= PROOF_BYTES_MAX);
-        fits.then(|| serde_json::from_slice(file).ok())?
+    fn parse(file: &[u8]) -> Result<Self, Failure> {
+        let text = match file {
+            _ if !fits(file, PROOF_BYTES_MAX) => return Err(Failure::NotAProof),
+            [0xff, 0xfe, ..] => from_utf16(file, u16::from_le_bytes),
+            [0xfe, 0xff, ..] => from_utf16(file, u16::from_be_bytes),
+            _ => String::from_utf8_lossy(file),
+        };
+        let text = text.trim_matches(['\u{feff}', ' ', '\t', '\r', '\n']);
+        let mut members = BTreeMap::from_iter(Json(text).object().ok_or_else(|| diagnose(text))?);
+        match members.remove("schema").and_then(Json::string).unwrap_or_default().as_str() {
+            SCHEMA => {}
+            other if other.starts_with("palisade.proof/") => return Err(Failure::UnknownVersion),
+            _ => return Err(Failure::NotAProof),
+        }
+        let strings = members.into_iter().map(|(name, value)| Some((name, value.string()?)));
+        let mut members = Self(strings.collect::<Option<_>>().ok_or(Failure::Malformed)?);
+        match members.0.remove("charset").as_deref() {
+            None | Some(CHARSET) => Ok(members),
+            Some(_) => Err(Failure::Reencoded),
+        }
     }
 
     /// Removes a member, and decodes its base64 (RFC 4648, section 4, in its canonical form).
-    fn take(&mut self, name: &str) -> Result<Option<Vec<u8>>, Failure> {
+    fn binary(&mut self, name: &str) -> Result<Option<Vec<u8>>, Failure> {
         let bytes = self.0.remove(name).map(|text| BASE64_STANDARD.decode(text));
         bytes.transpose().map_err(|_| Failure::Malformed)
     }
-}
 
-impl<'de> Deserialize<'de> for Members {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        from.deserialize_map(Self::default())
+    /// A half has one division into text and data, so no part of its JSON can hide in base64.
+    fn half(&mut self, half: Half) -> Result<Option<Vec<u8>>, Failure> {
+        let Some(line) = self.0.remove(half.name) else { return Ok(None) };
+        let data = self.binary(&format!("{}_data", half.name))?;
+        let bytes = [line.as_bytes(), data.as_deref().unwrap_or_default()].concat();
+        let is_valid = fits(&bytes, half.bytes_max)
+            && half.split(&bytes).0 == line
+            && data.is_none_or(|data| !data.is_empty());
+        is_valid.then_some(Some(bytes)).ok_or(Failure::Malformed)
     }
 }
 
-impl<'de> Visitor<'de> for Members {
-    type Value = Self;
+/// Windows PowerShell saves the output of a command as UTF-16.
+fn from_utf16(file: &[u8], unit: fn([u8; 2]) -> u16) -> Cow<'static, str> {
+    let characters = char::decode_utf16(file.as_chunks().0.iter().copied().map(unit));
+    characters.map(|character| character.unwrap_or(char::REPLACEMENT_CHARACTER)).collect()
+}
 
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an object of strings")
+/// Says what has happened to a file that is no JSON object. All of these reasons are undecided.
+fn diagnose(text: &str) -> Failure {
+    let other =
+        if text.contains("palisade.proof") { Failure::Malformed } else { Failure::NotAProof };
+    match text.bytes().next() {
+        None | Some(b'{') => {}
+        Some(b'<') => return Failure::WebPage,
+        Some(_) => return other,
     }
-
-    fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<Self, A::Error> {
-        let is_plain = |text: &str| {
-            text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+/=:._".contains(&byte))
-        };
-        while let Some((name, value)) = map.next_entry::<String, String>()? {
-            let is_allowed = self.0.len() < MEMBERS_MAX && is_plain(&name) && is_plain(&value);
-            if !is_allowed || self.0.insert(name, value).is_some() {
-                return Err(A::Error::custom("not a member of a proof"));
-            }
+    let (mut in_string, mut is_escaped) = (false, false);
+    for byte in text.bytes() {
+        match byte {
+            b'\r' | b'\n' if in_string => return Failure::Wrapped,
+            b'}' if !in_string => return other,
+            b'"' if !is_escaped => in_string = !in_string,
+            _ => {}
         }
-        Ok(self)
+        is_escaped = in_string && byte == b'\\' && !is_escaped;
     }
+    Failure::CutOff
 }

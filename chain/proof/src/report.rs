@@ -1,24 +1,53 @@
 //! [`Report`]: the verdict on a proof, in the form that all verifiers print and serialise as JSON.
 //!
-//! All strings are [escaped](crate::escape()). Only those of [`Piece::Text`] and [`NoteEntry::value`] can
-//! have line feeds. A 64-bit number is a string in JSON if a double could not hold it.
+//! No string has a control character, except for line feeds in a [`Piece`]. A 64-bit number is a string in
+//! JSON if a double could not hold it.
 
 use palisade_primitives::history::Checkpoint;
 use palisade_primitives::statement::Statement;
 use serde::{Serialize, Serializer};
 
-pub use crate::caveat::Caveat;
-pub use crate::content::{
-    ClaimedFile, ClaimedOrigin, Content, Integer, Model, NoteEntry, ShownTensor, Value,
-};
-use crate::escape::{escape, escape_lines};
+pub use crate::content::{Comparison, Content, Model, Warning};
 use crate::failure::{Failure, Verdict};
+use crate::headline::date;
+use crate::marks::escape;
+pub use crate::marks::{Mark, Piece};
+pub use crate::origin::ClaimedOrigin;
 use crate::proof::Proof;
-pub use crate::steering::Overridden;
-pub use crate::text::decision::{Decision, Entity, Label, Ranked};
-pub use crate::text::generation::{Answer, Candidate, End, ScoredToken, Settings};
-pub use crate::text::{Piece, Text};
-use crate::verify::Expected;
+pub use crate::rows::{Row, Rows};
+pub use crate::tensor::{Integer, ShownTensor};
+
+/// Defines an enum whose variants have a code for programs and a text for people. JSON has both.
+macro_rules! notices {
+    ($(#[$doc:meta])* $kind:ident { $($name:ident = $code:literal, $text:literal;)* }) => {
+        $(#[$doc])*
+        #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+        pub enum $kind {
+            $(#[doc = $text] $name,)*
+        }
+
+        impl $kind {
+            /// The stable name in JSON.
+            #[must_use]
+            pub const fn code(self) -> &'static str {
+                match self { $(Self::$name => $code,)* }
+            }
+
+            /// The explanation for the recipient.
+            #[must_use]
+            pub const fn text(self) -> &'static str {
+                match self { $(Self::$name => $text,)* }
+            }
+        }
+
+        impl serde::Serialize for $kind {
+            fn serialize<S: serde::Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+                to.collect_map([("code", self.code()), ("text", self.text())])
+            }
+        }
+    };
+}
+pub(crate) use notices;
 
 /// The verdict on a proof. Only a proven one says anything about the job.
 #[derive(Clone, PartialEq, Debug)]
@@ -35,11 +64,28 @@ pub struct Proven {
     pub checkpoint: String,
     pub chain: Chain,
     pub job: Job,
+    /// `None` if only the statement is proven.
+    pub request: Option<Request>,
     #[serde(flatten)]
     pub content: Content,
-    /// The client's own words. The model did not read them.
-    pub note: Option<Vec<NoteEntry>>,
-    pub caveats: Vec<Caveat>,
+}
+
+/// The place of the proven request in its job.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct Request {
+    pub id: String,
+    pub index: u32,
+    pub count: u32,
+    /// `None` if the request is withheld.
+    pub limits: Option<Limits>,
+}
+
+/// What a request was allowed to use. A limit can turn an answer only into an error.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct Limits {
+    pub fuel: Integer,
+    pub memory_bytes: Integer,
+    pub response_bytes: Integer,
 }
 
 /// The chain that ran the job.
@@ -64,8 +110,6 @@ pub struct Job {
     pub outcome: String,
     pub input_root: String,
     pub result_root: Option<String>,
-    /// Empty if the client asked for all.
-    pub requested_outputs: Vec<String>,
     pub fuel: Option<Integer>,
     pub fuel_limit: Integer,
     pub output_bytes_limit: Integer,
@@ -84,17 +128,12 @@ pub struct Attester {
 }
 
 impl Report {
-    pub(crate) fn proven(proof: &Proof, trusted: &[Checkpoint], expected: &Expected) -> Self {
-        let (statement, content) = (proof.statement(), Content::checked(proof, expected));
-        let entry = |(name, value): &(String, String)| NoteEntry {
-            name: escape(name),
-            value: escape_lines(value.as_bytes()),
-        };
-        let mut caveats = Vec::from_iter(statement.is_local.then_some(Caveat::LocalChain));
+    pub(crate) fn proven(proof: &Proof, trusted: &[Checkpoint], mut content: Content) -> Self {
+        let statement = proof.statement();
         let ends_before = trusted.iter().any(|checkpoint| checkpoint.size <= proof.path().index);
-        caveats.extend(ends_before.then_some(Caveat::EarlierCheckpoint));
-        caveats.extend(Caveat::of(proof, &content));
-        caveats.extend(proof.note().map(|_| Caveat::Note));
+        content.warnings.extend(statement.is_local.then_some(Warning::LocalChain));
+        content.warnings.extend(ends_before.then_some(Warning::EarlierCheckpoint));
+        content.warnings.sort();
         Self::Proven(Box::new(Proven {
             checkpoint: trusted.iter().max().map(Checkpoint::to_string).unwrap_or_default(),
             chain: Chain {
@@ -103,9 +142,17 @@ impl Report {
                 local: statement.is_local,
             },
             job: Job::of(statement),
+            request: proof.request_leaf().map(|leaf| Request {
+                id: proof.id(),
+                index: leaf.index,
+                count: leaf.count,
+                limits: leaf.limits.map(|limits| Limits {
+                    fuel: limits.fuel.0.into(),
+                    memory_bytes: limits.memory_bytes.into(),
+                    response_bytes: limits.response_bytes.into(),
+                }),
+            }),
             content,
-            note: proof.note().map(|note| note.entries.iter().map(entry).collect()),
-            caveats,
         }))
     }
 
@@ -117,7 +164,13 @@ impl Report {
         }
     }
 
-    /// The verdict and every sign that the answer was forced. No word of it comes from the file.
+    /// Whether it is proven and [conclusive](Proven::is_conclusive).
+    #[must_use]
+    pub fn is_conclusive(&self) -> bool {
+        matches!(self, Self::Proven(proven) if proven.is_conclusive())
+    }
+
+    /// The verdict in one sentence. If that ends with a colon, [`Content::quote`] completes it.
     #[must_use]
     pub fn headline(&self) -> String {
         match (self, self.verdict()) {
@@ -135,25 +188,18 @@ impl From<Failure> for Report {
 }
 
 impl Proven {
+    /// Whether the model is the one that the recipient has named, and has answered. Otherwise even a true
+    /// proof supports no decision.
+    #[must_use]
+    pub const fn is_conclusive(&self) -> bool {
+        self.content.model.confirmed && self.content.has_answer
+    }
+
     fn headline(&self) -> String {
-        let has = |caveat| self.caveats.contains(&caveat);
-        let place = if has(Caveat::LocalChain) { " on a local test chain" } else { "" };
-        let model = if has(Caveat::UnconfirmedModel) {
-            "an unconfirmed model"
-        } else {
-            "the expected model"
-        };
-        let event = match (&self.content.outputs, &self.content.inputs) {
-            (Some(_), Some(_)) => "gave this answer to this input",
-            (Some(_), None) => {
-                "gave this answer. The input is withheld, so the answer may have been forced"
-            }
-            (None, _) if has(Caveat::OutputWithheld) => "gave an answer that is not disclosed",
-            (None, _) => "gave no answer in this job",
-        };
-        let mut sentences = vec![format!("Proven{place}: {model} {event}.")];
-        sentences.extend(self.caveats.iter().filter_map(|caveat| caveat.warning(&self.content)));
-        sentences.join(" ")
+        let start = if self.is_conclusive() { "Proven" } else { "Inconclusive" };
+        let place = if self.chain.local { " on a test chain" } else { "" };
+        let date = date(self.job.time_ms.0.try_into().unwrap_or_default());
+        format!("{start}{place}: on {date}, {}", self.content.summary)
     }
 }
 
@@ -173,7 +219,6 @@ impl Job {
             outcome: escape(&statement.outcome),
             input_root: statement.input_root.to_string(),
             result_root: statement.run.map(|run| run.result_root.to_string()),
-            requested_outputs: statement.outputs.iter().map(escape).collect(),
             fuel: statement.run.map(|run| run.fuel.0.into()),
             fuel_limit: statement.limits.fuel.0.into(),
             output_bytes_limit: statement.limits.output_bytes.into(),
@@ -191,8 +236,10 @@ impl Serialize for Report {
         #[derive(Serialize)]
         struct Json<'a> {
             verdict: Verdict,
+            conclusive: bool,
             headline: String,
             reason: Option<&'static str>,
+            advice: Option<String>,
             needed_size: Option<Integer>,
             #[serde(flatten)]
             proven: Option<&'a Proven>,
@@ -204,6 +251,7 @@ impl Serialize for Report {
         let (verdict, headline, reason) =
             (self.verdict(), self.headline(), failure.map(Failure::code));
         let needed_size = failure.and_then(Failure::needed_size).map(Integer::from);
-        Json { verdict, headline, reason, needed_size, proven }.serialize(to)
+        let (conclusive, advice) = (self.is_conclusive(), failure.map(Failure::advice));
+        Json { verdict, conclusive, headline, reason, advice, needed_size, proven }.serialize(to)
     }
 }

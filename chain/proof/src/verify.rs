@@ -5,10 +5,13 @@ use std::collections::BTreeSet;
 use palisade_primitives::digest::{Digest, JobId};
 use palisade_primitives::history::{Checkpoint, HistoryPath};
 use palisade_primitives::manifest::ModelManifest;
-use palisade_primitives::merkle::Frontier;
+use palisade_primitives::merkle::{Frontier, climb};
+use palisade_primitives::tensor::Tensor;
 
+use crate::content::Content;
+use crate::exchange::Exchange;
 use crate::failure::Failure;
-use crate::proof::{Proof, Tensor};
+use crate::proof::Proof;
 use crate::report::Report;
 
 /// What the recipient expects a proof to be about. Without it, a proof shows only that *some* model gave
@@ -16,9 +19,13 @@ use crate::report::Report;
 #[derive(Clone, Debug, Default)]
 pub struct Expected {
     pub job: Option<JobId>,
+    /// The position of the request in its job.
+    pub index: Option<u32>,
     pub model: Option<ExpectedModel>,
-    /// Tensors that must be among the job's inputs, bit for bit.
+    /// Tensors that must be among the request's, bit for bit.
     pub inputs: Vec<Tensor>,
+    /// Each must equal a text of the request, of which the model has read everything.
+    pub texts: Vec<String>,
 }
 
 /// The model that a recipient expects.
@@ -50,21 +57,26 @@ impl ExpectedModel {
 }
 
 impl Expected {
-    /// Checks that a proof is about what is expected, whether or not it is true.
-    ///
-    /// # Errors
-    /// The [`Failure`] for the first difference.
-    pub fn check(&self, proof: &Proof) -> Result<(), Failure> {
-        if self.job.is_some_and(|job| job != proof.statement().job) {
+    pub(crate) const fn has_input(&self) -> bool {
+        !(self.inputs.is_empty() && self.texts.is_empty())
+    }
+
+    /// Checks everything but the texts, which are compared with the rows that show them.
+    pub(crate) fn check(&self, proof: &Proof, exchange: &Exchange<'_>) -> Result<(), Failure> {
+        if self.job.is_some_and(|job| job != proof.statement().job)
+            || self.index.is_some_and(|index| Some(index) != proof.index())
+        {
             return Err(Failure::OtherJob);
         }
         if self.model.as_ref().is_some_and(|model| !model.matches(proof)) {
             return Err(Failure::OtherModel);
         }
-        for expected in &self.inputs {
-            if !proof.inputs().ok_or(Failure::InputWithheld)?.contains(expected) {
-                return Err(Failure::OtherInput);
-            }
+        // Only an answer shows that validators have accepted the request, and what was read of it.
+        if self.has_input() && !(exchange.request.is_present() && exchange.answer.is_present()) {
+            return Err(Failure::NotComparable);
+        }
+        if !self.inputs.iter().all(|own| exchange.inputs.contains(own)) {
+            return Err(Failure::OtherInput);
         }
         Ok(())
     }
@@ -75,15 +87,15 @@ impl Expected {
 ///
 /// `find_path(index, checkpoint)` asks anybody for the path of a leaf to a checkpoint. It is not called
 /// if the only checkpoint is the proof's own. A wrong answer counts as none. Without a path the verdict
-/// is undecided, unless the proof's own checkpoint contradicts a trusted one of the same size.
+/// is undecided.
 pub fn verify(
     proof: &Proof,
     trusted: &[Checkpoint],
     expected: &Expected,
     find_path: impl FnMut(u64, &Checkpoint) -> Option<HistoryPath>,
 ) -> Report {
-    match (check_history(proof, trusted, find_path), expected.check(proof)) {
-        (Ok(()), Ok(())) => Report::proven(proof, trusted, expected),
+    match (check_history(proof, trusted, find_path), Content::unverified(proof, expected)) {
+        (Ok(()), Ok(content)) => Report::proven(proof, trusted, content),
         (Err(failure @ Failure::NotInHistory), _) | (_, Err(failure)) | (Err(failure), _) => {
             failure.into()
         }
@@ -121,9 +133,16 @@ fn check_history(
     if index >= newest.size {
         return Err(Failure::EarlyCheckpoint { size });
     }
+    // Whether the file agrees with the trusted history on all blocks before its own. If not, hashes
+    // cannot tell a forgery from a true proof of another chain.
+    let shares_past = |leaf, prefix: Checkpoint| {
+        let roots = climb(leaf, index, size, &proof.path().in_history);
+        index > 0 && roots.is_some_and(|roots| roots.up_to_leaf == prefix.root)
+    };
     match look_up(index) {
         Some((leaf, _)) if leaf == proof.leaf() => Ok(()),
+        Some((leaf, prefix)) if shares_past(leaf, prefix) => Err(Failure::NotInHistory),
         None if trusted.iter().all(|other| other.size != size) => Err(Failure::NoPath { size }),
-        _ => Err(Failure::NotInHistory),
+        _ => Err(Failure::OtherHistory),
     }
 }

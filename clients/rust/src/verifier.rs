@@ -45,7 +45,16 @@ pub struct Verification {
 }
 
 impl Verification {
-    /// What the proof shows.
+    /// What the proof shows, if it is true, its model is the expected one, and it has an answer.
+    ///
+    /// # Errors
+    /// `proof.false`, `proof.undecided` or `proof.inconclusive`.
+    pub fn conclusive(self) -> Result<Box<Proven>> {
+        let proven = self.proven()?;
+        inconclusive(&proven).map_or(Ok(proven), Err)
+    }
+
+    /// What a true proof shows, even if it is not [conclusive](Self::conclusive).
     ///
     /// # Errors
     /// `proof.false` or `proof.undecided`.
@@ -146,7 +155,7 @@ pub fn read_proof(path: &Path) -> Result<Proof> {
 /// As [`read_proof`], but a fault of the file's content stays a [`Failure`], for a [`Report`].
 pub fn read_proof_file(path: &Path) -> Result<Result<Proof, Failure>> {
     match read_user_file(path, PROOF_BYTES_MAX, ErrorCode::ProofFalse) {
-        Err(problem) if problem.code == ErrorCode::ProofFalse => Ok(Err(Failure::Malformed)),
+        Err(problem) if problem.code == ErrorCode::ProofFalse => Ok(Err(Failure::NotAProof)),
         bytes => Ok(Proof::parse(&bytes?)),
     }
 }
@@ -155,6 +164,22 @@ pub fn read_proof_file(path: &Path) -> Result<Result<Proof, Failure>> {
 #[must_use]
 pub fn not_proven(failure: Failure) -> Problem {
     with_causes(failure, &[])
+}
+
+/// The error `proof.inconclusive`; `None` for a conclusive proof.
+#[must_use]
+pub fn inconclusive(proven: &Proven) -> Option<Problem> {
+    let problem = if proven.content.has_answer {
+        Problem::new(
+            ErrorCode::ProofInconclusive,
+            "the proof is true, but its model is unconfirmed",
+        )
+        .hint("Name the model that you expect: palisade verify FILE --model NAME|FILE|ROOT")
+    } else {
+        Problem::new(ErrorCode::ProofInconclusive, "the proof is true, but it shows no answer")
+            .hint("Ask the sender for a proof with an answer, then: palisade verify FILE")
+    };
+    (!proven.is_conclusive()).then_some(problem)
 }
 
 fn with_causes(failure: Failure, causes: &[Problem]) -> Problem {

@@ -1,0 +1,83 @@
+//! [`Exchange`]: the request and the response in a proof, as far as they can be read.
+
+use palisade_primitives::limits::{INPUT_BYTES_MAX, OUTPUT_BYTES_MAX};
+use palisade_primitives::tensor::{Dtype, TENSOR_RANK_MAX, Tensor};
+
+use crate::json::Json;
+use crate::proof::Proof;
+
+/// One of the two halves of a leaf. Each is a line of JSON, and then the elements of its tensors.
+#[derive(Clone, Copy)]
+pub(crate) struct Half {
+    pub(crate) name: &'static str,
+    line_bytes_max: usize,
+    pub(crate) bytes_max: u64,
+}
+
+impl Half {
+    pub(crate) const REQUEST: Self =
+        Self { name: "request", line_bytes_max: 2 << 20, bytes_max: INPUT_BYTES_MAX };
+    pub(crate) const RESPONSE: Self =
+        Self { name: "response", line_bytes_max: 16 << 20, bytes_max: OUTPUT_BYTES_MAX };
+
+    /// The first line and the rest. A client can send any bytes, so there may be no such line.
+    pub(crate) fn split(self, bytes: &[u8]) -> (&str, &[u8]) {
+        let line = bytes.split(|byte| *byte == b'\n').next().unwrap_or_default();
+        let line = str::from_utf8(line).ok().filter(|line| line.len() <= self.line_bytes_max);
+        let line = line.unwrap_or_default();
+        (line, bytes.split_at(line.len()).1)
+    }
+
+    /// `None` unless the JSON and its tensors account for every byte.
+    pub(crate) fn read(self, bytes: &[u8]) -> Option<(Json<'_>, Vec<Tensor>)> {
+        let (line, mut rest) = self.split(bytes);
+        Json(line).object()?;
+        let (headers, mut tensors) = (Json(line).get("tensors"), Vec::new());
+        if !headers.is_empty() {
+            rest = rest.strip_prefix(b"\n")?;
+            for header in headers.list()? {
+                tensors.push(take_tensor(header, &mut rest)?);
+            }
+        }
+        rest.is_empty().then_some((Json(line), tensors))
+    }
+}
+
+fn take_tensor(header: Json<'_>, rest: &mut &[u8]) -> Option<Tensor> {
+    header.object().filter(|members| members.len() == 3)?;
+    let (name, dtype) = (header.get("name").string()?, header.get("dtype").string()?);
+    let dtype = *Dtype::ALL.iter().find(|known| known.name() == dtype)?;
+    let shape = header.get("shape").list().filter(|shape| shape.len() <= TENSOR_RANK_MAX)?;
+    let dims: Vec<u64> = shape.into_iter().map(Json::integer).collect::<Option<_>>()?;
+    let elements = rest.split_off(..dtype.elements_len(&dims, rest)?)?.to_vec();
+    Some(Tensor { name, dtype, dims, elements })
+}
+
+pub(crate) struct Exchange<'a> {
+    /// Absent if it is withheld or unreadable, or if validators may have refused it.
+    pub(crate) request: Json<'a>,
+    pub(crate) inputs: Vec<Tensor>,
+    /// The response; absent if it is withheld, unreadable or an error.
+    pub(crate) answer: Json<'a>,
+    pub(crate) outputs: Vec<Tensor>,
+}
+
+impl<'a> Exchange<'a> {
+    pub(crate) fn of(proof: &'a Proof) -> Self {
+        let (answer, outputs) = (proof.response())
+            .and_then(|bytes| Half::RESPONSE.read(bytes))
+            .filter(|(json, _)| json.get("type").string().is_some_and(|kind| kind != "error"))
+            .unwrap_or_default();
+        let (request, inputs) = (proof.request())
+            .filter(|_| answer.is_present() || proof.response().is_none())
+            .and_then(|request| Half::REQUEST.read(request.bytes))
+            .unwrap_or_default();
+        Self { request, inputs, answer, outputs }
+    }
+
+    /// Whether the model has only scored the prompt, and was not asked to continue it.
+    pub(crate) fn is_scoring(&self) -> bool {
+        self.answer.get("tokens").integer() == Some(0)
+            && !self.answer.get("logprobs/prompt").is_empty()
+    }
+}

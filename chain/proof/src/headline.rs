@@ -1,0 +1,139 @@
+//! The first sentence of a verdict: date, model and answer.
+//!
+//! The answer comes last and apart, and a model's name only if it is one plain word. So neither can
+//! pose as the rest of the sentence.
+
+use crate::content::{Model, Warning};
+use crate::exchange::Exchange;
+use crate::json::Json;
+use crate::marks::{Marker, Piece};
+use crate::rows::{Scale, choice_size, document_number};
+
+const QUOTE_CHARACTERS_MAX: usize = 200;
+
+/// What the model did, and the answer that completes the sentence.
+pub(crate) fn summary(
+    model: &Model,
+    exchange: &Exchange<'_>,
+    warnings: &[Warning],
+) -> (String, Vec<Piece>) {
+    let mut subject = subject(model);
+    if warnings.contains(&Warning::ResponseWithheld) {
+        return (subject + " was sent a request whose response is withheld.", Vec::new());
+    }
+    if !exchange.answer.is_present() {
+        return (subject + " gave no answer.", Vec::new());
+    }
+    let remarks: Vec<&str> = warnings.iter().copied().filter_map(remark).collect();
+    if !remarks.is_empty() {
+        subject = format!("{subject} ({})", remarks.join(", "));
+    }
+    let (event, answer) = event(exchange);
+    let answer = answer.string().unwrap_or_default();
+    let quote: String = answer.chars().take(QUOTE_CHARACTERS_MAX).collect();
+    let end = match quote.len() {
+        0 => ".",
+        length if length < answer.len() => ", beginning:",
+        _ => ":",
+    };
+    (format!("{subject} {event}{end}"), Marker::default().pieces(&quote, &[]))
+}
+
+fn subject(model: &Model) -> String {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._/-".contains(&byte);
+    let name = model.name.as_deref();
+    match name.filter(|name| (1..=64).contains(&name.len()) && name.bytes().all(is_plain)) {
+        Some(name) if model.name_confirmed => format!("the model “{name}”"),
+        _ if model.confirmed => "the model that you expect".to_owned(),
+        Some(name) => format!("an unconfirmed model that calls itself “{name}”"),
+        None => "an unconfirmed model".to_owned(),
+    }
+}
+
+const fn remark(warning: Warning) -> Option<&'static str> {
+    Some(match warning {
+        Warning::RequestWithheld => "request withheld",
+        Warning::Sampled => "random sampling",
+        Warning::TokenIds => "given token ids",
+        Warning::ShortenedInput => "input shortened",
+        Warning::ShortenedAnswer => "answer cut short",
+        _ => return None,
+    })
+}
+
+fn event<'a>(exchange: &Exchange<'a>) -> (String, Json<'a>) {
+    let answer = exchange.answer;
+    let best = answer.get("labels").first();
+    let score =
+        Scale::of(answer).show(best.get("score")).filter(|_| best.get("label").is_present());
+    let document = document_number(answer.get("ranking").first());
+    let event = match (answer.get("type").text().as_str(), score, document) {
+        ("classification", Some(score), _) => {
+            return (format!("gave its highest score, {score}, to the label"), best.get("label"));
+        }
+        ("reranking", _, Some(number)) => &format!("ranked document {number} first"),
+        ("token-classification", ..) => "labelled the words of a text",
+        ("embedding", ..) => "computed the embedding of a text",
+        ("generation", ..) if exchange.is_scoring() => "scored a text that the sender wrote",
+        ("generation", ..) => return generation(exchange),
+        _ => "computed the output below",
+    };
+    (event.to_owned(), Json::default())
+}
+
+/// Names whatever restricted the answer. The response lists its choices, so withholding the request
+/// does not hide them.
+fn generation<'a>(&Exchange { request, answer, .. }: &Exchange<'a>) -> (String, Json<'a>) {
+    let [text, calls, choices] = ["text", "tool_calls", "choices"].map(|name| answer.get(name));
+    let whole = Some(choices.first()).filter(|choice| choice.get("member").is(""));
+    let (mut event, quote) = match whole.map(choice_size) {
+        Some(1) => ("gave the only allowed answer".to_owned(), text),
+        Some(size) => (format!("chose among {size} allowed answers"), text),
+        None if calls.is_empty() => ("answered".to_owned(), text),
+        None => {
+            let quote = if text.is("") { calls.first().get("name") } else { text };
+            ("called one of the sender's tools".to_owned(), quote)
+        }
+    };
+    let format = request.get("format");
+    if format.get("json_schema").is_present() {
+        event += " within the sender's JSON schema";
+    } else if format.get("regex").is_present() {
+        event += " within the sender's regular expression";
+    } else if whole.is_none() && calls.is_empty() && !(format.is_empty() && choices.is_empty()) {
+        event += " within the sender's format";
+    }
+    let tool_choice = request.get("prompt/chat/tools/choice");
+    if tool_choice.is_present() && !tool_choice.is("auto") {
+        event += " (a call was required)";
+    }
+    // A model with one tool has no choice of its name, but may still have been free not to call it.
+    let is_tool_name = |choice: Json<'_>| {
+        let member = choice.get("member").text();
+        matches!(Vec::from_iter(member.splitn(4, '/'))[..], ["", "tool_calls", _, "name"])
+    };
+    let is_forced =
+        |choice| choice_size(choice) == 1 && (calls.is_empty() || !is_tool_name(choice));
+    if whole.is_none() && choices.items().any(is_forced) {
+        event += " (in part the only allowed answer)";
+    }
+    (event, quote)
+}
+
+/// The day in UTC, as in `31 January 2027`.
+pub(crate) fn date(time_ms: u64) -> String {
+    const MONTHS: &str =
+        "January February March April May June July August September October November December";
+    let mut day = time_ms / 86_400_000;
+    for year in 1970..=9999_u32 {
+        let is_leap = year.is_multiple_of(if year.is_multiple_of(100) { 400 } else { 4 });
+        let lengths = [31, if is_leap { 29 } else { 28 }, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31];
+        for (month, length) in MONTHS.split(' ').zip(lengths) {
+            match day.checked_sub(length) {
+                Some(rest) => day = rest,
+                None => return format!("{} {month} {year}", day.saturating_add(1)),
+            }
+        }
+    }
+    "31 December 9999".to_owned()
+}

@@ -1,0 +1,122 @@
+//! [`JobProofs`]: makes the proof of each request from the files of a job.
+
+use std::fmt;
+use std::sync::Arc;
+
+use palisade_primitives::digest::Digest;
+use palisade_primitives::job_files::{
+    RequestLimits, ResponseRecord, decode_input, decode_output, result_root,
+};
+use palisade_primitives::job_secret::JobSecret;
+use palisade_primitives::manifest::InputManifest;
+use palisade_primitives::merkle::Tree;
+
+use crate::failure::{Failure, Part};
+use crate::proof::{Disclosure, Leaf, Proof, require};
+
+/// The verified files of a job, without its secret. Its tree is built once, and clones share it.
+#[derive(Clone)]
+pub struct JobProofs {
+    job: Proof,
+    tree: Arc<Tree>,
+    responses: Arc<[Response]>,
+    /// Empty without the input.
+    requests: Arc<[Request]>,
+}
+
+struct Request {
+    salt: Digest,
+    limits: RequestLimits,
+    bytes: Vec<u8>,
+}
+
+struct Response {
+    request_hash: Digest,
+    salt: Digest,
+    bytes: Vec<u8>,
+}
+
+impl JobProofs {
+    /// Adds the output of a job to the proof of its statement.
+    ///
+    /// # Errors
+    /// [`Failure::Altered`] if the output is not that job's.
+    pub fn new(job: Proof, output: &[u8]) -> Result<Self, Failure> {
+        let records = decode_output(output).map_err(|_| Failure::Altered(Part::Output))?;
+        let responses = records.iter().map(|&ResponseRecord { request_hash, salt, bytes }| {
+            Response { request_hash, salt, bytes: bytes.to_vec() }
+        });
+        let proofs = Self {
+            job: job.disclosing(None),
+            tree: Arc::new(Tree::new(records.iter().map(ResponseRecord::leaf).collect())),
+            responses: responses.collect(),
+            requests: Arc::default(),
+        };
+        let root = result_root(proofs.count(), &proofs.tree.root());
+        require(proofs.job.statement().output_root() == Some(root), Part::Output)?;
+        Ok(proofs)
+    }
+
+    /// Adds the input, so that each proof discloses its request too.
+    ///
+    /// # Errors
+    /// [`Failure::Altered`] if the input is not the job's, or the output answers other requests.
+    pub fn with_input(self, bundle: &[u8]) -> Result<Self, Failure> {
+        let statement = self.job.statement();
+        require(InputManifest::of(bundle).root() == statement.input_root, Part::Input)?;
+        let decoded = JobSecret::of_bundle(bundle).zip(decode_input(bundle).ok());
+        let (secret, records) = decoded.ok_or(Failure::Altered(Part::Input))?;
+        require(records.len() == self.responses.len(), Part::Output)?;
+        let requests =
+            (0..).zip(records).zip(&*self.responses).map(|((index, record), response)| {
+                let salt = secret.request_salt(&statement.job, index);
+                require(record.hash(&salt) == response.request_hash, Part::Output)?;
+                Ok(Request { salt, limits: record.limits, bytes: record.bytes.to_vec() })
+            });
+        Ok(Self { requests: requests.collect::<Result<_, Failure>>()?, ..self })
+    }
+
+    /// The proof of the job's statement, which discloses no request or response.
+    #[must_use]
+    pub const fn job(&self) -> &Proof {
+        &self.job
+    }
+
+    /// The number of requests.
+    #[must_use]
+    pub fn count(&self) -> u32 {
+        u32::try_from(self.responses.len()).unwrap_or(u32::MAX)
+    }
+
+    /// The bytes of one response; `None` if the job has no such request.
+    #[must_use]
+    pub fn response(&self, index: u32) -> Option<&[u8]> {
+        Some(&self.responses.get(usize::try_from(index).ok()?)?.bytes)
+    }
+
+    /// The proof of one request; `None` if the job has no such request.
+    #[must_use]
+    pub fn proof(&self, index: u32) -> Option<Proof> {
+        let position = usize::try_from(index).ok()?;
+        let (request, response) = (self.requests.get(position), self.responses.get(position)?);
+        Some(self.job.clone().disclosing(Some(Disclosure {
+            leaf: Leaf {
+                index,
+                count: self.count(),
+                siblings: self.tree.path(index.into())?,
+                request: request.map_or(response.request_hash, |request| request.salt),
+                response: response.salt,
+                limits: request.map(|request| request.limits),
+            },
+            request: request.map(|request| request.bytes.clone()),
+            response: Some(response.bytes.clone()),
+        })))
+    }
+}
+
+/// Omits requests and responses, which may be private.
+impl fmt::Debug for JobProofs {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("JobProofs").field("job", &self.job).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,257 @@
+//! Makes visible what a reader could miss in a text, and a model would not.
+//!
+//! The ranges of code points are fixed, so that verifiers with different Unicode tables agree.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Serialize, Serializer};
+
+use crate::report::notices;
+
+/// Without a limit, a text of alternating marks would take a hundred times its length.
+const MARKED_PIECES_MAX: usize = 65_536;
+
+notices! {
+    /// What is unusual about a part of a text.
+    Mark {
+        Invisible = "invisible", "An invisible character, shown by its code.";
+        Lookalike = "lookalike",
+            "A letter of another script or style. A model may read the word differently than you \
+             do.";
+        Truncated = "truncated", "Not read by the model: cut off.";
+        Unknown = "unknown", "Not read by the model: not in its vocabulary.";
+        Removed = "removed", "Not read by the model: removed by its tokenizer.";
+        Omitted = "omitted", "Not read by the model: left out by its chat template.";
+        Excess = "excess", "This part has too many marks to show.";
+    }
+}
+
+impl Mark {
+    pub(crate) const UNREAD: [Self; 4] =
+        [Self::Truncated, Self::Unknown, Self::Removed, Self::Omitted];
+}
+
+/// A part of a text whose characters all have the same marks. Its only control character is the line
+/// feed.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct Piece {
+    pub text: String,
+    #[serde(skip_serializing_if = "Vec::is_empty", serialize_with = "codes")]
+    pub marks: Vec<Mark>,
+}
+
+fn codes<S: Serializer>(marks: &[Mark], to: S) -> Result<S::Ok, S::Error> {
+    to.collect_seq(marks.iter().map(|mark| mark.code()))
+}
+
+/// A range of code points that the model did not read.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Span {
+    pub(crate) start: u64,
+    pub(crate) end: u64,
+    pub(crate) mark: Mark,
+}
+
+/// Cuts the texts of one report into pieces.
+#[derive(Default)]
+pub(crate) struct Marker {
+    marked_pieces: usize,
+}
+
+#[derive(Clone, Copy)]
+struct Character {
+    value: char,
+    /// `None` unless it is a letter.
+    script: Option<Script>,
+    mark: Option<Mark>,
+}
+
+impl Marker {
+    pub(crate) fn pieces(&mut self, text: &str, unread: &[Span]) -> Vec<Piece> {
+        let mut spans = BTreeSet::from_iter(unread).into_iter().peekable();
+        let mut ends = BTreeMap::<Mark, u64>::new();
+        let (mut pieces, mut marks) = (Vec::<Piece>::new(), Vec::new());
+        for (position, character) in (0..).zip(examine(text)) {
+            while let Some(span) = spans.next_if(|span| span.start <= position) {
+                let end = ends.entry(span.mark).or_default();
+                *end = span.end.max(*end);
+            }
+            marks.clear();
+            marks.extend(character.mark);
+            marks.extend(ends.iter().filter(|(_, end)| position < **end).map(|(mark, _)| mark));
+            if pieces.last().is_none_or(|last| last.marks != marks && last.marks != [Mark::Excess])
+            {
+                pieces.push(Piece { text: String::new(), marks: self.spend(&marks) });
+            }
+            let Some(Piece { text, .. }) = pieces.last_mut() else { continue };
+            match character.mark {
+                Some(Mark::Invisible) => push_code(text, character.value),
+                _ => text.push(character.value),
+            }
+        }
+        pieces
+    }
+
+    fn spend(&mut self, marks: &[Mark]) -> Vec<Mark> {
+        if marks.is_empty() {
+            return Vec::new();
+        }
+        self.marked_pieces = self.marked_pieces.saturating_add(1);
+        if self.marked_pieces > MARKED_PIECES_MAX { vec![Mark::Excess] } else { marks.to_vec() }
+    }
+}
+
+/// Finds invisible characters, and letters that a reader may take for others.
+fn examine(text: &str) -> Vec<Character> {
+    let has_cjk = text.chars().any(is_cjk);
+    let neighbours = [' '].into_iter().chain(text.chars()).zip(text.chars().skip(1).chain([' ']));
+    let mut characters =
+        Vec::from_iter(text.chars().zip(neighbours).map(|(value, (before, after))| {
+            let is_needed = match value {
+                '\n' => true,
+                '\u{3000}' => has_cjk,
+                '\u{fe0f}' => is_emoji(before) || after == '\u{20e3}',
+                '\u{200d}' if is_emoji(after) => is_emoji(before) || before == '\u{fe0f}',
+                // Persian and the scripts of India are spelt with these.
+                '\u{200c}' | '\u{200d}' => {
+                    matches!((before, after), ('\u{620}'..='\u{dff}', '\u{620}'..='\u{dff}'))
+                }
+                _ => false,
+            };
+            let mark = (is_hidden(value) && !is_needed).then_some(Mark::Invisible);
+            let is_json_escape = before == '\\' && matches!(value, 'n' | 'r' | 't');
+            Character {
+                value,
+                script: script(value).filter(|_| mark.is_none() && !is_json_escape),
+                mark,
+            }
+        }));
+    if text.is_ascii() {
+        return characters;
+    }
+    // The scripts of the text, with their number of letters.
+    let letters = |script| characters.iter().filter(move |one| one.script == Some(script));
+    let counts = [Script::Latin, Script::Cyrillic, Script::Greek, Script::Wide, Script::Other]
+        .map(|script| (script, letters(script).count()));
+    let [(_, latin), ..] = counts;
+    // A whole word can be an imitation too, such as a Cyrillic "І" in an English sentence.
+    let imitations = counts.map(|(script, count)| {
+        let only_twins = count < latin && letters(script).all(|one| is_twin(one.value));
+        (only_twins || (script == Script::Wide && !has_cjk)).then_some(script)
+    });
+    for word in characters.split_mut(ends_word) {
+        let own =
+            counts.iter().filter(|(script, _)| word.iter().any(|one| one.script == Some(*script)));
+        let main = own.rev().max_by_key(|(_, count)| count).map(|(script, _)| *script);
+        for letter in word.iter_mut().filter(|one| one.script.is_some()) {
+            if letter.script != main || imitations.contains(&letter.script) {
+                letter.mark = Some(Mark::Lookalike);
+            }
+        }
+    }
+    characters
+}
+
+fn ends_word(character: &Character) -> bool {
+    match character.value {
+        _ if character.script.is_some() => false,
+        ..='~' | '\u{a0}' | '\u{2009}' | '\u{202f}' => true,
+        '\u{300}'..='\u{36f}' => false,
+        _ => character.mark.is_none(),
+    }
+}
+
+/// Escapes text for one line of a terminal or a page. A backslash becomes `\\`, a byte that is not
+/// UTF-8 `\xff`, and an invisible character `\u{200b}`, so different bytes never give the same text.
+#[must_use]
+pub fn escape(bytes: impl AsRef<[u8]>) -> String {
+    let mut text = String::new();
+    for chunk in bytes.as_ref().utf8_chunks() {
+        for character in chunk.valid().chars() {
+            match character {
+                '\\' => text.push_str("\\\\"),
+                _ if is_hidden(character) => push_code(&mut text, character),
+                _ => text.push(character),
+            }
+        }
+        text.extend(chunk.invalid().escape_ascii().map(char::from));
+    }
+    text
+}
+
+fn push_code(text: &mut String, character: char) {
+    if character == '\t' { text.push_str("\\t") } else { text.extend(character.escape_unicode()) }
+}
+
+/// Scripts that are written without spaces, such as Japanese and Thai, are not among these: honest texts
+/// put Latin words directly beside them.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Script {
+    /// Mathematical, circled and phonetic forms of Latin letters.
+    Styled,
+    Latin,
+    Cyrillic,
+    Greek,
+    /// Fullwidth letters and Roman numerals, which are usual only in East Asian texts.
+    Wide,
+    Other,
+}
+
+#[rustfmt::skip]
+fn script(character: char) -> Option<Script> {
+    Some(match u32::from(character) {
+        0x17f | 0x1c0 | 0x251 | 0x261..=0x262 | 0x269..=0x26a | 0x274 | 0x280 | 0x28f
+        | 0x299 | 0x29c | 0x29f | 0x1d00..=0x1dbf | 0x2102 | 0x210a..=0x2112 | 0x2115
+        | 0x2119..=0x211d | 0x2124 | 0x2128 | 0x212a | 0x212c..=0x2134 | 0x2145..=0x2149
+        | 0x249c..=0x24e9 | 0xa730..=0xa731 | 0xab30..=0xab6f | 0xfb00..=0xfb06
+        | 0x1ccd6..=0x1ccf9 | 0x1d400..=0x1d7ff | 0x1f110..=0x1f169 | 0x1fbf0..=0x1fbf9 => Script::Styled,
+        0x41..=0x5a | 0x61..=0x7a | 0xc0..=0xd6 | 0xd8..=0xf6 | 0xf8..=0x2af
+        | 0x1e00..=0x1eff => Script::Latin,
+        0x400..=0x52f | 0x1c80..=0x1c8f | 0xa640..=0xa69f => Script::Cyrillic,
+        0x370..=0x3ff | 0x1f00..=0x1fff => Script::Greek,
+        0x2160..=0x217f | 0xff21..=0xff3a | 0xff41..=0xff5a => Script::Wide,
+        0x531..=0x588 | 0x5d0..=0x5ea | 0x620..=0x6d3 | 0x6d5..=0x963 | 0x966..=0xdff
+        | 0xe50..=0xe59 | 0xed0..=0xed9 | 0x101d | 0x1040 | 0x10a0..=0x10ff
+        | 0x1200..=0x135a | 0x13a0..=0x16ff | 0x2c00..=0x2dff | 0xa4d0..=0xa63f
+        | 0xa6a0..=0xa7ff | 0xab70..=0xabbf | 0xfb1d..=0xfdff | 0xfe70..=0xfefc
+        | 0x10280..=0x11fff => Script::Other,
+        _ => return None,
+    })
+}
+
+/// Controls, format characters, unusual spaces, fillers, variation selectors, private use and the
+/// upper planes.
+pub(crate) fn is_hidden(character: char) -> bool {
+    matches! { u32::from(character),
+        0x0..=0x1f | 0x7f..=0xa0 | 0xad | 0x34f | 0x600..=0x605 | 0x61c | 0x6dd | 0x70f
+        | 0x890..=0x891 | 0x8e2 | 0x115f..=0x1160 | 0x1680 | 0x17b4..=0x17b5
+        | 0x180b..=0x180f | 0x2000..=0x200f | 0x2028..=0x202f | 0x205f..=0x206f | 0x2800
+        | 0x3000 | 0x3164 | 0xe000..=0xf8ff | 0xfdd0..=0xfdef | 0xfe00..=0xfe0f | 0xfeff
+        | 0xffa0 | 0xfff0..=0xffff | 0x110bd | 0x110cd | 0x13430..=0x13446 | 0x16fe4
+        | 0x1bca0..=0x1bca3 | 0x1d159 | 0x1d173..=0x1d17a | 0x40000..=0x10ffff
+    }
+}
+
+/// Greek and Cyrillic letters that look like Latin ones.
+fn is_twin(character: char) -> bool {
+    matches! { u32::from(character),
+        0x391..=0x392 | 0x395..=0x397 | 0x399..=0x39a | 0x39c..=0x39d | 0x39f | 0x3a1
+        | 0x3a4..=0x3a5 | 0x3a7 | 0x3bf | 0x3f2..=0x3f3 | 0x405..=0x406 | 0x408 | 0x410
+        | 0x412 | 0x415 | 0x41a | 0x41c..=0x41e | 0x420..=0x423 | 0x425 | 0x430 | 0x435
+        | 0x43e | 0x440..=0x441 | 0x443 | 0x445 | 0x455..=0x456 | 0x458 | 0x4ae..=0x4af
+        | 0x4bb | 0x4c0 | 0x4cf | 0x501 | 0x51a..=0x51d
+    }
+}
+
+fn is_emoji(character: char) -> bool {
+    matches! { u32::from(character),
+        0xa9 | 0xae | 0x203c | 0x2049 | 0x2122 | 0x2139 | 0x2190..=0x27ff | 0x2900..=0x2bff
+        | 0x3030 | 0x303d | 0x3297 | 0x3299 | 0x1f000..=0x1faff
+    }
+}
+
+fn is_cjk(character: char) -> bool {
+    matches! { u32::from(character),
+        0x3041..=0x30ff | 0x3400..=0x9fff | 0xac00..=0xd7a3
+    }
+}

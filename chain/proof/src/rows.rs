@@ -1,0 +1,431 @@
+//! [`Rows`]: a request and its response as labelled texts.
+//!
+//! Invariant: every member that is not empty is in a row. What this release does not know is shown as it
+//! is written, so a later kind of request can hide nothing from it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use palisade_primitives::tensor::Tensor;
+use serde::Serialize;
+
+use self::Section::{Answer, Details, Question, Settings};
+use crate::exchange::Exchange;
+use crate::failure::Failure;
+use crate::json::Json;
+use crate::marks::{Mark, Marker, Piece, Span};
+use crate::proof::Proof;
+use crate::tensor::ShownTensor;
+use crate::verify::Expected;
+
+/// So much is shown of a request that validators have refused, which can be 64 MiB of any bytes.
+const RAW_BYTES_MAX: usize = 65_536;
+/// A choice with more values has one row for all of them.
+const ALLOWED_ROWS_MAX: usize = 16;
+
+/// Only the details may be folded away.
+#[derive(Clone, PartialEq, Debug, Default, Serialize)]
+pub struct Rows {
+    pub question: Vec<Row>,
+    pub answer: Vec<Row>,
+    pub settings: Vec<Row>,
+    pub details: Vec<Row>,
+}
+
+/// One value. Only `text` and the strings of a tensor are the words of a sender or a model.
+#[derive(Clone, PartialEq, Debug, Default, Serialize)]
+pub struct Row {
+    /// A JSON pointer into the request or the response.
+    pub member: String,
+    pub label: String,
+    pub text: Vec<Piece>,
+    /// The role of the chat message that it belongs to.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub role: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub score: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tensor: Option<ShownTensor>,
+    /// Whether it equals a text or tensor of the recipient.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub compared: bool,
+}
+
+#[derive(Clone, Copy)]
+enum Section {
+    Question,
+    Answer,
+    Settings,
+    Details,
+}
+
+/// The name of a role, and the label of its messages.
+type Role = (&'static str, &'static str);
+const ROLES: [Role; 4] = [
+    ("system", "Instructions"),
+    ("user", "User"),
+    ("assistant", "Assistant, according to the sender"),
+    ("tool", "Tool result, according to the sender"),
+];
+
+fn request_label(parent: &str, name: &str, role: Option<Role>) -> Option<(Section, &'static str)> {
+    Some(match (role.map_or(parent, |_| "message"), name) {
+        ("", "task") => (Details, "Task"),
+        ("", "text") => (Question, "Text"),
+        ("", "pair") => (Question, "Second text"),
+        ("", "query") => (Question, "Query"),
+        ("", "documents") => (Question, "Documents"),
+        ("", "prompt") | ("/prompt", "text") => (Question, "Prompt"),
+        ("/prompt", "tokens") => (Question, "Token ids"),
+        ("/prompt", "chat") => (Question, "Chat"),
+        ("/prompt/chat", "messages") => (Question, "Messages"),
+        ("message", "content") => (Question, role?.1),
+        ("message", "name") => (Question, "Name"),
+        ("message", "reasoning_content") => (Question, "Reasoning, according to the sender"),
+        ("message", "tool_calls") => (Question, "Tool calls, according to the sender"),
+        ("message", "tool_call_id") => (Question, "Result of the call"),
+        ("/prompt/chat", "tools") => (Settings, "Tools"),
+        ("/prompt/chat", "thinking") => (Settings, "Thinking"),
+        ("/prompt/chat", "date") => (Settings, "Date, according to the sender"),
+        ("/prompt/chat", "variables") => (Settings, "Template variables"),
+        ("", "format") => (Settings, "Required format"),
+        ("/format", "json_schema") => (Settings, "Required JSON schema"),
+        ("/format", "choices") => (Settings, "Allowed answers"),
+        ("/format", "regex") => (Settings, "Required regular expression"),
+        ("", "stop") => (Settings, "Stop texts"),
+        ("", "sampling") => (Settings, "Random sampling"),
+        ("", "max_tokens") => (Settings, "Most tokens in the answer"),
+        ("", "truncate") => (Settings, "Allowed truncation"),
+        ("", "document_tokens") => (Settings, "Most tokens of a document"),
+        ("", "aggregation") => (Settings, "Grouping of tokens"),
+        ("", "outputs") => (Settings, "Selected outputs"),
+        ("", "logprobs") => (Details, "Requested log-probabilities"),
+        ("", "reference") => (Settings, "The sender's reference, which the model did not read"),
+        _ => return None,
+    })
+}
+
+fn response_label(name: &str, value: Json<'_>) -> Option<(Section, &'static str)> {
+    Some(match name {
+        "text" => (Answer, "Answer"),
+        "reasoning_content" => (Answer, "The model's reasoning"),
+        "tool_calls" => (Answer, "Tool calls"),
+        "end" => (if value.is("complete") { Details } else { Answer }, "Why the answer ended"),
+        "type" => (Details, "Type of response"),
+        "model_task" => (Details, "The model's task"),
+        "activation" => (Details, "Activation"),
+        "tokens" => (Details, "Tokens written"),
+        "input" => (Details, "What the model read"),
+        "logprobs" => (Details, "Log-probabilities"),
+        "labels" | "entities" | "ranking" | "choices" => (Answer, "Exact scores"),
+        _ => return None,
+    })
+}
+
+impl Rows {
+    /// # Errors
+    /// If the model did not get one of the expected texts.
+    pub(crate) fn of(
+        proof: &Proof,
+        exchange: &Exchange<'_>,
+        expected: &Expected,
+    ) -> Result<Self, Failure> {
+        let (rows, marker, texts) = Default::default();
+        let unread = Unread::of(exchange.answer);
+        let mut builder = Builder { exchange, expected, unread, rows, marker, texts };
+        match (exchange.request.object(), proof.request()) {
+            (Some(members), _) => builder.request_members("", members, None),
+            (None, Some(request)) => builder.raw(Question, "Request, as sent", request.bytes),
+            (None, None) => {}
+        }
+        expected.texts.iter().try_for_each(|own| builder.compare(own))?;
+        let unplaced: Vec<&str> = builder.unread.unplaced.values().copied().collect();
+        if !unplaced.is_empty() {
+            let text = unplaced.join("\n");
+            builder.push(Settings, row("/input/unread", "Not read by the model"), &text, &[]);
+        }
+        match (exchange.answer.object(), proof.response()) {
+            (Some(members), _) => builder.response_members(members),
+            (None, Some(response)) => builder.raw(Answer, "Response, as written", response),
+            (None, None) => {}
+        }
+        Ok(builder.rows)
+    }
+}
+
+fn row(member: &str, label: &str) -> Row {
+    Row { member: member.to_owned(), label: label.to_owned(), ..Row::default() }
+}
+
+struct Builder<'a> {
+    exchange: &'a Exchange<'a>,
+    expected: &'a Expected,
+    unread: Unread<'a>,
+    rows: Rows,
+    marker: Marker,
+    /// The pointers and texts with which those of the recipient are compared.
+    texts: Vec<(String, String)>,
+}
+
+impl Builder<'_> {
+    fn push(&mut self, section: Section, row: Row, text: &str, unread: &[Span]) {
+        let rows = match section {
+            Question => &mut self.rows.question,
+            Answer => &mut self.rows.answer,
+            Settings => &mut self.rows.settings,
+            Details => &mut self.rows.details,
+        };
+        rows.push(Row { text: self.marker.pieces(text, unread), ..row });
+    }
+
+    fn raw(&mut self, section: Section, label: &str, bytes: &[u8]) {
+        let (mut row, start) = (row("", label), bytes.get(..RAW_BYTES_MAX).unwrap_or(bytes));
+        if start.len() < bytes.len() {
+            row.label = format!("{label} (the first {RAW_BYTES_MAX} of {} bytes)", bytes.len());
+        }
+        self.push(section, row, &String::from_utf8_lossy(start), &[]);
+    }
+
+    fn unknown(&mut self, section: Section, parent: &str, name: &str, value: Json<'_>) {
+        self.push(section, row(parent, "Other member"), &format!("{name}: {}", value.0), &[]);
+    }
+
+    fn tensors(&mut self, section: Section, label: &str, tensors: &[Tensor], own: &[Tensor]) {
+        for (index, tensor) in tensors.iter().enumerate() {
+            let mut row = row(&format!("/tensors/{index}"), label);
+            (row.tensor, row.compared) = (Some(ShownTensor::of(tensor)), own.contains(tensor));
+            self.push(section, row, &tensor.name, &[]);
+        }
+    }
+
+    fn request_members(&mut self, parent: &str, all: Vec<(String, Json<'_>)>, role: Option<Role>) {
+        let Self { exchange, expected, .. } = *self;
+        for (name, value) in all {
+            let member = format!("{parent}/{name}");
+            match request_label(parent, &name, role) {
+                // Even the empty schema restricts the answer, to JSON.
+                Some(_) if value.is_empty() && parent != "/format" => {}
+                Some((section, label)) => {
+                    let row = Row { role: role.map(|role| role.0), ..row(&member, label) };
+                    self.request_value(section, row, value);
+                }
+                None if role.is_some() && name == "role" => {}
+                None if member == "/tensors" => {
+                    self.tensors(Question, "Input tensor", &exchange.inputs, &expected.inputs);
+                }
+                None => self.unknown(Settings, parent, &name, value),
+            }
+        }
+    }
+
+    /// Opens the known containers, so the recursion is at most four levels deep.
+    fn request_value(&mut self, section: Section, mut own: Row, value: Json<'_>) {
+        let member = own.member.as_str();
+        let (parent, name) = member.rsplit_once('/').unwrap_or_default();
+        let is_message =
+            parent == "/prompt/chat/messages" && value.get("content").string().is_some();
+        let role = ROLES.into_iter().find(|role| is_message && value.get("role").is(role.0));
+        if (role.is_some() || matches!(member, "/prompt" | "/prompt/chat" | "/format"))
+            && let Some(members) = value.object()
+        {
+            return self.request_members(member, members, role);
+        }
+        if let ("documents" | "messages", Some(items)) = (name, value.list()) {
+            let noun = own.label.trim_end_matches('s');
+            for ((index, item), number) in items.into_iter().enumerate().zip(1_u32..) {
+                let row = row(&format!("{member}/{index}"), &format!("{noun} {number}"));
+                self.request_value(section, row, item);
+            }
+            return;
+        }
+        if (parent == "/documents" || matches!(name, "text" | "pair" | "query" | "content"))
+            && let Some(text) = value.string()
+        {
+            own.compared = self.expected.texts.contains(&text);
+            self.texts.push((member.to_owned(), text));
+        }
+        let unread = self.unread.place(member, value);
+        self.push(section, own, &value.text(), &unread);
+    }
+
+    fn compare(&self, own: &str) -> Result<(), Failure> {
+        let mut equal = self.texts.iter().filter(|(_, text)| text == own).peekable();
+        if equal.peek().is_none() {
+            let words = own.split_ascii_whitespace();
+            let texts = || self.texts.iter().map(|(_, text)| text);
+            return Err(if texts().any(|text| text.split_ascii_whitespace().eq(words.clone())) {
+                Failure::OtherSpacing
+            } else if texts().any(|text| text.contains(own)) {
+                Failure::TextWithin
+            } else {
+                Failure::OtherText
+            });
+        }
+        let mut members = equal.flat_map(|(member, _)| with_ancestors(member));
+        if members.any(|member| self.unread.members.contains_key(member)) {
+            return Err(Failure::TextUnread);
+        }
+        Ok(())
+    }
+
+    fn response_members(&mut self, members: Vec<(String, Json<'_>)>) {
+        let Exchange { answer, outputs, .. } = self.exchange;
+        let scale = Scale::of(*answer);
+        for (name, value) in members {
+            match response_label(&name, value) {
+                Some(_) if value.is_empty() => {}
+                Some((section, label)) => {
+                    let scores = score_rows(&name, value, scale);
+                    let section = scores.as_ref().map_or(section, |_| Details);
+                    for (row, text) in scores.into_iter().flatten() {
+                        self.push(Answer, row, &text, &[]);
+                    }
+                    self.push(section, row(&format!("/{name}"), label), &value.text(), &[]);
+                }
+                None if name == "tensors" => self.tensors(Answer, "Output tensor", outputs, &[]),
+                None => self.unknown(Answer, "", &name, value),
+            }
+        }
+    }
+}
+
+/// The rows of a list of scores, with their texts; `None` unless it has a known form.
+fn score_rows(name: &str, list: Json<'_>, scale: Scale) -> Option<Vec<(Row, String)>> {
+    let items =
+        matches!(name, "labels" | "entities" | "ranking" | "choices").then(|| list.list())??;
+    let mut rows = Vec::new();
+    for ((index, item), rank) in items.into_iter().enumerate().zip(1_u32..) {
+        let text = |name| Some(item.get(name)).filter(|value| value.is_present()).map(Json::text);
+        let mut push = |label: &str, text, score| {
+            rows.push((Row { score, ..row(&format!("/{name}/{index}"), label) }, text));
+        };
+        let score =
+            scale.show(item.get(if name == "choices" { "probability" } else { "score" }))?;
+        match name {
+            "labels" => push("Label", text("label")?, Some(score)),
+            "entities" => {
+                let (word, label) = (text("word")?, text("label")?);
+                if label != "O" {
+                    push("Words", word, None);
+                    push("Label", label, Some(score));
+                }
+            }
+            "ranking" => {
+                let document = format!("Document {}", document_number(item)?);
+                push(&format!("Rank {rank}"), document, Some(score));
+            }
+            _ => {
+                let (place, mut allowed) = (text("member")?, item.get("allowed").array()?);
+                let chosen = usize::try_from(item.get("chosen").integer()?).ok()?;
+                let chosen = (chosen < allowed.len()).then(|| allowed.remove(chosen).text())?;
+                if !place.is_empty() {
+                    push("Choice at", place, None);
+                }
+                match choice_size(item) {
+                    1 => push("The only allowed answer", chosen, None),
+                    _ => push("Chosen among the allowed answers", chosen, Some(score)),
+                }
+                if allowed.len() >= ALLOWED_ROWS_MAX {
+                    allowed = vec![item.get("allowed")];
+                }
+                allowed.iter().for_each(|other| push("Also allowed", other.text(), None));
+            }
+        }
+    }
+    Some(rows)
+}
+
+pub(crate) fn document_number(rank: Json<'_>) -> Option<u128> {
+    u128::from(rank.get("index").integer()?).checked_add(1)
+}
+
+/// Repeating a value does not make a choice.
+pub(crate) fn choice_size(choice: Json<'_>) -> usize {
+    BTreeSet::from_iter(choice.get("allowed").items()).len()
+}
+
+/// What the scores of a response are.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Scale {
+    Probability,
+    Raw,
+}
+
+impl Scale {
+    pub(crate) fn of(answer: Json<'_>) -> Self {
+        if answer.get("activation").is("identity") { Self::Raw } else { Self::Probability }
+    }
+
+    /// Never rounds to "impossible" or "certain".
+    #[expect(clippy::float_arithmetic, reason = "only for display")]
+    pub(crate) fn show(self, score: Json<'_>) -> Option<String> {
+        let number: f64 = score.0.parse().ok().filter(|_| score.0.len() <= 32)?;
+        Some(match (number * 10_000.0 + 0.5).floor() {
+            _ if self == Self::Raw || !(0.0..=1.0).contains(&number) => score.0.to_owned(),
+            ..1.0 => "< 0.01 %".to_owned(),
+            10_000.0.. => "> 99.99 %".to_owned(),
+            hundredths => format!("{:.2} %", hundredths / 100.0),
+        })
+    }
+}
+
+/// The parts of a request that the model did not get, according to its response.
+#[derive(Default)]
+struct Unread<'a> {
+    members: BTreeMap<String, UnreadMember>,
+    /// The entries that no row shows so far, by their position in the response.
+    unplaced: BTreeMap<usize, &'a str>,
+}
+
+/// The entries for one member, with their positions.
+#[derive(Default)]
+struct UnreadMember {
+    whole: BTreeMap<Mark, Vec<usize>>,
+    spans: Vec<(Span, usize)>,
+}
+
+impl<'a> Unread<'a> {
+    fn of(answer: Json<'a>) -> Self {
+        let mut unread = Self::default();
+        for (position, entry) in answer.get("input/unread").items().enumerate() {
+            unread.unplaced.insert(position, entry.0);
+            let Some(member) = entry.get("member").string() else { continue };
+            let member = unread.members.entry(member).or_default();
+            let (reason, span) = (entry.get("reason").text(), entry.get("span"));
+            let Some(mark) = Mark::UNREAD.into_iter().find(|mark| mark.code() == reason) else {
+                continue;
+            };
+            if span.is_empty() {
+                member.whole.entry(mark).or_default().push(position);
+            } else if let [Some(start), Some(end)] =
+                Vec::from_iter(span.items().map(Json::integer))[..]
+            {
+                member.spans.push((Span { start, end, mark }, position));
+            }
+        }
+        unread
+    }
+
+    /// The spans to mark in the row of a value.
+    fn place(&mut self, member: &str, value: Json<'_>) -> Vec<Span> {
+        let (mut spans, mut placed) = (Vec::new(), Vec::new());
+        for pointer in with_ancestors(member) {
+            let Some(entries) = self.members.get_mut(pointer) else { continue };
+            for (&mark, positions) in &mut entries.whole {
+                spans.push(Span { start: 0, end: u64::MAX, mark });
+                placed.append(positions);
+            }
+            if pointer == member && value.string().is_some() {
+                spans.extend(entries.spans.iter().map(|(span, _)| span));
+                placed.extend(entries.spans.iter().map(|(_, position)| position));
+            }
+        }
+        for position in placed {
+            self.unplaced.remove(&position);
+        }
+        spans
+    }
+}
+
+fn with_ancestors(pointer: &str) -> impl Iterator<Item = &str> {
+    std::iter::successors(Some(pointer), |pointer| Some(pointer.rsplit_once('/')?.0))
+}
