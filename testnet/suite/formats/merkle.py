@@ -1,4 +1,4 @@
-"""The Merkle trees of the history and of vocabularies (RFC 9162, section 2.1)."""
+"""The Merkle trees of the history and of a job's requests (RFC 9162, section 2.1)."""
 
 from formats.encoding import sha256
 
@@ -16,30 +16,12 @@ def left_size(size):
     return 1 << ((size - 1).bit_length() - 1)
 
 
-def root(size, leaves, others=()):
-    """The root of a tree of which only some leaves are known, as a dictionary of hashes by index.
-
-    `others` are the roots of the largest subtrees without a known leaf, from left to right.
-    """
-    others = list(others)
-
-    def subtree(start, end, known):
-        if not known:
-            if not others:
-                raise ValueError(f"no hash covers the leaves {start} to {end}")
-            return others.pop(0)
-        if end - start <= 1:
-            return leaves[known[0]]
-        middle = start + left_size(end - start)
-        left = subtree(start, middle, [index for index in known if index < middle])
-        return node_hash(left, subtree(middle, end, [index for index in known if index >= middle]))
-
-    return subtree(0, size, list(leaves))
-
-
 def root_of(leaves):
     """The root of the tree with this list of leaf hashes."""
-    return root(len(leaves), dict(enumerate(leaves)))
+    if len(leaves) == 1:
+        return leaves[0]
+    middle = left_size(len(leaves))
+    return node_hash(root_of(leaves[:middle]), root_of(leaves[middle:]))
 
 
 def siblings_of(index, leaves):

@@ -6,7 +6,6 @@ from dataclasses import dataclass
 
 from formats import merkle
 from formats.encoding import U8, U16, U32, U64, Address, Hash, Record
-from formats.tensors import read_input, read_output
 
 
 @dataclass
@@ -42,7 +41,6 @@ class Statement(Record):
     client: Address
     model_root: Hash
     input_root: Hash
-    outputs: list[str]
     fuel_limit: U64
     output_bytes_limit: U64
     memory_bytes_limit: U64
@@ -78,54 +76,53 @@ class StatementPath(Record):
 
 
 @dataclass
+class Origin(Record):
+    repository: str
+    commit: str
+    task: str
+    precision: str
+    recipe: U32
+    options: list[str]
+
+
+@dataclass
 class ModelSummary(Record):
     file_bytes: U64
     name: str
     licence: str
-    card: bytes
+    origin: Origin | None
     manifest: Hash
 
 
 @dataclass
-class Note(Record):
-    salt: Hash
-    entries: list[tuple[str, str]]
-
-
-@dataclass
-class Token(Record):
-    is_control: U8
-    data: bytes
-
-
-@dataclass
-class Vocabulary(Record):
-    """Some tokens with their ids, and the hashes that stand for all others."""
-
-    tokens: list[tuple[U32, Token]]
-    hashes: list[Hash]
-
-    @classmethod
-    def whole(cls, tokens):
-        return cls(list(enumerate(tokens)), [])
-
-    def root(self, size):
-        leaves = {number: merkle.leaf_hash(token.encode()) for number, token in self.tokens}
-        return merkle.root(size, leaves, self.hashes)
+class Leaf(Record):
+    index: U32
+    count: U32
+    siblings: list[Hash]
+    # The salt of a half that is disclosed, or else its hash.
+    request: Hash
+    response: Hash
+    limits: tuple[U64, U64, U64] | None
 
 
 class ProofFile:
-    """`parts` has the bytes of each part by name, and the properties decode them."""
+    """`parts` has the bytes of each member by name, and the properties decode them."""
+
+    TEXTS = ("charset", "request", "response")
 
     def __init__(self, file):
         members = json.loads(file)
         self.schema = members.pop("schema")
         self.checkpoint = Checkpoint.parse(members.pop("checkpoint"))
-        self.parts = {name: b64decode(text) for name, text in members.items()}
+        self.parts = {
+            name: text.encode() if name in self.TEXTS else b64decode(text)
+            for name, text in members.items()
+        }
 
     def to_bytes(self):
         members = {"schema": self.schema, "checkpoint": str(self.checkpoint)}
-        members |= {name: b64encode(part).decode() for name, part in self.parts.items()}
+        for name, part in self.parts.items():
+            members[name] = (part if name in self.TEXTS else b64encode(part)).decode()
         return json.dumps(members, indent=2).encode() + b"\n"
 
     @property
@@ -141,17 +138,13 @@ class ProofFile:
         return ModelSummary.decode(self.parts["model"])
 
     @property
-    def note(self) -> Note:
-        return Note.decode(self.parts["note"])
+    def leaf(self) -> Leaf:
+        return Leaf.decode(self.parts["leaf"])
 
     @property
-    def vocabulary(self) -> Vocabulary:
-        return Vocabulary.decode(self.parts["vocabulary"])
+    def request(self):
+        return json.loads(self.parts["request"])
 
     @property
-    def inputs(self):
-        return read_input(self.parts["input_manifest"], self.parts["input"])
-
-    @property
-    def outputs(self):
-        return read_output(self.parts["output"])
+    def response(self):
+        return json.loads(self.parts["response"])
