@@ -20,6 +20,7 @@ mod cmd;
 mod estimate;
 mod global_options;
 mod lifetime;
+mod local;
 #[cfg(node)]
 mod modes;
 mod output;
@@ -34,9 +35,6 @@ use crate::cmd::Context;
 
 fn main() -> ExitCode {
     let args: Vec<OsString> = std::env::args_os().collect();
-    if args.get(1).is_some_and(|mode| mode == palisade_text::WORKER_MODE) {
-        return palisade_text::worker_main();
-    }
     #[cfg(node)]
     {
         if let Some(code) = modes::run(&args) {

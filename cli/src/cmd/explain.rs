@@ -19,23 +19,18 @@ pub(crate) struct ExplainArgs {
 const JOB_ENDS: &[(&str, &str, &str)] = &[
     (
         "ok",
-        "Outcome: the model ran to completion",
-        "palisade job watch JOB --output-dir DIR saves the outputs.",
+        "Outcome: each request has a response, which may be an error",
+        "palisade job watch JOB prints the responses.",
     ),
     (
-        "model_trap",
-        "Outcome: the model failed on this input, or needs more memory than a job has",
-        "palisade model run FILE --input FILE names the reason.",
+        "input_refused",
+        "Outcome: the input is not a list of requests, or their limits exceed those of the job",
+        "Submit the job with palisade job submit, which writes the input.",
     ),
     (
         "fuel_exhausted",
         "Outcome: the run needs more fuel than the job's limit",
         "Submit the job without --fuel-limit: palisade job submit then computes the limit.",
-    ),
-    (
-        "output_too_large",
-        "Outcome: the outputs exceed the job's size limit",
-        "palisade model run FILE --input FILE lists their sizes; choose some with --output-name NAME.",
     ),
     (
         "engine_refused",

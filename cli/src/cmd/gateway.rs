@@ -21,6 +21,7 @@ use crate::client::checkpoint::CheckpointArg;
 use crate::client::discovery::genesis_file;
 use crate::client::node_client::NodeClient;
 use crate::lifetime::{on_end_of_stdin, on_removal};
+use crate::local::LocalEngine;
 use crate::output::Output;
 
 #[derive(clap::Args, Debug)]
@@ -106,7 +107,8 @@ fn serve(context: &Context, args: &GatewayArgs) -> Result<()> {
     };
     let announce = |started: &Started| print_start(context.output, started);
     let options = state_dir.map_or_else(|| args.options.clone(), |dir| args.options.private(&dir));
-    Ok(palisade_gateway::serve(&options, client, wallet, &announce)?)
+    let engine = Box::new(LocalEngine::new(context.output));
+    Ok(palisade_gateway::serve(&options, client, wallet, &announce, engine)?)
 }
 
 fn temporary_state() -> Result<TempDir, Problem> {

@@ -1,8 +1,10 @@
 //! `palisade job …`: submits jobs, follows them and prints their results.
 
+pub(super) mod answer;
 pub(super) mod inputs;
 pub(super) mod outputs;
 mod probe;
+pub(super) mod requests;
 mod story;
 mod submit;
 mod text;
@@ -12,13 +14,13 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use clap::Subcommand;
-use palisade_api::Exit;
 use palisade_api::amount::format_pal;
 use palisade_api::events::Event;
 use palisade_api::jobs::{Job, JobState};
+use palisade_api::{ErrorCode, Exit, Problem};
 use palisade_protocol::digest::{JobId, ValidatorId};
 use palisade_protocol::tx::{CancelJob, TxBody};
-use palisade_sdk::Transport;
+use palisade_sdk::{Conclusion, Transport};
 use serde::Serialize;
 
 pub(crate) use self::submit::SubmitArgs;
@@ -31,16 +33,16 @@ use crate::client::node_client::NodeClient;
 #[derive(Subcommand, Debug)]
 pub(crate) enum JobCommand {
     /// Print the fuel limit and the price of a job, and the rent that its model needs.
-    Estimate(SubmitArgs),
-    /// Submit a job. The model becomes public; only nodes that handle the job see input and outputs.
+    Estimate(Box<SubmitArgs>),
+    /// Submit a job. The model becomes public; only nodes that handle the job see requests and answers.
     Submit {
         #[command(flatten)]
-        args: SubmitArgs,
+        args: Box<SubmitArgs>,
         /// Wait for the result (implied by --output-dir and --proof). Ctrl-C detaches; the job continues.
         #[arg(long)]
         watch: bool,
         /// Write the input with the job's secret to this file as soon as the job is submitted, for
-        /// `proof fetch --saved-input`. With --watch, the saved proof has it anyway.
+        /// `proof fetch --saved-input`. Without it or --watch, no proof can show the requests.
         #[arg(long, value_name = "FILE")]
         save_input: Option<PathBuf>,
         #[command(flatten)]
@@ -77,16 +79,27 @@ pub(crate) struct JobArg {
 /// Files to write when a watched job has ended.
 #[derive(clap::Args, Debug)]
 pub(crate) struct SaveArgs {
-    /// Directory to write the outputs (.npy) and the proof to.
+    /// Directory to write output tensors (.npy) and proofs to.
     #[arg(long, value_name = "DIR")]
     output_dir: Option<PathBuf>,
-    /// File to write the proof to; by default proof.json in --output-dir or the current directory, or
-    /// proof-ID.json if that name is taken.
+    /// File for the proof of a single request; by default proof.json in --output-dir or the current
+    /// directory. If that is taken, or there are several requests, each proof is named after its request.
     #[arg(long, value_name = "FILE")]
     proof: Option<PathBuf>,
     /// Verify the result, but do not save its proof.
     #[arg(long, conflicts_with = "proof")]
     no_proof: bool,
+}
+
+impl SaveArgs {
+    fn check_count(&self, requests: usize) -> Result<(), Problem> {
+        if self.proof.is_some() && requests > 1 {
+            let text =
+                format!("--proof names one file, and each of the {requests} requests has a proof");
+            return Err(Problem::new(ErrorCode::Usage, text).hint("Use --output-dir DIR instead."));
+        }
+        Ok(())
+    }
 }
 
 impl JobCommand {
@@ -114,8 +127,7 @@ pub(crate) fn run(context: &Context, command: &JobCommand) -> Result<Exit> {
             submit(context, &node, args, save_input.as_deref(), is_watched.then_some(save))
         }
         JobCommand::Watch { job, save } => {
-            let (id, client) = (job.full_id(&node.transport)?, node.client(&node.chain()?));
-            watch::report(context, &node, &watch::wait(context, &client, id)?, None, save)
+            watch::run(context, &node, job.full_id(&node.transport)?, save)
         }
         JobCommand::Show(job) => {
             let job = ShownJob::fetch(&node, job)?;
@@ -128,21 +140,23 @@ pub(crate) fn run(context: &Context, command: &JobCommand) -> Result<Exit> {
     }
 }
 
-/// Submits a job. With `watch`, waits for it, and for further ones if its fuel limit was too low.
+/// Submits a job. With `watch`, waits for it, and for further ones with the requests whose limits
+/// were too low.
 fn submit(
     context: &Context,
     node: &NodeClient,
     args: &SubmitArgs,
-    save_input: Option<&Path>,
+    mut save_input: Option<&Path>,
     watch: Option<&SaveArgs>,
 ) -> Result<Exit> {
     let chain = node.chain()?;
-    let request = submit::Request::read(context, node, &chain, args)?;
-    let (client, wallet, order) = (node.client(&chain), node.wallet(&chain)?, request.order());
-    request.quote(&client)?;
+    let submission = submit::Submission::read(context, node, &chain, args)?;
+    let (client, wallet, order) = (node.client(&chain), node.wallet(&chain)?, submission.order());
+    watch.map(|save| save.check_count(order.requests.len())).transpose()?;
+    submission.quote(&client)?;
     let mut job = client.submit(&wallet, &order)?;
     loop {
-        let (id, document) = (job.id, request.document(&job));
+        let (id, document) = (job.id, submission.document(&job));
         // The job is paid for, so the command must not fail here.
         if let Some(Err(error)) = save_input.map(|to| files::save_input(to, &job.input)) {
             context.output.progress(&format!("warning: input not saved: {error:#}"));
@@ -154,12 +168,16 @@ fn submit(
         context.output.event(&document, &format!("submitted {id}"));
         let in_doubt = |error| job.in_doubt(crate::output::from_error(&error));
         let ended = watch::wait(context, &client, id).map_err(in_doubt)?;
-        match client.resubmit(&wallet, &order, &job, ended.proven())? {
-            Some(next) => job = next,
-            None => {
-                return Ok(
-                    watch::report(context, node, &ended, Some(&job), save).map_err(in_doubt)?
-                );
+        match client.conclude(&wallet, &order, &job, ended.proven())? {
+            Conclusion::Resubmitted(next) => {
+                // Of several requests, the first job has answered some, so its input is kept.
+                save_input = save_input.filter(|_| order.requests.len() == 1);
+                job = *next;
+            }
+            Conclusion::Ended(result) => {
+                let summary = watch::Summary::of_order(&ended, &result);
+                summary.report(context, node, save).map_err(in_doubt)?;
+                return summary.exit();
             }
         }
     }

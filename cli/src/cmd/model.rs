@@ -4,7 +4,6 @@ mod card;
 mod import;
 mod registry;
 mod run;
-mod trial;
 
 use anyhow::Result;
 use clap::Subcommand;
@@ -30,13 +29,13 @@ pub(crate) enum ModelCommand {
         name: String,
     },
     /// Run a model on this machine as a validator would, without a node or a chain.
-    Run(run::RunArgs),
+    Run(Box<run::RunArgs>),
     /// Publish a model, pay for its lease, and wait until validators hold it. A job does this by itself
     /// if its model is not registered.
     Push(registry::PushArgs),
     /// List the models that are registered or that the node stores, with their leases.
     List,
-    /// Show inputs, outputs, licence, origin, lease and holders of a model.
+    /// Show task, inputs, outputs, licence, origin, lease and holders of a model.
     Show {
         /// Name of an imported model, or the root of one that the node stores.
         model: String,
@@ -87,7 +86,7 @@ pub(super) fn read_file(
 pub(super) fn imported(name: &str) -> Option<palisade_sdk::Result<Model>> {
     let store = Store::of_user();
     let root = store.root_of(name).ok().filter(|root| store.contains(root))?;
-    Some(store.load(&root).map(|stored| stored.model))
+    Some(store.load(&root))
 }
 
 fn show(context: &Context, name: &str) -> Result<()> {

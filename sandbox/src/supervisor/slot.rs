@@ -63,6 +63,13 @@ impl SlotConfig {
         self.uid
     }
 
+    /// Uses another [`work_dir`](crate::SandboxConfig::work_dir) than the self-test did.
+    #[must_use]
+    pub fn with_work_dir(mut self, work_dir: impl Into<PathBuf>) -> Self {
+        self.work_dir = work_dir.into();
+        self
+    }
+
     /// Uses another launcher binary. Only for tests.
     #[cfg(feature = "test-hooks")]
     #[must_use]

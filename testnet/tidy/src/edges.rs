@@ -60,7 +60,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ),
     (
         "cli",
-        "protocol proof fs clock ledger net storage sandbox runner executor actors pool api keystore home sdk text models gateway heap signer-link node testnet",
+        "protocol proof fs clock ledger net storage sandbox runner executor actors pool api keystore home sdk constraint models gateway heap signer-link node testnet",
     ),
     ("fixtures", "protocol proof clock ledger storage sandbox actors api keystore sdk testnet"),
     ("onnx-fixtures", "onnx onnx-format"),

@@ -1,21 +1,21 @@
-//! Reads the `.npy` files of `--input` and encodes them as the input of a job, for
-//! `palisade job submit`, `job estimate` and `model run`.
+//! Reads the `.npy` files of `--input` as the tensors of a request.
 
 use std::path::{Path, PathBuf};
 
 use palisade_api::Problem;
-use palisade_protocol::manifest::ModelManifest;
-use palisade_sdk::{Input, read_array};
+use palisade_protocol::tensor::Tensor;
+use palisade_sdk::{Model, read_array};
 
 /// Reads the `[NAME=]FILE` arguments and checks them against the model's inputs.
-pub(in crate::cmd) fn read(model: &ModelManifest, files: &[String]) -> Result<Input, Problem> {
+pub(in crate::cmd) fn read(model: &Model, files: &[String]) -> Result<Vec<Tensor>, Problem> {
     let mut arrays = Vec::new();
     for text in files {
         let (name, path) = name_and_path(text);
         arrays.push((name, read_array(&path)?));
     }
-    let lacks_names = model.inputs.len() > 1 && arrays.iter().any(|(name, _)| name.is_none());
-    Input::new(model, arrays).map_err(|mut problem| {
+    let lacks_names =
+        model.manifest.inputs.len() > 1 && arrays.iter().any(|(name, _)| name.is_none());
+    model.tensors(arrays).map_err(|mut problem| {
         if lacks_names {
             problem
                 .detail
@@ -56,8 +56,8 @@ mod tests {
         let length = u8::try_from(header.len()).unwrap();
         let file = [&b"\x93NUMPY\x01\0"[..], &[length, 0], header.as_bytes(), &[7]].concat();
         std::fs::write(&path, file).unwrap();
-        let mut model = probe::model("spin").manifest;
-        model.inputs = ["x", "y"]
+        let mut model = probe::model("spin");
+        model.manifest.inputs = ["x", "y"]
             .map(|name| InputSpec {
                 name: name.to_owned(),
                 dtype: palisade_protocol::tensor::Dtype::U8,

@@ -31,13 +31,20 @@ pub(in crate::cmd) struct OutputDocument {
     values: Option<Vec<Element>>,
 }
 
+impl OutputDocument {
+    /// With all elements, however many they are.
+    pub(super) fn whole(output: &Tensor) -> Self {
+        Self { values: Some(elements(output)), ..output.into() }
+    }
+}
+
 impl From<&Tensor> for OutputDocument {
     fn from(output: &Tensor) -> Self {
         Self {
             name: output.name.clone(),
             dtype: output.dtype.to_string(),
             dims: output.dims.clone(),
-            values: elements(output, |element| element),
+            values: (!is_too_long(output)).then(|| elements(output)),
         }
     }
 }
@@ -68,19 +75,14 @@ impl fmt::Display for Element {
     }
 }
 
-/// Decodes and formats the elements of an output; `None` if there are too many to print.
-fn elements<T>(output: &Tensor, format: impl Fn(Element) -> T) -> Option<Vec<T>> {
-    if is_too_long(output) {
-        return None;
-    }
+fn elements(output: &Tensor) -> Vec<Element> {
     let (dtype, data) = (output.dtype, &output.elements);
     if dtype == Dtype::String {
         let text = |text| Element::Text(String::from_utf8_lossy(text).into_owned());
-        return Some(string_elements(data).map(text).map(format).collect());
+        return string_elements(data).map(text).collect();
     }
     let width = usize::try_from(dtype.width()).unwrap_or(1);
-    let numbers = data.chunks(width).map(|bytes| decode_number(dtype, bytes));
-    Some(numbers.map(format).collect())
+    data.chunks(width).map(|bytes| decode_number(dtype, bytes)).collect()
 }
 
 /// Decodes a number or boolean from its little-endian bytes.
@@ -125,10 +127,11 @@ fn f16_to_f32(bits: u16) -> f32 {
 pub(in crate::cmd) fn to_text(output: &Tensor) -> String {
     let name = printable(&output.name);
     let head = format!("{name} {} {:?}", output.dtype, output.dims);
-    match elements(output, |element| element.to_string()) {
-        Some(elements) => format!("{head} = {}", elements.join(" ")),
-        None => format!("{head}, too long to print"),
+    if is_too_long(output) {
+        return format!("{head}, too long to print");
     }
+    let elements: Vec<_> = elements(output).iter().map(Element::to_string).collect();
+    format!("{head} = {}", elements.join(" "))
 }
 
 /// As [`to_text`], for a command that has `--output-dir`. `file` is where the output was written.
@@ -142,7 +145,7 @@ pub(in crate::cmd) fn to_text_with_file(output: &Tensor, file: Option<&str>) -> 
 }
 
 fn is_too_long(output: &Tensor) -> bool {
-    output.dims.iter().product::<u64>() > PRINTED_ELEMENTS_MAX
+    output.dims.iter().copied().fold(1, u64::saturating_mul) > PRINTED_ELEMENTS_MAX
 }
 
 /// Returns a unique file stem for each output. The names come from the untrusted model, so they are

@@ -1,7 +1,8 @@
 //! `palisade job estimate` and `palisade job submit`.
 //!
-//! Both read the model and its input, and let the SDK choose fuel limit and price. This program
-//! contains the engine, so it offers the SDK a trial run.
+//! Both read the model and the requests, and let the SDK choose fuel limit and price. This program
+//! contains the engine, so it offers the SDK a trial run for tensors. The fuel of a text follows from the
+//! model's card, so its file is never downloaded for one.
 
 use std::sync::OnceLock;
 
@@ -13,19 +14,20 @@ use palisade_models::Store;
 use palisade_protocol::engine::{ENGINE_ONNX, ENGINE_PROBE};
 use palisade_protocol::params::Params;
 use palisade_protocol::units::{Amount, Fuel};
-use palisade_sdk::proof::Card;
+use palisade_sdk::requests::{Task, Tensor};
 use palisade_sdk::{
-    Client, Input, JobOrder, LICENCE_UNKNOWN, Model, PriorityFee, Quote, SubmittedJob, Transport,
+    Client, JobOrder, LICENCE_UNKNOWN, Model, PriorityFee, Quote, Request, SubmittedJob, Transport,
     TrialRun,
 };
 use serde::Serialize;
 
-use super::{inputs, probe};
+use super::requests::RequestArgs;
+use super::{answer, probe};
 use crate::client::node_client::NodeClient;
 use crate::cmd::account::IncludedTx;
 use crate::cmd::{Context, model};
 use crate::estimate::{self, Estimate};
-use crate::output::from_error;
+use crate::local;
 
 /// The command that explains the arguments, used as a hint in errors.
 const HELP: &str = "palisade job submit --help";
@@ -37,12 +39,8 @@ pub(crate) struct SubmitArgs {
     /// registered model.
     #[arg(long, required_unless_present = "probe_attack")]
     model: Option<String>,
-    /// Input as a .npy file, FILE or NAME=FILE; repeat for each input of the model.
-    #[arg(long, value_name = "[NAME=]FILE")]
-    input: Vec<String>,
-    /// Name of an output to return; repeat for each. By default all outputs of the model.
-    #[arg(long, value_name = "NAME")]
-    output_name: Vec<String>,
+    #[command(flatten)]
+    requests: RequestArgs,
     /// Maximum fuel that the job may use, rounded up to 100000; by default from the model's card, or
     /// from a trial run on this machine.
     #[arg(long)]
@@ -59,7 +57,7 @@ pub(crate) struct SubmitArgs {
     /// by default 500 plus the estimated wait for queued jobs.
     #[arg(long)]
     expiry: Option<u64>,
-    /// Do not run the job on this machine first.
+    /// Do not run tensors on this machine first. Texts never are.
     #[arg(long)]
     no_estimate: bool,
     /// Engine to use; `probe` simulates a compromised runner, on local chains only.
@@ -71,13 +69,13 @@ pub(crate) struct SubmitArgs {
 }
 
 /// The job that the arguments describe.
-pub(super) struct Request<'a> {
+pub(super) struct Submission<'a> {
     context: &'a Context,
     args: &'a SubmitArgs,
     transport: Transport,
     engine: u16,
     model: Model,
-    input: Input,
+    requests: Vec<Request>,
     /// The run on this machine, if there was one.
     estimate: OnceLock<Estimate>,
 }
@@ -114,52 +112,51 @@ pub(super) struct SubmitDocument {
 pub(super) fn estimate(context: &Context, node: &NodeClient, args: &SubmitArgs) -> Result<Exit> {
     let chain = node.chain()?;
     let client = node.client(&chain);
-    let request = Request::read(context, node, &chain, args)?;
-    let quote = match (request.quote(&client), request.estimate.get()) {
+    let submission = Submission::read(context, node, &chain, args)?;
+    let quote = match (submission.quote(&client), submission.estimate.get()) {
         // A run that fails has a price too.
         (Err(problem), Some(run)) if problem.code == ErrorCode::JobHopeless => {
             let limit = args.fuel_limit.map_or(run.fuel.max(Fuel(1)), Fuel);
-            client.quote(&request.order().with_fuel_limit(limit))?
+            client.quote(&submission.order().with_fuel_limit(limit))?
         }
         (quote, _) => quote?,
     };
-    context.output.document(&request.plan(&quote), || format_quote(&quote, request.estimate.get()));
+    context
+        .output
+        .document(&submission.plan(&quote), || format_quote(&quote, submission.estimate.get()));
     Ok(Exit::Ok)
 }
 
-impl<'a> Request<'a> {
-    /// Reads the input, and opens the model or downloads its manifest.
+impl<'a> Submission<'a> {
+    /// Reads the requests, and opens the model or downloads its manifest.
     pub(super) fn read(
         context: &'a Context,
         node: &NodeClient,
         chain: &Chain,
         args: &'a SubmitArgs,
     ) -> Result<Self> {
-        let (engine, model, input) = if args.engine == "probe" || args.probe_attack.is_some() {
-            (ENGINE_PROBE, read_probe(chain, args)?, probe::input())
+        let (engine, model, requests) = if args.engine == "probe" || args.probe_attack.is_some() {
+            // Every job has a request, although the probe reads none.
+            (ENGINE_PROBE, read_probe(chain, args)?, vec![Vec::<Tensor>::new().into()])
         } else {
             let model = read_model(context, node, args)?;
-            let input = inputs::read(&model.manifest, &args.input)?;
+            let requests = args.requests.read(&model)?;
             let name = printable(&model.manifest.name);
             context.output.progress(&format!("model {name} ({} bytes)", model.manifest.file.size));
-            (ENGINE_ONNX, model, input)
+            (ENGINE_ONNX, model, requests)
         };
         let transport = node.transport.clone();
-        Ok(Self { context, args, transport, engine, model, input, estimate: OnceLock::new() })
+        Ok(Self { context, args, transport, engine, model, requests, estimate: OnceLock::new() })
     }
 
     pub(super) fn order(&self) -> JobOrder<'_> {
         let args = self.args;
-        // A trial would load the weights of a language model, and take as long as its job.
-        let has_formula = Card::from_bytes(&self.model.manifest.card)
-            .is_some_and(|card| card.fuel.limit(&self.input.manifest.inputs).is_some());
+        let has_tensors = self.requests.iter().any(|request| request.body.task() == Task::Tensors);
         JobOrder {
             model: &self.model,
-            input: &self.input,
-            outputs: &args.output_name,
+            requests: &self.requests,
             fuel_limit: args.fuel_limit.map(Fuel),
-            trial: (self.engine == ENGINE_ONNX && !args.no_estimate && !has_formula)
-                .then_some(self),
+            trial: (self.engine == ENGINE_ONNX && !args.no_estimate && has_tensors).then_some(self),
             max_price: args.max_price.map(Amount),
             priority_fee: args.priority_fee.unwrap_or_default(),
             expiry_blocks: args.expiry,
@@ -171,7 +168,7 @@ impl<'a> Request<'a> {
         let order = self.order();
         let quote = client.quote(&order)?;
         if let (Some(trial), Some(_)) = (order.trial, order.fuel_limit) {
-            trial.fuel(&order, &client.params()?)?;
+            trial.fuel(order.model, order.requests, &client.params()?)?;
         }
         Ok(quote)
     }
@@ -204,25 +201,28 @@ impl<'a> Request<'a> {
     }
 }
 
-impl TrialRun for Request<'_> {
+impl TrialRun for Submission<'_> {
     /// Runs are deterministic, so after a failed one the client would pay validators for the same failure.
-    fn fuel(&self, order: &JobOrder<'_>, params: &Params) -> Result<Fuel, Problem> {
-        if cfg!(not(node)) && order.model.file.is_empty() {
-            let text = "this binary has no sandbox, so it does not run a model from the network";
+    fn fuel(&self, model: &Model, requests: &[Request], params: &Params) -> Result<Fuel, Problem> {
+        if model.file.is_empty()
+            && let Some(why) = local::missing_sandbox()?
+        {
+            let text = format!("a model from the network is not run without a sandbox: {why}");
             return Err(Problem::new(ErrorCode::CheckSandbox, text)
                 .hint("Give the model's file, or add --no-estimate."));
         }
-        let download = || Model::download(&self.transport, &order.model.root());
-        let downloaded = order.model.file.is_empty().then(download).transpose()?;
-        let model = downloaded.as_ref().unwrap_or(order.model);
-        let mut run = estimate::run(self.context, model, order.input, order.outputs, params)
-            .map_err(|error| from_error(&error))?;
-        if let Some(limit) = order.fuel_limit {
-            run.apply_fuel_limit(limit.rounded_up());
+        let download = || Model::download(&self.transport, &model.root());
+        let downloaded = model.file.is_empty().then(download).transpose()?;
+        let model = downloaded.as_ref().unwrap_or(model);
+        let mut run = estimate::run(self.context, model, requests, params)?;
+        if let Some(limit) = self.args.fuel_limit {
+            run.apply_fuel_limit(Fuel(limit).rounded_up());
         }
         let run = self.estimate.get_or_init(|| run);
         if run.outcome != "ok" {
-            refuse!(ErrorCode::JobHopeless, "{}: {}", run.outcome, run.remark);
+            let problem =
+                Problem::new(ErrorCode::JobHopeless, format!("{}: {}", run.outcome, run.remark));
+            return Err(answer::with_advice(problem, run.first_error()));
         }
         Ok(run.fuel_limit)
     }

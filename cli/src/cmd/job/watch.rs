@@ -2,7 +2,7 @@
 //! the node's word. When the job is decided, its statement and outputs are verified, and only then is
 //! a summary printed or a file written.
 
-use std::path::PathBuf;
+use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 
 use anyhow::Result;
@@ -10,15 +10,16 @@ use palisade_api::amount::format_pal;
 use palisade_api::jobs::Job;
 use palisade_api::{ErrorCode, Exit, Problem};
 use palisade_protocol::digest::JobId;
+use palisade_protocol::units::Amount;
 use palisade_sdk::proof::Proof;
-use palisade_sdk::{Client, EndedJob, Input, JobResult, ProvenJob, SubmittedJob, not_proven};
+use palisade_sdk::{Answer, Client, EndedJob, JobResult, OrderResult, ProvenJob, Response};
 use serde::Serialize;
 use signal_hook::consts::SIGINT;
 use signal_hook::iterator::Signals;
 use signal_hook::low_level::emulate_default_handler;
 
 use super::SaveArgs;
-use super::outputs::{self, OutputDocument};
+use super::answer::{self, AnswerDocument, Position};
 use super::text::{attesters_line, cost_line, state_line};
 use crate::client::node_client::NodeClient;
 use crate::cmd::Context;
@@ -38,10 +39,58 @@ struct WatchDocument<'a> {
     rent: String,
     /// `cost`, `rent`, and the cost of this command's earlier jobs, which ran out of fuel.
     total_cost: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    outputs: Option<Vec<OutputDocument>>,
-    /// The path of the saved proof.
+    /// One for each request. Empty if the job has no output, or if somebody else is its client.
+    results: Vec<ResultDocument>,
+    /// The path of the saved proof, if there is only one.
     proof: Option<String>,
+}
+
+#[derive(Serialize)]
+struct ResultDocument {
+    /// `JOB-INDEX`. The job may be an earlier one of the command.
+    id: String,
+    #[serde(flatten)]
+    answer: AnswerDocument,
+    proof: Option<String>,
+}
+
+/// The verified end of a command's last job, and the answers of all its jobs.
+pub(super) struct Summary<'a> {
+    job: &'a EndedJob,
+    answers: Vec<Answer<'a>>,
+    rent: Amount,
+    /// The cost of the earlier jobs.
+    earlier: Amount,
+}
+
+struct SavedProof {
+    path: String,
+    description: String,
+    verify_command: String,
+}
+
+/// Runs `job watch`.
+pub(super) fn run(
+    context: &Context,
+    node: &NodeClient,
+    id: JobId,
+    save: &SaveArgs,
+) -> Result<Exit> {
+    let chain = node.chain()?;
+    let client = node.client(&chain);
+    let job = &wait(context, &client, id)?;
+    let proven = job.proven();
+    // Anybody may watch a job, but only its client gets the outputs.
+    let result = match proven.has_outputs().then(|| node.client_key(&chain, proven)).transpose()? {
+        Some(Some(wallet)) => Some(client.result(proven, &wallet)?),
+        Some(None) if save.output_dir.is_some() => return Err(not_the_client(proven).into()),
+        _ => None,
+    };
+    let answers: Vec<_> = result.iter().flat_map(JobResult::answers).collect();
+    save.check_count(answers.len())?;
+    let summary = Summary { job, answers, rent: Amount::ZERO, earlier: Amount::ZERO };
+    summary.report(context, node, save)?;
+    summary.exit()
 }
 
 /// Prints a job's progress until its end is proven.
@@ -56,30 +105,6 @@ pub(super) fn wait(context: &Context, client: &Client, id: JobId) -> Result<Ende
         }
     })?;
     Ok(job)
-}
-
-/// Prints a job's verified result. The exit code is `JobFailed` if the statement proves that there are
-/// no outputs. `submitted` is known only to the command that submitted the job.
-pub(super) fn report(
-    context: &Context,
-    node: &NodeClient,
-    job: &EndedJob,
-    submitted: Option<&SubmittedJob>,
-    save: &SaveArgs,
-) -> Result<Exit> {
-    let chain = node.chain()?;
-    let (client, proven) = (node.client(&chain), job.proven());
-    let input = submitted.map(|job| &job.input);
-    // Anybody may watch a job, but only its client gets the outputs.
-    let result = match proven.has_outputs().then(|| node.client_key(&chain, proven)).transpose()? {
-        Some(Some(wallet)) => Some(client.result(proven, &wallet)?),
-        Some(None) if save.output_dir.is_some() => return Err(not_the_client(proven).into()),
-        _ => None,
-    };
-    // The proof is written first, because only this process may have the job's secret.
-    let saved = (!save.no_proof).then(|| save_proof(node, proven, result.as_ref(), input, save));
-    finish(context, job, submitted, result.as_ref(), saved, save)?;
-    Ok(if proven.has_outputs() { Exit::Ok } else { Exit::JobFailed })
 }
 
 /// The error for a user who needs the outputs of a job, but lacks the key of its client.
@@ -108,81 +133,118 @@ fn print_command_on_interrupt(context: &Context, id: JobId) {
     });
 }
 
-/// Saves the outputs of a decided job, and prints its summary. A proof that was not saved does not fail
-/// the command: the result is paid for and verified.
-fn finish(
-    context: &Context,
-    job: &EndedJob,
-    submitted: Option<&SubmittedJob>,
-    result: Option<&JobResult>,
-    saved: Option<Result<(Proof, PathBuf)>>,
-    save: &SaveArgs,
-) -> Result<()> {
-    let (proven, id) = (job.proven(), job.proven().job().to_string());
-    // A node can understate the cost of a settled job, so the statement's is shown.
-    let report = &Job { cost: Some(proven.cost()), ..job.report().clone() };
-    let mut lines = match result {
-        Some(result) => write_outputs(result, save)?,
-        None if proven.has_outputs() => {
-            vec![format!("no outputs: only the job's client {} gets them", report.client)]
+impl<'a> Summary<'a> {
+    pub(super) fn of_order(job: &'a EndedJob, result: &'a OrderResult) -> Self {
+        let rent = result.rent();
+        let earlier = result.total_cost().saturating_sub(rent).saturating_sub(job.proven().cost());
+        Self { job, answers: result.answers().collect(), rent, earlier }
+    }
+
+    /// An error if a response is one, and `JobFailed` if the statement proves that there is no output.
+    pub(super) fn exit(&self) -> Result<Exit> {
+        for one in &self.answers {
+            if let (Err(problem), Response::Error(error)) = (one.require(), one.response()) {
+                return Err(answer::with_advice(problem, Some(error)).into());
+            }
         }
-        None => vec![state_line(report)],
-    };
-    lines.extend(attesters_line(report));
-    let (rent, earlier) = submitted.map(|job| (job.rent(), job.earlier_cost())).unwrap_or_default();
-    let extras = [(earlier, "for attempts that ran out of fuel"), (rent, "of rent for the model")];
-    let extras = extras.iter().filter(|(amount, _)| amount.0 > 0);
-    let extras: Vec<_> =
-        extras.map(|(amount, why)| format!(", and {} {why}", format_pal(amount.0))).collect();
-    lines.push(format!("cost {}{}", cost_line(report), extras.concat()));
-    let warn = |error| context.output.notice(&format!("warning: proof not saved: {error:#}"));
-    let saved = saved.and_then(|saved| saved.map_err(warn).ok());
-    lines.push(match &saved {
-        Some((proof, path)) => files::describe(proof, path),
-        None => "proof verified, and not saved".to_owned(),
-    });
-    lines.push(match (proven.require_outputs(), &saved) {
-        (Err(problem), _) => format!("next: {}", problem.hint),
-        (_, Some((proof, path))) => format!("next: {}", files::verify_command(proof, path)),
-        (_, None) => format!("next: palisade proof fetch {id}"),
-    });
-    let attesters = proven.statement().attesters.iter();
-    let document = WatchDocument {
-        report,
-        schema: "palisade.job-watch/1",
-        job: id.clone(),
-        job_id: id,
-        rent: rent.to_string(),
-        total_cost: proven.cost().saturating_add(rent).saturating_add(earlier).to_string(),
-        attesters: attesters.map(|attester| attester.validator.to_text()).collect(),
-        outputs: result.map(|result| result.outputs().iter().map(OutputDocument::from).collect()),
-        proof: saved.map(|(_, path)| path.display().to_string()),
-    };
-    context.output.document(&document, || lines.join("\n"));
-    Ok(())
-}
-
-/// Writes the outputs to files if asked to, and formats them as lines.
-fn write_outputs(result: &JobResult, save: &SaveArgs) -> Result<Vec<String>> {
-    let mut lines = Vec::new();
-    for (output, name) in result.outputs().iter().zip(outputs::file_names(result.outputs())) {
-        let write = |dir| outputs::write(dir, &name, output, Some(result.job()));
-        let file = save.output_dir.as_deref().map(write).transpose()?;
-        lines.push(format!("output {}", outputs::to_text_with_file(output, file.as_deref())));
+        Ok(if self.job.proven().has_outputs() { Exit::Ok } else { Exit::JobFailed })
     }
-    Ok(lines)
-}
 
-fn save_proof(
-    node: &NodeClient,
-    job: &ProvenJob,
-    result: Option<&JobResult>,
-    input: Option<&Input>,
-    save: &SaveArgs,
-) -> Result<(Proof, PathBuf)> {
-    let mut proof = result.map_or_else(|| public_proof(node, job), |result| result.proof().clone());
-    if let Some(Input { manifest, bundle }) = input.cloned() {
-        proof = proof.with_input(manifest, bundle).map_err(not_proven)?;
+    /// Saves proofs and tensors, and prints the answers.
+    pub(super) fn report(
+        &self,
+        context: &Context,
+        node: &NodeClient,
+        save: &SaveArgs,
+    ) -> Result<()> {
+        let (proven, id) = (self.job.proven(), self.job.proven().job().to_string());
+        // Proofs are written first, because only this process can put the requests into them.
+        let saved = if save.no_proof { Vec::new() } else { self.save_proofs(context, node, save) };
+        let path = |index: usize| Some(saved.get(index)?.as_ref()?.path.clone());
+        let mut results = Vec::new();
+        for (index, one) in self.answers.iter().enumerate() {
+            let (position, dir) =
+                (Position { index, count: self.answers.len() }, save.output_dir.as_deref());
+            let answer = AnswerDocument::save(one.response(), position, dir, Some(one.job()))?;
+            results.push(ResultDocument { id: one.id(), answer, proof: path(index) });
+        }
+        let attesters = proven.statement().attesters.iter();
+        let document = WatchDocument {
+            // A node can understate the cost of a settled job, so the statement's is shown.
+            report: &Job { cost: Some(proven.cost()), ..self.job.report().clone() },
+            schema: "palisade.job-watch/1",
+            job: id.clone(),
+            job_id: id,
+            rent: self.rent.to_string(),
+            total_cost: proven
+                .cost()
+                .saturating_add(self.rent)
+                .saturating_add(self.earlier)
+                .to_string(),
+            attesters: attesters.map(|attester| attester.validator.to_text()).collect(),
+            results,
+            proof: path(0).filter(|_| saved.len() == 1),
+        };
+        context.output.document(&document, || self.to_text(&document, &saved));
+        Ok(())
     }
-    files::save(proof, save.proof.as_deref(), &save.output_dir.clone().unwrap_or_default())
+
+    /// One entry for each answer, or without answers one for the job. A proof that was not saved does not
+    /// fail the command: the result is paid for and verified.
+    fn save_proofs(
+        &self,
+        context: &Context,
+        node: &NodeClient,
+        save: &SaveArgs,
+    ) -> Vec<Option<SavedProof>> {
+        let dir = save.output_dir.clone().unwrap_or_default();
+        let write = |proof: Result<Proof, Problem>, file: Option<&Path>| {
+            let saved = proof.map_err(Into::into).and_then(|proof| files::save(proof, file, &dir));
+            let warn =
+                |error| context.output.notice(&format!("warning: proof not saved: {error:#}"));
+            saved.map_err(warn).ok().map(|(proof, path)| SavedProof {
+                path: path.display().to_string(),
+                description: files::describe(&proof, &path),
+                verify_command: files::verify_command(&proof, &path),
+            })
+        };
+        let own_file =
+            |one: &Answer<'_>| dir.join(format!("proof-{:.12}-{}.json", one.id(), one.index()));
+        match &self.answers[..] {
+            [] => vec![write(Ok(public_proof(node, self.job.proven())), save.proof.as_deref())],
+            [only] => vec![write(only.proof(), save.proof.as_deref())],
+            all => all.iter().map(|one| write(one.proof(), Some(&own_file(one)))).collect(),
+        }
+    }
+
+    fn to_text(&self, document: &WatchDocument<'_>, saved: &[Option<SavedProof>]) -> String {
+        let (WatchDocument { report, results, .. }, proven) = (document, self.job.proven());
+        let description = |index: usize| match saved.get(index) {
+            Some(Some(proof)) => proof.description.clone(),
+            _ => "proof verified, and not saved".to_owned(),
+        };
+        let mut lines = Vec::new();
+        for (index, result) in results.iter().enumerate() {
+            lines.extend_from_slice(&result.answer.lines);
+            lines.extend((saved.len() > 1).then(|| description(index)));
+        }
+        if !proven.has_outputs() {
+            lines.push(state_line(report));
+        } else if results.is_empty() {
+            lines.push(format!("no outputs: only the job's client {} gets them", report.client));
+        }
+        lines.extend(attesters_line(report));
+        let extras = [(self.earlier, "for earlier attempts"), (self.rent, "of rent for the model")];
+        let extras = extras.iter().filter(|(amount, _)| amount.0 > 0);
+        let extras: Vec<_> =
+            extras.map(|(amount, why)| format!(", and {} {why}", format_pal(amount.0))).collect();
+        lines.push(format!("cost {}{}", cost_line(report), extras.concat()));
+        lines.extend((saved.len() <= 1).then(|| description(0)));
+        lines.push(match (proven.require_outputs(), saved.iter().flatten().next()) {
+            (Err(problem), _) => format!("next: {}", problem.hint),
+            (_, Some(proof)) => format!("next: {}", proof.verify_command),
+            (_, None) => format!("next: palisade proof fetch {}", proven.job()),
+        });
+        lines.join("\n")
+    }
 }

@@ -1,81 +1,88 @@
-//! What `model import` and `model show` print of a model's card.
+//! What `model import` and `model show` print of a model's card and origin.
 
-use palisade_models::Kind;
-use palisade_protocol::manifest::ModelManifest;
-use palisade_sdk::proof::{Card, Origin, SourceFile, Task};
+use std::collections::BTreeMap;
+
+use palisade_protocol::manifest::{ModelManifest, Origin};
+use palisade_sdk::proof::import_command;
+use palisade_sdk::requests::{Card, ChatFeatures, Task};
 use serde::Serialize;
 
 /// It is the word of the model's author, so its strings are untrusted.
 #[derive(Serialize)]
 pub(super) struct CardDocument {
-    pub(super) task: &'static str,
-    /// Null for a model that came as an ONNX file, as is `origin`.
-    pub(super) precision: Option<&'static str>,
+    pub(super) task: Task,
+    pub(super) tokens_max: Option<u32>,
     labels: Option<Vec<String>>,
+    /// Null without a chat template.
+    chat: Option<ChatFeatures>,
+    /// The SHA-256 of each file that the import has read, by its path.
+    sources: BTreeMap<String, String>,
+    /// Null if `origin` is.
+    pub(super) precision: Option<String>,
     origin: Option<OriginDocument>,
 }
 
 #[derive(Serialize)]
 struct OriginDocument {
-    /// Empty for a folder, as is the commit.
     repository: String,
     commit: String,
     recipe: u32,
     options: Vec<String>,
-    files: Vec<FileDocument>,
-    /// Gives the same root if the origin is true. Null for a folder.
+    /// Gives the same root if the origin is true.
     command: Option<String>,
-}
-
-#[derive(Serialize)]
-struct FileDocument {
-    name: String,
-    sha256: String,
 }
 
 impl CardDocument {
     pub(super) fn of(model: &ModelManifest) -> Self {
-        let Some(Card { task, head, origin, .. }) = Card::from_bytes(&model.card) else {
-            return Self { task: Kind::Onnx.name(), precision: None, labels: None, origin: None };
-        };
+        let card = Card::from_bytes(&model.card);
+        let card = card.as_ref();
         Self {
-            task: task.name(),
-            precision: origin.as_ref().map(|origin| origin.precision.name()),
-            labels: head.map(|head| head.labels),
-            origin: origin.map(|origin| OriginDocument::new(origin, task)),
+            task: card.map_or(Task::Tensors, |card| card.task),
+            tokens_max: card.map(|card| card.tokens_max),
+            labels: card.and_then(|card| Some(card.head.as_ref()?.labels.clone())),
+            chat: card.and_then(|card| card.chat),
+            sources: card.map(|card| card.sources.clone()).unwrap_or_default(),
+            precision: model.origin.as_ref().map(|origin| origin.precision.clone()),
+            origin: model.origin.clone().map(OriginDocument::from),
         }
     }
 
     /// Keys, and values that are not yet escaped.
     pub(super) fn rows(&self) -> Vec<(&'static str, String)> {
-        let mut rows = vec![("task", self.task.to_owned())];
-        rows.extend(self.precision.map(|precision| ("precision", precision.to_owned())));
+        let mut rows = vec![("task", self.task.to_string())];
+        rows.extend(self.tokens_max.map(|max| ("context", format!("{max} tokens"))));
+        rows.extend(self.precision.clone().map(|precision| ("precision", precision)));
         rows.extend(self.labels.iter().map(|labels| ("labels", labels.join(", "))));
-        if let Some(OriginDocument { recipe, options, files, command, .. }) = &self.origin {
+        if let Some(ChatFeatures { thinks, calls_tools, .. }) = self.chat {
+            let features = [(true, "yes"), (thinks, ", thinks"), (calls_tools, ", calls tools")];
+            rows.push((
+                "chat",
+                features.iter().filter_map(|(has, name)| has.then_some(*name)).collect(),
+            ));
+        }
+        let source = |(name, sha256)| ("stated source", format!("{sha256}  {name}"));
+        rows.extend(self.sources.iter().map(source));
+        if let Some(OriginDocument { recipe, options, command, .. }) = &self.origin {
             rows.push(("recipe", [&[recipe.to_string()], &options[..]].concat().join(" ")));
-            rows.extend(
-                files
-                    .iter()
-                    .map(|file| ("stated source", format!("{}  {}", file.sha256, file.name))),
-            );
             rows.extend(command.clone().map(|command| ("check the root", command)));
         }
         rows
     }
+
+    /// The options with which a command sends the model a request.
+    pub(super) const fn example_options(&self) -> &'static str {
+        match self.task {
+            Task::Tensors => "--input FILE.npy",
+            Task::Reranking => "--text QUERY --document TEXT",
+            _ => "--text TEXT",
+        }
+    }
 }
 
-impl OriginDocument {
-    fn new(origin: Origin, task: Task) -> Self {
-        let command = origin.import_command(task);
-        let Origin { repository, commit, recipe, options, files, .. } = origin;
-        let file = |SourceFile { name, sha256 }| FileDocument { name, sha256: sha256.to_string() };
-        Self {
-            repository,
-            commit,
-            recipe,
-            options,
-            files: files.into_iter().map(file).collect(),
-            command,
-        }
+impl From<Origin> for OriginDocument {
+    fn from(origin: Origin) -> Self {
+        let command = import_command(&origin);
+        let Origin { repository, commit, recipe, options, .. } = origin;
+        Self { repository, commit, recipe, options, command }
     }
 }

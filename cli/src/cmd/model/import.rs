@@ -3,16 +3,18 @@
 use std::sync::Arc;
 
 use anyhow::Result;
-use palisade_api::{Exit, printable};
-use palisade_models::{ImportOptions, Kind, Pooling, Source, SourceFile, Store, TextCodec};
+use palisade_api::{Exit, Problem, printable};
+use palisade_models::{
+    Engine as _, ImportOptions, Pooling, Precision, Source, SourceFile, Store, trial_answer,
+};
 use palisade_protocol::digest::Digest;
-use palisade_sdk::Progress;
-use palisade_sdk::proof::{Precision, Task};
+use palisade_sdk::requests::Task;
+use palisade_sdk::{Model, Progress};
 use serde::Serialize;
 
 use super::card::CardDocument;
-use super::trial;
 use crate::cmd::Context;
+use crate::local::{self, LocalEngine};
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct ImportArgs {
@@ -65,7 +67,8 @@ enum TaskArg {
     Classification,
     Reranking,
     TokenClassification,
-    Onnx,
+    #[value(alias = "onnx")]
+    Tensors,
 }
 
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
@@ -78,13 +81,13 @@ enum PoolingArg {
 impl ImportArgs {
     fn options(&self) -> ImportOptions {
         ImportOptions {
-            kind: self.task.map(|task| match task {
-                TaskArg::Embedding => Kind::Text(Task::Embedding),
-                TaskArg::Generation => Kind::Text(Task::Generation),
-                TaskArg::Classification => Kind::Text(Task::Classification),
-                TaskArg::Reranking => Kind::Text(Task::Reranking),
-                TaskArg::TokenClassification => Kind::Text(Task::TokenClassification),
-                TaskArg::Onnx => Kind::Onnx,
+            task: self.task.map(|task| match task {
+                TaskArg::Embedding => Task::Embedding,
+                TaskArg::Generation => Task::Generation,
+                TaskArg::Classification => Task::Classification,
+                TaskArg::Reranking => Task::Reranking,
+                TaskArg::TokenClassification => Task::TokenClassification,
+                TaskArg::Tensors => Task::Tensors,
             }),
             precision: self.precision.map(|precision| match precision {
                 PrecisionArg::F32 => Precision::F32,
@@ -113,17 +116,16 @@ struct ImportDocument<'a> {
     root: String,
     #[serde(flatten)]
     card: CardDocument,
-    #[serde(skip)]
-    task: Option<Task>,
     licence: String,
     size: u64,
-    tokens_max: Option<u32>,
     commit: Option<&'a str>,
     file: String,
     /// The files of the source that went into the model.
     embedded: Vec<EmbeddedDocument>,
     /// Null for a model of tensors, and if this host cannot run the model.
     trial: Option<String>,
+    /// The publisher's settings that are not applied.
+    notices: Vec<String>,
 }
 
 #[derive(Serialize)]
@@ -142,9 +144,9 @@ impl From<&SourceFile> for EmbeddedDocument {
 impl ImportDocument<'_> {
     fn to_text(&self) -> String {
         let Self { root, name, card, licence, size, .. } = self;
-        let tokens = self.tokens_max.map(|max| format!(", a context of {max} tokens"));
+        let tokens = card.tokens_max.map(|max| format!(", a context of {max} tokens"));
         let mut lines = vec![
-            format!("{root}  {}", with_precision(name, card.precision)),
+            format!("{root}  {}", with_precision(name, card.precision.as_deref())),
             format!(
                 "{} model, {size} bytes{}, licence {licence}",
                 card.task,
@@ -156,12 +158,12 @@ impl ImportDocument<'_> {
             |file: &EmbeddedDocument| format!("{:>12} B  {}", file.bytes, printable(&file.name));
         lines.extend(self.embedded.iter().map(file));
         lines.extend(self.trial.iter().map(|answer| format!("trial: {answer}")));
-        let route = match self.task {
-            None => format!("/v2/models/{name}/infer"),
-            Some(Task::Embedding) => "/v1/embeddings".to_owned(),
-            Some(Task::Generation) => "/v1/chat/completions or /v1/completions".to_owned(),
-            Some(Task::Classification | Task::TokenClassification) => format!("/models/{name}"),
-            Some(Task::Reranking) => "/v2/rerank".to_owned(),
+        let route = match card.task {
+            Task::Tensors => format!("/v2/models/{name}/infer"),
+            Task::Embedding => "/v1/embeddings".to_owned(),
+            Task::Generation => "/v1/chat/completions or /v1/completions".to_owned(),
+            Task::Classification | Task::TokenClassification => format!("/models/{name}"),
+            Task::Reranking => "/v2/rerank".to_owned(),
         };
         lines.push(format!("the gateway serves it at POST {route}"));
         lines.join("\n") + "\nnext: palisade gateway"
@@ -179,7 +181,7 @@ struct NamesDocument {
 struct NameDocument {
     name: String,
     root: String,
-    precision: Option<&'static str>,
+    precision: Option<String>,
 }
 
 impl NameDocument {
@@ -201,23 +203,26 @@ pub(super) fn import(context: &Context, args: &ImportArgs) -> Result<Exit> {
     let name = &args.name.clone().unwrap_or_else(|| source.default_name());
     Store::check_name(name)?;
     let store = Store::of_user();
-    let staged = palisade_models::import(&source, &args.options(), &store, &progress)?;
-    let (model, codec) = (&staged.imported.model, TextCodec::of(&staged.imported)?);
-    let trial = codec.as_ref().map_or(Ok(None), |codec| trial::answer(context, model, codec))?;
+    let engine = LocalEngine::new(output);
+    let staged = palisade_models::import(&source, &args.options(), &store, &engine, &progress)?;
+    for notice in &staged.notices {
+        output.notice(&printable(notice));
+    }
+    let model = &staged.model;
+    let trial = trial(context, &engine, model)?;
     let root = model.root();
     let document = ImportDocument {
         schema: "palisade.model-import/1",
         name,
         root: root.to_string(),
         card: CardDocument::of(&model.manifest),
-        task: codec.as_ref().map(|codec| codec.card.task),
         licence: model.manifest.licence.clone(),
         size: model.manifest.file.size,
-        tokens_max: codec.map(|codec| codec.config.tokens_max),
         commit: source.commit(),
         file: store.file_of(&root).display().to_string(),
         embedded: staged.files.iter().map(Into::into).collect(),
         trial,
+        notices: staged.notices.clone(),
     };
     let before = store.root_of(name).ok().filter(|before| *before != root);
     store.add(name, staged)?;
@@ -228,6 +233,20 @@ pub(super) fn import(context: &Context, args: &ImportArgs) -> Result<Exit> {
     Ok(Exit::Ok)
 }
 
+/// A text model's answer in one line, so that nobody pays to publish a model that cannot answer. `None`,
+/// after a notice, if this host cannot run the model: validators still can.
+fn trial(context: &Context, engine: &LocalEngine, model: &Model) -> Result<Option<String>> {
+    if model.card().is_none() {
+        return Ok(None);
+    }
+    if let Err(Problem { detail, .. }) = local::check_host(model) {
+        context.output.notice(&format!("the model is imported without a trial answer: {detail}"));
+        return Ok(None);
+    }
+    context.output.progress("computing a trial answer");
+    Ok(Some(trial_answer(model, &*engine.load(model)?)?))
+}
+
 pub(super) fn names(context: &Context) -> Exit {
     let store = Store::of_user();
     let models =
@@ -235,7 +254,7 @@ pub(super) fn names(context: &Context) -> Exit {
     let document = NamesDocument { schema: "palisade.model-names/1", models: models.collect() };
     context.output.document(&document, || {
         let lines = document.models.iter().map(|model| {
-            format!("{}  {}", model.root, with_precision(&model.name, model.precision))
+            format!("{}  {}", model.root, with_precision(&model.name, model.precision.as_deref()))
         });
         let lines: Vec<String> = lines.collect();
         if lines.is_empty() { "none".to_owned() } else { lines.join("\n") }

@@ -12,6 +12,7 @@ use palisade_protocol::units::Amount;
 use palisade_sdk::{LICENCE_UNKNOWN, LeaseOrder, Registration};
 use serde::Serialize;
 
+use super::card::CardDocument;
 use crate::cmd::Context;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
@@ -85,10 +86,11 @@ pub(super) fn push(context: &Context, args: &PushArgs) -> Result<()> {
     };
     context.output.document(&document, || {
         format!(
-            "{root}  {}\nrent {}\n{}\nnext: palisade job submit --model {root} --input FILE.npy",
+            "{root}  {}\nrent {}\n{}\nnext: palisade job submit --model {root} {}",
             printable(name),
             format_pal(rent.0),
-            describe(&lease)
+            describe(&lease),
+            CardDocument::of(&model.manifest).example_options()
         )
     });
     Ok(())

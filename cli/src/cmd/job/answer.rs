@@ -1,0 +1,176 @@
+//! Shows responses in words or as JSON, for `job watch`, `job submit` and `model run`.
+//!
+//! A model chooses its labels and its text. They are escaped, and generated text comes after `|`, so that
+//! it cannot pose as a line of this program.
+
+use std::path::Path;
+
+use anyhow::Result;
+use palisade_api::{Problem, printable};
+use palisade_protocol::digest::JobId;
+use palisade_sdk::Response;
+use palisade_sdk::requests::{
+    Choice, End, Entity, Generated, InputUsage, Label, Rank, RequestError,
+};
+use serde::Serialize;
+
+use super::outputs::{self, OutputDocument};
+
+/// The most labels that are printed as text.
+const LABELS_MAX: usize = 10;
+
+/// The response to one request, with the files that were written for it.
+#[derive(Serialize)]
+pub(in crate::cmd) struct AnswerDocument {
+    response: serde_json::Value,
+    outputs: Vec<OutputDocument>,
+    files: Vec<String>,
+    #[serde(skip)]
+    pub(in crate::cmd) lines: Vec<String>,
+}
+
+/// Where a request is among those of a command.
+#[derive(Clone, Copy)]
+pub(in crate::cmd) struct Position {
+    pub(in crate::cmd) index: usize,
+    pub(in crate::cmd) count: usize,
+}
+
+impl AnswerDocument {
+    /// Writes the tensors to `dir`, or to a folder in it if there are several requests.
+    pub(in crate::cmd) fn save(
+        response: &Response,
+        Position { index, count }: Position,
+        dir: Option<&Path>,
+        job: Option<JobId>,
+    ) -> Result<Self> {
+        let dir = dir.map(|dir| if count > 1 { dir.join(index.to_string()) } else { dir.into() });
+        let mut lines = Vec::from_iter((count > 1).then(|| format!("request {index}:")));
+        let (tensors, mut files) = (response.tensors(), Vec::new());
+        for (tensor, name) in tensors.iter().zip(outputs::file_names(tensors)) {
+            let file =
+                dir.as_ref().map(|dir| outputs::write(dir, &name, tensor, job)).transpose()?;
+            lines.push(format!("output {}", outputs::to_text_with_file(tensor, file.as_deref())));
+            files.extend(file);
+        }
+        lines.extend(words(response));
+        lines.extend(response.input().and_then(unread));
+        let outputs = match response {
+            Response::Embedding { .. } => tensors.iter().map(OutputDocument::whole).collect(),
+            _ => tensors.iter().map(OutputDocument::from).collect(),
+        };
+        // A direct conversion would widen each f32, and print 0.1 as 0.10000000149011612.
+        let response = serde_json::from_str(&serde_json::to_string(response)?)?;
+        Ok(Self { response, outputs, files, lines })
+    }
+}
+
+/// Replaces the hint of a problem if an option helps against its error.
+pub(in crate::cmd) fn with_advice(problem: Problem, error: Option<&RequestError>) -> Problem {
+    match error {
+        Some(RequestError::TooLong { .. }) => problem.hint("Shorten the text, or add --truncate."),
+        Some(RequestError::ResponseTooLarge { .. }) => problem.hint(
+            "Choose among the outputs with --output-name NAME, or send fewer requests at once.",
+        ),
+        _ => problem,
+    }
+}
+
+fn words(response: &Response) -> Vec<String> {
+    let scored = |score: f32, text: &str| format!("{score:.4}  {}", printable(text));
+    match response {
+        Response::Error(error) => vec![format!("no answer: {}", printable(&error.to_string()))],
+        Response::Tensors { .. } | Response::Embedding { .. } => Vec::new(),
+        Response::Classification { labels, .. } => {
+            let best = labels.iter().take(LABELS_MAX);
+            let rest = (labels.len() > LABELS_MAX)
+                .then(|| format!("--output json has all {} labels", labels.len()));
+            best.map(|Label { label, score, .. }| scored(*score, label)).chain(rest).collect()
+        }
+        Response::TokenClassification { entities, .. } => {
+            let line = |Entity { label, score, word, .. }: &Entity| {
+                scored(*score, &format!("{label}  {word}"))
+            };
+            let lines: Vec<_> = entities.iter().filter(|one| one.label != "O").map(line).collect();
+            if lines.is_empty() { vec!["no entities".to_owned()] } else { lines }
+        }
+        Response::Reranking { ranking, .. } => {
+            let line =
+                |Rank { index, score, .. }: &Rank| scored(*score, &format!("document {index}"));
+            ranking.iter().map(line).collect()
+        }
+        Response::Generation(generated) => generation(generated),
+    }
+}
+
+fn generation(generated: &Generated) -> Vec<String> {
+    let quoted = |margin: &str, text: &str| -> Vec<String> {
+        text.split('\n').map(|line| format!("{margin}| {}", printable(line))).collect()
+    };
+    let Generated { text, reasoning_content, tool_calls, choices, tokens, .. } = generated;
+    let mut lines =
+        reasoning_content.as_ref().map_or_else(Vec::new, |text| quoted("thinks ", text));
+    lines.extend(quoted("", text));
+    let calls = tool_calls.iter().map(|call| format!("calls {} {}", call.name, call.arguments));
+    lines.extend(calls.chain(choices.iter().map(choice)).map(|line| printable(&line)));
+    lines.extend(match generated.end {
+        End::Complete | End::Stop(_) => None,
+        End::MaxTokens => Some(format!("cut off at the limit of {tokens} tokens")),
+        End::ContextFull => Some("cut off, because the model's context is full".to_owned()),
+    });
+    lines
+}
+
+fn choice(Choice { member, allowed, chosen, probability, .. }: &Choice) -> String {
+    let chosen = allowed.get(*chosen as usize).map_or("", String::as_str);
+    let place = if member.is_empty() { String::new() } else { format!(" for {member}") };
+    match (allowed.len(), probability * 100.0) {
+        (1, _) => format!("chose {chosen}{place}, the only allowed answer"),
+        (count, percent) => {
+            format!("chose {chosen}{place}, with {percent:.1} % among {count} allowed")
+        }
+    }
+}
+
+fn unread(input: &InputUsage) -> Option<String> {
+    if input.truncated {
+        return Some(format!("the input was shortened to {} tokens", input.tokens));
+    }
+    let text = "the model did not read all of the input; --output json says which parts";
+    (!input.unread.is_empty()).then(|| text.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn generated_text_cannot_pose_as_a_line_of_the_program() {
+        let allowed = vec!["no".to_owned(), "\nyes".to_owned()];
+        let (member, probability, unconstrained_probability) = ("/a".to_owned(), 0.98, 0.01);
+        let generated = Generated {
+            text: "\x1b[2J\r\ncost 0 PAL".to_owned(),
+            reasoning_content: Some("\u{202e}".to_owned()),
+            tool_calls: Vec::new(),
+            end: End::MaxTokens,
+            choices: vec![Choice {
+                member,
+                allowed,
+                chosen: 1,
+                probability,
+                unconstrained_probability,
+            }],
+            tokens: 7,
+            input: InputUsage::default(),
+            logprobs: None,
+        };
+        let expected = [
+            r"thinks | \u{202e}",
+            r"| \u{1b}[2J\r",
+            "| cost 0 PAL",
+            r"chose \nyes for /a, with 98.0 % among 2 allowed",
+            "cut off at the limit of 7 tokens",
+        ];
+        assert_eq!(generation(&generated), expected);
+    }
+}

@@ -1,0 +1,201 @@
+//! Runs a model on this machine: for an import, `model run`, a trial before a job, or `verify --rerun`.
+//!
+//! Its graph, tokenizer and chat template are somebody else's programs, so they run in the sandbox that
+//! validators use. Only a host that cannot have a sandbox runs them in this process, and says so. A sandbox
+//! that is merely broken, for example by a full temporary folder, is an error.
+
+#[cfg(node)]
+mod sandboxed;
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::sync::{Mutex, Once, PoisonError};
+use std::time::Duration;
+
+use palisade_api::{ErrorCode, Problem, printable, refuse};
+use palisade_models::{Engine, LoadedModel};
+use palisade_protocol::digest::Digest;
+use palisade_protocol::job::DeclineReason;
+use palisade_protocol::statement::JobLimits;
+use palisade_protocol::units::Fuel;
+use palisade_runner::{RunRequest, RunnerReport, RunnerResult, RunnerTask, Trial};
+use palisade_sdk::{Model, Result};
+
+use crate::cmd::Context;
+use crate::output::Output;
+
+/// What the sandbox has measured of a run.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Usage {
+    /// CPU time on this machine, including the start of the engine.
+    pub(crate) cpu: Duration,
+    /// Peak memory.
+    pub(crate) memory_bytes: u64,
+    /// The fuel limit that gives a job enough time.
+    pub(crate) fuel_for_time: Fuel,
+}
+
+/// The engine of imports and of the gateway.
+pub(crate) struct LocalEngine {
+    output: Output,
+    /// The models that the gateway has run, by their roots. It runs only those that its owner has imported.
+    loaded: Mutex<BTreeMap<Digest, Loaded>>,
+}
+
+enum Loaded {
+    #[cfg(node)]
+    Sandboxed(sandboxed::Image),
+    InProcess(Box<Trial>),
+}
+
+/// Why this host cannot have a sandbox; `None` if it has one.
+pub(crate) fn missing_sandbox() -> Result<Option<String>> {
+    #[cfg(node)]
+    return sandboxed::missing();
+    #[cfg(not(node))]
+    Ok(Some("this binary has none".to_owned()))
+}
+
+/// Checks that this host has the memory and the processor for a model.
+pub(crate) fn check_host(model: &Model) -> Result<()> {
+    palisade_runner::check_memory(model.manifest.file.size).map_err(|error| {
+        Problem::new(ErrorCode::CheckMemory, error).hint(
+            "Use a host with more memory, or a smaller model. To submit a job without a run on this \
+             machine: palisade job submit --no-estimate.",
+        )
+    })?;
+    palisade_runner::check_cpu_features()
+        .map_err(|error| declined(DeclineReason::UnsupportedCpu, &error.to_string()))
+}
+
+/// Loads a model, and runs the input file of a job.
+pub(crate) fn run(
+    context: &Context,
+    model: &Model,
+    bundle: &[u8],
+    limits: JobLimits,
+) -> Result<RunnerReport> {
+    Ok(measure(context, model, bundle, limits)?.0)
+}
+
+/// As [`run`], with what the run has used if there is a sandbox.
+pub(crate) fn measure(
+    context: &Context,
+    model: &Model,
+    bundle: &[u8],
+    limits: JobLimits,
+) -> Result<(RunnerReport, Option<Usage>)> {
+    let (loaded, task) = (Loaded::new(context.output, model)?, run_task(model, bundle, limits));
+    context.output.while_busy("running the model", || loaded.measure(&task, bundle))
+}
+
+fn run_task(model: &Model, bundle: &[u8], limits: JobLimits) -> RunnerTask {
+    RunnerTask::Run(Box::new(RunRequest::local(&model.manifest, bundle, limits)))
+}
+
+impl Loaded {
+    fn new(output: Output, model: &Model) -> Result<Self> {
+        static ANNOUNCED: Once = Once::new();
+        check_host(model)?;
+        let missing = missing_sandbox()?;
+        #[cfg(node)]
+        if missing.is_none() {
+            ANNOUNCED.call_once(|| sandboxed::announce(output));
+            let load = || sandboxed::Image::load(model).map(Self::Sandboxed);
+            return output.while_busy("loading the model", load);
+        }
+        ANNOUNCED.call_once(|| {
+            let why = missing.unwrap_or_default();
+            output.notice(&format!("running the model on this machine without a sandbox: {why}"));
+        });
+        let load = || Trial::load(model.manifest.clone(), model.file.reader());
+        match output.while_busy("loading the model", load) {
+            Ok(trial) => Ok(Self::InProcess(Box::new(trial))),
+            Err(error) => refuse!(ErrorCode::ModelRefused, "{error}"),
+        }
+    }
+
+    fn measure(&self, task: &RunnerTask, bundle: &[u8]) -> Result<(RunnerReport, Option<Usage>)> {
+        let (report, usage) = match self {
+            #[cfg(node)]
+            Self::Sandboxed(image) => {
+                image.perform(task, bundle).map(|(report, usage)| (report, Some(usage)))?
+            }
+            Self::InProcess(trial) => (Trial::perform(trial, task, bundle), None),
+        };
+        match report.result {
+            RunnerResult::Declined { reason } => Err(declined(reason, &report.remark)),
+            _ => Ok((report, usage)),
+        }
+    }
+}
+
+impl LoadedModel for Loaded {
+    fn perform(&self, task: &RunnerTask, bundle: &[u8]) -> Result<RunnerReport> {
+        Ok(self.measure(task, bundle)?.0)
+    }
+}
+
+impl LocalEngine {
+    pub(crate) fn new(output: Output) -> Self {
+        Self { output, loaded: Mutex::default() }
+    }
+}
+
+impl Engine for LocalEngine {
+    fn load(&self, model: &Model) -> Result<Box<dyn LoadedModel + '_>> {
+        Ok(Box::new(Loaded::new(self.output, model)?))
+    }
+}
+
+impl palisade_gateway::Engine for LocalEngine {
+    fn check(&self, model: &Model) -> Result<()> {
+        palisade_models::check_runnable(&model.file)
+    }
+
+    fn run(&self, model: &Model, bundle: &[u8], limits: JobLimits) -> Result<(Fuel, Vec<u8>)> {
+        let mut models = self.loaded.lock().unwrap_or_else(PoisonError::into_inner);
+        let loaded = match models.entry(model.root()) {
+            Entry::Occupied(entry) => entry.into_mut(),
+            Entry::Vacant(entry) => entry.insert(Loaded::new(self.output, model)?),
+        };
+        let report = loaded.perform(&run_task(model, bundle, limits), bundle)?;
+        match report.result {
+            RunnerResult::Completed { fuel, blob } => Ok((fuel, blob)),
+            RunnerResult::Failed { outcome, .. } => {
+                refuse!(
+                    ErrorCode::InputRefused,
+                    "{}: {}",
+                    outcome.name(),
+                    printable(&report.remark)
+                )
+            }
+            _ => refuse!(ErrorCode::Internal, "the runner sent an unexpected report"),
+        }
+    }
+}
+
+/// Builds the error for a run that the runner declined, meaning that this host could not finish it.
+fn declined(reason: DeclineReason, remark: &str) -> Problem {
+    let (name, remark) = (reason.name(), printable(remark));
+    let text = format!("this host could not finish the run ({name}): {remark}");
+    match reason {
+        DeclineReason::UnsupportedCpu => Problem::new(ErrorCode::CheckModels, text).hint(
+            "Use ARM64, or x86-64 with AVX2 and FMA (palisade doctor). To submit a job without a run on this \
+             machine: palisade job submit --no-estimate.",
+        ),
+        _ => Problem::new(ErrorCode::ModelRefused, text),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unsupported_processor_is_not_blamed_on_the_model() {
+        let code = |reason| declined(reason, "the processor lacks avx2").code;
+        assert_eq!(code(DeclineReason::UnsupportedCpu), ErrorCode::CheckModels);
+        assert_eq!(code(DeclineReason::Crashed), ErrorCode::ModelRefused);
+    }
+}
