@@ -14,10 +14,12 @@ pub struct Chat {
     pub messages: Vec<Message>,
     pub tools: Option<Tools>,
     /// Whether a reasoning model thinks before it answers.
+    #[serde(default)]
     pub thinking: bool,
     /// The day that the template gives as today, such as `2027-01-31`. Only some templates need one.
     pub date: Option<String>,
     /// Further variables of the template. They cannot replace any other.
+    #[serde(default)]
     pub variables: BTreeMap<String, Json>,
 }
 

@@ -23,6 +23,7 @@ pub enum RequestBody {
         #[serde(with = "tensor_headers")]
         tensors: Vec<Tensor>,
         /// Names of the outputs to return, in this order; empty for all.
+        #[serde(default)]
         outputs: Vec<String>,
     },
     Embedding {
@@ -37,6 +38,7 @@ pub enum RequestBody {
     },
     TokenClassification {
         text: String,
+        #[serde(default)]
         aggregation: Aggregation,
         truncate: Option<Truncate>,
     },
@@ -99,6 +101,7 @@ pub struct Generation {
     /// `None` takes the most likely token at each step.
     pub sampling: Option<Sampling>,
     /// The answer ends before the first of these texts, or at a control token with such a name.
+    #[serde(default)]
     pub stop: Vec<String>,
     pub format: Option<Format>,
     pub logprobs: Option<Logprobs>,

@@ -17,8 +17,8 @@ use palisade_protocol::envelope::{EnvelopeKind, seal_tx};
 use palisade_protocol::job::{Blame, DeclineReason, JobSpec};
 use palisade_protocol::limits::SMALL_INPUT_BYTES_MAX;
 use palisade_protocol::manifest::ManifestRef;
-use palisade_protocol::tensor::Dtype;
 use palisade_protocol::signed::{Message as _, Signed};
+use palisade_protocol::tensor::Dtype;
 use palisade_sdk::{Input, JobOrder, Model, Wallet, npy};
 use serde_json::Value;
 
