@@ -25,56 +25,69 @@ mod source;
 mod text;
 mod tokenizer;
 
+use std::collections::BTreeMap;
+use std::fmt;
 use std::io::{BufWriter, Write as _};
 use std::path::Path;
 
 use palisade_api::{ErrorCode, Problem};
-use palisade_proof::{Card, FuelFormula, Head, Precision, Task, Vocabulary};
-use palisade_protocol::digest::sha256;
 use palisade_protocol::limits::MODEL_BYTES_MAX;
 use palisade_protocol::manifest::LABEL_BYTES_MAX;
+use palisade_requests::cost::JSON_BYTE_FUEL;
+use palisade_requests::{Card, ChatFeatures, FuelFormula, Head, Task};
+use palisade_runner::report::TextFacts;
 use palisade_sdk::{LICENCE_UNKNOWN, Model, ModelFile, Progress, Result};
-use palisade_text::{TextSettings, Tokenizer, WorkerOptions};
+use palisade_text::TextFiles;
 use serde_json::Value;
 use tempfile::NamedTempFile;
 
 use self::config::Config;
 pub use self::embedding::Pooling;
-use self::graph::ModelProto;
+use self::graph::{Builder, F32, ModelProto, Port};
 use self::modules::{Modules, Pipeline};
 pub use self::recipe::RECIPE;
 pub use self::source::{Source, SourceFile};
 use crate::runnable::check_runnable;
 use crate::store::failed;
-use crate::{Batching, Store, TextConfig, vocabulary_of};
+use crate::{Engine, Store, engine};
 
 /// Maximum size of a tokenizer or a configuration file.
 pub(crate) const TEXT_FILE_BYTES_MAX: u64 = 64 << 20;
 /// Bytes that are written between two progress messages.
 const PROGRESS_BYTES: u64 = 128 << 20;
 
-/// What a model is imported as.
+/// How the weights of a model are stored. Fewer bits change its answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
-    Text(Task),
-    /// The ONNX file as it is.
-    Onnx,
+pub enum Precision {
+    F32,
+    Int8,
+    Int4,
 }
 
-impl Kind {
+impl Precision {
+    pub const ALL: &[Self] = &[Self::F32, Self::Int8, Self::Int4];
+
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
-            Self::Text(task) => task.name(),
-            Self::Onnx => "onnx",
+            Self::F32 => "f32",
+            Self::Int8 => "int8",
+            Self::Int4 => "int4",
         }
+    }
+}
+
+impl fmt::Display for Precision {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.name())
     }
 }
 
 /// Choices that otherwise follow from the source.
 #[derive(Clone, Debug, Default)]
 pub struct ImportOptions {
-    pub kind: Option<Kind>,
+    /// [`Task::Tensors`] takes an ONNX file as it is.
+    pub task: Option<Task>,
     /// For safetensors. By default 8 bits for a decoder; an encoder stays in f32.
     pub precision: Option<Precision>,
     /// For safetensors. By default [`RECIPE`].
@@ -91,37 +104,14 @@ pub struct ImportOptions {
     pub no_chat_template: bool,
 }
 
-/// A model, with the tokenizer that its [`TextConfig`] names.
-#[derive(Clone, Debug)]
-pub struct ImportedModel {
-    pub model: Model,
-    /// `tokenizer.json`; `None` for a model of [`Kind::Onnx`].
-    pub tokenizer: Option<Vec<u8>>,
-}
-
-impl ImportedModel {
-    #[must_use]
-    pub fn card(&self) -> Option<Card> {
-        Card::from_bytes(&self.model.manifest.card)
-    }
-
-    /// Derives the vocabulary to which its card commits; `None` for a model of [`Kind::Onnx`].
-    pub fn vocabulary(&self) -> Result<Option<Vocabulary>> {
-        self.tokenizer.as_deref().map(vocabulary_of).transpose()
-    }
-
-    #[must_use]
-    pub fn kind(&self) -> Kind {
-        self.card().map_or(Kind::Onnx, |card| Kind::Text(card.task))
-    }
-}
-
 /// The result of [`import`]. Its file is deleted unless it is given to [`Store::add`].
 #[derive(Debug)]
 pub struct Staged {
-    pub imported: ImportedModel,
+    pub model: Model,
     /// The files whose contents or hashes the model publishes.
     pub files: Vec<SourceFile>,
+    /// What the user should know, such as settings of the publisher that are not applied.
+    pub notices: Vec<String>,
     pub(crate) file: NamedTempFile,
 }
 
@@ -138,7 +128,6 @@ struct Draft {
     task: Task,
     text: Text,
     tokens_max: u32,
-    batching: Batching,
     made: Made,
 }
 
@@ -156,35 +145,48 @@ enum Made {
 
 /// How a source turns text into tokens.
 struct Text {
-    tokenizer: Vec<u8>,
-    vocabulary: Vocabulary,
-    settings: TextSettings,
+    files: TextFiles,
+    facts: TextFacts,
 }
 
 impl Text {
-    fn read(
+    fn read_files(
         source: &Source,
         task: Task,
         modules: &Modules,
         options: &ImportOptions,
-    ) -> Result<Self> {
+    ) -> Result<TextFiles> {
         let tokenizer = tokenizer::read(source)?;
         let mut settings = text::settings(source, task, &tokenizer)?;
         settings.lowercase = modules.lowercase;
         settings.chat_template.take_if(|_| options.no_chat_template);
-        Ok(Self { vocabulary: vocabulary_of(&tokenizer)?, tokenizer, settings })
+        Ok(TextFiles { tokenizer, settings })
     }
 
-    /// How many tokens at the start of a text are not pooled. As sentence-transformers counts them,
-    /// they are those of the prompt alone, without a control token at its end.
-    fn unpooled_tokens(&self, pipeline: &Pipeline) -> Result<u32> {
-        if pipeline.includes_prompt || self.settings.default_prompt.is_empty() {
-            return Ok(0);
-        }
-        let (file, settings) = (self.tokenizer.clone(), self.settings.clone());
-        let mut ids = Tokenizer::new(file, settings, WorkerOptions::default()).encode("")?;
-        ids.pop_if(|id| self.vocabulary.get(*id).is_some_and(|token| token.is_control));
-        Ok(u16::try_from(ids.len()).unwrap_or(u16::MAX).into())
+    /// Loads the files with a graph of one node. So they are refused before any weights are downloaded,
+    /// and a host that is too small for the model still derives its root.
+    fn inspect(files: TextFiles, engine: &dyn Engine) -> Result<Self> {
+        let (mut file, mut builder) = (files.to_head(), Builder::default());
+        builder.node("Identity", &["x"], &["y"], &[]);
+        let [inputs, outputs] = ["x", "y"].map(|name| vec![Port::new(name, F32, &[])]);
+        builder.into_model("text", inputs, outputs).write(&mut |bytes| {
+            file.extend_from_slice(bytes);
+            Ok(())
+        })?;
+        let loaded = engine.load(&Model::from_file(file, "text", LICENCE_UNKNOWN)?)?;
+        Ok(Self { files, facts: engine::inspect(&*loaded)? })
+    }
+
+    /// How many tokens at the start of a text are not pooled.
+    fn unpooled_tokens(&self, pipeline: &Pipeline) -> u32 {
+        let pools_all = pipeline.includes_prompt || self.files.settings.default_prompt.is_empty();
+        if pools_all { 0 } else { self.facts.prompt_tokens }
+    }
+
+    fn chat_features(&self) -> Option<ChatFeatures> {
+        let TextFacts { thinks, calls_tools, reads_date, .. } = self.facts;
+        let template = self.files.settings.chat_template.as_ref();
+        template.map(|_| ChatFeatures { thinks, calls_tools, reads_date })
     }
 }
 
@@ -198,52 +200,81 @@ pub fn import(
     source: &Source,
     options: &ImportOptions,
     store: &Store,
+    engine: &dyn Engine,
     progress: &Progress,
 ) -> Result<Staged> {
     let config = &Config::read(source, "config.json")?;
     let draft = if recipe::applies(source, config, options)? {
-        let draft = recipe::draft(source, config, options, progress);
+        let draft = recipe::draft(source, config, options, engine, progress);
         draft.map_err(|problem| other_ways::add_hint(problem, source, config))?
     } else {
         let name = export::choose(source, config, options)?;
         progress(&format!("reading {name}"));
         let file = source.onnx(&name)?;
         check_runnable(&file)?;
-        match export::draft(&file, source, config, options, progress)? {
+        match export::draft(&file, source, config, options, engine, progress)? {
             Some(draft) => draft,
             None => return stage_unchanged(&file, &name, source, store),
         }
     };
-    let Draft { model, task, text, tokens_max, batching, made } = draft;
-    let Text { tokenizer, vocabulary, settings } = text;
-    let end_tokens =
-        if task == Task::Generation { text::end_tokens(source, &tokenizer)? } else { Vec::new() };
-    let (card, licence) = (Card::new(task, &vocabulary, end_tokens), licence::read(source)?);
-    drop(vocabulary);
+    stage(draft, source, config, options, store, engine, progress)
+}
 
+/// Writes the file of a text model, and makes its manifest.
+fn stage(
+    draft: Draft,
+    source: &Source,
+    config: &Config,
+    options: &ImportOptions,
+    store: &Store,
+    engine: &dyn Engine,
+    progress: &Progress,
+) -> Result<Staged> {
+    let Draft { model, task, text, tokens_max, made } = draft;
     let width = model.graph.output[0].length(1).filter(|_| task == Task::Embedding);
-    let dimensions = width.and_then(|width| width.try_into().ok());
-    let hash = sha256(&tokenizer).to_string();
-    let head = TextConfig { tokenizer: hash, tokens_max, dimensions, batching, settings }.to_head();
-    let file = write(&head, model, store, progress)?;
+    let mut card = Card {
+        task,
+        tokens_max,
+        vocabulary_size: text.facts.vocabulary_size,
+        dimensions: width.and_then(|width| width.try_into().ok()),
+        head: None,
+        chat: text.chat_features(),
+        end_tokens: Vec::new(),
+        fuel: FuelFormula::default(),
+        sources: BTreeMap::new(),
+    };
+    let mut notices = Vec::new();
+    if task == Task::Generation {
+        card.end_tokens = text::end_tokens(source, &text.files.tokenizer)?;
+        notices.extend(generation::ignored_settings(source)?);
+    }
+    let licence = licence::read(source)?;
+
+    let file = write(&text.files.to_head(), model, store, progress)?;
     progress("checking and hashing the model");
     let written = open(&file)?;
     check_runnable(&written)?;
-    let model = Model::from_file(written, &name_of(source, config, task, &made), &licence)?;
+    let mut model = Model::from_file(written, &name_of(source, config, task, &made), &licence)?;
 
     let mut files = source.files_read();
-    let card = match made {
+    match made {
         Made::ByRecipe { precision, fuel, head } => {
-            let card = card.with_fuel(fuel).with_origin(recipe::origin(source, precision, options));
-            head.into_iter().fold(card, Card::with_head)
+            model.manifest.origin = recipe::origin(source, task, precision, options);
+            let sources = files.iter().map(|file| (file.name.clone(), file.sha256.to_string()));
+            card = Card { fuel, head, sources: sources.collect(), ..card };
         }
         Made::FromExport { other_files } => {
             files.extend(other_files);
-            card.with_fuel(fuel::measure(&model, task, tokens_max, progress)?)
+            progress("measuring the model's fuel");
+            card.fuel = fuel::measure(&model.manifest, &card, &*engine.load(&model)?)?;
         }
-    };
-    let model = model.with_card(card.to_bytes())?;
-    Ok(Staged { imported: ImportedModel { model, tokenizer: Some(tokenizer) }, files, file })
+    }
+    // A job also pays for reading the card, which this number makes longer by at most 20 digits.
+    let card_fuel = (card.to_bytes().len() as u64 + 20) * JSON_BYTE_FUEL;
+    card.fuel.setup =
+        card.fuel.setup.saturating_add(text.facts.text_fuel).saturating_add(card_fuel);
+    card.check().map_err(unsupported)?;
+    Ok(Staged { model: model.with_card(card.to_bytes())?, files, notices, file })
 }
 
 /// Copies an ONNX file, which gets the root that it has without an import.
@@ -253,11 +284,7 @@ fn stage_unchanged(onnx: &ModelFile, name: &str, source: &Source, store: &Store)
     copied.map_err(|error| failed(file.path(), &error))?;
     let stem = Path::new(name).file_stem().unwrap_or_default().to_string_lossy();
     let model = Model::from_file(open(&file)?, &label(&stem, ""), LICENCE_UNKNOWN)?;
-    Ok(Staged {
-        imported: ImportedModel { model, tokenizer: None },
-        files: source.files_read(),
-        file,
-    })
+    Ok(Staged { model, notices: Vec::new(), files: source.files_read(), file })
 }
 
 fn write(
@@ -301,7 +328,7 @@ fn open(file: &NamedTempFile) -> Result<ModelFile> {
 /// public, so it is never that of a local folder.
 fn name_of(source: &Source, config: &Config, task: Task, made: &Made) -> String {
     let family = Some(config.model_type()).filter(|family| !family.is_empty());
-    let generic = format!("{} {}", family.unwrap_or("text"), task.name());
+    let generic = format!("{} {task}", family.unwrap_or("text"));
     match made {
         Made::ByRecipe { precision, .. } => {
             label(source.repository().unwrap_or(&generic), &format!(" ({precision})"))
@@ -320,7 +347,7 @@ fn count(value: &Value) -> Option<u32> {
     u32::try_from(value.as_u64()?).ok().filter(|count| *count > 0)
 }
 
-pub(crate) fn unsupported(why: impl std::fmt::Display) -> Problem {
+pub(crate) fn unsupported(why: impl fmt::Display) -> Problem {
     Problem::new(ErrorCode::ModelRefused, why)
-        .hint("--task onnx imports an ONNX file as it is, for tensors instead of text.")
+        .hint("--task tensors imports an ONNX file as it is, for tensors instead of text.")
 }

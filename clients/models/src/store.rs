@@ -3,7 +3,6 @@
 //! ```text
 //! $XDG_DATA_HOME/palisade/models/<root>/model.onnx
 //!                               /<root>/manifest.bin
-//!                               /<root>/tokenizer.json    for models of text
 //!                               /names/<name>             a root; the name is percent-encoded
 //!                               /incoming/                files of running imports
 //! ```
@@ -22,12 +21,10 @@ use palisade_sdk::{Model, ModelFile, Result};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use tempfile::NamedTempFile;
 
-use crate::import::TEXT_FILE_BYTES_MAX;
-use crate::{ImportedModel, Staged, TextConfig};
+use crate::Staged;
 
 const MODEL: &str = "model.onnx";
 const MANIFEST: &str = "manifest.bin";
-const TOKENIZER: &str = "tokenizer.json";
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 const NAME_BYTES_MAX: usize = 128;
 
@@ -99,7 +96,7 @@ impl Store {
     /// manifest and the name are written last, so a crash leaves no half model that can be found.
     pub fn add(&self, name: &str, staged: Staged) -> Result<()> {
         Self::check_name(name)?;
-        let Staged { imported: ImportedModel { model, tokenizer }, file, .. } = staged;
+        let Staged { model, file, .. } = staged;
         let dir = self.dir.join(model.root().to_string());
         let keep = || {
             file.as_file().sync_all()?;
@@ -108,9 +105,6 @@ impl Store {
             palisade_fs::sync_dir(&dir).and_then(|()| palisade_fs::sync_dir(&self.dir))
         };
         keep().map_err(|error| failed(&dir, &error))?;
-        if let Some(tokenizer) = tokenizer {
-            write(&dir.join(TOKENIZER), &tokenizer)?;
-        }
         write(&dir.join(MANIFEST), &encode(&model.manifest))?;
         write(&self.name_file(name), format!("{}\n", model.root()).as_bytes())
     }
@@ -181,22 +175,11 @@ impl Store {
         manifest.filter(|manifest| manifest.root() == *root).ok_or_else(|| damaged(&path))
     }
 
-    /// Opens a model, and verifies its tokenizer and text settings against the root. The weights are
-    /// not read; whoever uploads or loads them checks them against the manifest.
-    pub fn load(&self, root: &Digest) -> Result<ImportedModel> {
+    /// Opens a model. Its file is not read; whoever uploads or loads it checks it against the manifest.
+    pub fn load(&self, root: &Digest) -> Result<Model> {
         let (manifest, path) = (self.manifest(root)?, self.file_of(root));
         let file = ModelFile::open(&path).ok().filter(|file| file.len() == manifest.file.size);
-        let model = Model { manifest, file: file.ok_or_else(|| damaged(&path))? };
-        let has_card = !model.manifest.card.is_empty();
-        let config =
-            if has_card { TextConfig::read(&model).map_err(|_| damaged(&path))? } else { None };
-        let path = path.with_file_name(TOKENIZER);
-        let read_tokenizer = |config: TextConfig| {
-            let bytes = read_user_file(&path, TEXT_FILE_BYTES_MAX, ErrorCode::ModelRefused)?;
-            if config.has_tokenizer(&bytes) { Ok(bytes) } else { Err(damaged(&path)) }
-        };
-        let tokenizer = config.map(read_tokenizer).transpose()?;
-        Ok(ImportedModel { model, tokenizer })
+        Ok(Model { manifest, file: file.ok_or_else(|| damaged(&path))? })
     }
 
     fn name_file(&self, name: &str) -> PathBuf {
@@ -234,11 +217,11 @@ fn unknown(name: &str) -> Problem {
 mod tests {
     use super::*;
     use crate::import::fixture::quiet;
-    use crate::{ImportOptions, Source, import};
+    use crate::{ImportOptions, InProcess, Source, import};
 
     fn stage(store: &Store, example: &str) -> Staged {
         let source = Source::open(&format!("../../examples/{example}.onnx"), None, &quiet());
-        import(&source.unwrap(), &ImportOptions::default(), store, &quiet()).unwrap()
+        import(&source.unwrap(), &ImportOptions::default(), store, &InProcess, &quiet()).unwrap()
     }
 
     fn add(store: &Store, name: &str, example: &str) -> Digest {
@@ -257,7 +240,7 @@ mod tests {
         assert!(!store.contains(&replaced));
         store.remove(&root.to_string()).unwrap_err();
         store.remove("b").unwrap();
-        let stored = store.load(&root).unwrap().model.file.to_vec().unwrap();
+        let stored = store.load(&root).unwrap().file.to_vec().unwrap();
         assert_eq!(stored, fs::read("../../examples/digits/digits.onnx").unwrap());
         store.remove("org/a").unwrap();
         assert_eq!(store.load(&root).unwrap_err().code, ErrorCode::ModelUnknown);

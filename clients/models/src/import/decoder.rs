@@ -16,7 +16,7 @@ mod rope;
 #[cfg(test)]
 mod tests;
 
-use palisade_proof::{Precision, Task, ports};
+use palisade_requests::{Task, ports};
 use palisade_sdk::Result;
 
 use self::architecture::{Activation, Architecture};
@@ -25,8 +25,9 @@ use super::Built;
 use super::checkpoint::{Checkpoint, Tensor};
 use super::config::Config;
 use super::embedding::HIDDEN_STATES;
-use super::generation::{self, Cache, Decoder, PIECE_TOKENS, values};
+use super::generation::{self, CACHE, Cache, Decoder, values};
 use super::graph::{Builder, F32, I32, I64, ModelProto, Port, float, int, string};
+use crate::Precision;
 
 const EMBEDDINGS: &str = "embed_tokens.weight";
 const OUTPUT_MATRIX: &str = "lm_head.weight";
@@ -35,8 +36,7 @@ pub(super) fn is_family(model_type: &str) -> bool {
     family::find(model_type).is_some()
 }
 
-/// For [`Task::Generation`], the whole model. Otherwise one that gives the hidden states of rows that are
-/// padded on the right.
+/// For [`Task::Generation`], one step of the whole model. Otherwise one that gives the hidden states.
 pub(super) fn build(
     config: &Config,
     checkpoint: &mut Checkpoint,
@@ -63,12 +63,14 @@ enum Table {
 
 /// The inputs of `GroupQueryAttention` that say where the tokens are.
 struct Positions {
-    /// i32 `[rows]`: the position of the last token.
+    /// i32 `[1]`: the position of the last token.
     last: String,
     /// i32 `[1]`: the number of tokens, including those in the cache.
     total: String,
-    /// Cosines and sines for each of [`Architecture::ropes`].
+    /// Cosines and sines for each of [`Architecture::ropes`], only of the tokens that are being read.
     angles: Vec<[String; 2]>,
+    /// i64 `[1, tokens]`: the row of the angles for each token.
+    rows: String,
 }
 
 struct Writer<'a> {
@@ -80,18 +82,16 @@ struct Writer<'a> {
 
 impl Writer<'_> {
     fn generator(mut self) -> Result<ModelProto> {
-        let angles = self.angles(values::READ_MAX);
-        let setup = self.builder.take_nodes();
-
-        let cache = |_| Cache {
-            past: self.builder.fresh_name(),
-            present: self.builder.fresh_name(),
+        let suffix = |at: usize| format!("{}.{}", at / 2, ["key", "value"][at % 2]);
+        let cache = |at| Cache {
+            past: format!("{CACHE}.{}", suffix(at)),
+            present: format!("present.{}", suffix(at)),
             element: F32,
             heads: self.architecture.key_value_heads as i64,
             head_size: self.architecture.head_size as i64,
         };
         let caches: Vec<_> = (0..2 * self.architecture.windows.len()).map(cache).collect();
-        let positions = self.positions(values::READ_AFTER, angles);
+        let positions = self.positions(values::READ_BEFORE, values::READ_AFTER);
         let embeddings = self.embeddings()?;
         let table = self.table(embeddings.clone());
         let hidden = self.layers(&table, &positions, &caches)?;
@@ -101,40 +101,41 @@ impl Writer<'_> {
         let logits = self.logits(&output);
         let head = self.builder.take_nodes();
 
-        let decoder =
-            Decoder { setup, body, hidden, head, logits, caches, piece_tokens: PIECE_TOKENS };
-        let (inputs, outputs) = generation::generate(&mut self.builder, decoder);
-        Ok(self.builder.into_model("generate", inputs, outputs))
+        let decoder = Decoder { body, hidden, head, logits, caches };
+        let (inputs, outputs) = generation::step(&mut self.builder, decoder);
+        Ok(self.builder.into_model("step", inputs, outputs))
     }
 
-    /// Attention is causal, so padding on the right cannot change a token and needs no mask.
     fn embedder(mut self) -> Result<ModelProto> {
         let length = self.builder.apply_with("Shape", &[ports::INPUT_IDS], &[int("start", 1)]);
-        let angles = self.angles(&length);
-        let positions = self.positions(&length, angles);
+        let zero = self.builder.ints(&[0]);
+        let positions = self.positions(&zero, &length);
         let embeddings = self.embeddings()?;
         let table = self.table(embeddings);
         let hidden = self.layers(&table, &positions, &[])?;
         self.checkpoint.ignore(|name| name == OUTPUT_MATRIX);
         self.builder.node("Identity", &[&hidden], &[HIDDEN_STATES[0]], &[]);
         let inputs = [ports::INPUT_IDS, ports::ATTENTION_MASK]
-            .map(|name| Port::new(name, I64, &[None, None]));
-        let output =
-            Port::new(HIDDEN_STATES[0], F32, &[None, None, Some(self.architecture.width as i64)]);
+            .map(|name| Port::new(name, I64, &[Some(1), None]));
+        let output = Port::new(
+            HIDDEN_STATES[0],
+            F32,
+            &[Some(1), None, Some(self.architecture.width as i64)],
+        );
         Ok(self.builder.into_model("decoder", inputs.into(), vec![output]))
     }
 
-    fn angles(&mut self, tokens: &str) -> Vec<[String; 2]> {
-        self.architecture.ropes().map(|rope| rope.tables(&mut self.builder, tokens)).collect()
-    }
-
-    fn positions(&mut self, total: &str, angles: Vec<[String; 2]>) -> Positions {
+    /// From the numbers of tokens before [`ports::INPUT_IDS`] and up to their end, both i64 `[1]`.
+    fn positions(&mut self, before: &str, total: &str) -> Positions {
         let builder = &mut self.builder;
-        let rows = builder.apply_with("Shape", &[ports::INPUT_IDS], &[int("end", 1)]);
-        let one = builder.scalar(1);
+        let angles = self.architecture.ropes().map(|rope| rope.tables(builder, [before, total]));
+        let angles = angles.collect();
+        let [zero, one] = [0, 1].map(|value| builder.scalar(value));
+        let length = builder.apply("Size", &[ports::INPUT_IDS]);
+        let rows = builder.apply("Range", &[&zero, &length, &one]);
+        let rows = builder.reshape(&rows, &[1, -1]);
         let last = builder.apply("Sub", &[total, &one]);
-        let last = builder.apply("Expand", &[&last, &rows]);
-        Positions { last: builder.cast(&last, I32), total: builder.cast(total, I32), angles }
+        Positions { last: builder.cast(&last, I32), total: builder.cast(total, I32), angles, rows }
     }
 
     /// A checkpoint may store tied weights under either name.
@@ -175,7 +176,7 @@ impl Writer<'_> {
         }
     }
 
-    /// From [`ports::INPUT_IDS`] to `[rows, tokens, width]`. `caches` has the keys and the values of each
+    /// From [`ports::INPUT_IDS`] to `[1, tokens, width]`. `caches` has the keys and the values of each
     /// layer, or is empty.
     fn layers(&mut self, table: &Table, positions: &Positions, caches: &[Cache]) -> Result<String> {
         let Architecture { family, width, .. } = *self.architecture;
@@ -237,7 +238,7 @@ impl Writer<'_> {
         ];
         attributes.extend(window.map(|window| int("local_window_size", window as i64)));
         attributes.extend(self.architecture.attention_cap.map(|cap| float("softcap", cap)));
-        let Positions { last, total, angles } = positions;
+        let Positions { last, total, angles, rows } = positions;
         let [cosines, sines] = window.and(angles.get(1)).unwrap_or(&angles[0]);
         let past = [0, 1].map(|at| cache.map_or("", |cache| &cache[at].past));
         let present = [0, 1].map(|at| {
@@ -246,7 +247,7 @@ impl Writer<'_> {
         let output = self.builder.fresh_name();
         self.builder.node(
             "com.microsoft.GroupQueryAttention",
-            &[&query, &key, &value, past[0], past[1], last, total, cosines, sines],
+            &[&query, &key, &value, past[0], past[1], last, total, cosines, sines, rows],
             &[&output, &present[0], &present[1]],
             &attributes,
         );

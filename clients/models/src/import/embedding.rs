@@ -4,7 +4,7 @@
 //! Exports have any operator set, so this avoids the operators whose form has changed, like `ReduceSum`.
 
 use palisade_api::{ErrorCode, refuse};
-use palisade_proof::{FuelFormula, ports};
+use palisade_requests::{FuelFormula, ports};
 use palisade_sdk::Result;
 
 use super::graph::{Builder, F32, ModelProto, Port, dim, int, int_list};

@@ -9,7 +9,7 @@ mod family;
 #[cfg(test)]
 mod tests;
 
-use palisade_proof::{Activation, Head, Task, ports};
+use palisade_requests::{Activation, Head, Task, ports};
 use palisade_sdk::Result;
 
 use self::family::{Family, Positions};

@@ -2,7 +2,7 @@
 
 use palisade_api::{ErrorCode, Problem};
 use palisade_onnx_format::{decode_structure, proto};
-use palisade_proof::{Task, ports};
+use palisade_requests::{Task, ports};
 use palisade_sdk::{ModelFile, Progress, Result};
 
 use super::config::Config;
@@ -10,10 +10,10 @@ use super::embedding::{self, HIDDEN_STATES, Hidden};
 use super::graph::{Graph, ModelProto};
 use super::modules::{self, Modules, POOLED};
 use super::{
-    Draft, ImportOptions, Kind, Made, Source, SourceFile, Text, count, generation, hub, other_ways,
-    text, tokenizer, unsupported,
+    Draft, ImportOptions, Made, Source, SourceFile, Text, count, generation, hub, other_ways, text,
+    tokenizer, unsupported,
 };
-use crate::Batching;
+use crate::Engine;
 
 /// Where exporters and repositories put the main ONNX file.
 pub(super) const USUAL_FILES: [&str; 2] = ["onnx/model.onnx", "model.onnx"];
@@ -45,11 +45,12 @@ pub(super) fn draft(
     source: &Source,
     config: &Config,
     options: &ImportOptions,
+    engine: &dyn Engine,
     progress: &Progress,
 ) -> Result<Option<Draft>> {
     let pools = options.pooling.is_some() || options.pooling_from.is_some();
-    let chosen = match options.kind {
-        Some(Kind::Text(task)) => Some(task),
+    let chosen = match options.task {
+        Some(task) if task != Task::Tensors => Some(task),
         None if pools => Some(Task::Embedding),
         None if tokenizer::exists(source) => None,
         _ => return Ok(None),
@@ -60,20 +61,17 @@ pub(super) fn draft(
         Task::Embedding => original_of(source, config, options, progress)?,
         Task::Generation => None,
         _ => {
-            return Err(unsupported(format!(
-                "{} needs safetensors of a supported family",
-                task.name()
-            )));
+            return Err(unsupported(format!("{task} needs safetensors of a supported family")));
         }
     };
     let modules = Modules::read(original.as_ref().unwrap_or(source))?;
-    let mut text = Text::read(source, task, &modules, options)?;
+    let mut files = Text::read_files(source, task, &modules, options)?;
     if let Some(original) = &original {
-        text.settings.default_prompt = text::default_prompt(original)?;
+        files.settings.default_prompt = text::default_prompt(original)?;
     }
-    let batching = batching_of(file)?;
+    let text = Text::inspect(files, engine)?;
     let tokens_max = if task == Task::Generation {
-        generation::wrap(&mut model, source, config.raw(), batching)?
+        generation::wrap(&mut model, source, config.raw(), &operators_of(file)?)?
     } else {
         embed(&mut model, config, &modules, &text, options)?;
         let of_tokenizer = count(&source.json("tokenizer_config.json")?["model_max_length"]);
@@ -92,7 +90,7 @@ pub(super) fn draft(
         original.files_read().into_iter().map(qualify)
     });
     let made = Made::FromExport { other_files: other_files.collect() };
-    Ok(Some(Draft { model, task, text, tokens_max, batching, made }))
+    Ok(Some(Draft { model, task, text, tokens_max, made }))
 }
 
 /// Recognises a model of text by the names that exporters give its tensors.
@@ -150,7 +148,7 @@ fn embed(
     let output = |name: &str| graph.output.iter().find(|port| port.name == name).cloned();
     // Such an export contains all modules already, but does not know where a prompt ends.
     let is_complete = options.pooling.is_none()
-        && (text.settings.default_prompt.is_empty() || modules.includes_prompt()?);
+        && (text.files.settings.default_prompt.is_empty() || modules.includes_prompt()?);
     if let Some(pooled) = output(POOLED).filter(|_| is_complete) {
         embedding::set_output(model, model.builder(), POOLED, pooled.length(1));
         return Ok(());
@@ -161,20 +159,21 @@ fn embed(
     let pipeline = modules.pipeline(options.pooling)?.ok_or_else(|| unknown_pooling(""))?;
     let declared = states.length(2).and_then(|width| width.try_into().ok());
     let width = declared.or_else(|| config.size("hidden_size").ok());
-    let hidden = Hidden { name: &states.name, width, skipped: text.unpooled_tokens(&pipeline)? };
+    let hidden = Hidden { name: &states.name, width, skipped: text.unpooled_tokens(&pipeline) };
     embedding::append(model, hidden, pipeline).map(drop)
 }
 
-fn batching_of(file: &ModelFile) -> Result<Batching> {
+/// Including those of functions and nested graphs.
+fn operators_of(file: &ModelFile) -> Result<Vec<String>> {
     let structure = decode_structure(file.reader(), u64::MAX).map_err(unsupported)?;
     let model = structure.map_err(unsupported)?.model;
     let mut lists: Vec<&[proto::Node]> = model.functions.iter().map(|one| &one.node[..]).collect();
     lists.extend(model.graph.iter().map(|graph| &graph.node[..]));
     let mut operators = Vec::new();
     while let Some(nodes) = lists.pop() {
-        operators.extend(nodes.iter().map(|node| node.op_type.as_str()));
+        operators.extend(nodes.iter().map(|node| node.op_type.clone()));
         let graphs = nodes.iter().flat_map(|node| &node.attribute).flat_map(|one| &one.g);
         lists.extend(graphs.map(|graph| &graph.node[..]));
     }
-    Ok(Batching::of_operators(operators))
+    Ok(operators)
 }

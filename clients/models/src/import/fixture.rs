@@ -5,16 +5,14 @@ use std::fs;
 use std::sync::Arc;
 
 use palisade_protocol::digest::sha256;
-use palisade_protocol::params::Params;
-use palisade_protocol::tensor::{Dtype, Tensor, decode_blob};
-use palisade_runner::{RunnerResult, Trial};
+use palisade_requests::{Dtype, Request, Response, Tensor};
 use palisade_sdk::npy::Array;
-use palisade_sdk::{Input, Model, Progress, Result};
+use palisade_sdk::{Model, Progress, Result};
 use safetensors::tensor::TensorView;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::{ImportOptions, ImportedModel, Source, Store, import};
+use crate::{Engine as _, ImportOptions, InProcess, Source, Store, engine, import};
 
 const TOKENIZER: &str = r###"{
   "added_tokens": [],
@@ -53,9 +51,9 @@ impl Fixture {
         Source::open(self.0.path().to_str().unwrap(), None, &quiet()).unwrap()
     }
 
-    pub(crate) fn import(&self, options: &ImportOptions) -> Result<ImportedModel> {
+    pub(crate) fn import(&self, options: &ImportOptions) -> Result<Model> {
         let store = tempfile::tempdir().unwrap();
-        Ok(import(&self.source(), options, &Store::at(store.path()), &quiet())?.imported)
+        Ok(import(&self.source(), options, &Store::at(store.path()), &InProcess, &quiet())?.model)
     }
 }
 
@@ -84,18 +82,16 @@ pub(crate) fn safetensors_of(tensors: &[(String, Vec<usize>)]) -> Vec<u8> {
     safetensors::serialize(views, None).unwrap()
 }
 
-/// Runs a job as validators do, and returns all outputs and the fuel.
-pub(crate) fn run(
-    model: &Model,
-    inputs: &[(&str, Array)],
-) -> (BTreeMap<String, Tensor>, u64) {
+/// Answers a request as validators do, and returns the fuel of its job too.
+pub(crate) fn ask(model: &Model, request: impl Into<Request>) -> Result<(Response, u64)> {
+    engine::answer(&*InProcess.load(model)?, &model.manifest, request.into())
+}
+
+/// All outputs for these tensors, and the fuel.
+pub(crate) fn run(model: &Model, inputs: &[(&str, Array)]) -> (BTreeMap<String, Tensor>, u64) {
     let arrays = inputs.iter().map(|(name, array)| (Some((*name).to_owned()), array.clone()));
-    let input = Input::new(&model.manifest, arrays.collect()).unwrap();
-    let trial = Trial::load(model.manifest.clone(), model.file.reader()).unwrap();
-    let report = trial.run(&input.manifest, &input.bundle, &[], &Params::network());
-    let RunnerResult::Completed { fuel, blob } = report.result else { panic!("{}", report.remark) };
-    let outputs = decode_blob(&blob).unwrap().into_iter();
-    (outputs.map(|output| (output.name.clone(), output)).collect(), fuel.0)
+    let (response, fuel) = ask(model, model.tensors(arrays.collect()).unwrap()).unwrap();
+    (response.tensors().iter().map(|output| (output.name.clone(), output.clone())).collect(), fuel)
 }
 
 pub(crate) fn ints(dims: &[usize], values: &[i64]) -> Array {

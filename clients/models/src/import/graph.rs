@@ -196,6 +196,12 @@ impl Port {
         Self { name: name.to_owned(), value }
     }
 
+    pub(super) fn name_last_axis(&mut self, name: &str) {
+        if let Some(dim) = self.value.tensor.shape.as_mut().and_then(|shape| shape.dim.last_mut()) {
+            dim.name = Some(name.to_owned());
+        }
+    }
+
     pub(super) fn element(&self) -> i32 {
         self.value.tensor.element
     }

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use palisade_api::{ErrorCode, Problem};
-use palisade_proof::{Activation, Head, Task};
 use palisade_protocol::manifest::CARD_BYTES_MAX;
+use palisade_requests::{Activation, Head, Task};
 use palisade_sdk::Result;
 
 use super::config::Config;

@@ -1,16 +1,16 @@
-//! [`Layers`]: builds the f32 layers of a model for batches of texts, and adds up their fuel.
+//! [`Layers`]: builds the f32 layers of a model, and adds up their fuel.
 //!
 //! The prices are upper bounds of the engine's. They are part of the recipe and so of every root, and
 //! do not follow when the engine becomes cheaper.
 
-use palisade_proof::{FuelFormula, FuelTerm, InputAxis};
+use palisade_requests::{Factor, FuelFormula, FuelTerm};
 use palisade_sdk::Result;
 
 use super::checkpoint::Checkpoint;
 use super::graph::{Builder, dim, float, int};
 
 const MARGIN_PERCENT: u128 = 8;
-/// Prices in thousandths of a unit of fuel: opening and starting a node, and sampling its output.
+/// Prices in thousandths of a unit of fuel: opening a node, or starting it and sampling its output.
 const NODE: usize = 4_000_000;
 /// Mapping one weight into the process of a job.
 pub(super) const WEIGHT: usize = 250;
@@ -18,11 +18,11 @@ pub(super) const WEIGHT: usize = 250;
 const MULTIPLY: usize = 40;
 const PACK: usize = 400;
 /// One element of the output of a simple operator, and of an activation or normalisation. Both include
-/// the new memory for which the tensors of a large batch pay.
+/// the new memory for which the tensors of a long text pay.
 pub(super) const ELEMENT: usize = 1_750;
 pub(super) const FUNCTION: usize = 3_600;
-/// Checking and encoding one element of an output of the model.
-pub(super) const OUTPUT: usize = 12_000;
+/// Checking one element of an output of the model.
+pub(super) const OUTPUT: usize = 1_000;
 /// One score of attention, apart from the multiplications.
 const SCORE: usize = 6_400;
 /// Starting a product, and starting a line of a softmax or normalisation.
@@ -31,7 +31,7 @@ pub(super) const LINE: usize = 120_000;
 /// Products are computed in whole tiles, which add up to one row and 15 columns.
 const TILE_COLUMNS: usize = 16;
 
-/// How often work is done, for an input of the shape `[rows, length]`.
+/// How often work is done. A row is one text or pair.
 #[derive(Clone, Copy)]
 pub(super) enum Per {
     Job,
@@ -40,9 +40,6 @@ pub(super) enum Per {
     /// For any two tokens of a row.
     TokenPair,
 }
-
-/// The axes of the first input by which each [`Per`] is multiplied.
-const AXES: [&[u8]; 4] = [&[], &[0], &[0, 1], &[0, 1, 1]];
 
 pub(super) struct Layers {
     pub(super) builder: Builder,
@@ -61,13 +58,17 @@ impl Layers {
 
     pub(super) fn finish(mut self) -> (Builder, FuelFormula) {
         self.charge(Per::Job, &[self.builder.node_count(), NODE]);
-        let used = self.millifuel.into_iter().zip(AXES).filter(|(millifuel, _)| *millifuel > 0);
-        let terms = used.map(|(millifuel, axes)| {
+        self.charge(Per::Row, &[self.builder.node_count(), NODE]);
+        let [setup, by_degree @ ..] = self.millifuel.map(|millifuel| {
             let fuel = (millifuel * (100 + MARGIN_PERCENT)).div_ceil(100 * 1_000);
-            let axes = axes.iter().map(|&axis| InputAxis { input: 0, axis }).collect();
-            FuelTerm { coefficient: fuel.try_into().unwrap_or(u64::MAX), axes }
+            u64::try_from(fuel).unwrap_or(u64::MAX)
         });
-        (self.builder, FuelFormula { terms: terms.collect() })
+        let used = by_degree.into_iter().enumerate().filter(|(_, fuel)| *fuel > 0);
+        let terms = used.map(|(degree, coefficient)| FuelTerm {
+            coefficient,
+            factors: vec![Factor::Input; degree],
+        });
+        (self.builder, FuelFormula { setup, terms: terms.collect() })
     }
 
     /// PyTorch's `Linear` without a bias, on a vector for each row or each token.
@@ -80,7 +81,8 @@ impl Layers {
     ) -> Result<String> {
         let matrix = weights.take(&format!("{module}.weight"), &[outputs, inputs])?;
         let columns = outputs.next_multiple_of(TILE_COLUMNS);
-        self.charge(Per::Job, &[inputs, columns, WEIGHT + PACK + MULTIPLY]);
+        self.charge(Per::Job, &[inputs, columns, WEIGHT]);
+        self.charge(Per::Row, &[inputs, columns, PACK + MULTIPLY]);
         self.charge(per, &[inputs, PACK + columns * MULTIPLY]);
         self.charge(per, &[columns, ELEMENT]);
         let matrix = self.builder.transposed(&matrix);

@@ -1,10 +1,11 @@
 //! Builds a text model from `config.json` and safetensors.
 //!
-//! The root of such a model follows from its [`Origin`] and task, so an auditor can derive it again.
+//! The root of such a model follows from its [`Origin`], so an auditor can derive it again.
 //! Whatever changes a root needs a new [`RECIPE`], and released ones must stay selectable.
 
 use palisade_api::{ErrorCode, Problem};
-use palisade_proof::{Origin, Precision, Task};
+use palisade_protocol::manifest::Origin;
+use palisade_requests::Task;
 use palisade_sdk::{Progress, Result};
 use serde_json::Value;
 
@@ -13,10 +14,10 @@ use super::config::Config;
 use super::embedding::{self, HIDDEN_STATES, Hidden};
 use super::modules::Modules;
 use super::{
-    Built, Draft, ImportOptions, Kind, Made, Pooling, Source, SourceFile, Text, count, decoder,
-    encoder, head,
+    Built, Draft, ImportOptions, Made, Pooling, Precision, Source, Text, count, decoder, encoder,
+    head,
 };
-use crate::Batching;
+use crate::Engine;
 
 /// The newest version of the rules by which safetensors become a model.
 pub const RECIPE: u32 = 1;
@@ -34,7 +35,7 @@ pub(super) fn applies(source: &Source, config: &Config, options: &ImportOptions)
     }
     let wants_onnx = options.file.is_some()
         || options.pooling_from.is_some()
-        || options.kind == Some(Kind::Onnx);
+        || options.task == Some(Task::Tensors);
     Ok(!wants_onnx && knows_family(config) && Checkpoint::exists(source, ""))
 }
 
@@ -43,12 +44,13 @@ pub(super) fn draft(
     source: &Source,
     config: &Config,
     options: &ImportOptions,
+    engine: &dyn Engine,
     progress: &Progress,
 ) -> Result<Draft> {
     refuse_other_implementations(config)?;
     let (modules, prefix) = (Modules::read(source)?, encoder::prefix(config.model_type()));
-    let task = match options.kind {
-        Some(Kind::Text(task)) => task,
+    let task = match options.task {
+        Some(task) => task,
         _ if options.pooling.is_some() || modules.has_pipeline() => Task::Embedding,
         _ => usual_task(config)?,
     };
@@ -68,7 +70,7 @@ pub(super) fn draft(
     } else {
         None
     };
-    let text = Text::read(source, task, &modules, options)?;
+    let text = Text::inspect(Text::read_files(source, task, &modules, options)?, engine)?;
 
     let mut weights = Checkpoint::open(source, "", prefix.unwrap_or("model."))?;
     let Built { mut model, tokens_max, mut fuel } = match prefix {
@@ -79,8 +81,10 @@ pub(super) fn draft(
     if let Some(pipeline) = pipeline {
         let width = model.graph.output[0].length(2).and_then(|width| width.try_into().ok());
         let hidden =
-            Hidden { name: HIDDEN_STATES[0], width, skipped: text.unpooled_tokens(&pipeline)? };
-        fuel.terms.extend(embedding::append(&mut model, hidden, pipeline)?.terms);
+            Hidden { name: HIDDEN_STATES[0], width, skipped: text.unpooled_tokens(&pipeline) };
+        let pooling = embedding::append(&mut model, hidden, pipeline)?;
+        fuel.setup = fuel.setup.saturating_add(pooling.setup);
+        fuel.terms.extend(pooling.terms);
     }
     let of_tokenizer = count(&source.json("tokenizer_config.json")?["model_max_length"]);
     let advised = modules.tokens_max.or(of_tokenizer).filter(|_| task != Task::Generation);
@@ -92,25 +96,29 @@ pub(super) fn draft(
         wanted => wanted.or(advised).map_or(tokens_max, |wanted| wanted.min(tokens_max)),
     };
     let made = Made::ByRecipe { precision, fuel, head };
-    Ok(Draft { model, task, text, tokens_max, batching: Batching::Shared, made })
+    Ok(Draft { model, task, text, tokens_max, made })
 }
 
-/// Call it after all files were read.
-pub(super) fn origin(source: &Source, precision: Precision, options: &ImportOptions) -> Origin {
+/// `None` for a local folder.
+pub(super) fn origin(
+    source: &Source,
+    task: Task,
+    precision: Precision,
+    options: &ImportOptions,
+) -> Option<Origin> {
     let flags = [
         options.pooling.map(|pooling| format!("--pooling {}", pooling.name())),
         options.tokens_max.map(|tokens| format!("--tokens-max {tokens}")),
         options.no_chat_template.then(|| "--no-chat-template".to_owned()),
     ];
-    let hashed = |SourceFile { name, sha256, .. }| palisade_proof::SourceFile { name, sha256 };
-    Origin {
-        repository: source.repository().unwrap_or_default().to_owned(),
-        commit: source.commit().unwrap_or_default().to_owned(),
-        precision,
+    Some(Origin {
+        repository: source.repository()?.to_owned(),
+        commit: source.commit()?.to_owned(),
+        task: task.to_string(),
+        precision: precision.to_string(),
         recipe: RECIPE,
         options: flags.into_iter().flatten().collect(),
-        files: source.files_read().into_iter().map(hashed).collect(),
-    }
+    })
 }
 
 /// Refuses a model that names a known family, but that other code than that of `transformers` computes.
@@ -167,14 +175,14 @@ fn check_choices(
 ) -> Result<()> {
     let (family, is_decoder) = (config.model_type(), decoder::is_family(config.model_type()));
     let (text, flag) = if task != Task::Embedding && (task == Task::Generation) != is_decoder {
-        (format!("a {family} model cannot be imported for {}", task.name()), "--task")
+        (format!("a {family} model cannot be imported for {task}"), "--task")
     } else if !is_decoder && precision != Precision::F32 {
         (
             format!("a {family} model stays in f32; only decoders can have {precision}"),
             "--precision",
         )
     } else if task != Task::Embedding && options.pooling.is_some() {
-        (format!("{} has no pooling", task.name()), "--pooling")
+        (format!("{task} has no pooling"), "--pooling")
     } else {
         return Ok(());
     };

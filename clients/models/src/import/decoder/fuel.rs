@@ -1,14 +1,14 @@
 //! The [`FuelFormula`] of a decoder, computed from its architecture.
 //!
 //! The formula is part of the model's root, so the engine's prices are frozen here rather than measured.
-//! It bounds the most expensive job of each size: one that sorts the vocabulary for `top_p`, asks for
-//! alternatives, and never stops early. All amounts are in fuel.
+//! It bounds the runs of the graph, without the choice of tokens around them. All amounts are in fuel.
 
-use palisade_proof::{FuelFormula, FuelTerm, InputAxis, Precision};
+use palisade_requests::Factor::{self, Generated, Input, Scored};
+use palisade_requests::cost::PIECE_TOKENS;
+use palisade_requests::{FuelFormula, FuelTerm};
 
 use super::architecture::Architecture;
-use crate::import::generation::axes::{LIMIT, PROMPT, SCORED};
-use crate::import::generation::{PIECE_TOKENS, fuel_of_lists};
+use crate::Precision;
 
 /// Covers what is too small to be listed.
 const MARGIN: f64 = 1.04;
@@ -108,10 +108,14 @@ impl Costs {
         }
     }
 
-    /// Opening the model with its embeddings, and one pass with a row of padding.
+    /// Opening the model with its embeddings.
+    fn opening(&self) -> f64 {
+        self.output.opening + self.layers.opening + 2.0 * self.nodes
+    }
+
+    /// Starting a pass, and a row of padding.
     fn first_pass(&self) -> f64 {
-        let Products { opening, start, row, .. } = self.layers;
-        self.output.opening + opening + start + row + 3.0 * self.nodes
+        self.layers.start + self.layers.row + self.nodes
     }
 }
 
@@ -123,54 +127,60 @@ pub(super) fn of_generation(architecture: &Architecture, precision: Precision) -
     let padded_heads =
         (key_value_heads * (heads / key_value_heads).next_multiple_of(QUERY_TILE)) as f64;
 
-    // What each step costs for each token in the cache.
+    // What each step costs for each token in the cache: its keys and values are written, take memory,
+    // and are searched for NaNs.
     let (keys, context) = (key_value_heads * head_size, architecture.context());
     let count = architecture.windows.len();
     let surcharge = if keys.saturating_mul(context) < LARGE_TENSOR { 0 } else { 2 * keys * count };
     let scratch = if 256 * (context + 2 * head_size + 8) < LARGE_TENSOR { 0 } else { 256 };
-    let cached = (count * (keys + scratch) + 2) as f64;
+    let cached = (count * (4 * keys + scratch) + 2) as f64;
     let large = cached + surcharge as f64;
 
-    let scoring = (20 * vocabulary) as f64;
-    let sampling = vocabulary as f64 * f64::from(40 + 6 * vocabulary.ilog2());
+    let logits = (12 * vocabulary) as f64;
     let read = layers.row + token + heads as f64 * query + (layers.start + nodes) / piece + large;
-    let written = layers.single + token + padded_heads * query + nodes + output.single + sampling;
+    let written = layers.single + token + padded_heads * query + nodes + output.single + logits;
     let attended = padded_heads * key + cached;
-    let mut formula = formula(&[
-        (costs.first_pass() + output.opening + output.start + scoring, &[]),
-        (read, &[PROMPT]),
-        ((heads as f64 * key + large / piece) / 2.0, &[PROMPT, PROMPT]),
-        (written, &[LIMIT]),
-        (attended, &[LIMIT, PROMPT]),
-        (attended / 2.0, &[LIMIT, LIMIT]),
-        (output.row + output.start / piece + scoring, &[SCORED]),
-    ]);
+    let mut formula = formula(
+        costs.opening() + output.opening,
+        &[
+            (costs.first_pass() + output.start + logits, &[]),
+            (read, &[Input]),
+            ((heads as f64 * key + large / piece) / 2.0, &[Input, Input]),
+            (written, &[Generated]),
+            (attended, &[Generated, Input]),
+            (attended / 2.0, &[Generated, Generated]),
+            (output.row + output.start / piece + logits, &[Scored]),
+        ],
+    );
     // The surcharge begins when the cache is a large tensor, which few jobs reach. For new tokens it is
     // bounded by a parabola through that point, which adds little to shorter texts.
     let parabola = surcharge.saturating_mul(keys).div_ceil(LARGE_TENSOR) as u64;
     formula.terms.extend([
-        FuelTerm { coefficient: parabola, axes: vec![LIMIT, PROMPT, PROMPT] },
-        FuelTerm { coefficient: parabola, axes: vec![LIMIT, LIMIT, PROMPT] },
-        FuelTerm { coefficient: parabola.div_ceil(3), axes: vec![LIMIT, LIMIT, LIMIT] },
+        FuelTerm { coefficient: parabola, factors: vec![Generated, Input, Input] },
+        FuelTerm { coefficient: parabola, factors: vec![Generated, Generated, Input] },
+        FuelTerm {
+            coefficient: parabola.div_ceil(3),
+            factors: vec![Generated, Generated, Generated],
+        },
     ]);
-    formula.terms.extend(fuel_of_lists());
     formula
 }
 
 pub(super) fn of_embedding(architecture: &Architecture, precision: Precision) -> FuelFormula {
-    let [rows, length] = [0, 1].map(|axis| InputAxis { input: 0, axis });
     let costs = Costs::new(architecture, precision);
     let Costs { ref layers, token, query, key, .. } = costs;
     let heads = architecture.heads as f64;
     let padding = (architecture.key_value_heads * (QUERY_TILE - 1)) as f64;
-    // In a large batch, every value is a large tensor.
+    // In a long text, every value is a large tensor.
     let new_memory = costs.activations * architecture.windows.len() as f64;
-    formula(&[
-        (costs.first_pass(), &[]),
-        (padding * query, &[rows]),
-        (layers.row + token + new_memory + heads * query + padding * key, &[rows, length]),
-        (heads * key / 2.0, &[rows, length, length]),
-    ])
+    formula(
+        costs.opening(),
+        &[
+            (costs.first_pass() + padding * query, &[]),
+            (layers.row + token + new_memory + heads * query + padding * key, &[Input]),
+            (heads * key / 2.0, &[Input, Input]),
+        ],
+    )
 }
 
 #[expect(
@@ -178,10 +188,11 @@ pub(super) fn of_embedding(architecture: &Architecture, precision: Precision) ->
     clippy::cast_sign_loss,
     reason = "whole and not negative"
 )]
-fn formula(terms: &[(f64, &[InputAxis])]) -> FuelFormula {
-    let terms = terms.iter().map(|(fuel, axes)| FuelTerm {
-        coefficient: (fuel * MARGIN).ceil() as u64,
-        axes: axes.to_vec(),
+fn formula(setup: f64, terms: &[(f64, &[Factor])]) -> FuelFormula {
+    let with_margin = |fuel: f64| (fuel * MARGIN).ceil() as u64;
+    let terms = terms.iter().map(|(fuel, factors)| FuelTerm {
+        coefficient: with_margin(*fuel),
+        factors: factors.to_vec(),
     });
-    FuelFormula { terms: terms.collect() }
+    FuelFormula { setup: with_margin(setup), terms: terms.collect() }
 }

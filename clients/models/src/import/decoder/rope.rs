@@ -1,6 +1,6 @@
 //! Rotary position embeddings (Su et al., 2021), with the scalings of `transformers`.
 //!
-//! A model stores only the frequencies, and each job computes the cosines and sines of its own positions.
+//! A model stores only the frequencies, and each run computes the cosines and sines of its own positions.
 //! The arithmetic is in f32, as in `transformers`, and uses `libm`, which gives the same bits on all hosts.
 
 use std::f32::consts::TAU;
@@ -169,13 +169,13 @@ impl Rope {
         Ok(())
     }
 
-    /// Cosines and sines, f32 `[tokens, pairs]`, where `tokens` is an i64 `[1]`. They end with the
-    /// context, so a job that reads beyond it traps.
-    pub(super) fn tables(&self, builder: &mut Builder, tokens: &str) -> [String; 2] {
-        let [zero, one, most] = [0, 1, self.positions as i64].map(|value| builder.scalar(value));
-        let tokens = builder.reshape(tokens, &[]);
-        let count = builder.apply("Min", &[&tokens, &most]);
-        let positions = builder.apply("Range", &[&zero, &count, &one]);
+    /// Cosines and sines, f32 `[tokens, pairs]`, of the positions between two bounds, which are i64 `[1]`.
+    /// They end with the context, so a run that reads beyond it traps.
+    pub(super) fn tables(&self, builder: &mut Builder, bounds: [&str; 2]) -> [String; 2] {
+        let [one, most] = [1, self.positions as i64].map(|value| builder.scalar(value));
+        let [start, end] = bounds.map(|bound| builder.reshape(bound, &[]));
+        let end = builder.apply("Min", &[&end, &most]);
+        let positions = builder.apply("Range", &[&start, &end, &one]);
         let positions = builder.cast(&positions, F32);
         let column = builder.reshape(&positions, &[-1, 1]);
         let bytes = self.frequencies.iter().flat_map(|value| value.to_le_bytes()).collect();

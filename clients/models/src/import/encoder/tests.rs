@@ -1,13 +1,15 @@
 //! What needs no reference. `tests/suite/test_encoders.py` compares the values with PyTorch's.
 
 use palisade_protocol::digest::sha256;
-use palisade_protocol::tensor::Tensor;
+use palisade_requests::cost::JSON_BYTE_FUEL;
+use palisade_requests::{Request, RequestBody, Tensor, TokenCounts};
+use palisade_sdk::Model;
 use serde_json::{Value, json};
 
 use super::family::FAMILIES;
 use super::*;
-use crate::import::fixture::{Fixture, ints, run, safetensors_of};
-use crate::{ImportOptions, ImportedModel, Kind, TextConfig};
+use crate::import::fixture::{Fixture, ask, ints, run, safetensors_of};
+use crate::{Engine as _, ImportOptions, InProcess, Precision, trial_answer};
 
 type Tensors = Vec<(String, Vec<usize>)>;
 
@@ -92,13 +94,13 @@ fn bert_with_modules(kinds: &[&str]) -> Fixture {
     fixture
 }
 
-fn import(fixture: &Fixture) -> Result<ImportedModel> {
+fn import(fixture: &Fixture) -> Result<Model> {
     fixture.import(&ImportOptions::default())
 }
 
 /// The first output for rows of these lengths, and the fuel. A row's tokens follow from its length.
-fn run_rows(imported: &ImportedModel, lengths: &[usize]) -> (Tensor, u64) {
-    let (manifest, longest) = (&imported.model.manifest, *lengths.iter().max().unwrap());
+fn run_rows(model: &Model, lengths: &[usize]) -> (Tensor, u64) {
+    let (manifest, longest) = (&model.manifest, *lengths.iter().max().unwrap());
     let inputs = manifest.inputs.iter().map(|input| {
         let element = |length: usize, at: usize| match input.name.as_str() {
             _ if at >= length => 0,
@@ -109,7 +111,7 @@ fn run_rows(imported: &ImportedModel, lengths: &[usize]) -> (Tensor, u64) {
         let rows = lengths.iter().flat_map(|length| (0..longest).map(|at| element(*length, at)));
         (input.name.as_str(), ints(&[lengths.len(), longest], &rows.collect::<Vec<_>>()))
     });
-    let (mut outputs, fuel) = run(&imported.model, &inputs.collect::<Vec<_>>());
+    let (mut outputs, fuel) = run(&model, &inputs.collect::<Vec<_>>());
     (outputs.remove(&manifest.outputs[0].name).unwrap(), fuel)
 }
 
@@ -119,7 +121,7 @@ fn run_rows(imported: &ImportedModel, lengths: &[usize]) -> (Tensor, u64) {
 fn recipe_1_keeps_the_roots_and_bits_of_encoders() {
     let digests = |name: &str, fixtures: &[Fixture]| {
         let models: Vec<_> = fixtures.iter().map(|fixture| import(fixture).unwrap()).collect();
-        let roots: Vec<u8> = models.iter().flat_map(|one| one.model.root().0).collect();
+        let roots: Vec<u8> = models.iter().flat_map(|one| one.root().0).collect();
         let bits: Vec<u8> =
             models.iter().flat_map(|one| run_rows(one, &[5, 19]).0.elements).collect();
         let [roots, bits] = [roots, bits].map(|bytes| sha256(&bytes).to_string());
@@ -150,7 +152,7 @@ fn a_row_has_the_same_bits_alone_and_in_a_padded_batch() {
         let batch = run_rows(&model, &lengths).0.elements;
         for (length, row) in lengths.into_iter().zip(batch.chunks(batch.len() / lengths.len())) {
             let alone = run_rows(&model, &[length]).0.elements;
-            assert!(row.starts_with(&alone), "{}, {length} tokens", model.model.manifest.name);
+            assert!(row.starts_with(&alone), "{}, {length} tokens", model.manifest.name);
         }
     }
 }
@@ -164,36 +166,74 @@ fn the_fuel_formula_bounds_the_fuel_of_encoders() {
     let tiny = tiny.chain([bert_with_modules(&["Dense"])]).map(|fixture| (fixture, 400));
     for (fixture, percent_max) in tiny.chain([(fixture(&FAMILIES[0], Task::Embedding, 256), 150)]) {
         let model = import(&fixture).unwrap();
-        for size @ [rows, length] in [[1, 1], [1, 17], [1, 128], [64, 1], [33, 3]] {
-            let used = run_rows(&model, &vec![length; rows]).1;
-            let limit =
-                model.card().unwrap().fuel.limit_with(|at| Some(size[usize::from(at.axis)] as u64));
-            let (percent, name) = (limit.unwrap().0 * 100 / used, &model.model.manifest.name);
+        let (card, name) = (model.card().unwrap(), &model.manifest.name);
+        let facts = crate::engine::inspect(&*InProcess.load(&model).unwrap()).unwrap();
+        let setup =
+            facts.graph_fuel + facts.text_fuel + model.manifest.card.len() as u64 * JSON_BYTE_FUEL;
+        assert!((setup..4 * setup).contains(&card.fuel.setup), "{name}: {setup}, {card:?}");
+        for length in [1, 3, 17, 128] {
+            let used = graph_fuel(&model, length);
+            let limit = card.fuel.at(TokenCounts { input: length as u64, ..Default::default() });
+            let percent = limit.0 * 100 / used;
             assert!(
                 (100..=percent_max).contains(&percent),
-                "{name}, {size:?}: {percent} % of {used}"
+                "{name}, {length}: {percent} % of {used}"
             );
         }
     }
 }
 
+fn graph_fuel(model: &Model, length: usize) -> u64 {
+    let graph =
+        palisade_onnx::Model::load(model.file.to_vec().unwrap(), &Default::default()).unwrap();
+    let ones = palisade_onnx::Tensor::new([1, length], vec![1_i64; length]).unwrap();
+    let mut budget = palisade_onnx::Budget::new(1 << 40, 1 << 30);
+    graph.run_sampled(vec![ones; graph.inputs().len()], &mut budget, &mut |_| ()).unwrap();
+    budget.fuel_used()
+}
+
 #[test]
-fn the_card_has_all_that_gives_the_root_again() {
+fn each_task_answers_a_text_within_the_limits_that_its_card_gives() {
+    for (task, trial) in
+        TASKS.into_iter().zip(["embedding [16]: ", "LABEL_", "score 0.", "(LABEL_"])
+    {
+        let model = import(&fixture(&FAMILIES[0], task, WIDTH)).unwrap();
+        let answer = trial_answer(&model, &*InProcess.load(&model).unwrap()).unwrap();
+        assert!(answer.contains(trial), "{answer}");
+
+        let (card, text) = (model.card().unwrap(), "a b unknown c ".repeat(10));
+        let request = Request::of_text(&card, &text, 0).unwrap_or_else(|| {
+            let (query, documents) = (text.clone(), vec![text; 9]);
+            RequestBody::Reranking { query, documents, truncate: None, document_tokens: None }
+                .into()
+        });
+        let tokens = request.estimate_tokens(&card);
+        let (response, fuel) = ask(&model, request.clone()).unwrap();
+        assert!(response.input().unwrap().tokens <= tokens.iter().sum(), "{task}");
+        assert!(fuel <= card.fuel.setup + request.fuel(&card, &tokens).0, "{task}");
+        assert!(
+            response.to_bytes().len() as u64 <= request.response_bytes(&card, &tokens),
+            "{task}"
+        );
+    }
+}
+
+#[test]
+fn the_same_files_and_options_give_the_same_root() {
     for task in TASKS {
         let [fixture, copy] = [(); 2].map(|()| fixture(&FAMILIES[2], task, WIDTH));
         copy.write("notes.txt", "not read");
         let first = import(&fixture).unwrap();
-        let origin = first.card().unwrap().origin.unwrap();
-        let names: Vec<&str> = origin.files.iter().map(|file| file.name.as_str()).collect();
+        let names = Vec::from_iter(first.card().unwrap().sources.into_keys());
         assert_eq!(names, ["config.json", "model.safetensors", "tokenizer.json"]);
-        assert_eq!(first.model.manifest.name, format!("roberta {} (f32)", task.name()));
-        let (kind, precision, recipe) =
-            (Some(Kind::Text(task)), Some(origin.precision), Some(origin.recipe));
-        let options = ImportOptions { kind, precision, recipe, ..ImportOptions::default() };
-        assert_eq!(copy.import(&options).unwrap().model.root(), first.model.root());
+        assert_eq!(first.manifest.name, format!("roberta {task} (f32)"));
+        assert_eq!(first.manifest.origin, None, "a folder is not public");
+        let (task, precision, recipe) = (Some(task), Some(Precision::F32), Some(1));
+        let options = ImportOptions { task, precision, recipe, ..ImportOptions::default() };
+        assert_eq!(copy.import(&options).unwrap().root(), first.root());
 
         let shorter = copy.import(&ImportOptions { tokens_max: Some(9), ..options }).unwrap();
-        assert_eq!(shorter.card().unwrap().origin.unwrap().options, ["--tokens-max 9"]);
+        assert_eq!(shorter.card().unwrap().tokens_max, 9);
     }
 }
 
@@ -234,14 +274,11 @@ fn options_that_do_not_fit_the_model_are_refused() {
         (fixture(&FAMILIES[2], Task::Classification, WIDTH), ImportOptions::default);
     for (options, expected) in [
         (ImportOptions { recipe: Some(2), ..usual() }, "no recipe 2"),
-        (
-            ImportOptions { precision: Some(palisade_proof::Precision::Int8), ..usual() },
-            "stays in f32",
-        ),
+        (ImportOptions { precision: Some(Precision::Int8), ..usual() }, "stays in f32"),
         (ImportOptions { tokens_max: Some(129), ..usual() }, "at most 128 tokens"),
-        (ImportOptions { kind: Some(Kind::Text(Task::Generation)), ..usual() }, "for generation"),
-        (ImportOptions { kind: Some(Kind::Text(Task::Reranking)), ..usual() }, "has 3 labels"),
-        (ImportOptions { kind: Some(Kind::Onnx), ..usual() }, "no ONNX file"),
+        (ImportOptions { task: Some(Task::Generation), ..usual() }, "for generation"),
+        (ImportOptions { task: Some(Task::Reranking), ..usual() }, "has 3 labels"),
+        (ImportOptions { task: Some(Task::Tensors), ..usual() }, "no ONNX file"),
     ] {
         let detail = fixture.import(&options).unwrap_err().detail;
         assert!(detail.contains(expected), "{detail}");
@@ -293,12 +330,11 @@ fn scores_follow_from_logits_as_the_publisher_says() {
 
 #[test]
 fn modules_are_applied_or_refused() {
-    let model = import(&bert_with_modules(&["Dense"])).unwrap().model;
-    let config = TextConfig::read(&model).unwrap().unwrap();
-    assert_eq!(
-        (config.tokens_max, config.dimensions, config.settings.lowercase),
-        (99, Some(7), true)
-    );
+    let model = import(&bert_with_modules(&["Dense"])).unwrap();
+    let card = model.card().unwrap();
+    assert_eq!((card.tokens_max, card.dimensions), (99, Some(7)));
+    let embed = |text| ask(&model, Request::of_text(&card, text, 0).unwrap()).unwrap().0;
+    assert_eq!(embed("A B"), embed("a b"));
     for (kinds, expected) in [(["Dense", "LSTM"], "LSTM"), (["Dense", "Dense"], "in_features")] {
         assert!(import(&bert_with_modules(&kinds)).unwrap_err().detail.contains(expected));
     }

@@ -1,30 +1,36 @@
-//! Adapts a decoder that Optimum or onnxruntime-genai exported to the loop of generation.
+//! Adapts a decoder that Optimum or onnxruntime-genai exported to the step that validators run.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use palisade_proof::ports::{ATTENTION_MASK, INPUT_IDS, LOGITS};
+use palisade_requests::ports::{ATTENTION_MASK, INPUT_IDS, LOGITS, WHOLE_PROMPT};
 use palisade_sdk::Result;
 use serde_json::Value;
 
 use super::values::{READ_AFTER, READ_BEFORE, SCORED};
-use super::{Cache, Decoder, PIECE_TOKENS, concat, generate};
-use crate::Batching;
+use super::{Cache, Decoder, step};
 use crate::import::graph::{Builder, ModelProto, Node, Port, int};
 use crate::import::{Source, count, unsupported};
 
 /// The start of the names of a decoder's cache inputs.
 pub(in crate::import) const CACHE: &str = "past_key_values";
 const POSITIONS: &str = "position_ids";
-/// The first operator set with `CumSum` and `Range`.
+/// The first operator set with `Range`.
 const OPSET_MIN: i64 = 11;
 
+/// Dynamic quantisation takes its scale from the extremes of a whole tensor, in one operator or spelled
+/// out. A token's result then depends on the tokens that are read with it.
+fn quantises_dynamically(operators: &[String]) -> bool {
+    let has = |part: &str| operators.iter().any(|name| name.contains(part));
+    has("DynamicQuantize")
+        || has("ReduceMax") && ["QuantizeLinear", "Round", "Integer"].into_iter().any(has)
+}
+
 /// Replaces the graph of a decoder, and returns the length of its context if the source gives one.
-/// `batching` says whether a token's result is independent of those that are read with it.
 pub(in crate::import) fn wrap(
     model: &mut ModelProto,
     source: &Source,
     config: &Value,
-    batching: Batching,
+    operators: &[String],
 ) -> Result<Option<u32>> {
     if model.opset() < OPSET_MIN {
         return Err(unsupported(format!("generation needs operator set {OPSET_MIN} or later")));
@@ -48,15 +54,17 @@ pub(in crate::import) fn wrap(
     body.append(&mut graph.node);
     // Such a cache must be allocated in advance. One that grows gives the same attention.
     body.iter_mut().for_each(|node| node.remove_attribute("sliding_window_cache"));
-    let is_invariant = batching == Batching::Shared && !may_depend_on_length(&body, config);
-    let piece_tokens = if is_invariant { PIECE_TOKENS } else { u32::MAX };
+    let is_invariant = !quantises_dynamically(operators) && !may_depend_on_length(&body, config);
     let (hidden, head, logits) = match split_off_head(&mut body) {
         Some((hidden, head)) => (hidden, head, LOGITS.to_owned()),
         None => (LOGITS.to_owned(), Vec::new(), SCORED.to_owned()),
     };
-    let decoder = Decoder { setup: Vec::new(), body, hidden, head, logits, caches, piece_tokens };
-    (graph.input, graph.output) = generate(&mut builder, decoder);
-    graph.name = "generate".to_owned();
+    (graph.input, graph.output) =
+        step(&mut builder, Decoder { body, hidden, head, logits, caches });
+    if !is_invariant {
+        graph.input[0].name_last_axis(WHOLE_PROMPT);
+    }
+    graph.name = "step".to_owned();
     model.append(builder);
     let limits =
         [&genai["context_length"], &config["max_position_embeddings"], &config["n_positions"]];
@@ -78,7 +86,7 @@ fn supply(builder: &mut Builder, input: &str) -> Result<()> {
         INPUT_IDS => {}
         ATTENTION_MASK => {
             let one = builder.ints(&[1]);
-            let shape = concat(builder, &one, READ_AFTER);
+            let shape = builder.apply_with("Concat", &[&one, READ_AFTER], &[int("axis", 0)]);
             builder.node("Expand", &[&one, &shape], &[input], &[]);
         }
         POSITIONS => {
