@@ -11,8 +11,8 @@ use crate::{
     ToolChoice, Tools, Truncate,
 };
 
-/// Maximum length of a request's reference.
-pub const REFERENCE_BYTES_MAX: usize = 16 << 10;
+/// Maximum length of a request's reference. The largest `metadata` of OpenAI's API fits.
+pub const REFERENCE_BYTES_MAX: usize = 40 << 10;
 /// Maximum number of tensors in a response.
 pub const OUTPUTS_MAX: usize = 64;
 /// Maximum number of documents that one request ranks.
