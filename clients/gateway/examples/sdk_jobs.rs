@@ -6,7 +6,7 @@
 use std::error::Error;
 
 use palisade_protocol::units::Fuel;
-use palisade_sdk::{Client, Input, JobOrder, Model, Wallet, read_proof};
+use palisade_sdk::{Client, JobOrder, Model, Request, Wallet, read_proof};
 
 fn main() -> Result<(), Box<dyn Error>> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -16,13 +16,11 @@ fn main() -> Result<(), Box<dyn Error>> {
     let (client, wallet) = (Client::testnet("default")?, Wallet::dev("client-1")?);
     let proof = read_proof(proof.as_ref())?;
     let model = Model::registered(client.transport(), &proof.statement().model_root)?;
-    let (manifest, bundle) = proof.input_file().ok_or("the proof must have its input")?;
-    let input = Input { manifest: manifest.clone(), bundle: bundle.to_vec() };
-    let outputs: Vec<_> = proof.outputs().into_iter().flatten().map(|it| it.name.clone()).collect();
-    let mut order = JobOrder::new(&model, &input).with_fuel_limit(Fuel(fuel.parse()?));
-    order.outputs = &outputs;
+    let request = proof.request().ok_or("the proof must have its request")?;
+    let requests = [Request::from_bytes(request.bytes)?];
+    let order = JobOrder::new(&model, &requests).with_fuel_limit(Fuel(fuel.parse()?));
     for _ in std::io::stdin().lines() {
-        println!("{}", client.run(&wallet, &order)?.job());
+        println!("{}", client.run(&wallet, &order)?.answer()?.job());
     }
     Ok(())
 }

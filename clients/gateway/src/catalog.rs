@@ -4,41 +4,39 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use palisade_api::{ErrorCode, Problem};
-use palisade_models::{Entry, Store, TextCodec};
-use palisade_proof::{Card, Proof, Task, Vocabulary};
+use palisade_models::{Entry, Store};
 use palisade_protocol::digest::Digest;
 use palisade_protocol::manifest::ModelManifest;
-use palisade_sdk::Model;
+use palisade_requests::{Card, Task};
+use palisade_sdk::{Model, Transport};
 
 use crate::error::{Code, Refusal, Result};
 use crate::lock;
-use crate::trial::LocalModel;
 
 /// An open model.
 pub(crate) struct Served {
     pub(crate) model: Model,
-    /// `None` for a text model, whose card has a formula for its fuel, and for one that is not imported.
-    pub(crate) local: Option<LocalModel>,
-    /// For a model that was imported with a tokenizer.
-    pub(crate) text: Option<TextCodec>,
+    /// `None` for a model that takes only tensors.
+    pub(crate) card: Option<Card>,
+    /// Whether its fuel is measured on this machine. That is for imported models without a card.
+    pub(crate) has_trials: bool,
 }
 
 impl Served {
-    /// `None` for a model that takes only tensors.
-    pub(crate) fn task(&self) -> Option<Task> {
-        self.text.as_ref().map(|codec| codec.card.task)
+    pub(crate) fn task(&self) -> Task {
+        self.card.as_ref().map_or(Task::Tensors, |card| card.task)
     }
 
-    /// The codec of a model for one of these tasks. The error for any other model names its route.
-    pub(crate) fn codec(&self, tasks: &[Task]) -> Result<&TextCodec> {
-        self.text.as_ref().filter(|codec| tasks.contains(&codec.card.task)).ok_or_else(|| {
+    /// The card of a model for one of these tasks. The error for any other model names its route.
+    pub(crate) fn card_for(&self, tasks: &[Task]) -> Result<&Card> {
+        self.card.as_ref().filter(|card| tasks.contains(&card.task)).ok_or_else(|| {
             let why = match self.task() {
-                None => "takes only tensors; use POST /v2/models/NAME/infer",
-                Some(Task::Embedding) => "embeds texts; use POST /v1/embeddings",
-                Some(Task::Generation) => "generates text; use POST /v1/chat/completions",
-                Some(Task::Classification) => "classifies texts; use POST /models/NAME",
-                Some(Task::TokenClassification) => "finds entities; use POST /models/NAME",
-                Some(Task::Reranking) => {
+                Task::Tensors => "takes only tensors; use POST /v2/models/NAME/infer",
+                Task::Embedding => "embeds texts; use POST /v1/embeddings",
+                Task::Generation => "generates text; use POST /v1/chat/completions",
+                Task::Classification => "classifies texts; use POST /models/NAME",
+                Task::TokenClassification => "finds entities; use POST /models/NAME",
+                Task::Reranking => {
                     "ranks documents; use POST /v2/rerank. If it scores single texts, import it \
                      with --task classification"
                 }
@@ -48,55 +46,37 @@ impl Served {
     }
 }
 
-/// A value for each model, made once. Only requests for the same model wait for that.
-struct PerModel<T>(Mutex<BTreeMap<Digest, Place<T>>>);
-type Place<T> = Arc<Mutex<Option<Arc<T>>>>;
-
-impl<T> PerModel<T> {
-    fn new() -> Self {
-        Self(Mutex::default())
-    }
-
-    fn get(
-        &self,
-        root: &Digest,
-        make: impl FnOnce() -> Result<T, Problem>,
-    ) -> Result<Arc<T>, Problem> {
-        let place = lock(&self.0).entry(*root).or_default().clone();
-        let mut place = lock(&place);
-        if let Some(value) = &*place {
-            return Ok(value.clone());
-        }
-        Ok(place.insert(Arc::new(make()?)).clone())
-    }
-}
-
 pub(crate) struct Catalog {
     store: Store,
     /// `None` allows whatever is imported, now or later.
     allowed: Option<Vec<Entry>>,
-    loaded: PerModel<Served>,
-    /// The models that the caller of a private gateway uses without importing them.
+    imported: Mutex<BTreeMap<Digest, Arc<Served>>>,
+    /// The models that are used without being imported. Only the gateway's owner adds to them.
     added: Mutex<BTreeMap<Digest, Arc<Served>>>,
-    vocabularies: PerModel<Vocabulary>,
 }
 
 impl Catalog {
-    /// Loads the models with these names, which keep their roots from now on. No name allows all.
-    pub(crate) fn open(names: &[String]) -> Result<Self, Problem> {
-        let store = Store::of_user();
-        let entry = |name: &String| Ok(Entry { name: name.clone(), root: store.root_of(name)? });
-        let entries = names.iter().map(entry).collect::<Result<Vec<_>, Problem>>()?;
-        let allowed = (!entries.is_empty()).then(|| entries.clone());
-        let catalog = Self {
-            store,
-            allowed,
-            loaded: PerModel::new(),
-            added: Mutex::default(),
-            vocabularies: PerModel::new(),
-        };
-        for entry in &entries {
-            catalog.load(entry)?;
+    /// Opens the models of `--model`, whose names keep their roots from now on. Without any, all imported
+    /// models are allowed.
+    pub(crate) fn open(models: &[String], transport: &Transport) -> Result<Self, Problem> {
+        let (imported, added) = Default::default();
+        let mut catalog = Self { store: Store::of_user(), allowed: None, imported, added };
+        for model in models {
+            let (name, source) = match model.split_once('=') {
+                Some((name, source)) => Store::check_name(name).map(|()| (name, source))?,
+                None => (model.as_str(), model.as_str()),
+            };
+            let root = catalog.store.root_of(source)?;
+            let allowed = catalog.allowed.get_or_insert_default();
+            if allowed.iter().any(|other| other.name == name && other.root != root) {
+                let text = format!("--model gives the name {name} to two models");
+                return Err(Problem::new(ErrorCode::Usage, text).hint("Rename one of them."));
+            }
+            allowed.push(Entry { name: name.to_owned(), root });
+            if !catalog.store.contains(&root) {
+                catalog.add(Model::registered(transport, &root)?);
+            }
+            catalog.load(&root)?;
         }
         Ok(catalog)
     }
@@ -121,20 +101,25 @@ impl Catalog {
     }
 
     pub(crate) fn manifest(&self, name: &str) -> Result<ModelManifest> {
-        Ok(self.store.manifest(&self.find(name)?.root)?)
+        Ok(self.manifest_of(&self.find(name)?.root)?)
+    }
+
+    fn manifest_of(&self, root: &Digest) -> Result<ModelManifest, Problem> {
+        self.added(root)
+            .map_or_else(|| self.store.manifest(root), |it| Ok(it.model.manifest.clone()))
     }
 
     pub(crate) fn get(&self, name: &str) -> Result<Arc<Served>> {
         match name.parse().ok().and_then(|root| self.added(&root)) {
             Some(served) => Ok(served),
-            None => Ok(self.load(&self.find(name)?)?),
+            None => Ok(self.load(&self.find(name)?.root)?),
         }
     }
 
     /// Serves a model under its root from now on. It never runs on this machine: the SDK learns its
     /// fuel from its jobs.
     pub(crate) fn add(&self, model: Model) -> Arc<Served> {
-        let served = Arc::new(Served { model, local: None, text: None });
+        let served = Arc::new(Served { card: model.card(), model, has_trials: false });
         lock(&self.added).insert(served.model.root(), served.clone());
         served
     }
@@ -148,52 +133,28 @@ impl Catalog {
         if let Some(name) = name {
             return self.get(name);
         }
-        let card = |root| Card::from_bytes(&self.store.manifest(&root).ok()?.card);
+        let card = |root| Card::from_bytes(&self.manifest_of(&root).ok()?.card);
         let mut entries = self.list();
         entries.retain(|entry| card(entry.root).is_some_and(|card| card.task == task));
         let Some(first) = entries.first() else {
-            let text =
-                format!("no model for {} is served; run palisade model import SOURCE", task.name());
+            let text = format!("no model for {task} is served; run palisade model import SOURCE");
             return Err(Refusal::new(Code::ModelNotFound, text).of_param("model"));
         };
         if entries.iter().any(|other| other.root != first.root) {
             let names: Vec<&str> = entries.iter().map(|entry| entry.name.as_str()).collect();
             return Err(Refusal::invalid("model", format!("is missing; name one of {names:?}")));
         }
-        Ok(self.load(first)?)
+        Ok(self.load(&first.root)?)
     }
 
-    /// Adds the tokens that a proof uses, so that verifiers show text. This hashes the whole vocabulary,
-    /// so it is done when a proof is requested, and not for every answer.
-    pub(crate) fn add_vocabulary(&self, proof: Proof) -> Proof {
-        if proof.card().is_none() {
-            return proof;
+    fn load(&self, root: &Digest) -> Result<Arc<Served>, Problem> {
+        if let Some(served) = self.added(root).or_else(|| lock(&self.imported).get(root).cloned()) {
+            return Ok(served);
         }
-        let root = proof.statement().model_root;
-        let readable = self.vocabulary(&root).and_then(|vocabulary| {
-            proof.clone().with_vocabulary(&vocabulary).map_err(palisade_sdk::not_proven)
-        });
-        // A proof is still true after its model was removed from this machine.
-        readable.unwrap_or_else(|problem| {
-            tracing::warn!(%root, "a proof shows token ids until its model is imported again: {problem}");
-            proof
-        })
-    }
-
-    pub(crate) fn vocabulary(&self, root: &Digest) -> Result<Arc<Vocabulary>, Problem> {
-        self.vocabularies.get(root, || {
-            let vocabulary = self.store.load(root)?.vocabulary()?;
-            vocabulary.ok_or_else(|| Problem::new(ErrorCode::ModelRefused, "it has no tokenizer"))
-        })
-    }
-
-    fn load(&self, entry: &Entry) -> Result<Arc<Served>, Problem> {
-        self.loaded.get(&entry.root, || {
-            tracing::info!(model = entry.name, root = %entry.root, "loading");
-            let imported = self.store.load(&entry.root)?;
-            let text = TextCodec::of(&imported)?;
-            let local = text.is_none().then(LocalModel::default);
-            Ok(Served { model: imported.model, local, text })
-        })
+        let model = self.store.load(root)?;
+        let card = model.card();
+        let served = Arc::new(Served { has_trials: card.is_none(), model, card });
+        lock(&self.imported).insert(*root, served.clone());
+        Ok(served)
     }
 }

@@ -13,8 +13,8 @@ use utoipa::ToSchema;
 use crate::Gateway;
 use crate::error::{Code, Refusal, Result};
 use crate::options::Mode;
-use crate::request::Request;
-use crate::response::Response;
+use crate::request::HttpRequest;
+use crate::response::HttpResponse;
 
 #[derive(Serialize, ToSchema)]
 struct PayingAccount {
@@ -32,19 +32,19 @@ struct ChainStatus {
 /// Name the account that pays
 #[utoipa::path(get, path = "/client/account", tag = "Python package",
     responses((status = 200, description = "Its address", body = PayingAccount)))]
-pub(crate) fn account(gateway: &Gateway, _: &Request) -> Result<Response> {
-    Ok(Response::json(&PayingAccount { address: gateway.payer.account().to_string() }))
+pub(crate) fn account(gateway: &Gateway, _: &HttpRequest) -> Result<HttpResponse> {
+    Ok(HttpResponse::json(&PayingAccount { address: gateway.payer.account().to_string() }))
 }
 
 /// Describe the chain
 #[utoipa::path(get, path = "/client/status", tag = "Python package",
     responses((status = 200, description = "Its present state", body = ChainStatus)))]
-pub(crate) fn status(gateway: &Gateway, _: &Request) -> Result<Response> {
+pub(crate) fn status(gateway: &Gateway, _: &HttpRequest) -> Result<HttpResponse> {
     let client = gateway.payer.client();
     let checkpoint = client.catch_up()?.history().to_string();
     let validators = client.transport().validators().map(|list| list.validators);
     let hosts = validators.iter().flatten().map(|it| it.counted_hosts).max().unwrap_or(1);
-    Ok(Response::json(&ChainStatus { checkpoint, hosts }))
+    Ok(HttpResponse::json(&ChainStatus { checkpoint, hosts }))
 }
 
 /// Refuses an `action` on a shared gateway, and names the `command` that does it instead.

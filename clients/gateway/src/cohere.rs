@@ -1,10 +1,9 @@
 //! Cohere's `POST /v1/rerank` and `/v2/rerank`. Each accepts the fields of both versions.
 
 use std::collections::BTreeMap;
-use std::num::NonZeroUsize;
+use std::num::{NonZeroU32, NonZeroUsize};
 
-use palisade_proof::Task;
-use palisade_text::RowLimit;
+use palisade_requests::{Side, Task, Truncate};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -12,10 +11,10 @@ use crate::Gateway;
 use crate::error::{Refusal, Result};
 use crate::json::{TextOr, neutral};
 use crate::metadata::Metadata;
-use crate::ranking::RankingRequest;
-use crate::request::Request;
-use crate::response::Response;
-use crate::rows::Overflow;
+use crate::ranking::RankingCall;
+use crate::request::HttpRequest;
+use crate::response::HttpResponse;
+use crate::texts::Texts;
 
 /// The field of a document that is ranked.
 const TEXT: &str = "text";
@@ -36,7 +35,7 @@ pub(crate) struct CohereRerankRequest {
     rank_fields: Option<Vec<String>>,
     /// Truncates each document to so many tokens, and further if the model's context requires it.
     #[schema(value_type = Option<usize>, minimum = 1)]
-    max_tokens_per_doc: Option<NonZeroUsize>,
+    max_tokens_per_doc: Option<NonZeroU32>,
     /// 1 truncates each document to the model's context. Documents are never split.
     max_chunks_per_doc: Option<u32>,
     #[serde(default)]
@@ -62,6 +61,8 @@ struct CohereRanking {
 
 #[derive(Serialize, ToSchema)]
 struct CohereResult {
+    /// Names the proof that has this document.
+    id: String,
     index: usize,
     /// The sigmoid of the model's logit.
     relevance_score: f32,
@@ -80,10 +81,10 @@ struct CohereMeta {
     responses((status = 200, description = "The most relevant first.", body = CohereRanking)))]
 pub(crate) fn rerank_v1(
     gateway: &Gateway,
-    request: &Request,
+    http: &HttpRequest,
     body: CohereRerankRequest,
-) -> Result<Response> {
-    rerank(gateway, request, body, "max_chunks_per_doc to 1")
+) -> Result<HttpResponse> {
+    rerank(gateway, http, body, "max_chunks_per_doc to 1")
 }
 
 /// Rank documents.
@@ -91,58 +92,61 @@ pub(crate) fn rerank_v1(
     responses((status = 200, description = "The most relevant first.", body = CohereRanking)))]
 pub(crate) fn rerank_v2(
     gateway: &Gateway,
-    request: &Request,
+    http: &HttpRequest,
     body: CohereRerankRequest,
-) -> Result<Response> {
-    rerank(gateway, request, body, "max_tokens_per_doc")
+) -> Result<HttpResponse> {
+    rerank(gateway, http, body, "max_tokens_per_doc")
 }
 
 /// `setting` is what requests truncation in the caller's version.
 fn rerank(
     gateway: &Gateway,
-    request: &Request,
+    http: &HttpRequest,
     body: CohereRerankRequest,
     setting: &'static str,
-) -> Result<Response> {
+) -> Result<HttpResponse> {
     neutral("rank_fields", body.rank_fields, vec![TEXT.to_owned()])?;
     let served = gateway.catalog.get_or_only(body.model.as_deref(), Task::Reranking)?;
-    let limit = served.codec(&[Task::Reranking])?.row_limit();
-    let second_tokens = body.max_tokens_per_doc.map(NonZeroUsize::get);
-    let overflow = if second_tokens.is_some() || body.max_chunks_per_doc == Some(1) {
-        Overflow::Truncate(RowLimit { second_tokens, ..limit })
-    } else {
-        Overflow::Refuse { setting }
-    };
-    let ranking = RankingRequest {
+    let tokens = served.card_for(&[Task::Reranking])?.tokens_max;
+    let document_tokens = body.max_tokens_per_doc.map(NonZeroU32::get);
+    let may_truncate = document_tokens.is_some() || body.max_chunks_per_doc == Some(1);
+    let documents = body.documents.iter().enumerate().map(text_of);
+    let ranking = RankingCall {
         query: &body.query,
-        param: "documents",
-        documents: body.documents.iter().enumerate().map(text_of).collect::<Result<_>>()?,
-        overflow,
-        metadata: &body.metadata,
-        store: body.store,
+        documents: &documents.collect::<Result<Vec<_>>>()?,
+        truncate: may_truncate.then_some(Truncate { tokens, side: Side::Right }),
+        document_tokens,
+        texts: Texts {
+            param: "documents",
+            truncation: setting,
+            metadata: body.metadata,
+            store: body.store,
+        },
     };
-    let ranking = ranking.run(gateway, request, &served)?;
+    let ranking = ranking.run(gateway, http, &served)?;
     let best = ranking.documents.iter().take(body.top_n.map_or(usize::MAX, NonZeroUsize::get));
     let results = best.map(|ranked| CohereResult {
+        id: ranked.id.to_string(),
         index: ranked.index,
-        relevance_score: ranked.relevance(),
+        relevance_score: ranked.score,
         document: body.return_documents.then(|| match body.documents[ranked.index].clone() {
             TextOr::Text(text) => CohereDocument([(TEXT.to_owned(), text)].into()),
             TextOr::Other(document) => document,
         }),
     });
+    let warnings = ranking.truncated.iter().map(|text| format!("{text} was truncated")).collect();
     let answer = CohereRanking {
-        id: ranking.jobs[0].to_string(),
+        id: ranking.ids[0].job.to_string(),
         results: results.collect(),
-        meta: CohereMeta { warnings: ranking.truncations },
+        meta: CohereMeta { warnings },
     };
-    Ok(Response::json(&answer).of_jobs(ranking.jobs))
+    Ok(HttpResponse::json(&answer).of_requests(ranking.ids))
 }
 
-fn text_of((at, document): (usize, &TextOr<CohereDocument>)) -> Result<&str> {
+fn text_of((at, document): (usize, &TextOr<CohereDocument>)) -> Result<String> {
     let missing = || Refusal::invalid(&format!("documents[{at}].{TEXT}"), "is missing");
     match document {
-        TextOr::Text(text) => Ok(text),
-        TextOr::Other(fields) => Ok(fields.0.get(TEXT).ok_or_else(missing)?),
+        TextOr::Text(text) => Ok(text.clone()),
+        TextOr::Other(fields) => fields.0.get(TEXT).cloned().ok_or_else(missing),
     }
 }

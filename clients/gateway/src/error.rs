@@ -9,6 +9,7 @@ use palisade_protocol::units::Amount;
 use palisade_sdk::ProvenJob;
 
 use crate::receipt::Receipt;
+use crate::request_id::RequestId;
 
 /// The advice for a job that did not get through the queue.
 pub(crate) const OUTBID: &str = "; try again, or start the gateway with a higher --priority-fee";
@@ -96,11 +97,11 @@ pub(crate) struct Refusal {
     pub(crate) message: String,
     /// The field of the request that is at fault.
     pub(crate) param: Option<String>,
-    /// The job that was paid for, or may have been.
-    pub(crate) job: Option<JobId>,
+    /// The request that was paid for, or may have been.
+    pub(crate) id: Option<RequestId>,
     /// The SDK's advice, which only Palisade's own clients get.
     pub(crate) hint: Option<String>,
-    /// Of a job that is proven to have ended without outputs.
+    /// Of a request that is proven to have no answer.
     pub(crate) receipt: Option<Box<Receipt>>,
 }
 
@@ -112,7 +113,7 @@ impl Refusal {
             code,
             message: format!("{:.MESSAGE_CHARS_MAX$}", message.to_string()),
             param: None,
-            job: None,
+            id: None,
             hint: None,
             receipt: None,
         }
@@ -138,12 +139,18 @@ impl Refusal {
         Self::new(Code::RateLimitExceeded, format!("{why}; try again, or send fewer at once"))
     }
 
+    /// For a proven response that validators of this release do not give to such a request.
+    pub(crate) fn unexpected(id: RequestId) -> Self {
+        let text = "the response is not of a kind that this gateway knows; upgrade the gateway";
+        Self { id: Some(id), ..Self::new(Code::JobFailed, text) }
+    }
+
     pub(crate) fn of_param(self, param: &str) -> Self {
         Self { param: Some(format!("{param:.MESSAGE_CHARS_MAX$}")), ..self }
     }
 
     pub(crate) fn of_job(self, job: JobId) -> Self {
-        Self { job: Some(job), ..self }
+        Self { id: Some(job.into()), ..self }
     }
 
     pub(crate) fn with_receipt(self, job: &ProvenJob, receipt: Receipt) -> Self {
@@ -176,6 +183,11 @@ impl Refusal {
     /// Whether the same request may succeed later. It then joins a job that is still open.
     pub(crate) fn is_temporary(&self) -> bool {
         self.status() == 429 || self.status() >= 500
+    }
+
+    /// Whether a job was paid for that gave no answer, and an equal job would end the same way.
+    pub(crate) fn is_paid_failure(&self) -> bool {
+        self.status() == 422 || (self.status() == 400 && self.receipt.is_some())
     }
 
     /// Whether another node may answer differently, and has not been waited for yet.

@@ -1,193 +1,306 @@
 //! [`Generator`]: continues or scores prompts, with one job for each, whichever API has asked.
-//!
-//! ```text
-//! check the settings -> compile the constraint -> tokenize -> limit the answer -> pay -> decode
-//! ```
-//! Everything that can be refused is refused before the first job is paid.
-
-mod automata;
-mod limit;
-mod prompt;
-mod settings;
-pub(crate) mod spelling;
 
 use std::sync::Arc;
 
-use palisade_api::{ErrorCode, Problem};
-use palisade_constraint::Constraint;
-use palisade_models::{Continuation, Generation, TextCodec};
-use palisade_proof::{Note, Task, Vocabulary};
-use palisade_protocol::digest::{Digest, JobId};
-use palisade_text::Chat;
+use palisade_protocol::digest::Digest;
+use palisade_protocol::limits::LONG_FUEL_MAX;
+use palisade_requests::{
+    Card, Chat, End, Format, Generated, Generation, Json, Logprobs, Prompt, Request, RequestBody,
+    Response, Sampling, Side, Task, ToolChoice, Truncate,
+};
 
-pub(crate) use self::automata::Automata;
-pub(crate) use self::prompt::Prompt;
-pub(crate) use self::settings::{ALTERNATIVES_MAX, Settings, Truncation};
-use crate::Gateway;
 use crate::catalog::Served;
-use crate::error::{Code, Refusal, Result};
-use crate::openai::job_of;
-use crate::payer::Proven;
-use crate::request::Request;
+use crate::error::{Refusal, Result};
+use crate::fields::Fields;
+use crate::metadata::Metadata;
+use crate::payer::{Answer, Call, Salt};
+use crate::request::HttpRequest;
+use crate::request_id::RequestId;
+use crate::{Gateway, json};
+
+/// The most tokens of an answer if the caller does not say. That for completions is OpenAI's.
+pub(crate) const CHAT_TOKENS: u32 = 512;
+const COMPLETION_TOKENS: u32 = 16;
 
 /// A model that generates text.
 pub(crate) struct Generator<'a> {
     gateway: &'a Gateway,
+    http: &'a HttpRequest,
     served: Arc<Served>,
-    pub(crate) vocabulary: Arc<Vocabulary>,
+    names: Names,
+}
+
+/// What an API calls its parameters, for errors.
+#[derive(Clone, Copy)]
+pub(crate) struct Names {
+    pub(crate) prompt: &'static str,
+    pub(crate) max_tokens: &'static str,
+    pub(crate) alternatives: &'static str,
+    pub(crate) reasoning: &'static str,
+    /// As [`Fields::truncation`].
+    pub(crate) truncation: &'static str,
+}
+
+/// What a call says about its answers.
+#[derive(Default)]
+pub(crate) struct Settings {
+    pub(crate) max_tokens: Option<u32>,
+    /// 0 by default, because a client that samples can search for the seed of the answer that it wants.
+    pub(crate) temperature: Option<f64>,
+    pub(crate) top_p: Option<f64>,
+    /// 0 allows all tokens.
+    pub(crate) top_k: u32,
+    pub(crate) seed: Option<i64>,
+    pub(crate) stop: Vec<String>,
+    pub(crate) logprobs: Option<Logprobs>,
+    /// With the name of the parameter that it comes from.
+    pub(crate) format: Option<(&'static str, Format)>,
+    /// What the caller's reasoning effort asks for.
+    pub(crate) thinking: Option<bool>,
+    pub(crate) truncation: Option<Truncation>,
+    pub(crate) metadata: Metadata,
+    pub(crate) store: Option<bool>,
+}
+
+/// How many of a prompt's last tokens are kept.
+#[derive(Clone, Copy)]
+pub(crate) enum Truncation {
+    Last(u32),
+    /// As many as fit in the model's context together with the answer.
+    ToFit,
 }
 
 /// The verified answer to one prompt.
-pub(crate) struct Generated {
-    pub(crate) job: JobId,
-    /// The tokens that the model read.
-    pub(crate) prompt: Vec<u32>,
-    pub(crate) is_truncated: bool,
-    pub(crate) continuation: Continuation,
-    /// Up to the first stop string.
-    pub(crate) text: String,
-    /// How many of the new tokens are part of `text`.
-    pub(crate) text_tokens: usize,
-    /// Whether it has ended at an end token or a stop string, and not at the limit of tokens.
-    pub(crate) is_complete: bool,
+pub(crate) struct Reply {
+    pub(crate) id: RequestId,
+    pub(crate) generated: Generated,
 }
 
 impl<'a> Generator<'a> {
-    pub(crate) fn open(gateway: &'a Gateway, name: &str) -> Result<Self> {
-        let served = gateway.catalog.get(name)?;
-        served.codec(&[Task::Generation])?;
-        Ok(Self { vocabulary: gateway.catalog.vocabulary(&served.model.root())?, gateway, served })
-    }
-
-    pub(crate) fn codec(&self) -> &TextCodec {
-        self.served.text.as_ref().expect("checked when it was opened")
+    pub(crate) fn open(
+        gateway: &'a Gateway,
+        http: &'a HttpRequest,
+        model: &str,
+        names: Names,
+    ) -> Result<Self> {
+        let served = gateway.catalog.get(model)?;
+        served.card_for(&[Task::Generation])?;
+        Ok(Self { gateway, http, served, names })
     }
 
     pub(crate) fn root(&self) -> Digest {
         self.served.model.root()
     }
 
-    /// Generates the assistant's next message.
-    pub(crate) fn chat(
-        &self,
-        request: &Request,
-        chat: Chat,
-        settings: &Settings,
-    ) -> Result<Generated> {
-        let spaced = self.with_spaced_choices(settings)?;
-        let settings = spaced.as_ref().unwrap_or(settings);
-        let mut generated = self.generate(request, &[Prompt::Chat(chat)], settings)?.remove(0);
-        if spaced.is_some() && generated.text.starts_with(' ') {
-            generated.text.remove(0);
-        }
-        Ok(generated)
+    fn card(&self) -> &Card {
+        self.served.card.as_ref().expect("checked when it was opened")
     }
 
-    /// Some models begin a message with a space that their decoder drops. Choices must allow it, or the
-    /// model would have to choose among tokens that it never uses there.
-    fn with_spaced_choices(&self, settings: &Settings) -> Result<Option<Settings>> {
-        let Some((param, constraint @ Constraint::Choices(choices))) = &settings.constraint else {
-            return Ok(None);
-        };
-        let is_word =
-            |id: &u32| matches!(spelling::bytes(&self.vocabulary, *id), [b' ', b'a'..=b'z', ..]);
-        let Some(word) = (0..self.vocabulary.size()).find(is_word) else {
-            return Ok(None);
-        };
-        let word = self.codec().tokenizer.decode(&[], &[word])?;
-        if choices.iter().chain([&word]).any(|text| text.starts_with(' ')) {
-            return Ok(None);
+    /// Generates the assistant's next message.
+    pub(crate) fn chat(&self, mut chat: Chat, settings: &Settings) -> Result<Reply> {
+        chat.thinking = self.take_thinking(&mut chat, settings)?;
+        Ok(self.generate(vec![Prompt::Chat(chat)], settings)?.remove(0))
+    }
+
+    /// A model that can think does so by default, unless its answer must have a format or be a call.
+    /// Such answers are short, and thinking would use up their tokens.
+    fn take_thinking(&self, chat: &mut Chat, settings: &Settings) -> Result<bool> {
+        let can_think = self.card().chat.is_some_and(|features| features.thinks);
+        if settings.thinking == Some(true) && !can_think {
+            return Err(Refusal::unsupported(
+                self.names.reasoning,
+                "this model cannot think; omit it",
+            ));
         }
-        let constraint = Some((*param, constraint.clone().after_optional_space()));
-        Ok(Some(Settings { constraint, ..settings.clone() }))
+        let wanted = match chat.variables.remove("enable_thinking") {
+            None | Some(Json::Null) => settings.thinking,
+            Some(Json::Bool(wanted)) if settings.thinking != Some(!wanted) => Some(wanted),
+            Some(_) => {
+                let why = format!("must be true or false, and agree with {}", self.names.reasoning);
+                return Err(Refusal::invalid("chat_template_kwargs.enable_thinking", why));
+            }
+        };
+        let must_call = chat.tools.as_ref().is_some_and(|tools| tools.choice != ToolChoice::Auto);
+        Ok(can_think && wanted.unwrap_or(settings.format.is_none() && !must_call))
     }
 
     /// Returns an answer for each prompt, in the same order.
-    pub(crate) fn generate(
-        &self,
-        request: &Request,
-        prompts: &[Prompt],
-        settings: &Settings,
-    ) -> Result<Vec<Generated>> {
-        settings.check()?;
-        let (Gateway { payer, automata, .. }, codec) = (self.gateway, self.codec());
-        let mut automaton = None;
-        if let Some((param, constraint)) = &settings.constraint {
-            let compile = || constraint.compile(&self.vocabulary, &codec.card.end_tokens);
-            let compiled = automata.get(self.root(), constraint, compile);
-            let compiled = compiled.map_err(|error| Refusal::unsupported(param, error))?;
-            request.reserve(automata::size_bytes(&compiled))?;
-            automaton = Some(compiled);
+    pub(crate) fn generate(&self, prompts: Vec<Prompt>, settings: &Settings) -> Result<Vec<Reply>> {
+        settings.check(self.names)?;
+        if prompts.len() > 1 {
+            let shared = serde_json::to_vec(&(&settings.format, &settings.stop));
+            let bytes = json::decoded_bytes_max(&shared.expect("all keys are strings"), None)?;
+            self.http.reserve(prompts.len() * bytes)?;
         }
-        let mut encoded = Vec::new();
-        let proven = payer.run(request.attempt(), &self.served, settings.store, |salt| {
-            let (fuel_max, mut jobs) = (payer.params()?.job_fuel_max, Vec::new());
-            for (part, prompt) in prompts.iter().enumerate() {
-                let tokens = prompt.encode(codec, settings, salt.unix_seconds)?;
-                let mut generation = Generation {
-                    prompt: &tokens.ids,
-                    max_tokens: 0,
-                    sampling: settings.sampling(salt, part),
-                    scored: if settings.scores_prompt { tokens.ids.len() - 1 } else { 0 },
-                    alternatives: settings.alternatives.min(self.vocabulary.size()),
-                    automaton: automaton.as_deref(),
-                };
-                generation.max_tokens =
-                    limit::max_tokens(codec, prompt, &generation, settings.max_tokens, fuel_max)?;
-                let mut note = settings.note.clone();
-                note.extend(prompt.note_entries(&tokens));
-                note.extend(settings.note_entries(&generation.sampling));
-                if prompts.len() > 1 {
-                    let which = format!("prompt {} of {}", part + 1, prompts.len());
-                    note.push((Note::PART.to_owned(), which));
-                }
-                request.reserve(limit::memory_bytes(&generation, &note))?;
-                jobs.push(job_of(&codec.generation_input(&generation)?, note, salt, part));
-                encoded.push(tokens);
-            }
-            Ok(jobs)
-        })?;
-        let answers = prompts.iter().zip(encoded).zip(proven).map(|((prompt, tokens), proven)| {
-            self.decode(prompt, tokens, &proven, settings).map_err(|problem| {
-                let refusal = match problem.code {
-                    ErrorCode::Internal => problem.into(),
-                    _ => Refusal::new(Code::JobFailed, problem.detail),
-                };
-                refusal.of_job(proven.id)
-            })
+        let name = |_, member: &str| self.name_of(member, settings).to_owned();
+        let fields = Fields { name: &name, truncation: self.names.truncation };
+        let call = Call::begin(self.gateway, self.http, &self.served, settings.store, fields)?;
+        let mut bodies = Vec::new();
+        for (at, prompt) in prompts.into_iter().enumerate() {
+            let generation = self.generation(prompt, settings, call.salt(), at)?;
+            bodies.push(RequestBody::Generation(Box::new(generation)));
+        }
+        let answers = call.run(&settings.metadata.label_all(self.http, bodies.into_iter())?)?;
+        let replies = answers.into_iter().map(|Answer { id, response }| match response {
+            Response::Generation(generated) => Ok(Reply { id, generated: *generated }),
+            _ => Err(Refusal::unexpected(id)),
         });
-        answers.collect()
+        replies.collect()
     }
 
-    fn decode(
+    fn generation(
         &self,
-        prompt: &Prompt,
-        tokens: prompt::Encoded,
-        proven: &Proven,
+        mut prompt: Prompt,
         settings: &Settings,
-    ) -> Result<Generated, Problem> {
-        let continuation = self.codec().continuation(&tokens.ids, &proven.outputs)?;
-        let ids = continuation.text_ids();
-        let mut text = match (&settings.constraint, prompt) {
-            // The constraint holds for the tokens' bytes, and a decoder may add or remove spaces.
-            (Some(_), _) => spelling::text(&self.vocabulary, &ids),
-            (None, Prompt::Chat(_)) => self.codec().tokenizer.decode(&[], &ids)?,
-            (None, _) => self.codec().tokenizer.decode(&tokens.ids, &ids)?,
-        };
-        let stop = settings.stop.iter().filter_map(|stop| text.find(stop)).min();
-        let text_tokens = stop.map_or(ids.len(), |stop| {
-            let kept = text[..stop].chars().count();
-            spelling::offsets(&self.vocabulary, &ids, &text).partition_point(|at| *at < kept)
+        salt: &Salt,
+        at: usize,
+    ) -> Result<Generation> {
+        let context = self.card().tokens_max;
+        if matches!(&prompt, Prompt::Text(text) if text.is_empty()) {
+            return Err(Refusal::invalid(self.names.prompt, "must have at least one token"));
+        }
+        add_date(&mut prompt, self.card(), salt);
+        let default =
+            if matches!(prompt, Prompt::Chat(_)) { CHAT_TOKENS } else { COMPLETION_TOKENS };
+        let answer = settings.max_tokens.unwrap_or(default.min(context / 2));
+        let kept = settings.truncation.map(|truncation| match truncation {
+            Truncation::Last(count) => count.min(context),
+            Truncation::ToFit => context.saturating_sub(answer).max(1),
         });
-        text.truncate(stop.unwrap_or(text.len()));
-        Ok(Generated {
-            job: proven.id,
-            is_truncated: tokens.dropped > 0,
-            prompt: tokens.ids,
-            is_complete: continuation.has_ended || stop.is_some(),
-            continuation,
-            text,
-            text_tokens,
-        })
+        let generation = Generation {
+            prompt,
+            max_tokens: settings.max_tokens.unwrap_or(default),
+            sampling: settings.sampling(salt, at),
+            stop: settings.stop.clone(),
+            format: settings.format.as_ref().map(|(_, format)| format.clone()),
+            logprobs: settings.logprobs,
+            truncate: kept.map(|tokens| Truncate { tokens, side: Side::Left }),
+        };
+        Ok(Generation { max_tokens: self.max_tokens(&generation, settings)?, ..generation })
+    }
+
+    /// Refuses a limit of the caller's that cannot fit, and lowers the default one until it does.
+    fn max_tokens(&self, generation: &Generation, settings: &Settings) -> Result<u32> {
+        let (card, fuel_max) = (self.card(), self.gateway.payer.params()?.job_fuel_max.0);
+        let estimate: u32 = Request::from(generation.clone()).estimate_tokens(card).iter().sum();
+        // Only token ids can be counted here.
+        let least = if matches!(generation.prompt, Prompt::Tokens(_)) { estimate } else { 1 };
+        let (wanted, context) = (generation.max_tokens, card.tokens_max);
+        let most_within = |fuel_max: u64, prompt_tokens| {
+            largest_up_to(wanted.min(context.saturating_sub(least)), |max_tokens| {
+                let request = Request::from(Generation { max_tokens, ..generation.clone() });
+                request.fuel(card, &[prompt_tokens]).0.saturating_add(card.fuel.setup) <= fuel_max
+            })
+        };
+        let limits = format!("the model's context of {context} and the limits of a job");
+        match (most_within(fuel_max, least), settings.max_tokens) {
+            (0, _) if wanted > 0 => {
+                let setting = self.names.truncation;
+                let why = format!("is too long for {limits}; shorten it, or set {setting}");
+                Err(Refusal::too_long(self.names.prompt, why))
+            }
+            (most, Some(_)) if most < wanted => {
+                let why = format!("{limits} leave room for at most {most}, not for {wanted}");
+                Err(Refusal::too_long(self.names.max_tokens, why))
+            }
+            (_, Some(_)) => Ok(wanted),
+            (possible, None) => {
+                // The estimate is often too high, so it does not get to forbid an answer.
+                let most = most_within(fuel_max, estimate).max(possible.div_ceil(8));
+                // A job with more fuel may wait behind jobs of many minutes. Up to half of the
+                // default is given up to avoid that.
+                let modest = most_within(LONG_FUEL_MAX.min(fuel_max), estimate);
+                Ok(if modest > most / 2 { modest } else { most })
+            }
+        }
+    }
+
+    fn name_of(&self, member: &str, settings: &Settings) -> &'static str {
+        let names = [
+            ("/prompt/chat/tools/choice", "tool_choice"),
+            ("/prompt/chat/tools", "tools"),
+            ("/prompt/chat/variables", "chat_template_kwargs"),
+            ("/format", settings.format.as_ref().map_or("tools", |(param, _)| param)),
+            ("/logprobs", self.names.alternatives),
+            ("/max_tokens", self.names.max_tokens),
+            ("/stop", "stop"),
+        ];
+        let found = names.into_iter().find(|(prefix, _)| member.starts_with(prefix));
+        found.map_or(self.names.prompt, |(_, name)| name)
+    }
+}
+
+/// Gives a chat the day of the call's first attempt, if its template needs a date and it has none.
+pub(crate) fn add_date(prompt: &mut Prompt, card: &Card, salt: &Salt) {
+    if let Prompt::Chat(chat) = prompt
+        && card.chat.is_some_and(|features| features.reads_date)
+    {
+        chat.date.get_or_insert(format!("{:.10}", palisade_clock::rfc3339(salt.unix_seconds)));
+    }
+}
+
+/// The largest number that fits, or else 0. If one fits, all smaller ones must.
+fn largest_up_to(max: u32, fits: impl Fn(u32) -> bool) -> u32 {
+    let (mut low, mut high, mut next) = (0, max, max);
+    while low < high {
+        (low, high) = if fits(next) { (next, high) } else { (low, next - 1) };
+        next = low + (high - low).div_ceil(2);
+    }
+    low
+}
+
+impl Settings {
+    fn check(&self, names: Names) -> Result<()> {
+        for (param, value, max) in
+            [("temperature", self.temperature, 2.0), ("top_p", self.top_p, 1.0)]
+        {
+            if value.is_some_and(|value| !(0.0..=max).contains(&value)) {
+                return Err(Refusal::invalid(param, format!("must be between 0 and {max}")));
+            }
+        }
+        if self.max_tokens == Some(0) && !self.logprobs.is_some_and(|logprobs| logprobs.prompt) {
+            let why = "must be at least 1; to score a text, use /v1/completions with echo";
+            return Err(Refusal::invalid(names.max_tokens, why));
+        }
+        Ok(())
+    }
+
+    /// For the prompt at position `at`. A request's seed has 32 bits, so only the lowest are used.
+    fn sampling(&self, salt: &Salt, at: usize) -> Option<Sampling> {
+        let temperature = self.temperature.filter(|temperature| *temperature > 0.0)?;
+        let seed = match (self.seed.map(i64::to_le_bytes), salt.derive(&format!("seed {at}"))) {
+            (Some([a, b, c, d, ..]), _) | (None, [a, b, c, d, ..]) => {
+                u32::from_le_bytes([a, b, c, d])
+            }
+        };
+        Some(Sampling { temperature, top_k: self.top_k, top_p: self.top_p.unwrap_or(1.0), seed })
+    }
+}
+
+impl Reply {
+    /// Whether the model or a stop text has ended the answer, and not a limit.
+    pub(crate) fn is_complete(&self) -> bool {
+        matches!(self.generated.end, End::Complete | End::Stop(_))
+    }
+
+    /// `None` if the message has only calls.
+    pub(crate) fn content(&self) -> Option<String> {
+        let Generated { text, tool_calls, .. } = &self.generated;
+        (tool_calls.is_empty() || !text.is_empty()).then(|| text.clone())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_search_finds_the_largest_number_that_fits() {
+        let edges = [0, 1, 2, 7, 8, u32::MAX];
+        for max in edges {
+            for limit in edges {
+                assert_eq!(largest_up_to(max, |number| number <= limit), max.min(limit));
+            }
+        }
     }
 }

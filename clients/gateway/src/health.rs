@@ -11,7 +11,7 @@ use utoipa::ToSchema;
 
 use crate::Gateway;
 use crate::error::{Code, Refusal, Result};
-use crate::response::Response;
+use crate::response::HttpResponse;
 
 /// The least time between two checks of the nodes.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -49,16 +49,16 @@ impl Readiness {
 /// Check that the gateway runs
 #[utoipa::path(get, path = "/v2/health/live", tag = "Inference protocol", security(()),
     responses((status = 200, description = "It runs", body = ServerLive)))]
-pub(crate) fn live() -> Response {
-    Response::json(&ServerLive { live: true })
+pub(crate) fn live() -> HttpResponse {
+    HttpResponse::json(&ServerLive { live: true })
 }
 
 /// Check that the gateway can submit jobs
 #[utoipa::path(get, path = "/v2/health/ready", tag = "Inference protocol", security(()),
     responses((status = 200, description = "A node is in sync with the chain", body = ServerReady)))]
-pub(crate) async fn ready(gateway: Arc<Gateway>, readiness: &Readiness) -> Result<Response> {
+pub(crate) async fn ready(gateway: Arc<Gateway>, readiness: &Readiness) -> Result<HttpResponse> {
     match timeout(PROBE_TIMEOUT, readiness.check(gateway)).await {
-        Ok(true) => Ok(Response::json(&ServerReady { ready: true })),
+        Ok(true) => Ok(HttpResponse::json(&ServerReady { ready: true })),
         _ => Err(Refusal::new(Code::NotReady, "no node is in sync with the chain")),
     }
 }

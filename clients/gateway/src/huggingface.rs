@@ -3,51 +3,84 @@
 pub(crate) mod pipeline;
 pub(crate) mod tei;
 
-use palisade_models::{Label, TextCodec};
-use palisade_proof::{Activation, Task};
+use palisade_requests::{Activation, Card, Label, RequestBody, Response, Task, Truncate};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::catalog::Served;
-use crate::error::Result;
-use crate::metadata::Metadata;
-use crate::rows::{Computed, RunOptions, Text};
+use crate::error::{Refusal, Result};
+use crate::payer::Answer;
+
+/// A text, and the second one if it is a pair.
+type Text = (String, Option<String>);
 
 #[derive(Serialize, ToSchema)]
 struct Prediction {
     label: String,
     score: f32,
+    /// Names the proof for this text.
+    id: String,
 }
 
 /// To Hugging Face, a reranker is a classifier of pairs with one label.
-fn classifier<'a>(served: &'a Served, texts: &[Text]) -> Result<&'a TextCodec> {
-    if texts.iter().all(|text| matches!(text, Text::Pair(..))) {
-        served.codec(&[Task::Classification, Task::Reranking])
+fn classifier<'a>(served: &'a Served, texts: &[Text]) -> Result<&'a Card> {
+    if texts.iter().all(|(_, pair)| pair.is_some()) {
+        served.card_for(&[Task::Classification, Task::Reranking])
     } else {
-        served.codec(&[Task::Classification])
+        served.card_for(&[Task::Classification])
     }
 }
 
-/// A proof shows the model's own scores, so the note says if the caller got others.
-fn run_options(
-    codec: &TextCodec,
-    wanted: Option<Activation>,
-    metadata: &Metadata,
-    store: Option<bool>,
-) -> RunOptions {
-    let activation = wanted.or((codec.card.task == Task::Reranking).then_some(Activation::Sigmoid));
-    let own = codec.card.head.as_ref().map(|head| head.activation);
-    let other = activation.filter(|_| activation != own);
-    let mut note = metadata.note_entries();
-    note.extend(other.map(|other| ("function_to_apply".to_owned(), other.name().to_owned())));
-    RunOptions { activation, note, store }
+fn classification(card: &Card, (text, pair): Text, truncate: Option<Truncate>) -> RequestBody {
+    if card.task == Task::Reranking {
+        let documents = Vec::from_iter(pair);
+        return RequestBody::Reranking { query: text, documents, truncate, document_tokens: None };
+    }
+    RequestBody::Classification { text, pair, truncate }
 }
 
-/// The best `count` labels of each text.
-fn predictions(codec: &TextCodec, computed: &Computed, count: usize) -> Vec<Vec<Prediction>> {
-    let lists = computed.rows.iter().map(|(_, scores)| {
-        let best = codec.ranked_labels(scores).into_iter().take(count);
-        best.map(|Label { label, score }| Prediction { label: label.to_owned(), score }).collect()
+/// The best `count` labels of each text. With another activation than the model's own, the scores are
+/// computed from the proven logits.
+fn predictions(
+    card: &Card,
+    answers: &[Answer],
+    wanted: Option<Activation>,
+    count: usize,
+) -> Result<Vec<Vec<Prediction>>> {
+    let lists = answers.iter().map(|Answer { id, response }| {
+        let (mut labels, own) = match response {
+            Response::Classification { labels, activation, .. } => (labels.clone(), *activation),
+            Response::Reranking { ranking, .. } => {
+                let names = card.head.iter().flat_map(|head| head.labels.clone());
+                let labels = names.zip(ranking).map(|(label, rank)| Label {
+                    label,
+                    score: rank.score,
+                    logit: rank.logit,
+                });
+                (labels.collect(), Activation::Sigmoid)
+            }
+            _ => return Err(Refusal::unexpected(*id)),
+        };
+        if let Some(other) = wanted.filter(|wanted| *wanted != own) {
+            rescore(&mut labels, other);
+        }
+        let best = labels.into_iter().take(count);
+        Ok(best
+            .map(|Label { label, score, .. }| Prediction { label, score, id: id.to_string() })
+            .collect())
     });
     lists.collect()
+}
+
+fn rescore(labels: &mut [Label], activation: Activation) {
+    labels.sort_by(|one, other| other.logit.total_cmp(&one.logit));
+    let max = labels.first().map_or(0.0, |best| best.logit);
+    let sum: f32 = labels.iter().map(|label| (label.logit - max).exp()).sum();
+    for label in labels {
+        label.score = match activation {
+            Activation::Identity => label.logit,
+            Activation::Softmax => (label.logit - max).exp() / sum,
+            Activation::Sigmoid => 1.0 / (1.0 + (-label.logit).exp()),
+        };
+    }
 }

@@ -5,13 +5,11 @@
 pub(crate) mod datatype;
 pub(crate) mod describe;
 mod elements;
-pub(crate) mod tensors;
+mod tensors;
 
-use palisade_protocol::job::JobSecret;
 use palisade_protocol::limits::INPUT_BYTES_MAX;
-use palisade_protocol::params::Params;
 use palisade_protocol::units::Fuel;
-use palisade_sdk::Input;
+use palisade_requests::RequestBody;
 use palisade_sdk::npy::Array;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -19,11 +17,11 @@ use utoipa::ToSchema;
 use self::elements::Elements;
 use self::tensors::{RequestInput, ResponseOutput};
 use crate::error::{Refusal, Result};
+use crate::fields::Fields;
 use crate::metadata::Metadata;
-use crate::openai::job_of;
-use crate::payer::Job;
-use crate::request::Request;
-use crate::response::Response;
+use crate::payer::{Call, Terms};
+use crate::request::HttpRequest;
+use crate::response::HttpResponse;
 use crate::{Gateway, json};
 
 /// The one version of every model.
@@ -54,7 +52,8 @@ struct InferenceParameters {
     binary_data_output: bool,
     /// Replaces the limit that the gateway would find, and is never raised.
     fuel_limit: Option<u64>,
-    metadata: Option<Metadata>,
+    #[serde(default)]
+    metadata: Metadata,
     /// Whether the proof, with the input, is kept on disk.
     store: Option<bool>,
 }
@@ -93,8 +92,8 @@ pub(crate) fn body_bytes_max() -> usize {
     usize::try_from(INPUT_BYTES_MAX).unwrap_or(0) + (1 << 20)
 }
 
-fn model_name(request: &Request) -> &str {
-    let name = request.path("model");
+fn model_name(http: &HttpRequest) -> &str {
+    let name = http.path("model");
     name.strip_suffix(&format!("/versions/{VERSION}")).unwrap_or(name)
 }
 
@@ -106,17 +105,16 @@ fn model_name(request: &Request) -> &str {
     request_body(content((InferenceRequest = "application/json"), ("application/octet-stream"))),
     responses((status = 200, description = "The verified outputs",
         content((InferenceResponse = "application/json"), ("application/octet-stream")))))]
-pub(crate) fn infer(gateway: &Gateway, request: &Request, body: Vec<u8>) -> Result<Response> {
-    let model_name = model_name(request);
+pub(crate) fn infer(gateway: &Gateway, http: &HttpRequest, body: Vec<u8>) -> Result<HttpResponse> {
+    let model_name = model_name(http);
     let served = gateway.catalog.get(model_name)?;
-    let (text, binary) = split_body(request, &body)?;
-    request.reserve(json::decoded_bytes_max(text, Some("data"))?)?;
+    let (text, binary) = split_body(http, &body)?;
+    http.reserve(json::decoded_bytes_max(text, Some("data"))?)?;
     let InferenceRequest { id, parameters, inputs, outputs: chosen, .. } = json::decode(text)?;
-    let arrays = read_inputs(request, inputs, binary)?;
+    let arrays = read_inputs(http, inputs, binary)?;
     drop(body);
 
-    let (input, params) = (Input::new(&served.model.manifest, arrays)?, gateway.payer.params()?);
-    input.check_size(&params)?;
+    let (tensors, params) = (served.model.tensors(arrays)?, gateway.payer.params()?);
     let outputs: Vec<String> = chosen.iter().map(|output| output.name.clone()).collect();
     served.model.check_outputs(&outputs)?;
     let fuel_limit = parameters.fuel_limit.map(|fuel| Fuel(fuel).rounded_up());
@@ -124,22 +122,14 @@ pub(crate) fn infer(gateway: &Gateway, request: &Request, body: Vec<u8>) -> Resu
         let why = format!("must be between 1 and {}", params.job_fuel_max);
         return Err(Refusal::invalid("parameters.fuel_limit", why));
     }
-    let reserve = |bytes| reserve_outputs(request, &params, bytes);
-    let (attempt, store) = (request.attempt(), parameters.store);
-    let proven = gateway.payer.run_reserving(attempt, &served, store, &reserve, move |salt| {
-        Ok(vec![match parameters.metadata {
-            Some(labels) => {
-                Job { outputs, fuel_limit, ..job_of(&input, labels.note_entries(), salt, 0) }
-            }
-            None => {
-                let input = input.with_secret(&JobSecret(salt.derive("job 0")));
-                Job { input, outputs, fuel_limit, note: None }
-            }
-        }])
-    })?;
+    let fields = Fields { name: &|_, _| "inputs".to_owned(), truncation: "" };
+    let answers = Call::begin(gateway, http, &served, parameters.store, fields)?
+        .with_terms(Terms { fuel_limit, ..Terms::default() })
+        .run(&[parameters.metadata.label(RequestBody::Tensors { tensors, outputs })])?;
 
-    let (job, mut outputs, mut binary) = (proven[0].id, Vec::new(), Vec::new());
-    for (at, tensor) in proven[0].outputs.iter().enumerate() {
+    let (job, tensors) = (answers[0].id.job, answers[0].response.tensors());
+    let (mut outputs, mut binary) = (Vec::new(), Vec::new());
+    for (at, tensor) in tensors.iter().enumerate() {
         let is_binary = chosen.get(at).and_then(|output| output.parameters.binary_data);
         if is_binary.unwrap_or(parameters.binary_data_output) {
             outputs.push(ResponseOutput::binary(tensor));
@@ -150,27 +140,30 @@ pub(crate) fn infer(gateway: &Gateway, request: &Request, body: Vec<u8>) -> Resu
     }
     let id = id.unwrap_or_else(|| job.to_string());
     // The input is gone, so the largest answer fits after the largest input.
-    request.hold_only(
-        2 * (id.len() + proven[0].outputs.iter().map(|it| it.elements.len()).sum::<usize>()),
-    );
+    http.hold_only(2 * (id.len() + tensors.iter().map(|it| it.elements.len()).sum::<usize>()));
     let json_bytes = outputs.iter().flat_map(|it| &it.data).map(Elements::json_bytes_max).sum();
-    request.reserve(json_bytes).map_err(|refusal| refusal.of_job(job))?;
+    http.reserve(json_bytes).map_err(|refusal| refusal.of_job(job))?;
     let parameters =
         InferenceJob { job: job.to_string(), model_root: served.model.root().to_string() };
     let answer = InferenceResponse { model_name, model_version: VERSION, id, parameters, outputs };
     Ok(respond(&answer, &binary).of_job(job))
 }
 
-/// Reserves the memory for outputs of this size. The SDK's result has them twice, and so has the proof;
-/// its file has them in Base64.
-pub(crate) fn reserve_outputs(request: &Request, params: &Params, bytes: u64) -> Result<()> {
-    let bytes = bytes.min(params.output_bytes_max);
-    request.reserve(usize::try_from(4 * bytes + bytes * 4 / 3).unwrap_or(usize::MAX))
+/// Reserves the memory for the elements of inputs. The request, the job and the SDK's result have them
+/// once each, and the proof and the job's file in Base64. Binary elements are already reserved once, as
+/// the body.
+pub(crate) fn reserve_inputs(
+    http: &HttpRequest,
+    binary_bytes: usize,
+    other_bytes: usize,
+) -> Result<()> {
+    let bytes = binary_bytes + other_bytes;
+    http.reserve(3 * bytes + 2 * (bytes * 4 / 3) - binary_bytes)
 }
 
 /// The JSON of a request, and the elements of its binary tensors.
-pub(crate) fn split_body<'a>(request: &Request, body: &'a [u8]) -> Result<(&'a [u8], &'a [u8])> {
-    let length = request.header(HEADER_LENGTH).map_or(Ok(body.len()), str::parse);
+fn split_body<'a>(http: &HttpRequest, body: &'a [u8]) -> Result<(&'a [u8], &'a [u8])> {
+    let length = http.header(HEADER_LENGTH).map_or(Ok(body.len()), str::parse);
     match length.ok().and_then(|length| body.split_at_checked(length)) {
         Some((text, _)) if text.len() > json::BYTES_MAX => Err(Refusal::too_large(json::BYTES_MAX)),
         Some(parts) => Ok(parts),
@@ -178,15 +171,12 @@ pub(crate) fn split_body<'a>(request: &Request, body: &'a [u8]) -> Result<(&'a [
     }
 }
 
-pub(crate) fn read_inputs(
-    request: &Request,
+fn read_inputs(
+    http: &HttpRequest,
     inputs: Vec<RequestInput<'_>>,
     mut binary: &[u8],
 ) -> Result<Vec<(Option<String>, Array)>> {
-    // The job has the elements once, its proof twice, and the proof's file in Base64. Binary elements
-    // are already reserved once, as the body.
-    let bytes = binary.len() + inputs.iter().map(RequestInput::data_bytes_max).sum::<usize>();
-    request.reserve(3 * bytes + bytes * 4 / 3 - binary.len())?;
+    reserve_inputs(http, binary.len(), inputs.iter().map(RequestInput::data_bytes_max).sum())?;
     let arrays = inputs.into_iter().enumerate().map(|(at, input)| input.read(at, &mut binary));
     let arrays = arrays.collect::<Result<_>>()?;
     match binary.len() {
@@ -195,12 +185,12 @@ pub(crate) fn read_inputs(
     }
 }
 
-pub(crate) fn respond(answer: &impl Serialize, binary: &[&[u8]]) -> Response {
-    let response = Response::json(answer);
+fn respond(answer: &impl Serialize, binary: &[&[u8]]) -> HttpResponse {
+    let response = HttpResponse::json(answer);
     if binary.is_empty() {
         return response;
     }
     let (json_length, mut body) = (response.body.len(), response.body);
     binary.iter().for_each(|elements| body.extend_from_slice(elements));
-    Response::new("application/octet-stream", body).with_header(HEADER_LENGTH, json_length)
+    HttpResponse::new("application/octet-stream", body).with_header(HEADER_LENGTH, json_length)
 }

@@ -9,7 +9,7 @@ use serde_json::value::RawValue;
 
 use self::decoder::Decoder;
 pub(crate) use self::forms::{OneOrMany, TextOr};
-pub(crate) use self::size::{BYTES_MAX, decoded_bytes_max};
+pub(crate) use self::size::{BYTES_MAX, TEXT_COPIES, decoded_bytes_max};
 use crate::error::{Code, Refusal, Result};
 
 /// Decodes a body that has passed [`decoded_bytes_max`].

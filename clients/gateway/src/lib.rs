@@ -1,23 +1,28 @@
 //! A local server that speaks the APIs of OpenAI, Hugging Face and Cohere and the Open Inference Protocol,
-//! pays for a job for each request, and answers only with what is proven. `palisade gateway` runs it.
+//! and answers only with what is proven. `palisade gateway` runs it.
+//!
+//! It translates each *call* of such an API into requests of the crate `requests`, pays for their jobs,
+//! and translates the responses back. Tokenizers and chat templates run on validators.
 //!
 //! ```text
-//! server -> routes -> a protocol's handler -> catalog: the model, its text and its trial runs
-//!                                          -> generation | rows: text to tensors and back
+//! server -> routes -> a protocol's handler -> catalog: the model and its card
+//!                                          -> generation | texts | ranking: the requests
 //!                                          -> payer: limits, retries, stored proofs -> SDK -> nodes
 //! ```
 //! Reading order: `routes`, `server::dispatch`, `openai`, `payer`, `memory`.
 //!
 //! Invariants: status 200 is sent only after all outputs are verified. A transaction is on disk, and counted
-//! against the limits, before any node sees it. A request that is refused costs nothing.
+//! against the limits, before any node sees it. A call that the gateway itself refuses costs nothing.
 //!
 //! It is not a service for others: whoever has the token spends its one wallet and reads its proofs.
 #![forbid(unsafe_code)]
 
 mod catalog;
+mod checks;
 mod client_api;
 mod cohere;
 mod error;
+mod fields;
 mod generation;
 mod health;
 mod huggingface;
@@ -35,10 +40,11 @@ mod protocol;
 mod ranking;
 mod receipt;
 mod request;
+mod request_id;
 mod response;
 mod routes;
-mod rows;
 mod server;
+mod texts;
 mod trial;
 
 use std::io::IsTerminal as _;
@@ -48,17 +54,20 @@ use palisade_api::{ErrorCode, Problem};
 use palisade_sdk::{Client, Wallet};
 
 use crate::catalog::Catalog;
-use crate::generation::Automata;
+use crate::checks::Checks;
 use crate::metrics::Metrics;
 use crate::options::Mode;
 pub use crate::options::Options;
 use crate::payer::Payer;
 pub use crate::server::Started;
+pub use crate::trial::Engine;
+use crate::trial::Trials;
 
 /// What all requests share.
 struct Gateway {
     catalog: Catalog,
-    automata: Automata,
+    checks: Checks,
+    trials: Trials,
     payer: Payer,
     metrics: Metrics,
     mode: Mode,
@@ -74,6 +83,7 @@ pub fn serve(
     client: Client,
     wallet: Wallet,
     announce: &dyn Fn(&Started),
+    engine: Box<dyn Engine>,
 ) -> Result<(), Problem> {
     palisade_heap::keep_small();
     let log = tracing_subscriber::fmt().with_writer(std::io::stderr).with_target(false);
@@ -84,16 +94,12 @@ pub fn serve(
     let models = options.models(client.genesis())?;
     let token = options.token()?;
     let metrics = Metrics::new().map_err(|error| Problem::new(ErrorCode::Internal, error))?;
-    let catalog = Catalog::open(models)?;
+    let catalog = Catalog::open(models, client.transport())?;
     let payer =
         Payer::open(client, wallet, &options.state_dir(), limits, options.mode, metrics.clone())?;
-    server::run(
-        Gateway { catalog, automata: Automata::default(), payer, metrics, mode: options.mode },
-        options,
-        &token,
-        tls,
-        announce,
-    )
+    let (checks, trials) = (Checks::default(), Trials::new(engine));
+    let gateway = Gateway { catalog, checks, trials, payer, metrics, mode: options.mode };
+    server::run(gateway, options, &token, tls, announce)
 }
 
 /// Locks a mutex. No value in this crate is left inconsistent by a panic, so poisoning is ignored.

@@ -2,30 +2,54 @@
 
 use std::collections::BTreeMap;
 
+use palisade_requests::{Request, RequestBody};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
+
+use crate::error::Result;
+use crate::json::TEXT_COPIES;
+use crate::request::HttpRequest;
 
 /// OpenAI's limits.
 const ENTRIES_MAX: usize = 16;
 const KEY_CHARS_MAX: usize = 64;
 const VALUE_CHARS_MAX: usize = 512;
+// A character has up to four bytes.
+const _: () = assert!(
+    ENTRIES_MAX * 4 * (KEY_CHARS_MAX + VALUE_CHARS_MAX + 1)
+        <= palisade_requests::REFERENCE_BYTES_MAX
+);
 
-/// The entries of a job's note, each named after the field of the request that it comes from.
-pub(crate) type NoteEntries = Vec<(String, String)>;
-
-/// Up to 16 labels that the job commits to. A proof discloses them together with the input.
+/// Up to 16 labels. They become the `reference` of each request, which its proof shows.
 #[derive(Clone, Debug, Default, Deserialize, Serialize, ToSchema)]
 #[serde(try_from = "BTreeMap<String, String>")]
 pub(crate) struct Metadata(BTreeMap<String, String>);
 
 impl Metadata {
-    /// The entries under the caller's own names.
-    pub(crate) fn into_entries(self) -> NoteEntries {
-        self.0.into_iter().collect()
+    /// A line `key: value` for each entry, or only the value if the one key is `reference`.
+    pub(crate) fn reference(&self) -> Option<String> {
+        let lines = self.0.iter().map(|(key, value)| format!("{key}: {value}"));
+        match (self.0.len(), self.0.get("reference")) {
+            (0, _) => None,
+            (1, Some(value)) => Some(value.clone()),
+            _ => Some(lines.collect::<Vec<_>>().join("\n")),
+        }
     }
 
-    pub(crate) fn note_entries(&self) -> NoteEntries {
-        self.0.iter().map(|(key, value)| (format!("metadata.{key}"), value.clone())).collect()
+    pub(crate) fn label(&self, body: RequestBody) -> Request {
+        Request { body, reference: self.reference() }
+    }
+
+    /// Also reserves the memory for a copy of the reference in each request.
+    pub(crate) fn label_all(
+        &self,
+        http: &HttpRequest,
+        bodies: impl ExactSizeIterator<Item = RequestBody>,
+    ) -> Result<Vec<Request>> {
+        let reference = self.reference();
+        let bytes = serde_json::to_vec(&reference).map_or(0, |json| json.len());
+        http.reserve(bodies.len() * TEXT_COPIES * bytes)?;
+        Ok(bodies.map(|body| Request { body, reference: reference.clone() }).collect())
     }
 }
 

@@ -5,8 +5,8 @@ use prometheus::{TextEncoder, exponential_buckets};
 
 use crate::Gateway;
 use crate::error::Result;
-use crate::request::Request;
-use crate::response::Response;
+use crate::request::HttpRequest;
+use crate::response::HttpResponse;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Metrics {
@@ -70,10 +70,10 @@ impl Metrics {
 /// Read the metrics
 #[utoipa::path(get, path = "/metrics", tag = "Gateway",
     responses((status = 200, description = "Prometheus' text format", body = String)))]
-pub(crate) fn metrics(gateway: &Gateway, _: &Request) -> Result<Response> {
+pub(crate) fn metrics(gateway: &Gateway, _: &HttpRequest) -> Result<HttpResponse> {
     gateway.payer.update_metrics();
     let text = TextEncoder::new().encode_to_string(&gateway.metrics.registry.gather());
-    Ok(Response::new(prometheus::TEXT_FORMAT, text.unwrap_or_default().into_bytes()))
+    Ok(HttpResponse::new(prometheus::TEXT_FORMAT, text.unwrap_or_default().into_bytes()))
 }
 
 /// Adds one to a gauge until it is dropped.

@@ -11,8 +11,8 @@ use crate::error::Result;
 use crate::protocol::{
     ClientError, CohereError, HuggingFaceError, InferenceError, OpenAiError, Protocol,
 };
-use crate::request::Request;
-use crate::response::{JOBS, REQUEST_ID, Response};
+use crate::request::HttpRequest;
+use crate::response::{HttpResponse, JOBS, REQUEST_ID};
 use crate::routes::{self, Route};
 
 #[derive(OpenApi)]
@@ -61,8 +61,8 @@ struct Common;
 /// Read this document
 #[utoipa::path(get, path = "/openapi.json", tag = "Gateway",
     responses((status = 200, description = "OpenAPI 3.1", body = Object)))]
-pub(crate) fn openapi(_: &Gateway, _: &Request) -> Result<Response> {
-    Ok(Response::json(&document()))
+pub(crate) fn openapi(_: &Gateway, _: &HttpRequest) -> Result<HttpResponse> {
+    Ok(HttpResponse::json(&document()))
 }
 
 fn document() -> openapi::OpenApi {

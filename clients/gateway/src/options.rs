@@ -57,8 +57,9 @@ pub struct Options {
     /// default.
     #[arg(long, global = true, value_name = "DIR")]
     state_dir: Option<PathBuf>,
-    /// Name of an imported model to serve; repeat for each. On a local chain, all by default.
-    #[arg(long, value_name = "NAME")]
+    /// A model to serve; repeat for each. NAME is an imported model, and ROOT or NAME=ROOT a registered
+    /// one, which is not downloaded. On a local chain, all imported models by default.
+    #[arg(long, value_name = "MODEL")]
     model: Vec<String>,
     /// Serve every model that is imported, now or later.
     #[arg(long, conflicts_with = "model")]
@@ -80,7 +81,8 @@ pub struct Options {
     /// in memory for ten minutes.
     #[arg(long)]
     no_store: bool,
-    /// Delete stored proofs, with their inputs and text, after this time.
+    /// Delete stored proofs, with their inputs and text, after this time. This includes those of earlier
+    /// wallets and chains in the state directory.
     #[arg(long, default_value_t = 30, value_name = "DAYS", value_parser = clap::value_parser!(u32).range(1..))]
     keep_days: u32,
     #[arg(skip)]

@@ -1,53 +1,42 @@
-//! [`Payer`]: runs the jobs of a request within the spending limits, pays once however often the request
-//! is retried, and keeps the proofs.
-//!
-//! ```text
-//! <state>/<chain>-<account>/lock             held by the running gateway
-//!                          /spending/<day>   what each nonce has cost, or may cost
-//!                          /requests/<name>  the salt and the signed jobs of a request
-//!                          /proofs/<job>     with input and note, but without the vocabulary
-//!                          /proofs/<job>.jobs   all jobs of the request whose first job this is
-//! ```
+//! [`Payer`]: runs the jobs of a call within the spending limits, pays once however often the call is
+//! retried, and keeps the proofs. Begin with [`call`].
 
+mod call;
 mod delivery;
 mod files;
+mod folders;
 mod identity;
+mod job_file;
 mod journal;
+mod output_memory;
 mod proof_store;
 mod recent;
 mod record;
 mod requests;
 mod run;
-mod single;
 mod spending;
 
-use std::fs::File;
 use std::path::Path;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use palisade_api::{ErrorCode, Problem};
-use palisade_keystore::file::private_dir;
-use palisade_proof::Note;
-use palisade_protocol::digest::{Address, JobId, sha256};
+use palisade_protocol::digest::{Address, sha256};
 use palisade_protocol::params::Params;
-use palisade_protocol::tensor::Tensor;
-use palisade_protocol::tx::fee_for;
-use palisade_protocol::units::{Amount, Fuel};
-use palisade_sdk::{Client, Input, JobOrder, PriorityFee, TrialRun, Wallet};
+use palisade_protocol::units::Amount;
+use palisade_sdk::{Client, PriorityFee, Wallet};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 
+pub(crate) use self::call::{Answer, Call, Terms};
 pub(crate) use self::delivery::Delivery;
+use self::folders::Folders;
 pub(crate) use self::identity::Identity;
+pub(crate) use self::output_memory::TENSOR_COPIES;
 pub(crate) use self::proof_store::{Listed, ProofStore};
-use self::record::Part;
 pub(crate) use self::requests::Attempt;
 use self::requests::Requests;
-use self::run::{Planned, Run};
-pub(crate) use self::single::{Finished, Single, Terms};
-use self::spending::{Reservation, Spending};
-use crate::catalog::Served;
+use self::spending::Spending;
 use crate::error::{OUTBID, Refusal, Result};
 use crate::metrics::{Counted, Metrics};
 use crate::options::Mode;
@@ -61,8 +50,6 @@ fn today() -> u64 {
 
 /// The most jobs that run at once. The caller of a private gateway chooses that itself.
 const JOBS_MAX: usize = 32;
-/// More than the bytes of a job's transaction, without the names of its outputs.
-const TX_BYTES: usize = 512;
 /// How long [`Retention::Memory`] lasts.
 const MEMORY_AGE_MAX: Duration = Duration::from_secs(600);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
@@ -105,21 +92,6 @@ impl Salt {
     }
 }
 
-/// One job of a request. Its input has its secret, which follows from the [`Salt`].
-pub(crate) struct Job {
-    pub(crate) input: Input,
-    pub(crate) outputs: Vec<String>,
-    /// `None` leaves it to the SDK.
-    pub(crate) fuel_limit: Option<Fuel>,
-    pub(crate) note: Option<Note>,
-}
-
-/// The verified outputs of a job.
-pub(crate) struct Proven {
-    pub(crate) id: JobId,
-    pub(crate) outputs: Vec<Tensor>,
-}
-
 pub(crate) struct Payer {
     client: Client,
     wallet: Wallet,
@@ -130,7 +102,7 @@ pub(crate) struct Payer {
     proofs: ProofStore,
     places: Semaphore,
     metrics: Metrics,
-    _lock: File,
+    folders: Folders,
 }
 
 impl Payer {
@@ -142,24 +114,14 @@ impl Payer {
         mode: Mode,
         metrics: Metrics,
     ) -> Result<Self, Problem> {
-        let dir = state.join(format!(
-            "{:.16}-{}",
-            client.genesis().chain_id.to_string(),
-            wallet.address()
-        ));
-        let [spending, requests, proofs] =
-            ["spending", "requests", "proofs"].map(|sub| dir.join(sub));
-        [&spending, &requests, &proofs].into_iter().try_for_each(|dir| private_dir(dir))?;
-        let _lock = File::create(dir.join("lock")).map_err(|error| files::failed(&dir, &error))?;
-        _lock.try_lock().map_err(|_| {
-            let text = format!("another gateway uses {}", dir.display());
-            Problem::new(ErrorCode::ConfigInvalid, text)
-                .hint("Stop it, or give this one its own --state-dir, and so its own limits.")
-        })?;
+        let chain = client.genesis().chain_id.to_string();
+        let folders = Folders::open(state, &format!("{chain:.16}-{}", wallet.address()))?;
+        let [spending, requests, proofs] = [folders::SPENDING, folders::REQUESTS, folders::PROOFS]
+            .map(|part| folders.own.join(part));
         Ok(Self {
             spending: Spending::open(spending, mode, limits.daily, today)?,
             requests: Requests::new(requests, mode, limits.retry_window),
-            proofs: ProofStore::new(proofs, limits.keep),
+            proofs: ProofStore::new(proofs),
             places: Semaphore::new(match mode {
                 Mode::Shared => JOBS_MAX,
                 Mode::Private => Semaphore::MAX_PERMITS,
@@ -169,7 +131,7 @@ impl Payer {
             limits,
             mode,
             metrics,
-            _lock,
+            folders,
         })
     }
 
@@ -251,6 +213,7 @@ impl Payer {
         loop {
             self.requests.sweep(palisade_clock::file_time());
             self.proofs.sweep(palisade_clock::file_time());
+            self.folders.sweep(self.limits.keep, palisade_clock::file_time());
             std::thread::sleep(SWEEP_INTERVAL);
         }
     }
@@ -271,67 +234,5 @@ impl Payer {
         let arrived = palisade_clock::file_time();
         let _waiting = Counted::new(&self.metrics.waiting);
         self.requests.attempt(identity, arrived).await
-    }
-
-    /// Runs the jobs that `plan` makes, and returns their outputs in the same order. A retry gets the same
-    /// salt, must make the same jobs of it, and pays for none that is already signed. `store` is the
-    /// request's field of that name.
-    pub(crate) fn run(
-        &self,
-        attempt: &Attempt,
-        served: &Served,
-        store: Option<bool>,
-        plan: impl FnOnce(&Salt) -> Result<Vec<Job>>,
-    ) -> Result<Vec<Proven>> {
-        self.run_reserving(attempt, served, store, &|_| Ok(()), plan)
-    }
-
-    /// As [`Self::run`], for outputs whose size the request does not tell. `reserve_outputs` gets a bound
-    /// on their bytes before they are read.
-    pub(crate) fn run_reserving(
-        &self,
-        attempt: &Attempt,
-        served: &Served,
-        store: Option<bool>,
-        reserve_outputs: &(dyn Fn(u64) -> Result<()> + Sync),
-        plan: impl FnOnce(&Salt) -> Result<Vec<Job>>,
-    ) -> Result<Vec<Proven>> {
-        let retention = if self.stores(store) { Retention::Disk } else { Retention::Memory };
-        let origin = attempt.begin(retention)?;
-        let jobs = plan(&origin.salt)?;
-        let jobs: Vec<_> = jobs.iter().map(|job| self.order(served, job)).collect();
-        let reservation = self.reserve(attempt, &jobs)?;
-        let rent_fee = OnceLock::new();
-        let proven = Run { payer: self, attempt, origin, reservation, reserve_outputs, rent_fee }
-            .all(&jobs)?;
-        let ids: Vec<JobId> = proven.iter().map(|job| job.id).collect();
-        self.proofs.add_request(&ids, origin.retention)?;
-        Ok(proven)
-    }
-
-    fn order<'a>(&self, served: &'a Served, job: &'a Job) -> Planned<'a> {
-        // The reservation enforces the limits. With `max_price`, a lying node could claim all of it as
-        // the priority fee.
-        let mut order = JobOrder::new(&served.model, &job.input);
-        order.fuel_limit = job.fuel_limit;
-        order.trial = served.local.as_ref().map(|local| local as &dyn TrialRun);
-        order.priority_fee = self.limits.priority_fee;
-        order.outputs = &job.outputs;
-        Planned { part: Part::of(&order), order, note: job.note.as_ref() }
-    }
-
-    /// Sets aside the price of the jobs that no earlier attempt has signed. Returns `None` for the replay
-    /// of a request that has ended.
-    fn reserve(&self, attempt: &Attempt, jobs: &[Planned<'_>]) -> Result<Option<Reservation<'_>>> {
-        if attempt.is_replay(jobs.iter().map(|job| job.part))? {
-            return Ok(None);
-        }
-        let mut total = Amount::ZERO;
-        for Planned { order, .. } in jobs.iter().filter(|job| attempt.earlier(job.part).is_none()) {
-            let price = self.client.quote(order).map_err(|problem| self.explain(problem))?.price;
-            let names: usize = order.outputs.iter().map(|name| name.len() + 8).sum();
-            total = total.saturating_add(price).saturating_add(fee_for(TX_BYTES + names, 1));
-        }
-        self.spending.reserve(total, self.limits.request).map(Some)
     }
 }

@@ -5,7 +5,7 @@ use utoipa::ToSchema;
 
 use crate::error::{Code, Refusal};
 use crate::receipt::Receipt;
-use crate::response::Response;
+use crate::response::HttpResponse;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Protocol {
@@ -59,14 +59,14 @@ pub(crate) struct ClientError {
     hint: Option<String>,
     /// The job that was signed, and may be paid for.
     job: Option<String>,
-    /// Present if that job is proven to have ended without outputs.
+    /// Present if that job is proven to have ended without an answer.
     receipt: Option<Receipt>,
 }
 
 impl Protocol {
-    pub(crate) fn refuse(self, refusal: Refusal) -> Response {
+    pub(crate) fn refuse(self, refusal: Refusal) -> HttpResponse {
         let (status, should_retry) = (refusal.status(), refusal.is_temporary());
-        let Refusal { code, message, param, job, hint, receipt } = refusal;
+        let Refusal { code, message, param, id, hint, receipt } = refusal;
         let response = match self {
             Self::OpenAi => {
                 let r#type = match status {
@@ -77,24 +77,26 @@ impl Protocol {
                 };
                 let error =
                     OpenAiErrorDetail { message, r#type, param, code: code.name().to_owned() };
-                Response::json(&OpenAiError { error })
+                HttpResponse::json(&OpenAiError { error })
             }
-            Self::Inference => Response::json(&InferenceError { error: message }),
-            Self::HuggingFace => Response::json(&HuggingFaceError {
+            Self::Inference => HttpResponse::json(&InferenceError { error: message }),
+            Self::HuggingFace => HttpResponse::json(&HuggingFaceError {
                 error: message,
                 error_type: code.name().to_owned(),
             }),
-            Self::Cohere => Response::json(&CohereError { message }),
-            Self::Client => Response::json(&ClientError {
+            Self::Cohere => HttpResponse::json(&CohereError { message }),
+            Self::Client => HttpResponse::json(&ClientError {
                 code: code.name().to_owned(),
                 detail: message,
                 hint,
-                job: job.map(|job| job.to_string()),
+                job: id.map(|id| id.job.to_string()),
                 receipt: receipt.map(|receipt| *receipt),
             }),
         };
-        let response =
-            response.with_status(status).of_jobs(job).with_header("x-should-retry", should_retry);
+        let response = response
+            .with_status(status)
+            .of_requests(id)
+            .with_header("x-should-retry", should_retry);
         match code {
             Code::InvalidApiKey => response.with_header("www-authenticate", "Bearer"),
             Code::RateLimitExceeded => response.with_header("retry-after", 2),

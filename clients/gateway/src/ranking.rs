@@ -1,64 +1,116 @@
 //! [`Ranking`]: documents in the order of their relevance to a query, in any protocol.
+//!
+//! Only a proof with all documents shows that none was ranked higher. So they are one request, unless
+//! no job could run that.
 
-use palisade_proof::{Activation, Task};
-use palisade_protocol::digest::JobId;
+use std::collections::BTreeSet;
+
+use palisade_requests::{
+    JSON_BYTES_MAX, Rank, Request, RequestBody, Response, Task, Truncate, UnreadReason,
+};
 
 use crate::Gateway;
 use crate::catalog::Served;
-use crate::error::Result;
-use crate::metadata::Metadata;
-use crate::request::Request;
-use crate::rows::{Overflow, Rows, RunOptions, Text};
+use crate::error::{Refusal, Result};
+use crate::fields::Fields;
+use crate::json::TEXT_COPIES;
+use crate::payer::{Answer, Call};
+use crate::request::HttpRequest;
+use crate::request_id::RequestId;
+use crate::texts::Texts;
 
-pub(crate) struct RankingRequest<'a> {
+pub(crate) struct RankingCall<'a> {
     pub(crate) query: &'a str,
-    /// The field of the request that lists the documents.
-    pub(crate) param: &'static str,
-    pub(crate) documents: Vec<&'a str>,
-    pub(crate) overflow: Overflow,
-    pub(crate) metadata: &'a Metadata,
-    pub(crate) store: Option<bool>,
+    pub(crate) documents: &'a [String],
+    pub(crate) truncate: Option<Truncate>,
+    pub(crate) document_tokens: Option<u32>,
+    pub(crate) texts: Texts,
 }
 
+#[derive(Default)]
 pub(crate) struct Ranking {
-    pub(crate) jobs: Vec<JobId>,
-    /// The most relevant first, and in the request's order if equal.
+    /// Never empty.
+    pub(crate) ids: Vec<RequestId>,
+    /// The most relevant first, and in the caller's order if equal.
     pub(crate) documents: Vec<RankedDocument>,
-    pub(crate) truncations: Vec<String>,
+    /// The caller's names for the texts that were truncated.
+    pub(crate) truncated: BTreeSet<String>,
 }
 
 pub(crate) struct RankedDocument {
+    pub(crate) id: RequestId,
     pub(crate) index: usize,
+    pub(crate) score: f32,
     pub(crate) logit: f32,
 }
 
-impl RankingRequest<'_> {
+impl RankingCall<'_> {
     pub(crate) fn run(
-        self,
+        &self,
         gateway: &Gateway,
-        request: &Request,
+        http: &HttpRequest,
         served: &Served,
     ) -> Result<Ranking> {
-        let Self { query, param, documents, overflow, metadata, store } = self;
-        let texts = documents.into_iter().map(|text| Text::Document { query, text }).collect();
-        let rows =
-            Rows::encode(request, served.codec(&[Task::Reranking])?, param, texts, overflow)?;
-        let mut note = metadata.note_entries();
-        note.push(("query".to_owned(), query.to_owned()));
+        let Texts { param, truncation, ref metadata, store } = self.texts;
+        self.texts.check_count(self.documents.len())?;
+        let size = self.documents_per_request(gateway, http, served)?;
+        let bodies = self.documents.chunks(size).map(|documents| self.body(documents));
+        let requests = metadata.label_all(http, bodies)?;
+        let name =
+            |at, member: &str| match member.strip_prefix("/documents/").map(str::parse::<usize>) {
+                Some(Ok(index)) => format!("{param}[{}]", index.saturating_add(at * size)),
+                _ if member == "/query" => "query".to_owned(),
+                _ => param.to_owned(),
+            };
+        let call = Call::begin(gateway, http, served, store, Fields { name: &name, truncation })?;
+        let mut all = Ranking::default();
+        for (at, Answer { id, response }) in call.run(&requests)?.into_iter().enumerate() {
+            let Response::Reranking { ranking, input } = response else {
+                return Err(Refusal::unexpected(id));
+            };
+            all.ids.push(id);
+            all.documents.extend(ranking.into_iter().map(|Rank { index, score, logit }| {
+                RankedDocument { id, index: at * size + index as usize, score, logit }
+            }));
+            let cut = input.unread.iter().filter(|part| part.reason == UnreadReason::Truncated);
+            all.truncated.extend(cut.map(|part| name(at, &part.member)));
+        }
         // Logits decide the order, because the sigmoid rounds all large ones to 1.
-        let options = RunOptions { activation: Some(Activation::Identity), note, store };
-        let computed = rows.run(gateway, served, &options)?;
-        let logits = computed.rows.iter().map(|(_, logits)| logits[0]).enumerate();
-        let mut documents: Vec<_> =
-            logits.map(|(index, logit)| RankedDocument { index, logit }).collect();
-        documents.sort_by(|one, other| other.logit.total_cmp(&one.logit));
-        Ok(Ranking { jobs: computed.jobs, documents, truncations: rows.truncations() })
+        all.documents.sort_by(|one, other| other.logit.total_cmp(&one.logit));
+        Ok(all)
     }
-}
 
-impl RankedDocument {
-    /// The sigmoid of the logit.
-    pub(crate) fn relevance(&self) -> f32 {
-        1.0 / (1.0 + (-self.logit).exp())
+    /// Also reserves the memory for a copy of the query in each request.
+    fn documents_per_request(
+        &self,
+        gateway: &Gateway,
+        http: &HttpRequest,
+        served: &Served,
+    ) -> Result<usize> {
+        let card = served.card_for(&[Task::Reranking])?;
+        let fuel_max = gateway.payer.params()?.job_fuel_max.0.saturating_sub(card.fuel.setup);
+        let fits = |documents: &[String]| {
+            let request: Request = self.texts.metadata.label(self.body(documents));
+            request.to_bytes().len() <= JSON_BYTES_MAX
+                && request.fuel(card, &request.estimate_tokens(card)).0 <= fuel_max
+        };
+        let mut size = self.documents.len();
+        // No split helps if the query alone is too long.
+        while size > 1 && fits(&[]) && !self.documents.chunks(size).all(fits) {
+            let (before, half) = (self.documents.len().div_ceil(size), size.div_ceil(2));
+            let added = self.documents.len().div_ceil(half) - before;
+            http.reserve(added * TEXT_COPIES * self.query.len())?;
+            size = half;
+        }
+        Ok(size)
+    }
+
+    fn body(&self, documents: &[String]) -> RequestBody {
+        RequestBody::Reranking {
+            query: self.query.to_owned(),
+            documents: documents.to_vec(),
+            truncate: self.truncate,
+            document_tokens: self.document_tokens,
+        }
     }
 }

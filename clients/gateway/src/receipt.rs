@@ -1,7 +1,29 @@
 //! [`Receipt`]: how a job has ended and what it has cost, for clients that do not decode proofs.
 
+use palisade_api::amount::format_pal;
+use palisade_api::printable;
+use palisade_proof::Proof;
+use palisade_protocol::digest::ValidatorId;
+use palisade_protocol::genesis::Genesis;
+use palisade_protocol::units::Amount;
+use palisade_requests::Response;
 use serde::Serialize;
 use utoipa::ToSchema;
+
+use crate::error::{Refusal, Result};
+use crate::fields::Fields;
+use crate::request_id::RequestId;
+
+/// A request whose end is proven, with the costs that the statement of its job does not have.
+#[derive(Clone)]
+pub(crate) struct Finished {
+    pub(crate) proof: Proof,
+    /// Of the job's transaction.
+    pub(crate) fee: Amount,
+    /// Of the earlier jobs, whose limits were too low.
+    pub(crate) earlier_cost: Amount,
+    pub(crate) rent: Amount,
+}
 
 /// The proven end of a job. Amounts are in upal.
 #[derive(Clone, Debug, Serialize, ToSchema)]
@@ -14,7 +36,7 @@ pub(crate) struct Receipt {
     pub(crate) fuel: u64,
     /// The most that the job costs. It includes the transaction's fee if this gateway has signed that.
     pub(crate) cost: u64,
-    /// What earlier attempts have cost, which ran out of fuel.
+    /// What earlier attempts have cost, whose limits were too low.
     pub(crate) earlier_cost: u64,
     /// What this request has paid to register the model, by a node's figures.
     pub(crate) rent: u64,
@@ -23,7 +45,7 @@ pub(crate) struct Receipt {
     pub(crate) is_contested: bool,
     /// `SIZE:ROOT`, with which the proof verifies offline.
     pub(crate) checkpoint: String,
-    /// The proof file, without input and note.
+    /// The proof file, without the request.
     pub(crate) proof: String,
 }
 
@@ -32,4 +54,52 @@ pub(crate) struct Attester {
     pub(crate) id: String,
     /// Empty unless the validator is in the genesis.
     pub(crate) name: String,
+}
+
+impl Finished {
+    pub(crate) fn of(proof: Proof) -> Self {
+        Self { proof, fee: Amount::ZERO, earlier_cost: Amount::ZERO, rent: Amount::ZERO }
+    }
+
+    /// The response, unless it is an error. `at` is the position of the request in its call.
+    pub(crate) fn answer(
+        &self,
+        at: usize,
+        fields: Fields<'_>,
+        genesis: &Genesis,
+    ) -> Result<Response> {
+        let id = RequestId::of(&self.proof);
+        let response = self.proof.response().and_then(|bytes| Response::from_bytes(bytes).ok());
+        let error = match response.ok_or_else(|| Refusal::unexpected(id))? {
+            Response::Error(error) => error,
+            answer => return Ok(answer),
+        };
+        let refusal = fields.refuse(at, &error, &printable(&error.to_string()));
+        let receipt = self.clone().receipt(genesis);
+        let message = format!("{}. Its job has cost {}", refusal.message, format_pal(receipt.cost));
+        Err(Refusal { message, id: Some(id), receipt: Some(Box::new(receipt)), ..refusal })
+    }
+
+    pub(crate) fn receipt(self, genesis: &Genesis) -> Receipt {
+        let proof = self.proof.without_request();
+        let statement = proof.statement();
+        let attester = |id: ValidatorId| {
+            let known = genesis.validators.iter().find(|it| it.id(&genesis.chain_id) == id);
+            let name = known.map(|it| printable(&it.moniker)).unwrap_or_default();
+            Attester { id: id.to_text(), name }
+        };
+        Receipt {
+            job: statement.job.to_string(),
+            height: statement.height.0,
+            outcome: printable(&statement.outcome),
+            fuel: statement.run.map_or(0, |run| run.fuel.0),
+            cost: statement.cost_max.saturating_add(self.fee).0,
+            earlier_cost: self.earlier_cost.0,
+            rent: self.rent.0,
+            validators: statement.attesters.iter().map(|it| attester(it.validator)).collect(),
+            is_contested: statement.is_contested,
+            checkpoint: proof.checkpoint().to_string(),
+            proof: String::from_utf8(proof.to_bytes()).expect("a proof file is JSON"),
+        }
+    }
 }

@@ -1,4 +1,4 @@
-//! [`Request`]: what a handler knows about an HTTP request besides its body.
+//! [`HttpRequest`]: what a handler knows about an HTTP request besides its body.
 
 use palisade_http::header::HeaderMap;
 use serde::de::DeserializeOwned;
@@ -7,7 +7,7 @@ use crate::error::{Refusal, Result};
 use crate::memory::Reservation;
 use crate::payer::{Attempt, Delivery};
 
-pub(crate) struct Request {
+pub(crate) struct HttpRequest {
     headers: HeaderMap,
     /// The parameters in the route's pattern, with their values.
     path: Vec<(String, String)>,
@@ -16,7 +16,7 @@ pub(crate) struct Request {
     memory: Reservation,
 }
 
-impl Request {
+impl HttpRequest {
     pub(crate) fn new(
         http: &palisade_http::Request,
         path: Vec<(String, String)>,

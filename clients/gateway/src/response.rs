@@ -1,10 +1,13 @@
-//! [`Response`]: what a handler answers.
+//! [`HttpResponse`]: what a handler answers.
 
+use indexmap::IndexSet;
 use palisade_http::{Body, StatusCode};
 use palisade_protocol::digest::JobId;
 use serde::Serialize;
 
-/// The job that has computed the answer, or the first of them.
+use crate::request_id::RequestId;
+
+/// The first request of the answer, or the one that has failed. An index of 0 is left out.
 pub(crate) const REQUEST_ID: &str = "x-request-id";
 /// The jobs of the answer, separated by commas.
 pub(crate) const JOBS: &str = "x-palisade-jobs";
@@ -12,14 +15,14 @@ pub(crate) const JOBS: &str = "x-palisade-jobs";
 const LISTED_JOBS_MAX: usize = 48;
 
 #[derive(Debug)]
-pub(crate) struct Response {
+pub(crate) struct HttpResponse {
     status: StatusCode,
     content_type: &'static str,
     headers: Vec<(&'static str, String)>,
     pub(crate) body: Vec<u8>,
 }
 
-impl Response {
+impl HttpResponse {
     pub(crate) fn new(content_type: &'static str, body: Vec<u8>) -> Self {
         Self { status: StatusCode::OK, content_type, headers: Vec::new(), body }
     }
@@ -38,16 +41,21 @@ impl Response {
     }
 
     pub(crate) fn of_job(self, job: JobId) -> Self {
-        self.of_jobs([job])
+        self.of_requests([job.into()])
     }
 
-    pub(crate) fn of_jobs(self, jobs: impl IntoIterator<Item = JobId>) -> Self {
-        let jobs: Vec<String> = jobs.into_iter().map(|job| job.to_string()).collect();
-        match jobs.first() {
-            None => self,
-            Some(first) if jobs.len() > LISTED_JOBS_MAX => self.with_header(REQUEST_ID, first),
-            Some(first) => self.with_header(REQUEST_ID, first).with_header(JOBS, jobs.join(",")),
+    pub(crate) fn of_requests(self, ids: impl IntoIterator<Item = RequestId>) -> Self {
+        let mut ids = ids.into_iter().peekable();
+        let named = match ids.peek() {
+            None => return self,
+            Some(RequestId { job, index: 0 }) => self.with_header(REQUEST_ID, job),
+            Some(id) => self.with_header(REQUEST_ID, id),
+        };
+        let jobs: IndexSet<String> = ids.map(|id| id.job.to_string()).collect();
+        if jobs.len() > LISTED_JOBS_MAX {
+            return named;
         }
+        named.with_header(JOBS, Vec::from_iter(jobs).join(","))
     }
 
     /// `on_last_piece` is as in [`Body::notifying`].

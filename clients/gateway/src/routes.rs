@@ -7,8 +7,8 @@ use serde::de::DeserializeOwned;
 
 use crate::error::Result;
 use crate::protocol::Protocol::{self, Client, Cohere, HuggingFace, Inference, OpenAi};
-use crate::request::Request;
-use crate::response::Response;
+use crate::request::HttpRequest;
+use crate::response::HttpResponse;
 use crate::{
     Gateway, client_api, cohere, huggingface, inference, json, metrics, openai, openapi, proofs,
 };
@@ -43,17 +43,18 @@ pub(crate) fn all() -> Vec<Route> {
         Route::tensors("/client/jobs", "jobs", Client, client_api::jobs::submit_or_run),
         Route::post("/client/results", "client", Client, client_api::jobs::fetch_result),
         Route::get("/v1/proofs", "proofs", OpenAi, proofs::list_proofs),
-        Route::get("/v1/proofs/{job}", "proofs", OpenAi, proofs::get_proof),
-        Route::delete("/v1/proofs/{job}", "proofs", OpenAi, proofs::delete_proof),
+        Route::get("/v1/proofs/{id}", "proofs", OpenAi, proofs::get_proof),
+        Route::delete("/v1/proofs/{id}", "proofs", OpenAi, proofs::delete_proof),
         Route::get("/metrics", "metrics", OpenAi, metrics::metrics),
         Route::get("/openapi.json", "openapi", OpenAi, openapi::openapi),
     ]
 }
 
 /// Gets the request's body. It has a thread of its own.
-pub(crate) type Blocking = dyn Fn(&Gateway, &Request, Vec<u8>) -> Result<Response> + Send + Sync;
-type WithoutBody = fn(&Gateway, &Request) -> Result<Response>;
-type WithBody<T> = fn(&Gateway, &Request, T) -> Result<Response>;
+pub(crate) type Blocking =
+    dyn Fn(&Gateway, &HttpRequest, Vec<u8>) -> Result<HttpResponse> + Send + Sync;
+type WithoutBody = fn(&Gateway, &HttpRequest) -> Result<HttpResponse>;
+type WithBody<T> = fn(&Gateway, &HttpRequest, T) -> Result<HttpResponse>;
 
 pub(crate) enum Handler {
     Live,
@@ -88,7 +89,7 @@ impl Route {
         protocol: Protocol,
         run: WithoutBody,
     ) -> Self {
-        let run: Arc<Blocking> = Arc::new(move |gateway, request, _| run(gateway, request));
+        let run: Arc<Blocking> = Arc::new(move |gateway, http, _| run(gateway, http));
         let handler = Handler::Blocking { run, body_bytes_max: 0 };
         Self { method: Method::GET, pattern, name, protocol, handler }
     }
@@ -109,11 +110,11 @@ impl Route {
         protocol: Protocol,
         run: WithBody<T>,
     ) -> Self {
-        let run: Arc<Blocking> = Arc::new(move |gateway, request, bytes| {
-            request.reserve(json::decoded_bytes_max(&bytes, None)?)?;
+        let run: Arc<Blocking> = Arc::new(move |gateway, http, bytes| {
+            http.reserve(json::decoded_bytes_max(&bytes, None)?)?;
             let body = json::decode(&bytes)?;
             drop(bytes);
-            run(gateway, request, body)
+            run(gateway, http, body)
         });
         let handler = Handler::Blocking { run, body_bytes_max: json::BYTES_MAX };
         Self { method: Method::POST, pattern, name, protocol, handler }

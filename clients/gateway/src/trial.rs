@@ -1,14 +1,15 @@
-//! [`LocalModel`]: runs a model on this machine, when the SDK has no other way to find a fuel limit.
+//! [`Trials`]: runs a model on this machine, when the SDK has no other way to find a fuel limit.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 
 use palisade_api::{ErrorCode, Problem, refuse};
-use palisade_protocol::job::Outcome;
+use palisade_protocol::job::JobSecret;
+use palisade_protocol::job_files::decode_output;
 use palisade_protocol::params::Params;
+use palisade_protocol::statement::JobLimits;
 use palisade_protocol::units::Fuel;
-use palisade_runner::report::MEMORY_EXCEEDED;
-use palisade_runner::{RunnerResult, Trial};
-use palisade_sdk::{JobOrder, Model, Result, TrialRun};
+use palisade_requests::{Request, RequestError, Response};
+use palisade_sdk::{Input, Model, Result, TrialRun};
 
 use crate::lock;
 
@@ -17,50 +18,59 @@ use crate::lock;
 const TENSOR_BYTES_BASE: u64 = 192 << 20;
 const TENSOR_BYTES_PER_MODEL_BYTE: u64 = 2;
 
+/// Runs models for the gateway, in the sandbox if the host has one.
+pub trait Engine: Send + Sync {
+    /// Checks that validators could load a model.
+    ///
+    /// # Errors
+    /// `model.refused` if they could not.
+    fn check(&self, model: &Model) -> Result<()>;
+
+    /// Runs the input file of a job. Returns the fuel that it has used, and the output file.
+    ///
+    /// # Errors
+    /// If the job would have no output.
+    fn run(&self, model: &Model, input: &[u8], limits: JobLimits) -> Result<(Fuel, Vec<u8>)>;
+}
+
 /// A run uses all cores, so a second one at the same time would only add its memory.
-static RUNNING: Mutex<()> = Mutex::new(());
+pub(crate) struct Trials(Mutex<Box<dyn Engine>>);
 
-/// Serves the orders of one model, which it loads for the first of them.
-#[derive(Default)]
-pub(crate) struct LocalModel(Mutex<Option<Arc<Trial>>>);
+impl Trials {
+    pub(crate) fn new(engine: Box<dyn Engine>) -> Self {
+        Self(Mutex::new(engine))
+    }
 
-impl LocalModel {
-    fn load(&self, model: &Model) -> Result<Arc<Trial>> {
-        let mut place = lock(&self.0);
-        if let Some(trial) = &*place {
-            return Ok(trial.clone());
-        }
-        let trial = Trial::load(model.manifest.clone(), model.file.reader())
-            .map_err(|error| Problem::new(ErrorCode::CheckModels, error))?;
-        Ok(place.insert(Arc::new(trial)).clone())
+    pub(crate) fn check(&self, model: &Model) -> Result<()> {
+        lock(&self.0).check(model)
     }
 }
 
-impl TrialRun for LocalModel {
-    fn fuel(&self, order: &JobOrder<'_>, params: &Params) -> Result<Fuel> {
-        let (trial, input) = (self.load(order.model)?, order.input);
-        let bytes_max =
-            TENSOR_BYTES_BASE + TENSOR_BYTES_PER_MODEL_BYTE * order.model.manifest.file.size;
-        let mut limits = params.to_owned();
-        limits.job_mem_bytes_max = params.job_mem_bytes_max.min(bytes_max);
-        let _running = lock(&RUNNING);
-        let report = trial.run(&input.manifest, &input.bundle, order.outputs, &limits);
-        match report.result {
-            RunnerResult::Completed { fuel, .. } => Ok(fuel),
-            RunnerResult::Failed { outcome: Outcome::ModelTrap, code: MEMORY_EXCEEDED, .. }
-                if bytes_max < params.job_mem_bytes_max =>
-            {
+impl TrialRun for Trials {
+    fn fuel(&self, model: &Model, requests: &[Request], params: &Params) -> Result<Fuel> {
+        let bytes_max = TENSOR_BYTES_BASE + TENSOR_BYTES_PER_MODEL_BYTE * model.manifest.file.size;
+        let limits = JobLimits {
+            fuel: params.job_fuel_max,
+            output_bytes: params.output_bytes_max,
+            memory_bytes: params.job_mem_bytes_max.min(bytes_max),
+        };
+        let engine = lock(&self.0);
+        let input = Input::new(&JobSecret([0; JobSecret::LEN]), requests, limits)?;
+        let (fuel, output) = engine.run(model, &input.bundle, limits)?;
+        for record in
+            decode_output(&output).map_err(|error| Problem::new(ErrorCode::Internal, error))?
+        {
+            let Ok(Response::Error(error)) = Response::from_bytes(record.bytes) else { continue };
+            if error == RequestError::MemoryExceeded && bytes_max < params.job_mem_bytes_max {
                 refuse!(
                     ErrorCode::InputRefused,
                     "measuring its fuel needs more than {} MiB in the gateway; send \
                      parameters.fuel_limit, which palisade model run measures",
                     bytes_max >> 20
-                )
+                );
             }
-            RunnerResult::Failed { outcome, .. } => {
-                refuse!(ErrorCode::InputRefused, "{}: {}", outcome.name(), report.remark)
-            }
-            _ => refuse!(ErrorCode::Internal, "a trial run has failed: {}", report.remark),
+            refuse!(ErrorCode::InputRefused, "{error}; palisade model run shows the details");
         }
+        Ok(fuel)
     }
 }

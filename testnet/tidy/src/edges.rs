@@ -48,7 +48,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("models", "text requests protocol fs onnx-format model-files runner api keystore sdk"),
     (
         "gateway",
-        "protocol proof clock heap runner metrics api http keystore sdk text constraint models",
+        "protocol proof clock heap requests metrics api http keystore sdk constraint models",
     ),
     (
         "node",

@@ -1,31 +1,38 @@
-//! Submits jobs, and returns their outputs with their proofs.
+//! Passes requests to jobs, and returns their responses with their proofs.
 
 use std::time::Duration;
 
 use palisade_api::{ErrorCode, Problem};
 use palisade_clock::Deadline;
 use palisade_protocol::digest::JobId;
-use palisade_protocol::job::JobSecret;
 use palisade_protocol::units::{Amount, Fuel};
-use palisade_sdk::{Client, Input, PriorityFee, ProvenJob, SentJob};
+use palisade_requests::{Request, RequestBody};
+use palisade_sdk::npy::Array;
+use palisade_sdk::{Client, PriorityFee, ProvenJob, SentJob};
 use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
 use utoipa::{IntoParams, ToSchema};
 
 use super::require_private;
+use crate::catalog::Served;
 use crate::error::{Code, Refusal, Result};
-use crate::inference::tensors::{RequestInput, ResponseOutput};
-use crate::inference::{read_inputs, reserve_outputs, respond, split_body};
+use crate::fields::Fields;
+use crate::generation::{CHAT_TOKENS, add_date};
+use crate::inference::reserve_inputs;
+use crate::json::TextOr;
 use crate::metadata::Metadata;
-use crate::openai::job_of;
-use crate::payer::{Finished, Job, Single, Terms};
-use crate::receipt::Receipt;
-use crate::request::Request;
-use crate::response::Response;
+use crate::payer::{Call, TENSOR_COPIES, Terms};
+use crate::receipt::{Finished, Receipt};
+use crate::request::HttpRequest;
+use crate::request_id::RequestId;
+use crate::response::HttpResponse;
 use crate::{Gateway, json};
 
 /// How long a job that another program has just sent may take to appear in a block.
 const INCLUSION_WAIT: Duration = Duration::from_secs(15);
 const INCLUSION_POLL_INTERVAL: Duration = Duration::from_millis(100);
+const FIELDS: Fields<'_> =
+    Fields { name: &|_, member| format!("request{member}"), truncation: "truncate" };
 
 /// These may differ between the attempts at one request.
 #[derive(Deserialize, IntoParams)]
@@ -54,19 +61,22 @@ enum Step {
 struct JobRequest<'a> {
     /// The root of an opened model.
     model: String,
+    /// One text, for whatever the model's task is. Give either this or `request`.
+    text: Option<String>,
+    /// A request as validators take it. Members that are null may be left out.
     #[serde(borrow)]
-    inputs: Vec<RequestInput<'a>>,
-    /// All by default.
-    #[serde(default)]
-    outputs: Vec<String>,
+    #[schema(value_type = Option<Object>)]
+    request: Option<&'a RawValue>,
     /// Replaces the limit that the gateway would find, and is never raised.
     fuel_limit: Option<u64>,
-    note: Option<Metadata>,
+    #[schema(inline)]
+    reference: Option<TextOr<Metadata>>,
 }
 
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ResultRequest {
+    /// `JOB` or `JOB-INDEX`.
     job: String,
 }
 
@@ -81,60 +91,91 @@ struct JobSubmitted {
     is_fuel_guessed: bool,
 }
 
-/// This JSON is followed by the elements of the outputs, and then by the proof file with input and note,
-/// if the gateway has those.
+/// This line is followed by the response, and then by the proof file with the request, if the gateway
+/// has that.
 #[derive(Serialize, ToSchema)]
-struct JobResponse<'a> {
+struct JobResponse {
     receipt: Receipt,
-    outputs: Vec<ResponseOutput<'a>>,
+    response_bytes: usize,
 }
 
 /// Submit or run a job
 ///
-/// Bodies have binary tensors as in the inference protocol. All steps and retries of one job have the
-/// same body and the same `Idempotency-Key` header.
+/// The body is one line of JSON. If the request has tensors, a line feed and their elements follow.
+/// All steps and retries of one job have the same body and the same `Idempotency-Key` header.
 #[utoipa::path(post, path = "/client/jobs", tag = "Python package", params(JobQuery),
     request_body(content((JobRequest = "application/octet-stream"))),
     responses(
-        (status = 200, description = "The verified outputs", content((JobResponse = "application/octet-stream"))),
+        (status = 200, description = "The verified response", content((JobResponse = "application/octet-stream"))),
         (status = 202, description = "A node has accepted the job", body = JobSubmitted)))]
 pub(crate) fn submit_or_run(
     gateway: &Gateway,
-    request: &Request,
+    http: &HttpRequest,
     body: Vec<u8>,
-) -> Result<Response> {
-    let JobQuery { step, max_price, priority_fee } = request.query()?;
-    let (text, binary) = split_body(request, &body)?;
-    request.reserve(json::decoded_bytes_max(text, Some("data"))?)?;
-    let JobRequest { model, inputs, outputs, fuel_limit, note } = json::decode(text)?;
-    let served = gateway.catalog.get(&model)?;
-    let input = Input::new(&served.model.manifest, read_inputs(request, inputs, binary)?)?;
+) -> Result<HttpResponse> {
+    let JobQuery { step, max_price, priority_fee } = http.query()?;
+    let (line, elements) = body.split_at(Request::json_len(&body));
+    if line.len() > json::BYTES_MAX {
+        return Err(Refusal::too_large(json::BYTES_MAX));
+    }
+    http.reserve(json::decoded_bytes_max(line, None)?)?;
+    reserve_inputs(http, elements.len(), 0)?;
+    let job: JobRequest<'_> = json::decode(line)?;
+    let (served, fuel_limit) = (gateway.catalog.get(&job.model)?, job.fuel_limit.map(Fuel));
+    let mut request = job.read(&served, elements.get(1..).unwrap_or_default())?;
     drop(body);
 
     let priority_fee = priority_fee.map(|fee| fee.parse::<PriorityFee>()).transpose()?;
-    let terms = Terms { max_price: max_price.map(Amount), priority_fee };
-    let fuel_limit = fuel_limit.map(Fuel);
-    let job =
-        Single::begin(&gateway.payer, request.attempt(), &served, terms, move |salt| match note {
-            Some(note) => {
-                Job { outputs, fuel_limit, ..job_of(&input, note.into_entries(), salt, 0) }
-            }
-            None => {
-                let input = input.with_secret(&JobSecret(salt.derive("job 0")));
-                Job { input, outputs, fuel_limit, note: None }
-            }
-        })?;
+    let terms = Terms { fuel_limit, max_price: max_price.map(Amount), priority_fee };
+    let call = Call::begin(gateway, http, &served, None, FIELDS)?.with_terms(terms);
+    if let (RequestBody::Generation(generation), Some(card)) = (&mut request.body, &served.card) {
+        add_date(&mut generation.prompt, card, call.salt());
+    }
     match step {
-        Step::Submit => Ok(submitted(job.send()?)),
-        Step::Result if !job.is_signed() => {
+        Step::Submit => Ok(submitted(call.send(&request)?)),
+        Step::Result if !call.is_signed(&request) => {
             let text =
                 "the gateway no longer knows this request; palisade job watch JOB asks the nodes";
             Err(Refusal::new(Code::AnswerNotStored, text))
         }
-        Step::Result | Step::Run => {
-            let params = gateway.payer.params()?;
-            Ok(answer(gateway, job.run(&|bytes| reserve_outputs(request, &params, bytes))?))
+        Step::Result | Step::Run => Ok(answer(gateway, call.prove(&request)?)),
+    }
+}
+
+impl JobRequest<'_> {
+    fn read(self, served: &Served, mut elements: &[u8]) -> Result<Request> {
+        let mut request = match (self.text, self.request) {
+            (Some(text), None) => {
+                let of_text = |card| Request::of_text(card, &text, CHAT_TOKENS);
+                let why = format!("a model for {} needs another input", served.task());
+                served
+                    .card
+                    .as_ref()
+                    .and_then(of_text)
+                    .ok_or_else(|| Refusal::invalid("text", why))?
+            }
+            (None, Some(request)) => json::decode_at("request", request)?,
+            _ => return Err(Refusal::invalid("text", "give either this or request")),
+        };
+        let wrong = || Refusal::invalid("body", "must end with the elements of its tensors");
+        if let RequestBody::Tensors { tensors, outputs } = &mut request.body {
+            let arrays = tensors.drain(..).map(|tensor| {
+                let length = tensor.dtype.elements_len(&tensor.dims, elements)?;
+                let elements = elements.split_off(..length)?.to_vec();
+                Some((
+                    Some(tensor.name),
+                    Array { dtype: tensor.dtype, dims: tensor.dims, elements },
+                ))
+            });
+            *tensors = served.model.tensors(arrays.collect::<Option<_>>().ok_or_else(wrong)?)?;
+            served.model.check_outputs(outputs)?;
         }
+        match self.reference {
+            Some(TextOr::Text(text)) => request.reference = Some(text),
+            Some(TextOr::Other(labels)) => request.reference = labels.reference(),
+            None => {}
+        }
+        if elements.is_empty() { Ok(request) } else { Err(wrong()) }
     }
 }
 
@@ -142,25 +183,31 @@ pub(crate) fn submit_or_run(
 ///
 /// Only a private gateway does this. It costs nothing.
 #[utoipa::path(post, path = "/client/results", tag = "Python package", request_body = ResultRequest,
-    responses((status = 200, description = "The verified outputs", content((JobResponse = "application/octet-stream")))))]
+    responses((status = 200, description = "The verified response", content((JobResponse = "application/octet-stream")))))]
 pub(crate) fn fetch_result(
     gateway: &Gateway,
-    request: &Request,
+    http: &HttpRequest,
     body: ResultRequest,
-) -> Result<Response> {
+) -> Result<HttpResponse> {
     require_private(gateway, "fetch the results of other requests", "palisade job watch JOB")?;
-    let id =
-        body.job.parse().map_err(|_| Refusal::invalid("job", "must have 64 hexadecimal digits"))?;
-    let payer = &gateway.payer;
-    let job = wait_for_end(payer.client(), &id)?;
+    let wrong =
+        || Refusal::invalid("job", "must have 64 hexadecimal digits, and may end in -INDEX");
+    let (id, client) = (RequestId::parse(&body.job).ok_or_else(wrong)?, gateway.payer.client());
+    let job = wait_for_end(client, &id.job)?;
     if !job.has_outputs() {
-        let refusal = Refusal::of_outcome(id, &job.statement().outcome, job.cost());
-        return Err(refusal.with_receipt(&job, payer.receipt(Finished::of(job.proof().clone()))));
+        let refusal = Refusal::of_outcome(id.job, &job.statement().outcome, job.cost());
+        let receipt = Finished::of(job.proof().clone()).receipt(client.genesis());
+        return Err(refusal.with_receipt(&job, receipt));
     }
-    let bytes = job.statement().run.map_or(0, |run| run.output_bytes.into());
-    reserve_outputs(request, &payer.params()?, bytes)?;
-    let proof = payer.client().result(&job, payer.wallet())?.proof().clone();
-    Ok(answer(gateway, Finished::of(proof)))
+    http.reserve(TENSOR_COPIES * job.statement().run.map_or(0, |run| run.output_bytes as usize))?;
+    let result = client.result(&job, gateway.payer.wallet())?;
+    let Some(found) = result.answers().nth(id.index as usize) else {
+        let why = format!("the index must be below {}", result.answers().len());
+        return Err(Refusal::invalid("job", why));
+    };
+    let finished = Finished::of(found.proof()?);
+    finished.answer(0, FIELDS, client.genesis())?;
+    Ok(answer(gateway, finished))
 }
 
 fn wait_for_end(client: &Client, id: &JobId) -> Result<ProvenJob, Problem> {
@@ -177,18 +224,18 @@ fn wait_for_end(client: &Client, id: &JobId) -> Result<ProvenJob, Problem> {
     }
 }
 
-fn submitted(SentJob { id, rent, max_price, is_fuel_guessed }: SentJob) -> Response {
+fn submitted(SentJob { id, rent, max_price, is_fuel_guessed }: SentJob) -> HttpResponse {
     let max_price = max_price.map(|limit| limit.0);
     let body = JobSubmitted { job: id.to_string(), rent: rent.0, max_price, is_fuel_guessed };
-    Response::json(&body).with_status(202).of_job(id)
+    HttpResponse::json(&body).with_status(202).of_job(id)
 }
 
-fn answer(gateway: &Gateway, finished: Finished) -> Response {
+fn answer(gateway: &Gateway, finished: Finished) -> HttpResponse {
     let proof = &finished.proof;
-    let (job, tensors) = (proof.statement().job, proof.outputs().unwrap_or_default().to_vec());
-    let with_input = proof.inputs().map(|_| proof.to_bytes());
-    let outputs = tensors.iter().map(ResponseOutput::binary).collect();
-    let elements = tensors.iter().map(|tensor| &tensor.elements[..]);
-    let binary: Vec<&[u8]> = elements.chain(with_input.as_deref()).collect();
-    respond(&JobResponse { receipt: gateway.payer.receipt(finished), outputs }, &binary).of_job(job)
+    let (id, response) = (RequestId::of(proof), proof.response().unwrap_or_default().to_vec());
+    let with_request = proof.request().map(|_| proof.to_bytes()).unwrap_or_default();
+    let receipt = finished.receipt(gateway.payer.client().genesis());
+    let line = HttpResponse::json(&JobResponse { receipt, response_bytes: response.len() }).body;
+    let body = [line, b"\n".to_vec(), response, with_request].concat();
+    HttpResponse::new("application/octet-stream", body).of_requests([id])
 }

@@ -4,9 +4,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use palisade_models::check_runnable;
 use palisade_protocol::manifest::{DimSpec, InputSpec};
 use palisade_protocol::units::Amount;
+use palisade_requests::Card;
 use palisade_sdk::{LeaseOrder, Model, Registration};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -18,8 +18,8 @@ use crate::error::{Code, Refusal, Result};
 use crate::inference::datatype::name_of;
 use crate::options::Mode;
 use crate::payer::DAY_SECONDS;
-use crate::request::Request;
-use crate::response::Response;
+use crate::request::HttpRequest;
+use crate::response::HttpResponse;
 
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -34,6 +34,10 @@ pub(crate) struct ModelSource {
 struct OpenedModel<'a> {
     name: &'a str,
     root: String,
+    task: String,
+    /// Null for a model that takes only tensors.
+    #[schema(value_type = Option<Object>)]
+    card: Option<&'a Card>,
     inputs: Vec<ModelInput<'a>>,
     outputs: Vec<&'a str>,
 }
@@ -42,6 +46,8 @@ struct OpenedModel<'a> {
 struct ModelInput<'a> {
     name: &'a str,
     datatype: &'static str,
+    /// The type as requests name it, such as `f32`.
+    dtype: &'static str,
     /// The length of each axis, or null where it varies. Null if the model declares no shape.
     shape: Option<Vec<Option<u64>>>,
 }
@@ -69,16 +75,22 @@ struct LeaseResponse {
 /// Open a model
 #[utoipa::path(post, path = "/client/models", tag = "Python package", request_body = ModelSource,
     responses((status = 200, description = "Jobs can now name its root", body = OpenedModel)))]
-pub(crate) fn open_model(gateway: &Gateway, _: &Request, source: ModelSource) -> Result<Response> {
+pub(crate) fn open_model(
+    gateway: &Gateway,
+    _: &HttpRequest,
+    source: ModelSource,
+) -> Result<HttpResponse> {
     let served = match (source.name, source.path) {
         (Some(name), None) => open_named(gateway, &name)?,
         (None, Some(path)) => open_file(gateway, Path::new(&path))?,
         _ => return Err(Refusal::invalid("name", "give either this or path")),
     };
     let manifest = &served.model.manifest;
-    Ok(Response::json(&OpenedModel {
+    Ok(HttpResponse::json(&OpenedModel {
         name: &manifest.name,
         root: manifest.root().to_string(),
+        task: served.task().to_string(),
+        card: served.card.as_ref(),
         inputs: manifest.inputs.iter().map(describe).collect(),
         outputs: manifest.outputs.iter().map(|output| output.name.as_str()).collect(),
     }))
@@ -89,7 +101,11 @@ pub(crate) fn open_model(gateway: &Gateway, _: &Request, source: ModelSource) ->
 /// Only a private gateway does this. It is safe to repeat, because only added time is charged.
 #[utoipa::path(post, path = "/client/leases", tag = "Python package", request_body = LeaseRequest,
     responses((status = 200, description = "Validators hold the model", body = LeaseResponse)))]
-pub(crate) fn push_model(gateway: &Gateway, _: &Request, body: LeaseRequest) -> Result<Response> {
+pub(crate) fn push_model(
+    gateway: &Gateway,
+    _: &HttpRequest,
+    body: LeaseRequest,
+) -> Result<HttpResponse> {
     require_private(gateway, "pay rent in advance", "palisade model push NAME")?;
     let (client, wallet) = (gateway.payer.client(), gateway.payer.wallet());
     let served = gateway.catalog.get(&body.model)?;
@@ -101,7 +117,7 @@ pub(crate) fn push_model(gateway: &Gateway, _: &Request, body: LeaseRequest) -> 
     let rent = rent.saturating_add(tx.map_or(Amount::ZERO, |tx| tx.fee)).0;
     let until_ms =
         client.wait_until_ready(wallet, &served.model)?.until_ms.map_or(0, |time| time.0);
-    Ok(Response::json(&LeaseResponse { rent, until_ms }))
+    Ok(HttpResponse::json(&LeaseResponse { rent, until_ms }))
 }
 
 fn open_named(gateway: &Gateway, name: &str) -> Result<Arc<Served>> {
@@ -118,7 +134,7 @@ fn open_file(gateway: &Gateway, path: &Path) -> Result<Arc<Served>> {
     require_private(gateway, "read files", "palisade model import FILE")?;
     let model = Model::read(path)?;
     if gateway.catalog.added(&model.root()).is_none() {
-        check_runnable(&model.file)?;
+        gateway.trials.check(&model)?;
     }
     Ok(gateway.catalog.add(model))
 }
@@ -130,5 +146,10 @@ fn describe(input: &InputSpec) -> ModelInput<'_> {
     };
     let has_shape = !input.dims.contains(&DimSpec::Any);
     let shape = has_shape.then(|| input.dims.iter().map(length).collect());
-    ModelInput { name: &input.name, datatype: name_of(input.dtype), shape }
+    ModelInput {
+        name: &input.name,
+        datatype: name_of(input.dtype),
+        dtype: input.dtype.name(),
+        shape,
+    }
 }

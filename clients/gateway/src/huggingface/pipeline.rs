@@ -3,21 +3,25 @@
 use std::collections::BTreeSet;
 use std::num::NonZeroUsize;
 
-use palisade_models::{Aggregation, Entity, TextCodec};
-use palisade_proof::{Activation, Task};
-use palisade_text::Side;
+use palisade_requests::{
+    Activation, Aggregation, Card, Entity, RequestBody, Response, Side, Task, Truncate,
+};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::{Prediction, classifier, predictions, run_options};
+use super::{Prediction, Text, classification, classifier, predictions};
 use crate::Gateway;
 use crate::catalog::Served;
 use crate::error::{Refusal, Result};
 use crate::json::TextOr;
 use crate::metadata::Metadata;
-use crate::request::Request;
-use crate::response::Response;
-use crate::rows::{Overflow, Rows, Text, unusable};
+use crate::payer::Answer;
+use crate::request::HttpRequest;
+use crate::request_id::RequestId;
+use crate::response::HttpResponse;
+use crate::texts::{Texts, truncate_to};
+
+const TRUNCATION: &str = "parameters.truncation to true";
 
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -102,8 +106,10 @@ struct FoundEntity {
     score: f32,
     word: String,
     /// In Unicode code points.
-    start: usize,
-    end: usize,
+    start: u32,
+    end: u32,
+    /// Names the proof for this text.
+    id: String,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -115,7 +121,7 @@ enum EntityLabel {
     /// With the strategy `none`.
     Token {
         entity: String,
-        index: usize,
+        index: u32,
     },
 }
 
@@ -124,116 +130,121 @@ enum EntityLabel {
     responses((status = 200, description = "Labels, the best first, or entities.", body = PipelineAnswer)))]
 pub(crate) fn pipeline(
     gateway: &Gateway,
-    request: &Request,
+    http: &HttpRequest,
     body: PipelineRequest,
-) -> Result<Response> {
-    let served = gateway.catalog.get(request.path("model"))?;
-    if served.task() == Some(Task::TokenClassification) {
-        find_entities(gateway, request, &served, body)
+) -> Result<HttpResponse> {
+    let served = gateway.catalog.get(http.path("model"))?;
+    if served.task() == Task::TokenClassification {
+        find_entities(gateway, http, &served, body)
     } else {
-        classify(gateway, request, &served, body)
+        classify(gateway, http, &served, body)
     }
 }
 
 fn classify(
     gateway: &Gateway,
-    request: &Request,
+    http: &HttpRequest,
     served: &Served,
     body: PipelineRequest,
-) -> Result<Response> {
+) -> Result<HttpResponse> {
     let (texts, parameters) = (body.inputs.texts(), body.parameters);
-    let codec = classifier(served, &texts)?;
-    refuse(codec, "aggregation_strategy", parameters.aggregation_strategy.as_ref())?;
-    refuse(codec, "ignore_labels", parameters.ignore_labels.as_ref())?;
+    let card = classifier(served, &texts)?;
+    refuse(card, "aggregation_strategy", parameters.aggregation_strategy.as_ref())?;
+    refuse(card, "ignore_labels", parameters.ignore_labels.as_ref())?;
     let activation = parameters.function_to_apply.map(|function| match function {
         ScoreFunction::Sigmoid => Activation::Sigmoid,
         ScoreFunction::Softmax => Activation::Softmax,
         ScoreFunction::None => Activation::Identity,
     });
-    let rows = Rows::encode(request, codec, "inputs", texts, parameters.overflow(codec)?)?;
-    let computed =
-        rows.run(gateway, served, &run_options(codec, activation, &body.metadata, body.store))?;
-    let labels =
-        predictions(codec, &computed, parameters.top_k.map_or(usize::MAX, NonZeroUsize::get));
-    Ok(Response::json(&PipelineAnswer::Labels(labels)).of_jobs(computed.jobs))
+    let truncate = parameters.truncate(card)?;
+    let bodies = texts.into_iter().map(|text| classification(card, text, truncate));
+    let answers = inputs(body.metadata, body.store).run(gateway, http, served, bodies)?;
+    let count = parameters.top_k.map_or(usize::MAX, NonZeroUsize::get);
+    let labels = PipelineAnswer::Labels(predictions(card, &answers, activation, count)?);
+    Ok(HttpResponse::json(&labels).of_requests(answers.iter().map(|answer| answer.id)))
 }
 
 fn find_entities(
     gateway: &Gateway,
-    request: &Request,
+    http: &HttpRequest,
     served: &Served,
     body: PipelineRequest,
-) -> Result<Response> {
-    let (codec, parameters) = (served.codec(&[Task::TokenClassification])?, body.parameters);
-    refuse(codec, "top_k", parameters.top_k.as_ref())?;
-    refuse(codec, "function_to_apply", parameters.function_to_apply.as_ref())?;
-    let rows =
-        Rows::encode(request, codec, "inputs", body.inputs.texts(), parameters.overflow(codec)?)?;
-    let spans = rows.spans()?;
-    let computed =
-        rows.run(gateway, served, &run_options(codec, None, &body.metadata, body.store))?;
-
+) -> Result<HttpResponse> {
+    let (card, parameters) = (served.card_for(&[Task::TokenClassification])?, body.parameters);
+    refuse(card, "top_k", parameters.top_k.as_ref())?;
+    refuse(card, "function_to_apply", parameters.function_to_apply.as_ref())?;
+    let (texts, truncate) = (body.inputs.texts(), parameters.truncate(card)?);
+    if texts.iter().any(|(_, pair)| pair.is_some()) {
+        return Err(Refusal::invalid("inputs", "this model takes strings, not pairs"));
+    }
     let aggregation = parameters.aggregation_strategy.unwrap_or_default();
+    let request = |(text, _)| RequestBody::TokenClassification { text, aggregation, truncate };
+    let bodies = texts.into_iter().map(request);
+    let answers = inputs(body.metadata, body.store).run(gateway, http, served, bodies)?;
+
     let ignored = parameters.ignore_labels.unwrap_or_else(|| ["O".to_owned()].into());
-    let mut lists = Vec::new();
-    for (spans, (job, scores)) in spans.iter().zip(&computed.rows) {
-        let entities = codec.entities(spans, scores, aggregation);
-        let mut entities = entities.map_err(|problem| unusable(*job, &problem.detail))?;
-        entities.retain(|entity| !ignored.contains(entity.label.label));
-        lists.push(entities.into_iter().map(|one| FoundEntity::new(one, aggregation)).collect());
+    let (mut ids, mut lists) = (Vec::new(), Vec::new());
+    for Answer { id, response } in answers {
+        let Response::TokenClassification { entities, .. } = response else {
+            return Err(Refusal::unexpected(id));
+        };
+        let wanted = entities.into_iter().filter(|entity| !ignored.contains(&entity.label));
+        lists.push(wanted.map(|entity| FoundEntity::new(entity, aggregation, id)).collect());
+        ids.push(id);
     }
     let answer = match body.inputs {
         PipelineInputs::One(_) => PipelineAnswer::Entities(lists.pop().unwrap_or_default()),
         PipelineInputs::Many(_) => PipelineAnswer::EntityLists(lists),
     };
-    Ok(Response::json(&answer).of_jobs(computed.jobs))
+    Ok(HttpResponse::json(&answer).of_requests(ids))
+}
+
+fn inputs(metadata: Metadata, store: Option<bool>) -> Texts {
+    Texts { param: "inputs", truncation: TRUNCATION, metadata, store }
 }
 
 /// Refuses a parameter of the other task.
-fn refuse<T>(codec: &TextCodec, name: &str, value: Option<&T>) -> Result<()> {
+fn refuse<T>(card: &Card, name: &str, value: Option<&T>) -> Result<()> {
     value.map_or(Ok(()), |_| {
-        let why = format!("does not apply to a model for {}; omit it", codec.card.task.name());
+        let why = format!("does not apply to a model for {}; omit it", card.task);
         Err(Refusal::unsupported(&format!("parameters.{name}"), why))
     })
 }
 
 impl PipelineInputs {
-    fn texts(&self) -> Vec<Text<'_>> {
+    fn texts(&self) -> Vec<Text> {
         let items = match self {
             Self::Many(items) => items.as_slice(),
             Self::One(item) => std::slice::from_ref(item),
         };
         let texts = items.iter().map(|item| match item {
-            TextOr::Text(text) | TextOr::Other(TextPair { text, second: None }) => {
-                Text::Single(text)
-            }
-            TextOr::Other(TextPair { text, second: Some(second) }) => Text::Pair(text, second),
+            TextOr::Text(text) => (text.clone(), None),
+            TextOr::Other(TextPair { text, second }) => (text.clone(), second.clone()),
         });
         texts.collect()
     }
 }
 
 impl PipelineParameters {
-    fn overflow(&self, codec: &TextCodec) -> Result<Overflow> {
-        let (param, setting) = ("parameters.max_length", "parameters.truncation to true");
+    fn truncate(&self, card: &Card) -> Result<Option<Truncate>> {
+        let param = "parameters.max_length";
         match (self.truncation, self.max_length) {
-            (true, tokens) => {
-                Overflow::truncate_to(codec, param, tokens.unwrap_or(-1), Side::Right)
+            (true, tokens) => truncate_to(card, param, tokens.unwrap_or(-1), Side::Right).map(Some),
+            (false, None) => Ok(None),
+            (false, Some(_)) => {
+                Err(Refusal::invalid(param, format!("omit it, or set {TRUNCATION}")))
             }
-            (false, None) => Ok(Overflow::Refuse { setting }),
-            (false, Some(_)) => Err(Refusal::invalid(param, format!("omit it, or set {setting}"))),
         }
     }
 }
 
 impl FoundEntity {
-    fn new(entity: Entity, aggregation: Aggregation) -> Self {
-        let Entity { label, word, characters, index } = entity;
-        let (name, score) = (label.label.to_owned(), label.score);
+    fn new(entity: Entity, aggregation: Aggregation, id: RequestId) -> Self {
+        let Entity { label: name, score, word, span: [start, end], token: index } = entity;
         let label = match aggregation {
             Aggregation::None => EntityLabel::Token { entity: name, index },
             _ => EntityLabel::Group { entity_group: name },
         };
-        Self { label, score, word, start: characters.start, end: characters.end }
+        Self { label, score, word, start, end, id: id.to_string() }
     }
 }

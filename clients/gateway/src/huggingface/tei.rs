@@ -5,21 +5,21 @@
 
 use std::sync::Arc;
 
-use palisade_models::TextCodec;
-use palisade_proof::{Activation, Task};
-use palisade_text::{RowLimit, Side};
+use palisade_requests::{Activation, Side, Task, Truncate};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::{Prediction, classifier, predictions, run_options};
+use super::{Prediction, Text, classification, classifier, predictions};
 use crate::Gateway;
 use crate::catalog::Served;
 use crate::error::{Refusal, Result};
 use crate::metadata::Metadata;
-use crate::ranking::RankingRequest;
-use crate::request::Request;
-use crate::response::Response;
-use crate::rows::{Overflow, Rows, Text};
+use crate::ranking::RankingCall;
+use crate::request::HttpRequest;
+use crate::response::HttpResponse;
+use crate::texts::Texts;
+
+const TRUNCATION: &str = "truncate to true";
 
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -81,6 +81,8 @@ pub(crate) struct RerankRequest {
 
 #[derive(Serialize, ToSchema)]
 struct Rank {
+    /// Names the proof that has this text.
+    id: String,
     index: usize,
     score: f32,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -92,27 +94,33 @@ struct Rank {
     responses((status = 200, description = "All labels, the best first.", body = PredictAnswer)))]
 pub(crate) fn predict(
     gateway: &Gateway,
-    request: &Request,
+    http: &HttpRequest,
     body: PredictRequest,
-) -> Result<Response> {
+) -> Result<HttpResponse> {
     let texts = match &body.inputs {
-        PredictInputs::Text(text) => vec![Text::Single(text)],
+        PredictInputs::Text(text) => vec![(text.clone(), None)],
         PredictInputs::Row(row) => vec![text_of(row)?],
         PredictInputs::Batch(rows) => rows.iter().map(|row| text_of(row)).collect::<Result<_>>()?,
     };
-    let served = model(gateway, request, body.model, Task::Classification)?;
-    let codec = classifier(&served, &texts)?;
-    let overflow = overflow(codec, body.truncate.then_some(body.truncation_direction));
+    let served = model(gateway, http, body.model, Task::Classification)?;
+    let card = classifier(&served, &texts)?;
+    let truncate = Truncate { tokens: card.tokens_max, side: body.truncation_direction };
+    let truncate = body.truncate.then_some(truncate);
+    let bodies = texts.into_iter().map(|text| classification(card, text, truncate));
+    let call = Texts {
+        param: "inputs",
+        truncation: TRUNCATION,
+        metadata: body.metadata,
+        store: body.store,
+    };
+    let answers = call.run(gateway, http, &served, bodies)?;
     let activation = body.raw_scores.then_some(Activation::Identity);
-    let options = run_options(codec, activation, &body.metadata, body.store);
-    let computed =
-        Rows::encode(request, codec, "inputs", texts, overflow)?.run(gateway, &served, &options)?;
-    let mut lists = predictions(codec, &computed, usize::MAX);
+    let mut lists = predictions(card, &answers, activation, usize::MAX)?;
     let answer = match body.inputs {
         PredictInputs::Batch(_) => PredictAnswer::Batch(lists),
         _ => PredictAnswer::Row(lists.pop().unwrap_or_default()),
     };
-    Ok(Response::json(&answer).of_jobs(computed.jobs))
+    Ok(HttpResponse::json(&answer).of_requests(answers.iter().map(|answer| answer.id)))
 }
 
 /// Classify texts or pairs.
@@ -120,10 +128,10 @@ pub(crate) fn predict(
     responses((status = 200, description = "All labels, the best first.", body = PredictAnswer)))]
 pub(crate) fn model_predict(
     gateway: &Gateway,
-    request: &Request,
+    http: &HttpRequest,
     body: PredictRequest,
-) -> Result<Response> {
-    predict(gateway, request, body)
+) -> Result<HttpResponse> {
+    predict(gateway, http, body)
 }
 
 /// Rank texts with the model in the body, or the only reranker.
@@ -131,26 +139,31 @@ pub(crate) fn model_predict(
     responses((status = 200, description = "The most relevant first.", body = Vec<Rank>)))]
 pub(crate) fn rerank(
     gateway: &Gateway,
-    request: &Request,
+    http: &HttpRequest,
     body: RerankRequest,
-) -> Result<Response> {
-    let served = model(gateway, request, body.model, Task::Reranking)?;
-    let codec = served.codec(&[Task::Reranking])?;
-    let ranking = RankingRequest {
+) -> Result<HttpResponse> {
+    let served = model(gateway, http, body.model, Task::Reranking)?;
+    let tokens = served.card_for(&[Task::Reranking])?.tokens_max;
+    let ranking = RankingCall {
         query: &body.query,
-        param: "texts",
-        documents: body.texts.iter().map(String::as_str).collect(),
-        overflow: overflow(codec, body.truncate.then_some(body.truncation_direction)),
-        metadata: &body.metadata,
-        store: body.store,
+        documents: &body.texts,
+        truncate: body.truncate.then_some(Truncate { tokens, side: body.truncation_direction }),
+        document_tokens: None,
+        texts: Texts {
+            param: "texts",
+            truncation: TRUNCATION,
+            metadata: body.metadata,
+            store: body.store,
+        },
     };
-    let ranking = ranking.run(gateway, request, &served)?;
+    let ranking = ranking.run(gateway, http, &served)?;
     let ranks = ranking.documents.iter().map(|ranked| Rank {
+        id: ranked.id.to_string(),
         index: ranked.index,
-        score: if body.raw_scores { ranked.logit } else { ranked.relevance() },
+        score: if body.raw_scores { ranked.logit } else { ranked.score },
         text: body.return_text.then(|| body.texts[ranked.index].clone()),
     });
-    Ok(Response::json(&ranks.collect::<Vec<_>>()).of_jobs(ranking.jobs))
+    Ok(HttpResponse::json(&ranks.collect::<Vec<_>>()).of_requests(ranking.ids))
 }
 
 /// Rank texts.
@@ -158,19 +171,19 @@ pub(crate) fn rerank(
     responses((status = 200, description = "The most relevant first.", body = Vec<Rank>)))]
 pub(crate) fn model_rerank(
     gateway: &Gateway,
-    request: &Request,
+    http: &HttpRequest,
     body: RerankRequest,
-) -> Result<Response> {
-    rerank(gateway, request, body)
+) -> Result<HttpResponse> {
+    rerank(gateway, http, body)
 }
 
 fn model(
     gateway: &Gateway,
-    request: &Request,
+    http: &HttpRequest,
     in_body: Option<String>,
     task: Task,
 ) -> Result<Arc<Served>> {
-    match (request.path("model"), in_body) {
+    match (http.path("model"), in_body) {
         ("", name) => gateway.catalog.get_or_only(name.as_deref(), task),
         (name, Some(other)) if name != other => {
             Err(Refusal::invalid("model", "differs from the model in the path; omit it"))
@@ -179,17 +192,10 @@ fn model(
     }
 }
 
-fn overflow(codec: &TextCodec, truncated: Option<Side>) -> Overflow {
-    match truncated {
-        Some(side) => Overflow::Truncate(RowLimit { side, ..codec.row_limit() }),
-        None => Overflow::Refuse { setting: "truncate to true" },
-    }
-}
-
-fn text_of(row: &[String]) -> Result<Text<'_>> {
+fn text_of(row: &[String]) -> Result<Text> {
     match row {
-        [text] => Ok(Text::Single(text)),
-        [first, second] => Ok(Text::Pair(first, second)),
+        [text] => Ok((text.clone(), None)),
+        [first, second] => Ok((first.clone(), Some(second.clone()))),
         _ => Err(Refusal::invalid(
             "inputs",
             r#"an array of strings is one text or one pair; send several texts as [["a"], ["b"]]"#,

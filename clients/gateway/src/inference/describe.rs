@@ -8,8 +8,8 @@ use super::datatype::name_of;
 use super::{VERSION, model_name};
 use crate::Gateway;
 use crate::error::Result;
-use crate::request::Request;
-use crate::response::Response;
+use crate::request::HttpRequest;
+use crate::response::HttpResponse;
 
 #[derive(Serialize, ToSchema)]
 struct ServerMetadata {
@@ -45,25 +45,29 @@ struct TensorMetadata {
 /// Describe the server
 #[utoipa::path(get, path = "/v2", tag = "Inference protocol",
     responses((status = 200, description = "Its name and extensions", body = ServerMetadata)))]
-pub(crate) fn server_metadata(_: &Gateway, _: &Request) -> Result<Response> {
+pub(crate) fn server_metadata(_: &Gateway, _: &HttpRequest) -> Result<HttpResponse> {
     let (name, version) = (env!("CARGO_PKG_NAME"), env!("CARGO_PKG_VERSION"));
-    Ok(Response::json(&ServerMetadata { name, version, extensions: vec!["binary_tensor_data"] }))
+    Ok(HttpResponse::json(&ServerMetadata {
+        name,
+        version,
+        extensions: vec!["binary_tensor_data"],
+    }))
 }
 
 /// Check that a model is served
 #[utoipa::path(get, path = "/v2/models/{model}/ready", tag = "Inference protocol",
     responses((status = 200, description = "It is served", body = ModelReady)))]
-pub(crate) fn model_ready(gateway: &Gateway, request: &Request) -> Result<Response> {
-    let name = model_name(request);
+pub(crate) fn model_ready(gateway: &Gateway, http: &HttpRequest) -> Result<HttpResponse> {
+    let name = model_name(http);
     gateway.catalog.get(name)?;
-    Ok(Response::json(&ModelReady { name, ready: true }))
+    Ok(HttpResponse::json(&ModelReady { name, ready: true }))
 }
 
 /// Describe the tensors of a model
 #[utoipa::path(get, path = "/v2/models/{model}", tag = "Inference protocol",
     responses((status = 200, description = "Its inputs and outputs", body = ModelMetadata)))]
-pub(crate) fn model_metadata(gateway: &Gateway, request: &Request) -> Result<Response> {
-    let name = model_name(request);
+pub(crate) fn model_metadata(gateway: &Gateway, http: &HttpRequest) -> Result<HttpResponse> {
+    let name = model_name(http);
     let manifest = gateway.catalog.manifest(name)?;
     let length = |dim: &DimSpec| match dim {
         DimSpec::Fixed(length) => i64::try_from(*length).unwrap_or(-1),
@@ -79,7 +83,7 @@ pub(crate) fn model_metadata(gateway: &Gateway, request: &Request) -> Result<Res
         datatype: dtype.map_or("INVALID", name_of),
         shape: vec![-1; rank.unwrap_or(1).into()],
     };
-    Ok(Response::json(&ModelMetadata {
+    Ok(HttpResponse::json(&ModelMetadata {
         name,
         versions: vec![VERSION],
         platform: "onnx_onnxv1",

@@ -12,7 +12,7 @@ use crate::error::{Refusal, Result};
 
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct RequestInput<'a> {
+pub(super) struct RequestInput<'a> {
     name: String,
     shape: Vec<u64>,
     datatype: Datatype,
@@ -25,7 +25,7 @@ pub(crate) struct RequestInput<'a> {
 }
 
 #[derive(Serialize, ToSchema)]
-pub(crate) struct ResponseOutput<'a> {
+pub(super) struct ResponseOutput<'a> {
     name: &'a str,
     shape: &'a [u64],
     datatype: Datatype,
@@ -85,7 +85,7 @@ impl<'a> ResponseOutput<'a> {
         Self { name, shape: dims, datatype: Datatype(*dtype), parameters: None, data }
     }
 
-    pub(crate) fn binary(tensor: &'a Tensor) -> Self {
+    pub(super) fn binary(tensor: &'a Tensor) -> Self {
         let parameters = Some(TensorParameters { binary_data_size: Some(tensor.elements.len()) });
         Self { parameters, data: None, ..Self::json(tensor) }
     }

@@ -11,8 +11,8 @@ const CONTAINERS_MAX: usize = 1 << 15;
 const DEPTH_MAX: usize = 100;
 const VALUE_BYTES: usize = 256;
 const CONTAINER_BYTES: usize = 1024;
-/// A text is copied into the note and the proof, and encoded for the disk.
-const TEXT_COPIES: usize = 5;
+/// A text is copied into its request, the job's input and the proof, and encoded for the disk.
+pub(crate) const TEXT_COPIES: usize = 5;
 
 /// The memory that handling this text needs. Members named `streamed` do not count, because their handler
 /// builds no tree of them. Malformed JSON gets some number here, and is refused when it is decoded.

@@ -4,23 +4,21 @@ mod message;
 
 use std::collections::BTreeMap;
 
-use palisade_constraint::Json;
-use palisade_text::Chat;
+use palisade_requests::{Chat, Json, Logprobs};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use self::message::ChatMessage;
 use super::envelope::{Envelope, FinishReason};
 use super::logprobs::{self, TokenLogprob};
-use super::parameters::generation_request;
-use super::reply::Reply;
-use super::tools::{self, Tool, ToolCall, ToolCallDelta, ToolChoice, Tools};
+use super::parameters::{CHAT_NAMES, ReasoningEffort, generation_request};
+use super::tools::{self, Tool, ToolCall, ToolCallDelta, ToolChoice};
 use crate::Gateway;
 use crate::error::{Refusal, Result};
 use crate::generation::{Generator, Settings};
 use crate::json::neutral;
-use crate::request::Request;
-use crate::response::Response;
+use crate::request::HttpRequest;
+use crate::response::HttpResponse;
 
 generation_request! {
     struct ChatRequest {
@@ -39,6 +37,7 @@ generation_request! {
         #[serde(default)]
         #[schema(value_type = Object)]
         chat_template_kwargs: BTreeMap<String, Json>,
+        reasoning_effort: Option<ReasoningEffort>,
         /// Only `["text"]`.
         modalities: Option<Vec<String>>,
         /// Only `medium`.
@@ -67,6 +66,9 @@ struct ChatChoice {
 struct AssistantMessage {
     role: &'static str,
     content: Option<String>,
+    /// What a reasoning model thought before it answered.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reasoning_content: Option<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     tool_calls: Vec<ToolCall>,
 }
@@ -90,6 +92,9 @@ struct MessageDelta {
     role: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     content: Option<String>,
+    /// What a reasoning model thought before it answered.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reasoning_content: Option<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     tool_calls: Vec<ToolCallDelta>,
 }
@@ -104,38 +109,48 @@ struct MessageDelta {
 )]
 pub(crate) fn chat(
     gateway: &Gateway,
-    request: &Request,
+    http: &HttpRequest,
     mut body: ChatRequest,
-) -> Result<Response> {
+) -> Result<HttpResponse> {
     if body.top_logprobs > 0 && !body.logprobs {
         return Err(Refusal::invalid("top_logprobs", "needs `logprobs: true`"));
     }
     neutral("modalities", body.modalities.take(), vec!["text".to_owned()])?;
     neutral("verbosity", body.verbosity.as_deref(), "medium")?;
-    let settings = Settings { alternatives: body.top_logprobs, ..body.take_settings()? };
-    let tools = Tools::new(body.tools, body.tool_choice, body.parallel_tool_calls)?;
-    let chat =
-        Chat { variables: body.chat_template_kwargs, ..message::read_all(body.messages)?.into() };
-    let model = Generator::open(gateway, &body.model)?;
-    let Reply { generated, content, calls } =
-        Reply::generate(&model, request, chat, &tools, settings)?;
+    let settings = Settings {
+        logprobs: body
+            .logprobs
+            .then_some(Logprobs { alternatives: body.top_logprobs, prompt: false }),
+        thinking: body.reasoning_effort.map(|effort| effort != ReasoningEffort::None),
+        ..body.take_settings()?
+    };
+    let chat = Chat {
+        tools: tools::read(body.tools, body.tool_choice, body.parallel_tool_calls)?,
+        variables: body.chat_template_kwargs,
+        ..message::read_all(http, body.messages)?.into()
+    };
+    let model = Generator::open(gateway, http, &body.model, CHAT_NAMES)?;
+    let reply = model.chat(chat, &settings)?;
 
-    let finish_reason = match (generated.is_complete, calls.len()) {
+    let finish_reason = match (reply.is_complete(), reply.generated.tool_calls.len()) {
         (false, _) => FinishReason::Length,
         (true, 0) => FinishReason::Stop,
         (true, _) => FinishReason::ToolCalls,
     };
-    let logprobs = body.logprobs.then(|| ChatLogprobs {
-        content: logprobs::of_message(&model, &generated, body.top_logprobs),
-    });
-    let message = AssistantMessage { role: "assistant", content, tool_calls: calls };
+    let logprobs = logprobs::of_message(&reply.generated).map(|content| ChatLogprobs { content });
+    let message = AssistantMessage {
+        role: "assistant",
+        content: reply.content(),
+        reasoning_content: reply.generated.reasoning_content.clone(),
+        tool_calls: tools::calls_of(&reply),
+    };
     let choice = ChatChoice { index: 0, message, logprobs, finish_reason };
-    let (job, answers) = (generated.job, [generated]);
+    let (job, answers) = (reply.id.job, [reply]);
     let response = if body.stream {
         Envelope::new("chat.completion.chunk", &model, body.model, &answers, choice.into_chunks())
             .stream(&body.stream_options)
     } else {
-        Response::json(&Envelope::new(
+        HttpResponse::json(&Envelope::new(
             "chat.completion",
             &model,
             body.model,
@@ -148,9 +163,13 @@ pub(crate) fn chat(
 
 impl ChatChoice {
     fn into_chunks(self) -> Vec<ChatChunkChoice> {
-        let AssistantMessage { role, content, tool_calls } = self.message;
-        let delta =
-            MessageDelta { role: Some(role), content, tool_calls: tools::deltas(tool_calls) };
+        let AssistantMessage { role, content, reasoning_content, tool_calls } = self.message;
+        let delta = MessageDelta {
+            role: Some(role),
+            content,
+            reasoning_content,
+            tool_calls: tools::deltas(tool_calls),
+        };
         vec![
             ChatChunkChoice { delta, logprobs: self.logprobs, ..ChatChunkChoice::default() },
             ChatChunkChoice {

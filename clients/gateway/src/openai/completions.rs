@@ -1,19 +1,21 @@
 //! `POST /v1/completions`: continues or scores prompts without the chat template.
 
+use palisade_requests::{Generated, Logprobs, Prompt};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::envelope::{Envelope, FinishReason};
-use super::logprobs::CompletionLogprobs;
-use super::parameters::generation_request;
+use super::logprobs::{CompletionLogprobs, text_of};
+use super::parameters::{CHAT_NAMES, generation_request};
 use crate::Gateway;
 use crate::error::{Refusal, Result};
-use crate::generation::{ALTERNATIVES_MAX, Generated, Generator, Prompt, spelling};
+use crate::generation::{Generator, Names, Reply};
 use crate::json::neutral;
-use crate::request::Request;
-use crate::response::Response;
+use crate::request::HttpRequest;
+use crate::response::HttpResponse;
 
 const PROMPTS_MAX: usize = 256;
+const NAMES: Names = Names { prompt: "prompt", alternatives: "logprobs", ..CHAT_NAMES };
 
 generation_request! {
     struct CompletionRequest {
@@ -42,8 +44,8 @@ enum Prompts {
 struct CompletionChoice {
     /// The position of its prompt in the request.
     index: usize,
-    /// The job whose proof has this choice.
-    job: String,
+    /// Names the proof of this choice.
+    id: String,
     text: String,
     logprobs: Option<CompletionLogprobs>,
     finish_reason: Option<FinishReason>,
@@ -59,47 +61,41 @@ struct CompletionChoice {
 )]
 pub(crate) fn completions(
     gateway: &Gateway,
-    request: &Request,
+    http: &HttpRequest,
     mut body: CompletionRequest,
-) -> Result<Response> {
+) -> Result<HttpResponse> {
     neutral("best_of", body.best_of, 1)?;
     let mut settings = body.take_settings()?;
-    settings.scores_prompt =
-        body.echo && (body.logprobs.is_some() || settings.max_tokens == Some(0));
-    settings.alternatives = body.logprobs.unwrap_or(0);
-    if settings.alternatives > ALTERNATIVES_MAX {
-        return Err(Refusal::invalid("logprobs", format!("must be at most {ALTERNATIVES_MAX}")));
-    }
-    if let Some((param, _)) = settings.constraint
+    if let Some((param, _)) = settings.format
         && body.echo
     {
         let why = format!("would return a text that violates {param}; omit one of them");
         return Err(Refusal::unsupported("echo", why));
     }
     let prompts = body.prompt.read()?;
-    let model = Generator::open(gateway, &body.model)?;
-    let answers = model.generate(request, &prompts, &settings)?;
+    // The text of token ids, or of a truncated prompt, is known only from its scored tokens.
+    let needs_tokens = settings.truncation.is_some() || matches!(prompts[0], Prompt::Tokens(_));
+    let prompt =
+        body.echo && (body.logprobs.is_some() || settings.max_tokens == Some(0) || needs_tokens);
+    settings.logprobs =
+        body.logprobs.or(prompt.then_some(0)).map(|alternatives| Logprobs { alternatives, prompt });
+    let model = Generator::open(gateway, http, &body.model, NAMES)?;
+    let answers = model.generate(prompts.clone(), &settings)?;
 
-    let vocabulary = &model.vocabulary;
-    let choice = |(index, (prompt, answer)): (usize, (Prompt, &Generated))| {
+    let choice = |(index, (prompt, answer)): (usize, (Prompt, &Reply))| {
+        let Generated { text, input, logprobs: scored, .. } = &answer.generated;
         let prompt = match prompt {
-            Prompt::Text(text) if !answer.is_truncated => text,
-            _ => spelling::text(vocabulary, &answer.prompt),
+            Prompt::Text(text) if !input.truncated => text,
+            _ => scored.as_ref().map(|scored| text_of(&scored.prompt)).unwrap_or_default(),
         };
-        let logprobs = body.logprobs.map(|top| {
-            let echoed =
-                body.echo.then(|| CompletionLogprobs::of_prompt(vocabulary, answer, &prompt, top));
-            echoed.unwrap_or_default().with_answer(vocabulary, answer, &prompt, top)
+        let logprobs = body.logprobs.and(scored.as_ref()).map(|scored| {
+            let echoed = CompletionLogprobs::default().with(&scored.prompt, 0);
+            echoed.with(&scored.answer, prompt.chars().count())
         });
-        let text = if body.echo { prompt + &answer.text } else { answer.text.clone() };
-        let reason = if answer.is_complete { FinishReason::Stop } else { FinishReason::Length };
-        CompletionChoice {
-            index,
-            job: answer.job.to_string(),
-            text,
-            logprobs,
-            finish_reason: Some(reason),
-        }
+        let text = if body.echo { prompt + text } else { text.clone() };
+        let finish_reason =
+            Some(if answer.is_complete() { FinishReason::Stop } else { FinishReason::Length });
+        CompletionChoice { index, id: answer.id.to_string(), text, logprobs, finish_reason }
     };
     let choices = prompts.into_iter().zip(&answers).enumerate().map(choice);
     let envelope =
@@ -108,9 +104,9 @@ pub(crate) fn completions(
         envelope(choices.flat_map(CompletionChoice::into_chunks).collect())
             .stream(&body.stream_options)
     } else {
-        Response::json(&envelope(choices.collect()))
+        HttpResponse::json(&envelope(choices.collect()))
     };
-    Ok(response.of_jobs(answers.iter().map(|answer| answer.job)))
+    Ok(response.of_requests(answers.iter().map(|answer| answer.id)))
 }
 
 impl Prompts {
@@ -133,7 +129,7 @@ fn batch<T>(items: Vec<T>, prompt: fn(T) -> Prompt) -> Result<Vec<Prompt>> {
 
 impl CompletionChoice {
     fn into_chunks(self) -> [Self; 2] {
-        let end = Self { job: self.job.clone(), text: String::new(), logprobs: None, ..self };
+        let end = Self { id: self.id.clone(), text: String::new(), logprobs: None, ..self };
         [Self { finish_reason: None, ..self }, end]
     }
 }

@@ -2,9 +2,7 @@
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use palisade_models::TextCodec;
-use palisade_proof::Task;
-use palisade_text::Side;
+use palisade_requests::{Card, RequestBody, Side, Task};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
@@ -13,9 +11,9 @@ use crate::Gateway;
 use crate::error::{Refusal, Result};
 use crate::json::{OneOrMany, TextOr, decode_at};
 use crate::metadata::Metadata;
-use crate::request::Request;
-use crate::response::Response;
-use crate::rows::{Overflow, Rows, RunOptions, Text};
+use crate::request::HttpRequest;
+use crate::response::HttpResponse;
+use crate::texts::{Texts, truncate_to};
 
 /// How far the length of a normalised vector may be from 1, if the model computes in half precision.
 const UNIT_TOLERANCE: f32 = 1e-3;
@@ -70,8 +68,8 @@ struct EmbeddingList {
 struct Embedding {
     object: &'static str,
     index: usize,
-    /// The job whose proof has this vector.
-    job: String,
+    /// Names the proof for this text.
+    id: String,
     #[serde(rename = "embedding")]
     #[schema(inline)]
     vector: TextOr<Vec<f32>>,
@@ -79,8 +77,8 @@ struct Embedding {
 
 #[derive(Serialize, ToSchema)]
 struct EmbeddingUsage {
-    prompt_tokens: usize,
-    total_tokens: usize,
+    prompt_tokens: u64,
+    total_tokens: u64,
 }
 
 /// Embed texts.
@@ -88,40 +86,40 @@ struct EmbeddingUsage {
     responses((status = 200, description = "A vector for each text.", body = EmbeddingList)))]
 pub(crate) fn embeddings(
     gateway: &Gateway,
-    request: &Request,
+    http: &HttpRequest,
     body: EmbeddingRequest,
-) -> Result<Response> {
+) -> Result<HttpResponse> {
     let texts = read_texts(&body.input)?;
     let served = gateway.catalog.get(&body.model)?;
-    let codec = served.codec(&[Task::Embedding])?;
-    let kept = kept_dimensions(codec, body.dimensions)?;
-    let overflow = match body.truncate_prompt_tokens {
-        None => Overflow::Refuse { setting: "truncate_prompt_tokens to -1" },
-        Some(tokens) => {
-            Overflow::truncate_to(codec, "truncate_prompt_tokens", tokens, body.truncation_side)?
-        }
-    };
-    let texts = texts.iter().map(|text| Text::Single(text)).collect();
-    let rows = Rows::encode(request, codec, "input", texts, overflow)?;
-    let mut note = body.metadata.note_entries();
-    note.extend(kept.map(|kept| ("dimensions".to_owned(), kept.to_string())));
-    let computed =
-        rows.run(gateway, &served, &RunOptions { activation: None, note, store: body.store })?;
+    let card = served.card_for(&[Task::Embedding])?;
+    let kept = kept_dimensions(card, body.dimensions)?;
+    let to_length =
+        |tokens| truncate_to(card, "truncate_prompt_tokens", tokens, body.truncation_side);
+    let truncate = body.truncate_prompt_tokens.map(to_length).transpose()?;
+    let bodies = texts.into_iter().map(|text| RequestBody::Embedding { text, truncate });
+    let truncation = "truncate_prompt_tokens to -1";
+    let call = Texts { param: "input", truncation, metadata: body.metadata, store: body.store };
+    let answers = call.run(gateway, http, &served, bodies)?;
 
-    let data = computed.rows.into_iter().enumerate().map(|(index, (job, whole))| {
+    let inputs = answers.iter().filter_map(|answer| answer.response.input());
+    let tokens = inputs.map(|input| u64::from(input.tokens)).sum();
+    let data = answers.iter().enumerate().map(|(index, answer)| {
+        let numbers =
+            answer.response.tensors().iter().flat_map(|tensor| tensor.elements.as_chunks().0);
+        let whole: Vec<f32> = numbers.map(|bytes| f32::from_le_bytes(*bytes)).collect();
         let vector = kept.map(|kept| shorten(&whole, kept)).unwrap_or(whole);
         let vector = body.encoding_format.apply(vector);
-        Embedding { object: "embedding", index, job: job.to_string(), vector }
+        Embedding { object: "embedding", index, id: answer.id.to_string(), vector }
     });
     let list = EmbeddingList {
-        id: computed.jobs[0].to_string(),
+        id: answers[0].id.job.to_string(),
         object: "list",
         model: body.model,
         system_fingerprint: served.model.root().to_string(),
         data: data.collect(),
-        usage: EmbeddingUsage { prompt_tokens: rows.tokens(), total_tokens: rows.tokens() },
+        usage: EmbeddingUsage { prompt_tokens: tokens, total_tokens: tokens },
     };
-    Ok(Response::json(&list).of_jobs(computed.jobs))
+    Ok(HttpResponse::json(&list).of_requests(answers.iter().map(|answer| answer.id)))
 }
 
 fn read_texts(input: &RawValue) -> Result<Vec<String>> {
@@ -135,8 +133,8 @@ fn read_texts(input: &RawValue) -> Result<Vec<String>> {
 }
 
 /// `None` if the vectors stay whole.
-fn kept_dimensions(codec: &TextCodec, wanted: Option<usize>) -> Result<Option<usize>> {
-    match (wanted.map(|wanted| wanted as u64), codec.config.dimensions) {
+fn kept_dimensions(card: &Card, wanted: Option<usize>) -> Result<Option<usize>> {
+    match (wanted, card.dimensions.map(|all| all as usize)) {
         (None, _) => Ok(None),
         (Some(count), Some(all)) if (1..=all).contains(&count) => {
             Ok(wanted.filter(|_| count < all))

@@ -5,8 +5,8 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::generation::{Generated, Generator};
-use crate::response::Response;
+use crate::generation::{Generator, Reply};
+use crate::response::HttpResponse;
 
 #[derive(Serialize, ToSchema)]
 pub(super) struct Envelope<C> {
@@ -21,12 +21,12 @@ pub(super) struct Envelope<C> {
     usage: Option<CompletionUsage>,
 }
 
-/// The tokens that were paid for, including an end token and any after a stop string.
+/// The tokens that were paid for, including an end token or a stop text.
 #[derive(Serialize, ToSchema)]
 struct CompletionUsage {
-    prompt_tokens: usize,
-    completion_tokens: usize,
-    total_tokens: usize,
+    prompt_tokens: u64,
+    completion_tokens: u64,
+    total_tokens: u64,
 }
 
 #[derive(Clone, Copy, Serialize, ToSchema)]
@@ -53,14 +53,16 @@ impl<C: Serialize> Envelope<C> {
         object: &'static str,
         model: &Generator<'_>,
         name: String,
-        answers: &[Generated],
+        answers: &[Reply],
         choices: Vec<C>,
     ) -> Self {
-        let prompt_tokens = answers.iter().map(|answer| answer.prompt.len()).sum();
-        let completion_tokens = answers.iter().map(|answer| answer.continuation.tokens.len()).sum();
+        let prompt_tokens =
+            answers.iter().map(|answer| u64::from(answer.generated.input.tokens)).sum();
+        let completion_tokens =
+            answers.iter().map(|answer| u64::from(answer.generated.tokens)).sum();
         let total_tokens = prompt_tokens + completion_tokens;
         Self {
-            id: answers[0].job.to_string(),
+            id: answers[0].id.job.to_string(),
             object,
             created: palisade_clock::unix_seconds(),
             model: name,
@@ -71,7 +73,7 @@ impl<C: Serialize> Envelope<C> {
     }
 
     /// Server-sent events, with one of the choices in each.
-    pub(super) fn stream(mut self, options: &StreamOptions) -> Response {
+    pub(super) fn stream(mut self, options: &StreamOptions) -> HttpResponse {
         let last = options.include_usage.then_some((Vec::new(), self.usage.take()));
         let chunks = std::mem::take(&mut self.choices).into_iter().map(|one| (vec![one], None));
         let mut events = Vec::new();
@@ -82,6 +84,6 @@ impl<C: Serialize> Envelope<C> {
             events.extend(b"\n\n");
         }
         events.extend(b"data: [DONE]\n\n");
-        Response::new("text/event-stream", events)
+        HttpResponse::new("text/event-stream", events)
     }
 }

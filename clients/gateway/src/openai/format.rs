@@ -1,13 +1,13 @@
-//! The ways in which a request states a [`Constraint`]: OpenAI's `response_format`, and vLLM's fields.
+//! The ways in which a request states a [`Format`]: OpenAI's `response_format`, and vLLM's fields.
 
-use palisade_constraint::{Constraint, Json};
+use palisade_requests::{Format, Json};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::error::{Refusal, Result};
 
 /// A constraint with the parameter that it comes from.
-type Stated = (&'static str, Constraint);
+type Stated = (&'static str, Format);
 
 #[derive(Default, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -59,16 +59,16 @@ pub(super) fn constraint(
     structured: StructuredOutputs,
     guided: StructuredOutputs,
 ) -> Result<Option<Stated>> {
-    let json_object = (structured.json_object == Some(true)).then_some(Constraint::JsonObject);
+    let json_object = (structured.json_object == Some(true)).then_some(Format::JsonObject);
     let forms = [
         ("response_format", format.constraint()?),
-        ("structured_outputs.choice", structured.choice.map(Constraint::Choices)),
-        ("structured_outputs.regex", structured.regex.map(Constraint::Regex)),
-        ("structured_outputs.json", structured.json.map(Constraint::JsonSchema)),
+        ("structured_outputs.choice", structured.choice.map(Format::Choices)),
+        ("structured_outputs.regex", structured.regex.map(Format::Regex)),
+        ("structured_outputs.json", structured.json.map(Format::JsonSchema)),
         ("structured_outputs.json_object", json_object),
-        ("guided_choice", guided.choice.map(Constraint::Choices)),
-        ("guided_regex", guided.regex.map(Constraint::Regex)),
-        ("guided_json", guided.json.map(Constraint::JsonSchema)),
+        ("guided_choice", guided.choice.map(Format::Choices)),
+        ("guided_regex", guided.regex.map(Format::Regex)),
+        ("guided_json", guided.json.map(Format::JsonSchema)),
     ];
     let mut stated = forms.into_iter().filter_map(|(param, constraint)| Some((param, constraint?)));
     match (stated.next(), stated.next()) {
@@ -76,8 +76,8 @@ pub(super) fn constraint(
             second,
             format!("cannot be combined with {first}; omit one of them"),
         )),
-        (Some((param, Constraint::JsonSchema(Json::String(text)))), _) => {
-            Ok(Some((param, Constraint::JsonSchema(parse_schema(param, &text)?))))
+        (Some((param, Format::JsonSchema(Json::String(text)))), _) => {
+            Ok(Some((param, Format::JsonSchema(parse_schema(param, &text)?))))
         }
         (only, _) => Ok(only),
     }
@@ -95,7 +95,7 @@ fn parse_schema(param: &str, text: &str) -> Result<Json> {
 }
 
 impl ResponseFormat {
-    fn constraint(self) -> Result<Option<Constraint>> {
+    fn constraint(self) -> Result<Option<Format>> {
         self.r#type
             .constraint("response_format.json_schema", self.json_schema.map(|one| one.schema))
     }
@@ -103,15 +103,11 @@ impl ResponseFormat {
 
 impl ResponseFormatType {
     /// `param` is the field that has the schema.
-    pub(super) fn constraint(
-        &self,
-        param: &str,
-        schema: Option<Json>,
-    ) -> Result<Option<Constraint>> {
+    pub(super) fn constraint(&self, param: &str, schema: Option<Json>) -> Result<Option<Format>> {
         match (self, schema) {
             (Self::Text, None) => Ok(None),
-            (Self::JsonObject, None) => Ok(Some(Constraint::JsonObject)),
-            (Self::JsonSchema, Some(schema)) => Ok(Some(Constraint::JsonSchema(schema))),
+            (Self::JsonObject, None) => Ok(Some(Format::JsonObject)),
+            (Self::JsonSchema, Some(schema)) => Ok(Some(Format::JsonSchema(schema))),
             _ => {
                 let why = "is required with the type json_schema, and not allowed with other types";
                 Err(Refusal::invalid(param, why))

@@ -1,15 +1,9 @@
 //! OpenAI's two forms of log-probabilities. All values are from before temperature and constraint.
 
 use indexmap::IndexMap;
-use palisade_models::ScoredToken;
-use palisade_proof::Vocabulary;
+use palisade_requests::{Generated, ScoredToken, Token};
 use serde::Serialize;
 use utoipa::ToSchema;
-
-use crate::generation::{Generated, Generator, spelling};
-
-/// OpenAI's value for an impossible token, because JSON has no infinity.
-const LOGPROB_MIN: f32 = -9999.0;
 
 /// A token of a message, and the most likely tokens at its position.
 #[derive(Clone, Serialize, ToSchema)]
@@ -40,75 +34,52 @@ pub(super) struct CompletionLogprobs {
     text_offset: Vec<usize>,
 }
 
-pub(super) fn of_message(
-    model: &Generator<'_>,
-    generated: &Generated,
-    alternatives: u32,
-) -> Vec<TokenLogprob> {
-    let describe = |&(id, logprob): &(u32, f32)| TopLogprob {
-        token: spelling::name(&model.vocabulary, id),
-        logprob: logprob.max(LOGPROB_MIN),
-        bytes: spelling::bytes(&model.vocabulary, id).to_vec(),
+/// `None` if the request has not asked for them.
+pub(super) fn of_message(generated: &Generated) -> Option<Vec<TokenLogprob>> {
+    let describe = |token: &Token| TopLogprob {
+        token: name(token),
+        logprob: token.logprob.unwrap_or_default(),
+        bytes: bytes(token).to_vec(),
     };
-    let tokens = generated.continuation.tokens[..generated.text_tokens].iter();
-    let tokens = tokens.map(|token| TokenLogprob {
-        chosen: describe(&(token.id, token.logprob)),
-        top_logprobs: token.top.iter().take(alternatives as usize).map(describe).collect(),
+    let tokens = generated.logprobs.as_ref()?.answer.iter().map(|scored| TokenLogprob {
+        chosen: describe(&scored.token),
+        top_logprobs: scored.alternatives.iter().map(describe).collect(),
     });
-    tokens.collect()
+    Some(tokens.collect())
+}
+
+/// The tokens one after another, including the names of control tokens.
+pub(super) fn text_of(tokens: &[ScoredToken]) -> String {
+    let all: Vec<u8> = tokens.iter().flat_map(|scored| bytes(&scored.token)).copied().collect();
+    String::from_utf8_lossy(&all).into_owned()
+}
+
+fn bytes(token: &Token) -> &[u8] {
+    token.bytes.as_deref().unwrap_or(token.text.as_bytes())
+}
+
+/// A token as OpenAI writes it: its text, or `bytes:\xe2\x80` if it has part of a character.
+fn name(token: &Token) -> String {
+    match &token.bytes {
+        Some(bytes) => format!("bytes:{}", bytes.escape_ascii()),
+        None => token.text.clone(),
+    }
 }
 
 impl CompletionLogprobs {
-    /// For a prompt that was scored, and reads as `text`.
-    pub(super) fn of_prompt(
-        vocabulary: &Vocabulary,
-        generated: &Generated,
-        text: &str,
-        alternatives: u32,
-    ) -> Self {
-        let mut lists = Self {
-            tokens: vec![spelling::name(vocabulary, generated.prompt[0])],
-            token_logprobs: vec![None],
-            top_logprobs: vec![None],
-            text_offset: spelling::offsets(vocabulary, &generated.prompt, text),
-        };
-        lists.extend(vocabulary, &generated.continuation.scored, alternatives);
-        lists
-    }
-
-    /// Appends the new tokens. An end token is listed too, because evaluation tools ask for one new token
-    /// and then drop the last item.
-    pub(super) fn with_answer(
-        mut self,
-        vocabulary: &Vocabulary,
-        generated: &Generated,
-        prompt: &str,
-        alternatives: u32,
-    ) -> Self {
-        let Generated { continuation, text_tokens, text, .. } = generated;
-        let is_cut = *text_tokens < continuation.text_ids().len();
-        let tokens =
-            if is_cut { &continuation.tokens[..*text_tokens] } else { &continuation.tokens };
-        let ids: Vec<u32> = tokens.iter().map(|token| token.id).collect();
-        let start = prompt.chars().count();
-        self.text_offset
-            .extend(spelling::offsets(vocabulary, &ids, text).iter().map(|at| start + at));
-        self.extend(vocabulary, tokens, alternatives);
-        self
-    }
-
-    fn extend(&mut self, vocabulary: &Vocabulary, tokens: &[ScoredToken], alternatives: u32) {
-        for token in tokens {
+    /// Appends the tokens of a text that begins at the character `start`.
+    pub(super) fn with(mut self, tokens: &[ScoredToken], start: usize) -> Self {
+        for ScoredToken { token, offset, alternatives } in tokens {
             let mut top = IndexMap::new();
-            for (id, logprob) in
-                token.top.iter().take(alternatives as usize).chain([&(token.id, token.logprob)])
-            {
+            for listed in alternatives.iter().chain([token]) {
                 // Two tokens can have the same text. The more likely one is kept.
-                top.entry(spelling::name(vocabulary, *id)).or_insert(logprob.max(LOGPROB_MIN));
+                top.entry(name(listed)).or_insert(listed.logprob.unwrap_or_default());
             }
-            self.tokens.push(spelling::name(vocabulary, token.id));
-            self.token_logprobs.push(Some(token.logprob.max(LOGPROB_MIN)));
-            self.top_logprobs.push(Some(top));
+            self.tokens.push(name(token));
+            self.token_logprobs.push(token.logprob);
+            self.top_logprobs.push(token.logprob.map(|_| top));
+            self.text_offset.push(start + *offset as usize);
         }
+        self
     }
 }

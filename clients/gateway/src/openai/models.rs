@@ -1,14 +1,14 @@
 //! `/v1/models`: the models that the gateway serves.
 
 use palisade_models::Entry;
-use palisade_proof::Card;
+use palisade_requests::Card;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::Gateway;
 use crate::error::Result;
-use crate::request::Request;
-use crate::response::Response;
+use crate::request::HttpRequest;
+use crate::response::HttpResponse;
 
 /// OpenAI's model object, with three fields of our own.
 #[derive(Serialize, ToSchema)]
@@ -19,9 +19,9 @@ struct ModelObject {
     owned_by: &'static str,
     root: String,
     /// Null for a model that takes only tensors.
-    task: Option<&'static str>,
+    task: Option<String>,
     /// Null for a model that was imported from an ONNX file.
-    precision: Option<&'static str>,
+    precision: Option<String>,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -33,28 +33,28 @@ struct ModelList {
 /// List the models
 #[utoipa::path(get, path = "/v1/models", tag = "OpenAI",
     responses((status = 200, description = "All models that are served", body = ModelList)))]
-pub(crate) fn models(gateway: &Gateway, _: &Request) -> Result<Response> {
+pub(crate) fn models(gateway: &Gateway, _: &HttpRequest) -> Result<HttpResponse> {
     let data = gateway.catalog.list().into_iter().map(|model| describe(gateway, model)).collect();
-    Ok(Response::json(&ModelList { object: "list", data }))
+    Ok(HttpResponse::json(&ModelList { object: "list", data }))
 }
 
 /// Describe a model
 #[utoipa::path(get, path = "/v1/models/{model}", tag = "OpenAI",
     responses((status = 200, description = "The model", body = ModelObject)))]
-pub(crate) fn model(gateway: &Gateway, request: &Request) -> Result<Response> {
-    Ok(Response::json(&describe(gateway, gateway.catalog.find(request.path("model"))?)))
+pub(crate) fn model(gateway: &Gateway, http: &HttpRequest) -> Result<HttpResponse> {
+    Ok(HttpResponse::json(&describe(gateway, gateway.catalog.find(http.path("model"))?)))
 }
 
 fn describe(gateway: &Gateway, model: Entry) -> ModelObject {
     let manifest = gateway.catalog.manifest(&model.name).ok();
-    let card = manifest.and_then(|manifest| Card::from_bytes(&manifest.card));
+    let card = manifest.as_ref().and_then(|manifest| Card::from_bytes(&manifest.card));
     ModelObject {
         id: model.name,
         object: "model",
         created: 0,
         owned_by: "palisade",
         root: model.root.to_string(),
-        task: card.as_ref().map(|card| card.task.name()),
-        precision: card.and_then(|card| card.origin).map(|origin| origin.precision.name()),
+        task: card.map(|card| card.task.to_string()),
+        precision: manifest.and_then(|manifest| manifest.origin).map(|origin| origin.precision),
     }
 }

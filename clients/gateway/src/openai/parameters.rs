@@ -1,7 +1,30 @@
 //! The parameters that chats and completions share.
 
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
 use crate::error::{Refusal, Result};
-use crate::generation::Truncation;
+use crate::generation::{Names, Truncation};
+
+pub(super) const CHAT_NAMES: Names = Names {
+    prompt: "messages",
+    max_tokens: "max_tokens",
+    alternatives: "top_logprobs",
+    reasoning: "reasoning_effort",
+    truncation: "truncate_prompt_tokens",
+};
+
+/// `none` turns a reasoning model's thinking off. All other values turn it on, and are the same.
+#[derive(Clone, Copy, PartialEq, Deserialize, Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum ReasoningEffort {
+    None,
+    Minimal,
+    Low,
+    Medium,
+    High,
+    Xhigh,
+}
 
 /// Declares a request with these fields and the shared ones. With serde's `flatten`, errors would not
 /// name their field.
@@ -11,7 +34,7 @@ macro_rules! generation_request {
         #[derive(serde::Deserialize, utoipa::ToSchema)]
         #[serde(deny_unknown_fields)]
         pub(crate) struct $name {
-            /// The name or the root of an imported model.
+            /// The name or the root of a served model.
             model: String,
             $($fields)*
             /// By default up to 512 for a chat, and 16 for a completion.
@@ -19,12 +42,12 @@ macro_rules! generation_request {
             /// Another name for `max_tokens`.
             max_completion_tokens: Option<u32>,
             /// From 0 to 2. The default is 0, which takes the most likely token.
-            temperature: Option<f32>,
-            top_p: Option<f32>,
+            temperature: Option<f64>,
+            top_p: Option<f64>,
             /// Samples only from this many of the most likely tokens. 0 and -1 allow all.
             top_k: Option<i64>,
             seed: Option<i64>,
-            /// The text is cut before the first of these strings. The proof has all of it.
+            /// The answer ends before the first of these texts, or at a control token of that name.
             #[serde(default)]
             stop: crate::json::OneOrMany<String>,
             #[serde(default)]
@@ -37,7 +60,7 @@ macro_rules! generation_request {
             guided_regex: Option<String>,
             /// An older name for `structured_outputs.json`.
             #[schema(value_type = Option<Value>)]
-            guided_json: Option<palisade_constraint::Json>,
+            guided_json: Option<palisade_requests::Json>,
             /// Keeps only this many of the prompt's last tokens, or with -1 as many as fit.
             truncate_prompt_tokens: Option<i64>,
             #[serde(default)]
@@ -93,11 +116,11 @@ macro_rules! generation_request {
                     top_k: parameters::top_k(self.top_k)?,
                     seed: self.seed,
                     stop: take(&mut self.stop.0),
-                    alternatives: 0,
-                    scores_prompt: false,
-                    constraint: format::constraint(take(&mut self.response_format), structured, guided)?,
+                    logprobs: None,
+                    thinking: None,
+                    format: format::constraint(take(&mut self.response_format), structured, guided)?,
                     truncation: parameters::truncation(self.truncate_prompt_tokens)?,
-                    note: self.metadata.note_entries(),
+                    metadata: take(&mut self.metadata),
                     store: self.store,
                 })
             }

@@ -5,18 +5,24 @@ mod input;
 mod output;
 mod parameters;
 
-use palisade_text::Chat;
+use palisade_requests::Chat;
 
 use self::events::ResponseEvent;
 use self::output::{Outcome, ResponseObject};
 use self::parameters::ResponsesRequest;
-use super::logprobs;
-use super::reply::Reply;
 use crate::Gateway;
-use crate::error::{Refusal, Result};
-use crate::generation::Generator;
-use crate::request::Request;
-use crate::response::Response;
+use crate::error::Result;
+use crate::generation::{Generator, Names};
+use crate::request::HttpRequest;
+use crate::response::HttpResponse;
+
+const NAMES: Names = Names {
+    prompt: "input",
+    max_tokens: "max_output_tokens",
+    alternatives: "top_logprobs",
+    reasoning: "reasoning",
+    truncation: "truncation to auto",
+};
 
 /// Create a response
 #[utoipa::path(
@@ -28,41 +34,27 @@ use crate::response::Response;
 )]
 pub(crate) fn responses(
     gateway: &Gateway,
-    request: &Request,
+    http: &HttpRequest,
     mut body: ResponsesRequest,
-) -> Result<Response> {
+) -> Result<HttpResponse> {
     let (settings, tools) = (body.settings()?, body.tools()?);
-    let messages = input::read(body.instructions.clone(), body.input.take())?;
-    let chat =
-        Chat { variables: std::mem::take(&mut body.chat_template_kwargs), ..messages.into() };
-    let model = Generator::open(gateway, &body.model)?;
-    let reply = Reply::generate(&model, request, chat, &tools, settings).map_err(rename)?;
+    let messages = input::read(http, body.instructions.clone(), body.input.take())?;
+    let chat = Chat {
+        tools,
+        variables: std::mem::take(&mut body.chat_template_kwargs),
+        ..messages.into()
+    };
+    let reply = Generator::open(gateway, http, &body.model, NAMES)?.chat(chat, &settings)?;
 
-    let job = reply.generated.job;
-    let logprobs = body
-        .wants_logprobs()
-        .then(|| logprobs::of_message(&model, &reply.generated, body.top_logprobs));
-    let outcome = Outcome::of(reply, logprobs.unwrap_or_default());
+    let (job, outcome) = (reply.id.job, Outcome::of(&reply));
     body.store = Some(gateway.payer.stores(body.store));
     let is_stream = body.stream;
     let object = ResponseObject::new(job, body, outcome);
-    let mut response = Response::json(&object);
+    let mut response = HttpResponse::json(&object);
     if is_stream {
-        request
-            .reserve(events::COPIES * response.body.len())
+        http.reserve(events::COPIES * response.body.len())
             .map_err(|refusal| refusal.of_job(job))?;
         response = events::stream(object);
     }
     Ok(response.of_job(job))
-}
-
-/// The generator names parameters as chat completions do.
-fn rename(refusal: Refusal) -> Refusal {
-    let (old, new) = match refusal.param.as_deref() {
-        Some("messages") => ("messages", "input"),
-        Some("max_tokens") => ("max_tokens", "max_output_tokens"),
-        _ => return refusal,
-    };
-    let message = refusal.message.replace(old, new).replace("truncate_prompt_tokens", "truncation");
-    Refusal { message, ..refusal }.of_param(new)
 }

@@ -1,177 +1,171 @@
-//! Tool calls, for chat completions and responses.
-//!
-//! ```text
-//! Tools --- the model's CallSyntax ---> ToolPlan -> grammar: the job's constraint, if one is needed
-//!                                                -> parser:  the calls in the proven tokens
-//! ```
-//! A constraint weakens a proof, because it can force an answer. So a job gets one only if the request asks
-//! for a guarantee: that there is a call, that there is at most one, or that its arguments are valid.
+//! Tools and calls as OpenAI's chat completions write them.
 
-mod grammar;
-mod parser;
-#[cfg(test)]
-mod tests;
-mod wire;
+use palisade_protocol::digest::sha256;
+use palisade_requests::{self as requests, Function, Json, Tools};
+use serde::de::IgnoredAny;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
-use palisade_constraint::Constraint;
-use palisade_models::TextCodec;
-use palisade_proof::Vocabulary;
-use palisade_protocol::digest::JobId;
-use palisade_text::CallSyntax;
-
-pub(crate) use self::wire::{
-    FunctionDefinition, Tool, ToolCall, ToolCallDelta, ToolChoice, ToolType, deltas, earlier_call,
-};
 use crate::error::{Refusal, Result};
-use crate::json::TextOr;
+use crate::generation::Reply;
+use crate::json::{TextOr, decoded_bytes_max};
+use crate::request::HttpRequest;
 
-/// OpenAI's limits.
-const TOOLS_MAX: usize = 128;
-const NAME_BYTES_MAX: usize = 64;
+/// Mistral's templates accept only ids of nine letters and digits.
+const ID_CHARS: usize = 9;
 
-/// The functions of a request, and the rules for calling them.
-#[derive(Default)]
-pub(crate) struct Tools {
-    functions: Vec<FunctionDefinition>,
-    choice: Choice,
-    is_single_call: bool,
-}
-
-#[derive(Clone, Copy, Default, PartialEq)]
-enum Choice {
+/// Only functions are supported.
+#[derive(Clone, Copy, Debug, Default, Deserialize, Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum ToolType {
     #[default]
-    None,
-    Auto,
-    Required,
-    /// The index of a function.
-    Named(usize),
+    Function,
 }
 
-/// How one model follows the [`Tools`] of a request.
-pub(crate) struct ToolPlan {
-    /// It includes the response format.
-    pub(crate) constraint: Option<Constraint>,
-    /// `None` if the answer cannot have calls.
-    syntax: Option<CallSyntax>,
-    names: Vec<String>,
+/// A function that the model may call.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Tool {
+    #[serde(rename = "type")]
+    _type: ToolType,
+    function: FunctionDefinition,
 }
 
-/// An answer with at least one call.
-pub(crate) struct Called {
-    /// The text around the calls.
-    pub(crate) content: Option<String>,
-    pub(crate) calls: Vec<ToolCall>,
+#[derive(Clone, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct FunctionDefinition {
+    pub(crate) name: String,
+    pub(crate) description: Option<String>,
+    /// The JSON schema of an object. Without it, the function takes no arguments.
+    #[schema(value_type = Option<Object>)]
+    pub(crate) parameters: Option<Json>,
+    /// Enforces the schema even if `tool_choice` is `auto`.
+    #[serde(default)]
+    pub(crate) strict: bool,
 }
 
-impl Tools {
-    /// Takes the request's fields `tools`, `tool_choice` and `parallel_tool_calls`.
-    pub(crate) fn new(
-        tools: Vec<Tool>,
-        choice: Option<ToolChoice>,
-        parallel: Option<bool>,
-    ) -> Result<Self> {
-        let functions: Vec<_> = tools.into_iter().map(|tool| tool.function).collect();
-        check_names(&functions)?;
-        let invalid = |why| Refusal::invalid("tool_choice", why);
-        let choice = match choice.unwrap_or_else(|| ToolChoice::mode("auto")).0 {
-            TextOr::Text(mode) => match (mode.as_str(), functions.len()) {
-                ("none", _) | ("auto", 0) => Choice::None,
-                ("auto", _) => Choice::Auto,
-                ("required", 0) => return Err(invalid("needs at least one function in `tools`")),
-                ("required", _) => Choice::Required,
-                _ => return Err(invalid("must be none, auto, required or a function")),
-            },
-            TextOr::Other(named) => {
-                let at = functions.iter().position(|one| one.name == named.function.name);
-                Choice::Named(at.ok_or_else(|| invalid("must name a function in `tools`"))?)
-            }
-        };
-        let is_single_call = parallel == Some(false) || matches!(choice, Choice::Named(_));
-        Ok(Self { functions, choice, is_single_call })
-    }
+/// `none`, `auto`, `required`, or the one function to call.
+#[derive(Deserialize, ToSchema)]
+#[serde(transparent)]
+pub(crate) struct ToolChoice(TextOr<NamedTool>);
 
-    /// What the model is told. A model that must not call tools would still try if it saw them.
-    pub(crate) fn definitions(&self) -> Vec<palisade_text::Tool> {
-        let shown = self.functions.iter().filter(|_| self.choice != Choice::None).cloned();
-        let tools = shown.map(|FunctionDefinition { name, description, parameters, .. }| {
-            palisade_text::Tool {
-                function: palisade_text::Function { name, description, parameters },
-            }
-        });
-        tools.collect()
-    }
-
-    /// `format` applies to an answer without calls.
-    pub(crate) fn plan(
-        &self,
-        codec: &TextCodec,
-        vocabulary: &Vocabulary,
-        format: Option<Constraint>,
-    ) -> Result<ToolPlan> {
-        if self.choice == Choice::None {
-            return Ok(ToolPlan { constraint: format, syntax: None, names: Vec::new() });
-        }
-        let mut syntax = codec.tokenizer.call_syntax()?.ok_or_else(|| {
-            Refusal::unsupported("tools", "this model's chat template writes calls in a syntax that is not supported; ask for a JSON schema instead, or use a model that writes calls in JSON")
-        })?;
-        // To a constraint, a token that the vocabulary shows as text is text.
-        syntax.tokens.retain(|id, _| vocabulary.get(*id).is_some_and(|token| token.is_control));
-        self.plan_for(syntax, format)
-    }
-
-    fn plan_for(&self, syntax: CallSyntax, format: Option<Constraint>) -> Result<ToolPlan> {
-        let names = self.functions.iter().map(|function| function.name.clone()).collect();
-        Ok(ToolPlan {
-            constraint: grammar::of(self, &syntax, format)?,
-            syntax: Some(syntax),
-            names,
-        })
-    }
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct NamedTool {
+    #[serde(rename = "type")]
+    _type: ToolType,
+    function: FunctionName,
 }
 
-impl ToolPlan {
-    /// The calls in an answer's tokens, before the first of `stop`. Whatever is not a complete call of a
-    /// known function stays text.
-    pub(crate) fn calls(
-        &self,
-        vocabulary: &Vocabulary,
-        ids: &[u32],
-        stop: &[String],
-        job: JobId,
-    ) -> Option<Called> {
-        let syntax = self.syntax.as_ref()?;
-        let tokens = ids.iter().filter_map(|id| {
-            vocabulary.get(*id).filter(|token| !token.is_control || syntax.tokens.contains_key(id))
-        });
-        let bytes: Vec<u8> = tokens.flat_map(|token| &token.bytes).copied().collect();
-        let text = String::from_utf8_lossy(&bytes);
-        let end = stop.iter().filter_map(|stop| text.find(stop)).min().unwrap_or(text.len());
-        let (content, calls) = parser::split(syntax, &self.names, &text[..end]);
-        let calls: Vec<_> =
-            (0..).zip(calls).map(|(at, call)| ToolCall::new(job, at, call)).collect();
-        let content = Some(content).filter(|content| !content.is_empty());
-        (!calls.is_empty()).then_some(Called { content, calls })
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct FunctionName {
+    name: String,
+}
+
+/// A call in an answer, or in an earlier message.
+#[derive(Clone, Debug, Deserialize, Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ToolCall {
+    pub(crate) id: String,
+    #[serde(default)]
+    r#type: ToolType,
+    pub(crate) function: FunctionCall,
+    /// Clients send it back after a stream.
+    #[serde(rename = "index", skip_serializing)]
+    _index: Option<u32>,
+}
+
+#[derive(Clone, Debug, Deserialize, Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct FunctionCall {
+    pub(crate) name: String,
+    /// A JSON object, exactly as the model wrote it.
+    pub(crate) arguments: String,
+    /// The `openai` package sends back its own copy of the arguments.
+    #[serde(rename = "parsed_arguments", skip_serializing)]
+    #[schema(value_type = Option<Object>)]
+    _parsed: Option<IgnoredAny>,
+}
+
+/// A whole call in a stream.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+pub(crate) struct ToolCallDelta {
+    index: usize,
+    #[serde(flatten)]
+    call: ToolCall,
+}
+
+pub(crate) fn deltas(calls: Vec<ToolCall>) -> Vec<ToolCallDelta> {
+    calls.into_iter().enumerate().map(|(index, call)| ToolCallDelta { index, call }).collect()
+}
+
+impl From<FunctionDefinition> for Tool {
+    fn from(function: FunctionDefinition) -> Self {
+        Self { _type: ToolType::Function, function }
     }
 }
 
-/// Templates and grammars write a name without escaping it.
-fn check_names(functions: &[FunctionDefinition]) -> Result<()> {
-    if functions.len() > TOOLS_MAX {
-        return Err(Refusal::invalid("tools", format!("must have at most {TOOLS_MAX} functions")));
+impl ToolChoice {
+    pub(crate) fn mode(mode: &str) -> Self {
+        Self(TextOr::Text(mode.to_owned()))
     }
-    for (at, FunctionDefinition { name, .. }) in functions.iter().enumerate() {
-        let is_valid =
-            (1..=NAME_BYTES_MAX).contains(&name.len()) && name.chars().all(is_name_character);
-        if !is_valid || functions[..at].iter().any(|earlier| earlier.name == *name) {
-            let why = format!(
-                "must have a unique name of 1 to {NAME_BYTES_MAX} letters, digits, `_`, `-` or `.`"
-            );
-            return Err(Refusal::invalid(&format!("tools[{at}]"), why));
-        }
+
+    pub(crate) fn named(name: &str) -> Self {
+        let function = FunctionName { name: name.to_owned() };
+        Self(TextOr::Other(NamedTool { _type: ToolType::Function, function }))
     }
-    Ok(())
 }
 
-fn is_name_character(one: char) -> bool {
-    one.is_ascii_alphanumeric() || "_-.".contains(one)
+/// Takes the fields `tools`, `tool_choice` and `parallel_tool_calls`. A model that must not call tools is
+/// not told about them, because it would still try.
+pub(crate) fn read(
+    tools: Vec<Tool>,
+    choice: Option<ToolChoice>,
+    parallel: Option<bool>,
+) -> Result<Option<Tools>> {
+    let invalid = |why| Err(Refusal::invalid("tool_choice", why));
+    let choice = match choice.unwrap_or_else(|| ToolChoice::mode("auto")).0 {
+        TextOr::Text(mode) => match (mode.as_str(), tools.len()) {
+            ("none", _) | ("auto", 0) => return Ok(None),
+            ("auto", _) => requests::ToolChoice::Auto,
+            ("required", 0) => return invalid("needs at least one function in `tools`"),
+            ("required", _) => requests::ToolChoice::Required,
+            _ => return invalid("must be none, auto, required or a function"),
+        },
+        TextOr::Other(named) => requests::ToolChoice::Function(named.function.name),
+    };
+    let functions = tools.into_iter().map(|tool| {
+        let FunctionDefinition { name, description, parameters, strict } = tool.function;
+        Function { name, description, parameters, strict }
+    });
+    Ok(Some(Tools { functions: functions.collect(), choice, parallel: parallel.unwrap_or(true) }))
+}
+
+/// The ids follow from the job, so an application can recognise a call that a retry returns again.
+pub(crate) fn calls_of(reply: &Reply) -> Vec<ToolCall> {
+    let calls = reply.generated.tool_calls.iter().cloned().enumerate().map(|(index, call)| {
+        let hash = sha256(format!("{} call {index}", reply.id).as_bytes()).0;
+        let id =
+            hash[..ID_CHARS].iter().filter_map(|byte| char::from_digit(u32::from(byte % 36), 36));
+        let function = FunctionCall { name: call.name, arguments: call.arguments, _parsed: None };
+        ToolCall { id: id.collect(), r#type: ToolType::Function, function, _index: None }
+    });
+    calls.collect()
+}
+
+/// A call in an earlier message, whose path in the body is `param`.
+pub(crate) fn earlier_call(
+    http: &HttpRequest,
+    param: &str,
+    id: String,
+    name: String,
+    arguments: &str,
+) -> Result<requests::ToolCall> {
+    // The limits on a body do not count the values inside a string.
+    http.reserve(decoded_bytes_max(arguments.as_bytes(), None)?)?;
+    match serde_json::from_str(if arguments.is_empty() { "{}" } else { arguments }) {
+        Ok(arguments @ Json::Object(_)) => Ok(requests::ToolCall { id, name, arguments }),
+        _ => Err(Refusal::invalid(param, "`arguments` must be a string with a JSON object")),
+    }
 }

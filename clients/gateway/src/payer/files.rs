@@ -25,7 +25,7 @@ pub(super) fn remove_if_present(path: &Path) -> Result<()> {
     if_present(path, std::fs::remove_file(path)).map(drop)
 }
 
-fn if_present<T>(path: &Path, result: io::Result<T>) -> Result<Option<T>> {
+pub(super) fn if_present<T>(path: &Path, result: io::Result<T>) -> Result<Option<T>> {
     match result {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         result => result.map(Some).map_err(|error| failed(path, &error)),

@@ -1,120 +1,190 @@
-//! [`ProofStore`]: the proofs of jobs, with their inputs and notes, on disk or only in memory.
+//! [`ProofStore`]: the proofs of requests, with their texts, on disk or only in memory.
 
-use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
-use std::time::{Duration, SystemTime};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::io::{self, Cursor};
+use std::path::PathBuf;
+use std::sync::Mutex;
+use std::time::SystemTime;
 
 use palisade_keystore::file::write_private;
 use palisade_proof::Proof;
 use palisade_protocol::digest::JobId;
-use palisade_sdk::{Result, not_proven};
+use palisade_sdk::{OrderResult, Result, not_proven};
 
-use super::files::{age, files_in, read_if_present, remove_if_present};
+use super::files::{failed, files_in, if_present, read_if_present, remove_if_present};
+use super::job_file::{self, JobFile};
 use super::recent::Recent;
 use super::{MEMORY_AGE_MAX, Retention};
 use crate::lock;
+use crate::request_id::RequestId;
 
 const MEMORY_BYTES_MAX: usize = 64 << 20;
 
 pub(crate) struct ProofStore {
     dir: PathBuf,
-    disk_age_max: Duration,
+    /// Its lock also keeps readers from a file on disk while a request in it is erased.
     memory: Mutex<Recent<Item, MemoryFile>>,
 }
 
 /// The time of creation, and the content.
-type MemoryFile = (SystemTime, Arc<Vec<u8>>);
+type MemoryFile = (SystemTime, Vec<u8>);
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Item {
-    Proof(JobId),
-    /// The ids of all jobs of a request that has several, under the first of them.
-    Jobs(JobId),
+    Job(JobId),
+    /// The ids of all requests of a call that has several jobs, under the job of its first request.
+    Call(JobId),
 }
 
 /// A proof in a listing. Older ones sort first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Listed {
     pub(crate) created: SystemTime,
-    pub(crate) job: JobId,
+    pub(crate) id: RequestId,
+    /// Without the few kilobytes that all proofs of the job share.
     pub(crate) bytes: usize,
 }
 
 impl ProofStore {
-    pub(super) fn new(dir: PathBuf, disk_age_max: Duration) -> Self {
-        Self { dir, disk_age_max, memory: Mutex::new(Recent::new(MEMORY_BYTES_MAX)) }
+    pub(super) fn new(dir: PathBuf) -> Self {
+        Self { dir, memory: Mutex::new(Recent::new(MEMORY_BYTES_MAX)) }
     }
 
-    pub(crate) fn get(&self, job: JobId) -> Result<Option<Proof>> {
-        self.read(Item::Proof(job))?
-            .map(|bytes| Proof::parse(&bytes).map_err(not_proven))
-            .transpose()
+    /// Keeps the last response to each request. An earlier one, after which the request was resubmitted,
+    /// would be a second copy of the text under an id that the caller never learns.
+    pub(super) fn add(&self, order: &OrderResult, retention: Retention) -> Result<()> {
+        let last: BTreeSet<_> = order.answers().map(|it| (it.job(), it.index())).collect();
+        for result in order.results() {
+            let job = result.job();
+            // A retry must not make a file last longer.
+            if last.iter().all(|(other, _)| *other != job) || !self.of_job(job).is_empty() {
+                continue;
+            }
+            let mut failure = None;
+            let proofs = result.answers().map(|answer| {
+                let proof = last.contains(&(job, answer.index())).then(|| answer.proof())?;
+                proof.map(|proof| proof.to_bytes()).map_err(|problem| failure = Some(problem)).ok()
+            });
+            let file = job_file::create(&result.proven().proof().to_bytes(), proofs);
+            failure.map_or(Ok(()), Err)?;
+            self.write(
+                Item::Job(job),
+                file.map_err(|error| failed(&self.dir, &error))?,
+                retention,
+            )?;
+        }
+        Ok(())
     }
 
-    pub(super) fn add(&self, job: JobId, proof: &Proof, retention: Retention) -> Result<()> {
-        self.write(Item::Proof(job), proof.to_bytes(), retention)
-    }
-
-    /// Notes the jobs of a request that is about to be answered.
-    pub(super) fn add_request(&self, jobs: &[JobId], retention: Retention) -> Result<()> {
+    /// Notes the requests of a call that is about to be answered.
+    pub(super) fn add_call(&self, ids: &[RequestId], retention: Retention) -> Result<()> {
         // The caller learns the ids only now, however long ago the jobs have ended.
-        for job in jobs {
-            lock(&self.memory).renew(&Item::Proof(*job), palisade_clock::file_time());
+        for id in ids {
+            lock(&self.memory).renew(&Item::Job(id.job), palisade_clock::file_time());
         }
-        let [first, _, ..] = jobs else { return Ok(()) };
-        let lines: Vec<String> = jobs.iter().map(JobId::to_string).collect();
-        self.write(Item::Jobs(*first), lines.join("\n").into_bytes(), retention)
-    }
-
-    /// The proofs of the request whose first job this is.
-    pub(crate) fn of_request(&self, first: JobId) -> Result<Vec<Listed>> {
-        let jobs = self.read(Item::Jobs(first))?.map_or(vec![first], |bytes| {
-            String::from_utf8_lossy(&bytes).lines().filter_map(|id| id.parse().ok()).collect()
-        });
-        Ok(jobs.into_iter().filter_map(|job| self.find(job)).collect())
-    }
-
-    pub(crate) fn all(&self) -> impl Iterator<Item = Listed> {
-        let items: Vec<Item> = lock(&self.memory).times().map(|(_, item)| *item).collect();
-        let in_memory = items.into_iter().filter_map(|item| match item {
-            Item::Proof(job) => self.find(job),
-            Item::Jobs(_) => None,
-        });
-        files_in(&self.dir).filter_map(|path| Listed::of_file(&path)).chain(in_memory)
-    }
-
-    pub(crate) fn find(&self, job: JobId) -> Option<Listed> {
-        if let Some((created, bytes)) = lock(&self.memory).get(&Item::Proof(job)) {
-            return Some(Listed { created: *created, job, bytes: bytes.len() });
+        if ids.iter().all(|id| id.job == ids[0].job) {
+            return Ok(());
         }
-        Listed::of_file(&self.path(Item::Proof(job)))
+        let lines: Vec<String> = ids.iter().map(RequestId::to_string).collect();
+        self.write(Item::Call(ids[0].job), lines.join("\n").into_bytes(), retention)
     }
 
-    pub(crate) fn delete(&self, job: JobId) -> Result<()> {
-        lock(&self.memory).remove(&Item::Proof(job));
-        remove_if_present(&self.path(Item::Proof(job)))
+    pub(crate) fn get(&self, id: RequestId) -> Result<Option<Proof>> {
+        let bytes = self.open(id.job, |file, _| file.proof(id.index))?.flatten();
+        bytes.map(|bytes| Proof::parse(&bytes).map_err(not_proven)).transpose()
     }
 
-    /// Deletes what has expired.
+    /// The proofs of a job, by their index. A file that cannot be read has none.
+    pub(crate) fn of_job(&self, job: JobId) -> Vec<Listed> {
+        let listed = self.open(job, |file, created| {
+            let listed = |(index, bytes)| {
+                let bytes = usize::try_from(bytes).map_err(io::Error::other)?;
+                Ok(Listed { created, id: RequestId { job, index }, bytes })
+            };
+            file.requests().map(listed).collect()
+        });
+        listed.ok().flatten().unwrap_or_default()
+    }
+
+    /// The proofs of the call whose first request is in this job, in the caller's order.
+    pub(crate) fn of_call(&self, first: JobId) -> Result<Vec<Listed>> {
+        let in_memory = lock(&self.memory).get(&Item::Call(first)).map(|(_, ids)| ids.clone());
+        let Some(lines) = in_memory.or(read_if_present(&self.path(Item::Call(first)))?) else {
+            return Ok(self.of_job(first));
+        };
+        let mut jobs = BTreeMap::new();
+        let find = |id: RequestId| {
+            let kept = jobs.entry(id.job).or_insert_with(|| self.of_job(id.job));
+            kept.iter().find(|proof| proof.id == id).copied()
+        };
+        Ok(String::from_utf8_lossy(&lines)
+            .lines()
+            .filter_map(RequestId::parse)
+            .filter_map(find)
+            .collect())
+    }
+
+    /// Each job that has a proof, with the time when it was stored.
+    pub(crate) fn jobs(&self) -> impl Iterator<Item = (SystemTime, JobId)> {
+        let memory = lock(&self.memory);
+        let in_memory = memory.times().filter_map(|(_, item)| match item {
+            Item::Job(job) => Some((memory.get(item)?.0, *job)),
+            Item::Call(_) => None,
+        });
+        let on_disk = files_in(&self.dir).filter_map(|path| {
+            let job = path.file_name()?.to_str()?.parse().ok()?;
+            Some((path.metadata().ok()?.modified().ok()?, job))
+        });
+        on_disk.chain(in_memory.collect::<Vec<_>>())
+    }
+
+    /// Erases one request. The job's file goes with its last one.
+    pub(crate) fn delete(&self, id: RequestId) -> Result<()> {
+        let path = self.path(Item::Job(id.job));
+        let on_disk = if_present(&path, File::open(&path))?;
+        let left = self.open(id.job, |file, created| {
+            file.erase(id.index)?;
+            // The file's time decides when the other requests expire.
+            on_disk.iter().try_for_each(|file| file.set_modified(created))?;
+            Ok(file.requests().count())
+        })?;
+        on_disk.iter().try_for_each(File::sync_all).map_err(|error| failed(&path, &error))?;
+        if left == Some(0) {
+            lock(&self.memory).remove(&Item::Job(id.job));
+            remove_if_present(&path)?;
+        }
+        Ok(())
+    }
+
+    /// Drops what has expired in memory.
     pub(super) fn sweep(&self, now: SystemTime) {
         lock(&self.memory).remove_older_than(MEMORY_AGE_MAX, now);
-        for path in files_in(&self.dir).filter(|path| age(path, now) > self.disk_age_max) {
-            drop(remove_if_present(&path));
-        }
     }
 
     fn path(&self, item: Item) -> PathBuf {
         self.dir.join(match item {
-            Item::Proof(job) => job.to_string(),
-            Item::Jobs(first) => format!("{first}.jobs"),
+            Item::Job(job) => job.to_string(),
+            Item::Call(first) => format!("{first}.ids"),
         })
     }
 
-    fn read(&self, item: Item) -> Result<Option<Arc<Vec<u8>>>> {
-        if let Some((_, bytes)) = lock(&self.memory).get(&item) {
-            return Ok(Some(bytes.clone()));
-        }
-        Ok(read_if_present(&self.path(item))?.map(Arc::new))
+    /// Gives `action` the file of a job and the time of its creation; `None` if there is none.
+    fn open<T>(
+        &self,
+        job: JobId,
+        action: impl FnOnce(&mut JobFile<'_>, SystemTime) -> io::Result<T>,
+    ) -> Result<Option<T>> {
+        let (path, mut memory) = (self.path(Item::Job(job)), lock(&self.memory));
+        let open = || {
+            if let Some((created, bytes)) = memory.get_mut(&Item::Job(job)) {
+                return action(&mut JobFile::open(&mut Cursor::new(bytes))?, *created);
+            }
+            let mut file = File::options().read(true).write(true).open(&path)?;
+            let created = file.metadata()?.modified()?;
+            action(&mut JobFile::open(&mut file)?, created)
+        };
+        if_present(&path, open())
     }
 
     fn write(&self, item: Item, mut bytes: Vec<u8>, retention: Retention) -> Result<()> {
@@ -123,15 +193,7 @@ impl ProofStore {
         }
         bytes.shrink_to_fit();
         let (length, now) = (bytes.len(), palisade_clock::file_time());
-        lock(&self.memory).insert(item, (now, Arc::new(bytes)), length, now);
+        lock(&self.memory).insert(item, (now, bytes), length, now);
         Ok(())
-    }
-}
-
-impl Listed {
-    fn of_file(path: &Path) -> Option<Self> {
-        let job = path.file_name()?.to_str()?.parse().ok()?;
-        let file = path.metadata().ok()?;
-        Some(Self { created: file.modified().ok()?, job, bytes: file.len().try_into().ok()? })
     }
 }

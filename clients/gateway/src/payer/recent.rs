@@ -48,6 +48,11 @@ impl<K: Ord + Clone, V> Recent<K, V> {
         self.entries.get(key).map(|entry| &entry.value)
     }
 
+    /// The value must keep its size.
+    pub(super) fn get_mut(&mut self, key: &K) -> Option<&mut V> {
+        self.entries.get_mut(key).map(|entry| &mut entry.value)
+    }
+
     /// All keys, with the time when each was added.
     pub(super) fn times(&self) -> impl Iterator<Item = (SystemTime, &K)> {
         self.entries.iter().map(|(key, entry)| (entry.added, key))

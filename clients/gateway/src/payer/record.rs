@@ -5,24 +5,27 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use palisade_protocol::digest::{Digest, JobId, sha256};
+use palisade_protocol::job::JobSecret;
 use palisade_sdk::{JobOrder, Result};
 use serde::{Deserialize, Serialize};
 
 use super::identity::Identity;
 use super::{Retention, Salt, journal};
 
-/// Names a job of a request by its model and input. So a retry never gets the outputs for another input,
-/// even if the model was imported again or the request is now split differently.
+/// Names an order of a call by its model and requests. So a retry never gets the responses to other
+/// requests, even if the model was imported again or the call is now split differently.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Part(pub(super) [u8; 32]);
 
-/// The last transaction that was signed for a [`Part`].
+/// A job that was signed for a [`Part`].
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Earlier {
     pub(super) job: [u8; 32],
-    pub(super) nonce: u64,
     pub(super) fee: u64,
-    pub(super) tx: Vec<u8>,
+    /// What each job of the order has cost that ended before this one, with its fee.
+    pub(super) costs_before: Vec<u64>,
+    /// What the SDK needs to continue the order: its transactions, and no text.
+    pub(super) order: Vec<u8>,
 }
 
 /// What the first attempt at a request fixes for its retries.
@@ -51,13 +54,9 @@ pub(super) enum Line {
         part: Part,
         job: Earlier,
     },
-    /// The last job of a part is proven to be refunded, so a retry needs a new one.
+    /// The last job of a part is proven to be refunded, so a retry needs a new one. It still gets the
+    /// responses of the jobs before that.
     Refunded(Part),
-    /// A job has run out of fuel, and has cost this much with its fee.
-    Exhausted {
-        job: [u8; 32],
-        upal: u64,
-    },
     Ended(End),
 }
 
@@ -65,15 +64,16 @@ pub(super) enum Line {
 pub(super) struct Record {
     /// `None` until a job is signed, and after the record was erased.
     pub(super) origin: Option<Origin>,
-    pub(super) jobs: BTreeMap<Part, Earlier>,
-    /// The costs of the jobs that ran out of fuel, by their ids.
-    pub(super) exhausted: BTreeMap<[u8; 32], u64>,
+    /// An order has further jobs if it has resubmitted requests.
+    pub(super) jobs: BTreeMap<Part, Vec<Earlier>>,
     pub(super) end: Option<End>,
 }
 
 impl Part {
-    pub(super) fn of(order: &JobOrder<'_>) -> Self {
-        Self(sha256(&[order.model.root().0, order.input.root().0].concat()).0)
+    pub(super) fn of(order: &JobOrder<'_>, secret: &JobSecret) -> Self {
+        let mut hashes = vec![order.model.root().0, secret.0];
+        hashes.extend(order.requests.iter().map(|request| sha256(&request.to_bytes()).0));
+        Self(sha256(hashes.as_flattened()).0)
     }
 }
 
@@ -94,10 +94,12 @@ impl Record {
         match line {
             Line::Signed { origin, part, job } => {
                 self.origin = Some(origin);
-                self.jobs.insert(part, job);
+                let jobs = self.jobs.entry(part).or_default();
+                // It takes the place of a job that the chain will never include.
+                jobs.truncate(job.costs_before.len());
+                jobs.push(job);
             }
-            Line::Refunded(part) => drop(self.jobs.remove(&part)),
-            Line::Exhausted { job, upal } => drop(self.exhausted.insert(job, upal)),
+            Line::Refunded(part) => drop(self.jobs.get_mut(&part).and_then(Vec::pop)),
             Line::Ended(end) => self.end = Some(end),
         }
     }
@@ -119,8 +121,8 @@ impl Record {
         }
     }
 
-    /// More than the memory that it takes.
+    /// An upper bound on its size in memory.
     pub(super) fn bytes(&self) -> usize {
-        2_048 + self.jobs.values().map(|job| job.tx.len() + 256).sum::<usize>()
+        2_048 + self.jobs.values().flatten().map(|job| job.order.len() + 256).sum::<usize>()
     }
 }

@@ -10,9 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::{Duration, SystemTime};
 
-use palisade_http::StatusCode;
 use palisade_keystore::format::random;
-use palisade_protocol::units::Amount;
 use tokio::sync::OwnedMutexGuard;
 
 use super::delivery::Delivery;
@@ -26,7 +24,7 @@ use crate::lock;
 use crate::options::Mode;
 
 /// How long an `Idempotency-Key`, or a request whose answer nobody has fetched, is remembered.
-const AGE_MAX: Duration = Duration::from_secs(DAY_SECONDS);
+pub(super) const AGE_MAX: Duration = Duration::from_secs(DAY_SECONDS);
 const MEMORY_BYTES_MAX: usize = 8 << 20;
 
 pub(super) struct Requests {
@@ -190,15 +188,7 @@ impl Attempt {
     }
 
     pub(super) fn earlier(&self, part: Part) -> Option<Earlier> {
-        lock(&self.active.record).jobs.get(&part).cloned()
-    }
-
-    /// The cost of the request's jobs that ran out of fuel and were followed by others.
-    pub(super) fn exhausted_cost(&self) -> Amount {
-        let record = lock(&self.active.record);
-        let is_replaced = |job: &[u8; 32]| record.jobs.values().all(|last| last.job != *job);
-        let costs = record.exhausted.iter().filter(|(job, _)| is_replaced(job));
-        costs.fold(Amount::ZERO, |sum, (_, upal)| sum.saturating_add(Amount(*upal)))
+        lock(&self.active.record).jobs.get(&part)?.last().cloned()
     }
 
     /// Adds a line to the record, durably.
@@ -224,7 +214,7 @@ impl Attempt {
         let Some(refusal) = refusal else {
             return Delivery::new(move || active.end(&origin, End::Delivered(now())));
         };
-        if refusal.status() == StatusCode::UNPROCESSABLE_ENTITY {
+        if refusal.is_paid_failure() {
             active.end(&origin, End::Failed(now()));
         }
         Delivery::default()

@@ -19,8 +19,8 @@ use crate::health::{self, Readiness};
 use crate::memory::{Memory, Reservation};
 use crate::payer::{Delivery, Identity};
 use crate::protocol::Protocol;
-use crate::request::Request;
-use crate::response::Response;
+use crate::request::HttpRequest;
+use crate::response::HttpResponse;
 use crate::routes::{self, Blocking, Handler, Route};
 
 /// The most requests that are handled at once. Each may have a thread.
@@ -44,12 +44,14 @@ struct Unsent {
 }
 
 /// Logs a refusal if it concerns the operator, and puts it in the form of a protocol.
-fn refuse(refusal: Refusal, protocol: Protocol, routes: &[&Route]) -> Response {
-    let Refusal { code, job, .. } = refusal;
+fn refuse(refusal: Refusal, protocol: Protocol, routes: &[&Route]) -> HttpResponse {
+    let Refusal { code, id, .. } = refusal;
     // Probes need no token, and must not fill the log.
-    if (refusal.status() >= 500 || job.is_some()) && code != Code::NotReady {
-        let (status, job) = (refusal.status(), job.map(|job| job.to_string()));
-        tracing::warn!(status, code = code.name(), job, "{}", refusal.message);
+    if (refusal.status() >= 500 || id.is_some()) && code != Code::NotReady {
+        let (status, id) = (refusal.status(), id.map(|id| id.to_string()));
+        // A template's refusal may quote the caller's text, which does not belong in the log.
+        let message = if status == 400 { "a paid request was refused" } else { &refusal.message };
+        tracing::warn!(status, code = code.name(), id, "{message}");
     }
     match code {
         Code::MethodNotAllowed => protocol.refuse(refusal).with_header("allow", methods(routes)),
@@ -104,7 +106,7 @@ impl Shared {
         body: RequestBody,
         target: &Target<'_>,
         unsent: &mut Unsent,
-    ) -> Result<Response> {
+    ) -> Result<HttpResponse> {
         let routes = &target.routes;
         if !routes.first().is_some_and(|route| route.is_public()) {
             self.authenticate(http)?;
@@ -146,7 +148,7 @@ impl Shared {
         unsent: &mut Unsent,
         handler: Arc<Blocking>,
         body_bytes_max: usize,
-    ) -> Result<Response> {
+    ) -> Result<HttpResponse> {
         if http.headers.get(CONTENT_ENCODING).is_some_and(|encoding| encoding != "identity") {
             return Err(Refusal::unsupported("Content-Encoding", "compression is not supported"));
         }
@@ -162,7 +164,7 @@ impl Shared {
             }
             _ => None,
         };
-        let request = Request::new(http, target.parameters.clone(), attempt, memory);
+        let request = HttpRequest::new(http, target.parameters.clone(), attempt, memory);
         // The thread continues if the client hangs up, so that a retry finds the result.
         let handled = tokio::task::spawn_blocking(move || {
             let _place = place;

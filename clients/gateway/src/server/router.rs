@@ -52,7 +52,7 @@ mod tests {
             ("/v2/models/a/b/infer", "/v2/models/{model:.+}/infer", "a/b"),
             ("//v2/models/a%2Fb/infer/", "/v2/models/{model:.+}/infer", "a/b"),
             ("/v2/models/infer", "/v2/models/{model:.+}", "infer"),
-            ("/v1/proofs/a", "/v1/proofs/{job}", "a"),
+            ("/v1/proofs/a", "/v1/proofs/{id}", "a"),
         ] {
             let target = find(&all, path);
             assert_eq!((target.routes[0].pattern, &*target.parameters[0].1), (pattern, value));

@@ -1,23 +1,26 @@
 //! [`ChatMessage`]: a message as OpenAI's clients send it.
 
-use palisade_text::{Message, Role};
+use palisade_requests::{Message, Role};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use utoipa::ToSchema;
 
 use crate::error::{Refusal, Result};
 use crate::json::TextOr;
-use crate::openai::tools::ToolCall;
+use crate::openai::tools::{ToolCall, earlier_call};
+use crate::request::HttpRequest;
 
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ChatMessage {
     role: ChatRole,
-    /// Required, unless the message has tool calls.
+    /// Required, unless the message has tool calls or reasoning.
     #[schema(inline)]
     content: Option<TextOr<Vec<ChatPart>>>,
     /// The model sees it only if its chat template prints names.
     name: Option<String>,
+    /// The thinking of an earlier answer. The chat template decides whether the model sees it.
+    reasoning_content: Option<String>,
     #[serde(default)]
     tool_calls: Vec<ToolCall>,
     tool_call_id: Option<String>,
@@ -49,15 +52,15 @@ struct ChatPart {
     text: Option<String>,
 }
 
-pub(super) fn read_all(messages: Vec<ChatMessage>) -> Result<Vec<Message>> {
+pub(super) fn read_all(http: &HttpRequest, messages: Vec<ChatMessage>) -> Result<Vec<Message>> {
     if messages.is_empty() {
         return Err(Refusal::invalid("messages", "needs at least one message"));
     }
-    messages.into_iter().enumerate().map(|(at, message)| message.read(at)).collect()
+    messages.into_iter().enumerate().map(|(at, message)| message.read(http, at)).collect()
 }
 
 impl ChatMessage {
-    fn read(self, at: usize) -> Result<Message> {
+    fn read(self, http: &HttpRequest, at: usize) -> Result<Message> {
         let param = |field: &str| format!("messages[{at}].{field}");
         let role = match self.role {
             ChatRole::System | ChatRole::Developer => Role::System,
@@ -68,6 +71,9 @@ impl ChatMessage {
         if role != Role::Assistant && !self.tool_calls.is_empty() {
             return Err(Refusal::invalid(&param("tool_calls"), "needs the role assistant"));
         }
+        if role != Role::Assistant && self.reasoning_content.is_some() {
+            return Err(Refusal::invalid(&param("reasoning_content"), "needs the role assistant"));
+        }
         if (role == Role::Tool) != self.tool_call_id.is_some() {
             let why = "is required with the role tool, and not allowed with other roles";
             return Err(Refusal::invalid(&param("tool_call_id"), why));
@@ -76,15 +82,21 @@ impl ChatMessage {
         let content = match self.content {
             Some(TextOr::Text(text)) => Some(text),
             Some(TextOr::Other(parts)) => parts.into_iter().map(text).collect(),
-            None => (!self.tool_calls.is_empty()).then(String::new),
+            None => {
+                (!self.tool_calls.is_empty() || self.reasoning_content.is_some()).then(String::new)
+            }
         };
         let calls = self.tool_calls.into_iter().enumerate();
-        let calls = calls.map(|(number, call)| call.read(&param(&format!("tool_calls[{number}]"))));
+        let calls = calls.map(|(number, call)| {
+            let param = param(&format!("tool_calls[{number}]"));
+            earlier_call(http, &param, call.id, call.function.name, &call.function.arguments)
+        });
         Ok(Message {
             role,
             content: content
                 .ok_or_else(|| Refusal::unsupported(&param("content"), "must be text"))?,
             name: self.name,
+            reasoning_content: self.reasoning_content,
             tool_calls: calls.collect::<Result<_>>()?,
             tool_call_id: self.tool_call_id,
         })

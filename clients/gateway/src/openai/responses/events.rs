@@ -5,7 +5,7 @@ use utoipa::ToSchema;
 
 use super::output::{ItemBody, OutputItem, OutputText, ResponseObject, ResponseStatus};
 use crate::openai::logprobs::TokenLogprob;
-use crate::response::Response;
+use crate::response::HttpResponse;
 
 /// How often a stream contains the text and its log-probabilities.
 pub(super) const COPIES: usize = 5;
@@ -47,6 +47,16 @@ enum EventData<'a> {
         text: &'a str,
         logprobs: &'a [TokenLogprob],
     },
+    ReasoningDelta {
+        item_id: &'a str,
+        content_index: usize,
+        delta: &'a str,
+    },
+    Reasoning {
+        item_id: &'a str,
+        content_index: usize,
+        text: &'a str,
+    },
     ArgumentsDelta {
         item_id: &'a str,
         delta: &'a str,
@@ -58,7 +68,7 @@ enum EventData<'a> {
     },
 }
 
-pub(super) fn stream(mut response: ResponseObject) -> Response {
+pub(super) fn stream(mut response: ResponseObject) -> HttpResponse {
     let (mut body, mut sequence_number) = (Vec::new(), 0);
     let mut send = |name: &str, output_index, data: EventData<'_>| {
         let name = format!("response.{name}");
@@ -78,13 +88,20 @@ pub(super) fn stream(mut response: ResponseObject) -> Response {
     let last = if outcome.status == ResponseStatus::Completed { "completed" } else { "incomplete" };
     response.outcome = outcome;
     send(last, None, EventData::Whole { response: &response });
-    Response::new("text/event-stream", body)
+    HttpResponse::new("text/event-stream", body)
 }
 
 fn send_item(item: &OutputItem, mut send: impl FnMut(&str, EventData<'_>)) {
     let item_id = &*item.id;
     send("output_item.added", EventData::Item { item: &item.to_empty() });
     match &item.body {
+        ItemBody::Reasoning { content, .. } => {
+            for (content_index, text) in content.iter().map(|part| &part.text).enumerate() {
+                let delta = EventData::ReasoningDelta { item_id, content_index, delta: text };
+                send("reasoning_text.delta", delta);
+                send("reasoning_text.done", EventData::Reasoning { item_id, content_index, text });
+            }
+        }
         ItemBody::Message { content, .. } => {
             let empty = &OutputText::new(String::new(), Vec::new());
             for (content_index, part @ OutputText { text, logprobs, .. }) in

@@ -1,16 +1,16 @@
 //! Turns the items of a request into the messages of a chat.
 
-use palisade_constraint::Json;
-use palisade_text::{Message, Role};
+use palisade_requests::{Json, Message, Role};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::error::{Refusal, Result};
 use crate::json::TextOr;
 use crate::openai::tools::earlier_call;
+use crate::request::HttpRequest;
 
-/// A `message` has `role` and `content`; a `function_call` has `call_id`, `name` and `arguments`; and a
-/// `function_call_output` has `call_id` and `output`.
+/// A `message` has `role` and `content`; a `function_call` has `call_id`, `name` and `arguments`; a
+/// `function_call_output` has `call_id` and `output`; and `reasoning` has `content`.
 #[derive(Deserialize, Serialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct InputItem {
@@ -28,6 +28,8 @@ pub(super) struct InputItem {
     id: Option<String>,
     /// Part of an earlier output that models do not read.
     status: Option<String>,
+    /// Part of an earlier output that models do not read.
+    summary: Option<Vec<InputPart>>,
     /// The `openai` package sends back its own copy of the arguments.
     #[schema(value_type = Option<Object>)]
     parsed_arguments: Option<Json>,
@@ -40,6 +42,7 @@ enum InputType {
     Message,
     FunctionCall,
     FunctionCallOutput,
+    Reasoning,
 }
 
 #[derive(Deserialize, Serialize, ToSchema)]
@@ -54,12 +57,13 @@ enum InputRole {
 /// The parts of a message are joined without a separator.
 #[derive(Deserialize, Serialize, ToSchema)]
 struct InputPart {
-    /// `input_text` or `output_text`.
+    /// `input_text`, `output_text` or `reasoning_text`.
     r#type: String,
     text: Option<String>,
 }
 
 pub(super) fn read(
+    http: &HttpRequest,
     instructions: Option<String>,
     input: Option<TextOr<Vec<InputItem>>>,
 ) -> Result<Vec<Message>> {
@@ -68,7 +72,7 @@ pub(super) fn read(
         Some(TextOr::Text(text)) => messages.push(Message::new(Role::User, text)),
         Some(TextOr::Other(items)) if !items.is_empty() => {
             for (at, item) in items.into_iter().enumerate() {
-                append(&mut messages, item.read(&format!("input[{at}]"))?);
+                append(&mut messages, item.read(http, &format!("input[{at}]"))?);
             }
         }
         _ => {
@@ -81,18 +85,27 @@ pub(super) fn read(
     Ok(messages)
 }
 
-/// The text and the calls of one answer are separate items, but one message.
+/// The reasoning, the text and the calls of one answer are separate items, but one message.
 fn append(messages: &mut Vec<Message>, next: Message) {
     match messages.last_mut() {
         Some(last) if last.role == Role::Assistant && !next.tool_calls.is_empty() => {
             last.tool_calls.extend(next.tool_calls);
+        }
+        Some(last)
+            if next.role == Role::Assistant
+                && next.reasoning_content.is_none()
+                && last.reasoning_content.is_some()
+                && last.content.is_empty()
+                && last.tool_calls.is_empty() =>
+        {
+            *last = Message { reasoning_content: last.reasoning_content.take(), ..next };
         }
         _ => messages.push(next),
     }
 }
 
 impl InputItem {
-    fn read(self, param: &str) -> Result<Message> {
+    fn read(self, http: &HttpRequest, param: &str) -> Result<Message> {
         let Self { r#type, role, content, call_id, name, arguments, output, .. } = self;
         let wrong = |fields| {
             Refusal::invalid(param, format!("an item of this type must have exactly {fields}"))
@@ -113,7 +126,7 @@ impl InputItem {
                 (Some(name), Some(arguments)),
                 None,
             ) => {
-                let tool_calls = vec![earlier_call(param, id, name, arguments)?];
+                let tool_calls = vec![earlier_call(http, param, id, name, &arguments)?];
                 Ok(Message { tool_calls, ..Message::new(Role::Assistant, "") })
             }
             (InputType::FunctionCallOutput, (None, None), Some(id), (name, None), Some(output)) => {
@@ -123,6 +136,12 @@ impl InputItem {
                     ..Message::new(Role::Tool, text_of(param, output)?)
                 })
             }
+            (InputType::Reasoning, (None, content), None, (None, None), None) => {
+                let text = content.map(|content| text_of(param, content)).transpose()?;
+                let reasoning_content = Some(text.unwrap_or_default());
+                Ok(Message { reasoning_content, ..Message::new(Role::Assistant, "") })
+            }
+            (InputType::Reasoning, ..) => Err(wrong("`content`")),
             (InputType::Message, ..) => Err(wrong("`role` and `content`")),
             (InputType::FunctionCall, ..) => Err(wrong("`call_id`, `name` and `arguments`")),
             (InputType::FunctionCallOutput, ..) => Err(wrong("`call_id` and `output`")),
@@ -132,7 +151,8 @@ impl InputItem {
 
 fn text_of(param: &str, content: TextOr<Vec<InputPart>>) -> Result<String> {
     let text = |part: InputPart| {
-        let text = part.text.filter(|_| ["input_text", "output_text"].contains(&&*part.r#type));
+        let types = ["input_text", "output_text", "reasoning_text"];
+        let text = part.text.filter(|_| types.contains(&&*part.r#type));
         text.ok_or_else(|| Refusal::unsupported(param, "parts must be input_text or output_text"))
     };
     match content {

@@ -5,8 +5,9 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::parameters::ResponsesRequest;
-use crate::openai::logprobs::TokenLogprob;
-use crate::openai::reply::Reply;
+use crate::generation::Reply;
+use crate::openai::logprobs::{self, TokenLogprob};
+use crate::openai::tools::calls_of;
 
 #[derive(Serialize, ToSchema)]
 pub(super) struct ResponseObject {
@@ -61,6 +62,13 @@ pub(super) struct OutputItem {
 pub(super) enum ItemBody {
     Message { role: &'static str, content: Vec<OutputText> },
     FunctionCall { call_id: String, name: String, arguments: String },
+    Reasoning { summary: [String; 0], content: Vec<ReasoningText> },
+}
+
+#[derive(Serialize, ToSchema)]
+pub(super) struct ReasoningText {
+    r#type: &'static str,
+    pub(super) text: String,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -108,24 +116,31 @@ impl ResponseObject {
 }
 
 impl Outcome {
-    pub(super) fn of(
-        Reply { generated, content, calls }: Reply,
-        logprobs: Vec<TokenLogprob>,
-    ) -> Self {
-        let (status, incomplete_details) = if generated.is_complete {
+    pub(super) fn of(reply: &Reply) -> Self {
+        let Reply { id, generated } = reply;
+        let (status, incomplete_details) = if reply.is_complete() {
             (ResponseStatus::Completed, None)
         } else {
             (ResponseStatus::Incomplete, Some(IncompleteDetails { reason: "max_output_tokens" }))
         };
-        let message = content.map(|text| OutputItem {
-            id: format!("msg_{}", generated.job),
+        let reasoning = generated.reasoning_content.clone().map(|text| OutputItem {
+            id: format!("rs_{}", id.job),
+            status,
+            body: ItemBody::Reasoning {
+                summary: [],
+                content: vec![ReasoningText { r#type: "reasoning_text", text }],
+            },
+        });
+        let logprobs = logprobs::of_message(generated).unwrap_or_default();
+        let message = reply.content().map(|text| OutputItem {
+            id: format!("msg_{}", id.job),
             status,
             body: ItemBody::Message {
                 role: "assistant",
                 content: vec![OutputText::new(text, logprobs)],
             },
         });
-        let calls = calls.into_iter().map(|call| OutputItem {
+        let calls = calls_of(reply).into_iter().map(|call| OutputItem {
             id: format!("fc_{}", call.id),
             status: ResponseStatus::Completed,
             body: ItemBody::FunctionCall {
@@ -135,7 +150,7 @@ impl Outcome {
             },
         });
         let (input_tokens, output_tokens) =
-            (generated.prompt.len(), generated.continuation.tokens.len());
+            (generated.input.tokens as usize, generated.tokens as usize);
         let usage = Some(ResponseUsage {
             input_tokens,
             output_tokens,
@@ -145,7 +160,7 @@ impl Outcome {
         Self {
             status,
             incomplete_details,
-            output: message.into_iter().chain(calls).collect(),
+            output: reasoning.into_iter().chain(message).chain(calls).collect(),
             usage,
         }
     }
@@ -155,6 +170,7 @@ impl OutputItem {
     /// The item as a stream announces it.
     pub(super) fn to_empty(&self) -> Self {
         let body = match &self.body {
+            ItemBody::Reasoning { .. } => ItemBody::Reasoning { summary: [], content: Vec::new() },
             ItemBody::Message { role, .. } => ItemBody::Message { role, content: Vec::new() },
             ItemBody::FunctionCall { call_id, name, .. } => ItemBody::FunctionCall {
                 call_id: call_id.clone(),

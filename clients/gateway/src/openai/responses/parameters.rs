@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use palisade_constraint::Json;
+use palisade_requests::{Json, Logprobs, Tools};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -12,12 +12,13 @@ use crate::generation::{Settings, Truncation};
 use crate::json::{TextOr, neutral};
 use crate::metadata::Metadata;
 use crate::openai::format::ResponseFormatType;
-use crate::openai::tools::{FunctionDefinition, ToolChoice, ToolType, Tools};
+use crate::openai::parameters::ReasoningEffort;
+use crate::openai::tools::{self, FunctionDefinition, ToolChoice, ToolType};
 
 #[derive(Deserialize, Serialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ResponsesRequest {
-    /// The name or the root of an imported model.
+    /// The name or the root of a served model.
     pub(super) model: String,
     /// A user's message, or the whole conversation. A request must have it.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -29,13 +30,14 @@ pub(crate) struct ResponsesRequest {
     max_output_tokens: Option<u32>,
     /// From 0 to 2. The default is 0, which takes the most likely token.
     #[serde(default)]
-    temperature: f32,
-    top_p: Option<f32>,
+    temperature: f64,
+    top_p: Option<f64>,
     /// Samples only from this many of the most likely tokens. 0 and -1 allow all.
     top_k: Option<i64>,
     seed: Option<i64>,
     #[serde(default)]
     text: TextOptions,
+    reasoning: Option<ReasoningOptions>,
     #[serde(default)]
     tools: Vec<FunctionTool>,
     /// `none`, `auto`, `required`, or the one function to call.
@@ -52,7 +54,7 @@ pub(crate) struct ResponsesRequest {
     include: Vec<Include>,
     /// Lists this many of the most likely tokens at each position: 0 to 20.
     #[serde(default)]
-    pub(super) top_logprobs: u32,
+    top_logprobs: u32,
     #[serde(default)]
     truncation: TruncationMode,
     #[serde(default)]
@@ -84,6 +86,14 @@ pub(crate) struct ResponsesRequest {
 struct TextOptions {
     #[serde(default)]
     format: TextFormat,
+}
+
+#[derive(Deserialize, Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct ReasoningOptions {
+    effort: Option<ReasoningEffort>,
+    /// Has no effect, because the whole reasoning is returned.
+    summary: Option<String>,
 }
 
 /// The schema is always enforced. The model does not read it, so the prompt should say what is wanted.
@@ -127,7 +137,7 @@ struct FunctionChoice {
 enum Include {
     #[serde(rename = "message.output_text.logprobs")]
     Logprobs,
-    /// Clients ask for it together with `store: false`. There are no reasoning items to add it to.
+    /// Clients ask for it together with `store: false`. Reasoning is returned as plain text instead.
     #[serde(rename = "reasoning.encrypted_content")]
     Reasoning,
 }
@@ -159,22 +169,26 @@ impl ResponsesRequest {
         }
         let format = &self.text.format;
         let constraint = format.r#type.constraint("text.format.schema", format.schema.clone())?;
+        let wants_logprobs = self.top_logprobs > 0 || self.include.contains(&Include::Logprobs);
+        let effort = self.reasoning.as_ref().and_then(|reasoning| reasoning.effort);
         Ok(Settings {
             max_tokens: self.max_output_tokens,
             temperature: Some(self.temperature),
             top_p: self.top_p,
             top_k: crate::openai::parameters::top_k(self.top_k)?,
             seed: self.seed,
-            alternatives: self.top_logprobs,
-            constraint: constraint.map(|one| ("text.format", one)),
+            logprobs: wants_logprobs
+                .then_some(Logprobs { alternatives: self.top_logprobs, prompt: false }),
+            thinking: effort.map(|effort| effort != ReasoningEffort::None),
+            format: constraint.map(|one| ("text.format", one)),
             truncation: (self.truncation == TruncationMode::Auto).then_some(Truncation::ToFit),
-            note: self.metadata.note_entries(),
+            metadata: self.metadata.clone(),
             store: self.store,
             ..Settings::default()
         })
     }
 
-    pub(super) fn tools(&self) -> Result<Tools> {
+    pub(super) fn tools(&self) -> Result<Option<Tools>> {
         let tools = self.tools.iter().cloned().map(|tool| {
             let FunctionTool { name, description, parameters, strict, .. } = tool;
             FunctionDefinition { name, description, parameters, strict }.into()
@@ -183,10 +197,6 @@ impl ResponsesRequest {
             TextOr::Text(mode) => ToolChoice::mode(mode),
             TextOr::Other(function) => ToolChoice::named(&function.name),
         };
-        Tools::new(tools.collect(), Some(choice), Some(self.parallel_tool_calls))
-    }
-
-    pub(super) fn wants_logprobs(&self) -> bool {
-        self.top_logprobs > 0 || self.include.contains(&Include::Logprobs)
+        tools::read(tools.collect(), Some(choice), Some(self.parallel_tool_calls))
     }
 }

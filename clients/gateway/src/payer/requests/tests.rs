@@ -45,10 +45,10 @@ impl Caller {
         let origin = attempt.begin(self.retention).unwrap();
         if attempt.earlier(PART).is_none() {
             self.paid += 1;
-            let job = Earlier { job: [0; 32], nonce: self.paid, fee: 0, tx: Vec::new() };
+            let job = numbered(self.paid, 0);
             attempt.commit(Line::Signed { origin, part: PART, job }).unwrap();
         }
-        (attempt.earlier(PART).unwrap().nonce, attempt)
+        (attempt.earlier(PART).unwrap().fee, attempt)
     }
 
     fn receive(&mut self, header: Header, arrived: SystemTime) -> u64 {
@@ -62,6 +62,10 @@ impl Caller {
         attempt.finish(Some(&Refusal::of_outcome(JobId::ZERO, "failed", Amount(1))));
         job
     }
+}
+
+fn numbered(number: u64, jobs_before: usize) -> Earlier {
+    Earlier { job: [0; 32], fee: number, costs_before: vec![0; jobs_before], order: Vec::new() }
 }
 
 fn send_first_piece(delivery: Delivery, answer_bytes: usize) {
@@ -122,4 +126,17 @@ fn keys_and_open_requests_last_a_day_and_running_ones_longer() {
     assert_eq!(files_after(&caller, 2 * AGE_MAX), 1);
     drop(running);
     assert_eq!([2 * WINDOW, 2 * AGE_MAX].map(|time| files_after(&caller, time)), [1, 0]);
+}
+
+#[test]
+fn a_refunded_resubmission_keeps_the_job_before_it() {
+    let [mut caller, _] = callers();
+    let (first, attempt) = caller.ask(PLAIN, now());
+    let origin = attempt.begin(caller.retention).unwrap();
+    for job in [numbered(7, 1), numbered(8, 1)] {
+        attempt.commit(Line::Signed { origin, part: PART, job }).unwrap();
+    }
+    attempt.commit(Line::Refunded(PART)).unwrap();
+    drop(attempt);
+    assert_eq!(caller.receive(PLAIN, now()), first);
 }

@@ -1,0 +1,119 @@
+//! What can be known about a request before it is paid for, from the model's manifest alone.
+
+use std::collections::BTreeSet;
+use std::sync::Mutex;
+
+use palisade_protocol::digest::{Digest, sha256};
+use palisade_requests::{Card, Generation, JSON_BYTES_MAX, Prompt, Request, RequestBody, Task};
+
+use crate::catalog::Served;
+use crate::error::{Refusal, Result};
+use crate::fields::Fields;
+use crate::lock;
+
+/// Far more than the average bytes of a token in any real text.
+const TOKEN_BYTES_MAX: usize = 32;
+/// Where the context is tiny, a few long words could exceed that average.
+const REFUSED_BYTES_MIN: usize = 4 << 10;
+const CONSTRAINTS_MAX: usize = 4_096;
+
+#[derive(Default)]
+pub(crate) struct Checks {
+    /// Hashes of the constraints that have passed. Applications send the same schema with every call.
+    supported: Mutex<BTreeSet<Digest>>,
+    /// Checking one can take tens of megabytes, so only one thread does it at a time.
+    compiling: Mutex<()>,
+}
+
+impl Checks {
+    /// Checks the request at position `at` of a call.
+    pub(crate) fn check(
+        &self,
+        served: &Served,
+        request: &Request,
+        at: usize,
+        fields: Fields<'_>,
+    ) -> Result<()> {
+        let card = served.card.as_ref();
+        let checked = request.check(&served.model.manifest, card);
+        checked.map_err(|refusal| fields.refuse(at, &refusal.error, &refusal.message))?;
+        if let Some(card) = card.filter(|_| request.body.task() != Task::Tensors) {
+            check_length(card, request, at, fields)?;
+        }
+        match &request.body {
+            RequestBody::Generation(generation) => self.check_constraint(generation, at, fields),
+            _ => Ok(()),
+        }
+    }
+
+    fn check_constraint(
+        &self,
+        generation: &Generation,
+        at: usize,
+        fields: Fields<'_>,
+    ) -> Result<()> {
+        if !generation.is_constrained() {
+            return Ok(());
+        }
+        let tools = if let Prompt::Chat(chat) = &generation.prompt { &chat.tools } else { &None };
+        let constraint = serde_json::to_vec(&(&generation.format, tools));
+        let key = sha256(&constraint.expect("all keys are strings"));
+        if lock(&self.supported).contains(&key) {
+            return Ok(());
+        }
+        let _turn = lock(&self.compiling);
+        if let Err(error) = palisade_constraint::check(generation) {
+            let only_tools = Generation { format: None, ..generation.clone() };
+            let (member, error) = match palisade_constraint::check(&only_tools) {
+                Ok(()) => ("/format", error),
+                Err(error) => ("/prompt/chat/tools", error),
+            };
+            return Err(Refusal::unsupported(&(fields.name)(at, member), error));
+        }
+        let mut supported = lock(&self.supported);
+        if supported.len() == CONSTRAINTS_MAX {
+            supported.clear();
+        }
+        supported.insert(key);
+        Ok(())
+    }
+}
+
+/// Only validators can count tokens, but a text that is far too long is refused for free.
+fn check_length(card: &Card, request: &Request, at: usize, fields: Fields<'_>) -> Result<()> {
+    let bytes_max = (card.tokens_max as usize * TOKEN_BYTES_MAX).max(REFUSED_BYTES_MIN);
+    let (member, bytes) = longest_input(&request.body);
+    if bytes > bytes_max && request.body.truncate().is_none() {
+        return Err(fields.too_long(at, &member, &format!("{bytes} bytes"), card.tokens_max));
+    }
+    let bytes = request.to_bytes().len();
+    if bytes > JSON_BYTES_MAX {
+        let why = format!("{bytes} bytes; a request may have {JSON_BYTES_MAX}, so shorten it");
+        return Err(Refusal::too_long(&(fields.name)(at, &member), why));
+    }
+    Ok(())
+}
+
+/// The most bytes of text that the model has to read at once, and the member to blame for them.
+fn longest_input(body: &RequestBody) -> (String, usize) {
+    let bytes = match body {
+        RequestBody::Tensors { .. } => 0,
+        RequestBody::Embedding { text, .. } | RequestBody::TokenClassification { text, .. } => {
+            text.len()
+        }
+        RequestBody::Classification { text, pair, .. } => {
+            text.len() + pair.as_ref().map_or(0, String::len)
+        }
+        RequestBody::Reranking { query, document_tokens: Some(_), .. } => query.len(),
+        RequestBody::Reranking { query, documents, .. } => {
+            let (bytes, at) = documents.iter().map(String::len).zip(0..).max().unwrap_or((0, 0));
+            return (format!("/documents/{at}"), query.len() + bytes);
+        }
+        RequestBody::Generation(generation) => match &generation.prompt {
+            Prompt::Chat(chat) => chat.messages.iter().map(|message| message.content.len()).sum(),
+            Prompt::Text(text) => text.len(),
+            Prompt::Tokens(_) => 0,
+        },
+    };
+    (String::new(), bytes)
+}

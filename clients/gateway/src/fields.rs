@@ -1,0 +1,53 @@
+//! [`Fields`]: explains what is wrong with a request in the terms of the caller's API.
+
+use palisade_requests::RequestError;
+
+use crate::error::{Code, Refusal};
+
+#[derive(Clone, Copy)]
+pub(crate) struct Fields<'a> {
+    /// The caller's name for a member of a request. It gets the request's position in the call and a
+    /// JSON pointer into it, which is empty for the input as a whole.
+    pub(crate) name: &'a (dyn Fn(usize, &str) -> String + Sync),
+    /// What the caller must set to allow truncation, such as "truncate to true".
+    pub(crate) truncation: &'static str,
+}
+
+impl Fields<'_> {
+    /// The same error has the same status and code whether the gateway or the validators found it.
+    pub(crate) fn refuse(&self, at: usize, error: &RequestError, why: &str) -> Refusal {
+        let name = |member| (self.name)(at, member);
+        match error {
+            RequestError::TooLong { member, tokens, tokens_max } => {
+                self.too_long(at, member, &format!("{tokens} tokens or more"), *tokens_max)
+            }
+            RequestError::Invalid { member } => Refusal::invalid(&name(member), why),
+            RequestError::WrongTask { .. } => Refusal::invalid("model", why),
+            RequestError::FormatRefused => Refusal::unsupported(&name("/format"), why),
+            RequestError::Malformed
+            | RequestError::ChatRefused { .. }
+            | RequestError::TemplateFailed
+            | RequestError::TokenizerFailed => Refusal::invalid(&name(""), why),
+            // The SDK has not resubmitted it, so no job may have the fuel for that many tokens.
+            RequestError::FuelExhausted { needed: Some(fuel) } => {
+                let why = format!(
+                    "needs {fuel} fuel, which is more than its job may have; shorten the text or \
+                     the answer"
+                );
+                Refusal::too_long(&name(""), why)
+            }
+            _ => {
+                let advice = "the same input will fail again, so change it or the model";
+                Refusal::new(Code::JobFailed, format!("{}: {why}; {advice}", name("")))
+            }
+        }
+    }
+
+    pub(crate) fn too_long(&self, at: usize, member: &str, size: &str, tokens_max: u32) -> Refusal {
+        let setting = self.truncation;
+        let why = format!(
+            "{size}; the model takes {tokens_max} tokens. Shorten the text, or set {setting}"
+        );
+        Refusal::too_long(&(self.name)(at, member), why)
+    }
+}

@@ -1,0 +1,72 @@
+//! [`OutputMemory`]: reserves memory for the responses of a call.
+//!
+//! What its requests lead one to expect is reserved before they are paid for, so that a call that is too
+//! large costs nothing. Anything beyond that is reserved before an output is read.
+
+use std::sync::Mutex;
+
+use palisade_requests::{Card, Request, RequestBody, Task};
+
+use crate::error::Result;
+use crate::lock;
+use crate::request::HttpRequest;
+
+/// Tensors are held by the SDK's result, by the proof, and in Base64 by its file.
+pub(crate) const TENSOR_COPIES: usize = 6;
+/// Other responses also become structs, and then the JSON of another API.
+const RESPONSE_COPIES: usize = 8;
+/// The JSON of a label, an entity, a rank or a token.
+const ENTRY_BYTES: usize = 64;
+/// The hashes of one request's proof.
+const PROOF_BYTES: usize = 2 << 10;
+
+pub(super) struct OutputMemory<'a> {
+    http: &'a HttpRequest,
+    copies: usize,
+    /// The bytes of output that are reserved for, and not yet read.
+    expected: Mutex<usize>,
+}
+
+impl<'a> OutputMemory<'a> {
+    pub(super) fn expect(
+        http: &'a HttpRequest,
+        card: Option<&Card>,
+        requests: &[Request],
+    ) -> Result<Self> {
+        let has_tensors = requests.iter().any(|request| request.body.task() == Task::Tensors);
+        let copies = if has_tensors { TENSOR_COPIES } else { RESPONSE_COPIES };
+        let each = requests.iter().filter_map(|request| Some(expected_bytes(card?, request)));
+        let expected: usize = each.sum();
+        http.reserve(copies * expected + PROOF_BYTES * requests.len())?;
+        Ok(Self { http, copies, expected: Mutex::new(expected) })
+    }
+
+    /// For the output of a job.
+    pub(super) fn reserve(&self, bytes: usize) -> Result<()> {
+        let mut expected = lock(&self.expected);
+        self.http.reserve(self.copies * bytes.saturating_sub(*expected))?;
+        *expected = expected.saturating_sub(bytes);
+        Ok(())
+    }
+}
+
+fn expected_bytes(card: &Card, request: &Request) -> usize {
+    let tokens = || request.estimate_tokens(card).iter().sum::<u32>() as usize;
+    let entries = match &request.body {
+        RequestBody::Tensors { .. } => 0,
+        RequestBody::Embedding { .. } => {
+            return size_of::<f32>() * card.dimensions.unwrap_or(0) as usize;
+        }
+        RequestBody::Classification { .. } => {
+            card.head.as_ref().map_or(0, |head| head.labels.len())
+        }
+        RequestBody::TokenClassification { .. } => tokens(),
+        RequestBody::Reranking { documents, .. } => documents.len(),
+        RequestBody::Generation(generation) => generation.logprobs.map_or(0, |logprobs| {
+            let scored = if logprobs.prompt { tokens() } else { 0 };
+            let positions = (scored + generation.max_tokens as usize).min(card.tokens_max as usize);
+            positions * (2 + logprobs.alternatives as usize)
+        }),
+    };
+    entries * ENTRY_BYTES
+}

@@ -1,0 +1,60 @@
+//! [`Texts`]: a call for a model that embeds or classifies, in any protocol. Each text is a request
+//! of its own, so its proof shows no other text.
+
+use palisade_requests::{Card, RequestBody, Side, Truncate};
+
+use crate::Gateway;
+use crate::catalog::Served;
+use crate::error::{Refusal, Result};
+use crate::fields::Fields;
+use crate::metadata::Metadata;
+use crate::payer::{Answer, Call};
+use crate::request::HttpRequest;
+
+/// The most texts of a call, as at OpenAI.
+const TEXTS_MAX: usize = 2048;
+
+/// What a call says about all of its texts.
+pub(crate) struct Texts {
+    /// The field that lists them.
+    pub(crate) param: &'static str,
+    /// As [`Fields::truncation`].
+    pub(crate) truncation: &'static str,
+    pub(crate) metadata: Metadata,
+    pub(crate) store: Option<bool>,
+}
+
+impl Texts {
+    /// Returns an answer for each text, in the same order.
+    pub(crate) fn run(
+        &self,
+        gateway: &Gateway,
+        http: &HttpRequest,
+        served: &Served,
+        bodies: impl ExactSizeIterator<Item = RequestBody>,
+    ) -> Result<Vec<Answer>> {
+        self.check_count(bodies.len())?;
+        let requests = self.metadata.label_all(http, bodies)?;
+        let name = |at, _: &str| format!("{}[{at}]", self.param);
+        let fields = Fields { name: &name, truncation: self.truncation };
+        Call::begin(gateway, http, served, self.store, fields)?.run(&requests)
+    }
+
+    pub(crate) fn check_count(&self, count: usize) -> Result<()> {
+        if !(1..=TEXTS_MAX).contains(&count) {
+            let why = format!("must have 1 to {TEXTS_MAX} texts, not {count}");
+            return Err(Refusal::invalid(self.param, why));
+        }
+        Ok(())
+    }
+}
+
+/// Truncation to the length in the field `param`. As in vLLM, -1 stands for the model's context.
+pub(crate) fn truncate_to(card: &Card, param: &str, tokens: i64, side: Side) -> Result<Truncate> {
+    let max = card.tokens_max;
+    match u32::try_from(tokens) {
+        _ if tokens == -1 => Ok(Truncate { tokens: max, side }),
+        Ok(tokens) if (1..=max).contains(&tokens) => Ok(Truncate { tokens, side }),
+        _ => Err(Refusal::invalid(param, format!("must be -1, or from 1 to {max}"))),
+    }
+}
