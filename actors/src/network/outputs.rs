@@ -20,9 +20,9 @@ use palisade_net::{FetchFailure, OutputEvent, OutputRequest, PeerId};
 use palisade_protocol::attestation::Answer;
 use palisade_protocol::codec::decode_canonical;
 use palisade_protocol::digest::{Address, JobId, ValidatorId};
+use palisade_protocol::job_files::root_of_output;
 use palisade_protocol::manifest::CHUNK_BYTES;
 use palisade_protocol::output_grant::{GrantError, OutputGrant};
-use palisade_protocol::tensor::root_of_blob;
 use palisade_storage::handle::StorageHandle;
 use thiserror::Error;
 use tokio::sync::{Semaphore, mpsc, watch};
@@ -384,7 +384,7 @@ impl Outputs {
                 _ => return Err(FetchFailure::Malformed),
             }
         }
-        let verify = move || (root_of_blob(&blob) == Ok(root)).then_some(blob);
+        let verify = move || (root_of_output(&blob) == Ok(root)).then_some(blob);
         let verified =
             if count > 1 { spawn_blocking(verify).await.ok().flatten() } else { verify() };
         verified.ok_or(FetchFailure::Malformed)

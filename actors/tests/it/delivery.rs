@@ -22,10 +22,10 @@ use palisade_protocol::engine::ENGINE_ONNX;
 use palisade_protocol::events::{Event, FailCode};
 use palisade_protocol::genesis::Genesis;
 use palisade_protocol::job::{JobParams, JobSpec, input_proof};
+use palisade_protocol::job_files::root_of_output;
 use palisade_protocol::keys::SecretKey;
 use palisade_protocol::manifest::InputManifest;
 use palisade_protocol::output_grant::{GrantError, OutputGrant};
-use palisade_protocol::tensor::root_of_blob;
 use palisade_protocol::signed::Signed;
 use palisade_protocol::tx::{SubmitJob, Tx, TxBody};
 use palisade_protocol::units::{Amount, Fuel, TimeMs};
@@ -34,7 +34,7 @@ use palisade_storage::blobs::BlobClass;
 use crate::cluster::{Cluster, TIMEOUT, wallet};
 use crate::fake::LONG_OUTPUT_BYTE;
 use crate::node::{JOINER, OBSERVER, key, node_key};
-use crate::paid_job::{input, model, model_file, push_model, upload};
+use crate::paid_job::{model, model_file, push_model, upload};
 
 /// A signed job with its input.
 #[derive(Clone)]
@@ -62,8 +62,7 @@ impl Job {
     ) -> Self {
         let (chain, expiry) =
             (cluster.genesis.chain_id, cluster.node(0).snapshot().height.plus(100));
-        let mut manifest = input(&bundle);
-        manifest.inputs[0].dims = vec![bundle.len() as u64 - 32];
+        let manifest = InputManifest::of(&bundle);
         let spec = JobSpec {
             model: model(&model_file()).reference(),
             engine: ENGINE_ONNX,
@@ -140,7 +139,7 @@ fn seats(cluster: &Cluster, head: &JobHead) -> Vec<usize> {
 
 fn output(cluster: &Cluster, index: usize, grant: OutputGrant) -> Result<Digest, OutputError> {
     let blob = cluster.runtime.block_on(cluster.node(index).output(grant))?;
-    Ok(root_of_blob(&blob).unwrap())
+    Ok(root_of_output(&blob).unwrap())
 }
 
 /// Asks a validator for the first chunk of an output, without the checks of an honest node.
@@ -425,7 +424,7 @@ fn fetch_through_a_hostile_relay() -> u64 {
             () = relay => unreachable!("the stranger's network has ended"),
         }
     });
-    assert_eq!(root_of_blob(&blob), Ok(answer.result_root));
+    assert_eq!(root_of_output(&blob), Ok(answer.result_root));
     assert!(seen.len() > blob.len(), "the output did not pass the stranger");
     for private in [&grant.signature.0[..16], &blob[..16], &blob[blob.len() - 16..]] {
         assert!(!seen.windows(16).any(|part| part == private));

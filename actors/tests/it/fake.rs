@@ -1,5 +1,5 @@
 //! A fake model engine for the cluster tests. It replaces the sandbox and runs no model: the output
-//! of a job is the sum of the bytes of its input tensor.
+//! of a job is the sum of the bytes of its input after the secret.
 
 use std::io::Read;
 use std::sync::{Arc, Condvar, Mutex};
@@ -7,8 +7,8 @@ use std::sync::{Arc, Condvar, Mutex};
 use palisade_executor::{Capacity, Engine, RunEnd, RunSlot, SeatResult, SeatWork};
 use palisade_protocol::attestation::{Answer, TraceHasher};
 use palisade_protocol::job::{DeclineReason, JobSecret, Outcome};
+use palisade_protocol::job_files::{ResponseRecord, encode_output, root_of_output};
 use palisade_protocol::manifest::ModelManifest;
-use palisade_protocol::tensor::{Dtype, Tensor, encode_blob, root_of_blob};
 use palisade_protocol::units::Fuel;
 use palisade_sandbox::{CancelToken, SharedFile};
 
@@ -81,22 +81,21 @@ impl RunSlot for FakeSlot {
 
     fn run(&mut self, work: &SeatWork, _: &CancelToken) -> RunEnd {
         self.0.wait_until_open();
-        let (secret, tensor) = work.bundle.split_first_chunk().unwrap();
+        let (secret, data) = work.bundle.split_first_chunk().unwrap();
         let (job, secret) = (work.order.job, JobSecret(*secret));
-        assert_ne!(tensor.first(), Some(&PANIC_BYTE), "the input requests a panic");
-        let sum = tensor.iter().fold(0, |sum: u8, byte| sum.wrapping_add(*byte));
-        let count: u32 = if tensor.first() == Some(&LONG_OUTPUT_BYTE) { 300_000 } else { 1 };
-        let outputs = [Tensor {
-            name: "sum".to_owned(),
-            dtype: Dtype::U8,
-            dims: vec![u64::from(count)],
-            elements: (0..count).map(|_| sum).collect(),
-        }];
-        let output = encode_blob(&secret.output_salt(&job), &outputs).unwrap();
+        assert_ne!(data.first(), Some(&PANIC_BYTE), "the input requests a panic");
+        let sum = data.iter().fold(0, |sum: u8, byte| sum.wrapping_add(*byte));
+        let count = if data.first() == Some(&LONG_OUTPUT_BYTE) { 300_000 } else { 1 };
+        let response = ResponseRecord {
+            request_hash: secret.request_salt(&job, 0),
+            salt: secret.response_salt(&job, 0),
+            bytes: &vec![sum; count],
+        };
+        let output = encode_output(&[response]).unwrap();
         let trace = TraceHasher::new(&job, &secret).finish(&output);
         let answer = Answer {
             outcome: Outcome::Ok,
-            result_root: root_of_blob(&output).unwrap(),
+            result_root: root_of_output(&output).unwrap(),
             output_bytes: output.len().try_into().unwrap(),
             fuel: Fuel(1_000_000),
             trace_hash: trace.hash(),

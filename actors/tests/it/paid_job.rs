@@ -7,11 +7,12 @@ use palisade_protocol::digest::Address;
 use palisade_protocol::engine::ENGINE_ONNX;
 use palisade_protocol::events::Event;
 use palisade_protocol::job::{JobParams, JobSpec, Outcome, input_proof};
+use palisade_protocol::job_files::root_of_output;
 use palisade_protocol::manifest::{
-    DimSpec, FileDigest, InputManifest, InputSpec, InputTensor, MANIFEST_VERSION, ManifestRef,
-    ModelKind, ModelManifest, OutputSpec,
+    DimSpec, FileDigest, InputManifest, InputSpec, MANIFEST_VERSION, ManifestRef, ModelKind,
+    ModelManifest, OutputSpec,
 };
-use palisade_protocol::tensor::{Dtype, root_of_blob};
+use palisade_protocol::tensor::Dtype;
 use palisade_protocol::tx::{RegisterModel, SubmitJob, TxBody};
 use palisade_protocol::units::{Amount, Fuel, TimeMs};
 use palisade_storage::blobs::Sender;
@@ -30,23 +31,11 @@ pub(crate) fn model(file: &[u8]) -> ModelManifest {
         kind: ModelKind::Onnx,
         name: "sum".to_owned(),
         licence: "Apache-2.0".to_owned(),
+        origin: None,
         card: Vec::new(),
         file: FileDigest::of(file),
         inputs: vec![InputSpec { name: "x".to_owned(), dtype: Dtype::U8, dims }],
         outputs: vec![OutputSpec { name: "sum".to_owned(), dtype: Some(Dtype::U8), rank: Some(1) }],
-    }
-}
-
-pub(crate) fn input(bundle: &[u8]) -> InputManifest {
-    InputManifest {
-        version: MANIFEST_VERSION,
-        inputs: vec![InputTensor {
-            name: "x".to_owned(),
-            dtype: Dtype::U8,
-            dims: vec![4],
-            offset: 32,
-        }],
-        bundle: FileDigest::of(bundle),
     }
 }
 
@@ -92,7 +81,7 @@ pub(crate) fn submit(cluster: &Cluster) -> Amount {
 pub(crate) fn submit_with(cluster: &Cluster, client: u8, tensor: [u8; 4]) -> Amount {
     // The job secret.
     let bundle = [&[client; 32][..], &tensor].concat();
-    let (model, input) = (model(&model_file()), input(&bundle));
+    let (model, input) = (model(&model_file()), InputManifest::of(&bundle));
     push_model(cluster, 0);
     upload(cluster, 0, &bundle, encode(&input));
     let max_price = Amount::pal(2);
@@ -141,7 +130,7 @@ fn a_job_is_run_attested_and_paid() {
     for index in first_call(&cluster) {
         let output = cluster.node(index).storage().attestations().find(&job).unwrap().unwrap();
         assert_eq!(output.client, wallet(1).public().address());
-        assert_eq!(root_of_blob(&output.read().unwrap()), Ok(answer.result_root));
+        assert_eq!(root_of_output(&output.read().unwrap()), Ok(answer.result_root));
     }
     let amounts = &head.amounts;
     assert_eq!(amounts.locked, locked);

@@ -5,7 +5,7 @@ use palisade_actors::byzantine::ByzantineProfile;
 use palisade_executor::SeatResult;
 use palisade_protocol::digest::JobId;
 use palisade_protocol::events::{Event, Offence};
-use palisade_protocol::tensor::root_of_blob;
+use palisade_protocol::job_files::root_of_output;
 use palisade_protocol::units::{Amount, Height};
 
 use crate::cluster::Cluster;
@@ -21,8 +21,9 @@ impl ByzantineProfile for FaultySeat {
     }
 
     fn result(&self, _: &JobId, mut result: SeatResult) -> SeatResult {
-        result.output[0] ^= 1;
-        result.answer.result_root = root_of_blob(&result.output).unwrap();
+        // The first byte after the count, so that the output stays well-formed.
+        result.output[4] ^= 1;
+        result.answer.result_root = root_of_output(&result.output).unwrap();
         result
     }
 }

@@ -45,7 +45,7 @@ pub(crate) fn show(status: &Status, requested: Option<&Result<Checkpoint, Proble
                     a href="/verify" { "Open the file in your browser" }
                     ", which uploads nothing. Or run this command with the URL of this node:"
                 }
-                pre { "palisade verify proof.json --checkpoint URL" }
+                pre { "palisade verify proof.json --checkpoint URL --model MODEL" }
             }
             section {
                 h2 { "Keep a copy" }

@@ -107,14 +107,14 @@ fn proof(job: &Job) -> Markup {
         @if job.state.is_decided() {
             p {
                 "This page is only the word of this node. Anybody can fetch a proof of how the job "
-                "ended. Input and output are not on the chain, so ask the client for a proof with them."
+                "ended. Requests and responses are not on the chain, so ask the client for their proofs."
             }
             pre { "palisade proof fetch " (job.id) " --to proof.json" }
             p {
                 a href="/verify" { "Verify the file in your browser" } ", or with a "
                 a href="/history" { "checkpoint" } " from a node that you trust:"
             }
-            pre { "palisade verify proof.json --checkpoint URL" }
+            pre { "palisade verify proof.json --checkpoint URL --model MODEL" }
         } @else {
             p { "The job has a proof one block after it ends." }
         }

@@ -162,6 +162,7 @@ mod tests {
             kind: ModelKind::Onnx,
             name: String::new(),
             licence: String::new(),
+            origin: None,
             card: Vec::new(),
             file: FileDigest::of(&file),
             inputs: Vec::new(),

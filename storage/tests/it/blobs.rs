@@ -5,9 +5,8 @@ use std::path::Path;
 use palisade_protocol::codec::encode;
 use palisade_protocol::digest::{Address, Digest, sha256};
 use palisade_protocol::manifest::{
-    FileDigest, InputManifest, InputTensor, MANIFEST_VERSION, ModelKind, ModelManifest, OutputSpec,
+    FileDigest, InputManifest, MANIFEST_VERSION, ModelKind, ModelManifest, OutputSpec,
 };
-use palisade_protocol::tensor::Dtype;
 use palisade_protocol::units::{ByteLen, TimeMs};
 use palisade_storage::blobs::{BlobConfig, BlobError, BlobStore, CHUNK_BYTES, Retention, Sender};
 
@@ -30,6 +29,7 @@ pub(crate) fn model(name: &str, file: FileDigest) -> Vec<u8> {
         kind: ModelKind::Probe,
         name: name.to_owned(),
         licence: String::new(),
+        origin: None,
         card: Vec::new(),
         file,
         inputs: Vec::new(),
@@ -38,9 +38,7 @@ pub(crate) fn model(name: &str, file: FileDigest) -> Vec<u8> {
 }
 
 pub(crate) fn input(bundle: FileDigest) -> Vec<u8> {
-    let dims = vec![bundle.size - 32];
-    let x = InputTensor { name: "x".to_owned(), dtype: Dtype::U8, dims, offset: 32 };
-    encode(&InputManifest { version: MANIFEST_VERSION, inputs: vec![x], bundle })
+    encode(&InputManifest { version: MANIFEST_VERSION, bundle })
 }
 
 pub(crate) fn send_chunks(store: &BlobStore, sender: Sender, file: &[u8]) -> Result<(), BlobError> {

@@ -75,7 +75,6 @@ fn statement(job: u64, height: u64) -> Statement {
         client: CLIENT,
         model_root: hash("model", 0),
         input_root: hash("input", job),
-        outputs: Vec::new(),
         limits: JobLimits { fuel, output_bytes: 1 << 18, memory_bytes: 1 << 30 },
         engine: 1,
         conformance: hash("engine", 0),

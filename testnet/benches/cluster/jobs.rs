@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
 use palisade_clock::{Deadline, Stopwatch, poll};
-use palisade_sdk::{Client, Input, JobOrder, Model, Wallet};
+use palisade_sdk::{Client, JobOrder, Model, Request, Wallet};
 
 use crate::bench_net::{BenchNet, Layout, Scale};
 use crate::unpaced::as_float;
@@ -46,7 +46,7 @@ struct Customer {
     client: Client,
     wallet: Wallet,
     model: Model,
-    input: Input,
+    requests: [Request; 1],
     net: BenchNet,
 }
 
@@ -57,15 +57,15 @@ impl Customer {
             palisade_testnet::models::Model::by_name("demo/digits").context("no digits")?;
         let (file, inputs) = digits.write(&net.file("models"))?;
         let model = Model::read(file)?;
-        let input = Input::read(&model, &inputs[0])?;
+        let requests = [model.read_request(&inputs[0])?];
         let client = Client::testnet_at(&net.file(""))?.with_state_dir(&net.file("state"));
-        let customer = Self { client, wallet: Wallet::dev("client-0")?, model, input, net };
+        let customer = Self { client, wallet: Wallet::dev("client-0")?, model, requests, net };
         customer.run_while(|sent| sent < 20)?;
         Ok(customer)
     }
 
     const fn order(&self) -> JobOrder<'_> {
-        JobOrder::new(&self.model, &self.input)
+        JobOrder::new(&self.model, &self.requests)
     }
 
     /// Submits jobs while `goes_on` is true for the number of those sent, and waits for all their
@@ -74,9 +74,9 @@ impl Customer {
         let orders = (0..).take_while(|sent| goes_on(*sent)).map(|_| self.order());
         let ends = Mutex::new(Vec::new());
         self.client.run_many(&self.wallet, orders, IN_FLIGHT, |_, job| {
-            let result = job.and_then(|job| self.client.result(&job, &self.wallet));
+            let result = job.and_then(|job| job.require_answers());
             if let Ok(mut ends) = ends.lock() {
-                ends.push(result.map(drop).map_err(anyhow::Error::from));
+                ends.push(result.map_err(anyhow::Error::from));
             }
         })?;
         let ends = ends.into_inner().map_err(|_| anyhow!("a worker has panicked"))?;
@@ -118,7 +118,7 @@ pub(crate) fn latency(binary: &Path, layout: Layout, scale: Scale) -> Result<Vec
         // The chain becomes idle, and each job arrives at another point between two blocks.
         std::thread::sleep(idle + idle * index / count);
         let clock = Stopwatch::start();
-        customer.client.run(&customer.wallet, &customer.order())?;
+        customer.client.run(&customer.wallet, &customer.order())?.require_answers()?;
         Ok(clock.seconds())
     };
     (0..count).map(measure).collect()

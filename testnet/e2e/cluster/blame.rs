@@ -5,7 +5,7 @@ use nix::unistd::Pid;
 use palisade_api::jobs::{Job, JobState};
 use palisade_api::validators::AvailabilityState;
 use palisade_executor::RUNNER_MODE;
-use palisade_fixtures::client::{Client, JobFiles};
+use palisade_fixtures::client::{Client, JobFiles, REQUEST_MEMORY_BYTES};
 use palisade_fixtures::cluster::{Cluster, NAMES};
 use palisade_fixtures::paths::example;
 use palisade_protocol::engine::ENGINE_PROBE;
@@ -25,12 +25,13 @@ fn assert_failed(net: &Cluster, job: &Job, code: &str, reason: DeclineReason) {
 #[test]
 fn a_model_that_computes_and_then_fragments_the_heap_is_charged() {
     let net = Cluster::with_jobs("fragment");
-    let files =
-        JobFiles::read("demo/fragment.onnx", read_array(&example("demo/spin-x.npy")).unwrap());
+    let (array, fuel) =
+        (read_array(&example("demo/spin-x.npy")).unwrap(), net.genesis().params.job_fuel_max);
+    let files = JobFiles::read_with_fuel("demo/fragment.onnx", array, fuel);
     net.register(&files.model, &files.file);
     let client = Client::new(&net, "client-0");
-    let mut spec = client.spec_of(&files, client.genesis.params.job_fuel_max);
-    spec.params.mem_bytes = 256 << 20;
+    let mut spec = client.spec_of(&files, fuel);
+    spec.params.mem_bytes = REQUEST_MEMORY_BYTES;
     let job = net.wait_for_job(&client.post_job(&spec, &files).unwrap());
     assert_failed(&net, &job, "run_aborted", DeclineReason::MemoryLimit);
     let price = client.genesis.params.blame_price(&spec, Blame::Run, 2);

@@ -19,7 +19,7 @@ use palisade_protocol::limits::SMALL_INPUT_BYTES_MAX;
 use palisade_protocol::manifest::ManifestRef;
 use palisade_protocol::signed::{Message as _, Signed};
 use palisade_protocol::tensor::Dtype;
-use palisade_sdk::{Input, JobOrder, Model, Wallet, npy};
+use palisade_sdk::{JobOrder, Model, Wallet, npy};
 use serde_json::Value;
 
 use crate::extra_node::ExtraNode;
@@ -128,7 +128,7 @@ fn an_output_comes_through_a_full_node(net: &Cluster, own_node: &ExtraNode) -> V
 }
 
 fn statement_and_output_outlive_the_record(net: &Cluster, own_node: &ExtraNode, job: &Value) {
-    let id = text(&job["id"]);
+    let (id, model) = (text(&job["id"]), text(&job["model_root"]));
     net.wait("metric(bob, \"jobs_records\") == 0");
 
     let file = net.cli.path("fetched.json");
@@ -137,7 +137,7 @@ fn statement_and_output_outlive_the_record(net: &Cluster, own_node: &ExtraNode, 
         assert_eq!(fetched.code, 0, "{api}: {}", fetched.stderr);
         let proof = palisade_sdk::read_proof(&file).unwrap();
         assert!(proof.outputs().unwrap()[0].elements == echo_array(8 << 10).elements, "{api}");
-        net.cli.json(&["verify", arg(&file), "--checkpoint", api, "--job", id]);
+        net.cli.json(&["verify", arg(&file), "--checkpoint", api, "--job", id, "--model", model]);
         std::fs::remove_file(&file).unwrap();
     }
 }
@@ -148,13 +148,12 @@ fn a_validator_sends_one_transaction_per_block(net: &Cluster) {
     const JOBS: usize = 40;
     let (sdk, wallet) = (net.sdk(), Wallet::dev("client-1").unwrap());
     let model = Model::read(example("digits/digits.onnx")).unwrap();
-    let input = Input::read(&model, example("digits/samples/digit-00.npy")).unwrap();
+    let requests = [model.read_request(example("digits/samples/digit-00.npy")).unwrap()];
     let ids = Mutex::new(Vec::new());
     let orders =
-        std::iter::repeat_n(JobOrder::new(&model, &input).with_fuel_limit(DIGITS_FUEL), JOBS);
-    let ran = sdk.run_many(&wallet, orders, JOBS, |_, proven| {
-        let result = proven.and_then(|proven| sdk.result(&proven, &wallet));
-        ids.lock().unwrap().push(result.map(|result| result.job().to_string()));
+        std::iter::repeat_n(JobOrder::new(&model, &requests).with_fuel_limit(DIGITS_FUEL), JOBS);
+    let ran = sdk.run_many(&wallet, orders, JOBS, |_, result| {
+        ids.lock().unwrap().push(result.and_then(|result| Ok(result.answer()?.job().to_string())));
     });
     ran.unwrap();
     let ids: Vec<_> = ids.into_inner().unwrap().into_iter().map(Result::unwrap).collect();

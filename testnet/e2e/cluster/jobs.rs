@@ -13,10 +13,9 @@ use palisade_fixtures::client::{Client, DIGITS_FUEL, JobFiles, digit_batch};
 use palisade_fixtures::cluster::{Cluster, NAMES};
 use palisade_fixtures::paths::example;
 use palisade_protocol::engine::load_work;
-use palisade_protocol::job::JobSecret;
 use palisade_protocol::units::Fuel;
-use palisade_sdk::proof::Failure;
-use palisade_sdk::{read_array, read_proof, read_proof_file};
+use palisade_sdk::requests::RequestError;
+use palisade_sdk::{JobOrder, Model, Response, Wallet, read_array, read_proof};
 use serde_json::Value;
 
 /// The true label of a sample, from the list that comes with the samples.
@@ -28,13 +27,14 @@ fn label_of(sample: &str) -> u64 {
 
 /// The values of the output tensor `name` in the JSON output of `job submit --watch`.
 fn tensor<'a>(job: &'a Value, name: &str) -> &'a [Value] {
-    let found = list(&job["outputs"]).iter().find(|output| output["name"] == name);
+    let found = list(&job["results"][0]["outputs"]).iter().find(|output| output["name"] == name);
     list(&found.unwrap_or_else(|| panic!("no output {name}: {job}"))["values"])
 }
 
 /// Runs an example model with `job submit --watch`, checks the payments and returns the JSON
 /// output.
 fn run_job(net: &Cluster, model: &str, input: &str, folder: &Path) -> Value {
+    let input_bytes = JobFiles::read(model, read_array(&example(input)).unwrap()).bundle.len();
     let (model, input) = (example(model), example(input));
     let before = net.balance("alice", "client-0");
     let args = [
@@ -55,7 +55,6 @@ fn run_job(net: &Cluster, model: &str, input: &str, folder: &Path) -> Value {
     // The command returns when the job is final, which can be before its seats are paid.
     let settled = &net.wait_until_settled(&[text(&job["id"]).to_owned()])[0];
     assert_eq!(number(&job["cost"]), settled.cost.unwrap().0);
-    let input_bytes = JobSecret::LEN + read_array(&input).unwrap().elements.len();
     assert_payments(net, settled, input_bytes, before - number(&job["rent"]));
     job
 }
@@ -69,7 +68,7 @@ fn models_run_and_seats_are_paid() {
         let job = run_job(&net, "digits/digits.onnx", &image, &folder);
         let label = tensor(&job, "label");
         assert_eq!(label, [Value::from(label_of(sample))], "{sample}");
-        let proof = text(&job["proof"]);
+        let proof = text(&job["results"][0]["proof"]);
         assert!(Path::new(proof).starts_with(&folder), "{proof}");
         for name in ["label", "probs"] {
             let array = std::fs::read(folder.join(format!("{name}.npy"))).unwrap();
@@ -126,13 +125,20 @@ fn the_saved_proof_verifies_offline() {
     let (model, image) = (example("digits/digits.onnx"), example("digits/samples/digit-02.npy"));
     let submit = ["job", "submit", "--model", arg(&model), "--input", arg(&image), "--watch"];
     let job = net.ask("alice", &submit);
-    let file = net.cli.path(text(&job["proof"]));
+    let file = net.cli.path(text(&job["results"][0]["proof"]));
     let size = read_proof(&file).unwrap().checkpoint().size.to_string();
     let derived = net.ask("alice", &["chain", "checkpoint", "--size", &size]);
     net.testnet("down", &[]);
 
     let verify = |file: &Path, options: &[&str]| {
-        let args = ["verify", arg(file), "--checkpoint", text(&derived["checkpoint"])];
+        let args = [
+            "verify",
+            arg(file),
+            "--model",
+            arg(&model),
+            "--checkpoint",
+            text(&derived["checkpoint"]),
+        ];
         net.cli.run(&[&args, options].concat())
     };
     let valid = verify(&file, &[]);
@@ -144,21 +150,50 @@ fn the_saved_proof_verifies_offline() {
         bytes[offset] ^= 1;
         std::fs::write(&changed, bytes).unwrap();
         let output = verify(&changed, &[]);
-        let is_version = matches!(read_proof_file(&changed), Ok(Err(Failure::UnknownVersion)));
-        assert_eq!(
-            output.code,
-            if is_version { 10 } else { 8 },
-            "byte {offset}: {}",
-            output.document
-        );
+        // A damaged file is undecided, and a well-formed one with other content is false.
+        let is_proven = output.document["verdict"] == "proven";
+        assert!([8, 10].contains(&output.code) && !is_proven, "byte {offset}: {}", output.document);
     }
     let other_chain = format!("{size}:{}", "ab".repeat(32));
     assert_eq!(net.cli.run(&["verify", arg(&file), "--checkpoint", &other_chain]).code, 8);
 
     for (sample, code) in [("digit-02.npy", 0), ("digit-03.npy", 8)] {
         let input = example(&format!("digits/samples/{sample}"));
-        let expected = ["--job", text(&job["id"]), "--model", arg(&model), "--input", arg(&input)];
+        let expected = ["--job", text(&job["id"]), "--input", arg(&input)];
         assert_eq!(verify(&file, &expected).code, code, "{sample}");
+    }
+}
+
+/// Method: two requests share a job's fuel equally, which is too little for the first.
+#[test]
+fn a_request_that_fails_leaves_the_other_its_answer_and_its_own_proof() {
+    let net = Cluster::with_jobs("requests");
+    let (sdk, wallet) = (net.sdk(), Wallet::dev("client-0").unwrap());
+    let model = Model::read(example("digits/digits.onnx")).unwrap();
+    let requests =
+        [255, 1].map(|images| model.tensors(vec![(None, digit_batch(images))]).unwrap().into());
+    let run = |requests| {
+        sdk.run(&wallet, &JobOrder::new(&model, requests).with_fuel_limit(Fuel(2_000_000))).unwrap()
+    };
+    let (both, alone) = (run(&requests), run(&requests[1..]));
+    let [large, small] = both.answers().collect::<Vec<_>>().try_into().unwrap();
+    assert_eq!(*large.response(), Response::Error(RequestError::FuelExhausted { needed: None }));
+    assert_eq!(small.response(), alone.answer().unwrap().response());
+
+    let (file, root) = (net.cli.path("proof.json"), model.root().to_string());
+    for (answer, code) in [(large, 10), (small, 0)] {
+        let proof = answer.proof().unwrap();
+        assert_eq!(proof.request().unwrap().bytes, requests[answer.index() as usize].to_bytes());
+        std::fs::write(&file, proof.to_bytes()).unwrap();
+        let ran = net.cli.run(&[
+            "verify",
+            arg(&file),
+            "--model",
+            &root,
+            "--checkpoint",
+            &net.api("alice"),
+        ]);
+        assert_eq!(ran.code, code, "{}", ran.stderr);
     }
 }
 
@@ -230,8 +265,8 @@ fn assert_contained(net: &Cluster, attacks: &[(&str, &str, &[&str])]) {
 fn broken_models_end_in_a_signed_outcome() {
     let net = Cluster::with_jobs("broken");
     let client = Client::new(&net, "client-1");
-    let digits = JobFiles::read("digits/digits.onnx", digit_batch(16));
-    let original = digits.file.clone();
+    let digits = |fuel| JobFiles::read_with_fuel("digits/digits.onnx", digit_batch(16), fuel);
+    let original = digits(DIGITS_FUEL).file;
     let forbidden = replace_all(&original, b"Softmax", b"Loop\x00\x00\x00");
     let unknown = replace_all(&original, b"Softmax", b"Softmix");
     let truncated = original[..original.len() / 2].to_vec();
@@ -241,13 +276,18 @@ fn broken_models_end_in_a_signed_outcome() {
         ("an unknown operator", unknown, "engine_refused"),
         ("half a file", truncated, "engine_refused"),
         ("no model", noise, "engine_refused"),
+        ("a request with more fuel than its job", original.clone(), "input_refused"),
         ("too little fuel", original, "fuel_exhausted"),
     ];
-    let fuel = |outcome| if outcome == "fuel_exhausted" { Fuel(100_000) } else { DIGITS_FUEL };
     for (name, file, outcome) in cases {
-        let files = digits.with_model_file(file).with_new_secret();
+        let (request_fuel, job_fuel) = match outcome {
+            "fuel_exhausted" => (Fuel(100_000), Fuel(100_000)),
+            "input_refused" => (Fuel(DIGITS_FUEL.0 + 1), DIGITS_FUEL),
+            _ => (DIGITS_FUEL, DIGITS_FUEL),
+        };
+        let files = digits(request_fuel).with_model_file(file);
         net.register(&files.model, &files.file);
-        let sent = client.upload_and_submit(&files, fuel(outcome));
+        let sent = client.upload_and_submit(&files, job_fuel);
         let id = sent.unwrap_or_else(|answer| panic!("{name}: {answer:?}"));
         let job = &net.wait_until_settled(&[id])[0];
         assert_eq!(job.answer.unwrap().outcome.name(), outcome, "{name}: {job:?}");

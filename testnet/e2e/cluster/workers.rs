@@ -38,7 +38,7 @@ fn workers_run_paid_jobs_and_a_killed_one_loses_none() {
     ];
     let proof = net.cli.path("proof.json");
     net.ask("alice", &[&["job", "submit", "--watch", "--proof", arg(&proof)], &job[..]].concat());
-    net.ask("alice", &["verify", arg(&proof), "--checkpoint", &alice.api]);
+    net.ask("alice", &["verify", arg(&proof), "--model", arg(&model), "--checkpoint", &alice.api]);
     assert_eq!(pool_metric("results_total"), 1.0);
     let of_node = running(&process_tree(alice.pid.unwrap().into()));
     assert_eq!(of_node.len(), 1, "the node has started a process: {of_node:?}");

@@ -6,7 +6,8 @@ use palisade_executor::SeatResult;
 use palisade_protocol::attestation::Trace;
 use palisade_protocol::digest::{Digest, JobId, sha256};
 use palisade_protocol::job::Outcome;
-use palisade_protocol::tensor::{Dtype, decode_blob, encode_blob, root_of_blob};
+use palisade_protocol::job_files::{decode_output, encode_output, root_of_output};
+use palisade_sdk::requests::{Dtype, Response};
 
 /// Changes the output of every successful run.
 #[derive(Debug)]
@@ -69,19 +70,54 @@ impl ByzantineProfile for OtherEngine {
 fn falsify(mut result: SeatResult) -> SeatResult {
     if result.answer.outcome == Outcome::Ok
         && let Some(output) = off_by_one_bit(&result.output)
-        && let Ok(root) = root_of_blob(&output)
+        && let Ok(root) = root_of_output(&output)
     {
         (result.output, result.answer.result_root) = (output, root);
     }
     result
 }
 
-/// Flips the lowest bit of one number of an output blob, which changes a float by one ulp. `None`
-/// if the blob has no number.
-fn off_by_one_bit(blob: &[u8]) -> Option<Vec<u8>> {
-    let salt = Digest(*blob.first_chunk()?);
-    let mut tensors = decode_blob(blob).ok()?;
-    let mut numbers = tensors.iter_mut().rev().filter(|tensor| tensor.dtype != Dtype::String);
-    *numbers.find_map(|tensor| tensor.elements.first_mut())? ^= 1;
-    encode_blob(&salt, &tensors).ok()
+/// Changes one number of the first response, which stays well-formed: a tensor's element by its lowest bit,
+/// or else the last digit of its JSON. `None` if it has no number.
+fn off_by_one_bit(output: &[u8]) -> Option<Vec<u8>> {
+    let mut records = decode_output(output).ok()?;
+    let first = records.first_mut()?;
+    let (mut response, mut bytes) = (Response::from_bytes(first.bytes).ok()?, first.bytes.to_vec());
+    if let Response::Tensors { tensors, .. } | Response::Embedding { tensors, .. } = &mut response {
+        let mut numbers = tensors.iter_mut().rev().filter(|tensor| tensor.dtype != Dtype::String);
+        *numbers.find_map(|tensor| tensor.elements.first_mut())? ^= 1;
+        bytes = response.to_bytes();
+    } else {
+        *bytes.iter_mut().rfind(|byte| byte.is_ascii_digit())? ^= 1;
+    }
+    first.bytes = &bytes;
+    encode_output(&records).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use palisade_protocol::job_files::ResponseRecord;
+    use palisade_sdk::requests::{InputUsage, Task, Tensor};
+
+    use super::*;
+
+    #[test]
+    fn a_false_output_has_a_well_formed_response() {
+        let tensors =
+            vec![Tensor { name: "y".into(), dtype: Dtype::U8, dims: vec![1], elements: vec![7] }];
+        for honest in [
+            Response::Tensors { tensors, model_task: Task::Tensors },
+            Response::Reranking { ranking: Vec::new(), input: InputUsage::default() },
+        ] {
+            let record = ResponseRecord {
+                request_hash: Digest::ZERO,
+                salt: Digest::ZERO,
+                bytes: &honest.to_bytes(),
+            };
+            let output = off_by_one_bit(&encode_output(&[record]).unwrap()).unwrap();
+            let changed = decode_output(&output).unwrap()[0].bytes;
+            assert_eq!(changed.len(), record.bytes.len());
+            assert_ne!(Response::from_bytes(changed).unwrap(), honest);
+        }
+    }
 }

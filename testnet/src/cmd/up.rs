@@ -206,7 +206,7 @@ fn describe(net: &Net, endpoints: &Endpoints) -> String {
     }
     text.push_str(&format!("explorer: {}/\n", endpoints.api));
     text.push_str(&format!(
-        "proofs:   palisade verify FILE --checkpoint {0}   (or open {0}/verify)\n",
+        "proofs:   palisade verify FILE --model MODEL --checkpoint {0}   (or open {0}/verify)\n",
         endpoints.api
     ));
     let accounts = net.dir.file("accounts.json");

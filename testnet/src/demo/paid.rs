@@ -42,7 +42,7 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
         "{locked} locked, but {paid} paid, {refunded} refunded and {fee} charged as fee"
     );
     let id = id.to_string();
-    let checkpoint = verify_proof(demo, &id)?.to_string();
+    let checkpoint = verify_proof(demo, &id, &job.model_root.to_string())?.to_string();
     let detail = format!(
         "job {}: attested by {}, {paid} upal paid, {refunded} refunded; proven offline by a checkpoint",
         &id[..12],
@@ -72,7 +72,7 @@ struct Verification {
 
 /// Fetches the proof from one node, and verifies the file as its recipient would: offline, with only a
 /// checkpoint from another node. Returns that checkpoint.
-fn verify_proof(demo: &DemoNet, id: &str) -> anyhow::Result<Checkpoint> {
+fn verify_proof(demo: &DemoNet, id: &str, model: &str) -> anyhow::Result<Checkpoint> {
     let file = demo.net.dir.file("proof.json");
     let path = file.display().to_string();
     let fetched = demo.wait("the proof", Duration::from_secs(10), || {
@@ -91,6 +91,8 @@ fn verify_proof(demo: &DemoNet, id: &str) -> anyhow::Result<Checkpoint> {
         &path,
         "--job",
         id,
+        "--model",
+        model,
         "--checkpoint",
         &checkpoint.to_string(),
     ])?;

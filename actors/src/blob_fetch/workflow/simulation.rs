@@ -3,8 +3,7 @@
 use palisade_net::{Chunk, FetchFailure, RequestProtocol};
 use palisade_protocol::codec::encode;
 use palisade_protocol::digest::{JobId, sha256};
-use palisade_protocol::manifest::{InputManifest, InputTensor, MANIFEST_VERSION};
-use palisade_protocol::tensor::Dtype;
+use palisade_protocol::manifest::InputManifest;
 
 use super::tests::{PATIENCE, model_of};
 use super::*;
@@ -107,14 +106,7 @@ impl Simulation {
     /// Fetches an input that the peers with files have.
     pub(super) fn fetch_input(&mut self, seed: u8, chunks: u8) -> Artifact {
         let file = Self::file(seed, chunks);
-        let bundle = FileDigest::of(&file);
-        let x = InputTensor {
-            name: "x".to_owned(),
-            dtype: Dtype::U8,
-            dims: vec![bundle.size - 32],
-            offset: 32,
-        };
-        let manifest = InputManifest { version: MANIFEST_VERSION, inputs: vec![x], bundle };
+        let manifest = InputManifest::of(&file);
         let artifact = Artifact::Input { job: JobId(sha256(&[seed])), root: manifest.root() };
         self.publish(artifact, encode(&manifest), &file);
         self.step(|fetcher| fetcher.fetch(artifact));

@@ -6,9 +6,8 @@ use palisade_net::{Chunk, FetchFailure};
 use palisade_protocol::codec::encode;
 use palisade_protocol::digest::{JobId, sha256};
 use palisade_protocol::manifest::{
-    InputManifest, InputTensor, MANIFEST_VERSION, ModelKind, ModelManifest, OutputSpec,
+    InputManifest, MANIFEST_VERSION, ModelKind, ModelManifest, OutputSpec,
 };
-use palisade_protocol::tensor::Dtype;
 
 use super::peer_backoff::{FIRST_PAUSE, ROUND_PAUSE};
 use super::pending_requests::LATE_AFTER;
@@ -35,6 +34,7 @@ pub(super) fn model_of(bytes: &[u8]) -> (Artifact, ModelManifest) {
         kind: ModelKind::Probe,
         name: "x".to_owned(),
         licence: String::new(),
+        origin: None,
         card: Vec::new(),
         file: FileDigest::of(bytes),
         inputs: Vec::new(),
@@ -169,13 +169,7 @@ fn a_busy_peer_is_asked_again() {
 #[test]
 fn the_requests_for_an_input_name_only_its_job() {
     let bytes = vec![7; CHUNK_BYTES + 32];
-    let x =
-        InputTensor { name: "x".to_owned(), dtype: Dtype::U8, dims: vec![CHUNK_LEN], offset: 32 };
-    let manifest = InputManifest {
-        version: MANIFEST_VERSION,
-        inputs: vec![x],
-        bundle: FileDigest::of(&bytes),
-    };
+    let manifest = InputManifest::of(&bytes);
     let (job, holder) = (JobId(sha256(b"job")), peer());
     let artifact = Artifact::Input { job, root: manifest.root() };
     let piece = |piece| BlobRequest::input(job, piece);

@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 use palisade_executor::SeatResult;
 use palisade_protocol::digest::JobId;
 use palisade_protocol::job::{JobSpec, Outcome};
+use palisade_protocol::job_files::root_of_output;
 use palisade_protocol::limits::{FUEL_STEP, OUTPUT_BYTES_MAX};
 use palisade_protocol::manifest::CHUNK_BYTES;
-use palisade_protocol::tensor::root_of_blob;
 
 use super::{WorkerId, count};
 use crate::messages::{Data, LEASE_MS, Reply, ResultPart};
@@ -74,7 +74,7 @@ impl Uploads {
         }
         let Data(output) = upload.output;
         let matches = match answer.outcome {
-            Outcome::Ok => root_of_blob(&output).is_ok_and(|root| root == answer.result_root),
+            Outcome::Ok => root_of_output(&output).is_ok_and(|root| root == answer.result_root),
             _ => output.is_empty() && answer.failure_code().is_some(),
         };
         if matches {

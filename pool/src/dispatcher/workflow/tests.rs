@@ -8,8 +8,8 @@ mod results;
 use palisade_protocol::attestation::{Answer, Trace};
 use palisade_protocol::digest::{Address, sha256};
 use palisade_protocol::job::{JobParams, JobSpec, Outcome};
+use palisade_protocol::job_files::{ResponseRecord, encode_output, root_of_output};
 use palisade_protocol::manifest::{CHUNK_BYTES, ManifestRef};
-use palisade_protocol::tensor::{Dtype, Tensor, encode_blob, root_of_blob};
 use palisade_protocol::units::{Amount, Fuel, Height};
 
 use super::*;
@@ -61,14 +61,14 @@ fn heartbeat() -> Heartbeat {
     }
 }
 
-/// The parts of a valid result with a tensor of this many bytes.
+/// The parts of a valid result with a response of this many bytes.
 fn parts(number: u8, bytes: usize) -> Vec<ResultPart> {
-    let (name, dims, elements) = ("y".to_owned(), vec![bytes as u64], vec![1; bytes]);
-    let tensor = Tensor { name, dtype: Dtype::U8, dims, elements };
-    let (output, trace) = (encode_blob(&Digest::ZERO, &[tensor]).unwrap(), Trace(Digest::ZERO));
+    let response =
+        ResponseRecord { request_hash: Digest::ZERO, salt: Digest::ZERO, bytes: &vec![1; bytes] };
+    let (output, trace) = (encode_output(&[response]).unwrap(), Trace(Digest::ZERO));
     let answer = Answer {
         outcome: Outcome::Ok,
-        result_root: root_of_blob(&output).unwrap(),
+        result_root: root_of_output(&output).unwrap(),
         output_bytes: output.len().try_into().unwrap(),
         fuel: Fuel(100_000),
         trace_hash: trace.hash(),

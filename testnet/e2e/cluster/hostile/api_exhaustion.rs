@@ -59,9 +59,10 @@ fn signed(client: &Client, key: &SecretKey, signing: &Signing, body: &[u8]) -> S
 /// Runs a job with an output of 3 MiB, and returns the request for that.
 fn request_for_long_output(net: &HonestNet, client: &Client) -> String {
     let zeros = npy::Array { dtype: Dtype::F32, dims: vec![3 << 18], elements: vec![0; 3 << 20] };
-    let files = JobFiles::read("demo/echo.onnx", zeros);
+    let fuel = Fuel(100_000_000);
+    let files = JobFiles::read_with_fuel("demo/echo.onnx", zeros, fuel);
     net.cluster.register(&files.model, &files.file);
-    let id = client.upload_and_submit(&files, Fuel(100_000_000)).unwrap();
+    let id = client.upload_and_submit(&files, fuel).unwrap();
     net.cluster.wait_until_settled(std::slice::from_ref(&id));
     let grant =
         OutputGrant::sign(&client.chain, id.parse().unwrap(), palisade_clock::wall(), &client.key);

@@ -67,9 +67,10 @@ fn retired_keys_cannot_forge_a_proof() {
         let files = std::fs::read_dir(net.cli.path(".local/state/palisade/trusted")).unwrap();
         files.map(|file| std::fs::read(file.unwrap().path()).unwrap()).collect::<Vec<_>>()
     };
-    let before = cache();
+    let (before, model) = (cache(), old.statement().model_root.to_string());
     let codes = ["old", "forged", "new", "old", "forged", "again"].map(|name| {
-        net.cli.run(&["verify", &format!("{name}.json"), "--checkpoint", &net.api("alice")]).code
+        let file = format!("{name}.json");
+        net.cli.run(&["verify", &file, "--model", &model, "--checkpoint", &net.api("alice")]).code
     });
     assert_eq!((codes, cache()), ([0, 8, 0, 0, 8, 0], before));
 

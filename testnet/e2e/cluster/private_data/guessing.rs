@@ -23,14 +23,14 @@ fn four_small_numbers_cannot_be_found_by_trying() {
     let net = Cluster::with_jobs("guessing");
     let (sdk, wallet) = (net.sdk(), Wallet::dev("client-0").unwrap());
     let model = Model::read(example("demo/echo.onnx")).unwrap();
-    let input_of = |numbers: [u8; 4]| {
+    let request_of = |numbers: [u8; 4]| {
         let elements = numbers.into_iter().flat_map(|x| f32::from(x).to_le_bytes()).collect();
         let array = npy::Array { dtype: Dtype::F32, dims: vec![4], elements };
-        Input::new(&model.manifest, vec![(None, array)]).unwrap()
+        [model.tensors(vec![(None, array)]).unwrap().into()]
     };
-    let input = input_of(PRIVATE);
-    let job =
-        sdk.submit(&wallet, &JobOrder::new(&model, &input).with_fuel_limit(DIGITS_FUEL)).unwrap();
+    let requests = request_of(PRIVATE);
+    let order = JobOrder::new(&model, &requests).with_fuel_limit(DIGITS_FUEL);
+    let job = sdk.submit(&wallet, &order).unwrap();
     // A job is settled only after its trace was revealed.
     net.wait_until_settled(&[job.id.to_string()]);
     let proven = sdk.proven_job(&job.id).unwrap();
@@ -44,10 +44,7 @@ fn four_small_numbers_cannot_be_found_by_trying() {
             job: job.id,
             model: model.manifest.clone(),
             input: input.manifest.clone(),
-            outputs: Vec::new(),
-            fuel_limit: statement.limits.fuel,
-            out_bytes: statement.limits.output_bytes,
-            mem_bytes: statement.limits.memory_bytes,
+            limits: statement.limits,
             threads: 1,
         };
         let report = engine.run(&request, model.file.to_vec().unwrap(), &input.bundle);
@@ -68,7 +65,8 @@ fn four_small_numbers_cannot_be_found_by_trying() {
     let search = |secret: JobSecret| -> BTreeSet<([u8; 4], &str)> {
         let candidate = |number: u8| [0, 1, 2, 3].map(|place| number / BASE.pow(place) % BASE);
         let hits = |numbers: [u8; 4]| {
-            let hashes = hashes_of(input_of(numbers).with_secret(&secret)).into_iter();
+            let input = Input::new(&secret, &request_of(numbers), statement.limits).unwrap();
+            let hashes = hashes_of(input).into_iter();
             hashes.filter(|(_, hash)| is_public(hash)).map(move |(name, _)| (numbers, name))
         };
         (0..=u8::MAX).map(candidate).flat_map(hits).collect()
@@ -79,9 +77,11 @@ fn four_small_numbers_cannot_be_found_by_trying() {
         ["input proof", "input root", "manifest", "result root", "seal", "trace", "trace hash"];
     assert_eq!(search(secret), control.map(|name| (PRIVATE, name)).into());
     assert!(!public.contains(&secret.0[..]));
-    // No secret, that of another job of the same input, and the salt, which a client shows to others.
+    // No secret, that of a later job with the same request, and the salts, which a proof shows.
+    let later = sdk.submit(&wallet, &order).unwrap().input.secret().unwrap();
     let others =
-        [JobSecret([0; 32]), input.secret().unwrap(), JobSecret(secret.output_salt(&job.id).0)];
+        [[0; 32], later.0, secret.request_salt(&job.id, 0).0, secret.response_salt(&job.id, 0).0]
+            .map(JobSecret);
     for guess in others {
         assert_eq!(search(guess), BTreeSet::new());
     }

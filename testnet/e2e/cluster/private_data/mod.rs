@@ -51,6 +51,8 @@ enum Private {
     Hash,
     /// Only in the output.
     Salt,
+    /// In no file. With it, the holder of an output could confirm a guess at the request.
+    RequestSalt,
     Grant,
 }
 
@@ -64,6 +66,7 @@ type Findings = BTreeSet<(String, String, Label)>;
 
 struct MarkedJob {
     id: JobId,
+    mark: [u8; 32],
     files: JobFiles,
     grant: OutputGrant,
     /// The job as the API showed it after its start.
@@ -85,7 +88,7 @@ impl MarkedJob {
         net.wait_until("the full node has the job", || {
             client.get(&format!("/v1/jobs/{id}")).status == 200
         });
-        Self { id, files, grant: grant(client, id), started }
+        Self { id, mark, files, grant: grant(client, id), started }
     }
 
     fn seats(&self) -> impl Iterator<Item = &str> {
@@ -100,9 +103,10 @@ impl MarkedJob {
     fn private_values(&self) -> impl Iterator<Item = (Label, Vec<u8>)> {
         let secret = JobSecret::of_bundle(&self.files.bundle).unwrap();
         let values = [
-            (Private::Mark, self.files.bundle[JobSecret::LEN..][..32].to_vec()),
+            (Private::Mark, self.mark.to_vec()),
             (Private::Secret, secret.0.to_vec()),
-            (Private::Salt, secret.output_salt(&self.id).0.to_vec()),
+            (Private::Salt, secret.response_salt(&self.id, 0).0.to_vec()),
+            (Private::RequestSalt, secret.request_salt(&self.id, 0).0.to_vec()),
             (Private::Grant, self.grant.signature.0.to_vec()),
         ];
         let hashes = self.hashes().map(|hash| (Private::Hash, hash.0.to_vec()));

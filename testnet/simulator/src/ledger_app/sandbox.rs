@@ -16,10 +16,10 @@ pub(super) const SLOW_MS: u64 = 30_000;
 
 pub(super) fn correct_result(job: &JobId, spec: &JobSpec) -> SeatResult {
     let result = results::correct(job, spec);
-    if JobKind::of(spec) != JobKind::Trap {
+    if JobKind::of(spec) != JobKind::Refused {
         return result;
     }
-    let outcome = Outcome::ModelTrap;
+    let outcome = Outcome::InputRefused;
     let result_root = outcome.root(1).unwrap_or_default();
     let answer = Answer { outcome, result_root, output_bytes: 0, ..result.answer };
     SeatResult { answer, output: Vec::new(), ..result }

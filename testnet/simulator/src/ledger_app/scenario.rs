@@ -24,8 +24,8 @@ pub(super) enum JobKind {
     Plain,
     /// Uses the capacity for long jobs.
     Long,
-    /// The model fails on this input, on every host alike.
-    Trap,
+    /// Its outcome is `input_refused`, which is a result without an output.
+    Refused,
     /// The run exceeds its time on every host.
     Endless,
     /// Only byzantine validators get the input.
@@ -40,7 +40,7 @@ impl JobKind {
     /// The kinds from which jobs are drawn. A repeated kind is more likely.
     pub(super) const WEIGHTED: [Self; 11] = {
         use JobKind::*;
-        [Plain, Plain, Plain, Plain, Plain, Long, Trap, Endless, HiddenInput, Underpaid, Killed]
+        [Plain, Plain, Plain, Plain, Plain, Long, Refused, Endless, HiddenInput, Underpaid, Killed]
     };
 }
 

@@ -139,7 +139,6 @@ impl Decision {
             client: head.client,
             model_root: spec.model_root(),
             input_root: spec.input_root(),
-            outputs: spec.params.outputs.clone(),
             limits: JobLimits {
                 fuel: spec.fuel_limit,
                 output_bytes: spec.params.out_bytes,
