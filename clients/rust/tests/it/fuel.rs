@@ -4,15 +4,14 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use palisade_api::{ErrorCode, Problem};
-use palisade_proof::{Card, FuelFormula, FuelTerm, Task, Vocabulary};
 use palisade_protocol::params::Params;
 use palisade_protocol::signed::Signed;
 use palisade_protocol::tx::{Tx, TxBody};
 use palisade_protocol::units::{Amount, Fuel};
-use palisade_sdk::{Charge, Client, JobOrder, Result, TrialRun};
+use palisade_sdk::{Charge, Client, JobOrder, Model, Request, Result, TrialRun};
 use palisade_sdk_fixtures::example::genesis;
 
-use crate::jobs::with_order;
+use crate::jobs::{SECRET, with_order};
 use crate::paying_once::{commit_rejected, reject_next};
 use crate::payments::{Net, wallet};
 
@@ -21,15 +20,15 @@ fn needing(fuel: u64, test: impl FnOnce(&Net, &Client, JobOrder<'_>)) {
     let net = Net::start();
     net.chain.lock().fuel = Fuel(fuel);
     let client = net.client(&[&net.nodes[0]]);
-    with_order(|order| test(&net, &client, JobOrder::new(order.model, order.input)));
+    with_order(|order| test(&net, &client, JobOrder::new(order.model, order.requests)));
 }
 
-fn short() -> u64 {
-    with_order(|order| genesis().params.short_fuel_max(order.input.manifest.bundle.size)).unwrap().0
+pub(crate) fn short() -> u64 {
+    genesis().params.short_fuel_max(256).unwrap().0
 }
 
 /// The fuel limits of the jobs that were paid for.
-fn limits(net: &Net) -> Vec<u64> {
+pub(crate) fn limits(net: &Net) -> Vec<u64> {
     let limit = |tx: &Vec<u8>| match Signed::<Tx>::from_bytes(tx).unwrap().message.body {
         TxBody::SubmitJob(job) => Some(job.spec.fuel_limit.0),
         _ => None,
@@ -45,7 +44,7 @@ fn a_bulk_call_learns_from_its_first_job_before_it_sends_the_rest() {
     ] {
         needing(fuel, |net, client, order| {
             let on_end =
-                |_, job: Result<palisade_sdk::ProvenJob>| assert!(job.unwrap().has_outputs());
+                |_, job: Result<palisade_sdk::OrderResult>| job.unwrap().require_answers().unwrap();
             client.run_many(&wallet(), [order; 6], 6, on_end).unwrap();
             assert_eq!(limits(net), [first, vec![rest; 5]].concat());
         });
@@ -56,9 +55,9 @@ fn a_bulk_call_learns_from_its_first_job_before_it_sends_the_rest() {
 fn all_attempts_count_against_the_price_limit_and_in_the_cost() {
     needing(400_000_000, |net, client, order| {
         let result = client.run(&wallet(), &order).unwrap();
-        let first = result.total_cost().0 - result.statement().cost_max.0;
+        let first = result.total_cost().0 - result.last_job().cost().0;
         assert!(first > 0 && limits(net) == [short(), 4 * short()]);
-        let both = first + net.chain.lock().jobs[&result.job()].spec.max_price.0;
+        let both = first + net.chain.lock().jobs[&result.last_job().job()].spec.max_price.0;
         for (limit, jobs, error) in [(both, 2, None), (both - 1, 1, Some(ErrorCode::JobNotPaid))] {
             needing(400_000_000, |net, client, order| {
                 let ran =
@@ -85,16 +84,16 @@ fn a_given_limit_is_never_raised_and_a_chosen_one_stops_at_the_maximum() {
 fn a_program_that_is_killed_between_attempts_continues_with_the_next() {
     needing(400_000_000, |net, client, order| {
         let mut journal = Vec::new();
-        let killed = client.run_recorded(&wallet(), &order, None, |charge| {
+        let killed = client.run_recorded(&wallet(), &order, &SECRET, None, |charge| {
             let Charge::Job(job) = charge else {
                 return Err(Problem::new(ErrorCode::Internal, "killed"));
             };
-            journal.clone_from(&job.tx.bytes);
+            journal = job.record.to_vec();
             Ok(())
         });
         assert_eq!(killed.unwrap_err().detail, "killed");
         let restarted = net.client(&[&net.nodes[0]]);
-        restarted.run_recorded(&wallet(), &order, Some(&journal), |_| Ok(())).unwrap();
+        restarted.run_recorded(&wallet(), &order, &SECRET, Some(&journal), |_| Ok(())).unwrap();
         assert_eq!(limits(net), [short(), 4 * short()]);
     });
 }
@@ -114,30 +113,19 @@ fn a_retry_is_recognised_although_its_client_would_choose_another_limit() {
 struct CountedTrial(AtomicU64);
 
 impl TrialRun for CountedTrial {
-    fn fuel(&self, _: &JobOrder<'_>, _: &Params) -> Result<Fuel> {
+    fn fuel(&self, _: &Model, _: &[Request], _: &Params) -> Result<Fuel> {
         self.0.fetch_add(1, Ordering::Relaxed);
         Ok(Fuel(19_999_999))
     }
 }
 
 #[test]
-fn a_card_comes_before_a_trial_until_it_is_too_low() {
-    for (coefficient, expected, trials) in [
-        (21_000_000, &[21_000_000, 21_000_000][..], 0),
-        (1_000_000, &[1_000_000, 25_000_000, 25_000_000], 1),
-    ] {
-        needing(20_000_000, |net, client, order| {
-            let formula = FuelFormula { terms: vec![FuelTerm { coefficient, axes: Vec::new() }] };
-            let card = Card::new(Task::Embedding, &Vocabulary::new(Vec::new()), Vec::new())
-                .with_fuel(formula);
-            let model = order.model.clone().with_card(card.to_bytes()).unwrap();
-            let trial = CountedTrial(AtomicU64::new(0));
-            for _ in 0..2 {
-                client
-                    .run(&wallet(), &JobOrder { model: &model, trial: Some(&trial), ..order })
-                    .unwrap();
-            }
-            assert_eq!((&limits(net)[..], trial.0.into_inner()), (expected, trials));
-        });
-    }
+fn one_trial_run_serves_all_jobs_with_the_same_shapes() {
+    needing(20_000_000, |net, client, order| {
+        let trial = CountedTrial(AtomicU64::new(0));
+        for _ in 0..2 {
+            client.run(&wallet(), &JobOrder { trial: Some(&trial), ..order }).unwrap();
+        }
+        assert_eq!((limits(net), trial.0.into_inner()), (vec![25_000_000; 2], 1));
+    });
 }

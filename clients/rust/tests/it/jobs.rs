@@ -8,8 +8,10 @@ use std::time::Duration;
 
 use palisade_api::ErrorCode;
 use palisade_protocol::genesis::Genesis;
+use palisade_protocol::job::JobSecret;
 use palisade_protocol::units::Fuel;
-use palisade_sdk::{Client, Input, JobOrder, JobResult, ProvenJob, Timeouts, Transport, Wallet};
+use palisade_sdk::requests::RequestBody;
+use palisade_sdk::{Client, JobOrder, JobResult, OrderResult, Timeouts, Transport, Wallet};
 use palisade_sdk_fixtures::chain::output;
 use palisade_sdk_fixtures::example::{agreed, genesis};
 use palisade_sdk_fixtures::fake_node::{StreamFault, example_file, example_model, problem};
@@ -17,17 +19,21 @@ use serde_json::json;
 
 use crate::payments::{Net, wallet};
 
+pub(crate) const SECRET: JobSecret = JobSecret([9; JobSecret::LEN]);
+
 pub(crate) fn with_order<T>(action: impl FnOnce(JobOrder<'_>) -> T) -> T {
     let model = example_model("demo/echo");
-    let input = Input::read(&model, example_file("demo/echo-x.npy")).unwrap();
-    action(JobOrder::new(&model, &input).with_fuel_limit(Fuel(1_000)))
+    let request = model.read_request(example_file("demo/echo-x.npy")).unwrap();
+    action(JobOrder::new(&model, &[request]).with_fuel_limit(Fuel(1_000)))
 }
 
 pub(crate) fn run(client: &Client) -> JobResult {
     let result = with_order(|order| client.run(&wallet(), &order)).unwrap();
-    assert_eq!(result.blob(), output(&result.job()));
-    assert!(result.proof().model().is_some() && result.proof().inputs().is_none());
-    result
+    let answer = result.answer().unwrap();
+    assert_eq!(answer.response().tensors()[0].name, "label");
+    let proof = answer.proof().unwrap();
+    assert!(proof.model().is_some() && proof.request().is_some());
+    answer.result().clone()
 }
 
 /// Runs `count` jobs, and returns their ends by position.
@@ -35,7 +41,7 @@ pub(crate) fn run_many(
     client: &Client,
     count: usize,
     in_flight: usize,
-) -> Vec<Result<ProvenJob, ErrorCode>> {
+) -> Vec<Result<OrderResult, ErrorCode>> {
     let ends = Mutex::new(Vec::new());
     let on_end = |index, end: palisade_sdk::Result<_>| {
         ends.lock().unwrap().push((index, end.map_err(|problem| problem.code)));
@@ -52,13 +58,16 @@ fn outputs_are_chosen_and_an_unknown_one_costs_nothing() {
     let net = Net::start();
     let client = net.client(&[&net.nodes[0]]);
     let submit = |name: &str| {
-        let outputs = [name.to_owned()];
-        with_order(|order| client.submit(&wallet(), &JobOrder { outputs: &outputs, ..order }))
+        with_order(|order| {
+            let (tensors, outputs) = (order.requests[0].tensors().to_vec(), vec![name.to_owned()]);
+            let requests = &[RequestBody::Tensors { tensors, outputs }.into()];
+            client.submit(&wallet(), &JobOrder { requests, ..order })
+        })
     };
     assert_eq!(submit("x").unwrap_err().code, ErrorCode::OutputRefused);
     assert!(net.included().is_empty());
-    let job = client.wait(&submit("y").unwrap().id, |_| {}).unwrap().proven().clone();
-    assert_eq!(job.statement().outputs, ["y"]);
+    let input = submit("y").unwrap().input;
+    assert!(String::from_utf8_lossy(&input.bundle).contains(r#""outputs":["y"]"#));
 }
 
 /// A client that believes that a block takes a minute. So within a test it never checks a job for
@@ -96,7 +105,7 @@ fn many_jobs_share_the_nonce_the_lease_and_the_stream() {
     const JOBS: usize = 40;
     let net = Net::start();
     let ends = run_many(&patient_client(&net), JOBS, 25);
-    let jobs: BTreeSet<_> = ends.into_iter().map(|end| end.unwrap().job()).collect();
+    let jobs: BTreeSet<_> = ends.into_iter().map(|end| end.unwrap().last_job().job()).collect();
     assert_eq!((jobs.len(), net.included().len()), (JOBS, JOBS));
     let state = net.nodes[0].state();
     let count = |part| state.requests.iter().filter(|line| line.contains(part)).count();
@@ -124,7 +133,7 @@ fn a_rejected_job_leaves_its_nonce_to_the_next_order() {
 #[test]
 fn a_job_is_signed_again_after_proof_that_its_nonce_is_used() {
     let run_one: [fn(&Client) -> bool; 2] =
-        [|client| !run(client).outputs().is_empty(), |client| run_many(client, 1, 1)[0].is_ok()];
+        [|client| run(client).answers().len() == 1, |client| run_many(client, 1, 1)[0].is_ok()];
     for run_one in run_one {
         let net = Net::start();
         net.nodes[0].state().conflicting_tx = Some(crate::payments::conflicting_tx());

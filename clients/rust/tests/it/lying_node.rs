@@ -46,8 +46,9 @@ fn an_honest_node_yields_the_proven_result() {
     let result = result(&net.client(&[&net.nodes[0]])).unwrap();
     assert_eq!(result.blob(), output(&agreed().job()));
     assert_eq!(result.statement(), agreed().statement());
-    assert_eq!(result.proof().model().unwrap().name, "digits");
-    assert!(!result.outputs().is_empty());
+    let proof = result.answers().next().unwrap().proof().unwrap();
+    assert_eq!(proof.model().unwrap().name, "digits");
+    assert!(proof.response().is_some() && proof.request().is_none());
 }
 
 #[test]
@@ -68,7 +69,7 @@ fn a_true_statement_of_another_job_is_refused() {
 #[test]
 fn outputs_other_than_the_proven_ones_are_refused() {
     let mut forged = output(&agreed().job());
-    *forged.last_mut().unwrap() ^= 1;
+    forged[100] ^= 1;
     let lie = |node: &FakeNode| node.replace("/output", 200, &forged);
     assert_refused(result, lie, ErrorCode::ProofFalse, "the output is not that");
 }

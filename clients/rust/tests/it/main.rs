@@ -8,6 +8,7 @@ mod paying_once;
 mod payments;
 mod queue;
 mod registry;
+mod requests;
 mod specification;
 mod trusted_header;
 mod uploads;

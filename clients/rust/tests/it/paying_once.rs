@@ -8,7 +8,7 @@ use palisade_sdk_fixtures::example;
 use palisade_sdk_fixtures::fake_node::{FakeNode, json_response, problem};
 use serde_json::json;
 
-use crate::jobs::{run, with_order};
+use crate::jobs::{SECRET, run, with_order};
 use crate::payments::{Net, PAYEE, transfer, wallet};
 
 pub(crate) fn reject_next(node: &FakeNode) {
@@ -21,6 +21,17 @@ pub(crate) fn commit_rejected(net: &Net) {
     chain.append(kept);
     chain.run_jobs(false);
     chain.idle(1);
+}
+
+pub(crate) fn store_in(
+    journal: &mut Vec<u8>,
+) -> impl FnMut(Charge<'_>) -> palisade_sdk::Result<()> {
+    |charge| {
+        if let Charge::Job(job) = charge {
+            *journal = job.record.to_vec();
+        }
+        Ok(())
+    }
 }
 
 fn name_next_nonce(node: &FakeNode, nonce: u64) {
@@ -63,8 +74,7 @@ fn a_rejected_job_that_has_run_is_not_paid_again() {
         } else {
             commit_rejected(&net);
         }
-        let result = run(&net.client(&[node]));
-        result.proof_with_input(result.input().unwrap()).unwrap();
+        run(&net.client(&[node]));
         assert_eq!(net.included(), kept);
     }
 }
@@ -102,12 +112,13 @@ fn a_claim_of_expiry_does_not_renew_a_recorded_job() {
     with_order(|order| {
         for _ in 0..2 {
             let earlier = signed.last().cloned();
-            let ran = client.run_recorded(&wallet(), &order, earlier.as_deref(), |charge| {
-                if let Charge::Job(job) = charge {
-                    signed.push(job.tx.bytes.clone());
-                }
-                Ok(())
-            });
+            let ran =
+                client.run_recorded(&wallet(), &order, &SECRET, earlier.as_deref(), |charge| {
+                    if let Charge::Job(job) = charge {
+                        signed.push(job.record.to_vec());
+                    }
+                    Ok(())
+                });
             assert_eq!(ran.unwrap_err().code, ErrorCode::JobInDoubt);
         }
     });
@@ -177,20 +188,20 @@ fn a_job_that_is_sent_again_and_awaited_later_is_paid_once() {
     let (client, mut signed) = (net.client(&[node]), Vec::new());
     with_order(|order| {
         reject_next(node);
-        let rejected = client.send_recorded(&wallet(), &order, None, |charge| {
+        let rejected = client.send_recorded(&wallet(), &order, &SECRET, None, |charge| {
             if let Charge::Job(job) = charge {
-                signed.push(job.tx.bytes.clone());
+                signed.push(job.record.to_vec());
             }
             Ok(())
         });
         assert_eq!(rejected.unwrap_err().code, ErrorCode::TxInsufficientBalance);
         commit_rejected(&net);
         let earlier = Some(&signed[0][..]);
-        let sent = client.send_recorded(&wallet(), &order, earlier, |_| Ok(())).unwrap();
-        let ended = client.run_recorded(&wallet(), &order, earlier, |_| Ok(())).unwrap();
-        assert_eq!(sent.id, ended.job());
+        let sent = client.send_recorded(&wallet(), &order, &SECRET, earlier, |_| Ok(())).unwrap();
+        let ended = client.run_recorded(&wallet(), &order, &SECRET, earlier, |_| Ok(())).unwrap();
+        assert_eq!(sent.id, ended.last_job().job());
     });
-    assert_eq!(net.included(), signed);
+    assert_eq!((net.included(), signed.len()), (node.state().rejected.clone(), 1));
 }
 
 #[test]
@@ -206,11 +217,17 @@ fn a_recorded_job_that_was_rejected_gets_another_fee_only_with_the_same_nonce() 
         let client = net.client(&[node]);
         let job = with_order(|order| {
             reject_next(node);
-            client.run_recorded(&wallet(), &order, None, |_| Ok(())).unwrap_err();
-            let earlier = node.state().rejected[0].clone();
+            let mut earlier = Vec::new();
+            client
+                .run_recorded(&wallet(), &order, &SECRET, None, store_in(&mut earlier))
+                .unwrap_err();
             with_rejected(&net);
             let order = JobOrder { priority_fee: PriorityFee::Fixed(Amount(700)), ..order };
-            client.run_recorded(&wallet(), &order, Some(&earlier), |_| Ok(())).unwrap().job()
+            client
+                .run_recorded(&wallet(), &order, &SECRET, Some(&earlier), |_| Ok(()))
+                .unwrap()
+                .last_job()
+                .job()
         });
         assert_eq!(net.chain.lock().jobs[&job].spec.priority_fee, Amount(fee));
         assert_eq!(net.included().len(), 1);

@@ -10,7 +10,7 @@ use palisade_sdk_fixtures::example::genesis;
 use palisade_sdk_fixtures::fake_node::FakeNode;
 use serde_json::{Value, json};
 
-use crate::jobs::{run, with_order};
+use crate::jobs::{SECRET, run, with_order};
 use crate::payments::{Net, wallet};
 
 fn with_new_model<T>(action: impl FnOnce(JobOrder<'_>) -> T) -> T {
@@ -156,7 +156,7 @@ fn one_node_of_three_that_lies_about_a_lease_neither_stops_a_job_nor_raises_its_
         let result = with_new_model(|order| client.run(&wallet(), &order)).unwrap();
         assert_eq!(net.included().len(), 2);
         let state = &net.chain.lock().state;
-        let until = state.leases.get(&result.statement().model_root).unwrap().until;
+        let until = state.leases.get(&result.last_job().statement().model_root).unwrap().until;
         assert!(until <= state.head().time_ms.saturating_add(state.params().lease_ms_min));
     };
     std::thread::scope(|scope| drop(lies.map(|lie| scope.spawn(move || check(lie)))));
@@ -173,14 +173,16 @@ fn a_job_that_was_falsely_refused_for_its_model_is_not_signed_again() {
         if let Charge::Job(job) = charge {
             signed.push(job.id);
             edit_leases(node, |lease| claim(lease, "ready", 1));
-        } else {
+        } else if let Charge::Rent { .. } = charge {
             let mut state = node.state();
             (state.refusal_of_jobs, state.conflicting_tx) = (None, state.rejected.pop());
             state.rejected.clear();
         }
         Ok(())
     };
-    let job = with_order(|order| net.client(&[node]).run_recorded(&wallet(), &order, None, record));
-    assert_eq!(signed, [job.unwrap().job()]);
+    let job = with_order(|order| {
+        net.client(&[node]).run_recorded(&wallet(), &order, &SECRET, None, record)
+    });
+    assert_eq!(signed, [job.unwrap().last_job().job()]);
     assert_eq!(net.included().len(), 2, "the job and a renewal");
 }

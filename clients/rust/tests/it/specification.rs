@@ -12,6 +12,7 @@ use palisade_protocol::job::{JobParams, JobSecret, JobSpec, input_proof};
 use palisade_protocol::keys::SecretKey;
 use palisade_protocol::output_grant::OutputGrant;
 use palisade_protocol::signed::Signed;
+use palisade_protocol::statement::JobLimits;
 use palisade_protocol::tensor::Dtype;
 use palisade_protocol::tx::{CancelJob, RegisterModel, SubmitJob, Transfer, Tx, TxBody, TxKind};
 use palisade_protocol::units::{Amount, Fuel, Height, TimeMs};
@@ -31,8 +32,9 @@ fn computed_vectors() -> Vec<(&'static str, String)> {
     let model = Model::from_file(ECHO.to_vec(), "echo", "NOASSERTION").unwrap();
     let elements = [1f32, 2.0].map(f32::to_le_bytes).concat();
     let array = Array { dtype: Dtype::F32, dims: vec![2], elements };
-    let input = Input::new(&model.manifest, vec![(None, array)]).unwrap();
-    let input = input.with_secret(&JobSecret([7; 32]));
+    let request = model.tensors(vec![(None, array)]).unwrap().into();
+    let limits = JobLimits { fuel: Fuel(1_000_000), output_bytes: 16 << 20, memory_bytes: 2 << 30 };
+    let input = Input::new(&JobSecret([7; 32]), &[request], limits).unwrap();
     let spec = JobSpec {
         model: model.manifest.reference(),
         engine: ENGINE_ONNX,
@@ -62,6 +64,7 @@ fn computed_vectors() -> Vec<(&'static str, String)> {
         ("address", client.to_string()),
         ("model manifest", hex::encode(encode(&model.manifest))),
         ("model root", model.root().to_string()),
+        ("bundle", hex::encode(&input.bundle)),
         ("input manifest", hex::encode(encode(&input.manifest))),
         ("input root", input.root().to_string()),
         ("spec", hex::encode(spec.bytes())),
