@@ -42,7 +42,9 @@ pub use self::transport::{
     Options, Progress, StatusCheck, Timeouts, Tls, Transport, faulty_node, is_withheld, optional,
     parse_response,
 };
-pub use self::verifier::{Verification, Verifier, not_proven, read_proof, read_proof_file};
+pub use self::verifier::{
+    Verification, Verifier, inconclusive, not_proven, read_proof, read_proof_file,
+};
 pub use self::wallet::Wallet;
 
 /// The result of an operation of this crate. Every error has a stable code and a hint.

@@ -1,6 +1,7 @@
 //! The verified responses of a job, and those of all jobs of an order.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::Arc;
 
 use palisade_api::amount::format_pal;
@@ -14,7 +15,7 @@ use palisade_requests::{RequestError, Response};
 use crate::{Input, ProvenJob, Result};
 
 /// The output of a [`ProvenJob`]. Clones share it.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct JobResult {
     proven: ProvenJob,
     proofs: JobProofs,
@@ -39,6 +40,13 @@ pub struct OrderResult {
     places: BTreeMap<usize, (usize, u32)>,
     /// Why requests that did not fit got no further job.
     pub(super) obstacle: Option<Problem>,
+}
+
+/// Omits the responses, which may be private.
+impl fmt::Debug for JobResult {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("JobResult").field("proven", &self.proven).finish_non_exhaustive()
+    }
 }
 
 impl JobResult {

@@ -36,7 +36,7 @@ fn a_new_client_follows_twelve_rotations_and_proofs_stay_small() {
     assert!((12..=12 * 7).contains(&requests), "{requests} of about 400 blocks");
     let old = client.proven_job(&agreed().job()).unwrap();
     assert_eq!(old.statement(), agreed().statement());
-    for proof in [new.proof(), old.proof()] {
+    for proof in [new.proven().proof(), old.proof()] {
         assert!(proof.to_bytes().len() < agreed().proof().to_bytes().len() + 1_000);
     }
 }
