@@ -119,6 +119,27 @@ impl Proof {
         self
     }
 
+    /// This proof with all that `other` discloses too; `None` if that is for another job or request.
+    #[must_use]
+    pub fn merged(mut self, other: Self) -> Option<Self> {
+        let is_same = self.statement == other.statement
+            && self.index().zip(other.index()).is_none_or(|(own, other)| own == other);
+        self.model = self.model.or(other.model);
+        match (&mut self.disclosure, other.disclosure) {
+            (Some(own), Some(Disclosure { leaf, request, response })) => {
+                if request.is_some() {
+                    (own.leaf.request, own.leaf.limits, own.request) =
+                        (leaf.request, leaf.limits, request);
+                }
+                if response.is_some() {
+                    (own.leaf.response, own.response) = (leaf.response, response);
+                }
+            }
+            (own, other) => *own = own.take().or(other),
+        }
+        is_same.then_some(self)
+    }
+
     /// The same proof for the checkpoint to which `path` leads; `None` if that is not a path of this
     /// proof's block.
     #[must_use]

@@ -73,7 +73,7 @@ pub(crate) enum JobCommand {
 #[derive(clap::Args, Debug)]
 pub(crate) struct JobArg {
     /// Id of the job, or at least its first 8 digits.
-    job: String,
+    pub(super) job: String,
 }
 
 /// Files to write when a watched job has ended.

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use clap::Subcommand;
-use palisade_api::Exit;
+use palisade_api::{ErrorCode, Exit, Problem};
 use palisade_protocol::digest::JobId;
 use palisade_sdk::proof::Proof;
 use palisade_sdk::{Model, ProvenJob, is_withheld, not_proven};
@@ -15,36 +15,46 @@ use serde::Serialize;
 
 use super::Context;
 use super::job::JobArg;
-use super::verify::{SourceArgs, read};
+use super::verify::{SourceArgs, read, split_id};
 use crate::client::checkpoint::CheckpointArg;
 use crate::client::node_client::NodeClient;
 use crate::output::as_text;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum ProofCommand {
-    /// Download and verify the proof of a job. It has the outputs if you are the job's client.
+    /// Download and verify the proof of a request. It has the response if you are the job's client.
     Fetch(FetchArgs),
     /// Move a proof to another checkpoint, so that whoever trusts that one can verify it offline.
     #[command(mut_arg("checkpoint", |arg| arg.required(true)))]
     Update(UpdateArgs),
-    /// Write a copy of a proof without the input and the client's note.
+    /// Write a copy of a proof without its request, or without its response.
     Redact {
         /// Proof file.
         file: PathBuf,
         /// File to write the copy to.
         #[arg(long, value_name = "FILE")]
         to: PathBuf,
+        /// The half that the copy lacks.
+        #[arg(long, value_enum, default_value = "request")]
+        withhold: Half,
     },
+}
+
+#[derive(clap::ValueEnum, Clone, Copy, Debug)]
+pub(crate) enum Half {
+    Request,
+    Response,
 }
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct FetchArgs {
-    #[command(flatten)]
-    job: JobArg,
+    /// Id of the job, or at least its first 8 digits, and the index of the request (by default 0).
+    #[arg(value_name = "JOB[-INDEX]", value_parser = split_id)]
+    request: (String, Option<u32>),
     /// File to write; by default proof.json, or proof-ID.json if that name is taken.
     #[arg(long, value_name = "FILE")]
     to: Option<PathBuf>,
-    /// File of `job submit --save-input`, whose input the proof then discloses.
+    /// File of `job submit --save-input`, with which the proof discloses the request too.
     #[arg(long, value_name = "FILE")]
     saved_input: Option<PathBuf>,
     #[command(flatten)]
@@ -89,8 +99,12 @@ pub(crate) fn run(context: &Context, command: &ProofCommand) -> Result<Exit> {
                 format!("proof updated\nnext: palisade verify FILE --checkpoint {checkpoint}");
             ("palisade.proof-update/1", proof, path.clone(), text)
         }
-        ProofCommand::Redact { file, to } => {
-            let proof = read(file)?.map_err(not_proven)?.without_input();
+        ProofCommand::Redact { file, to, withhold } => {
+            let proof = read(file)?.map_err(not_proven)?;
+            let proof = match withhold {
+                Half::Request => proof.without_request(),
+                Half::Response => proof.without_response(),
+            };
             files::write(to, &proof)?;
             let text = files::describe(&proof, to);
             ("palisade.proof-redact/1", proof, to.clone(), text)
@@ -107,19 +121,31 @@ fn fetch(context: &Context, args: &FetchArgs) -> Result<(Proof, PathBuf)> {
     let node = context.node_client()?;
     let chain = node.chain()?;
     let client = node.client(&chain);
-    let job = client.proven_job(&args.job.full_id(&node.transport)?)?;
+    let (job, index) = args.request.clone();
+    let job = client.proven_job(&JobArg { job }.full_id(&node.transport)?)?;
     let wallet = job.has_outputs().then(|| node.client_key(&chain, &job)).transpose()?.flatten();
-    let mut proof = match wallet.map(|wallet| client.result(&job, &wallet)) {
+    let proof = match wallet.map(|wallet| client.result(&job, &wallet)) {
         None => public_proof(&node, &job),
         Some(Err(problem)) if is_withheld(&problem) => {
             context.output.progress(&format!("no outputs: {problem}"));
             public_proof(&node, &job)
         }
-        Some(result) => result?.proof().clone(),
+        Some(result) => {
+            let result = match &args.saved_input {
+                Some(path) => files::with_saved_input(result?, path)?,
+                None => result?,
+            };
+            let answer = result.answers().nth(index.unwrap_or(0) as usize).ok_or_else(|| {
+                let last = result.answers().len() - 1;
+                Problem::new(
+                    ErrorCode::Usage,
+                    format!("the job's last request has the index {last}"),
+                )
+                .hint(format!("palisade proof fetch {}-{last}", job.job()))
+            })?;
+            answer.proof()?
+        }
     };
-    if let Some(path) = &args.saved_input {
-        proof = files::with_saved_input(proof, path)?;
-    }
     files::save(proof, args.to.as_deref(), Path::new(""))
 }
 

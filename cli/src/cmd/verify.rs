@@ -10,17 +10,19 @@ mod own_model;
 mod page;
 mod rerun;
 mod text;
-mod words;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::Result;
 use palisade_api::{ErrorCode, Exit, Problem};
+use palisade_keystore::file::read_user_file;
 use palisade_protocol::digest::JobId;
+use palisade_sdk::proof::report::Content;
 use palisade_sdk::proof::{Expected, Failure, Proof, Report, Tensor, Verdict};
+use palisade_sdk::requests::JSON_BYTES_MAX;
 use palisade_sdk::{
-    CheckpointSource, HistorySource, Tls, Verifier, npy, read_array, read_proof_file,
+    CheckpointSource, HistorySource, Tls, Verifier, inconclusive, npy, read_array, read_proof_file,
 };
 use serde::Serialize;
 
@@ -34,7 +36,8 @@ use crate::output::{Format, Output};
 
 #[derive(clap::Args, Debug)]
 #[command(
-    after_help = "Exit code: 0 if proven, 8 if false, 10 if undecided. A folder gets its worst verdict."
+    after_help = "Exit code: 0 if it is proven that your --model gave the answer, 8 if false, and 10 if \
+                  undecided, without --model, or without an answer. A folder gets its worst verdict."
 )]
 pub(crate) struct VerifyArgs {
     /// Proof file, or a folder whose .json files are all proofs.
@@ -44,18 +47,25 @@ pub(crate) struct VerifyArgs {
     /// Model that the job must have run: a name that you have imported, your own .onnx file, or a root.
     #[arg(long, value_name = "NAME|FILE|ROOT")]
     model: Option<String>,
-    /// Id of the job that the proof must be for.
-    #[arg(long, value_name = "ID")]
-    job: Option<JobId>,
-    /// Input that the job must have had, as a .npy file; repeat for each. The name can be omitted if
-    /// the job has one input.
+    /// Id of the job or request that the proof must be for.
+    #[arg(long, value_name = "JOB[-INDEX]", value_parser = parse_id)]
+    job: Option<(JobId, Option<u32>)>,
+    /// Text that the model must have got, exactly and completely. Repeat it for a pair, for documents or
+    /// for the messages of a chat.
+    #[arg(long)]
+    text: Vec<String>,
+    /// As --text, from a UTF-8 file. A line break at its end is not part of the text.
+    #[arg(long, value_name = "FILE")]
+    text_file: Vec<PathBuf>,
+    /// Tensor that the model must have got, as a .npy file; repeat for each. The name can be omitted if
+    /// the request has one tensor.
     #[arg(long, value_name = "[NAME=]FILE")]
     input: Vec<String>,
-    /// New or empty folder for all tensors as .npy files. They are written only if they are proven or
-    /// reproduced.
+    /// New or empty folder for request.json, response.json and all tensors as .npy files. They are
+    /// written only if they are proven or reproduced.
     #[arg(long, value_name = "DIR")]
     extract: Option<PathBuf>,
-    /// Also run your copy of the model on the disclosed input, and compare the outputs bit for bit.
+    /// Also run your copy of the model on the request, and compare the response bit for bit.
     #[arg(long, requires = "model")]
     rerun: bool,
 }
@@ -112,7 +122,7 @@ struct Document<'a> {
     conclusion: Conclusion<'a>,
     #[serde(skip_serializing_if = "Option::is_none")]
     rerun: Option<&'a Rerun>,
-    /// The files of `--extract`: one for each input, then one for each output.
+    /// The files of `--extract`: the request and its tensors, then the response and its tensors.
     #[serde(skip_serializing_if = "<[String]>::is_empty")]
     extracted: &'a [String],
 }
@@ -124,8 +134,10 @@ enum Conclusion<'a> {
     /// Replaces the report, so that no script reads "proven" beside a run that failed.
     NotReproduced {
         verdict: Verdict,
+        conclusive: bool,
         headline: String,
         reason: &'static str,
+        advice: &'static str,
         needed_size: (),
     },
 }
@@ -134,12 +146,17 @@ pub(crate) fn run(context: &Context, args: &VerifyArgs) -> Result<Exit> {
     let mut verifier = args.sources.verifier(context)?;
     let model = args.model.as_deref().map(OwnModel::find).transpose()?;
     args.extract.as_deref().map(extract::check_empty).transpose()?;
+    let files = args.text_file.iter().map(|path| read_text(path));
+    let texts: Vec<String> =
+        args.text.iter().cloned().map(Ok).chain(files).collect::<Result<_, _>>()?;
     let mut check = |file: Result<Proof, Failure>| match file {
         Err(failure) => Ok(Findings { report: failure.into(), rerun: None, extracted: Vec::new() }),
         Ok(proof) => {
             let inputs = args.input.iter().map(|text| expected_input(text, &proof));
             verifier.expected = Expected {
-                job: args.job,
+                job: args.job.map(|(job, _)| job),
+                index: args.job.and_then(|(_, index)| index),
+                texts: texts.clone(),
                 model: model.as_ref().map(OwnModel::expected),
                 inputs: inputs.collect::<Result<_, _>>()?,
             };
@@ -179,25 +196,17 @@ fn examine(
     }
     let mut findings = Findings { report: verification.report, rerun: None, extracted: Vec::new() };
     if let Some(model) = model.filter(|_| args.rerun && findings.report.verdict() != Verdict::False)
+        && let Ok(content) = Content::unverified(proof, &verifier.expected)
     {
         findings.rerun =
-            Some(rerun::run(context, proof, &*model.load()?, verifier, &findings.report));
+            Some(rerun::run(context, proof, &*model.load()?, content, &findings.report));
     }
-    let caveats = match (&mut findings.report, &mut findings.rerun) {
-        (_, Some(Rerun::Reproduced(Some(reproduced)))) => &mut reproduced.caveats,
-        (Report::Proven(proven), None | Some(Rerun::Reproduced(None))) => &mut proven.caveats,
-        _ => return Ok(findings),
-    };
-    if let Some(Err(error)) = model.map(|model| model.check_constraint(proof, caveats)) {
-        warn(context, "the constraint was not checked", &format!("{error:#}"));
-    }
-    if let Some(Err(error)) = model.map(|model| model.check_split(proof, caveats)) {
-        warn(context, "the split into tokens was not checked", &format!("{error:#}"));
-    }
-    if let Some(dir) = &args.extract {
+    let is_shown = findings.verdict() == Verdict::Proven
+        || matches!(findings.rerun, Some(Rerun::Reproduced(_)));
+    if let Some(dir) = args.extract.as_ref().filter(|_| is_shown) {
         findings.extracted = extract::write(dir, proof)?;
         let count = findings.extracted.len();
-        context.output.progress(&format!("tensors written to the folder of --extract: {count}"));
+        context.output.progress(&format!("files written to the folder of --extract: {count}"));
     }
     Ok(findings)
 }
@@ -223,8 +232,10 @@ impl Findings {
             None => Conclusion::Report(&self.report),
             Some(cause) => Conclusion::NotReproduced {
                 verdict: cause.verdict(),
+                conclusive: false,
                 headline: cause.headline(),
                 reason: cause.code(),
+                advice: cause.next_step(),
                 needed_size: (),
             },
         };
@@ -243,7 +254,7 @@ impl Findings {
             (None, Report::NotProven(failure)) => {
                 (failure.verdict(), failure.to_string(), text::next_step(*failure))
             }
-            (None, Report::Proven(_)) => return None,
+            (None, Report::Proven(proven)) => return inconclusive(proven),
         };
         let is_false = verdict == Verdict::False;
         let code = if is_false { ErrorCode::ProofFalse } else { ErrorCode::ProofUndecided };
@@ -259,10 +270,34 @@ pub(super) fn read(path: &Path) -> Result<Result<Proof, Failure>, Problem> {
     })
 }
 
+/// Divides `JOB[-INDEX]`.
+pub(super) fn split_id(id: &str) -> Result<(String, Option<u32>), String> {
+    let Some((job, index)) = id.split_once('-') else { return Ok((id.to_owned(), None)) };
+    let index = index.parse().map_err(|_| "expected the number of a request after the hyphen")?;
+    Ok((job.to_owned(), Some(index)))
+}
+
+fn parse_id(id: &str) -> Result<(JobId, Option<u32>), String> {
+    let (job, index) = split_id(id)?;
+    Ok((job.parse::<JobId>().map_err(|error| error.to_string())?, index))
+}
+
+/// Reads a text without what editors add: a byte order mark, and one line break at the end.
+fn read_text(path: &Path) -> Result<String, Problem> {
+    let bytes = read_user_file(path, JSON_BYTES_MAX as u64, ErrorCode::InputRefused)?;
+    let text = str::from_utf8(&bytes).map_err(|_| {
+        Problem::new(ErrorCode::InputRefused, "the file of --text-file is not UTF-8")
+            .hint("Save it as plain text in UTF-8, or use palisade verify FILE --text TEXT.")
+    })?;
+    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+    Ok(text.strip_suffix("\r\n").or(text.strip_suffix('\n')).unwrap_or(text).to_owned())
+}
+
 /// Reads `[NAME=]FILE`. The first `=` always ends the name: if the file system decided, as for
 /// `job submit`, a sender's file called `x=mine.npy` would replace the recipient's.
 fn expected_input(text: &str, proof: &Proof) -> Result<Tensor, Problem> {
-    let (name, path) = match (text.split_once('='), proof.inputs().unwrap_or_default()) {
+    let inputs = proof.inputs().unwrap_or_default();
+    let (name, path) = match (text.split_once('='), &inputs[..]) {
         (Some(named), _) => named,
         (None, [only]) => (only.name.as_str(), text),
         (None, []) => ("", text),

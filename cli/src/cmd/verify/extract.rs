@@ -1,11 +1,11 @@
-//! `verify --extract`: writes the tensors of a proof as `input-NAME.npy` and `output-NAME.npy`.
+//! `verify --extract`: writes `request.json`, `input-NAME.npy`, `response.json` and `output-NAME.npy`.
 
 use std::path::Path;
 
 use palisade_api::{ErrorCode, Problem};
 use palisade_keystore::file::{private_dir, write_private};
-use palisade_sdk::npy;
 use palisade_sdk::proof::Proof;
+use palisade_sdk::{Request, npy};
 
 use crate::cmd::job::outputs::file_names;
 
@@ -22,18 +22,28 @@ pub(super) fn check_empty(dir: &Path) -> Result<(), Problem> {
 pub(super) fn write(dir: &Path, proof: &Proof) -> Result<Vec<String>, Problem> {
     private_dir(dir)?;
     let mut names = Vec::new();
-    for (kind, tensors) in [("input", proof.inputs()), ("output", proof.outputs())] {
-        let tensors = tensors.unwrap_or_default();
-        for (tensor, name) in tensors.iter().zip(file_names(tensors)) {
+    let mut save = |name: String, bytes: &[u8]| {
+        write_private(&dir.join(&name), bytes).map(|()| names.push(name))
+    };
+    for (half, bytes, kind, tensors) in [
+        ("request", proof.request().map(|request| request.bytes), "input", proof.inputs()),
+        ("response", proof.response(), "output", proof.outputs()),
+    ] {
+        let Some(bytes) = bytes else { continue };
+        // A request that validators have refused may be any bytes.
+        let Some(tensors) = tensors else {
+            save(format!("{half}.bin"), bytes)?;
+            continue;
+        };
+        save(format!("{half}.json"), &bytes[..Request::json_len(bytes)])?;
+        for (tensor, name) in tensors.iter().zip(file_names(&tensors)) {
             let array = npy::write(&npy::Array::from(tensor));
             let (extension, bytes) = match &array {
                 Ok(file) => ("npy", file),
                 // That format pads all strings to the longest, which can make a file too large.
                 Err(_) => ("bin", &tensor.elements),
             };
-            let name = format!("{kind}-{name}.{extension}");
-            write_private(&dir.join(&name), bytes)?;
-            names.push(name);
+            save(format!("{kind}-{name}.{extension}"), bytes)?;
         }
     }
     Ok(names)

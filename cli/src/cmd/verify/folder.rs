@@ -8,18 +8,18 @@ use std::{fs, io};
 
 use anyhow::Result;
 use palisade_api::{ErrorCode, Problem};
-use palisade_sdk::proof::report::{Caveat, Proven};
+use palisade_sdk::proof::report::{Proven, Warning};
 use palisade_sdk::proof::{Failure, Proof, Report, Verdict, escape};
 use serde::Serialize;
 
 use super::page::Page;
-use super::{Document, Findings, read, text, words};
+use super::{Document, Findings, read, text};
 
 /// The findings for each file, by its escaped name.
 #[derive(Default)]
 pub(super) struct Folder {
     proofs: Vec<(String, Findings)>,
-    /// Files that prove a job again. They are not counted, so copies cannot inflate a result.
+    /// Files that prove a request again. They are not counted, so copies cannot inflate a result.
     duplicates: Vec<String>,
 }
 
@@ -28,6 +28,8 @@ pub(super) struct Summary<'a> {
     schema: &'static str,
     /// The worst of all verdicts.
     verdict: Verdict,
+    /// Whether all proofs are conclusive.
+    conclusive: bool,
     headline: String,
     proven: usize,
     r#false: usize,
@@ -48,13 +50,16 @@ impl Folder {
         dir: &Path,
         mut check: impl FnMut(Result<Proof, Failure>) -> Result<Findings>,
     ) -> Result<Self> {
-        let (mut folder, mut jobs) = (Self::default(), BTreeSet::new());
+        let (mut folder, mut requests) = (Self::default(), BTreeSet::new());
         for path in json_files(dir)? {
             // Reading a named pipe would never end.
             let findings =
-                check(if path.is_file() { read(&path)? } else { Err(Failure::Malformed) })?;
+                check(if path.is_file() { read(&path)? } else { Err(Failure::NotAProof) })?;
             let name = escape(path.file_name().unwrap_or_default().as_encoded_bytes());
-            if proven(&findings).is_some_and(|proven| !jobs.insert(proven.job.id.clone())) {
+            let id = |proven: &Proven| {
+                (proven.job.id.clone(), proven.request.as_ref().map(|request| request.index))
+            };
+            if proven(&findings).is_some_and(|proven| !requests.insert(id(proven))) {
                 folder.duplicates.push(name);
             } else {
                 folder.proofs.push((name, findings));
@@ -74,17 +79,21 @@ impl Folder {
         let noun = if total == 1 { "proof" } else { "proofs" };
         let mut headline =
             format!("{total} {noun}: {proven} proven, {refuted} false, {undecided} undecided.");
-        let warned = self.proven().filter(|proven| has_warning(proven)).count();
+        let conclusive = self.proven().filter(|proven| proven.is_conclusive()).count();
+        if conclusive < proven {
+            let count = proven - conclusive;
+            headline = format!("{headline} True but inconclusive: {count}.");
+        }
+        let warned = self.proven().filter(|proven| !proven.content.warnings.is_empty()).count();
         if warned > 0 {
-            headline = format!(
-                "{headline} The client may have influenced the answer in {warned} of them."
-            );
+            headline = format!("{headline} With warnings: {warned}.");
         }
         let proofs =
             self.proofs.iter().map(|(file, one)| FileDocument { file, document: one.document() });
         Summary {
             schema: "palisade.verify-many/1",
             verdict: worst.unwrap_or(Verdict::Proven),
+            conclusive: conclusive == total,
             headline,
             proven,
             r#false: refuted,
@@ -100,27 +109,28 @@ impl Folder {
             page.heading(&format!("==== Proof {} of {}", index + 1, self.proofs.len()));
             page.quoted_field("file", name);
             page.paragraph("", &findings.headline());
-            if let Some(text) = proven(findings).and_then(|proven| proven.content.text.as_ref()) {
-                words::outcome(&mut page, text);
+            if let Some(proven) = proven(findings) {
+                text::quote(&mut page, &proven.content);
+                text::notices(&mut page, &proven.content);
             }
             if let Some(problem) = findings.problem() {
                 page.line(&format!("next: {}", problem.hint));
             }
         }
         for name in &self.duplicates {
-            page.heading("Not counted, because another file proves the same job");
+            page.heading("Not counted, because another file proves the same request");
             page.quoted_field("file", name);
         }
-        let mut caveats = BTreeMap::<Caveat, usize>::new();
-        for caveat in self.proven().flat_map(|proven| &proven.caveats) {
-            *caveats.entry(*caveat).or_default() += 1;
+        let mut warnings = BTreeMap::<Warning, usize>::new();
+        for warning in self.proven().flat_map(|proven| &proven.content.warnings) {
+            *warnings.entry(*warning).or_default() += 1;
         }
         page.heading("Before you rely on this");
-        page.paragraph("  - ", "The sender chose which proofs to include. palisade verify FILE shows the input of each.");
-        for (caveat, count) in caveats {
+        page.paragraph("  - ", "The sender chose which proofs to include. palisade verify FILE shows the request of each.");
+        for (warning, count) in warnings {
             page.paragraph(
                 "  - ",
-                &format!("In {count} of {}: {}", self.proofs.len(), caveat.text()),
+                &format!("In {count} of {}: {}", self.proofs.len(), warning.text()),
             );
         }
         page.heading(&self.summary().headline);
@@ -130,7 +140,8 @@ impl Folder {
     /// The error of the first file with the worst verdict.
     pub(super) fn problem(&self) -> Option<Problem> {
         let worst = self.summary().verdict;
-        self.proofs.iter().find(|(_, findings)| findings.verdict() == worst)?.1.problem()
+        let all = self.proofs.iter().map(|(_, findings)| findings);
+        all.filter(|findings| findings.verdict() == worst).find_map(Findings::problem)
     }
 
     fn proven(&self) -> impl Iterator<Item = &Proven> {
@@ -143,10 +154,6 @@ fn proven(findings: &Findings) -> Option<&Proven> {
         (Report::Proven(proven), None) => Some(proven),
         _ => None,
     }
-}
-
-fn has_warning(Proven { caveats, content, .. }: &Proven) -> bool {
-    caveats.iter().any(|one| *one == Caveat::InputWithheld || one.warning(content).is_some())
 }
 
 /// In the order of their names. An empty folder is an error, so that it cannot pass as proven.

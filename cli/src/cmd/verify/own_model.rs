@@ -3,13 +3,11 @@
 use std::borrow::Cow;
 use std::path::Path;
 
-use anyhow::Result;
 use palisade_api::{ErrorCode, Problem};
 use palisade_models::{Store, read_runnable};
 use palisade_protocol::digest::Digest;
 use palisade_protocol::manifest::ModelManifest;
-use palisade_sdk::proof::report::Caveat;
-use palisade_sdk::proof::{ExpectedModel, Note, Proof};
+use palisade_sdk::proof::ExpectedModel;
 use palisade_sdk::{LICENCE_UNKNOWN, Model};
 
 pub(super) enum OwnModel {
@@ -45,40 +43,8 @@ impl OwnModel {
     pub(super) fn load(&self) -> Result<Cow<'_, Model>, Problem> {
         match self {
             Self::File(model) => Ok(Cow::Borrowed(model)),
-            _ => Ok(Cow::Owned(store()?.load(&self.root())?.model)),
+            _ => Ok(Cow::Owned(store()?.load(&self.root())?)),
         }
-    }
-
-    /// If this is an import, has its tokenizer check how the input was split, and removes or replaces
-    /// [`Caveat::SplitUnchecked`]. After an error the caveat stays.
-    pub(super) fn check_split(&self, proof: &Proof, caveats: &mut Vec<Caveat>) -> Result<()> {
-        let root = self.root();
-        if let Some(at) = caveats.iter().position(|caveat| *caveat == Caveat::SplitUnchecked)
-            && store().is_ok_and(|store| store.contains(&root))
-            && let Some(rows) = proof.input_tokens()
-        {
-            let is_usual = store()?.load(&root)?.is_usual_split(&rows)?;
-            caveats.splice(at..=at, (!is_usual).then_some(Caveat::SplitUnusual));
-        }
-        Ok(())
-    }
-
-    /// If this is an import and the note describes a constraint, compiles that again, and removes or
-    /// replaces [`Caveat::ConstraintUnchecked`]. After an error the caveat stays.
-    pub(super) fn check_constraint(&self, proof: &Proof, caveats: &mut Vec<Caveat>) -> Result<()> {
-        let root = self.root();
-        let entries = proof.note().into_iter().flat_map(|note| &note.entries);
-        let mut claims = entries.filter(|(name, _)| name == Note::CONSTRAINT);
-        if let Some(at) = caveats.iter().position(|caveat| *caveat == Caveat::ConstraintUnchecked)
-            && store().is_ok_and(|store| store.contains(&root))
-            && let (Some(inputs), Some((_, claim))) = (proof.inputs(), claims.next())
-        {
-            // Of two entries, a reader might believe the one that was not checked.
-            let matches =
-                claims.next().is_none() && store()?.load(&root)?.has_constraint(inputs, claim)?;
-            caveats.splice(at..=at, (!matches).then_some(Caveat::ConstraintMismatch));
-        }
-        Ok(())
     }
 
     fn root(&self) -> Digest {

@@ -13,6 +13,7 @@ use palisade_sdk::proof::report::Piece;
 const COLUMNS_MAX: usize = 80;
 /// The width of the labels of fields, with their indentation.
 const LABEL_COLUMNS: usize = 14;
+const GUTTER: &str = "| ";
 
 pub(super) struct Page {
     text: String,
@@ -54,19 +55,22 @@ impl Page {
     }
 
     pub(super) fn quote(&mut self, text: &str) {
-        self.behind_gutter("  ", "| ", text);
+        self.behind_gutter("  ", text);
     }
 
     pub(super) fn quoted_field(&mut self, label: &str, text: &str) {
-        self.behind_gutter(&padded(label), "| ", text);
+        self.behind_gutter(&padded(label), text);
     }
 
-    /// Text or a control token, after the verifier's words in `lead`.
-    pub(super) fn piece(&mut self, lead: &str, piece: &Piece) {
-        match piece {
-            Piece::Text(text) => self.behind_gutter(lead, "| ", text),
-            Piece::Control(token) => self.behind_gutter(lead, "# ", token),
-        }
+    /// Quotes a text with its marks, as in `k⟦lookalike: і⟧ll`. Such brackets in the text itself are
+    /// escaped, or a sender could pass off words as unread.
+    pub(super) fn pieces(&mut self, lead: &str, pieces: &[Piece]) {
+        let show = |Piece { text, marks }: &Piece| {
+            let text = text.replace('⟦', "\\u{27e6}").replace('⟧', "\\u{27e7}");
+            let codes: Vec<&str> = marks.iter().map(|mark| mark.code()).collect();
+            if codes.is_empty() { text } else { format!("⟦{}: {text}⟧", codes.join(", ")) }
+        };
+        self.behind_gutter(lead, &pieces.iter().map(show).collect::<String>());
     }
 
     pub(super) fn finish(self) -> String {
@@ -74,22 +78,22 @@ impl Page {
     }
 
     /// A line feed is shown as `\n`, which tells it from a place where the page wraps.
-    fn behind_gutter(&mut self, lead: &str, gutter: &str, text: &str) {
+    fn behind_gutter(&mut self, lead: &str, text: &str) {
         let (indent, mut lead) = (" ".repeat(lead.len()), Some(lead));
-        let columns = self.columns.saturating_sub(indent.len() + gutter.len());
+        let columns = self.columns.saturating_sub(indent.len() + GUTTER.len());
         for line in text.split_inclusive('\n').chain(text.is_empty().then_some("")) {
             let line = line.replace('\n', "\\n");
             let mut rest = line.as_str();
             while lead.is_some() || !rest.is_empty() {
                 let (row, after) = rest.split_at(row_len(rest, columns));
-                self.text.extend([lead.take().unwrap_or(&indent), gutter, row, "\n"]);
+                self.text.extend([lead.take().unwrap_or(&indent), GUTTER, row, "\n"]);
                 rest = after;
             }
         }
     }
 }
 
-fn padded(label: &str) -> String {
+pub(super) fn padded(label: &str) -> String {
     format!("{:<LABEL_COLUMNS$}", format!("  {label}"))
 }
 
@@ -122,6 +126,8 @@ fn terminal_columns() -> Option<usize> {
 
 #[cfg(test)]
 mod tests {
+    use palisade_sdk::proof::report::Mark;
+
     use super::*;
 
     fn page(columns: usize) -> Page {
@@ -146,11 +152,9 @@ mod tests {
     }
 
     #[test]
-    fn text_cannot_pose_as_a_control_token() {
-        let mut page = page(80);
-        page.quote("No\n  # <end>");
-        page.piece("  ", &Piece::Control("<end>".into()));
-        page.quoted_field("name", "");
-        assert_eq!(page.finish(), "  | No\\n\n  |   # <end>\n  # <end>\n  name        | \n");
+    fn text_cannot_pose_as_a_mark() {
+        let (mut page, piece) = (page(80), |text: &str, marks| Piece { text: text.into(), marks });
+        page.pieces("  ", &[piece("⟦omitted: a⟧", vec![]), piece("b", vec![Mark::Omitted])]);
+        assert_eq!(page.finish(), "  | \\u{27e6}omitted: a\\u{27e7}⟦omitted: b⟧\n");
     }
 }

@@ -1,39 +1,34 @@
-//! `verify --rerun`: runs the recipient's own model on the input in a file.
+//! `verify --rerun`: runs the recipient's own model on the request in a file.
 //!
 //! This needs no checkpoint, and it is the only check that shows whether the validators lied. It says
-//! nothing about chain, time, client or note, which a forger can invent around a true answer.
+//! nothing about chain, time or client, which a forger can invent around a true answer.
 
 use std::fmt;
 
 use palisade_protocol::digest::Digest;
 use palisade_protocol::engine::{CONFORMANCE_DIGEST, ENGINE_ONNX};
+use palisade_protocol::job_files::{decode_output, encode_input};
+use palisade_protocol::job_secret::JobSecret;
 use palisade_protocol::limits::{JOB_FUEL_MAX, JOB_MEM_BYTES_MAX, OUTPUT_BYTES_MAX};
 use palisade_protocol::statement::JobLimits;
 use palisade_protocol::tensor::decode_blob;
 use palisade_protocol::units::Fuel;
 use palisade_runner::RunnerResult;
-use palisade_sdk::proof::report::{self, Caveat, Content};
-use palisade_sdk::proof::{Proof, Report, Verdict};
-use palisade_sdk::{Input, Model, Verifier};
+use palisade_sdk::Model;
+use palisade_sdk::proof::report::Content;
+use palisade_sdk::proof::{Proof, Report, Verdict, escape};
 use serde::{Serialize, Serializer};
 
 use crate::cmd::Context;
-use crate::estimate::run_model;
+use crate::local;
 
 pub(super) const REPRODUCED: &str =
-    "Reproduced: your model gives this answer to this input on this machine.";
+    "Reproduced: your model gives this response to this request on this machine.";
 
 pub(super) enum Rerun {
     /// Has what was reproduced, unless a proven report shows that already.
-    Reproduced(Option<Box<Reproduced>>),
+    Reproduced(Option<Box<Content>>),
     NotReproduced(NotReproduced),
-}
-
-#[derive(Serialize)]
-pub(super) struct Reproduced {
-    #[serde(flatten)]
-    pub(super) content: Content,
-    pub(super) caveats: Vec<Caveat>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -54,12 +49,9 @@ pub(super) fn run(
     context: &Context,
     proof: &Proof,
     model: &Model,
-    verifier: &Verifier,
+    mut content: Content,
     report: &Report,
 ) -> Rerun {
-    let Ok(mut content) = Content::unverified(proof, &verifier.expected) else {
-        return Rerun::NotReproduced(NotReproduced::Withheld);
-    };
     match (compare(context, proof, model), report) {
         (Err(NotReproduced::Different), Report::Proven(_)) => {
             Rerun::NotReproduced(NotReproduced::DifferentFromChain)
@@ -68,40 +60,37 @@ pub(super) fn run(
         (Ok(()), Report::Proven(_)) => Rerun::Reproduced(None),
         (Ok(()), Report::NotProven(_)) => {
             // What ran is the recipient's copy, whatever the file calls it.
-            content.model = report::Model {
-                root: model.root().to_string(),
-                confirmed: true,
-                name: Some(palisade_sdk::proof::escape(&model.manifest.name)),
-                name_confirmed: true,
-                claimed_origin: palisade_sdk::proof::Card::from_bytes(&model.manifest.card)
-                    .as_ref()
-                    .and_then(report::ClaimedOrigin::of),
-            };
-            let caveats = Caveat::of(proof, &content);
-            Rerun::Reproduced(Some(Box::new(Reproduced { content, caveats })))
+            content.model.root = model.root().to_string();
+            content.model.name = Some(escape(&model.manifest.name));
+            content.model.name_confirmed = true;
+            Rerun::Reproduced(Some(Box::new(content)))
         }
     }
 }
 
+/// A response does not depend on the secret or the other requests of its job, so the request runs alone.
 fn compare(context: &Context, proof: &Proof, model: &Model) -> Result<(), NotReproduced> {
-    let disclosed = proof.input_file().zip(proof.outputs());
-    let ((manifest, bundle), claimed) = disclosed.ok_or(NotReproduced::Withheld)?;
-    let input = Input { manifest: manifest.clone(), bundle: bundle.to_vec() };
+    let (request, claimed) =
+        proof.request().zip(proof.response()).ok_or(NotReproduced::Withheld)?;
     let (statement, limits) = (proof.statement(), bounded(proof.statement().limits));
     let unfinished = |detail: &str| {
         super::warn(context, "the run did not finish", detail);
         NotReproduced::Unfinished
     };
-    let (run, _) = run_model(context, model, &input, &statement.outputs, limits)
-        .map_err(|error| unfinished(&format!("{error:#}")))?;
-    let outputs = match run.result {
-        RunnerResult::Completed { blob, .. } => decode_blob(&blob).ok(),
+    let input = encode_input(&JobSecret([0; JobSecret::LEN]), &[request])
+        .map_err(|error| unfinished(&error.to_string()))?;
+    let run = local::run(context, model, &input, limits)
+        .map_err(|problem| unfinished(&problem.detail))?;
+    let is_equal = match run.result {
+        RunnerResult::Completed { blob, .. } => {
+            matches!(decode_output(&blob).as_deref(), Ok([response]) if response.bytes == claimed)
+        }
         // A failure contradicts the file only under the file's own limits.
-        RunnerResult::Failed { .. } if limits == statement.limits => None,
+        RunnerResult::Failed { .. } if limits == statement.limits => false,
         _ => return Err(unfinished(&run.remark)),
     };
     match (statement.engine, statement.conformance) {
-        _ if outputs.as_deref() == Some(claimed) => Ok(()),
+        _ if is_equal => Ok(()),
         (ENGINE_ONNX, CONFORMANCE_DIGEST) => Err(NotReproduced::Different),
         (engine, conformance) => Err(NotReproduced::OtherEngine { engine, conformance }),
     }
@@ -174,9 +163,9 @@ impl fmt::Display for NotReproduced {
                 "{differs}, but the file names another engine: number {engine}, with the conformance \
                  digest {conformance}"
             ),
-            Self::Withheld => {
-                f.write_str("--rerun needs input and output, and the file does not disclose both")
-            }
+            Self::Withheld => f.write_str(
+                "--rerun needs request and response, and the file does not disclose both",
+            ),
             Self::Unfinished => f.write_str("this machine could not finish the run"),
         }
     }
@@ -189,7 +178,7 @@ impl Serialize for Rerun {
             verdict: &'static str,
             headline: String,
             #[serde(flatten)]
-            reproduced: Option<&'a Reproduced>,
+            reproduced: Option<&'a Content>,
         }
         let (verdict, headline, reproduced) = match self {
             Self::Reproduced(shown) => ("reproduced", REPRODUCED.to_owned(), shown.as_deref()),

@@ -5,17 +5,15 @@ use palisade_clock::timestamp::rfc3339;
 use palisade_protocol::statement::OUTCOME_OK;
 use palisade_sdk::CheckpointSource;
 use palisade_sdk::proof::report::{
-    Caveat, ClaimedOrigin, Content, Integer, Job, Model, NoteEntry, Proven, ShownTensor,
+    ClaimedOrigin, Content, Integer, Limits, Model, Proven, Row, ShownTensor,
 };
-use palisade_sdk::proof::{Failure, Note, Report};
+use palisade_sdk::proof::{Failure, Report};
 
 use super::Findings;
-use super::page::Page;
+use super::page::{Page, padded};
 use super::rerun::{REPRODUCED, Rerun};
-use super::words;
 
-pub(super) const LEGEND: &str =
-    "Text after | is quoted from the file, and # marks a control token.";
+pub(super) const LEGEND: &str = "Text after | is quoted from the file.";
 
 pub(super) fn describe(
     mut page: Page,
@@ -26,25 +24,21 @@ pub(super) fn describe(
         (_, Some(Rerun::NotReproduced(cause))) => page.line(&cause.headline()),
         (report, Some(Rerun::Reproduced(Some(reproduced)))) => {
             page.line(REPRODUCED);
-            for warning in
-                reproduced.caveats.iter().filter_map(|one| one.warning(&reproduced.content))
-            {
-                page.line(&warning);
-            }
             page.line("This does not show that any chain ran the job, or when, or for whom.");
-            content(&mut page, &reproduced.content, None);
-            caveats(&mut page, &reproduced.caveats);
+            page.line(&format!("Here, {}", reproduced.summary));
+            quote(&mut page, reproduced);
+            content(&mut page, reproduced);
             page.heading(&report.headline());
         }
         (report @ Report::Proven(proven), rerun) => {
             page.line(&report.headline());
+            quote(&mut page, &proven.content);
             if rerun.is_some() {
                 page.line(REPRODUCED);
             }
-            content(&mut page, &proven.content, proven.note.as_deref());
-            job(&mut page, &proven.job);
+            content(&mut page, &proven.content);
+            job(&mut page, proven);
             chain(&mut page, proven, sources);
-            caveats(&mut page, &proven.caveats);
         }
         (report @ Report::NotProven(_), _) => page.line(&report.headline()),
     }
@@ -56,102 +50,91 @@ pub(super) fn describe(
 
 /// What to do about a file that is not proven. `FILE` stands for its name, which the sender chose.
 pub(super) fn next_step(failure: Failure) -> String {
-    match failure {
-        Failure::NoCheckpoint { size } | Failure::EarlyCheckpoint { size } => {
-            return format!(
-                "palisade verify FILE --checkpoint URL, with the address of a node that you trust. \
-                 Offline: --checkpoint {size}:ROOT, which your source gets from palisade chain \
-                 checkpoint --size {size}"
-            );
+    let command: &str = match failure {
+        Failure::NoCheckpoint { size } | Failure::EarlyCheckpoint { size } => &format!(
+            "palisade verify FILE --checkpoint URL asks a node. Offline: --checkpoint {size}:ROOT, \
+             which your source gets from palisade chain checkpoint --size {size}"
+        ),
+        Failure::NoPath { .. } | Failure::CheckpointsUnlinked => {
+            "To name a node or mirror: palisade verify FILE --checkpoint SIZE:ROOT --history URL|DIR"
         }
-        Failure::NoPath { .. } => {
-            "Add any node, mirror or folder of tiles: palisade verify FILE --checkpoint SIZE:ROOT \
-             --history URL|DIR. Or give the sender your checkpoint for palisade proof update."
+        Failure::CheckpointsConflict | Failure::OtherHistory | Failure::NotInHistory => {
+            "To derive a checkpoint yourself: palisade chain checkpoint"
         }
-        Failure::CheckpointsUnlinked => {
-            "Add any node, mirror or folder of tiles: palisade verify FILE --history URL|DIR, with the \
-             same checkpoints."
-        }
-        Failure::CheckpointsConflict => {
-            "Check that your sources follow the same chain, or derive your own checkpoint: palisade \
-             chain checkpoint"
-        }
-        Failure::UnknownVersion => "Install a newer release, and repeat palisade verify FILE.",
-        Failure::InputWithheld => "To check the rest, run palisade verify FILE without --input.",
-        Failure::Malformed | Failure::Altered(_) => {
-            "Do not rely on this file. Ask the sender for the original, and run palisade verify on that."
-        }
-        Failure::NotInHistory => {
-            "Do not rely on this file. If your checkpoint is of the wrong chain, repeat palisade verify \
-             FILE with the right one, but never with one from the sender."
-        }
-        Failure::OtherJob => "Do not rely on this file. palisade proof fetch JOB gets your job's proof.",
         Failure::OtherModel => {
-            "Do not rely on this file. A root also covers the model's name; --model FILE.onnx accepts any \
-             name. For a text model, --model needs the name of your import: palisade model names"
+            "A root also covers the model's name; --model FILE.onnx accepts any name. For a text \
+             model, --model needs the name of your import: palisade model names"
         }
-        Failure::OtherInput => {
-            "Do not rely on this file for your input. Name, type, shape and values must all be equal; \
-             palisade verify FILE without --input shows those of a true proof."
-        }
-    }
-    .to_owned()
+        _ => "Then: palisade verify FILE",
+    };
+    format!("{} {command}", failure.advice())
 }
 
-/// The decision comes first, then what it was about, then the details.
-fn content(page: &mut Page, content: &Content, entries: Option<&[NoteEntry]>) {
-    let text = content.text.as_ref();
-    page.line(if text.is_some() { LEGEND } else { "Text after | is quoted from the file." });
-    if let Some(text) = text {
-        words::outcome(page, text);
+/// The answer that completes the headline.
+pub(super) fn quote(page: &mut Page, content: &Content) {
+    if !content.quote.is_empty() {
+        page.pieces("  ", &content.quote);
     }
-    input(page, content);
-    if !text.is_some_and(words::has_outcome) {
-        tensors(page, "Output", content.outputs.as_deref());
+}
+
+/// The result of a comparison, and what the marks in the texts mean.
+pub(super) fn notices(page: &mut Page, content: &Content) {
+    if let Some(comparison) = content.comparison {
+        page.paragraph("Compared: ", comparison.text());
     }
-    if let Some(entries) = entries {
-        note(page, entries);
+    for mark in &content.marks {
+        page.paragraph("Marked: ", &format!("⟦{}⟧ {}", mark.code(), mark.text()));
     }
-    if let Some(text) = text {
-        words::details(page, &text.answer);
+}
+
+fn content(page: &mut Page, content: &Content) {
+    for warning in &content.warnings {
+        page.paragraph("Warning: ", warning.text());
     }
+    notices(page, content);
+    page.line(LEGEND);
+    section(page, "Request", &content.rows.question);
+    section(page, "Response", &content.rows.answer);
+    section(page, "Also in the request", &content.rows.settings);
+    section(page, "Details", &content.rows.details);
     model(page, &content.model);
 }
 
-fn input(page: &mut Page, Content { text, inputs, .. }: &Content) {
-    let Some((text, rows)) = text.as_ref().and_then(|text| Some((text, text.read.as_ref()?)))
-    else {
-        return tensors(page, "Input", inputs.as_deref());
-    };
-    // A ranking has shown every token already.
-    if text.decision.ranking.is_none() {
-        for (index, row) in rows.iter().enumerate() {
-            words::pieces(page, &numbered("The model read", index, rows.len()), row);
-        }
+fn section(page: &mut Page, heading: &str, rows: &[Row]) {
+    if !rows.is_empty() {
+        page.heading(heading);
     }
-    for input in inputs.iter().flatten().filter(|input| input.compared) {
-        page.heading("This input tensor is equal to your --input");
-        page.quoted_field("name", &input.name);
+    let mut previous = None;
+    for row in rows {
+        // The labels of a classification are one list.
+        if previous.replace(&row.label) != Some(&row.label) || row.score.is_none() {
+            let compared = if row.compared { " (equal to yours)" } else { "" };
+            page.line(&format!("  {}{compared}", row.label));
+        }
+        match (&row.tensor, &row.score) {
+            (Some(shown), _) => {
+                page.pieces(&padded("  name"), &row.text);
+                tensor(page, shown);
+            }
+            (None, Some(score)) => page.pieces(&format!("    {score:>9} "), &row.text),
+            (None, None) => page.pieces("    ", &row.text),
+        }
     }
 }
 
-fn tensors(page: &mut Page, kind: &str, tensors: Option<&[ShownTensor]>) {
-    let Some(tensors) = tensors.filter(|tensors| !tensors.is_empty()) else {
-        page.heading(kind);
-        return page.line(if tensors.is_some() { "  none" } else { "  not in the file" });
-    };
-    for (index, tensor) in tensors.iter().enumerate() {
-        page.heading(&numbered(kind, index, tensors.len()));
-        page.quoted_field("name", &tensor.name);
-        page.field("type", format!("{} [{}]", tensor.dtype, joined(&tensor.shape, ", ")));
-        page.quoted_field("values", &joined(&tensor.values, " "));
-        let (shown, count) = (tensor.values.len() as u64, tensor.count);
-        if shown < count {
-            page.field("cut", format!("after {shown} of {count} values; --extract DIR writes all"));
-        }
-        if tensor.compared {
-            page.field("compared", "equal to your --input, bit for bit");
-        }
+fn tensor(page: &mut Page, ShownTensor { dtype, shape, count, values }: &ShownTensor) {
+    let shape: Vec<String> = shape.iter().map(ToString::to_string).collect();
+    page.field("  type", format!("{dtype} [{}]", shape.join(", ")));
+    let shown = values.iter().map(|value| match value.as_str() {
+        // In quotes, so that one string cannot pose as two.
+        Some(text) if *dtype == "string" => format!("\"{}\"", text.replace('"', "\\\"")),
+        Some(number) => number.to_owned(),
+        None => value.to_string(),
+    });
+    page.quoted_field("  values", &shown.collect::<Vec<_>>().join(" "));
+    let shown = values.len() as u64;
+    if shown < *count {
+        page.field("  cut", format!("after {shown} of {count} values; --extract DIR writes all"));
     }
 }
 
@@ -174,42 +157,31 @@ fn model(page: &mut Page, model: &Model) {
 
 fn origin(page: &mut Page, origin: &ClaimedOrigin) {
     page.heading("Origin of the model, as its author claims");
-    page.field("precision", origin.precision);
-    match origin.repository.as_ref().zip(origin.command.as_ref()) {
-        Some((repository, command)) => {
-            page.quoted_field("repository", repository);
-            page.field("to check", "this command must print the model's root:");
-            // Without a gutter, so that it can be copied. The sender chooses only one plain word of it.
-            page.line(&format!("    {}", command.replace(" --", " \\\n      --")));
-        }
-        None => page.field("source", "not public; --output json lists the hashes of its files"),
-    }
+    page.quoted_field("repository", &origin.repository);
+    page.quoted_field("precision", &origin.precision);
+    page.field("to check", "this command must print the model's root:");
+    // Without a gutter, so that it can be copied. The sender chooses only single plain words of it.
+    page.line(&format!("    {}", origin.command.replace(" --", " \\\n      --")));
 }
 
-fn note(page: &mut Page, entries: &[NoteEntry]) {
-    page.heading("The client's note, which the model did not read");
-    let mut entries = Vec::from_iter(entries);
-    entries.sort_by_key(|one| {
-        (!one.name.starts_with(Note::METADATA_PREFIX), one.name != Note::CONSTRAINT)
-    });
-    for entry in entries {
-        page.quoted_field("name", &entry.name);
-        page.quoted_field("value", &entry.value);
-    }
-}
-
-fn job(page: &mut Page, job: &Job) {
+fn job(page: &mut Page, Proven { job, request, .. }: &Proven) {
     page.heading("Job");
     page.field("id", &job.id);
+    if let Some(request) = request {
+        page.field(
+            "requests",
+            format!("{}; this one has the index {}", request.count, request.index),
+        );
+        if let Some(Limits { fuel, memory_bytes, response_bytes }) = &request.limits {
+            page.field("its limits", format!("{fuel} fuel, {response_bytes} bytes of response, {memory_bytes} bytes of memory"));
+        }
+    }
     let time = rfc3339(unsigned(job.time_ms) / 1_000).replace('T', " ").replace('Z', " UTC");
     page.field("time", format!("{time}, in block {}", job.height));
     page.field("client", &job.client);
     page.field("cost", format!("at most {}", format_pal(unsigned(job.cost_max_upal))));
     if job.outcome != OUTCOME_OK {
         page.quoted_field("outcome", &job.outcome);
-    }
-    for name in &job.requested_outputs {
-        page.quoted_field("requested", name);
     }
     page.field(
         "engine",
@@ -257,23 +229,6 @@ fn chain(page: &mut Page, proven: &Proven, sources: &[CheckpointSource]) {
         }
     }
     page.field("", "(a checkpoint from the sender would prove nothing)");
-}
-
-fn caveats(page: &mut Page, caveats: &[Caveat]) {
-    if !caveats.is_empty() {
-        page.heading("Before you rely on this");
-    }
-    for caveat in caveats {
-        page.paragraph("  - ", caveat.text());
-    }
-}
-
-pub(super) fn numbered(heading: &str, index: usize, count: usize) -> String {
-    if count == 1 { heading.to_owned() } else { format!("{heading} ({} of {count})", index + 1) }
-}
-
-pub(super) fn joined(items: &[impl ToString], separator: &str) -> String {
-    items.iter().map(ToString::to_string).collect::<Vec<_>>().join(separator)
 }
 
 /// The numbers of a statement all have 64 bits.
