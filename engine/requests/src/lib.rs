@@ -22,6 +22,8 @@ mod error;
 mod json;
 mod request;
 mod response;
+#[cfg(test)]
+mod tests;
 
 pub use palisade_primitives::tensor::{Dtype, Tensor};
 
