@@ -50,8 +50,17 @@ class Palisade:
                 np.save(f"{folder}/{name}.npy", array)
             inputs = [f"--input={name}={folder}/{name}.npy" for name in arrays]
             done = self.json("model", "run", root, *inputs, "--output-dir", f"{folder}/outputs")
-            names = [output["name"] for output in done["outputs"]]
-            return dict(zip(names, map(np.load, done["files"]), strict=True)), done
+            (result,) = done["results"]
+            names = [output["name"] for output in result["outputs"]]
+            return dict(zip(names, map(np.load, result["files"]), strict=True)), done
+
+    def ask(self, root, requests):
+        """The results of text requests, which must stay within the fuel that the card gives."""
+        file = self.folder / "requests.jsonl"
+        file.write_text("\n".join(map(json.dumps, requests)))
+        done = self.json("model", "run", root, "--requests", file)
+        assert done["fuel"] <= done["fuel_limit"]
+        return done["results"]
 
 
 @pytest.fixture

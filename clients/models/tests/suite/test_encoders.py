@@ -33,13 +33,25 @@ def assert_close(found, expected):
 
 
 def inputs_of(palisade, imported, batch):
-    """The tensors that the model takes. Clients pad with 0, whatever the padding token is."""
+    """The tensors that the model takes. They are padded with 0, whatever the padding token is."""
     names = [port["name"] for port in palisade.json("model", "show", imported["root"])["inputs"]]
     return {name: (batch.get(name, 0) * batch["attention_mask"]).numpy() for name in names}
 
 
 def run(palisade, imported, batch):
     return palisade.run(imported["root"], **inputs_of(palisade, imported, batch))[0]
+
+
+def embed(palisade, imported, texts):
+    truncate = {"tokens": imported["tokens_max"], "side": "right"}
+    requests = [{"task": "embedding", "text": text, "truncate": truncate} for text in texts]
+    results = palisade.ask(imported["root"], requests)
+    return np.float32([result["outputs"][0]["values"] for result in results])
+
+
+def responses(palisade, imported, requests):
+    requests = [{"task": imported["task"], **request} for request in requests]
+    return [result["response"] for result in palisade.ask(imported["root"], requests)]
 
 
 def assert_same_answers(outputs, model, batch):
@@ -127,8 +139,7 @@ def test_modules_of_sentence_transformers(palisade, save_tiny, tmp_path, include
     imported = palisade.import_model(tmp_path)
     assert imported["tokens_max"] == 50
     texts = ["a", "b c d e f g h", "j a j"]
-    batch = model.tokenizer([f"k l {text}" for text in texts], padding=True, return_tensors="pt")
-    assert_close(run(palisade, imported, batch)["embedding"], model.encode(texts))
+    assert_close(embed(palisade, imported, texts), model.encode(texts))
 
 
 def test_a_model_that_fails_its_trial_is_not_stored(palisade, save_tiny):
@@ -151,23 +162,33 @@ def test_published_embeddings(palisade, name):
     imported = palisade.import_model(name)
     model = SentenceTransformer(name, revision=imported["commit"])
     assert imported["tokens_max"] == model.max_seq_length
-    batch = model.tokenizer(TEXTS, padding=True, truncation=True, return_tensors="pt")
-    assert_close(run(palisade, imported, batch)["embedding"], model.encode(TEXTS))
+    assert_close(embed(palisade, imported, TEXTS), model.encode(TEXTS))
 
 
-@pytest.mark.parametrize(
-    ("name", "task"),
-    [
-        ("distilbert/distilbert-base-uncased-finetuned-sst-2-english", "classification"),
-        ("dslim/bert-base-NER", "token-classification"),
-    ],
-)
-def test_published_classifiers(palisade, name, task):
+def test_a_published_classifier(palisade):
+    name = "distilbert/distilbert-base-uncased-finetuned-sst-2-english"
     imported = palisade.import_model(name)
-    model = TASKS[task][0].from_pretrained(name, revision=imported["commit"])
-    assert (imported["task"], dict(enumerate(imported["labels"]))) == (task, model.config.id2label)
-    batch = transformers.AutoTokenizer.from_pretrained(name)(TEXTS, padding=True, return_tensors="pt")
-    assert_same_answers(run(palisade, imported, batch), model, batch)
+    pipeline = transformers.pipeline("text-classification", name, revision=imported["commit"])
+    assert dict(enumerate(imported["labels"])) == pipeline.model.config.id2label
+    found = responses(palisade, imported, [{"text": text} for text in TEXTS])
+    for response, expected in zip(found, pipeline(TEXTS, top_k=None), strict=True):
+        scores = [(one["label"], pytest.approx(one["score"], abs=1e-4)) for one in expected]
+        assert [(one["label"], one["score"]) for one in response["labels"]] == scores
+
+
+def test_a_published_model_for_entities(palisade):
+    name = "dslim/bert-base-NER"
+    imported = palisade.import_model(name)
+    pipeline = transformers.pipeline("token-classification", name, revision=imported["commit"])
+    ways = ["none", "simple", "first", "average", "max"]
+    requests = [{"text": text, "aggregation": way} for text in TEXTS[:3] for way in ways]
+    for request, response in zip(requests, responses(palisade, imported, requests), strict=True):
+        options = {"aggregation_strategy": request["aggregation"], "ignore_labels": []}
+        expected = pipeline(request["text"], **options)
+        for found, one in zip(response["entities"], expected, strict=True):
+            assert found["label"] == one.get("entity_group", one.get("entity")), request
+            assert (found["word"], *found["span"]) == (one["word"], one["start"], one["end"])
+            assert found["score"] == pytest.approx(one["score"], abs=1e-4)
 
 
 def test_a_published_reranker_and_the_command_that_derives_its_root(palisade):
@@ -175,8 +196,9 @@ def test_a_published_reranker_and_the_command_that_derives_its_root(palisade):
     imported = palisade.import_model(name)
     assert (imported["task"], imported["licence"]) == ("reranking", "apache-2.0")
     model, pairs = CrossEncoder(name, revision=imported["commit"]), [("Who was in Paris?", text) for text in TEXTS]
-    batch = model.tokenizer(pairs, padding=True, return_tensors="pt")
-    assert_close(run(palisade, imported, batch)["scores"][:, 0], model.predict(pairs))
+    (response,) = responses(palisade, imported, [{"query": pairs[0][0], "documents": TEXTS}])
+    ranks = sorted(response["ranking"], key=lambda rank: rank["index"])
+    assert_close(np.float32([rank["logit"] for rank in ranks]), model.predict(pairs))
 
     command = palisade.json("model", "show", name)["origin"]["command"]
     assert palisade.json(*shlex.split(command)[1:])["root"] == imported["root"]

@@ -16,5 +16,6 @@ def test_a_prompt_is_continued_greedily(palisade, save_tiny):
     expected = model.generate(torch.tensor([tokenizer.encode("a b")]), max_new_tokens=5, do_sample=False)[0, -5:]
 
     run = ["model", "run", palisade.import_model(folder, "--precision=f32")["root"], "--prompt=a b"]
-    assert palisade.json(*run, "--max-tokens=5")["text"] == " " + tokenizer.decode(expected)
-    assert "--max-tokens 15" in palisade.fails(*run, "--max-tokens=15")["detail"]
+    short, long = (palisade.json(*run, f"--max-tokens={n}")["results"][0]["response"] for n in (5, 15))
+    assert (short["text"], short["end"]) == (" " + tokenizer.decode(expected), "max_tokens")
+    assert (long["tokens"], long["end"]) == (12, "context_full")

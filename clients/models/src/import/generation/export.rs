@@ -141,3 +141,20 @@ fn output_matrix(nodes: &[Node]) -> Option<usize> {
         };
     }
 }
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn dynamic_quantisation_is_recognised() {
+        for (operators, expected) in [
+            ("DynamicQuantizeLinear MatMulInteger", true),
+            ("DynamicQuantizeMatMul", true),
+            ("ReduceMax Div QuantizeLinear", true),
+            ("QuantizeLinear QLinearMatMul", false),
+            ("ReduceMax DequantizeLinear MatMulNBits", false),
+        ] {
+            let names: Vec<String> = operators.split(' ').map(str::to_owned).collect();
+            assert_eq!(super::quantises_dynamically(&names), expected, "{operators}");
+        }
+    }
+}
