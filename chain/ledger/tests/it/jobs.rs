@@ -396,7 +396,7 @@ fn records_leave_the_state() {
 fn every_field_of_the_spec_is_checked_at_submission() {
     let mut world = World::new();
     type Change = fn(&mut JobSpec);
-    let rows: [(&str, Change); 18] = [
+    let rows: [(&str, Change); 14] = [
         ("job.fuel_limit", |s| s.fuel_limit.0 -= 1),
         ("job.bad_params", |s| s.params.out_bytes = 257),
         ("job.unknown_engine", |s| s.engine = 1),
