@@ -79,7 +79,7 @@ echo "$seconds s"
 same_binary .venv/bin
 cmp "$dist/verify.html" .venv/share/palisade/verify.html
 api=$(.venv/bin/palisade --output json testnet endpoints | python3 -c 'import json, sys; print(json.load(sys.stdin)["api"])')
-.venv/bin/palisade verify proof.json --checkpoint "$api" >log 2>&1 || fail "not proven: $(<log)"
+.venv/bin/palisade verify proof.json --model digits/digits.onnx --checkpoint "$api" >log 2>&1 || fail "not proven: $(<log)"
 
 # It takes the longest, and so runs beside all that is not timed.
 lintian --allow-root --fail-on error,warning "$dist"/*.deb >"$work/lintian" 2>&1 &
