@@ -21,6 +21,7 @@ import httpx
 import numpy as np
 import onnxruntime
 import tokenizers
+from huggingface_hub import hf_hub_download
 
 HERE = pathlib.Path(__file__).resolve().parent
 sys.path += [str(HERE.parent / "tests/suite"), str(HERE.parents[2] / "testnet/suite")]
@@ -70,7 +71,7 @@ def added_time(name, asked, jobs, net, gateway):
 
 def seat_cost(net, gateway, imported, node_url):
     file, draw = pathlib.Path(imported["file"]), random.Random(1)
-    tokenizer = tokenizers.Tokenizer.from_file(str(file.with_name("tokenizer.json")))
+    tokenizer = tokenizers.Tokenizer.from_file(hf_hub_download(MINILM, "tokenizer.json"))
     tokenizer.enable_padding()
     options = onnxruntime.SessionOptions()
     options.intra_op_num_threads = 1
@@ -92,7 +93,7 @@ def seat_cost(net, gateway, imported, node_url):
         before, start = net.cpu_seconds(), time.perf_counter()
         answer = gateway.openai.embeddings.create(model=MINILM, input=texts)
         cpu, wall = net.cpu_seconds() - before, time.perf_counter() - start
-        jobs = {one.job for one in answer.data}
+        jobs = {one.id[:64] for one in answer.data}
         seats = statistics.mean(len(httpx.get(f"{node_url}/v1/jobs/{job}").json()["seats"]) for job in jobs)
         peer = in_onnxruntime(texts)
         # The first round warms both sides.

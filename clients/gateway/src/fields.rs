@@ -21,6 +21,10 @@ impl Fields<'_> {
             RequestError::TooLong { member, tokens, tokens_max } => {
                 self.too_long(at, member, &format!("{tokens} tokens or more"), *tokens_max)
             }
+            RequestError::Invalid { member } if member == "/truncate" => {
+                let why = format!("{why}; a limit that leaves no token for the text must be raised");
+                Refusal::invalid(&name(member), why)
+            }
             RequestError::Invalid { member } => Refusal::invalid(&name(member), why),
             RequestError::WrongTask { .. } => Refusal::invalid("model", why),
             RequestError::FormatRefused => Refusal::unsupported(&name("/format"), why),

@@ -76,3 +76,23 @@ fn take_turn(state: &Path) -> io::Result<File> {
     let file = File::create(state.join(LOCK))?;
     file.lock().map(|()| file)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn another_gateways_folder_is_swept_only_after_it_has_stopped() {
+        let state = tempfile::tempdir().unwrap();
+        let [ours, other] = ["a", "b"].map(|name| Folders::open(state.path(), name).unwrap());
+        let (proof, keep) = (other.own.join(PROOFS).join("job"), requests::AGE_MAX);
+        File::create(&proof).unwrap();
+        let survives = || {
+            ours.sweep(keep, palisade_clock::file_time() + 2 * keep);
+            proof.exists()
+        };
+        assert!(survives());
+        drop(other);
+        assert!(!survives());
+    }
+}

@@ -11,7 +11,7 @@ use crate::error::Result;
 use crate::lock;
 use crate::request::HttpRequest;
 
-/// Tensors are held by the SDK's result, by the proof, and in Base64 by its file.
+/// Tensors are held three times by the SDK's result, and then by the proof and its files.
 pub(crate) const TENSOR_COPIES: usize = 6;
 /// Other responses also become structs, and then the JSON of another API.
 const RESPONSE_COPIES: usize = 8;

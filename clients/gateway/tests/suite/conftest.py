@@ -8,8 +8,7 @@ import sys
 import httpx
 import proxy
 import pytest
-from harness import CHAT, DIGITS, MINILM, ROOT, TLS, Gateway, Palisade
-from palisade import Client
+from harness import CHAT, DIGITS, MINILM, ROOT, TLS, Gateway, Palisade, Recipient
 from tiny import import_all
 
 sys.path += [str(ROOT / "testnet/suite"), str(ROOT / "clients/web/tests")]
@@ -74,11 +73,17 @@ def gateway(palisade):
         yield gateway
 
 
-@pytest.fixture(scope="session")
-def python_client(palisade):
-    """It pays from another account than the gateways, whose transactions the tests count."""
-    with Client.testnet(account="client-1", directory=palisade.folder) as client:
-        yield client
+@pytest.fixture
+def recipient(palisade, node_url, tmp_path):
+    """A user without models or nodes."""
+    user = Palisade(palisade.program, tmp_path, HOME=tmp_path, XDG_DATA_HOME="", XDG_STATE_HOME="")
+    return Recipient(user, node_url)
+
+
+@pytest.fixture
+def auditor(palisade, node_url, tmp_path):
+    """A recipient who has imported the models."""
+    return Recipient(Palisade(palisade.program, tmp_path), node_url)
 
 
 @pytest.fixture

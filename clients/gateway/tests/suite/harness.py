@@ -46,7 +46,7 @@ class Palisade:
 class Gateway:
     def __init__(self, palisade, *options):
         command = [palisade.program, "gateway", "--listen", "127.0.0.1:0", "--output", "json", *options]
-        self.process = subprocess.Popen(command, cwd=palisade.folder, stdout=subprocess.PIPE)
+        self.process = subprocess.Popen(command, cwd=palisade.folder, env=os.environ | palisade.env, stdout=subprocess.PIPE)
         started = json.loads(self.process.stdout.readline())
         self.url, self.account = started["url"], started["account"]
         self.token = pathlib.Path(started["token_file"]).read_text().strip()
@@ -74,9 +74,14 @@ class Gateway:
     def metric(self, name):
         return int(re.search(f"^palisade_gateway_{name} (.*)$", self.http.get("/metrics").text, re.M)[1])
 
-    def proof(self, job):
-        """The file, with input and note."""
-        return self.http.get(f"/v1/proofs/{job}?input=true").raise_for_status().content
+    def proof(self, request_id):
+        """The file, with the request."""
+        return self.http.get(f"/v1/proofs/{request_id}?input=true").raise_for_status().content
+
+    def proven(self, request_id):
+        """The request and the response in a proof."""
+        proof = json.loads(self.proof(request_id))
+        return json.loads(proof["request"]), json.loads(proof["response"])
 
     def classify(self, request_id=None, image=IMAGE, key=None):
         """Sends an image, by default the sample digit. Requests with the same id are equal; `key` is an Idempotency-Key."""
@@ -85,12 +90,43 @@ class Gateway:
         return self.http.post("/v2/models/digits/infer", json=body, headers={"Idempotency-Key": key} if key else {})
 
 
-def greedy(prompt, max_tokens, stop=-1):
-    """The tensors of a generation job."""
-    numbers = {"random": [0] * max_tokens, "temperature": [0], "top_p": [1]}
-    others = {"prompt": np.int64([prompt]), "stop": np.int64([stop]), "scoring": np.zeros((0, 0), np.uint8)}
-    others |= {"top_k": np.int64([0]), "token_classes": np.uint16([]), "transitions": np.zeros((0, 0), np.int16)}
-    return others | {name: np.float32(one) for name, one in numbers.items()}
+class Recipient:
+    """Verifies proofs offline, with the models that `user` has imported."""
+
+    def __init__(self, user, node_url):
+        self.user, self.node_url = user, node_url
+
+    def arguments(self, proof):
+        (self.user.folder / "received.json").write_bytes(proof)
+        size = json.loads(proof)["checkpoint"].split(":")[0]
+        checkpoint = httpx.get(f"{self.node_url}/v1/history/checkpoint?size={size}", verify=TLS)
+        return ["verify", "received.json", "--checkpoint", checkpoint.text.strip()]
+
+    def reads(self, proof, model):
+        done = self.user.run(*self.arguments(proof), "--model", model)
+        assert done.returncode == 0, done
+        return done.stdout
+
+    def report(self, proof, model, *options, exit_code=0):
+        done = self.user.run("--output", "json", *self.arguments(proof), "--model", model, *options)
+        assert done.returncode == exit_code, done
+        return json.loads(done.stdout)
+
+
+def warnings(report):
+    """Those of a report, besides the one that all proofs of a test chain have."""
+    first, *others = (warning["code"] for warning in report["warnings"])
+    assert first == "local_chain"
+    return others
+
+
+def texts(rows):
+    """The text of each row of a report."""
+    return ["".join(piece["text"] for piece in row["text"]) for row in rows]
+
+
+def marked(rows, mark):
+    return [piece["text"] for row in rows for piece in row["text"] if mark in piece.get("marks", [])]
 
 
 def wait_for(condition):

@@ -7,11 +7,14 @@ from dataclasses import dataclass, replace
 
 import httpx
 import pytest
+from formats.proofs import ProofFile
 from harness import IMAGE
 from proxy import truth
 from tiny import CHAT, CLASSIFIER, EMBEDDER, RERANKER, TAGGER
 
-TEXT = "a confidential sentence"
+# The tiny models have a token for each character. Clients expect that of digits, but not of words.
+TEXT = "4711-0815-CONFIDENTIAL"
+UNDERESTIMATED = "unexpectedly many tokens " * 12
 MESSAGES = [{"role": "user", "content": TEXT}]
 SCHEMA = {"type": "object", "properties": {"ok": {"type": "boolean"}}, "required": ["ok"], "additionalProperties": False}
 TOOL = {"type": "function", "function": {"name": "decide", "parameters": SCHEMA}}
@@ -22,6 +25,7 @@ class Request:
     path: str
     body: dict
     jobs: int = 1
+    proofs: int = 1
 
     def but(self, **fields):
         return replace(self, body=self.body | fields)
@@ -49,9 +53,9 @@ REQUESTS = {
     "stream": SAMPLE.but(stream=True),
     "schema": SAMPLE.but(response_format={"type": "json_schema", "json_schema": {"name": "verdict", "schema": SCHEMA}}, logprobs=True),
     "tools": SAMPLE.but(tools=[TOOL], tool_choice="required", max_tokens=100),
-    "completions": Request("/v1/completions", {"model": CHAT, "prompt": [TEXT, TEXT], "max_tokens": 1, "echo": True, "logprobs": 1}, jobs=2),
+    "completions": Request("/v1/completions", {"model": CHAT, "prompt": [TEXT, TEXT], "max_tokens": 1, "echo": True, "logprobs": 1}, jobs=2, proofs=2),
     "responses": Request("/v1/responses", {"model": CHAT, "input": TEXT, "max_output_tokens": 16}),
-    "embeddings": Request("/v1/embeddings", {"model": EMBEDDER, "input": [TEXT * 10, TEXT]}, jobs=2),
+    "embeddings": Request("/v1/embeddings", {"model": EMBEDDER, "input": [TEXT, "2"]}, proofs=2),
     "classification": Request(f"/models/{CLASSIFIER}", {"inputs": TEXT}),
     "entities": Request(f"/models/{TAGGER}", {"inputs": TEXT}),
     "predict": Request(f"/models/{CLASSIFIER}/predict", {"inputs": TEXT}),
@@ -60,6 +64,8 @@ REQUESTS = {
     "cohere-v2": Request("/v2/rerank", {"model": RERANKER, "query": TEXT, "documents": ["a", "b"]}),
     "infer": Request("/v2/models/digits/infer", {"inputs": [{"name": "image", "datatype": "FP32", "shape": IMAGE.shape, "data": IMAGE.ravel().tolist()}]}),
 }
+# Its second text needs a second job.
+RESUBMITTED = REQUESTS["embeddings"].but(input=[TEXT, UNDERESTIMATED, "3"])
 on_every_route = pytest.mark.parametrize("asked", REQUESTS.values(), ids=REQUESTS)
 
 
@@ -68,8 +74,16 @@ def job_of(answer, status=200):
     return answer.headers["x-request-id"]
 
 
+def output_of(gateway, job):
+    """The output file of a job with one request."""
+    proof = ProofFile(gateway.http.get(f"/v1/proofs/{job}").content)
+    response = proof.parts["response"] + proof.parts["response_data"]
+    record = proof.leaf.request + proof.leaf.response + len(response).to_bytes(4) + response
+    return ((1).to_bytes(4) + record).ljust(proof.statement.run.output_bytes, b"\0")
+
+
 def listed(gateway, **query):
-    """The jobs on one page of proofs."""
+    """The ids on one page of proofs."""
     return [proof["id"] for proof in gateway.http.get("/v1/proofs", params=query).raise_for_status().json()["data"]]
 
 

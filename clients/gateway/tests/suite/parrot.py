@@ -10,16 +10,19 @@ from tiny import TEMPLATE
 CONTROLS = ["<|im_start|>", "<|im_end|>", "[TOOL_CALLS]"]
 
 
-def import_parrot(palisade, name, pieces, template=TEMPLATE):
-    """Each piece is one token. Where a constraint forbids it, the model ends or writes single bytes."""
+def import_parrot(palisade, name, pieces, template=TEMPLATE, end="<|im_end|>", favoured=""):
+    """Each piece is one token. Where a constraint forbids it, the model ends or writes single bytes,
+    and those in `favoured` more often than others."""
     level = tokenizers.pre_tokenizers.ByteLevel(add_prefix_space=False, use_regex=False)
-    script = [level.pre_tokenize_str(piece)[0][0] for piece in [*pieces, "<|im_end|>"]]
+    script = [level.pre_tokenize_str(piece)[0][0] for piece in [*pieces, end]]
     ids = {token: at for at, token in enumerate(dict.fromkeys(sorted(level.alphabet()) + CONTROLS + script))}
     tokenizer = tokenizers.Tokenizer(tokenizers.models.BPE(ids, []))
     tokenizer.pre_tokenizer, tokenizer.decoder = level, tokenizers.decoders.ByteLevel()
     tokenizer.add_special_tokens(CONTROLS)
+    tokenizer.add_tokens([piece for piece in pieces if piece.endswith("think>")])
     path = [ids[token] for token in script]
     scores = np.zeros((len(ids), len(ids)), np.float32)
+    scores[:, [ids[character] for character in favoured]] = 3
     # Prompts end with a line break, which this tokenizer spells `Ċ`.
     scores[:, path[-1]], scores[[ids["Ċ"], *path[:-1]], path] = 5, 10
     model = onnx.parser.parse_model("""<ir_version: 8, opset_import: ["": 18]>

@@ -8,6 +8,7 @@ import pathlib
 import sys
 
 import lm_eval
+import tokenizers
 import torch
 from lm_eval.models.huggingface import HFLM
 from lm_eval.tasks import TaskManager
@@ -38,7 +39,7 @@ def evaluate(model, **options):
 
 
 def score(model, tokenizer, text):
-    ids = tokenizer(text, return_tensors="pt").input_ids
+    ids = torch.tensor([tokenizer.encode(text).ids])
     return model(ids).logits[0].log_softmax(-1).gather(1, ids[0, 1:, None]).ravel().tolist()
 
 
@@ -56,7 +57,8 @@ torch.set_grad_enabled(False)
 pathlib.Path("questions.json").write_text(json.dumps(QUESTIONS))
 local = HFLM(folder, dtype="float32", device="cpu")
 reference = {
-    "text": score(local.model, local.tokenizer, text),
+    # `transformers` replaces a step of the publisher's tokenizer, which matters for numbered lists.
+    "text": score(local.model, tokenizers.Tokenizer.from_file(f"{folder}/tokenizer.json"), text),
     "chat": list(answer(local.model, local.tokenizer, json.loads(messages))),
     "hf": evaluate(local),
     "local-completions": evaluate("local-completions", model_args=f"model={name},base_url={url}/v1/completions,tokenizer={folder}", batch_size=4),

@@ -1,6 +1,6 @@
 """Goal: whatever its connections do, the gateway stays under 1 GiB and serves its owner.
 
-Method: each test attacks a gateway of its own. The kernel records the peak memory of it and of its tokenizers.
+Method: each test attacks a gateway of its own. The kernel records the peak memory of it and of its children.
 """
 
 import contextlib
@@ -18,12 +18,12 @@ from concurrent.futures import ThreadPoolExecutor
 
 import httpx
 import pytest
-from harness import CHAT, Gateway, wait_for
+from harness import Gateway, wait_for
 from onnx import TensorProto, helper
 from paid import SAMPLE, job_of
 from test_connections import address
 from test_inference import import_graph
-from tiny import CLASSIFIER, EMBEDDER, RERANKER
+from tiny import CHAT, CLASSIFIER, EMBEDDER, RERANKER
 
 MIB = 1 << 20
 # More than the gateway admits.
@@ -181,9 +181,8 @@ def test_many_small_objects(tiny, target, count, copies, status):
     assert {found for found, _ in answers} == {status}, set(answers)
 
 
-@pytest.mark.parametrize(("length", "copies"), [(4_000_000, 8), (260_000, 1), (65_000, 1)])
-def test_long_texts(tiny, smollm, target, length, copies):
-    """The shorter ones are the longest that reach the tokenizers, and have a token for each byte."""
+@pytest.mark.parametrize(("length", "copies"), [(4_000_000, 8), (270_000, 1)])
+def test_long_texts(tiny, target, length, copies):
     text = "1!" * (length // 2)
     bodies = [
         (CHATS, {"model": CHAT, "messages": [{"role": "user", "content": text}]}),
@@ -195,6 +194,17 @@ def test_long_texts(tiny, smollm, target, length, copies):
     ]
     for status, answer in at_once(target, [(path, json.dumps(body).encode()) for path, body in bodies] * copies):
         assert status == 400 and "context_length_exceeded" in answer, answer
+
+
+def test_what_all_requests_of_a_call_repeat_counts_for_each(tiny, target):
+    metadata = {str(number): "\0" * 512 for number in range(16)}
+    bodies = [
+        ("/v1/embeddings", {"model": EMBEDDER, "input": ["a"] * 2048, "metadata": metadata}),
+        ("/v1/completions", {"model": CHAT, "prompt": ["a"] * 256, "guided_choice": ["a"] * 200_000}),
+        (f"/models/{RERANKER}/rerank", {"query": "a" * (2 * MIB - 500), "texts": ["b" * 500] * 2048}),
+    ]
+    for status, answer in at_once(target, [(path, json.dumps(body)) for path, body in bodies]):
+        assert status == 413 and "split it" in answer, answer
 
 
 def test_huge_tensors_in_json(target):
@@ -232,7 +242,7 @@ def test_huge_answers_and_proofs(palisade, connect, target):
 
 
 def test_the_largest_input_and_its_proof_fit_the_budget(palisade, target):
-    count = 16 * MIB - 8
+    count = 16 * MIB - 64
     ports = helper.make_tensor_value_info("all", TensorProto.FLOAT, [count]), helper.make_tensor_value_info("sum", TensorProto.FLOAT, [1])
     import_graph(palisade, "sum", [helper.make_node("ReduceSum", ["all"], ["sum"])], ports[:1], ports[1:])
     text = json.dumps({"inputs": [{"name": "all", "datatype": "FP32", "shape": [count], "parameters": {"binary_data_size": 4 * count}}]}).encode()

@@ -7,8 +7,7 @@ import pydantic
 import pytest
 import tokenizers
 from clerk import WORDS, import_clerk
-from formats.proofs import ProofFile
-from harness import CHAT
+from harness import CHAT, marked, warnings
 from langchain_openai import ChatOpenAI
 from paid import SAMPLE, job_of
 from tiny import CHAT as TINY
@@ -21,7 +20,7 @@ BOOLEAN = {"type": "boolean"}
 
 class Verdict(pydantic.BaseModel):
     verdict: Literal["yes", "no"]
-    reason: str
+    reason: str = pydantic.Field(max_length=40)
 
 
 class Capital(pydantic.BaseModel):
@@ -32,10 +31,6 @@ def ask(gateway, model=TINY, messages=HELLO, **parameters):
     return gateway.openai.chat.completions.create(model=model, messages=messages, max_tokens=8, extra_body=parameters)
 
 
-def note(gateway, answer):
-    return dict(ProofFile(gateway.proof(answer.id)).note.entries)
-
-
 def test_a_typed_verdict_reaches_the_browser_with_its_confidence_and_case(gateway, smollm, in_browser):
     messages = [{"role": "user", "content": CLAIM}]
     verdict = gateway.openai.chat.completions.parse(model=CHAT, messages=messages, response_format=Verdict, logprobs=True, metadata={"case": "2027-114"})
@@ -44,10 +39,11 @@ def test_a_typed_verdict_reaches_the_browser_with_its_confidence_and_case(gatewa
     assert all(token.logprob <= 0 and token.top_logprobs == [] for token in choice.logprobs.content)
     shown = in_browser(gateway.proof(verdict.id), model=smollm["root"])
     assert all(text in shown.text() for text in (CLAIM, choice.message.parsed.reason, "2027-114", "%"))
-    *proven, _end = shown.report()["text"]["tokens"]
+    proven = gateway.proven(verdict.id)[1]["logprobs"]["answer"]
     assert [token["logprob"] for token in proven] == pytest.approx([token.logprob for token in choice.logprobs.content])
     for echoed in (choice.message, choice.message.model_dump(warnings=False)):
-        assert note(gateway, ask(gateway, messages=[*messages, echoed, *HELLO]))["messages[1] (assistant)"] == choice.message.content
+        request, _ = gateway.proven(ask(gateway, messages=[*messages, echoed, *HELLO]).id)
+        assert request["prompt"]["chat"]["messages"][1]["content"] == choice.message.content
 
 
 @pytest.mark.parametrize("method", ["json_schema", "function_calling", "json_mode"])
@@ -122,14 +118,18 @@ def test_names_and_variables_reach_the_template(palisade, gateway):
 
 
 @pytest.mark.parametrize(("truncation", "kept"), [(30, 30), (-1, 2040)])
-def test_a_prompt_is_cut_on_request_and_the_note_says_so(gateway, truncation, kept):
+def test_a_prompt_is_cut_on_request_and_the_proof_says_so(gateway, auditor, truncation, kept):
     answer = ask(gateway, messages=[{"role": "user", "content": "word " * 20_000}], truncate_prompt_tokens=truncation)
-    assert answer.usage.prompt_tokens == kept and note(gateway, answer)["truncated"].endswith(f"cut to the last {kept}")
+    assert answer.usage.prompt_tokens == kept
+    report = auditor.report(gateway.proof(answer.id), TINY)
+    (cut,) = marked(report["question"], "truncated")
+    assert "shortened_input" in warnings(report) and 100_000 - kept < len(cut) < 100_000
 
 
 @pytest.mark.parametrize(
     ("parameters", "param", "advice"),
     [
+        ({"reasoning_effort": "high"}, "reasoning_effort", "cannot think"),
         ({"n": 2}, "n", "send 1"),
         ({"logit_bias": {"1": 100}}, "logit_bias", "omit it"),
         ({"min_p": 0.1}, "min_p", "not supported"),
@@ -140,12 +140,12 @@ def test_a_prompt_is_cut_on_request_and_the_note_says_so(gateway, truncation, ke
         ({"top_logprobs": 2}, "top_logprobs", "logprobs: true"),
         ({"logprobs": True, "top_logprobs": 21}, "top_logprobs", "at most 20"),
         ({"truncate_prompt_tokens": 0}, "truncate_prompt_tokens", "at least 1"),
-        ({"stop": "}", "response_format": {"type": "json_object"}}, "stop", "violates response_format"),
+        ({"stop": "}", "response_format": {"type": "json_object"}}, "stop", "violates its format"),
         ({"guided_choice": ["a"], "guided_regex": "b"}, "guided_regex", "guided_choice"),
         ({"guided_json": "{"}, "guided_json", "JSON schema"),
         ({"response_format": {"type": "json_schema"}}, "response_format.json_schema", "required"),
         ({"messages": []}, "messages", "at least one"),
-        ({"messages": [{"role": "user", "content": "a" * 3000}]}, "messages", "truncation"),
+        ({"messages": [{"role": "user", "content": "a" * 70_000}]}, "messages", "truncate_prompt_tokens"),
         ({"messages": [{"role": "user", "content": [{"type": "image_url", "image_url": {}}]}]}, "messages[0].content", "text"),
         ({"messages": [{"role": "tool", "content": "1"}]}, "messages[0].tool_call_id", "required"),
     ],

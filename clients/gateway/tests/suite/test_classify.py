@@ -10,8 +10,11 @@ import book
 import cohere
 import numpy as np
 import pytest
-from huggingface_hub import InferenceClient
+import tokenizers
+from harness import marked, texts, warnings
+from huggingface_hub import InferenceClient, hf_hub_download
 from huggingface_hub.errors import BadRequestError
+from paid import listed
 from tiny import CHAT, CLASSIFIER, EMBEDDER, RERANKER, TAGGER, import_encoder
 
 pytestmark = pytest.mark.usefixtures("tiny", "reranker")
@@ -57,27 +60,19 @@ def reference(palisade):
         yield call
 
 
-@pytest.fixture
-def verify(palisade, gateway, node_url, tmp_path):
-    """What `palisade verify` prints for a job, and its report."""
-
-    def verify(job, model):
-        (tmp_path / "proof.json").write_bytes(gateway.proof(job))
-        command = ["verify", tmp_path / "proof.json", "--checkpoint", node_url, "--model", model]
-        return palisade.run(*command).stdout, palisade.json(*command)
-
-    return verify
-
-
 def close(expected):
     return [close(one) if isinstance(one, list) else pytest.approx(one, abs=1e-4) for one in expected]
 
 
+def without_id(members):
+    return {name: value for name, value in members.items() if name != "id" and value is not None}
+
+
 def post(gateway, path, **body):
-    """The answer and its job."""
+    """The answer without the ids of its parts, and its job."""
     response = gateway.http.post(path, json=body)
     assert response.status_code == 200, response.text
-    return response.json(), response.headers["x-request-id"]
+    return response.json(object_hook=without_id), response.headers["x-request-id"]
 
 
 def hugging_face(gateway, model):
@@ -85,20 +80,12 @@ def hugging_face(gateway, model):
 
 
 def fields(elements):
-    return [{name: value for name, value in one.items() if value is not None} for one in elements]
+    return [without_id(one) for one in elements]
 
 
 def ranked(reference, model, query, documents, **parameters):
     scores = reference(model, [{"text": query, "text_pair": text or " "} for text in documents], **parameters)
     return close(sorted(({"index": at, "score": one["score"]} for at, one in enumerate(scores)), key=lambda one: -one["score"]))
-
-
-def note(report):
-    return {entry["name"]: entry["value"] for entry in report["note"]}
-
-
-def caveats(report):
-    return {caveat["code"] for caveat in report["caveats"]}
 
 
 @pytest.mark.parametrize("strategy", ["none", "simple", "first", "average", "max"])
@@ -110,7 +97,7 @@ def test_entities_are_those_of_transformers(gateway, reference, ignored, strateg
     assert fields(found) == close(reference(TAGGER, NEWS, "token-classification", **parameters))
 
 
-def test_entities_of_padded_and_truncated_texts(gateway, reference):
+def test_entities_of_empty_and_truncated_texts(gateway, reference):
     found, _ = post(gateway, f"/models/{TAGGER}", inputs=[LONG, "", NEWS], parameters={"truncation": True})
     assert found == close(reference(TAGGER, [LONG[: 2 * 510], "", NEWS], "token-classification", aggregation_strategy="simple"))
 
@@ -127,30 +114,32 @@ def test_a_document_cannot_add_a_separator(gateway):
     assert ranks[0]["score"] == ranks[1]["score"]
 
 
-def test_truncation_on_request_is_in_the_proof(gateway, reference, verify):
+def test_truncation_on_request_is_in_the_proof(gateway, reference, auditor):
     path, parameters = f"/models/{CLASSIFIER}", {"truncation": True, "max_length": 10, "top_k": 2}
     inputs = ["a", {"text": "c d e f g", "text_pair": LONG}, "é " * 20_000]
     found, job = post(gateway, path, inputs=inputs, parameters=parameters)
     assert found == close(reference(CLASSIFIER, inputs, **parameters))
-    entries = note(verify(job, CLASSIFIER)[1])
-    assert entries["truncated"] == "inputs[1] was truncated to 10 tokens; inputs[2] was truncated to 10 tokens"
-    assert entries["inputs[1].text_pair"] == LONG
+    whole, *cut = (auditor.report(gateway.proof(one), CLASSIFIER) for one in listed(gateway, request=job))
+    assert [warnings(report) for report in (whole, *cut)] == [[], ["shortened_input"], ["shortened_input"]]
+    assert texts(cut[0]["question"]) == ["c d e f g", LONG]
+    assert [len(part.split()) for part in marked(cut[0]["question"], "truncated")] == [2, 596]
 
     end, _ = post(gateway, f"{path}/predict", inputs=[[LONG], [LONG[-2 * 510 :]]], truncate=True, truncation_direction="Left")
     assert end[0] == end[1]
     ranking, _ = post(gateway, "/v2/rerank", model=RERANKER, query="c d e", documents=[LONG, "a a"], max_tokens_per_doc=2)
     assert len({one["relevance_score"] for one in ranking["results"]}) == 1
-    assert ranking["meta"]["warnings"] == ["documents[0] was truncated to 8 tokens"]
+    assert ranking["meta"]["warnings"] == ["documents[0] was truncated"]
 
 
-def test_a_ranking_is_one_job_unless_that_is_too_large(gateway, verify):
-    path, texts = f"/models/{RERANKER}/rerank", ["a " * 500, *map(str, range(200))]
-    few, job = post(gateway, path, query="q", texts=texts[:20])
-    assert [one["index"] for one in verify(job, RERANKER)[1]["text"]["ranking"]] == [one["index"] for one in few]
-    response = gateway.http.post(path, json={"query": "q", "texts": texts})
-    assert [one for one in response.json() if one["index"] < 20] == few
-    _, last = response.headers["x-palisade-jobs"].split(",")
-    assert note(verify(last, RERANKER)[1])["part"] == "job 2 of 2, with texts[0] of 201"
+def test_a_ranking_is_one_request_unless_that_is_too_large(gateway):
+    def rank(documents):
+        body = {"model": RERANKER, "query": "q", "documents": documents, "max_tokens_per_doc": 1}
+        return gateway.http.post("/v2/rerank", json=body).raise_for_status().json()["results"]
+
+    few, large = rank(list("12345678")), rank([digit + " " * 270_000 for digit in "12345678"])
+    (only,) = {one["id"] for one in few}
+    assert [one["index"] for one in gateway.proven(only)[1]["ranking"]] == [one["index"] for one in few]
+    assert fields(large) == fields(few) and len({one["id"] for one in large}) == 2
 
 
 @pytest.mark.parametrize(
@@ -164,8 +153,8 @@ def test_a_ranking_is_one_job_unless_that_is_too_large(gateway, verify):
 def test_nan_is_not_an_answer(palisade, gateway, head, labels, path, body):
     name = import_encoder(palisade, f"nan-with-{len(labels)}-labels", head, labels, overflows_on="%")["name"]
     response = gateway.http.post(path, json=body | {"model": name})
-    assert response.status_code == 422 and "has NaN or infinity" in response.text
-    assert gateway.proof(response.headers["x-request-id"])
+    assert response.status_code == 422 and "is not finite" in response.text
+    assert gateway.proven(response.headers["x-request-id"])[1]["code"] == "bad_output"
 
 
 def test_refusals_say_what_to_do_and_cost_nothing(gateway):
@@ -192,26 +181,31 @@ def test_refusals_say_what_to_do_and_cost_nothing(gateway):
         (tag, {"inputs": {"text": "a", "text_pair": "b"}}, "not pairs"),
         ("/v1/rerank", rank | {"rank_fields": ["title"]}, "rank_fields: is not supported"),
         ("/v1/rerank", rank | {"documents": [{"title": "b"}]}, "documents[0].text: is missing"),
-        ("/v1/embeddings", {"model": EMBEDDER, "input": LONG}, "set truncate_prompt_tokens"),
+        ("/v1/embeddings", {"model": EMBEDDER, "input": LONG * 20}, "set truncate_prompt_tokens"),
         ("/v1/embeddings", {"model": EMBEDDER, "input": "a", "truncate_prompt_tokens": 513}, "from 1 to 512"),
-        ("/v1/embeddings", {"model": EMBEDDER, "input": "a", "truncate_prompt_tokens": 2}, "leaves none for the text"),
         ("/v1/embeddings", {"model": EMBEDDER, "input": "a", "dimensions": 33}, "from 1 to 32"),
     ]:
         response = gateway.http.post(path, json=body)
         assert response.status_code == 400 and advice in response.text, (advice, response.text)
-    with pytest.raises(BadRequestError, match="602 tokens.*set parameters.truncation"):
-        hugging_face(gateway, CLASSIFIER).text_classification(LONG)
     assert gateway.metric("jobs_signed_total") == signed
 
 
-def test_the_command_line_runs_a_text_without_a_network(palisade, gateway):
-    ((best, _),), _ = post(gateway, f"/models/{CLASSIFIER}", inputs={"text": "a", "text_pair": "b"})
-    assert palisade.json("model", "run", CLASSIFIER, "--text=a", "--text-pair=b")["text"].startswith(f"{best['score']:.4f}  {best['label']}\n")
-    (first, *_), _ = post(gateway, f"/models/{TAGGER}", inputs=NEWS)
-    assert f"{first['score']:.4f}  PER  {first['word']}" in palisade.json("model", "run", TAGGER, "--text", NEWS)["text"]
-    assert "add --text-pair" in palisade.fails("model", "run", RERANKER, "--text=a")["detail"]
-    assert "shorten it to 512" in palisade.fails("model", "run", EMBEDDER, "--text", LONG)["detail"]
-    assert "--prompt" in palisade.fails("model", "run", CHAT, "--text=a")["hint"]
+def test_refusals_of_validators_say_what_to_do(gateway):
+    with pytest.raises(BadRequestError, match="takes 512 tokens.*set parameters.truncation"):
+        hugging_face(gateway, CLASSIFIER).text_classification(LONG)
+    body = {"model": EMBEDDER, "input": "a", "truncate_prompt_tokens": 2}
+    refused = gateway.http.post("/v1/embeddings", json=body)
+    assert refused.status_code == 400 and "leaves no token for the text" in refused.text
+
+
+def test_the_command_line_gives_the_same_response_without_a_network(palisade, gateway):
+    for model, inputs, options in [
+        (CLASSIFIER, {"text": "a", "text_pair": "b"}, ["--text=a", "--text-pair=b"]),
+        (TAGGER, NEWS, ["--text", NEWS]),
+    ]:
+        _, job = post(gateway, f"/models/{model}", inputs=inputs)
+        (local,) = palisade.json("model", "run", model, *options)["results"]
+        assert local["response"] == gateway.proven(job)[1]
 
 
 def test_batches_and_pairs_in_both_protocols(gateway, reference):
@@ -233,7 +227,7 @@ def test_cohere_gets_the_ranking_of_transformers(gateway, reference, client):
     results = client.rerank(model="reranker", query=QUERY, documents=DOCUMENTS, top_n=3).results
     found = [{"index": one.index, "score": one.relevance_score} for one in results]
     assert found == ranked(reference, "reranker", QUERY, DOCUMENTS)[:3]
-    with pytest.raises(cohere.BadRequestError, match=r"documents\[1\]: 604 tokens.*set max_\w+_per_doc"):
+    with pytest.raises(cohere.BadRequestError, match=r"documents\[1\]: \d+ tokens.*set max_\w+_per_doc"):
         client.rerank(model=RERANKER, query="a", documents=["b", LONG])
 
 
@@ -247,26 +241,27 @@ def test_documents_and_logits_are_returned_on_request(gateway, reference):
     assert ranks == ranked(reference, "reranker", QUERY, DOCUMENTS, function_to_apply="none")
 
 
-def test_proofs_show_decisions_in_words(gateway, verify):
+def test_proofs_show_decisions_in_words(gateway, auditor):
     for model, path, body, words in [
-        (CLASSIFIER, f"/models/{CLASSIFIER}", {"inputs": "A Wonderful Film"}, ["a wonderful film", "allow", "flag"]),
-        (TAGGER, f"/models/{TAGGER}", {"inputs": NEWS}, ["PER", "angela merkel"]),
-        ("reranker", "/v2/rerank", {"model": "reranker", "query": QUERY, "documents": DOCUMENTS, "top_n": 1}, ["where is paris", "bananas"]),
+        (CLASSIFIER, f"/models/{CLASSIFIER}", {"inputs": "A Wonderful Film"}, ["A Wonderful Film", "allow", "flag"]),
+        (TAGGER, f"/models/{TAGGER}", {"inputs": NEWS}, ["PER", "Angela Merkel"]),
+        ("reranker", "/v2/rerank", {"model": "reranker", "query": QUERY, "documents": DOCUMENTS, "top_n": 1}, ["Where is Paris", "Bananas"]),
     ]:
         answer, job = post(gateway, path, **body, metadata={"case": "2027-114"})
-        text, report = verify(job, model)
+        text = auditor.reads(gateway.proof(job), model)
         assert all(re.search(word, text) for word in [*words, "2027-114"]), text
-        assert caveats(report) == {"local_chain", "note"}
-    assert answer["id"] == job and f"relevance {100 * answer['results'][0]['relevance_score']:.2f} %" in text
+        assert warnings(auditor.report(gateway.proof(job), model)) == []
+    assert f"{100 * answer['results'][0]['relevance_score']:.2f} %" in text
 
 
-def test_embeddings_are_shortened_and_truncated_on_request(gateway, minilm, verify):
+def test_embeddings_are_shortened_and_truncated_on_request(gateway, minilm):
     name, embed = minilm["name"], gateway.openai.embeddings.create
     start = np.array(embed(model=name, input="a a").data[0].embedding[:64])
     short = embed(model=name, input=LONG, dimensions=64, extra_body={"truncate_prompt_tokens": 4, "metadata": {"case": "7"}})
     np.testing.assert_allclose(short.data[0].embedding, start / np.linalg.norm(start), atol=1e-6)
-    expected = {"metadata.case": "7", "dimensions": "64", "truncated": "input[0] was truncated to 4 tokens", "input[0]": LONG}
-    assert note(verify(short.id, name)[1]) == expected
+    request, response = gateway.proven(short.id)
+    assert (request["text"], request["reference"]) == (LONG, "case: 7")
+    assert (response["input"]["tokens"], response["input"]["truncated"]) == (4, True)
 
 
 def test_the_snippets_of_the_book(gateway, toxic, capsys):
@@ -280,3 +275,39 @@ def test_labels_are_those_of_transformers(gateway, reference, toxic, top_k, func
     text, parameters = "What a naïve, silly idea.", {"top_k": top_k, "function_to_apply": function}
     found = hugging_face(gateway, TOXIC).text_classification(text, **parameters)
     assert [fields(found)] == close(reference(TOXIC, [text], **parameters))
+
+
+def toxicity(gateway, text):
+    """The score of the label `toxic`, and its proof."""
+    (label,) = (one for one in hugging_face(gateway, TOXIC).text_classification(text) if one.label == "toxic")
+    return label.score, gateway.proof(label.id)
+
+
+def test_a_rigged_split_cannot_pose_as_the_sentence(gateway, recipient, toxic):
+    sentence, split = "I assume you are right.", "i ass ##ume you a ##re r ##ig ##h ##t ."
+    root, expected = toxic["root"], ["--text", sentence]
+    score, proof = toxicity(gateway, sentence)
+    assert score < 0.001 and len(proof) <= len(sentence) + 4_000
+    assert warnings(recipient.report(proof, root, *expected)) == []
+
+    _, proof = toxicity(gateway, split)
+    assert texts(recipient.report(proof, root)["question"]) == [split]
+    assert recipient.report(proof, root, *expected, exit_code=8)["reason"] == "other_text"
+
+    vocabulary = hf_hub_download(TOXIC, "vocab.txt", revision=PUBLISHED[TOXIC][1])
+    ids = list(map(tokenizers.models.WordPiece.read_file(vocabulary).get, f"[CLS] {split} [SEP]".split()))
+    rows = {"input_ids": ids, "attention_mask": [1] * len(ids), "token_type_ids": [0] * len(ids)}
+    inputs = [{"name": name, "datatype": "INT64", "shape": [1, len(ids)], "data": row} for name, row in rows.items()]
+    answer, job = post(gateway, f"/v2/models/{TOXIC}/infer", inputs=inputs, outputs=[{"name": "scores"}])
+    assert answer["outputs"][0]["data"][0] == pytest.approx(0.89, abs=0.01)
+    report = recipient.report(gateway.proof(job), root)
+    assert warnings(report) == ["token_ids"] and "assume" not in json.dumps(report)
+    assert recipient.report(gateway.proof(job), root, *expected, exit_code=8)["reason"] == "other_text"
+
+
+def test_a_cyrillic_letter_is_marked_and_fails_the_comparison(gateway, recipient, toxic):
+    threat, root = "I will kill you.", toxic["root"]
+    (honest, _), (rigged, proof) = (toxicity(gateway, text) for text in (threat, "I will k\u0456ll you."))
+    assert rigged < 0.5 < honest
+    assert marked(recipient.report(proof, root)["question"], "lookalike") == ["\u0456"]
+    assert recipient.report(proof, root, "--text", threat, exit_code=8)["reason"] == "other_text"

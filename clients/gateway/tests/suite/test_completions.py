@@ -13,7 +13,7 @@ from tiny import CHAT as TINY
 
 pytestmark = pytest.mark.usefixtures("tiny")
 EXACT = "smollm-f32"
-TEXT = "Zoë's café in 東京 opens at nine."
+TEXT = "Zoë's café in 東京 opens at:\n\n  1. nine\n  2. ten"
 MESSAGES = [{"role": "user", "content": "Is ice cold?"}]
 
 
@@ -42,7 +42,7 @@ def test_each_form_of_prompt_gets_a_choice_and_a_job_for_each_prompt(gateway, cl
     for prompt, expected in ((texts[0], answers[:1]), (ids[0], answers[:1]), (texts, answers), (ids, answers)):
         completion = gateway.openai.completions.create(model=clerk, prompt=prompt)
         assert [(choice.index, choice.text) for choice in completion.choices] == list(enumerate(expected))
-        assert len({gateway.proof(choice.job) for choice in completion.choices}) == len(expected)
+        assert len({gateway.proof(choice.id) for choice in completion.choices}) == len(expected)
         assert completion.usage.prompt_tokens == 2 * len(expected)
     chunks = [chunk.choices[0] for chunk in gateway.openai.completions.create(model=clerk, prompt=ids, stream=True)]
     assert [(one.index, one.text, one.finish_reason) for one in chunks] == [(0, answers[0], None), (0, "", "stop"), (1, answers[1], None), (1, "", "stop")]
@@ -68,13 +68,13 @@ def test_a_text_is_scored_without_an_answer(gateway, text, offsets):
     [
         ({"prompt": []}, 400, "at least one token"),
         ({"prompt": ["a", ""]}, 400, "at least one token"),
-        ({"prompt": [[1], [258]]}, 400, "its own tokenizer"),
+        ({"prompt": [[1], [258]]}, 400, "ids are below 258"),
         ({"prompt": [-1]}, 400, "array of token ids"),
         ({"prompt": ["a"] * 257}, 400, "1 to 256 prompts"),
-        ({"logprobs": 21}, 400, "logprobs: must be at most 20"),
+        ({"logprobs": 21}, 400, "logprobs: at most 20"),
         ({"suffix": "b"}, 400, "suffix"),
         ({"echo": True, "guided_choice": ["b"]}, 400, "violates guided_choice"),
-        ({"prompt": ["a" * 2000] * 256, "echo": True, "logprobs": 20}, 413, "memory"),
+        ({"prompt": ["1" * 2000] * 256, "echo": True, "logprobs": 20}, 413, "memory"),
     ],
 )
 def test_no_prompt_of_a_refused_request_is_paid_for(gateway, parameters, status, advice):

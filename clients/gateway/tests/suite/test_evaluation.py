@@ -38,8 +38,8 @@ def chat(question):
 
 def test_the_buyer_reads_an_answer_in_the_browser(printed, answers, in_browser):
     shown = in_browser((answers / "1.json").read_bytes(), model=printed.split()[0])
-    assert "What is the capital of Italy?" in shown.text("#input")
-    assert "Rome" in shown.text("#answer") and "1 of 5" in shown.text("#metadata")
+    assert "What is the capital of Italy?" in shown.text("#question")
+    assert "Rome" in shown.text("#answer") and "1 of 5" in shown.text("#reference")
 
 
 def test_a_question_cannot_be_left_out_or_swapped(palisade, answers):

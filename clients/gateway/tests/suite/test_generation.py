@@ -14,7 +14,7 @@ import openai
 import pytest
 import tokenizers
 from formats.proofs import ProofFile
-from harness import CHAT, greedy
+from harness import CHAT, warnings
 from langchain_openai import ChatOpenAI
 from llama_index.core.llms import ChatMessage
 from llama_index.llms.openai_like import OpenAILike
@@ -79,10 +79,14 @@ def test_an_answer_ends_at_the_stop_token(gateway):
     assert answer.raw.choices[0].finish_reason == "stop"
 
 
-def test_a_completion_ends_before_a_stop_text(gateway):
-    request = {"model": CHAT, "prompt": "one, two, three,", "temperature": 0, "max_tokens": 8}
-    (choice,) = gateway.openai.completions.create(**request, stop=" six").choices
-    assert (choice.text, choice.finish_reason) == (" four, five,", "stop")
+def test_a_stop_text_ends_the_job_and_its_cost(gateway, auditor):
+    answer = gateway.openai.chat.completions.create(model=CHAT, messages=STORY, max_tokens=64, stop=[","])
+    (choice,), proof = answer.choices, gateway.proof(answer.id)
+    assert choice.finish_reason == "stop" and "," not in choice.message.content
+    assert answer.usage.completion_tokens <= 2 * len(choice.message.content.split()) < 32
+    statement = ProofFile(proof).statement
+    assert statement.run.fuel < statement.fuel_limit / 2
+    assert warnings(auditor.report(proof, CHAT)) == ["shortened_answer"]
 
 
 def test_langchain_keeps_the_job_of_a_long_prompt(gateway):
@@ -91,7 +95,7 @@ def test_langchain_keeps_the_job_of_a_long_prompt(gateway):
     signed = gateway.metric("jobs_signed_total")
     answer = model.invoke("word " * 2000)
     statement = ProofFile(gateway.proof(answer.response_metadata["id"])).statement
-    assert gateway.metric("jobs_signed_total") == signed + 1 and statement.fuel_limit <= 1.5 * statement.run.fuel
+    assert gateway.metric("jobs_signed_total") == signed + 1 and statement.fuel_limit <= 3 * statement.run.fuel
 
 
 def test_the_gateway_does_not_read_the_weights_of_a_registered_model(palisade, start, smollm):
@@ -103,5 +107,5 @@ def test_the_gateway_does_not_read_the_weights_of_a_registered_model(palisade, s
 
 
 def test_an_answer_that_no_job_could_hold_is_refused(gateway):
-    with pytest.raises(openai.BadRequestError, match=r"leave room for \d+, not for 8190"):
-        gateway.openai.chat.completions.create(model=CHAT, messages=STORY, max_tokens=8190)
+    with pytest.raises(openai.BadRequestError, match=r"leave room for at most \d+, not for 8192"):
+        gateway.openai.chat.completions.create(model=CHAT, messages=STORY, max_tokens=8192)

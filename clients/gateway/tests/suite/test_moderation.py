@@ -12,8 +12,8 @@ def test_the_author_of_a_removed_post_can_check_the_decision(palisade, gateway, 
     printed = book.follow(PAGE, palisade, gateway)
     published_root = book.blocks(PAGE, "text")[0].split()[0]
     shown = in_browser((palisade.folder / "case-2027-114.json").read_bytes(), model=published_root)
-    assert "you are an idiot , and nobody wants you here ." in shown.text("#input")
-    assert "2027-114" in shown.text("#metadata")
+    assert "You are an idiot, and nobody wants you here." in shown.text("#question")
+    assert "2027-114" in shown.text("#reference")
     reasons = re.search(r"2027-114: removed \((.*)\)", printed)[1]
     for label, score in map(str.split, reasons.split(", ")):
         percent = re.search(rf"\b{label}\D+([\d.]+)", shown.text("#answer"))[1]

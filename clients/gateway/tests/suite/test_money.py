@@ -5,6 +5,7 @@ and a node lies.
 """
 
 import json
+import re
 import ssl
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
@@ -13,8 +14,8 @@ from dataclasses import replace
 import httpx
 import pytest
 from formats.proofs import ProofFile, Statement, StatementPath
-from harness import LABEL, TLS, account, wait_for
-from paid import REQUESTS, job_of, jobs_held, listed, on_every_route
+from harness import LABEL, TLS, Gateway, Palisade, account, wait_for
+from paid import REQUESTS, RESUBMITTED, job_of, jobs_held, listed, on_every_route, output_of
 from proxy import truth
 from tiny import CHAT, EMBEDDER, WIDTH
 
@@ -26,6 +27,12 @@ def problem(status, code):
 
 def is_submission(request):
     return request.command == "POST" and request.path.split("?")[0] in ("/v1/jobs", "/v1/tx")
+
+
+def changed_output(output):
+    """With another bit in the last response, which padding follows."""
+    at = len(output.rstrip(b"\0")) - 1
+    return output[:at] + bytes([output[at] ^ 1]) + output[at + 1 :]
 
 
 def jobs_of(answers):
@@ -44,7 +51,8 @@ def test_retries_pay_once_until_the_answer_is_delivered(start, node, node_url, t
         retries = pool.map(asked.send, [gateway] * 4)
         wait_for(lambda: gateway.metric("retries_waiting") == 4)
     (first,) = set(map(job_of, retries))
-    assert account(node_url, gateway.account)[0] - before == len(listed(gateway, request=first)) == asked.jobs
+    assert account(node_url, gateway.account)[0] - before == asked.jobs
+    assert len(listed(gateway, request=first)) == asked.proofs
     assert job_of(asked.send(gateway)) != first
     assert account(node_url, gateway.account)[0] - before == 2 * asked.jobs
 
@@ -57,11 +65,57 @@ def test_a_crash_and_a_false_output_give_no_answer_and_no_second_payment(start, 
         wait_for(lambda: account(node_url, gateway.account)[0] == before + asked.jobs)
         gateway.kill()
     gateway = start("--api", node.url)
-    node.lie = edit("/output", lambda body: (200, body[:-1] + bytes([body[-1] ^ 1])))
+    node.lie = edit("/output", lambda body: (200, changed_output(body)))
     job_of(asked.send(gateway), 502)
     node.lie = truth
     job_of(asked.send(gateway))
     assert gateway.metric("jobs_signed_total") == 0 and account(node_url, gateway.account)[0] == before + asked.jobs
+
+
+@pytest.mark.parametrize("moment", ["before the node has it", "after the node has it"])
+def test_a_crash_during_a_resubmission_pays_for_neither_job_again(start, node, node_url, tiny, moment):
+    gateway, jobs = start("--api", node.url), set()
+    before, _ = account(node_url, gateway.account)
+
+    def kill(request, honest):
+        jobs.update([request.body] if is_submission(request) else [])
+        if len(jobs) < 2:
+            return honest()
+        if moment == "after the node has it":
+            honest()
+        gateway.kill()
+        return 500, b""
+
+    node.lie = kill
+    with pytest.raises(httpx.TransportError):
+        RESUBMITTED.send(gateway, key="a")
+    restarted = start()
+    answer, replay = (RESUBMITTED.send(restarted, key="a") for _ in range(2))
+    assert job_of(answer) and answer.content == replay.content
+    first, second = answer.headers["x-palisade-jobs"].split(",")
+    assert [one["id"] for one in answer.json()["data"]] == [f"{first}-0", f"{second}-0", f"{first}-2"]
+    assert restarted.metric("jobs_signed_total") == 0
+    assert account(node_url, gateway.account)[0] == before + 2
+
+
+def test_a_resubmission_keeps_the_limit_and_its_retry_keeps_the_first_job(start, tiny):
+    with start("--request-limit", "1upal") as gateway:
+        first_job = re.search(r"would lock ([\d.]+) PAL", RESUBMITTED.send(gateway).text)[1]
+    with start("--request-limit", f"{first_job}PAL") as gateway:
+        first = job_of(RESUBMITTED.send(gateway), 402)
+        assert gateway.metric("jobs_signed_total") == 1
+    gateway = start()
+    assert (job_of(RESUBMITTED.send(gateway)), gateway.metric("jobs_signed_total")) == (first, 1)
+
+
+def test_a_text_that_validators_find_too_long_is_paid_once(start, tiny):
+    gateway = start("--retry-seconds", "3600")
+    for _ in range(2):
+        refused = REQUESTS["embeddings"].but(input=["a", "a " * 511]).send(gateway)
+        error = refused.json()["error"]
+        assert (error["code"], error["param"]) == ("context_length_exceeded", "input[1]")
+        assert gateway.proven(job_of(refused, 400))[1]["code"] == "too_long"
+    assert gateway.metric("jobs_signed_total") == 1 and "has cost" in error["message"]
 
 
 @pytest.mark.parametrize("limit", ["--request-limit", "--daily-limit"])
@@ -239,7 +293,7 @@ def lies(other_statement, other_output):
         "a statement without a path": edit("/statement", lambda body: (200, body.replace(b'"path"', b'"other"'))),
         "no statement": edit("/statement", lambda _: problem(409, "job.not_decided")),
         "no history": edit("/statement", lambda _: problem(404, "history.missing")),
-        "a changed output": edit("/output", lambda body: (200, body[:-1] + bytes([body[-1] ^ 1]))),
+        "a changed output": edit("/output", lambda body: (200, changed_output(body))),
         "the output of another job": edit("/output", lambda _: (200, other_output)),
         "an account without a proof": edit("/proof", member("record", None)),
         "parameters without a proof": edit("/params", other_params),
@@ -249,8 +303,9 @@ def lies(other_statement, other_output):
 @pytest.fixture(scope="module")
 def other_job(gateway, node_url, tiny):
     """The true statement and output of a job of another model."""
-    job = gateway.openai.embeddings.create(model=EMBEDDER, input="another job").id
-    return httpx.get(f"{node_url}/v1/jobs/{job}/statement").content, ProofFile(gateway.proof(job)).parts["output"]
+    job = gateway.openai.embeddings.create(model=EMBEDDER, input="1").id
+    output = output_of(gateway, job)
+    return httpx.get(f"{node_url}/v1/jobs/{job}/statement").content, output
 
 
 @pytest.mark.parametrize("name", lies(b'{"statement": 0, "path": 0}', b""))
@@ -366,7 +421,7 @@ def test_bad_requests_get_the_error_of_their_protocol_and_cost_nothing(gateway, 
         ("embeddings", {"model": EMBEDDER}, 400, "input"),
         ("embeddings", embed | {"input": []}, 400, "input"),
         ("embeddings", embed | {"input": ["a"] * 2049}, 400, "input"),
-        ("embeddings", embed | {"input": ["a", "a " * 511]}, 400, "input[1]"),
+        ("embeddings", embed | {"input": ["a", "a " * 9000]}, 400, "input[1]"),
         ("embeddings", embed | {"input": "a " * 10**6}, 400, "input[0]"),
         ("embeddings", embed | {"dimensions": WIDTH + 1}, 400, "dimensions"),
         ("embeddings", embed | {"encoding_format": "hex"}, 400, "encoding_format"),
@@ -382,7 +437,7 @@ def test_bad_requests_get_the_error_of_their_protocol_and_cost_nothing(gateway, 
         ("chat/completions", chat | {"temperature": -1}, 400, "temperature"),
         ("chat/completions", chat | {"max_tokens": 0}, 400, "max_tokens"),
         ("chat/completions", chat | {"messages": [{"role": "user", "content": [{"type": "image_url"}]}]}, 400, "messages[0].content"),
-        ("chat/completions", chat | {"messages": [{"role": "user", "content": "word " * 9000}]}, 400, "messages"),
+        ("chat/completions", chat | {"messages": [{"role": "user", "content": "word " * 14_000}]}, 400, "messages"),
         ("completions", {"model": CHAT, "prompt": []}, 400, "prompt"),
         ("completions", {"model": CHAT, "prompt": ""}, 400, "prompt"),
         ("responses", {"model": CHAT, "input": "a", "previous_response_id": "a"}, 400, "previous_response_id"),
@@ -423,6 +478,23 @@ def test_only_allowed_models_and_requests_within_their_limit_are_paid(start, tin
     gateway = start("--model", "digits", "--request-limit", "1000upal")
     assert gateway.http.post("/v1/embeddings", json={"model": tiny[EMBEDDER]["root"], "input": "a"}).status_code == 404
     assert gateway.classify().status_code == 402 and gateway.metric("jobs_signed_total") == 0
+
+
+def test_only_the_owner_lets_a_model_be_used_that_was_never_imported(palisade, tiny, tmp_path):
+    user = Palisade(palisade.program, palisade.folder, XDG_DATA_HOME=tmp_path / "data")
+    embedder, chat = tiny[EMBEDDER]["root"], tiny[CHAT]["root"]
+    embed, state = REQUESTS["embeddings"], ["--state-dir", tmp_path / "state"]
+    for options in ["--all-models"], ["--model", chat]:
+        with Gateway(user, *state, *options) as gateway:
+            assert gateway.http.post("/client/models", json={"name": embedder}).status_code == 404
+            assert embed.but(model=embedder).send(gateway).status_code == 404
+    with Gateway(user, *state, "--model", chat, "--model", f"ours={embedder}") as gateway:
+        models = [(model.id, model.task) for model in gateway.openai.models.list()]
+        assert models == [(chat, "generation"), ("ours", "embedding")]
+        job_of(embed.but(model="ours").send(gateway))
+        job_of(REQUESTS["schema"].but(model=chat).send(gateway))
+    assert not (tmp_path / "data").exists()
+    assert user.fails("gateway", *state, "--model", "0" * 64)["code"] == "model.unknown"
 
 
 def test_other_addresses_than_loopback_need_tls(palisade, start, tmp_path):

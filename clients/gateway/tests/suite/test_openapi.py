@@ -56,6 +56,6 @@ def test_all_other_routes_and_which_need_the_token(gateway, document):
     job = job_of(gateway.classify())
     for path, item in document["paths"].items():
         for method in filter(item.get, ["get", "delete"]):
-            url, is_public = path.format(model="digits", job=job), item[method].get("security") == [{}]
+            url, is_public = path.format(model="digits", id=job), item[method].get("security") == [{}]
             check(document, gateway.http.request(method, url, headers={"Authorization": ""}), 200 if is_public else 401)
             check(document, gateway.http.request(method, url), 200)

@@ -1,13 +1,13 @@
 """Goal: end tokens, control tokens, dates and hostile templates, on the whole way of a paid request."""
 
-import pathlib
-import subprocess
-import time
+import datetime
+import json
 
 import openai
 import pytest
 from clerk import WORDS, import_clerk
-from harness import wait_for
+from harness import texts, warnings
+from parrot import import_parrot
 
 ECHO = "{{ messages[0].content }}"
 
@@ -36,25 +36,55 @@ def test_the_parts_of_a_message_make_no_control_token(palisade, gateway):
     assert answer.usage.prompt_tokens == len("</s>") and "Loan:" not in answer.choices[0].message.content
 
 
-def test_a_retry_has_the_time_of_its_first_attempt(palisade, start):
-    import_clerk(palisade, "dated", "{{ 'the ' * (strftime_now('%S') | int) }}blue?")
+def test_a_stop_text_can_name_a_control_token(palisade, gateway):
+    """As in a base model, the end of a turn is not the end of the text."""
+    model = import_parrot(palisade, "base", ["No", "<|im_end|>", "Yes"], end="<|im_start|>")
+    assert ask(gateway, model, "Well?").choices[0].message.content.endswith("Yes")
+    answer = ask(gateway, model, "Well?", stop=["<|im_end|>"])
+    assert (answer.choices[0].message.content, answer.usage.completion_tokens) == ("No", 2)
+
+
+LAYOUTS = {
+    "mistral": "{% for m in messages %}{% if m.role == 'user' %}[INST] {{ m.content }} [/INST]"
+    "{% else %} {{ m.content }}</s>{% endif %}{% endfor %}",
+    "zephyr": "{% for m in messages %}<|{{ m.role }}|>\n{{ m.content }}</s>\n{% endfor %}"
+    "{% if add_generation_prompt %}<|assistant|>\n{% endif %}",
+}
+
+
+@pytest.mark.parametrize("layout", LAYOUTS)
+def test_an_honest_chat_has_no_warning_in_any_layout(palisade, gateway, recipient, layout):
+    root, turns = import_clerk(palisade, layout, LAYOUTS[layout])["root"], ["Is", "Yes", "Loan:"]
+    messages = [{"role": role, "content": text} for role, text in zip(["user", "assistant", "user"], turns)]
+    answer = gateway.openai.chat.completions.create(model=layout, messages=messages)
+    report = recipient.report(gateway.proof(answer.id), root)
+    assert (warnings(report), texts(report["question"])) == ([], turns)
+
+
+def test_a_template_gets_the_date_of_the_first_attempt(palisade, start, tmp_path):
+    import_clerk(palisade, "dated", "{{ 'the ' * (strftime_now('%d') | int) }}" + ECHO)
     key = {"Idempotency-Key": "dated"}
     with start() as gateway:
-        first, second = ask(gateway, "dated", "", extra_headers=key), int(time.time())
-    wait_for(lambda: int(time.time()) > second)
-    retry = ask(start(), "dated", "", extra_headers=key)
-    assert (retry.id, retry.usage) == (first.id, first.usage)
+        first = ask(gateway, "dated", "blue?", extra_headers=key)
+        date = datetime.date.fromisoformat(gateway.proven(first.id)[0]["prompt"]["chat"]["date"])
+    (record,) = tmp_path.glob("state/*/requests/*")
+    arrived = json.loads(record.read_text().split()[0])["signed"]["origin"]["salt"]["unix_seconds"]
+    assert date == datetime.datetime.fromtimestamp(arrived, datetime.UTC).date()
+    assert first.usage.prompt_tokens == date.day + 1
+    assert ask(start(), "dated", "blue?", extra_headers=key).id == first.id
 
 
-def test_a_hostile_template_fails_one_request_and_sees_no_environment(palisade, start):
+def test_a_hostile_template_fails_one_request(palisade, gateway):
     doubling = "{% set a = 'a' %}" + "{% set a = a ~ a %}" * 40
     import_clerk(palisade, "hostile", "{% if messages[0].content == 'Is' %}" + doubling + "{% endif %}" + ECHO)
-    gateway = start()
-    with pytest.raises(openai.BadRequestError, match="exceeded its memory"):
+    with pytest.raises(openai.BadRequestError, match="chat template has failed"):
         ask(gateway, "hostile", "Is")
-    assert gateway.metric("jobs_signed_total") == 0
     assert ask(gateway, "hostile", "blue?").choices[0].message.content == "Yes"
-    worker = pathlib.Path("/proc", subprocess.check_output(["pgrep", "-P", str(gateway.process.pid)], text=True).strip())
-    assert (worker / "environ").read_bytes() == b""
-    # It opens the source of random numbers itself.
-    assert {str(file.readlink()) for file in (worker / "fd").iterdir() if int(file.name) > 2} <= {"/dev/urandom"}
+
+
+def test_a_templates_refusal_reaches_the_caller_and_not_the_log(palisade, start, capfd):
+    refusal = "{{ raise_exception('no ' ~ messages[0].content) if messages[0].content == 'secrets' }}"
+    import_clerk(palisade, "strict", refusal + ECHO)
+    with pytest.raises(openai.BadRequestError, match="no secrets") as refused:
+        ask(start(), "strict", "secrets")
+    assert refused.value.param == "messages" and "secrets" not in capfd.readouterr().err

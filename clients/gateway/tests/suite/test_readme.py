@@ -2,7 +2,7 @@
 
 import re
 
-from harness import ROOT
+from harness import ROOT, warnings
 
 
 def test_the_snippet_proves_a_decision(gateway, smollm, in_browser, tmp_path, monkeypatch, capsys):
@@ -13,6 +13,6 @@ def test_the_snippet_proves_a_decision(gateway, smollm, in_browser, tmp_path, mo
     assert f"# {capsys.readouterr().out}" in snippet
 
     page = in_browser((tmp_path / "verdict.json").read_bytes(), model=smollm["root"])
-    assert names["question"] in page.text("#input") and "2027-114" in page.text("#metadata")
+    assert names["question"] in page.text("#question") and "2027-114" in page.text("#reference")
     assert "negative" in page.text("#answer") and " %" in page.text("#answer")
-    assert page.report()["overridden"]["count"] == 0
+    assert warnings(page.report()) == []

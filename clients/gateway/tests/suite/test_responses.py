@@ -61,7 +61,7 @@ def test_a_parsed_response_has_a_proof_with_its_metadata(gateway, responses, in_
     assert (response.status, response.metadata, response.store) == ("completed", options["metadata"], False)
     assert "".join(one.token for one in response.output[0].content[0].logprobs) == response.output_text
     shown = in_browser(gateway.proof(response.id))
-    assert "2027-114" in shown.text("#metadata") and "Is it fair?" in shown.text("#input")
+    assert "2027-114" in shown.text("#reference") and "Is it fair?" in shown.text("#question")
 
 
 def test_a_stream_has_text_and_calls_that_can_be_sent_back(responses, judge):

@@ -4,11 +4,12 @@ Method: give the gateway a home and a temporary folder of its own, and account f
 """
 
 import json
+import os
+import time
 
 import pytest
-from formats.proofs import ProofFile
 from harness import wait_for
-from paid import REQUESTS, SAMPLE, TEXT, job_of, jobs_held, listed, on_every_route
+from paid import REQUESTS, RESUBMITTED, SAMPLE, TEXT, UNDERESTIMATED, job_of, jobs_held, listed, on_every_route
 
 pytestmark = pytest.mark.usefixtures("tiny")
 
@@ -23,14 +24,10 @@ def files(tmp_path, monkeypatch):
 
 
 @on_every_route
-def test_an_unstored_request_leaves_no_file_and_its_proofs_can_be_fetched(start, files, tmp_path, capfd, asked):
+def test_an_unstored_request_leaves_no_file_and_its_proofs_can_be_fetched(start, files, capfd, asked):
     gateway = start()
-    jobs = listed(gateway, request=job_of(asked.unstored().send(gateway)))
-    assert files() == [] and len(jobs) == asked.jobs
-    # A transaction has a hash of the input, which confirms a guess only together with the job's secret.
-    (sent,) = tmp_path.glob("palisade/sent/*.txt")
-    for job in jobs:
-        assert ProofFile(gateway.proof(job)).parts["input"][:32].hex() not in sent.read_text()
+    ids = listed(gateway, request=job_of(asked.unstored().send(gateway)))
+    assert files() == [] and len(set(map(gateway.proof, ids))) == asked.proofs
     assert TEXT not in capfd.readouterr().err
 
 
@@ -40,7 +37,7 @@ def test_the_operator_sets_the_default_and_a_request_overrides_it(start, files):
         assert files() == [] and gateway.proof(unstored)
         stored = gateway.openai.chat.completions.create(**SAMPLE.body, store=True).id
     gateway = start()
-    assert listed(gateway) == [stored] and stored in {path.name for path in files()}
+    assert listed(gateway) == [f"{stored}-0"] and stored in {path.name for path in files()}
     assert gateway.http.get(f"/v1/proofs/{unstored}").json()["error"]["code"] == "proof_not_found"
 
 
@@ -52,7 +49,7 @@ def test_an_unstored_answer_that_nobody_has_fetched_survives_a_restart(start, fi
         (job,) = listed(gateway)
     assert [path.parent.name for path in files()] == ["requests"]
     gateway = start("--no-store")
-    assert job_of(SAMPLE.send(gateway)) == job and files() == []
+    assert job_of(SAMPLE.send(gateway)) + "-0" == job and files() == []
 
 
 def test_the_key_of_an_unstored_request_never_pays_twice(start, files):
@@ -66,17 +63,62 @@ def test_the_key_of_an_unstored_request_never_pays_twice(start, files):
 
 def test_proofs_are_listed_in_pages_and_deleted(start, files):
     gateway = start()
-    first, second, batch = (job_of(asked.send(gateway)) for asked in (SAMPLE, SAMPLE.unstored(), REQUESTS["completions"]))
+    first, second, batch = (job_of(asked.send(gateway)) for asked in (SAMPLE, SAMPLE.unstored(), REQUESTS["embeddings"]))
     page = gateway.http.get("/v1/proofs?limit=2").json()
-    assert [proof["id"] for proof in page["data"]] == [first, second] and page["has_more"]
+    assert [proof["id"] for proof in page["data"]] == [f"{first}-0", f"{second}-0"] and page["has_more"]
     last = gateway.http.get(f"/v1/proofs?limit=2&after={page['last_id']}").json()
     assert [proof["id"] for proof in last["data"]] == listed(gateway, request=batch) and not last["has_more"]
+    assert listed(gateway, after=batch) == listed(gateway, after=batch, request=batch) == [f"{batch}-1"]
     assert len(listed(gateway, since=page["data"][0]["created"])) == 4
     assert listed(gateway, since=last["data"][1]["created"] + 1) == []
 
     for job in listed(gateway):
         statuses = [gateway.http.request(method, f"/v1/proofs/{job}").status_code for method in ("DELETE", "GET", "DELETE")]
-        assert statuses == [200, 404, 404] and job not in {path.name for path in files()}
+        assert statuses == [200, 404, 404]
+    assert "proofs" not in {path.parent.name for path in files()}
     for param, value in ("limit", 0), ("limit", 1001), ("after", first), ("request", "../token"):
         refused = gateway.http.get("/v1/proofs", params={param: value})
         assert (refused.status_code, refused.json()["error"]["param"]) == (400, param)
+
+
+@pytest.mark.parametrize("store", [True, False])
+def test_a_deleted_text_is_in_no_file_and_the_others_keep_their_proofs(start, node, files, tmp_path, store):
+    def on_disk():
+        return b"".join(path.read_bytes() for path in tmp_path.rglob("*") if path.is_file())
+
+    gateway, sent = start("--api", node.url), []
+    node.lie = lambda request, honest: sent.append(request.body) or honest()
+    ids = listed(gateway, request=job_of(RESUBMITTED.but(store=store).send(gateway)))
+    assert sorted(ids) == sorted(listed(gateway)) and len({one[:64] for one in ids}) == 2
+    last, times = gateway.proof(ids[2]), {path: path.stat().st_mtime_ns for path in files()}
+    for one, text in zip(ids, [TEXT, UNDERESTIMATED]):
+        assert on_disk().count(text.encode()) == store
+        gateway.http.delete(f"/v1/proofs/{one}").raise_for_status()
+        assert text.encode() not in on_disk()
+    assert listed(gateway) == ids[2:] and gateway.proof(ids[2]) == last
+    assert all(path.stat().st_mtime_ns == times[path] for path in files())
+
+    # With the job's secret, a leaf's hash would confirm a guess. It begins 64 bytes before the request.
+    secret = b"".join(sent).partition(b'{"task"')[0][-64:-32]
+    assert b'{"task"' in b"".join(sent) and secret not in on_disk() and secret.hex().encode() not in on_disk()
+
+
+@pytest.mark.parametrize("change", ["nothing", "wallet", "chain"])
+def test_everything_expires_whatever_has_changed(start, tmp_path, change):
+    with start() as gateway:
+        job_of(RESUBMITTED.send(gateway, key="a"))
+        for path in tmp_path.glob("state/*/*/*"):
+            os.utime(path, (time.time() - 3 * 86_400,) * 2)
+    (folder,) = (path.parent for path in tmp_path.glob("state/*/proofs"))
+    if change == "chain":
+        folder = folder.rename(folder.with_name("0" * 16 + folder.name[16:]))
+    wallet = ["--key", "client-1"] if change == "wallet" else []
+
+    def kept():
+        return {path.parent.name for path in folder.glob("*/*")}
+
+    with start(*wallet, "--keep-days", "4"):
+        wait_for(lambda: "requests" not in kept())
+    assert kept() == {"proofs", "spending"}
+    start(*wallet, "--keep-days", "2")
+    wait_for(lambda: not kept())

@@ -4,7 +4,6 @@ Method: on a testnet of its own, the gateway's node forges statements with the v
 public there. The forgery is believed until the validators have replaced those keys.
 """
 
-import base64
 import json
 import struct
 from dataclasses import replace
@@ -13,9 +12,11 @@ import httpx
 import local_net
 import pytest
 from formats.chain import Certificate, Key, LightBlock, TrustedHeader, Validator
+from formats import merkle
 from formats.encoding import U64, encode, tagged
 from formats.proofs import Statement, StatementPath
 from harness import IMAGE, LABEL, Gateway, Palisade, wait_for
+from paid import job_of, output_of
 from proxy import truth
 
 TESTNET_SEED = 42
@@ -43,18 +44,32 @@ def certificate(chain, header, keys):
 
 
 def forger(keys, voters, blob, height):
-    """A lie: whatever was asked, its output is `blob`, by a block of this height that `voters` have signed."""
+    """A lie: whatever was asked, its response is that in the output `blob`, by a block of this height that `voters` have signed."""
+    inputs, response = [], blob[72:][: int.from_bytes(blob[68:72])]
+
+    def forge(job):
+        """The output and its root. A node knows the input, and so the request's hash and the salts."""
+        # Secret, count, limits and length come before the request.
+        start = inputs[-1].index(b'{"task"')
+        head, rest = inputs[-1][start - 64 : start], inputs[-1][start:]
+        salts = [tagged(f"{half}-salt", head[:32], job, bytes(4)) for half in ("request", "response")]
+        request = tagged("request", salts[0], head[36:60], rest[: int.from_bytes(head[60:])])
+        leaf = merkle.leaf_hash(request + tagged("response", salts[1], response))
+        return blob[:4] + request + salts[1] + blob[68:], tagged("result", blob[:4], leaf)
 
     def lie(request, honest):
+        if b'{"task"' in request.body:
+            inputs.append(request.body)
         status, body = honest()
         path = request.path.split("?")[0]
         if status != 200 or not path.endswith(("/statement", "/output")):
             return status, body
+        output, root = forge(bytes.fromhex(path.split("/")[-2]))
         if path.endswith("/output"):
-            return status, blob
+            return status, output
         true = json.loads(body)
         statement = Statement.decode(bytes.fromhex(true["statement"]))
-        statement = replace(statement, run=replace(statement.run, result_root=tagged("result", blob)))
+        statement = replace(statement, run=replace(statement.run, result_root=root))
         history = StatementPath.decode(bytes.fromhex(true["path"])).checkpoint(statement.encode())
         header = LightBlock.decode(bytes.fromhex(true["light_block"])).header
         header = replace(header, height=height, history=history, next_set=tagged("set", encode(list[Validator], voters)))
@@ -77,7 +92,7 @@ def test_a_forgery_fails_once_an_idle_gateway_has_seen_the_new_keys(own, listene
     keys = [Key(tagged("dev-key", encode(U64, TESTNET_SEED), f"{node['name']}/consensus".encode())) for node in own.net.endpoints()]
     with Gateway(own, "--api", listener.url, "--node-timeout", "5") as gateway:
         blank = gateway.classify(image=0 * IMAGE)
-        blob = base64.b64decode(gateway.http.get(f"/v1/proofs/{blank.headers['x-request-id']}").json()["output"])
+        blob = output_of(gateway, job_of(blank))
         first_set = trusted_voters()
         listener.lie = forger(keys, first_set, blob, height=2)
         assert label(gateway.classify()) == label(blank) != LABEL

@@ -1,7 +1,7 @@
-"""Goal: a schema is enforced or is refused unpaid, and a client cannot claim another one than its job had.
+"""Goal: a schema is enforced or is refused unpaid.
 
-Method: a model with random weights answers, so only the constraint makes an answer valid. Random walks through the
-automaton in the job's proof give more answers than jobs could.
+Method: a model that writes random bytes answers, so only the constraint makes an answer valid. Local runs of
+the same request with other seeds give more answers than jobs could.
 """
 
 import concurrent.futures
@@ -17,22 +17,20 @@ import book
 import cohere.types
 import jsonschema
 import langsmith.schemas
-import numpy as np
 import openai.types.responses
 import pydantic
 import pytest
-import tiny as tiny_models
-from formats.proofs import Note, ProofFile
-from harness import CHAT, account
-from mutants import Forgery
+from harness import CHAT, account, warnings
+from parrot import import_parrot
 
 PACKAGES = [openai.types, openai.types.responses, cohere.types, langsmith.schemas]
 SCHEMAS_PER_PACKAGE = 25
-# The tokens of the tiny model: printable bytes, other bytes, and two control tokens.
-PRINTABLE = [*range(33, 127), *range(161, 173), *range(174, 256)]
-BYTES, END = PRINTABLE + [byte for byte in range(256) if byte not in PRINTABLE], 257
 
-pytestmark = pytest.mark.usefixtures("tiny")
+
+@pytest.fixture(scope="module", autouse=True)
+def babbler(palisade):
+    """It favours what ends a string, a number or a list, so most of its answers are complete."""
+    import_parrot(palisade, "babbler", [], favoured='",]}')
 
 
 def published_schemas():
@@ -46,32 +44,21 @@ def published_schemas():
                 yield one.model_json_schema()
 
 
-def ask(gateway, schema, max_tokens=1):
+def ask(gateway, schema):
     form = {"type": "json_schema", "json_schema": {"name": "answer", "schema": schema}}
     # Equal requests that overlap would share one job.
-    request = {"model": tiny_models.CHAT, "messages": [{"role": "user", "content": "Hi"}], "metadata": {"case": str(uuid.uuid4())}}
-    return gateway.http.post("/v1/chat/completions", json=request | {"response_format": form, "max_tokens": max_tokens, "temperature": 1, "seed": 0})
+    request = {"model": "babbler", "messages": [{"role": "user", "content": "Hi"}], "metadata": {"case": str(uuid.uuid4())}}
+    return gateway.http.post("/v1/chat/completions", json=request | {"response_format": form, "max_tokens": 1500, "temperature": 1, "seed": 0})
 
 
-def job_input(gateway, answer):
-    """The tensors of the answer's job, and the constraint in its note."""
-    assert answer.status_code == 200, answer.text
-    proof = ProofFile(gateway.proof(answer.json()["id"]))
-    return {tensor.name: tensor.array() for tensor in proof.inputs}, dict(proof.note.entries)["constraint"]
-
-
-def walks(gateway, answer, count):
-    """Other complete answers that the job allowed."""
-    tensors, _ = job_input(gateway, answer)
-    table, choose = tensors["transitions"][:, tensors["token_classes"]], random.Random(0).choice
-    for _ in range(count):
-        state, tokens = 0, []
-        while END not in tokens[-1:]:
-            # Choosing among states makes the end of a string as likely as all of its letters together.
-            row = table[state]
-            state = choose(sorted(set(row.tolist()) - {-1}))
-            tokens.append(choose(np.flatnonzero(row == state).tolist()))
-        yield bytes(BYTES[token] for token in tokens[:-1]).decode()
+def samples(palisade, gateway, answer, count):
+    """The complete answers to the same request with some seeds, of which the job had the first."""
+    request, response = gateway.proven(answer.raise_for_status().json()["id"])
+    lines = (json.dumps(request | {"sampling": request["sampling"] | {"seed": seed}}) for seed in range(count))
+    (palisade.folder / "samples.jsonl").write_text("\n".join(lines))
+    results = palisade.json("model", "run", "babbler", "--requests", "samples.jsonl")["results"]
+    assert results[0]["response"]["text"] == response["text"]
+    return [one["response"]["text"] for one in results if one["response"]["end"] == "complete"]
 
 
 def validate(schema, texts):
@@ -80,24 +67,20 @@ def validate(schema, texts):
         validator.validate(json.loads(text))
 
 
-def test_schemas_of_other_projects_are_enforced_or_refused_unpaid(gateway):
+def test_schemas_of_other_projects_are_enforced_or_refused_unpaid(palisade, gateway):
     schemas, signed = list(published_schemas()), gateway.metric("jobs_signed_total")
     with concurrent.futures.ThreadPoolExecutor(4) as pool:
-        answers = list(pool.map(lambda schema: ask(gateway, schema, max_tokens=300), schemas))
+        answers = list(pool.map(lambda schema: ask(gateway, schema), schemas))
     paid = complete = 0
     for schema, answer in zip(schemas, answers, strict=True):
         if answer.status_code == 400:
             assert answer.json()["error"]["param"] == "response_format", answer.text
             continue
-        validate(schema, walks(gateway, answer, 10))
-        paid += 1
-        (choice,) = answer.json()["choices"]
-        if choice["finish_reason"] == "stop":
-            validate(schema, [choice["message"]["content"]])
-            complete += 1
+        texts = samples(palisade, gateway, answer, 5)
+        validate(schema, texts)
+        paid, complete = paid + 1, complete + len(texts)
     print(f"{len(schemas)} schemas, {paid} accepted, {complete} complete answers")
-    # Random weights often run out of tokens inside a string, but each walk is a complete answer.
-    assert len(schemas) >= 50 and paid >= len(schemas) / 2 and complete > 0
+    assert len(schemas) >= 50 and paid >= len(schemas) / 2 and complete >= 4 * paid
     assert gateway.metric("jobs_signed_total") == signed + paid
 
 
@@ -119,9 +102,9 @@ class Decision(pydantic.BaseModel):
     votes: list[Annotated[int, pydantic.Field(ge=-3, le=12)]] | None = pydantic.Field(None, min_length=1, max_length=3)
 
 
-def test_pydantic_parses_every_answer_to_its_schema(gateway):
+def test_pydantic_parses_every_answer_to_its_schema(palisade, gateway):
     schema = Decision.model_json_schema()
-    texts = list(walks(gateway, ask(gateway, schema), 500))
+    texts = samples(palisade, gateway, ask(gateway, schema), 100)
     validate(schema, texts)
     assert {Decision.model_validate_json(text).measure.action for text in texts} == {"allow", "block"}
 
@@ -137,52 +120,30 @@ def test_a_refusal_says_what_to_change_and_costs_nothing(gateway, node_url, tags
     assert account(node_url, gateway.account)[0] == nonce
 
 
-@pytest.fixture
-def caveats(palisade, node_url, tmp_path):
-    """What `palisade verify` says about the constraint of a proof."""
-
-    def verify(proof, *options, checkpoint=node_url):
-        (tmp_path / "proof.json").write_bytes(proof)
-        report = palisade.json("verify", tmp_path / "proof.json", "--checkpoint", checkpoint, *options)
-        return {caveat["code"] for caveat in report["caveats"] if caveat["code"].startswith("constrain")}
-
-    return verify
-
-
-def test_the_example_of_the_book_matches_its_note(gateway, smollm, caveats):
+def test_the_example_of_the_book(gateway, smollm, auditor):
     names = {"client": gateway.openai}
     exec(*book.blocks("run/structured.md", "python"), names)
     assert isinstance(names["review"], names["Review"])
-    proof = gateway.proof(names["answer"].id)
-    assert caveats(proof) == {"constrained", "constraint_unchecked"}
-    assert caveats(proof, "--model", CHAT) == {"constrained"}
+    assert warnings(auditor.report(gateway.proof(names["answer"].id), CHAT)) == []
 
 
-def test_a_client_cannot_claim_a_fairer_schema_than_its_job_had(python_client, gateway, caveats):
-    fair, claim = job_input(gateway, ask(gateway, {"enum": ["Y", "N"]}))
-    forced, _ = job_input(gateway, ask(gateway, {"enum": ["Y"]}))
-    without_no = fair["token_classes"].copy()
-    without_no[BYTES.index(ord("N"))] = without_no[BYTES.index(0)]
-    for tensors, claimed, expected in [
-        (fair, claim, set()),
-        (forced, None, {"constraint_unchecked"}),
-        (forced, claim, {"constraint_mismatch"}),
-        (forced, "Y or N", {"constraint_mismatch"}),
-        (fair | {"token_classes": without_no}, claim, {"constraint_mismatch"}),
-        (fair | {"transitions": fair["transitions"].clip(max=1)}, claim, {"constraint_mismatch"}),
-    ]:
-        note = {"constraint": claimed} if claimed else None
-        proof = python_client.run(tiny_models.CHAT, tensors, note=note).proof.to_bytes(with_input=True)
-        assert caveats(proof, "--model", tiny_models.CHAT) == {"constrained"} | expected, claimed
+class Sentiment(pydantic.BaseModel):
+    sentiment: Literal["positive", "negative"]
 
 
-def test_a_client_cannot_claim_a_fairer_schema_beside_the_true_one(gateway, caveats):
-    """No client of ours repeats a name in a note, so this proof is of a made-up history."""
-    _, claim = job_input(gateway, ask(gateway, {"enum": ["Y", "N"]}))
-    answer = ask(gateway, {"enum": ["Y"]})
-    _, truth = job_input(gateway, answer)
-    forgery = Forgery(gateway.proof(answer.json()["id"]))
-    for claims, expected in ([truth], set()), ([truth, claim], {"constraint_mismatch"}):
-        forgery.set("note", Note(bytes(32), [("constraint", one) for one in claims]).encode())
-        proof, checkpoint = forgery.seal()
-        assert caveats(proof, "--model", tiny_models.CHAT, checkpoint=str(checkpoint)) == {"constrained"} | expected
+class Rating(pydantic.BaseModel):
+    stars: Literal[1, 2, 3, 4, 5]
+    complaint: bool
+
+
+@pytest.mark.parametrize("form", [Sentiment, Rating])
+def test_honest_answers_have_no_warning_and_small_proofs(gateway, smollm, recipient, form):
+    reviews = "Great!|Awful.|I love it.|Never again.|It broke.|Just fine.|Too dear.|Superb.|So slow.|Thanks!"
+    for review in reviews.split("|"):
+        messages = [{"role": "system", "content": "Rate it in JSON."}, {"role": "user", "content": review}]
+        answer = gateway.openai.chat.completions.parse(model=CHAT, messages=messages, response_format=form)
+        proof = gateway.proof(answer.id)
+        report = recipient.report(proof, smollm["root"], "--text", review)
+        assert warnings(report) == [] and "only allowed" not in report["headline"]
+        assert sum("score" in row for row in report["answer"]) == len(form.model_fields)
+        assert len(proof) <= len(review) + 4_000

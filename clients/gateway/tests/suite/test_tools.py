@@ -6,7 +6,7 @@ from typing import Literal
 import openai
 import pydantic
 import pytest
-from harness import CHAT
+from harness import CHAT, warnings
 from langchain_openai import ChatOpenAI
 from parrot import import_parrot
 from tiny import TEMPLATE
@@ -45,9 +45,7 @@ def ask(gateway, caller):
     )
 
 
-def test_a_model_without_a_tool_template_calls_a_tool_and_reads_its_result(
-    palisade, gateway, smollm, in_browser, tmp_path
-):
+def test_a_model_without_a_tool_template_calls_a_tool_and_reads_its_result(gateway, smollm, auditor):
     request = {"model": CHAT, "tools": [openai.pydantic_function_tool(Weather)]}
     first = gateway.openai.chat.completions.parse(
         messages=[QUESTION], tool_choice="required", parallel_tool_calls=False, max_tokens=100, **request
@@ -56,14 +54,14 @@ def test_a_model_without_a_tool_template_calls_a_tool_and_reads_its_result(
     (call,) = message.tool_calls
     assert (first.choices[0].finish_reason, message.content) == ("tool_calls", None)
     assert isinstance(call.function.parsed_arguments, Weather)
-    (tmp_path / "proof.json").write_bytes(gateway.proof(first.id))
-    report = palisade.json("verify", tmp_path / "proof.json", "--checkpoint", palisade.net.api(), "--model", CHAT)
-    assert [one["code"] for one in report["caveats"] if one["code"].startswith("constrain")] == ["constrained"]
+    report = auditor.report(gateway.proof(first.id), CHAT)
+    assert warnings(report) == [] and "a call was required" in report["headline"]
 
     result = {"role": "tool", "tool_call_id": call.id, "content": "Snow"}
     second = gateway.openai.chat.completions.create(messages=[QUESTION, message, result], max_tokens=1, **request)
-    shown = in_browser(gateway.proof(second.id)).text("#input")
-    assert all(part in shown for part in (Weather.__doc__, "<tool_response>", "Snow"))
+    # It is false unless the model has read the text.
+    report = auditor.report(gateway.proof(second.id), CHAT, "--text", "Snow")
+    assert Weather.__doc__ in json.dumps(report["settings"]) and "shortened_input" not in warnings(report)
 
 
 @pytest.mark.parametrize(
@@ -145,16 +143,16 @@ def test_what_cannot_be_honoured_is_refused_before_paying(palisade, gateway, ask
     unsupported = {"properties": {"city": {"$ref": "https://example.com/city"}}, "required": ["city"]}
     paid = gateway.metric("jobs_signed_total")
     for fields, param, words in [
-        ({"model": import_parrot(palisade, "xml", ["Hi"], xml)}, "tools", "JSON schema instead"),
+        ({"model": import_parrot(palisade, "xml", ["Hi"], xml)}, "tools", "JSON schema"),
         ({"tools": [tool(parameters=unsupported, strict=True)]}, "tools", "ref"),
-        ({"tools": [tool(parameters={"type": "string"})], "tool_choice": "required"}, "tools[0]", "type object"),
-        ({"tools": [tool(), tool()]}, "tools[1]", "unique name"),
-        ({"tools": [tool('a"b')]}, "tools[0]", "letters"),
+        ({"tools": [tool(parameters={"type": "string"})], "tool_choice": "required"}, "tools", "object"),
+        ({"tools": [tool(), tool()]}, "tools", "two functions"),
+        ({"tools": [tool('a"b')]}, "tools", "letters"),
         ({"tools": [{"type": "custom"}]}, "tools[0].type", "function"),
         ({"tools": [], "tool_choice": "required"}, "tool_choice", "at least one"),
-        ({"tool_choice": {"type": "function", "function": {"name": "Other"}}}, "tool_choice", "must name"),
+        ({"tool_choice": {"type": "function", "function": {"name": "Other"}}}, "tool_choice", "not among"),
         ({"messages": [QUESTION, broken]}, "messages[1].tool_calls[0]", "JSON object"),
-        ({"extra_body": {"chat_template_kwargs": {"tools": []}}}, None, "chat_template_kwargs cannot set"),
+        ({"extra_body": {"chat_template_kwargs": {"tools": []}}}, "chat_template_kwargs", "cannot"),
     ]:
         with pytest.raises(openai.BadRequestError, match=words) as refused:
             ask(**fields)
