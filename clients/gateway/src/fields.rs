@@ -22,7 +22,8 @@ impl Fields<'_> {
                 self.too_long(at, member, &format!("{tokens} tokens or more"), *tokens_max)
             }
             RequestError::Invalid { member } if member == "/truncate" => {
-                let why = format!("{why}; a limit that leaves no token for the text must be raised");
+                let why =
+                    format!("{why}; a limit that leaves no token for the text must be raised");
                 Refusal::invalid(&name(member), why)
             }
             RequestError::Invalid { member } => Refusal::invalid(&name(member), why),

@@ -235,7 +235,10 @@ pub(crate) fn add_date(prompt: &mut Prompt, card: &Card, salt: &Salt) {
     if let Prompt::Chat(chat) = prompt
         && card.chat.is_some_and(|features| features.reads_date)
     {
-        chat.date.get_or_insert(format!("{:.10}", palisade_clock::rfc3339(salt.unix_seconds)));
+        chat.date.get_or_insert(format!(
+            "{:.10}",
+            palisade_clock::timestamp::rfc3339(salt.unix_seconds)
+        ));
     }
 }
 

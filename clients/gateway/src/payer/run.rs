@@ -119,12 +119,16 @@ impl Run<'_> {
     /// Pays for what is not paid yet, fetches the responses and keeps their proofs.
     fn run(&self, job: &Planned<'_>) -> Result<OrderResult> {
         let Payer { client, wallet, places, proofs, .. } = self.payer;
+        let has_tensors = job.order.requests.iter().any(|request| !request.tensors().is_empty());
         let result = self.payer.on_any_node(|| {
             let mut place = Some(futures::executor::block_on(places.acquire()));
             self.pay(job, |earlier, on_charge| {
                 client.run_recorded(wallet, &job.order, &job.secret, earlier, |charge| {
-                    // A job that waits for memory must not keep others from starting.
-                    if matches!(charge, Charge::Ended { .. }) {
+                    // Tensors may have to wait for memory, which must not keep other jobs from starting.
+                    // Texts have theirs already, and may need the place for a resubmission.
+                    if has_tensors
+                        && matches!(charge, Charge::Ended { job, .. } if job.has_outputs())
+                    {
                         drop(place.take());
                     }
                     on_charge(charge)
