@@ -1,30 +1,48 @@
-//! Turns text and chats into tokens and back, as Hugging Face's `transformers` does.
+//! Turns texts and chats into tokens inside a job, with the ids that Hugging Face's libraries give.
 //!
 //! ```text
-//! Tokenizer --- pipes ---> worker (a child process with limits)
-//!                            '- Pipeline -> template: Jinja, with the behaviour of Python
-//!                                        -> controls: keeps a caller's text from making control tokens
-//!                                        -> row:      pairs, truncation and offsets for encoders
-//!                                        -> split:    checks the tokens of a proof
+//! import   TextFiles::to_head   tokenizer.json, settings and template begin the model's file
+//! loader   TextFiles::compile   checks them, and writes flat tables: the image
+//! runner   Text::open           request -> template -> tokenizer -> truncation -> Row
 //! ```
-//! Invariants: a model's tokenizer and template are untrusted programs. A [`Tokenizer`] runs them only in
-//! its child process, whose failure is the error of one call. A caller's text never adds a control token.
+//! Each character carries its *origin*: its place in the request, or the fact that the model's own files
+//! wrote it. Only the model's own characters can spell a control token, and a character of the request
+//! that reaches no token is reported as unread.
 //!
-//! A program that uses a [`Tokenizer`] must call [`worker_main`] when its first argument is [`WORKER_MODE`].
+//! Invariant: results, errors and fuel depend only on the files and the request, both of which may be
+//! hostile. A [`Meter`] counts all work and memory, recursion is bounded, and no call leaves state behind.
+//! `docs/adr/0119-run-tokenizers-and-templates-with-our-own-code.md` says why no library does this work.
 #![forbid(unsafe_code)]
 
 mod call_syntax;
-mod chat;
-mod pipeline;
-mod settings;
+mod conformance;
+mod files;
+pub mod fuzz;
+mod image;
+mod meter;
+mod origin;
+mod row;
 mod template;
+mod text;
 mod tokenizer;
-mod wire;
-mod worker;
+mod vocabulary;
 
-pub use call_syntax::CallSyntax;
-pub use chat::{Chat, Function, FunctionCall, Message, Role, Tool, ToolCall};
-pub use pipeline::{Pipeline, Row, RowLimit, ShownToken, Side, Span};
-pub use settings::TextSettings;
-pub use tokenizer::{Tokenizer, WorkerOptions};
-pub use worker::{WORKER_MODE, worker_main};
+pub use self::call_syntax::CallSyntax;
+pub use self::conformance::conformance_lines;
+pub use self::files::{
+    HEAD_BYTES_MAX, HEAD_PREFIX_BYTES, Refusal, TextFiles, TextSettings, head_bytes,
+};
+pub use self::meter::Meter;
+pub use self::row::{Limit, Member, Row, Span};
+pub use self::template::TEMPLATE_BYTES_MAX;
+pub use self::text::Text;
+pub use self::vocabulary::{TOKEN_BYTES_MAX, TOKENS_MAX, Vocabulary};
+
+/// The stack that is enough for any tokenizer, template and request.
+pub const STACK_BYTES: usize = 2 << 20;
+
+/// A length or position. The limits of files and buffers keep all of them far below 2³².
+#[inline]
+fn narrow(number: usize) -> u32 {
+    u32::try_from(number).unwrap_or(u32::MAX)
+}

@@ -1,196 +1,156 @@
-//! [`Template`]: a chat template, with the settings, variables and functions that `transformers` gives it
-//! in `utils/chat_template_utils.py`.
+//! [`Template`]: a chat template, with the variables and functions that `transformers` gives it.
+//!
+//! MiniJinja parses it. The tree is evaluated here, so that each character keeps its origin and each
+//! step costs fuel. Anything that is not implemented is an error, and so is arithmetic on floats.
 
-mod generic_tools;
-mod json;
-mod python;
-#[cfg(test)]
-mod tests;
-mod tools;
+mod filters;
+mod methods;
+mod operators;
+mod print;
+mod probe;
+mod render;
+mod value;
+mod variables;
 
 use std::collections::BTreeMap;
-use std::error::Error as _;
-use std::fmt;
 
-use minijinja::machinery::{self, CodeGenerator, Instruction, Token};
+use minijinja::machinery::ast::Stmt;
+use minijinja::machinery::{self, Token};
 use minijinja::syntax::SyntaxConfig;
-use minijinja::value::Serde;
-use minijinja::{AutoEscape, Environment, Error, ErrorKind, Value, context};
-use time::OffsetDateTime;
-use time::format_description::parse_strftime_borrowed;
+use palisade_requests::{Chat, ChatFeatures, RequestError, Role};
+use serde::{Deserialize, Serialize};
 
-use crate::{Chat, Message, Role};
+pub(crate) use self::filters::{FILTERS, TESTS};
+use self::render::Renderer;
+use crate::image::Table;
+use crate::meter::Stop;
+use crate::origin::{Chars, Sources};
+use crate::{CallSyntax, Meter};
 
-/// Errors name it, with a line number.
-const NAME: &str = "chat template";
-const QUESTION: &str = "What is the capital of France?";
-/// The variables of each rendering, and the arguments that `apply_chat_template` acts on itself.
-const RESERVED: [&str; 9] = [
-    "messages",
-    "tools",
-    "documents",
-    "add_generation_prompt",
-    "strftime_now",
-    "chat_template",
-    "continue_final_message",
-    "truncation",
-    "max_length",
-];
+/// Published templates have up to some 20 kB.
+pub const TEMPLATE_BYTES_MAX: usize = 128 << 10;
+/// The parser limits its recursion, except for chains such as `not not a` and `elif`.
+const TAG_TOKENS_MAX: usize = 512;
+const ELIFS_MAX: usize = 256;
 
-#[derive(Debug)]
-pub(crate) struct Template {
-    source: String,
-    syntax: SyntaxConfig,
-    jinja: Environment<'static>,
+/// What the loader has found out about a template.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct ChatSettings {
+    pub(crate) source: Table,
+    special_tokens: BTreeMap<String, String>,
+    /// For a template that would drop tools: the role of the message that describes them instead.
+    describes_tools_as: Option<Role>,
+    pub(crate) call_syntax: Option<CallSyntax>,
+    pub(crate) features: ChatFeatures,
 }
 
-/// The source of an error with which a template rejects a conversation on purpose.
 #[derive(Debug)]
-struct Raised;
-
-impl fmt::Display for Raised {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("raise_exception")
-    }
+pub(crate) struct Template<'a> {
+    source: &'a str,
+    tree: Stmt<'a>,
 }
 
-impl std::error::Error for Raised {}
+/// What follows the last message.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Ending {
+    GenerationPrompt,
+    Nothing,
+}
 
-impl Template {
-    pub(crate) fn new(
-        source: &str,
-        special_tokens: &BTreeMap<String, String>,
-    ) -> Result<Self, Error> {
-        let syntax = SyntaxConfig::builder().trim_blocks(true).lstrip_blocks(true).build()?;
-        // Jinja reads every kind of line break as `\n`.
-        let source =
-            replace_generation_tags(&source.replace("\r\n", "\n").replace('\r', "\n"), &syntax);
-        let mut jinja = Environment::new();
-        python::add_to(&mut jinja);
-        jinja.add_filter("tojson", json::tojson);
-        jinja.add_function("raise_exception", |why: &Value| -> Result<Value, Error> {
-            Err(invalid(why).with_source(Raised))
-        });
-        for (name, token) in special_tokens {
-            jinja.add_global(name.clone(), token.clone());
-        }
-        Ok(Self { source, syntax, jinja })
+/// An error, with the place in the source at which it has happened.
+struct Failure {
+    error: RequestError,
+    offset: Option<u32>,
+}
+
+impl<'a> Template<'a> {
+    /// `source` has passed [`prepare`].
+    pub(crate) fn parse(source: &'a str) -> Result<Self, String> {
+        let tree = machinery::parse(source, "line", syntax()).map_err(|error| error.to_string())?;
+        Ok(Self { source, tree })
     }
 
-    pub(crate) fn render(&self, chat: &Chat) -> Result<String, Error> {
-        let is_reserved = |name: &&String| {
-            RESERVED.contains(&name.as_str())
-                || name.ends_with("_token")
-                || self.jinja.globals().any(|(global, _)| global == *name)
+    /// The prompt for the next message of the assistant.
+    pub(crate) fn prompt(
+        &'a self,
+        settings: &'a ChatSettings,
+        chat: &'a Chat,
+        meter: &'a Meter,
+    ) -> Result<(Sources<'a>, Chars<'a>), RequestError> {
+        self.render(settings, chat, Ending::GenerationPrompt, meter)
+            .map_err(|failure| failure.error)
+    }
+
+    fn render(
+        &'a self,
+        settings: &'a ChatSettings,
+        chat: &'a Chat,
+        ending: Ending,
+        meter: &'a Meter,
+    ) -> Result<(Sources<'a>, Chars<'a>), Failure> {
+        let (mut renderer, mut prompt) = (Renderer::new(meter), Chars::new(meter));
+        let defined = renderer.define_variables(settings, chat, ending);
+        let error = match defined
+            .and_then(|()| renderer.run(std::slice::from_ref(&self.tree), &mut prompt))
+        {
+            Ok(_) => return Ok((renderer.sources, prompt)),
+            Err(Stop::Failed) => renderer.refusal.unwrap_or(RequestError::TemplateFailed),
+            Err(stop) => stop.into(),
         };
-        if let Some(name) = chat.variables.keys().find(is_reserved) {
-            return Err(invalid(format!("chat_template_kwargs cannot set {name:?}; remove it")));
-        }
-        self.evaluate(variables_of(chat))
+        Err(Failure { error, offset: renderer.failed_at })
     }
+}
 
-    /// Tries the sample conversations, and returns the first that the template accepts.
-    pub(crate) fn check(&self) -> Result<Chat, Error> {
-        let results = samples().map(|chat| self.render(&chat).map(|text| (chat, text)));
-        let is_raised = |error: &Error| error.source().is_some_and(|source| source.is::<Raised>());
-        let (mut accepted, mut rejection) = (None, invalid("no conversation is accepted"));
-        for result in results.into_iter().rev() {
-            match result {
-                Ok(sample) => accepted = Some(sample),
-                Err(error) if is_raised(&error) => rejection = error,
-                Err(error) => return Err(error),
+fn syntax() -> SyntaxConfig {
+    let syntax = SyntaxConfig::builder().trim_blocks(true).lstrip_blocks(true).build();
+    syntax.expect("the delimiters are the usual ones")
+}
+
+/// Refuses what is not supported, and returns the source for the parser and all its literals.
+fn prepare(source: &str) -> Result<(String, String), String> {
+    if source.len() > TEMPLATE_BYTES_MAX {
+        return Err(format!("it has more than {TEMPLATE_BYTES_MAX} bytes"));
+    }
+    // Jinja reads every kind of line break as `\n`.
+    let source = source.replace("\r\n", "\n").replace('\r', "\n");
+    let (mut prepared, mut literals) = (String::new(), String::new());
+    let (mut tag, mut elifs, mut done) = (Vec::new(), 0, 0);
+    for token in machinery::tokenize(&source, false, syntax()) {
+        let (token, span) = token.map_err(|error| error.to_string())?;
+        let lacks = |list: &str, name: &str| list.split(' ').all(|known| known != name);
+        match (&tag[..], &token) {
+            (_, Token::BlockStart | Token::VariableStart) => tag.clear(),
+            (_, Token::TemplateData(text) | Token::Str(text)) => literals.extend([text, "\n"]),
+            (_, Token::String(text)) => literals.extend([text, "\n"]),
+            (_, Token::Div | Token::Pow) => return Err(format!("{token} is not supported")),
+            ([Token::BlockStart], Token::Ident("elif")) => elifs += 1,
+            (
+                [Token::BlockStart],
+                Token::Ident(name @ ("autoescape" | "call" | "do" | "filter")),
+            ) => {
+                return Err(format!("the statement `{name}` is not supported"));
             }
-        }
-        let (chat, text) = accepted.ok_or(rejection)?;
-        // Some templates for images and text silently drop a message that is a string.
-        let parts = vec![Value::from_pairs([("type", "text"), ("text", QUESTION)])];
-        let mut variables = variables_of(&chat);
-        variables.insert("messages", vec![context! { role => "user", content => parts }].into());
-        let with_parts = self.evaluate(variables);
-        if !text.contains(QUESTION) && with_parts.is_ok_and(|text| text.contains(QUESTION)) {
-            return Err(invalid("the chat template drops messages of plain text"));
-        }
-        Ok(chat)
-    }
-
-    /// Its literals, and what it writes for the sample conversations.
-    pub(crate) fn own_text(&self) -> String {
-        let tokens = machinery::tokenize(&self.source, false, self.syntax.clone());
-        let literals = tokens.map_while(Result::ok).filter_map(|(token, _)| match token {
-            Token::TemplateData(text) | Token::Str(text) => Some(text.to_owned()),
-            Token::String(text) => Some(text.into()),
-            _ => None,
-        });
-        let written =
-            samples().into_iter().chain([tools::round_trip()]).flat_map(|chat| self.render(&chat));
-        literals.chain(written).collect::<Vec<_>>().join("\n")
-    }
-
-    fn evaluate(&self, variables: BTreeMap<&str, Value>) -> Result<String, Error> {
-        let variables = Value::from_pairs(variables);
-        let mut compiler = CodeGenerator::new(NAME, &self.source);
-        compiler.compile_stmt(&machinery::parse(&self.source, NAME, self.syntax.clone())?);
-        let (mut code, blocks) = compiler.finish();
-        // MiniJinja's `%` cannot format strings, and it has no hook for operators.
-        let mut at = 0;
-        while let Some(instruction) = code.get_mut(at) {
-            if matches!(instruction, Instruction::Rem) {
-                *instruction = Instruction::CallFunction(python::PERCENT, Some(2));
+            // It marks the assistant's text for training. Like `with`, it has a scope of its own.
+            ([Token::BlockStart], Token::Ident(name @ ("generation" | "endgeneration"))) => {
+                let before = &source[done..span.start_offset as usize];
+                prepared.extend([before, &name.replace("generation", "with")]);
+                done = span.end_offset as usize;
             }
-            at += 1;
+            ([.., Token::Pipe], Token::Ident(name)) if lacks(FILTERS, name) => {
+                return Err(format!("the filter `{name}` is not supported"));
+            }
+            (
+                [.., Token::Ident("is")] | [.., Token::Ident("is"), Token::Ident("not")],
+                Token::Ident(name),
+            ) if *name != "not" && lacks(TESTS, name) => {
+                return Err(format!("the test `{name}` is not supported"));
+            }
+            _ => {}
         }
-        let mut text = String::new();
-        let output = &mut machinery::make_string_output(&mut text);
-        machinery::eval(&self.jinja, &code, variables, &blocks, output, AutoEscape::None)?;
-        Ok(text)
-    }
-}
-
-fn variables_of(chat: &Chat) -> BTreeMap<&str, Value> {
-    let unix_seconds = chat.unix_seconds;
-    let own = [
-        ("messages", Serde(&chat.messages).into()),
-        ("tools", Serde(Some(&chat.tools).filter(|tools| !tools.is_empty())).into()),
-        ("documents", ().into()),
-        ("add_generation_prompt", true.into()),
-        ("strftime_now", Value::from_function(move |format: &str| strftime(format, unix_seconds))),
-    ];
-    let given = chat.variables.iter().map(|(name, value)| (name.as_str(), Serde(value).into()));
-    given.chain(own).collect()
-}
-
-/// `{% generation %}` marks the assistant's text for training. Like `{% with %}`, it writes its body in a
-/// scope of its own.
-fn replace_generation_tags(source: &str, syntax: &SyntaxConfig) -> String {
-    let (mut replaced, mut done, mut is_tag) = (String::new(), 0, false);
-    // The parser reports errors later.
-    for (token, span) in machinery::tokenize(source, false, syntax.clone()).map_while(Result::ok) {
-        if is_tag && let Token::Ident(tag @ ("generation" | "endgeneration")) = token {
-            replaced.push_str(&source[done..span.start_offset as usize]);
-            replaced.push_str(&tag.replace("generation", "with"));
-            done = span.end_offset as usize;
+        tag.push(token);
+        if tag.len() > TAG_TOKENS_MAX || elifs > ELIFS_MAX {
+            return Err("it has too long a tag, or too many `elif`".to_owned());
         }
-        is_tag = matches!(token, Token::BlockStart);
     }
-    replaced + &source[done..]
-}
-
-fn samples() -> [Chat; 4] {
-    let (system, user) = ((Role::System, "Be brief"), (Role::User, QUESTION));
-    let assistant = (Role::Assistant, "Paris");
-    [&[user][..], &[system, user], &[user, assistant, user], &[system, user, assistant, user]].map(
-        |turns| Vec::from_iter(turns.iter().map(|&(role, text)| Message::new(role, text))).into(),
-    )
-}
-
-fn strftime(format: &str, unix_seconds: u64) -> Result<String, Error> {
-    let time = OffsetDateTime::from_unix_timestamp(unix_seconds.cast_signed()).map_err(invalid)?;
-    // In `transformers` the time has no zone, and ours has no fraction.
-    let simplify = |part: &str| part.replace("%Z", "").replace("%z", "").replace("%f", "000000");
-    let format = format.split("%%").map(simplify).collect::<Vec<_>>().join("%%");
-    time.format(&parse_strftime_borrowed(&format).map_err(invalid)?).map_err(invalid)
-}
-
-fn invalid(why: impl fmt::Display) -> Error {
-    Error::new(ErrorKind::InvalidOperation, why.to_string())
+    Ok((prepared + &source[done..], literals))
 }

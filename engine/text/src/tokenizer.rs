@@ -1,195 +1,223 @@
-//! [`Tokenizer`]: a [`Pipeline`](crate::Pipeline) in a child process.
+//! [`Tokenizer`]: the stages of a `tokenizer.json`, in the order of the crate `tokenizers`.
+//!
+//! ```text
+//! added tokens -> normaliser -> added tokens that are normalised -> pre-tokenizer -> model
+//! ```
+//! A prompt is tokenised as a whole, because merges and inserted spaces depend on the neighbours.
 
-use std::io::{self, BufReader, BufWriter, PipeReader, PipeWriter};
-use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
-use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
-use std::sync::{Mutex, PoisonError};
-use std::time::Duration;
+mod frame;
+mod load;
+mod model;
+pub(crate) mod pattern;
+mod step;
 
-use nix::sys::signal::Signal;
-use palisade_api::{ErrorCode, Problem, printable};
-use serde::de::DeserializeOwned;
+use palisade_requests::UnreadReason;
+use serde::{Deserialize, Serialize};
 
-use crate::wire::{self, REPLY_BYTES_MAX, Reply, Request, Setup};
-use crate::{CallSyntax, Chat, Row, RowLimit, ShownToken, Span, TextSettings, WORKER_MODE};
+pub(crate) use self::frame::{Frames, Slot};
+pub(crate) use self::load::{ModelFile, flatten, type_of};
+use self::model::Model;
+use self::step::Step;
+use crate::image::{Table, Trie};
+use crate::meter::{Buffer, Meter, Result};
+use crate::narrow;
+use crate::origin::{Char, Losses, OWN};
+use crate::vocabulary::{Spelling, VocabularyTables};
 
-/// A worker's address space is this, and a multiple of its `tokenizer.json` for parsing that.
-const MEMORY_BASE_BYTES: u64 = 512 << 20;
-const MEMORY_PER_FILE_BYTE: u64 = 24;
+/// The value of an added token in its trie is its id, with these flags above it.
+const ID_MASK: u32 = (1 << 24) - 1;
+const CONTROL: u32 = 1 << 24;
+const SINGLE_WORD: u32 = 1 << 25;
+const STRIPS_LEFT: u32 = 1 << 26;
+const STRIPS_RIGHT: u32 = 1 << 27;
 
-type Result<T, E = Problem> = std::result::Result<T, E>;
-
-/// How a worker is started.
-#[derive(Clone, Debug)]
-pub struct WorkerOptions {
-    /// A program that knows [`WORKER_MODE`]; by default the running one, even if its file was replaced.
-    pub program: PathBuf,
-    /// The limit for one call. Waiting for a busy host does not count.
-    pub cpu_time: Duration,
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Tokenizer {
+    added: Table,
+    normalizer: Vec<Step>,
+    added_normalized: Table,
+    pre_tokenizer: Vec<Step>,
+    pub(crate) model: Model,
+    pub(crate) frames: Frames,
+    pub(crate) spelling: Spelling,
+    pub(crate) vocabulary: VocabularyTables,
 }
 
-impl Default for WorkerOptions {
-    fn default() -> Self {
-        // This link still works after the binary was replaced.
-        let program = if cfg!(target_os = "linux") {
-            "/proc/self/exe".into()
-        } else {
-            std::env::current_exe().unwrap_or_default()
-        };
-        Self { program, cpu_time: Duration::from_secs(5) }
+/// A character on its way through the stages, with the part of the prompt that it comes from.
+#[derive(Clone, Copy)]
+struct Unit {
+    value: char,
+    start: u32,
+    end: u32,
+}
+
+type Units<'a> = Buffer<'a, Unit, 12>;
+
+/// A token with the part of the prompt that it comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Token {
+    pub(crate) id: u32,
+    pub(crate) start: u32,
+    pub(crate) end: u32,
+}
+
+impl Token {
+    #[inline]
+    fn new(id: u32, units: &[Unit]) -> Self {
+        Self { id, start: units[0].start, end: units[units.len() - 1].end }
     }
 }
 
-/// A model's tokenizer and chat template. The worker starts at the first call, serves one call at a time,
-/// and is replaced if it dies.
-///
-/// All methods fail with `model.refused` if the files cannot be loaded, and with `input.refused` if this
-/// call fails or exceeds a limit.
-#[derive(Debug)]
-pub struct Tokenizer {
-    program: PathBuf,
-    setup: Setup,
-    file: Vec<u8>,
-    worker: Mutex<Option<Worker>>,
-}
-
-#[derive(Debug)]
-struct Worker {
-    process: Child,
-    requests: BufWriter<PipeWriter>,
-    replies: BufReader<PipeReader>,
+/// The tokenisation of one prompt.
+pub(crate) struct Encoding<'a> {
+    image: &'a [u8],
+    meter: &'a Meter,
+    pub(crate) prompt: &'a [Char],
+    pub(crate) tokens: Buffer<'a, Token, 12>,
+    pub(crate) losses: Losses<'a>,
 }
 
 impl Tokenizer {
-    /// `file` is the content of `tokenizer.json`.
-    #[must_use]
-    pub fn new(file: Vec<u8>, settings: TextSettings, options: WorkerOptions) -> Self {
-        let memory_bytes = MEMORY_BASE_BYTES + MEMORY_PER_FILE_BYTE * file.len() as u64;
-        let setup = Setup { settings, memory_bytes, cpu_time: options.cpu_time };
-        Self { program: options.program, setup, file, worker: Mutex::default() }
-    }
-
-    /// See [`Pipeline::encode`](crate::Pipeline::encode).
-    pub fn encode(&self, text: &str) -> Result<Vec<u32>> {
-        self.call(&Request::Encode(text.to_owned()))
-    }
-
-    /// See [`Pipeline::encode_row`](crate::Pipeline::encode_row).
-    pub fn encode_row(&self, first: &str, second: Option<&str>, limit: RowLimit) -> Result<Row> {
-        let (first, second) = (first.to_owned(), second.map(str::to_owned));
-        self.call(&Request::EncodeRow { first, second, limit })
-    }
-
-    /// See [`Pipeline::spans`](crate::Pipeline::spans).
-    pub fn spans(&self, text: &str, limit: RowLimit) -> Result<Vec<Span>> {
-        self.call(&Request::Spans { text: text.to_owned(), limit })
-    }
-
-    /// See [`Pipeline::join`](crate::Pipeline::join).
-    pub fn join(&self, lists: Vec<Vec<String>>) -> Result<Vec<String>> {
-        self.call(&Request::Join(lists))
-    }
-
-    /// See [`Pipeline::encode_chat`](crate::Pipeline::encode_chat).
-    pub fn encode_chat(&self, chat: Chat) -> Result<Vec<u32>> {
-        self.call(&Request::EncodeChat(chat))
-    }
-
-    /// See [`Pipeline::call_syntax`](crate::Pipeline::call_syntax).
-    pub fn call_syntax(&self) -> Result<Option<CallSyntax>> {
-        self.call(&Request::CallSyntax)
-    }
-
-    /// See [`Pipeline::decode`](crate::Pipeline::decode).
-    pub fn decode(&self, context: &[u32], ids: &[u32]) -> Result<String> {
-        self.call(&Request::Decode { context: context.to_vec(), ids: ids.to_vec() })
-    }
-
-    /// See [`Pipeline::check_template`](crate::Pipeline::check_template).
-    pub fn check_template(&self) -> Result<Vec<u32>> {
-        self.call(&Request::CheckTemplate)
-    }
-
-    /// See [`Pipeline::is_usual_split`](crate::Pipeline::is_usual_split).
-    pub fn is_usual_split(&self, row: Vec<ShownToken>) -> Result<bool> {
-        self.call(&Request::IsUsualSplit(row))
-    }
-
-    fn call<T: DeserializeOwned>(&self, request: &Request) -> Result<T> {
-        let mut idle = self.worker.lock().unwrap_or_else(PoisonError::into_inner);
-        let alive = idle.take_if(|worker| matches!(worker.process.try_wait(), Ok(None)));
-        let mut worker = alive.map_or_else(|| self.start(), Ok)?;
-        let reply = match wire::write(&mut worker.requests, request).and_then(|()| worker.read()) {
-            Ok(reply) => {
-                *idle = Some(worker);
-                reply
-            }
-            Err(error) => Err(worker.explain(&error)),
-        };
-        reply.map_err(|why| problem(ErrorCode::InputRefused, &why))
-    }
-
-    fn start(&self) -> Result<Worker> {
-        let mut worker = self.spawn().map_err(|error| {
-            Problem::new(ErrorCode::Internal, format!("cannot start the tokenizer: {error}"))
+    pub(crate) fn encode<'a>(
+        &self,
+        image: &'a [u8],
+        prompt: &'a [Char],
+        meter: &'a Meter,
+    ) -> Result<Encoding<'a>> {
+        let (mut encoding, units) = Encoding::new(image, prompt, meter)?;
+        encoding.split_added(self.added, &units, &|encoding, part| {
+            let normalized = encoding.normalize(&self.normalizer, part)?;
+            encoding.split_added(self.added_normalized, &normalized, &|encoding, part| {
+                encoding.split_words(&self.pre_tokenizer, &self.model, part)
+            })
         })?;
-        let loaded = wire::write(&mut worker.requests, &self.setup)
-            .and_then(|()| wire::write_frame(&mut worker.requests, &self.file))
-            .and_then(|()| worker.read());
-        let why = match loaded {
-            Ok(Ok(())) => return Ok(worker),
-            Ok(Err(why)) => why,
-            Err(error) => worker.explain(&error),
-        };
-        Err(problem(ErrorCode::ModelRefused, &why))
+        Ok(encoding)
     }
 
-    fn spawn(&self) -> io::Result<Worker> {
-        let ((stdin, requests), (replies, stdout)) = (io::pipe()?, io::pipe()?);
-        let mut command = Command::new(&self.program);
-        command.arg0("palisade").arg(WORKER_MODE).env_clear();
-        // After Ctrl-C, the parent still needs its worker to finish the open requests.
-        command.process_group(0);
-        let process = command.stdin(stdin).stdout(stdout).stderr(Stdio::null()).spawn()?;
-        Ok(Worker { process, requests: BufWriter::new(requests), replies: BufReader::new(replies) })
+    /// Whether a caller's text cannot make the added token with this id.
+    pub(crate) fn is_control(&self, image: &[u8], id: u32) -> bool {
+        self.model.is_control.bytes(image)[id as usize] == 1
     }
 }
 
-impl Worker {
-    fn read<T: DeserializeOwned>(&mut self) -> io::Result<Reply<T>> {
-        wire::read(&mut self.replies, REPLY_BYTES_MAX)
+impl<'a> Encoding<'a> {
+    fn new(image: &'a [u8], prompt: &'a [Char], meter: &'a Meter) -> Result<(Self, Units<'a>)> {
+        let mut units = Units::with_capacity(meter, prompt.len())?;
+        for one in prompt {
+            let start = narrow(units.len());
+            units.push(Unit { value: one.value, start, end: start + 1 })?;
+        }
+        let losses = Losses::filled(meter, None, prompt.len())?;
+        Ok((Self { image, meter, prompt, tokens: Buffer::new(meter), losses }, units))
     }
 
-    /// Why the exchange has failed.
-    fn explain(mut self, error: &io::Error) -> String {
-        let what = match error.kind() {
-            io::ErrorKind::FileTooLarge => "gave a result that is too long",
-            // The pipes close only when the process exits.
-            io::ErrorKind::UnexpectedEof | io::ErrorKind::BrokenPipe => {
-                let signal = self.process.wait().ok().and_then(|status| status.signal());
-                match signal.map(Signal::try_from) {
-                    Some(Ok(Signal::SIGKILL | Signal::SIGXCPU)) => {
-                        "exceeded its CPU time, or was killed"
-                    }
-                    Some(Ok(Signal::SIGABRT | Signal::SIGSEGV)) => "exceeded its memory or stack",
-                    _ => "crashed",
+    fn normalize(&mut self, steps: &[Step], text: &[Unit]) -> Result<Units<'a>> {
+        let text = Units::copy_of(self.meter, text)?;
+        steps.iter().try_fold(text, |text, step| self.rewrite(step, &text))
+    }
+
+    fn split_words(&mut self, steps: &[Step], model: &Model, text: &[Unit]) -> Result<()> {
+        self.meter.charge(50)?;
+        match steps {
+            _ if text.is_empty() => Ok(()),
+            [] => self.encode_word(model, text),
+            [Step::Split(split), rest @ ..] => {
+                for &[start, end] in self.split(split, text)?.iter() {
+                    self.split_words(rest, model, &text[start as usize..end as usize])?;
+                }
+                Ok(())
+            }
+            [step, rest @ ..] => {
+                let text = self.rewrite(step, text)?;
+                self.split_words(rest, model, &text)
+            }
+        }
+    }
+
+    /// Emits the added tokens in a text, and passes what is between them to `between`.
+    fn split_added(
+        &mut self,
+        table: Table,
+        text: &[Unit],
+        between: &dyn Fn(&mut Self, &[Unit]) -> Result<()>,
+    ) -> Result<()> {
+        let trie = Trie(table.numbers(self.image));
+        let is_word = |at: usize| {
+            text.get(at).is_some_and(|unit| regex_syntax::is_word_character(unit.value))
+        };
+        let (mut at, mut done) = (0, 0);
+        while at < text.len() && !trie.is_empty() {
+            let Some((length, entry)) = self.longest_added(trie, &text[at..])? else {
+                at += 1;
+                continue;
+            };
+            self.meter.charge(100)?;
+            let (mut start, mut end) = (at, at + length);
+            at = end;
+            if entry & SINGLE_WORD != 0 && (is_word(start.wrapping_sub(1)) || is_word(end)) {
+                continue;
+            }
+            if entry & STRIPS_LEFT != 0 {
+                start = start.max(done);
+                while start > done && text[start - 1].value.is_whitespace() {
+                    start -= 1;
                 }
             }
-            _ => "gave a malformed result",
-        };
-        format!("the model's tokenizer or chat template {what}")
+            if entry & STRIPS_RIGHT != 0 {
+                end = end.max(done);
+                while end < text.len() && text[end].value.is_whitespace() {
+                    self.meter.charge(5)?;
+                    end += 1;
+                }
+            }
+            if done < start {
+                between(self, &text[done..start])?;
+            }
+            if start < end {
+                self.tokens.push(Token::new(entry & ID_MASK, &text[start..end]))?;
+            }
+            done = end;
+        }
+        if done < text.len() { between(self, &text[done..]) } else { Ok(()) }
     }
-}
 
-impl Drop for Worker {
-    fn drop(&mut self) {
-        drop(self.process.kill());
-        drop(self.process.wait());
+    /// The length and entry of the longest added token that may begin this text. The caller can contribute
+    /// only a leading space to a control token: Llama's normaliser makes that a part of each name.
+    fn longest_added(&self, trie: Trie<'_>, text: &[Unit]) -> Result<Option<(usize, u32)>> {
+        let (mut node, mut length, mut longest, mut is_own) = (Trie::ROOT, 0, None, true);
+        while length < text.len() {
+            let unit = text[length];
+            let Some(child) = self.descend(trie, node, unit)? else { break };
+            is_own &=
+                self.is_own(unit) || (length == 0 && self.prompt[unit.start as usize].value == ' ');
+            (node, length) = (child, length + 1);
+            match trie.value(node) {
+                Some(entry) if entry & CONTROL == 0 || (is_own && self.is_own(unit)) => {
+                    longest = Some((length, entry));
+                }
+                _ => {}
+            }
+        }
+        Ok(longest)
     }
-}
 
-/// A template chooses the text of its errors.
-fn problem(code: ErrorCode, why: &str) -> Problem {
-    Problem::new(code, printable(&format!("{why:.400}")))
+    fn descend(&self, trie: Trie<'_>, node: usize, unit: Unit) -> Result<Option<usize>> {
+        self.meter.charge(20 + 20 * unit.value.len_utf8())?;
+        Ok(trie.descend(node, unit.value.encode_utf8(&mut [0; 4]).as_bytes()))
+    }
+
+    fn is_own(&self, unit: Unit) -> bool {
+        self.prompt[unit.start as usize].origin == OWN
+            && self.prompt[unit.end as usize - 1].origin == OWN
+    }
+
+    /// Records that the model does not get these characters.
+    fn lose(&mut self, units: &[Unit], reason: UnreadReason) -> Result<()> {
+        for unit in units {
+            let losses = &mut self.losses[unit.start as usize..unit.end as usize];
+            self.meter.charge(15 + 2 * losses.len())?;
+            losses.fill(Some(reason));
+        }
+        Ok(())
+    }
 }

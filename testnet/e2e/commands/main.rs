@@ -41,6 +41,5 @@ mod testnet_disk_full;
 mod testnet_init;
 mod testnet_names;
 mod tls;
-mod tokenizer_process;
 mod upgrade_trial;
 mod verify;

@@ -44,7 +44,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("home", "protocol api keystore"),
     ("sdk", "protocol requests proof fs clock ledger model-files api keystore"),
     ("constraint", "proof"),
-    ("text", "api constraint"),
+    ("text", "requests"),
     ("models", "text requests protocol fs onnx-format model-files runner api keystore sdk"),
     (
         "gateway",

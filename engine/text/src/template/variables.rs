@@ -1,0 +1,334 @@
+//! Turns a chat into the variables of `apply_chat_template`, and gives its characters their origins.
+
+use std::collections::BTreeMap;
+
+use palisade_requests::{Chat, Function, Json, Message, Role, ToolCall};
+
+use super::render::{FUNCTIONS, Renderer};
+use super::value::{Arguments, Items, NESTING_MAX, Value, Values};
+use super::{ChatSettings, Ending};
+use crate::CallSyntax;
+use crate::meter::{Result, Stop};
+use crate::origin::Segment::{Index, Key, Path};
+use crate::origin::{Chars, Kind, OWN, Origin, Segment};
+use crate::row::invalid;
+
+/// The variables of each rendering, and the arguments that `apply_chat_template` acts on itself.
+const RESERVED: [&str; 9] = [
+    "messages",
+    "tools",
+    "documents",
+    "add_generation_prompt",
+    "enable_thinking",
+    "chat_template",
+    "continue_final_message",
+    "truncation",
+    "max_length",
+];
+
+/// Whether a text looks like `call_8fa3`. Such an id only links a result to its call, and most templates
+/// leave it out, so that is not reported.
+fn is_plain_id(id: &str) -> bool {
+    let is_separator = |one: char| "_-".contains(one);
+    id.len() <= 80
+        && id.chars().all(|one| one.is_ascii_alphanumeric() || is_separator(one))
+        && id
+            .split(is_separator)
+            .filter(|part| !part.contains(|one: char| one.is_ascii_digit()))
+            .count()
+            <= 2
+}
+
+fn parse_date(text: &str) -> Option<time::Date> {
+    let number = |start, end| text.get(start..end)?.parse::<u8>().ok();
+    let (year, month) = (text.get(..4)?.parse().ok()?, number(5, 7)?.try_into().ok()?);
+    time::Date::from_calendar_date(year, month, number(8, 10)?)
+        .ok()
+        .filter(|date| date.to_string() == text)
+}
+
+impl<'a> Renderer<'a> {
+    pub(super) fn define_variables(
+        &mut self,
+        settings: &'a ChatSettings,
+        chat: &'a Chat,
+        ending: Ending,
+    ) -> Result<()> {
+        let meter = self.meter;
+        let (mut messages, mut tools) = (Values::new(meter), Values::new(meter));
+        let list = self.sources.add(None, Path("/prompt/chat/messages"))?;
+        let mut called = BTreeMap::new();
+        for (at, message) in chat.messages.iter().enumerate() {
+            let source = self.sources.add(Some(list), Index(at))?;
+            let function = message.tool_call_id.as_ref().and_then(|id| called.get(id).copied());
+            messages.push(self.message(source, message, function)?)?;
+            called.extend(message.tool_calls.iter().map(|call| (&call.id, &call.name)));
+        }
+        let list = self.sources.add(None, Path("/prompt/chat/tools/functions"))?;
+        for (at, function) in chat.tools.iter().flat_map(|tools| &tools.functions).enumerate() {
+            let source = self.sources.add(Some(list), Index(at))?;
+            tools.push(self.tool(source, function)?)?;
+        }
+        let has_results = chat.messages.iter().any(|message| message.role == Role::Tool);
+        if let Some(role) = settings.describes_tools_as
+            && (has_results || !called.is_empty() || !tools.is_empty())
+        {
+            messages = self.write_tools_as_text(chat, &messages, &tools, role)?;
+            tools.truncate(0);
+        }
+        self.define_settings(chat)?;
+        for (name, token) in &settings.special_tokens {
+            self.globals.push((name, Value::own(meter, token)?))?;
+        }
+        self.globals.append(&[
+            ("messages", Value::list(messages)?),
+            ("tools", if tools.is_empty() { Value::None } else { Value::list(tools)? }),
+            ("documents", Value::None),
+            ("add_generation_prompt", Value::Bool(ending == Ending::GenerationPrompt)),
+            ("enable_thinking", Value::Bool(chat.thinking)),
+        ])
+    }
+
+    fn define_settings(&mut self, chat: &'a Chat) -> Result<()> {
+        let root = self.sources.add(None, Path("/prompt/chat"))?;
+        if let Some(date) = &chat.date {
+            let date = parse_date(date).ok_or_else(|| self.refuse(invalid("/prompt/chat/date")))?;
+            self.date = Some((date, self.atom(root, Path("/date"))?));
+        }
+        let source = self.sources.add(Some(root), Path("/variables"))?;
+        self.variables = self.members(source, &mut chat.variables.iter(), 0)?;
+        let is_reserved = |name: &str| {
+            RESERVED.contains(&name) || FUNCTIONS.contains(&name) || name.ends_with("_token")
+        };
+        if chat.variables.keys().any(|name| is_reserved(name)) {
+            return Err(self.refuse(invalid("/prompt/chat/variables")));
+        }
+        Ok(())
+    }
+
+    /// Templates test for members with `in`, so empty ones are left out. `function` is the one that this
+    /// message is a result of.
+    fn message(
+        &mut self,
+        source: usize,
+        message: &'a Message,
+        function: Option<&String>,
+    ) -> Result<Value<'a>> {
+        let content = self.string(source, "/content", Some(&message.content))?;
+        let name = match &message.name {
+            Some(name) if function == Some(name) => self.link(source, "/name", name)?,
+            name => self.string(source, "/name", name.as_ref())?,
+        };
+        let reasoning =
+            self.string(source, "/reasoning_content", message.reasoning_content.as_ref())?;
+        let (list, mut calls) =
+            (self.sources.add(Some(source), Path("/tool_calls"))?, Values::new(self.meter));
+        for (at, call) in message.tool_calls.iter().enumerate() {
+            let source = self.sources.add(Some(list), Index(at))?;
+            calls.push(self.tool_call(source, call)?)?;
+        }
+        Value::object(
+            self.meter,
+            &[
+                ("role", Value::own(self.meter, &message.role.to_string())?),
+                ("content", content),
+                ("name", name),
+                ("reasoning_content", reasoning),
+                (
+                    "tool_calls",
+                    if calls.is_empty() { Value::Undefined } else { Value::list(calls)? },
+                ),
+                ("tool_call_id", self.id(source, "/tool_call_id", message.tool_call_id.as_ref())?),
+            ],
+        )
+    }
+
+    fn tool_call(&mut self, source: usize, call: &'a ToolCall) -> Result<Value<'a>> {
+        let id = self.id(source, "/id", Some(&call.id))?;
+        let function = Value::object(
+            self.meter,
+            &[
+                ("name", self.string(source, "/name", Some(&call.name))?),
+                ("arguments", self.json(source, Path("/arguments"), &call.arguments, 0)?),
+            ],
+        )?;
+        let kind = Value::own(self.meter, "function")?;
+        Value::object(self.meter, &[("type", kind), ("id", id), ("function", function)])
+    }
+
+    fn tool(&mut self, source: usize, function: &'a Function) -> Result<Value<'a>> {
+        let name = self.string(source, "/name", Some(&function.name))?;
+        let description = self.string(source, "/description", function.description.as_ref())?;
+        let parameters = match &function.parameters {
+            Some(schema) => self.json(source, Path("/parameters"), schema, 0)?,
+            None => Value::Undefined,
+        };
+        let members = [("name", name), ("description", description), ("parameters", parameters)];
+        let (kind, function) =
+            (Value::own(self.meter, "function")?, Value::object(self.meter, &members)?);
+        Value::object(self.meter, &[("type", kind), ("function", function)])
+    }
+
+    fn traced(
+        &mut self,
+        parent: usize,
+        segment: Segment<'a>,
+        text: &'a str,
+        kind: Kind,
+    ) -> Result<Chars<'a>> {
+        let source = self.sources.add(Some(parent), segment)?;
+        self.sources.trace(source, text, kind)
+    }
+
+    fn string(
+        &mut self,
+        parent: usize,
+        path: &'a str,
+        text: Option<&'a String>,
+    ) -> Result<Value<'a>> {
+        let Some(text) = text else { return Ok(Value::Undefined) };
+        Value::text(self.traced(parent, Path(path), text, Kind::Text)?)
+    }
+
+    fn id(&mut self, parent: usize, path: &'a str, id: Option<&'a String>) -> Result<Value<'a>> {
+        match id {
+            Some(id) if is_plain_id(id) => self.link(parent, path, id),
+            _ => self.string(parent, path, id),
+        }
+    }
+
+    /// A string that links a result to its call, and that a template may leave out.
+    fn link(&mut self, parent: usize, path: &'a str, text: &'a str) -> Result<Value<'a>> {
+        self.meter.charge(500 + 40 * text.len())?;
+        let text = self.traced(parent, Path(path), text, Kind::Setting)?;
+        text.iter().for_each(|one| self.recognise(one.origin));
+        Value::text(text)
+    }
+
+    /// One origin for all the characters of a number or date.
+    fn atom(&mut self, parent: usize, segment: Segment<'a>) -> Result<Origin> {
+        Ok(self.traced(parent, segment, "0", Kind::Whole)?[0].origin)
+    }
+
+    fn json(
+        &mut self,
+        parent: usize,
+        segment: Segment<'a>,
+        json: &'a Json,
+        depth: u8,
+    ) -> Result<Value<'a>> {
+        self.meter.charge(50)?;
+        match json {
+            _ if depth > NESTING_MAX => Err(Stop::Failed),
+            Json::Null => Ok(Value::None),
+            Json::Bool(truth) => Ok(Value::Bool(*truth)),
+            Json::Number(number) => {
+                let origin = self.atom(parent, segment)?;
+                let float = number.as_f64().map(|number| Value::Float(number, origin));
+                number
+                    .as_i128()
+                    .map(|number| Value::Integer(number, origin))
+                    .or(float)
+                    .ok_or(Stop::Failed)
+            }
+            Json::String(text) => Value::text(self.traced(parent, segment, text, Kind::Setting)?),
+            Json::Array(items) => {
+                let (source, mut values) =
+                    (self.sources.add(Some(parent), segment)?, Values::new(self.meter));
+                for (at, item) in items.iter().enumerate() {
+                    values.push(self.json(source, Index(at), item, depth + 1)?)?;
+                }
+                Value::list(values)
+            }
+            Json::Object(members) => {
+                let source = self.sources.add(Some(parent), segment)?;
+                self.members(source, &mut members.iter(), depth + 1)
+            }
+        }
+    }
+
+    fn members(
+        &mut self,
+        parent: usize,
+        members: &mut dyn Iterator<Item = (&'a String, &'a Json)>,
+        depth: u8,
+    ) -> Result<Value<'a>> {
+        let mut values = Values::new(self.meter);
+        for (key, value) in members {
+            let source = self.sources.add(Some(parent), Key(key))?;
+            values.push(Value::text(self.sources.trace(source, key, Kind::Whole)?)?)?;
+            values.push(self.json(source, Path(""), value, depth)?)?;
+        }
+        Items::new(values).map(Value::Map)
+    }
+
+    /// Writes tools, calls and results into plain messages, in the syntax of Hermes. The tools are described
+    /// in the first message, which has the role `first`.
+    fn write_tools_as_text(
+        &mut self,
+        chat: &Chat,
+        messages: &[Value<'a>],
+        tools: &[Value<'a>],
+        first: Role,
+    ) -> Result<Values<'a>> {
+        let (mut turns, mut previous) = (Vec::<(Role, Chars<'a>, &Value<'a>)>::new(), None);
+        let none = Value::None;
+        for (&Message { role, .. }, message) in chat.messages.iter().zip(messages) {
+            let content = self.content_with_calls(role, message)?;
+            match (turns.last_mut(), previous.replace(role), role) {
+                // Many templates insist that user and assistant take turns.
+                (Some((_, text, _)), Some(Role::Tool), Role::Tool | Role::User) => {
+                    text.write("\n", OWN)?;
+                    text.append(&content)?;
+                }
+                (.., Role::Tool) => turns.push((Role::User, content, &none)),
+                _ => turns.push((role, content, message)),
+            }
+        }
+        if !tools.is_empty() {
+            match turns.first_mut() {
+                Some((role, text, _)) if *role == first => text.write("\n\n", OWN)?,
+                _ => turns.insert(0, (first, Chars::new(self.meter), &none)),
+            }
+            let text = &mut turns[0].1;
+            text.write("You can call these functions:\n<tools>\n", OWN)?;
+            for tool in tools {
+                self.tojson(tool, &Arguments::new(self.meter, &[])?)?.print(text)?;
+                text.write("\n", OWN)?;
+            }
+            text.write("</tools>\nTo call one, write:\n", OWN)?;
+            text.write(&CallSyntax::hermes().write(&[("...", "{...}")]), OWN)?;
+        }
+        let mut plain = Values::new(self.meter);
+        for (role, content, message) in turns {
+            plain.push(Value::object(
+                self.meter,
+                &[
+                    ("role", Value::own(self.meter, &role.to_string())?),
+                    ("content", Value::text(content)?),
+                    ("name", self.attribute(message, "name")?),
+                    ("reasoning_content", self.attribute(message, "reasoning_content")?),
+                ],
+            )?)?;
+        }
+        Ok(plain)
+    }
+
+    fn content_with_calls(&mut self, role: Role, message: &Value<'a>) -> Result<Chars<'a>> {
+        let mut text =
+            Chars::own(self.meter, if role == Role::Tool { "<tool_response>\n" } else { "" })?;
+        self.attribute(message, "content")?.print(&mut text)?;
+        text.write(if role == Role::Tool { "\n</tool_response>" } else { "" }, OWN)?;
+        for call in self.attribute(message, "tool_calls")?.items(self.meter)?.values.iter() {
+            let (function, syntax) = (self.attribute(call, "function")?, CallSyntax::hermes());
+            let gap = if text.is_empty() { "" } else { "\n" };
+            text.write(&[gap, &syntax.start, &syntax.before_name].concat(), OWN)?;
+            self.attribute(&function, "name")?.print(&mut text)?;
+            text.write(&syntax.before_arguments, OWN)?;
+            let arguments = self.attribute(&function, "arguments")?;
+            self.tojson(&arguments, &Arguments::new(self.meter, &[])?)?.print(&mut text)?;
+            text.write(&(syntax.after_arguments + &syntax.end), OWN)?;
+        }
+        Ok(text)
+    }
+}

@@ -1,0 +1,298 @@
+//! [`Text`]: an opened image. An image is its tables, then their [`Index`] in JSON, then the length of that.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use palisade_requests::{Chat, ChatFeatures, Prompt, RequestError, Side, Unread, UnreadReason};
+use serde::{Deserialize, Serialize};
+
+use crate::meter::{Result, Stop};
+use crate::origin::{Chars, Kind, Segment, Sources};
+use crate::row::invalid;
+use crate::template::{ChatSettings, Template};
+use crate::tokenizer::{Slot, Tokenizer};
+use crate::vocabulary::character_of_byte;
+use crate::{CallSyntax, Limit, Member, Meter, Refusal, Row, Span, TextFiles, Vocabulary, narrow};
+
+const CALL_FUEL: usize = 5000;
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Index {
+    tokenizer: Tokenizer,
+    chat: Option<ChatSettings>,
+    lowercase: bool,
+    default_prompt: String,
+    prompt_tokens: u32,
+}
+
+/// A model's tokenizer and chat template. No call changes it, not even one that panics.
+#[derive(Debug)]
+pub struct Text<'a> {
+    image: &'a [u8],
+    index: Index,
+    template: Option<Template<'a>>,
+    setup_fuel: u64,
+}
+
+impl TextFiles {
+    /// The loader's step: checks the files, and returns the image for [`Text::open`].
+    ///
+    /// # Errors
+    /// The refusal begins with `tokenizer.json` or `chat template`, and names what is not supported.
+    pub fn compile(&self) -> Result<Vec<u8>, Refusal> {
+        catch_unwind(|| self.write_image())
+            .unwrap_or_else(|_| Err(Refusal::new("tokenizer.json", "reading it has failed")))
+    }
+
+    fn write_image(&self) -> Result<Vec<u8>, Refusal> {
+        let (settings, mut image) = (&self.settings, Vec::new());
+        let chat = settings
+            .chat_template
+            .as_ref()
+            .map(|source| ChatSettings::compile(source, &settings.special_tokens, &mut image));
+        let (chat, written) =
+            chat.transpose().map_err(|why| Refusal::new("chat template", why))?.unzip();
+        let tokenizer = Tokenizer::compile(self, &written.unwrap_or_default(), &mut image)
+            .map_err(|why| Refusal::new("tokenizer.json", why))?;
+        let (lowercase, default_prompt) = (settings.lowercase, settings.default_prompt.clone());
+        let mut index = Index { tokenizer, chat, lowercase, default_prompt, prompt_tokens: 0 };
+        index.find_call_tokens(&image);
+        index.prompt_tokens = index
+            .count_prompt_tokens(&image)
+            .map_err(|_| Refusal::new("tokenizer.json", "it fails on the default prompt"))?;
+        let json = serde_json::to_vec(&index).expect("all keys are strings or numbers");
+        image.extend_from_slice(&json);
+        image.extend(narrow(json.len()).to_le_bytes());
+        Ok(image)
+    }
+}
+
+impl Index {
+    fn find_call_tokens(&mut self, image: &[u8]) {
+        let Some(ChatSettings { call_syntax: Some(syntax), .. }) = &mut self.chat else { return };
+        let (tokenizer, meter) = (&self.tokenizer, Meter::new(5_000_000, 4 << 20));
+        if let Ok(text) = Chars::own(&meter, &syntax.write(&[("f", "{}"); 2]))
+            && let Ok(encoding) = tokenizer.encode(image, &text, &meter)
+        {
+            for id in encoding.tokens.iter().map(|token| token.id) {
+                if tokenizer.is_control(image, id) && Some(id) != tokenizer.model.unknown {
+                    let name = tokenizer.vocabulary.pieces.get(image, id);
+                    syntax.tokens.insert(id, String::from_utf8_lossy(name).into_owned());
+                }
+            }
+        }
+    }
+
+    fn count_prompt_tokens(&self, image: &[u8]) -> Result<u32> {
+        if self.default_prompt.is_empty() {
+            return Ok(0);
+        }
+        let (frame, meter) = (&self.tokenizer.frames.single, Meter::new(10_000_000, 4 << 20));
+        let (_, prompt) =
+            self.prompt_of(&self.default_prompt, Member { pointer: "", text: "" }, &meter)?;
+        let count = self.tokenizer.encode(image, &prompt, &meter)?.tokens.len() + frame.len() - 1;
+        Ok(narrow(count) - u32::from(matches!(frame.last(), Some((Slot::Token(_), _)))))
+    }
+
+    fn prompt_of<'a>(
+        &self,
+        start: &str,
+        member: Member<'a>,
+        meter: &'a Meter,
+    ) -> Result<(Sources<'a>, Chars<'a>)> {
+        let (mut sources, mut prompt) = (Sources::new(meter), Chars::new(meter));
+        let source = sources.add(None, Segment::Path(member.pointer))?;
+        for part in [Chars::own(meter, start)?, sources.trace(source, member.text, Kind::Text)?] {
+            if self.lowercase { prompt.write_lowercase(&part)? } else { prompt.append(&part)? }
+        }
+        Ok((sources, prompt))
+    }
+}
+
+impl From<Stop> for RequestError {
+    fn from(stop: Stop) -> Self {
+        match stop {
+            Stop::Fuel => Self::FuelExhausted { needed: None },
+            Stop::Memory => Self::MemoryExceeded,
+            Stop::Failed => Self::TokenizerFailed,
+        }
+    }
+}
+
+impl<'a> Text<'a> {
+    /// `None` if the bytes are not what [`TextFiles::compile`] returns.
+    #[must_use]
+    pub fn open(image: &'a [u8]) -> Option<Self> {
+        let (rest, length) = image.split_last_chunk()?;
+        let json = &rest[rest.len().checked_sub(u32::from_le_bytes(*length) as usize)?..];
+        let index: Index = serde_json::from_str(str::from_utf8(json).ok()?).ok()?;
+        let source = index.chat.as_ref().map(|chat| chat.source.bytes(image));
+        let template = match source {
+            Some(source) => Some(Template::parse(str::from_utf8(source).ok()?).ok()?),
+            None => None,
+        };
+        // A new process takes a page fault for each part of the tables that a request first touches.
+        let fuel =
+            200_000 + image.len() / 4 + 40 * json.len() + 100 * source.map_or(0, <[u8]>::len);
+        Some(Self { image, index, template, setup_fuel: fuel as u64 })
+    }
+
+    /// The fuel for [`Self::open`], which a job pays once.
+    #[must_use]
+    pub fn setup_fuel(&self) -> u64 {
+        self.setup_fuel
+    }
+
+    #[must_use]
+    pub fn vocabulary(&self) -> Vocabulary<'a> {
+        Vocabulary { image: self.image, tables: self.index.tokenizer.vocabulary }
+    }
+
+    /// `None` for a model without a chat template.
+    #[must_use]
+    pub fn chat_features(&self) -> Option<ChatFeatures> {
+        self.index.chat.as_ref().map(|chat| chat.features)
+    }
+
+    /// How the model writes tool calls; `None` if it has no template, or a syntax that is not supported.
+    #[must_use]
+    pub fn call_syntax(&self) -> Option<&CallSyntax> {
+        self.index.chat.as_ref()?.call_syntax.as_ref()
+    }
+
+    /// The tokens of the default prompt as sentence-transformers counts them: with the control tokens
+    /// around it, except one at its end. It is 0 without such a prompt.
+    #[must_use]
+    pub fn prompt_tokens(&self) -> u32 {
+        self.index.prompt_tokens
+    }
+
+    /// The tokens of a text or a pair, after the default prompt and with those that the model expects
+    /// around it. The name of a control token in a text is tokenised as ordinary characters.
+    ///
+    /// # Errors
+    /// If the row is empty or too long, the meter runs out, or the tokenizer has no token for a word.
+    pub fn encode(
+        &self,
+        first: Member<'_>,
+        second: Option<Member<'_>>,
+        limit: Limit,
+        meter: &mut Meter,
+    ) -> Result<Row, RequestError> {
+        guarded(meter, &|meter| {
+            let frames = &self.index.tokenizer.frames;
+            let mut texts = vec![self.index.prompt_of(&self.index.default_prompt, first, meter)?];
+            if let Some(second) = second {
+                texts.push(self.index.prompt_of("", second, meter)?);
+            }
+            let frame = if second.is_some() { &frames.pair } else { &frames.single };
+            self.row(frame, &texts, [first.pointer, second.unwrap_or(first).pointer], limit)
+        })
+    }
+
+    /// The tokens of a prompt. Token ids are only truncated, and not checked.
+    ///
+    /// # Errors
+    /// Those of [`Self::encode`], and those of the chat template.
+    pub fn encode_prompt(
+        &self,
+        prompt: &Prompt,
+        limit: Limit,
+        meter: &mut Meter,
+    ) -> Result<Row, RequestError> {
+        if limit.truncate.is_some_and(|truncate| truncate.side != Side::Left) {
+            return Err(invalid("/truncate"));
+        }
+        match prompt {
+            Prompt::Text(text) => {
+                self.encode(Member { pointer: "/prompt/text", text }, None, limit, meter)
+            }
+            Prompt::Chat(chat) => guarded(meter, &|meter| self.encode_chat(chat, limit, meter)),
+            Prompt::Tokens(ids) => {
+                let member = "/prompt/tokens".to_owned();
+                let [kept, _] = limit.kept([ids.len(), 0], [&member; 2], 0)?;
+                meter.charge(10 * kept.len())?;
+                let mut row = Row { type_ids: vec![0; kept.len()], ..Row::default() };
+                (row.usage.tokens, row.usage.truncated) = (narrow(kept.len()), kept.start > 0);
+                if row.usage.truncated {
+                    let span = Some([0, narrow(kept.start)]);
+                    row.usage.unread.push(Unread { member, span, reason: UnreadReason::Truncated });
+                }
+                Ok(Row { ids: ids[kept].to_vec(), ..row })
+            }
+        }
+    }
+
+    fn encode_chat(&self, chat: &Chat, limit: Limit, meter: &Meter) -> Result<Row, RequestError> {
+        let (Some(template), Some(settings)) = (&self.template, &self.index.chat) else {
+            return Err(invalid("/prompt/chat"));
+        };
+        let prompt = template.prompt(settings, chat, meter)?;
+        self.row(&[(Slot::Text(0), 0)], &[prompt], ["/prompt/chat"; 2], limit)
+    }
+
+    fn row(
+        &self,
+        frame: &[(Slot, u32)],
+        texts: &[(Sources<'_>, Chars<'_>)],
+        pointers: [&str; 2],
+        limit: Limit,
+    ) -> Result<Row, RequestError> {
+        let (mut encodings, mut lengths) = (Vec::new(), [0; 2]);
+        for ((sources, prompt), length) in texts.iter().zip(&mut lengths) {
+            let encoding = self.index.tokenizer.encode(self.image, prompt, prompt.meter)?;
+            *length = encoding.tokens.len();
+            encodings.push((sources, encoding));
+        }
+        let kept = limit.kept(lengths, pointers, frame.len() - texts.len())?;
+        Ok(Row::assemble(frame, &mut encodings, &kept)?)
+    }
+
+    /// Where the tokens of a row are in the single text that it was made from.
+    #[must_use]
+    pub fn spans(&self, text: &str, row: &Row) -> Vec<Span> {
+        let (tokenizer, text) = (&self.index.tokenizer, Vec::from_iter(text.chars()));
+        let mut spans = Vec::new();
+        for (index, (&id, place)) in row.ids.iter().zip(&row.places).enumerate() {
+            let Some([mut start, mut end]) = place.map(|place| place.map(|at| at as usize)) else {
+                continue;
+            };
+            let piece = String::from_utf8_lossy(tokenizer.vocabulary.pieces.get(self.image, id));
+            if tokenizer.frames.trims_offsets {
+                let is_space = |one: &char| one.is_whitespace() || *one == character_of_byte(b' ');
+                let leading = piece.chars().take_while(is_space).count();
+                let is_first = spans.is_empty() || start == 0;
+                if !(is_first && leading == 1 && tokenizer.frames.has_prefix_space) {
+                    start = end.min(start + leading);
+                }
+                end =
+                    start.max(end.saturating_sub(piece.chars().rev().take_while(is_space).count()));
+            }
+            // These are the rules of the token classification pipeline of `transformers`.
+            let (piece, continues_word) = if Some(id) == tokenizer.model.unknown {
+                (text.get(start..end).unwrap_or_default().iter().collect(), false)
+            } else if tokenizer.model.prefix.is_empty() {
+                let is_space = |at: usize| text.get(at) == Some(&' ');
+                (piece.into_owned(), start > 0 && !is_space(start - 1) && !is_space(start))
+            } else {
+                (piece.to_string(), piece.chars().count() != (start..end).len())
+            };
+            spans.push(Span { index, piece, characters: start..end, continues_word });
+        }
+        spans
+    }
+
+    /// The text of some [`Span::piece`]s, as the tokenizer decodes it.
+    #[must_use]
+    pub fn join(&self, pieces: &[&str]) -> String {
+        self.index.tokenizer.spelling.join(pieces)
+    }
+}
+
+/// No panic is known. One would happen on every validator alike, so it only fails its request.
+fn guarded(
+    meter: &Meter,
+    call: &dyn Fn(&Meter) -> Result<Row, RequestError>,
+) -> Result<Row, RequestError> {
+    meter.charge(CALL_FUEL)?;
+    catch_unwind(AssertUnwindSafe(|| call(meter))).unwrap_or(Err(RequestError::TokenizerFailed))
+}
