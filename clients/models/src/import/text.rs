@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use palisade_proof::Task;
+use palisade_requests::Task;
 use palisade_sdk::Result;
-use palisade_text::TextSettings;
+use palisade_text::{TEMPLATE_BYTES_MAX, TextSettings};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -13,8 +13,6 @@ use super::{Source, unsupported};
 
 const TOKENIZER_CONFIG: &str = "tokenizer_config.json";
 const TOKEN_MAP: &str = "special_tokens_map.json";
-/// Published templates have up to some 20 kB.
-const TEMPLATE_BYTES_MAX: usize = 1 << 20;
 
 /// `config_sentence_transformers.json`.
 #[derive(Default, Deserialize)]
@@ -28,6 +26,12 @@ struct Prompts {
 struct Numbering {
     #[serde(default)]
     added_tokens: Vec<AddedToken>,
+    model: Pieces,
+}
+
+#[derive(Deserialize)]
+struct Pieces {
+    vocab: Value,
 }
 
 #[derive(Deserialize)]
@@ -46,13 +50,12 @@ pub(super) fn settings(source: &Source, task: Task, tokenizer: &[u8]) -> Result<
     }
     let config = source.json(TOKENIZER_CONFIG)?;
     let listed = one_or_many(&config["chat_control_tokens"]).iter().filter_map(content);
-    let ends = end_tokens(source, tokenizer)?;
-    let added = added_tokens(tokenizer)?;
-    let names: BTreeSet<&str> = added.iter().map(|token| token.content.as_str()).collect();
-    let ends = added.iter().filter(|token| ends.binary_search(&token.id).is_ok());
+    let tokens = token_ids(tokenizer)?;
+    let ends = ends_among(source, &tokens)?;
+    let ends = tokens.iter().filter(|(_, id)| ends.binary_search(id).is_ok());
     Ok(TextSettings {
-        special_tokens: special_tokens(source, |text| names.contains(text))?,
-        control_tokens: listed.chain(ends.map(|token| token.content.clone())).collect(),
+        special_tokens: special_tokens(source, |text| tokens.contains_key(text))?,
+        control_tokens: listed.chain(ends.map(|(name, _)| name.clone())).collect(),
         chat_template: chat_template(source, &config)?,
         ..TextSettings::default()
     })
@@ -71,8 +74,12 @@ pub(super) fn default_prompt(source: &Source) -> Result<String> {
 }
 
 /// Every token that some file names as the end of an answer, in ascending order. Fine-tuned models often
-/// name theirs in only one of the files. `tokenizer` has all named tokens among its added ones.
+/// name theirs in only one of the files.
 pub(super) fn end_tokens(source: &Source, tokenizer: &[u8]) -> Result<Vec<u32>> {
+    ends_among(source, &token_ids(tokenizer)?)
+}
+
+fn ends_among(source: &Source, tokens: &BTreeMap<String, u32>) -> Result<Vec<u32>> {
     let (mut ids, mut names) = (BTreeSet::new(), BTreeSet::new());
     for file in ["generation_config.json", "config.json", "genai_config.json"] {
         let file = source.json(file)?;
@@ -85,12 +92,7 @@ pub(super) fn end_tokens(source: &Source, tokenizer: &[u8]) -> Result<Vec<u32>> 
         let file = source.json(file)?;
         names.extend(["eos_token", "eot_token"].iter().filter_map(|key| content(&file[key])));
     }
-    ids.extend(
-        added_tokens(tokenizer)?
-            .iter()
-            .filter(|token| names.contains(&token.content))
-            .map(|token| token.id),
-    );
+    ids.extend(names.iter().filter_map(|name| tokens.get(name)));
     Ok(ids.into_iter().collect())
 }
 
@@ -111,8 +113,16 @@ fn chat_template(source: &Source, config: &Value) -> Result<Option<String>> {
     Ok(template)
 }
 
-fn added_tokens(tokenizer: &[u8]) -> Result<Vec<AddedToken>> {
-    Ok(serde_json::from_slice::<Numbering>(tokenizer).map_err(unsupported)?.added_tokens)
+fn token_ids(tokenizer: &[u8]) -> Result<BTreeMap<String, u32>> {
+    let file: Numbering = serde_json::from_slice(tokenizer).map_err(unsupported)?;
+    let mut ids: BTreeMap<String, u32> = match file.model.vocab {
+        Value::Array(scored) => {
+            scored.iter().zip(0..).filter_map(|(row, id)| Some((content(&row[0])?, id))).collect()
+        }
+        numbered => serde_json::from_value(numbered).map_err(unsupported)?,
+    };
+    ids.extend(file.added_tokens.into_iter().map(|token| (token.content, token.id)));
+    Ok(ids)
 }
 
 /// A token is written as its text, or as an object with options.

@@ -1,13 +1,11 @@
-//! Makes the one `tokenizer.json` that tokenizes as `AutoTokenizer` of `transformers` 5 does.
+//! Takes a source's `tokenizer.json` unchanged, or writes one if it has none.
 //!
-//! A published `tokenizer.json` is not enough. Older repositories have only `vocab.txt`, or
-//! `vocab.json` and `merges.txt`. And for most families `transformers` takes just the vocabulary from
-//! these files: the steps around it come from the tokenizer's [`Class`] and its [`Settings`].
+//! Older repositories have only `vocab.txt`, or `vocab.json` and `merges.txt`. The steps around such a
+//! vocabulary come from the tokenizer's [`Class`] and its [`Settings`], as in `transformers` 5.
 //!
-//! The hash of the result is part of a model's root, so its bytes must not change within a recipe.
+//! The result is part of a model's root, so its bytes must not change within a recipe.
 
 mod class;
-mod object;
 mod settings;
 #[cfg(test)]
 mod tests;
@@ -17,69 +15,47 @@ use std::fmt;
 
 use palisade_api::{ErrorCode, Problem, printable};
 use palisade_sdk::Result;
-use serde::Serialize;
+use palisade_text::TOKENS_MAX;
+use serde_json::{Value, json};
 
-use self::class::{Algorithm, Class};
-use self::object::Object;
+use self::class::Class;
 use self::settings::{AddedToken, Settings};
 use super::Source;
-use crate::vocabulary::{Pieces, TOKENS_MAX};
 
 const FILE: &str = "tokenizer.json";
-
-/// The member `model` of a tokenizer.
-#[derive(Serialize)]
-#[serde(tag = "type")]
-enum Model<'a> {
-    WordPiece {
-        unk_token: &'a str,
-        continuing_subword_prefix: &'a str,
-        max_input_chars_per_word: usize,
-        vocab: BTreeMap<&'a str, usize>,
-    },
-    #[serde(rename = "BPE")]
-    Bpe { vocab: BTreeMap<String, usize>, merges: Vec<(&'a str, &'a str)> },
-}
 
 /// Whether the source has the files of a tokenizer.
 pub(crate) fn exists(source: &Source) -> bool {
     [FILE, "vocab.txt", "merges.txt"].into_iter().any(|name| source.has(name))
 }
 
-/// Returns the source's tokenizer, without truncation or padding.
+/// Returns the source's tokenizer.
 ///
 /// # Errors
 /// `model.refused` if its files are missing or malformed, or its class is not supported.
 pub(crate) fn read(source: &Source) -> Result<Vec<u8>> {
     let settings = Settings::read(source)?;
     let class = Class::of(&settings)?;
-    let published = source.has(FILE).then(|| text(source, FILE)).transpose()?;
-    let mut file = match &published {
-        Some(text) => Object::parse(text)?,
-        None => from_vocabulary(source, class, &settings)?,
-    };
-    let model = file.object("model")?;
-    let pieces = model.get("vocab")?.ok_or_else(|| refused("it has no vocabulary"))?;
-    // The steps of a class would make nonsense of another kind of vocabulary.
-    let algorithm = Algorithm::of(&file, &model, &pieces);
-    let class = class.filter(|class| published.is_none() || algorithm == Some(class.algorithm()));
-
-    let mut tokens = Tokens::new(pieces);
-    tokens.add_all(file.get("added_tokens")?.unwrap_or_default(), &settings, class);
-    if let Some(class) = class {
-        class.set_steps(&mut file, &settings)?;
-        let named = |role: &str| tokens.added.get(settings.token(role, class)?);
-        match class.post_processor(&settings, named) {
-            Ok(Some(step)) => file.set("post_processor", &step)?,
-            Err(role) if published.is_none() => return Err(refused(format!("it has no {role}"))),
-            _ => {}
-        }
+    if let Some(published) = source.read(FILE)? {
+        return Ok(published);
     }
+    let class = class.ok_or_else(|| needs_file(source, &settings))?;
+    let (mut model, ids) = read_vocabulary(source, class, &settings)?;
+    model["vocab"] = json!(ids);
+    let mut tokens = Tokens { next_id: ids.len(), ids, added: BTreeMap::new() };
+    tokens.add_all(&settings, class);
+    let named = |role: &str| tokens.added.get(settings.token(role, class)?);
+    let post_processor = class
+        .post_processor(&settings, named)
+        .map_err(|role| refused(format!("it has no {role}")))?;
+    let (normalizer, pre_tokenizer, decoder) = class.steps(&settings);
     let mut added = Vec::from_iter(tokens.added.values());
     added.sort_by_key(|token| token.id);
-    file.set("added_tokens", &added)?;
-    file.set("truncation", &())?;
-    file.set("padding", &())?;
+    let mut file = json!({
+        "version": "1.0", "added_tokens": added, "normalizer": normalizer,
+        "pre_tokenizer": pre_tokenizer, "post_processor": post_processor, "decoder": decoder,
+    });
+    file["model"] = model;
     Ok(file.to_string().into_bytes())
 }
 
@@ -93,43 +69,40 @@ pub(crate) fn special_tokens(
     Ok(named.map(|(role, token)| (role.to_owned(), token.content)).collect())
 }
 
-/// A tokenizer that has only its `model`, from the files that came before `tokenizer.json`.
-fn from_vocabulary(
+/// The member `model` of a tokenizer, and its `vocab`, from the files that came before `tokenizer.json`.
+fn read_vocabulary(
     source: &Source,
-    class: Option<Class>,
+    class: Class,
     settings: &Settings,
-) -> Result<Object<'static>> {
-    let mut file = Object::default();
-    file.set("version", &"1.0")?;
-    match class.map(|class| (class, class.algorithm())) {
-        Some((class, Algorithm::WordPiece)) => {
+) -> Result<(Value, BTreeMap<String, usize>)> {
+    match class {
+        Class::Bert | Class::Mpnet => {
             let text = text(source, "vocab.txt")?;
-            let vocab: BTreeMap<_, _> = lines(&text)?.map(str::trim_end).zip(0..).collect();
-            let unknown = settings.token("unk_token", class);
-            let model = Model::WordPiece {
-                unk_token: unknown
-                    .filter(|token| vocab.contains_key(token))
-                    .ok_or_else(|| refused("vocab.txt lacks the unk_token"))?,
-                continuing_subword_prefix: "##",
-                max_input_chars_per_word: 100,
-                vocab,
-            };
-            file.set("model", &model)?;
+            let ids =
+                BTreeMap::from_iter(lines(&text)?.map(|line| line.trim_end().to_owned()).zip(0..));
+            let unknown =
+                settings.token("unk_token", class).filter(|token| ids.contains_key(*token));
+            let model = json!({
+                "type": "WordPiece", "continuing_subword_prefix": "##", "max_input_chars_per_word": 100,
+                "unk_token": unknown.ok_or_else(|| refused("vocab.txt lacks the unk_token"))?,
+            });
+            Ok((model, ids))
         }
-        Some((_, Algorithm::ByteLevelBpe)) => {
-            let vocab = serde_json::from_str(&text(source, "vocab.json")?).map_err(refused)?;
+        Class::Roberta | Class::Gpt2 | Class::Qwen2 => {
+            let ids = serde_json::from_str(&text(source, "vocab.json")?).map_err(refused)?;
             let text = text(source, "merges.txt")?;
             let merges = lines(&text)?.filter(|line| !line.starts_with("#version"));
-            let merges: Option<_> = merges.map(|line| line.split_once(' ')).collect();
+            let merges: Option<Vec<_>> = merges.map(|line| line.split_once(' ')).collect();
             let merges = merges.ok_or_else(|| refused("a line of merges.txt is not a pair"))?;
-            file.set("model", &Model::Bpe { vocab, merges })?;
+            Ok((json!({"type": "BPE", "merges": merges}), ids))
         }
-        _ => {
-            let class = settings.tokenizer_class.as_deref().unwrap_or("this model");
-            return Err(refused(format!("{source} has no {FILE}, which {class} needs")));
-        }
+        Class::Llama | Class::Gemma => Err(needs_file(source, settings)),
     }
-    Ok(file)
+}
+
+fn needs_file(source: &Source, settings: &Settings) -> Problem {
+    let class = settings.tokenizer_class.as_deref().unwrap_or("this model");
+    refused(format!("{source} has no {FILE}, which {class} needs"))
 }
 
 fn text(source: &Source, name: &str) -> Result<String> {
@@ -153,22 +126,12 @@ struct Tokens {
 }
 
 impl Tokens {
-    fn new(pieces: Pieces) -> Self {
-        let (next_id, ids) = match pieces {
-            Pieces::WithIds(ids) => (ids.len(), ids),
-            Pieces::WithScores(scores) => {
-                (scores.len(), scores.into_iter().map(|(piece, _)| piece).zip(0..).collect())
-            }
-        };
-        Self { ids, next_id, added: BTreeMap::new() }
-    }
-
-    /// Follows `TokenizersBackend.__init__`. `of_file` are the added tokens of `tokenizer.json`.
-    fn add_all(&mut self, of_file: Vec<AddedToken>, settings: &Settings, class: Option<Class>) {
-        for token in settings.added_tokens(of_file) {
+    /// Follows `TokenizersBackend.__init__`.
+    fn add_all(&mut self, settings: &Settings, class: Class) {
+        for token in settings.added_tokens() {
             self.add(token);
         }
-        for (_, token) in settings.named_tokens(class, |text| self.ids.contains_key(text)) {
+        for (_, token) in settings.named_tokens(Some(class), |text| self.ids.contains_key(text)) {
             match self.added.get_mut(&token.content) {
                 Some(known) => known.special = true,
                 None => self.add(token),

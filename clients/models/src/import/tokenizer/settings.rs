@@ -8,7 +8,7 @@ use palisade_sdk::Result;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{Class, FILE, Source};
+use super::{Class, Source};
 
 /// The special tokens that every class knows, in the order in which new ones get their ids.
 pub(super) const ROLES: [&str; 7] =
@@ -23,7 +23,6 @@ pub(super) struct Settings {
     pub(super) tokenize_chinese_chars: Option<bool>,
     pub(super) add_prefix_space: Option<bool>,
     pub(super) trim_offsets: Option<bool>,
-    pub(super) legacy: Option<bool>,
     pub(super) add_bos_token: Option<bool>,
     pub(super) add_eos_token: Option<bool>,
     /// If it is there, `special_tokens_map.json` and `added_tokens.json` do not count.
@@ -75,9 +74,6 @@ impl Settings {
         let model: ModelConfig = source.parse("config.json")?.unwrap_or_default();
         settings.model_type = model.model_type.unwrap_or_default();
         settings.tokenizer_class = settings.tokenizer_class.or(model.tokenizer_class);
-        if source.has(FILE) {
-            (settings.add_bos_token, settings.add_eos_token) = (None, None);
-        }
         if settings.added_tokens_decoder.is_none() {
             let mut special = source.parse("special_tokens_map.json")?.unwrap_or_default();
             settings.others.append(&mut special);
@@ -95,10 +91,9 @@ impl Settings {
     }
 
     /// The tokens that come with an id, in their order. A later one replaces one of the same text.
-    pub(super) fn added_tokens(&self, mut of_file: Vec<AddedToken>) -> Vec<AddedToken> {
+    pub(super) fn added_tokens(&self) -> Vec<AddedToken> {
         if let Some(configured) = &self.added_tokens_decoder {
-            of_file.extend(configured.values().cloned());
-            return of_file;
+            return configured.values().cloned().collect();
         }
         let special = self
             .named_tokens(None, |_| false)
@@ -111,7 +106,7 @@ impl Settings {
             special: special.contains(content),
             ..AddedToken::special(content)
         });
-        let by_id = BTreeMap::from_iter(listed.chain(of_file).map(|token| (token.id, token)));
+        let by_id = BTreeMap::from_iter(listed.map(|token| (token.id, token)));
         by_id.into_values().collect()
     }
 

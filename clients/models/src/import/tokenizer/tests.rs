@@ -4,18 +4,15 @@ use std::sync::Arc;
 
 use palisade_protocol::digest::sha256;
 use palisade_sdk::Progress;
+use palisade_text::{TextFiles, TextSettings};
 
 use super::*;
-use crate::vocabulary_of;
 
 type File = (&'static str, &'static str);
 
 const WORDS: File = ("vocab.txt", "[UNK]\n[CLS]\r\n[SEP]\n<s>\n</s>\na\n##b\n");
 const BYTES: File = ("vocab.json", r#"{"<s>": 0, "</s>": 1, "a": 2, "Ġ": 3, "Ġa": 4}"#);
 const MERGES: File = ("merges.txt", "#version: 0.2\nĠ a\n");
-const PIECES: File = (FILE, r#"{"model": {"vocab": {"<s>": 0, "▁a": 1}, "merges": []}}"#);
-const SCORES: File =
-    (FILE, r#" {"model" : {"vocab": [["<s>", 0], ["</s>", -1.10]]} , "padding": {"a": "},"}} "#);
 
 fn tokenizer(class: &str, files: &[File]) -> Result<String> {
     let folder = tempfile::tempdir().unwrap();
@@ -31,29 +28,29 @@ fn tokenizer(class: &str, files: &[File]) -> Result<String> {
 /// Other bytes would give published models other roots, which needs a new recipe.
 #[test]
 fn every_class_keeps_its_bytes_and_has_a_vocabulary() {
-    let classes: [(_, &[File]); 8] = [
+    let classes: [(_, &[File]); 5] = [
         ("Bert", &[WORDS]),
         ("MPNet", &[WORDS]),
         ("Roberta", &[BYTES, MERGES]),
         ("GPT2", &[BYTES, MERGES]),
         ("Qwen2", &[BYTES, MERGES]),
-        ("XLMRoberta", &[SCORES]),
-        ("Llama", &[PIECES]),
-        ("Gemma", &[PIECES]),
     ];
     let all = classes.map(|(class, files)| tokenizer(class, files).unwrap());
     for file in &all {
-        vocabulary_of(file.as_bytes()).unwrap();
+        TextFiles { tokenizer: file.clone().into(), settings: TextSettings::default() }
+            .compile()
+            .unwrap();
     }
     let golden = "2e37c7a5496a19f75f6683b614eec2d2a9790d773a080e4830d17d24892f9776";
     assert_eq!(sha256(all.concat().as_bytes()).to_string(), golden);
 }
 
+/// SmolLM2 names the class of GPT-2, which would drop its step for digits.
 #[test]
-fn a_file_that_its_class_does_not_fit_loses_only_padding_and_truncation() {
-    let model = r#""model":{"vocab": [["<s>", 0], ["</s>", -1.10]]}"#;
-    let expected = format!(r#"{{"added_tokens":[],{model},"padding":null,"truncation":null}}"#);
-    assert_eq!(tokenizer("Bert", &[SCORES]).unwrap(), expected);
+fn a_published_file_is_unchanged() {
+    let file =
+        r#" {"pre_tokenizer": {"type": "Digits"}, "model": {"vocab": {"1": 0}, "merges": []}} "#;
+    assert_eq!(tokenizer("GPT2", &[(FILE, file), BYTES, MERGES]).unwrap(), file);
 }
 
 #[test]
@@ -66,12 +63,10 @@ fn paths_and_credentials_in_the_configuration_stay_out() {
 
 #[test]
 fn what_cannot_be_built_is_refused_by_name() {
-    let cases: [(_, &[File], _); 9] = [
+    let cases: [(_, &[File], _); 7] = [
         ("Bert", &[], "no vocab.txt"),
         ("Bert", &[("vocab.txt", "a\n")], "unk_token"),
         ("Bert", &[("vocab.txt", "[UNK]\n")], "cls_token"),
-        ("Bert", &[(FILE, "{}")], "no model"),
-        ("Bert", &[(FILE, r#"{"model": {"#)], "EOF"),
         ("GPT2", &[BYTES], "no merges.txt"),
         ("GPT2", &[BYTES, ("merges.txt", "a\n")], "not a pair"),
         ("Llama", &[("tokenizer.model", "")], "no tokenizer.json, which LlamaTokenizer"),
