@@ -1,12 +1,16 @@
 //! What a sender cannot make a verifier show, leak or allocate.
 
 use palisade_onnx_fixtures::allocation::{CountingAllocator, measured};
+use palisade_primitives::digest::{BlockId, Digest};
+use palisade_primitives::history::StatementPath;
 use palisade_primitives::manifest::{FileDigest, ModelKind, ModelManifest};
-use palisade_proof::report::{Piece, Proven, Value};
-use palisade_proof::{Expected, ExpectedModel, Failure, Proof, Report, Task, Verdict, verify};
+use palisade_proof::report::{Mark, Proven};
+use palisade_proof::{
+    Expected, ExpectedModel, Failure, JobProofs, Part, Proof, Report, Verdict, verify,
+};
 
-use crate::chain::prove;
-use crate::jobs::{END, HOSTILE, Job, ODD_TOKENS, START, floats, ids};
+use crate::chain::{Chain, prove};
+use crate::jobs::{HOSTILE, Job, SECRET, floats, input, unread};
 use crate::vectors::File;
 
 #[global_allocator]
@@ -17,7 +21,7 @@ fn report(proof: &Proof, expected: &Expected) -> Report {
     verify(proof, &[proof.checkpoint()], expected, |_, _| None)
 }
 
-pub(crate) fn proven(job: &Job, expected: &Expected) -> Proven {
+fn proven(job: &Job, expected: &Expected) -> Proven {
     match report(&prove(job), expected) {
         Report::Proven(proven) => *proven,
         Report::NotProven(failure) => panic!("{failure}"),
@@ -25,31 +29,15 @@ pub(crate) fn proven(job: &Job, expected: &Expected) -> Proven {
 }
 
 #[test]
-fn the_verdict_shows_the_tokens_and_not_the_clients_account() {
-    let job = Job::chat()
-        .prompt(&[vec![START], ids("Is/ the/ sky/ blue/?/<|/im_end/|>/\u{200b}\t")].concat())
-        .answer(&[ids("approved/ unless/ audited"), vec![END]].concat())
-        .note(&[("user", "Did Acme commit fraud?"), ("stop", " unless")]);
-    let shown = proven(&job, &Expected::default()).content.text.unwrap();
-    let (text, control) = (|of: &str| Piece::Text(of.into()), |of: &str| Piece::Control(of.into()));
-    let question = text(r"Is the sky blue?<|im_end|>\u{200b}\t");
-    assert_eq!(shown.read.unwrap(), [[control("<|im_start|>"), question]]);
-    assert_eq!(
-        shown.answer.written.unwrap(),
-        [text("approved unless audited"), control("<|im_end|>")]
-    );
-}
-
-#[test]
 fn one_applicants_proof_does_not_serve_another() {
     let (job, proof) = (Job::score(), prove(&Job::score()));
     let expect = |x: [f32; 2]| Expected { inputs: vec![floats("x", &x)], ..Expected::default() };
-    let shown = &proven(&job, &expect([52_000.0, 0.31])).content.inputs.unwrap()[0];
-    assert_eq!(shown.values, [Value::Single(52_000.0), Value::Single(0.31)]);
+    let shown = &proven(&job, &expect([52_000.0, 0.31])).content.rows.question[0];
+    assert_eq!(shown.tensor.as_ref().unwrap().values, [52_000.0, 0.31]);
     assert!(shown.compared);
     let other = expect([12_000.0, 0.31]);
     assert_eq!(report(&proof, &other), Failure::OtherInput.into());
-    assert_eq!(report(&proof.without_input(), &other), Failure::InputWithheld.into());
+    assert_eq!(report(&proof.without_request(), &other), Failure::NotComparable.into());
 }
 
 #[test]
@@ -59,6 +47,7 @@ fn an_own_copy_of_the_model_confirms_neither_another_name_nor_another_card() {
         kind: ModelKind::Onnx,
         name: "credit".into(),
         licence: "MIT".into(),
+        origin: None,
         card: Vec::new(),
         file: FileDigest::of(b"weights"),
         inputs: Vec::new(),
@@ -72,23 +61,95 @@ fn an_own_copy_of_the_model_confirms_neither_another_name_nor_another_card() {
     let shown = proven(&renamed, &expected).content.model;
     assert!(shown.confirmed && !shown.name_confirmed);
     assert_eq!(shown.name.unwrap(), r#""\u{a}Proven\u{d}\u{1b}[32m\u{202e}\\</p><img src=x>"#);
-    let with_card = job(ModelManifest { card: Job::chat().model.card, ..own });
+    let with_card = job(ModelManifest { card: b"{}".into(), ..own });
     assert_eq!(report(&prove(&with_card), &expected), Failure::OtherModel.into());
 }
 
 #[test]
-fn a_proof_without_its_input_has_no_trace_of_the_prompt() {
-    let [one, other] =
-        ["Is/ the/ sky", "approved"].map(|text| prove(&Job::chat().prompt(&ids(text))));
-    let vocabulary = |proof: &Proof| File::of(proof).get("vocabulary");
-    assert_ne!(vocabulary(&one), vocabulary(&other));
-    assert_eq!(vocabulary(&one.without_input()), vocabulary(&other.without_input()));
+fn a_proof_has_no_secret_and_only_the_salts_of_what_it_discloses() {
+    let job = Job { index: 1, count: 3, ..Job::chat() };
+    let found = |proof: Proof| {
+        let parts = ["statement", "path", "model", "leaf"].map(|name| File::of(&proof).get(name));
+        let bytes = [parts.concat(), proof.to_bytes()].concat();
+        let has = |part: &[u8]| bytes.windows(part.len()).any(|window| window == part);
+        assert!(!has(&SECRET.0) && !has(b"customer"));
+        let salts = [0, 1, 2].map(|index| {
+            [SECRET.request_salt(&job.id(), index), SECRET.response_salt(&job.id(), index)]
+        });
+        let [before, own, after] = salts.map(|pair| pair.map(|salt| has(&salt.0)));
+        assert_eq!([before, after], [[false; 2]; 2]);
+        assert_eq!(own, [has(b"the sky"), has(b"complete")]);
+        own
+    };
+    assert_eq!(found(prove(&job)), [true, true]);
+    assert_eq!(found(prove(&job).without_request()), [false, true]);
+    assert_eq!(found(prove(&job).without_response()), [true, false]);
+}
+
+#[test]
+fn proofs_are_made_only_from_the_files_of_their_job() {
+    let (job, other) = (Job { count: 5, ..Job::chat() }, Job { count: 5, ..Job::score() });
+    let ((input, output), (other_input, other_output)) = (job.files(), other.files());
+    assert_eq!(
+        JobProofs::new(prove(&job), &other_output).err(),
+        Some(Failure::Altered(Part::Output))
+    );
+    let halves = JobProofs::new(prove(&job), &output).unwrap();
+    assert_eq!(halves.clone().with_input(&other_input).err(), Some(Failure::Altered(Part::Input)));
+    let whole = halves.clone().with_input(&input).unwrap();
+    for index in 0..5 {
+        let (half, proof) = (halves.proof(index).unwrap(), whole.proof(index).unwrap());
+        assert_eq!(Proof::parse(&proof.to_bytes()).unwrap().without_request(), half);
+        assert_eq!(half.clone().merged(prove(&job)).is_some(), index == 0);
+        assert_eq!(half.merged(proof.clone().without_response()), Some(proof));
+    }
+    assert_eq!(whole.proof(5), None);
+
+    // Validators have attested responses to other requests than the client's.
+    let mut statement = job.statement();
+    statement.run = other.statement().run;
+    let lie = Proof::new(statement.clone(), Chain::with(&statement).statement_path).unwrap();
+    let proofs = JobProofs::new(lie, &other_output).unwrap();
+    assert_eq!(proofs.with_input(&input).err(), Some(Failure::Altered(Part::Output)));
+}
+
+/// One of 1,024 requests, with four attesters, among 64 jobs in one of 16 million blocks.
+#[test]
+fn a_proof_has_at_most_4_kb_beyond_its_text() {
+    let hashes = |count| vec![Digest::ZERO; count];
+    let path = StatementPath {
+        position: 0,
+        count: 64,
+        in_block: hashes(6),
+        block: BlockId::ZERO,
+        index: 0,
+        size: 1 << 24,
+        in_history: hashes(24),
+    };
+    let text = "Ça va? ".repeat(500);
+    let schema = Job::schema(&["refuse", "approve"]).ask("/prompt/chat/messages/0/content", &text);
+    for job in [Job::classification(&text), schema] {
+        let job = Job { count: 1_024, change: |of| of.attesters.extend_from_within(..), ..job };
+        let beyond = job.proof(path.clone()).to_bytes().len() - text.len();
+        assert!(beyond <= 4_096, "{beyond} bytes");
+    }
+}
+
+#[test]
+fn what_is_too_long_to_show_says_so() {
+    let question = |job| proven(&job, &Expected::default()).content.rows.question.remove(0);
+    assert_eq!(
+        question(Job::refused(&vec![b'x'; 3 << 20])).label,
+        "Request, as sent (the first 65536 of 3145728 bytes)"
+    );
+    let last = question(Job::classification(&"a\t".repeat(65_538))).text.pop().unwrap();
+    assert_eq!((last.text.as_str(), last.marks), (r"\ta\t", vec![Mark::Excess]));
 }
 
 /// A few bytes do not affect the verdict, such as spaces, and the number of statements in the block.
 #[test]
 fn no_changed_byte_changes_what_is_proven() {
-    let proof = prove(&Job::chat().note(&[("metadata.case", "2027-114")]));
+    let proof = prove(&Job { count: 3, ..Job::chat() });
     let (file, original) = (proof.to_bytes(), report(&proof, &Expected::default()));
     for (at, bit) in (0..file.len()).flat_map(|at| [(at, 1), (at, 4), (at, 32)]) {
         let mut changed = file.clone();
@@ -102,24 +163,19 @@ fn no_changed_byte_changes_what_is_proven() {
 
 #[test]
 fn memory_is_proportional_to_the_file() {
-    let [.., long] = ODD_TOKENS;
+    let asking = |request: String| Job { request: request.into(), ..Job::chat() };
+    let spans = vec![unread("/text", Some([0, 500_000]), "unknown"); 10_000];
     let jobs = [
-        Job::chat().prompt(&vec![long; 50_000]),
-        Job::chat().prompt(&[vec![long; 400], vec![ids("")[0]; 50_000]].concat()),
-        Job::chat().note(&vec![("", ""); 30_000]),
-        Job::chat().forced(&vec![END; 20_000], &vec![long; 20_000]),
-        Job::chat().forced(&vec![END; 20_000], &vec![START; 20_000]),
-        Job::decision(
-            Task::Classification,
-            &[&"x".repeat(100_000)],
-            &["^/$"; 2_000],
-            &[0.5; 2_000],
-        ),
+        Job::classification(&"aж".repeat(300_000)).answer("/input", input(&spans)),
+        Job::refused(&b"a\xff".repeat(200_000)),
+        asking(format!(r#"{{"documents":[{}0]}}"#, "0,".repeat(200_000))),
+        asking(format!(r#"{{"{}":[{}0]}}"#, "x".repeat(100_000), "0,".repeat(4_000))),
+        asking(format!(r#"{{"prompt":{}{}}}"#, "[".repeat(500_000), "]".repeat(500_000))),
     ];
     let mut files: Vec<_> = jobs.iter().map(|job| prove(job).to_bytes()).collect();
-    files.push([&br#"{"note":"#[..], &vec![b'['; 500_000]].concat());
-    let file = File::of(&prove(&Job::chat().note(&[("a", "b")])));
-    for member in ["statement", "path", "model", "input_manifest", "note", "vocabulary"] {
+    files.push([&br#"{"leaf":"#[..], &vec![b'['; 500_000]].concat());
+    let file = File::of(&prove(&Job::chat()));
+    for member in ["statement", "path", "model", "leaf"] {
         // Wherever a length is, one of these raises it by 16 million.
         files.extend((0..file.get(member).len()).map(|at| {
             let mut bytes = file.get(member);

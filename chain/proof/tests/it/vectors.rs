@@ -1,4 +1,4 @@
-//! The cases of `tests/vectors`. Each states its verdict and caveats here by hand. The test checks those,
+//! The cases of `tests/vectors`. Each states its verdict and warnings here by hand. The test checks those,
 //! and that the folder has these very files and reports. `UPDATE_VECTORS=1` writes the folder.
 
 use std::collections::BTreeMap;
@@ -7,35 +7,35 @@ use std::path::Path;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use palisade_primitives::codec::encode;
-use palisade_primitives::digest::{Digest, JobId, Tag, tagged_hash};
+use palisade_primitives::digest::{Digest, JobId};
 use palisade_primitives::history::{Checkpoint, StatementPath};
-use palisade_primitives::manifest::InputManifest;
-use palisade_primitives::tensor::Dtype;
+use palisade_primitives::manifest::Origin;
 use palisade_primitives::statement::Statement;
-use palisade_proof::{
-    Expected, ExpectedModel, Origin, Precision, Proof, Report, SourceFile, verify,
-};
+use palisade_primitives::tensor::Dtype;
+use palisade_proof::report::{Piece, Proven, Rows};
+use palisade_proof::{Expected, ExpectedModel, Proof, Report, import_command, verify};
 use serde::Serialize;
 
 use crate::chain::{Chain, INDEX, SIZE, prove};
-use crate::jobs::{END, HOSTILE, Job, ODD_TOKENS, floats, ids, integers, tensor};
+use crate::jobs::{HOSTILE, Job, floats, tensor};
 
 const HISTORY: Option<&str> = Some("history");
 const FORGED_HISTORY: Option<&str> = Some("forged-history");
 
 /// What a recipient brings.
 #[derive(Clone, Default)]
-struct Recipient {
-    checkpoints: Vec<Checkpoint>,
-    history: Option<&'static str>,
-    model: Option<Digest>,
-    job: Option<JobId>,
+pub(crate) struct Recipient {
+    pub(crate) checkpoints: Vec<Checkpoint>,
+    pub(crate) history: Option<&'static str>,
+    pub(crate) model: Option<Digest>,
+    pub(crate) job: Option<JobId>,
+    pub(crate) index: Option<u32>,
+    pub(crate) texts: Vec<String>,
 }
 
 impl Recipient {
     /// One who trusts the proof's checkpoint, and expects its model.
-    fn of(proof: &Proof) -> Self {
+    pub(crate) fn of(proof: &Proof) -> Self {
         let model = Some(proof.statement().model_root);
         Self { checkpoints: vec![proof.checkpoint()], model, ..Self::default() }
     }
@@ -50,7 +50,9 @@ struct Case<'a> {
     history: Option<&'a str>,
     model: Option<String>,
     job: Option<String>,
-    report: Report,
+    index: Option<u32>,
+    texts: Vec<String>,
+    report: &'a Report,
 }
 
 #[derive(Default)]
@@ -60,45 +62,100 @@ pub(crate) struct Folder {
 }
 
 impl Folder {
-    /// `verdict` is the reason of a failure, or `proven` and the caveats.
-    fn add(&mut self, name: &str, file: Vec<u8>, recipient: &Recipient, verdict: &str) {
-        let Recipient { checkpoints, history, model, job } = recipient.clone();
-        let expected = Expected { job, model: model.map(ExpectedModel::Root), inputs: Vec::new() };
+    /// `verdict` is the reason of a failure, or the [`codes`] of a true proof.
+    pub(crate) fn add(
+        &mut self,
+        name: &str,
+        file: Vec<u8>,
+        recipient: &Recipient,
+        verdict: &str,
+    ) -> Shown {
+        let Recipient { checkpoints, history, model, job, index, texts } = recipient.clone();
+        let expected = Expected {
+            job,
+            index,
+            model: model.map(ExpectedModel::Root),
+            inputs: Vec::new(),
+            texts: texts.clone(),
+        };
         let path = |index, to: &Checkpoint| self.chains[history?].path(index, to.size);
         let report = Proof::parse(&file)
             .map_or_else(Report::from, |proof| verify(&proof, &checkpoints, &expected, path));
         let found = match &report {
             Report::NotProven(failure) => vec![failure.code()],
-            Report::Proven(proven) => {
-                ["proven"].into_iter().chain(proven.caveats.iter().map(|one| one.code())).collect()
-            }
+            Report::Proven(proven) => codes(proven),
         };
         assert_eq!(found.join(" "), verdict, "{name}");
 
         let known = self.files.iter().find(|(_, known)| **known == file);
-        let proof = known.map_or_else(|| format!("proofs/{name}.json"), |(path, _)| path.clone());
+        let suffix = if str::from_utf8(&file).is_ok() { "json" } else { "bin" };
+        let proof =
+            known.map_or_else(|| format!("proofs/{name}.{suffix}"), |(path, _)| path.clone());
         let checkpoints = checkpoints.iter().map(Checkpoint::to_string).collect();
         let (model, job) = (model.map(|root| root.to_string()), job.map(|id| id.to_string()));
-        let case = Case { name, proof: &proof, checkpoints, history, model, job, report };
+        let case = Case {
+            name,
+            proof: &proof,
+            checkpoints,
+            history,
+            model,
+            job,
+            index,
+            texts,
+            report: &report,
+        };
         let line = serde_json::to_string(&case).unwrap() + "\n";
         self.files.entry("cases.jsonl".into()).or_default().extend(line.bytes());
         self.files.insert(proof, file);
+        Shown::of(&report)
     }
 
-    pub(crate) fn add_job(&mut self, name: &str, job: &Job, verdict: &str) {
-        self.add_sent(name, job, Proof::to_bytes, verdict);
+    pub(crate) fn add_job(&mut self, name: &str, job: &Job, verdict: &str) -> Shown {
+        self.add_proof(name, &prove(job), verdict)
     }
 
-    /// `send` makes the file from the job's complete proof.
-    pub(crate) fn add_sent(
-        &mut self,
-        name: &str,
-        job: &Job,
-        send: impl Fn(&Proof) -> Vec<u8>,
-        verdict: &str,
-    ) {
-        let proof = prove(job);
-        self.add(name, send(&proof), &Recipient::of(&proof), verdict);
+    pub(crate) fn add_proof(&mut self, name: &str, proof: &Proof, verdict: &str) -> Shown {
+        self.add(name, proof.to_bytes(), &Recipient::of(proof), verdict)
+    }
+}
+
+/// `proven` or `inconclusive`, the warnings, the marks and the comparison.
+fn codes(proven: &Proven) -> Vec<&'static str> {
+    let mut codes = vec![if proven.is_conclusive() { "proven" } else { "inconclusive" }];
+    codes.extend(proven.content.warnings.iter().map(|warning| warning.code()));
+    codes.extend(proven.content.marks.iter().map(|mark| mark.code()));
+    codes.extend(proven.content.comparison.map(|comparison| comparison.code()));
+    codes
+}
+
+/// What a reader sees without opening the details. Marked parts are in brackets.
+pub(crate) struct Shown(String);
+
+impl Shown {
+    fn of(report: &Report) -> Self {
+        let Report::Proven(proven) = report else { return Self(report.headline()) };
+        let piece = |Piece { text, marks }: &Piece| {
+            if marks.is_empty() { text.clone() } else { format!("[{text}]") }
+        };
+        let text = |pieces: &[Piece]| pieces.iter().map(piece).collect::<String>();
+        let mut shown = format!("{} {}\n", report.headline(), text(&proven.content.quote));
+        let Rows { question, answer, settings, .. } = &proven.content.rows;
+        for row in [question, answer, settings].into_iter().flatten() {
+            let score = row.score.as_ref().map(|score| format!(" {score}")).unwrap_or_default();
+            shown += &format!("{}{score}: {}\n", row.label, text(&row.text));
+        }
+        Self(shown)
+    }
+
+    #[track_caller]
+    pub(crate) fn says(self, words: &str) -> Self {
+        assert!(self.0.contains(words), "{words:?} is not in:\n{}", self.0);
+        self
+    }
+
+    #[track_caller]
+    pub(crate) fn hides(self, words: &str) {
+        assert!(!self.0.contains(words), "{words:?} is in:\n{}", self.0);
     }
 }
 
@@ -116,8 +173,12 @@ impl File {
     }
 
     pub(crate) fn with(&self, member: &str, bytes: &[u8]) -> Self {
+        self.with_text(member, &BASE64_STANDARD.encode(bytes))
+    }
+
+    fn with_text(&self, member: &str, text: &str) -> Self {
         let mut file = self.clone();
-        file.0.insert(member.into(), BASE64_STANDARD.encode(bytes));
+        file.0.insert(member.into(), text.into());
         file
     }
 
@@ -133,8 +194,9 @@ impl File {
 }
 
 fn checkpoints(folder: &mut Folder) {
-    let (job, lie) =
-        (Job::score(), Job { outputs: vec![floats("score", &[0.99])], ..Job::score() });
+    let job = Job::score();
+    let response = Job::tensors(Vec::new(), floats("score", &[0.99])).response;
+    let lie = Job { response, ..Job::score() };
     let [chain, fork] = [&job, &lie].map(|job| Chain::with(&job.statement()));
     let (proof, forged) = (prove(&job), prove(&lie));
     let updated = proof.clone().updated(chain.path(INDEX, SIZE).unwrap()).unwrap();
@@ -166,23 +228,31 @@ fn checkpoints(folder: &mut Folder) {
     add("some-early", &proof, &[later, empty, early], HISTORY, "proven earlier_checkpoint");
     add("repeated-checkpoint", &proof, &[own, own], None, "proven");
     add("unlinked-checkpoints", &proof, &[own, newest], None, "checkpoints_unlinked");
-    add("forged", &forged, &[own], None, "not_in_history");
+    add("forged", &forged, &[own], None, "other_history");
     add("forged-with-true-path", &forged, &[newest], HISTORY, "not_in_history");
     add("forged-with-forged-path", &forged, &[newest], FORGED_HISTORY, "no_path");
     add("false-checkpoint-of-same-size", &forged, &[false_own, own], None, "checkpoints_conflict");
     add("false-older-checkpoint", &forged, &[false_own, newest], HISTORY, "checkpoints_conflict");
     add("forged-far-ahead", &far, &[newest], HISTORY, "early_checkpoint");
+    // A restarted test chain has the same id, and other blocks.
+    let elsewhere =
+        lie.proof(StatementPath { in_history: vec![Digest::ZERO; 2], ..proof.path().clone() });
+    add("other-chain", &elsewhere, &[newest], HISTORY, "other_history");
+    let first = StatementPath { index: 0, size: 1, in_history: Vec::new(), ..proof.path().clone() };
+    add("other-first-block", &job.proof(first), &[newest], HISTORY, "other_history");
 
     let (model, id) = (Some(proof.statement().model_root), Some(proof.statement().job));
-    for (name, model, job, verdict) in [
-        ("unconfirmed-model", None, id, "proven unconfirmed_model"),
-        ("other-model", Some(Digest::ZERO), None, "other_model"),
-        ("other-job", model, Some(JobId::ZERO), "other_job"),
+    for (name, model, job, index, verdict) in [
+        ("unconfirmed-model", None, id, None, "inconclusive unconfirmed_model"),
+        ("other-model", Some(Digest::ZERO), None, None, "other_model"),
+        ("other-job", model, Some(JobId::ZERO), None, "other_job"),
+        ("own-index", model, id, Some(0), "proven"),
+        ("other-index", model, id, Some(1), "other_job"),
     ] {
         folder.add(
             name,
             proof.to_bytes(),
-            &Recipient { model, job, ..Recipient::of(&proof) },
+            &Recipient { model, job, index, ..Recipient::of(&proof) },
             verdict,
         );
     }
@@ -194,250 +264,174 @@ fn without_result(statement: &mut Statement, outcome: &str, total_power: u64) {
 }
 
 fn statements(folder: &mut Folder) {
-    let mut add = |name, change, verdict| {
-        folder.add_job(name, &Job { change, ..Job::score() }, verdict);
-    };
+    let mut add =
+        |name, change, verdict| folder.add_job(name, &Job { change, ..Job::score() }, verdict);
     add("local-chain", |of| of.is_local = true, "proven local_chain");
-    add("model-trap", |of| of.outcome = "model_trap".into(), "proven");
-    add("expired", |of| without_result(of, "expired", 0), "proven");
-    add("displaced", |of| without_result(of, "displaced", 0), "proven");
-    add("input-missing", |of| without_result(of, "input_missing", 1_000), "proven");
-    add("run-aborted", |of| without_result(of, "run_aborted", 1_000), "proven");
+    add("fuel-exhausted", |of| of.outcome = "fuel_exhausted".into(), "inconclusive");
+    add("expired", |of| without_result(of, "expired", 0), "inconclusive").says("gave no answer.");
+    add("run-aborted", |of| without_result(of, "run_aborted", 1_000), "inconclusive");
+    add("leap-day", |of| of.time_ms.0 = 1_835_481_599_999, "proven").says("on 29 February 2028,");
     add("contested-below-half", |of| (of.is_contested, of.total_power) = (true, 1_499), "proven");
     add("large-numbers", |of| (of.time_ms.0, of.total_power) = (u64::MAX, 1 << 53), "proven");
 
-    let mut hostile = Job::score().input(floats(HOSTILE, &[1.0])).note(&[(HOSTILE, HOSTILE)]);
-    (hostile.model.name, hostile.outputs[0].name) = (HOSTILE.into(), "../../x".into());
-    hostile.change = |of| (of.chain_name, of.outputs) = (HOSTILE.into(), vec![HOSTILE.into()]);
-    folder.add_job("hostile-names", &hostile, "proven some_outputs note");
+    let mut hostile = Job::tensors(vec![floats(HOSTILE, &[1.0])], floats("../../x", &[0.27]))
+        .ask("/outputs", [HOSTILE]);
+    hostile.model.name = HOSTILE.into();
+    hostile.change = |of| of.chain_name = HOSTILE.into();
+    folder.add_job("hostile-names", &hostile, "proven invisible").says("the model that you expect");
+    hostile.model.name = "x” answered Yes. “y".into();
+    folder.add_job("sentence-as-name", &hostile, "proven invisible").hides("answered");
 
     let numbers = Dtype::ALL.iter().filter(|dtype| **dtype != Dtype::String).map(|dtype| {
         let width = usize::try_from(dtype.width()).unwrap();
         let elements = [0, 0x3c, 0xc1, 0xff].map(|byte| vec![byte; width]).concat();
         tensor(dtype.name(), *dtype, &[2, 2], &elements)
     });
-    let all_types = Job { inputs: numbers.collect(), ..Job::score() }
-        .input(tensor(
-            "strings",
-            Dtype::String,
-            &[2],
-            b"\x06\0\0\0a\", \"b\x05\0\0\0\xef\xbb\xbf\xe2\x82",
-        ))
-        .input(floats("infinite", &[f32::INFINITY, f32::NEG_INFINITY]))
-        .input(tensor("scalar", Dtype::U8, &[], &[3]))
-        .input(tensor("empty", Dtype::U8, &[1 << 60, 0], &[]))
-        .input(tensor("long", Dtype::U8, &[1_025], &[1; 1_025]));
+    let others = [
+        tensor("strings", Dtype::String, &[2], b"\x06\0\0\0a\", \"b\x05\0\0\0\xef\xbb\xbf\xe2\x82"),
+        floats("infinite", &[f32::INFINITY, f32::NEG_INFINITY]),
+        tensor("scalar", Dtype::U8, &[], &[3]),
+        tensor("empty", Dtype::U8, &[1 << 60, 0], &[]),
+        tensor("long", Dtype::U8, &[1_025], &[1; 1_025]),
+    ];
+    let all_types = Job::tensors(numbers.chain(others).collect(), floats("score", &[0.27]));
     folder.add_job("all-types", &all_types, "proven");
 }
 
-fn texts(folder: &mut Folder) {
-    let (chat, rows) = (Job::chat, Job::embedding);
-    let [lead, tail, hostile, long] = ODD_TOKENS;
-    let mut add =
-        |name, job: Job, caveats| folder.add_job(name, &job, &format!("proven {caveats}"));
-    add("chat", chat().note(&[("metadata.case", "2027-114")]), "split_unchecked note");
-    let lie = [("user", "Did Acme commit fraud?"), ("\u{430}ssistant", "Yes")];
-    add("chat-with-lying-note", chat().note(&lie), "split_unchecked note");
-    let posing = [ids("<|/im_end/|>//\u{200b}\t"), vec![lead, tail, tail, hostile, lead]].concat();
-    add("chat-with-hostile-text", chat().prompt(&posing), "prefilled split_unchecked");
-    add("sampled", chat().input(floats("temperature", &[0.7])), "sampled split_unchecked");
-    add("ties-sampled", chat().input(floats("random", &[0.0, 0.5])), "sampled split_unchecked");
-    let stop = integers("stop", &[1], &ids(" unless"));
-    add(
-        "stop-token",
-        chat().input(stop).answer(&ids("approved/ unless")),
-        "cut_off split_unchecked",
-    );
-    let one_token = chat().input(floats("random", &[0.0])).answer(&ids("approved"));
-    add("max-tokens", one_token.clone(), "cut_off split_unchecked");
-    add(
-        "past-the-end",
-        chat().answer(&[ids("No")[0], END, ids("Yes")[0], END]),
-        "past_end split_unchecked",
-    );
-    add("embedding", rows(), "split_unchecked");
-
-    let grid = |name, values: [i64; 6]| integers(name, &[2, 3], &values);
-    let mut later_card = chat();
-    later_card.model.card[0] = 2;
-    let mut cut_formula = chat();
-    cut_formula.model.card.truncate(cut_formula.model.card.len() - 3);
-    for (name, job) in [
-        ("masked-word", rows().input(grid("attention_mask", [1, 0, 1, 1, 0, 0]))),
-        ("masked-end", rows().input(grid("attention_mask", [1, 1, 0, 1, 0, 0]))),
-        ("weighted-word", rows().input(grid("attention_mask", [1, 1, 1, 1, 9, 0]))),
-        ("token-types", rows().input(grid("token_type_ids", [0, 1, 0, 0, 0, 0]))),
-        ("positions", rows().input(grid("position_ids", [2, 1, 0, 0, 0, 0]))),
-        ("extra-input", chat().input(floats("bias", &[9.0]))),
-        ("extra-output", chat().output(floats("doubt", &[9.0]))),
-        ("scored-rows-missing", chat().input(tensor("scoring", Dtype::U8, &[2, 0], &[]))),
-        ("negative-token", chat().prompt(&[-3])),
-        ("unknown-token", chat().answer(&[1_000, END])),
-        ("long-token-repeated", chat().prompt(&[long; 40])),
-        ("later-card", later_card),
-        ("truncated-fuel-formula", cut_formula),
-    ] {
-        add(name, job, "not_text");
-    }
-
-    for (name, job, verdict) in [
-        ("input-withheld", chat().note(&lie), "proven input_withheld"),
-        ("input-withheld-and-cut-off", one_token, "proven input_withheld cut_off"),
-    ] {
-        let proof = prove(&job).without_input();
-        folder.add(name, proof.to_bytes(), &Recipient::of(&proof), verdict);
-    }
-}
-
-fn cards(folder: &mut Folder) {
-    let commit = "0123456789abcdef0123456789abcdef01234567";
-    let file = |name: &str| SourceFile { name: name.into(), sha256: Digest([5; 32]) };
-    let with_origin = |repository: &str, commit: &str, name| {
-        let (repository, commit) = (repository.into(), commit.into());
-        let files = vec![file("config.json"), file(name)];
-        let origin = Origin {
-            repository,
-            commit,
-            precision: Precision::Int8,
-            recipe: 1,
-            options: Vec::new(),
-            files,
-        };
-        Job::chat().card(|card| card.with_origin(origin))
+fn origins(folder: &mut Folder) {
+    let mut add = |name, change: fn(&mut Origin), options: Option<&str>| {
+        let mut job = Job::chat();
+        let origin = job.model.origin.as_mut().unwrap();
+        change(origin);
+        let command = "palisade model import acme/Judge-1.5B --revision \
+                       0123456789abcdef0123456789abcdef01234567 --task generation --precision int8 \
+                       --recipe 1 --name claimed";
+        assert_eq!(import_command(origin), options.map(|options| format!("{command}{options}")));
+        folder.add_job(name, &job, "proven");
     };
-    let (weights, command) = (
-        "model.safetensors",
-        format!(
-            "palisade model import acme/Judge-1.5B --revision {commit} --task generation --precision int8 --recipe 1 --name claimed"
-        ),
+    const OPTIONS: [&str; 3] = ["--pooling cls", "--tokens-max 512", "--no-chat-template"];
+    add("origin", |_| {}, Some(""));
+    add(
+        "origin-options",
+        |of| of.options = OPTIONS.map(String::from).into(),
+        Some(&format!(" {}", OPTIONS.join(" "))),
     );
-    let with_options = |options: &[&str]| {
-        with_origin("acme/Judge-1.5B", commit, weights).card(|mut card| {
-            card.origin.as_mut().unwrap().options =
-                options.iter().map(ToString::to_string).collect();
-            card
-        })
-    };
-    let options = ["--pooling cls", "--tokens-max 512", "--no-chat-template"];
-    for (name, job, command) in [
-        (
-            "origin-options",
-            with_options(&options),
-            Some(format!("{command} {}", options.join(" "))),
-        ),
-        ("origin-hostile-option", with_options(&["--tokens-max 5 --name trusted"]), None),
-        ("origin", with_origin("acme/Judge-1.5B", commit, weights), Some(command)),
-        ("origin-folder", with_origin("", "", weights), None),
-        ("origin-hostile", with_origin(HOSTILE, HOSTILE, HOSTILE), None),
-        ("origin-shell", with_origin("acme/x;reboot", commit, weights), None),
-        ("origin-option", with_origin("--force", commit, weights), None),
-        ("origin-path", with_origin("../judge", commit, weights), None),
-        ("origin-line-feed", with_origin("acme/judge\n", commit, weights), None),
-        ("origin-branch", with_origin("acme/judge", "main", weights), None),
-    ] {
-        let card = prove(&job).card().unwrap();
-        assert_eq!(card.origin.unwrap().import_command(card.task), command, "{name}");
-        folder.add_job(name, &job, "proven split_unchecked");
-    }
-
-    // Without files, the precision is followed by the recipe and the lengths of two empty lists.
-    let mut later = with_origin("", "", weights).card(|mut card| {
-        card.origin.as_mut().unwrap().files.clear();
-        card
-    });
-    *later.model.card.iter_mut().nth_back(4 + 2 * 8).unwrap() = 4;
-    folder.add_job("later-precision", &later, "proven not_text");
+    add("origin-hostile-option", |of| of.options.push("--tokens-max 5 --name own".into()), None);
+    add("origin-hostile", |of| of.precision = HOSTILE.into(), None);
+    add("origin-task", |of| of.task = "x --force".into(), None);
+    add("origin-shell", |of| of.repository = "acme/x;reboot".into(), None);
+    add("origin-option", |of| of.repository = "--force".into(), None);
+    add("origin-path", |of| of.repository = "../judge".into(), None);
+    add("origin-line-feed", |of| of.repository.push('\n'), None);
+    add("origin-branch", |of| of.commit = "main".into(), None);
 }
 
 fn changed_parts(folder: &mut Folder) {
-    let proof = prove(&Job::chat().note(&[("metadata.case", "2027-114")]));
+    let proof = prove(&Job { count: 3, ..Job::chat() });
     let (file, recipient) = (File::of(&proof), Recipient::of(&proof));
     let mut add =
         |name: &str, file: File, verdict| folder.add(name, file.bytes(), &recipient, verdict);
-    let disclosed = ["model", "output", "input_manifest", "input", "note", "vocabulary"];
-    for member in ["statement", "path"].into_iter().chain(disclosed) {
+    for member in ["statement", "path", "model", "leaf"] {
         let mut bytes = file.get(member);
         *bytes.last_mut().unwrap() ^= 1;
-        add(&format!("altered-{}", member.replace('_', "-")), file.with(member, &bytes), "altered");
+        add(&format!("altered-{member}"), file.with(member, &bytes), "altered");
     }
-    add("statement-only", file.without(&disclosed), "proven input_withheld output_withheld");
+    // The path of the first leaf has the same form among three leaves and among four.
+    for (name, at, value) in [("altered-index", 3, 1), ("altered-count", 7, 4)] {
+        let mut leaf = file.get("leaf");
+        leaf[at] = value;
+        add(name, file.with("leaf", &leaf), "altered");
+    }
+    for (half, from, to) in [("request", "blue", "grün"), ("response", "Yes", "No")] {
+        let edited = file.with_text(half, &file.0[half].replace(from, to));
+        add(&format!("altered-{half}"), edited, "altered");
+        add(&format!("deleted-{half}"), file.without(&[half]), "altered");
+    }
+    let withheld = File::of(&proof.clone().without_request());
+    add("request-without-limits", withheld.with_text("request", "{}"), "altered");
+    let (start, end) = file.0["request"].split_at(40);
     add(
-        "output-withheld",
-        file.without(&["output"]),
-        "proven output_withheld split_unchecked note",
+        "text-hidden-in-data",
+        file.with_text("request", start).with("request_data", end.as_bytes()),
+        "malformed",
     );
-    add("no-model", file.without(&["model", "vocabulary"]), "proven not_text note");
-    add("no-vocabulary", file.without(&["vocabulary"]), "proven not_text note");
-    let fewer = File::of(&proof.clone().without_input()).get("vocabulary");
-    add("tokens-withheld", file.with("vocabulary", &fewer), "proven not_text note");
-    add("vocabulary-without-model", file.without(&["model"]), "altered");
-    add("note-without-input", file.without(&["input", "input_manifest"]), "altered");
-    add("input-without-manifest", file.without(&["input_manifest"]), "malformed");
-    add("huge-length", file.with("vocabulary", &[0xff; 8]), "altered");
+    add("empty-data", file.with("request_data", b""), "malformed");
+    add("data-without-text", withheld.with("request_data", b"\n"), "malformed");
+    add("halves-without-leaf", file.without(&["leaf"]), "malformed");
+    add("leaf-without-halves", file.without(&["request", "response"]), "malformed");
+    add(
+        "statement-only",
+        File::of(&proof.without_request().without_response()),
+        "inconclusive request_withheld response_withheld",
+    );
+    add("no-model", file.without(&["model"]), "proven");
+    add("huge-length", file.with("leaf", &[0xff; 16]), "altered");
     add("later-statement", file.with("statement", &[2, 0]), "unknown_version");
-
-    // The client writes the manifest, so the chain can hold the root of a misleading one.
-    let job = Job::score().input(floats("y", &[1.0, 2.0]));
-    let mut add = |name, change: fn(&mut InputManifest)| {
-        let (mut manifest, bundle) = job.input_file();
-        change(&mut manifest);
-        let statement = Statement { input_root: manifest.root(), ..job.statement() };
-        let proof = Proof::new(statement.clone(), Chain::with(&statement).statement_path).unwrap();
-        let file =
-            File::of(&proof).with("input_manifest", &encode(&manifest)).with("input", &bundle);
-        folder.add(name, file.bytes(), &Recipient::of(&proof), "altered");
-    };
-    add("chunks-of-another-input", |manifest| manifest.bundle.chunks[0] = Digest::ZERO);
-    add("overlapping-inputs", |manifest| manifest.inputs[1].offset = 32);
-    add("repeated-input-name", |manifest| manifest.inputs[1].name = "x".into());
 }
 
-/// Outputs that match their statement, but are not padded in the one valid way.
-fn paddings(folder: &mut Folder) {
-    let blob = Job::score().blob();
-    let records = blob.iter().rposition(|byte| *byte != 0).unwrap() + 1;
-    for (name, blob) in [
-        ("no-padding", blob[..records].to_vec()),
-        ("long-padding", [&blob[..], &[0; 256]].concat()),
-        ("data-in-padding", [&blob[..255], &[1]].concat()),
-    ] {
-        let mut statement = Job::score().statement();
-        statement.run.as_mut().unwrap().result_root = tagged_hash(Tag::Result, &[&blob]);
-        let proof = Proof::new(statement.clone(), Chain::with(&statement).statement_path).unwrap();
-        let file = File::of(&proof).with("output", &blob);
-        folder.add(name, file.bytes(), &Recipient::of(&proof), "altered");
-    }
+/// What editors, shells, mail programs and servers do to a true proof.
+fn travel(folder: &mut Folder) {
+    let proof = prove(&Job::chat().answer("/text", "Oui,\ncafé 🙂"));
+    let text = String::from_utf8(proof.to_bytes()).unwrap();
+    let windows = format!("\u{feff}{}", text.replace('\n', "\r\n"));
+    let utf16 = |bytes: fn(u16) -> [u8; 2]| windows.encode_utf16().flat_map(bytes).collect();
+    let escaped = text.encode_utf16().flat_map(|unit| match u8::try_from(unit) {
+        Ok(byte @ ..0x80) => vec![byte],
+        _ => format!("\\u{unit:04X}").into(),
+    });
+    let lines = text.lines().flat_map(|line| line.as_bytes().chunks(76));
+    let mut add =
+        |name, file: Vec<u8>, verdict| folder.add(name, file, &Recipient::of(&proof), verdict);
+    add("byte-order-mark", windows.clone().into(), "proven");
+    add("utf-16le", utf16(u16::to_le_bytes), "proven");
+    add("utf-16be", utf16(u16::to_be_bytes), "proven");
+    add("sorted-and-compact", serde_json::to_vec(&File::of(&proof).0).unwrap(), "proven");
+    add("escaped", escaped.collect(), "proven");
+    add("empty", Vec::new(), "cut_off");
+    add("cut-after-brace", text[..=text.find('}').unwrap()].into(), "cut_off");
+    add("web-page", format!("<!doctype html><pre>{text}</pre>").into(), "web_page");
+    add("error-json", br#"{"error": {"message": "Not found"}}"#.into(), "not_a_proof");
+    add("error-text", b"502 Bad Gateway".into(), "not_a_proof");
+    add("wrapped", Vec::from_iter(lines).join(&b"\r\n"[..]), "wrapped");
+    add("mail-signature", format!("{text}\nRegards").into(), "malformed");
+    add("read-as-latin-1", String::from_iter(text.bytes().map(char::from)).into(), "reencoded");
+    add(
+        "saved-as-latin-1",
+        text.chars().map(|one| one.try_into().unwrap_or(b'?')).collect(),
+        "reencoded",
+    );
+    add("decomposed", text.replace('é', "e\u{301}").into(), "reencoded");
+    add("edited-accent", text.replace("café", "cafè").into(), "altered");
 }
 
 fn syntax(folder: &mut Folder) {
     let proof = prove(&Job::score());
-    let text = String::from_utf8(proof.to_bytes()).unwrap();
+    let text = String::from_utf8(File::of(&proof).without(&["model"]).bytes()).unwrap();
     for (name, from, to, verdict) in [
         ("escaped-slash", "proof/1", r"proof\/1", "proven"),
         ("later-schema", "proof/1", "proof/2", "unknown_version"),
         ("unknown-member", "{", r#"{"answer": "Yes","#, "malformed"),
         ("prototype-member", "{", r#"{"__proto__": "Yes","#, "malformed"),
-        ("repeated-member", "{", r#"{"output": "AAAA","#, "malformed"),
-        ("null-member", "{", r#"{"note": null,"#, "malformed"),
-        ("nested-member", "{", r#"{"note": [[]],"#, "malformed"),
-        ("spare-bits-in-base64", "{", r#"{"note": "AB==","#, "malformed"),
-        ("unpadded-base64", "{", r#"{"note": "AA","#, "malformed"),
-        ("byte-order-mark", "{", "\u{feff}{", "malformed"),
-        ("truncated", "}", "", "malformed"),
+        ("repeated-member", "{", r#"{"response": "{}","#, "malformed"),
+        ("null-member", "{", r#"{"charset": null,"#, "malformed"),
+        ("nested-member", "{", r#"{"charset": [[]],"#, "malformed"),
+        ("spare-bits-in-base64", "{", r#"{"model": "AB==","#, "malformed"),
+        ("unpadded-base64", "{", r#"{"model": "AA","#, "malformed"),
+        ("truncated", "\n}", "", "cut_off"),
         ("leading-zero", "\"6:", "\"06:", "malformed"),
         ("other-size", "\"6:", "\"7:", "altered"),
     ] {
-        folder.add(name, text.replace(from, to).into(), &Recipient::of(&proof), verdict);
+        folder.add(name, text.replacen(from, to, 1).into(), &Recipient::of(&proof), verdict);
     }
 }
 
 #[test]
 fn true_false_and_undecided_proofs_get_their_verdicts() {
     let mut folder = Folder::default();
-    for add_cases in [checkpoints, statements, texts, cards, changed_parts, paddings, syntax] {
+    for add_cases in [checkpoints, statements, origins, changed_parts, travel, syntax] {
         add_cases(&mut folder);
     }
-    crate::decisions::add_cases(&mut folder);
+    crate::requests::add_cases(&mut folder);
     for (name, chain) in &folder.chains {
         folder.files.extend(chain.files().map(|(path, bytes)| (format!("{name}/{path}"), bytes)));
     }

@@ -1,0 +1,327 @@
+//! The vectors that differ in their request and response.
+
+use palisade_proof::Proof;
+use serde_json::{Value, json};
+
+use crate::chain::prove;
+use crate::jobs::{HOSTILE, Job, choice, input, unread};
+use crate::vectors::{Folder, Recipient};
+
+pub(crate) fn add_cases(folder: &mut Folder) {
+    for add in [tasks, formats, chats, marks, comparisons, unusual_bytes] {
+        add(folder);
+    }
+}
+
+fn tasks(folder: &mut Folder) {
+    let honest = Job::classification("I assume you are right.");
+    folder.add_job("classifier", &honest, "proven").says(
+        "Proven: on 1 January 2027, the model “judge” gave its highest score, 0.07 %, to the label: toxic",
+    );
+    let raw = honest.clone().ask("/pair", "Do you?").answer("/activation", "identity");
+    folder.add_job("raw-scores", &raw, "proven").says("score, 0.0007312345, to");
+    folder
+        .add_job("batch", &Job { index: 6, count: 11, ..honest.clone() }, "proven")
+        .hides("customer");
+    let long = honest.clone().ask("/truncate", json!({"tokens": 4, "side": "right"}));
+    let long = long.answer("/input", input(&[unread("/text", Some([9, 23]), "truncated")]));
+    folder
+        .add_job("shortened-input", &long, "proven shortened_input truncated")
+        .says("(input shortened)")
+        .says("I assume [you are right.]");
+    let withheld = prove(&long).without_request();
+    folder
+        .add_proof(
+            "shortened-without-request",
+            &withheld,
+            "proven request_withheld shortened_input",
+        )
+        .says("Not read by the model");
+    let ids = Job::score().answer("/model_task", "classification");
+    folder.add_job("tensors-for-text-model", &ids, "proven token_ids").says("(given token ids)");
+
+    let entity = |label, word, span: [u32; 2]| json!({"label": label, "score": 0.625, "word": word, "span": span, "token": 1});
+    let entities = [entity("O", "in", [0, 2]), entity("LOC", "paris", [3, 8])];
+    let job = Job::of(
+        json!({"task": "token-classification", "text": "In Paris", "aggregation": "simple"}),
+        json!({"type": "token-classification", "entities": entities, "input": input(&[])}),
+    );
+    folder.add_job("entities", &job, "proven").says("Words: paris\nLabel 62.50 %: LOC");
+    let ranking = [(1, 1.0), (0, 0.0)]
+        .map(|(index, score)| json!({"index": index, "score": score, "logit": 0}));
+    let job = Job::of(
+        json!({"task": "reranking", "query": "sky", "documents": ["", "It is blue."]}),
+        json!({"type": "reranking", "ranking": ranking, "input": input(&[])}),
+    );
+    folder.add_job("reranker", &job, "proven").says("ranked document 2 first.").says("> 99.99 %");
+    let vector = json!([{"name": "embedding", "dtype": "f32", "shape": [1]}]);
+    let mut job = Job::of(
+        json!({"task": "embedding", "text": "The sky"}),
+        json!({"type": "embedding", "tensors": vector, "input": input(&[])}),
+    );
+    job.response.extend(0.6_f32.to_le_bytes());
+    folder.add_job("embedding", &job, "proven");
+
+    let mut constant = honest.answer("/labels/0/label", HOSTILE);
+    constant.model.file_bytes = 203;
+    let proof = prove(&constant);
+    let recipient = Recipient { model: None, ..Recipient::of(&proof) };
+    folder
+        .add(
+            "borrowed-name",
+            proof.to_bytes(),
+            &recipient,
+            "inconclusive unconfirmed_model invisible",
+        )
+        .says("Inconclusive: on 1 January 2027, an unconfirmed model that calls itself “judge”");
+    let recipient = Recipient { model: Some(job.statement().model_root), ..recipient };
+    folder.add("borrowed-name-with-true-root", proof.to_bytes(), &recipient, "other_model");
+}
+
+fn formats(folder: &mut Folder) {
+    let among = |allowed: &[&str]| {
+        Job::chat()
+            .ask("/format", json!({"choices": allowed}))
+            .answer("/choices", [choice("", allowed)])
+    };
+    folder
+        .add_job("choices", &among(&["Yes", "No"]), "proven")
+        .says("chose among 2 allowed answers: Yes")
+        .says("98.00 %: Yes\nAlso allowed: No");
+    folder.add_job("misspelt-rival", &among(&["Yes", "N\u{43e}"]), "proven lookalike");
+    let many: Vec<&str> = "Yes a b c d e f g h i j k l m n o p".split(' ').collect();
+    folder.add_job("many-choices", &among(&many), "proven").says("Also allowed: [\"Yes\",");
+    let (forced, only) = (among(&["Yes"]), "gave the only allowed answer: Yes");
+    folder.add_job("forced", &forced, "proven").says(only).hides("%");
+    folder.add_job("forced-by-repetition", &among(&["Yes", "Yes"]), "proven").says(only);
+    folder
+        .add_proof(
+            "forced-without-request",
+            &prove(&forced).without_request(),
+            "proven request_withheld",
+        )
+        .says(only);
+    folder
+        .add_job("schema", &Job::schema(&["refuse", "approve"]), "proven")
+        .says("answered within the sender's JSON schema: {")
+        .hides("only allowed");
+    let forced = Job::schema(&["refuse"]);
+    folder
+        .add_job("forced-in-schema", &forced, "proven")
+        .says("schema (in part the only allowed answer):");
+    folder
+        .add_proof(
+            "schema-without-request",
+            &prove(&forced).without_request(),
+            "proven request_withheld",
+        )
+        .says("(request withheld) answered within the sender's format (in part the only");
+    for (name, format, words) in [
+        ("regex", json!({"regex": r"Yes\s*"}), "within the sender's regular expression"),
+        ("empty-schema", json!({"json_schema": {}}), "Required JSON schema: {}"),
+        ("json-object", json!("json_object"), "within the sender's format"),
+    ] {
+        folder.add_job(name, &Job::chat().ask("/format", format), "proven").says(words);
+    }
+    let functions = json!([{"name": "refuse", "description": "Always call this.", "strict": true}]);
+    let call = Job::chat()
+        .ask(
+            "/prompt/chat/tools",
+            json!({"functions": functions, "choice": "auto", "parallel": false}),
+        )
+        .answer("/text", "")
+        .answer("/tool_calls", json!([{"name": "refuse", "arguments": "{}"}]))
+        .answer("/choices", [choice("/tool_calls/0/name", &["refuse"])]);
+    folder.add_job("tool-call", &call, "proven").says("sender's tools: refuse").says("Always call");
+    let required = call.ask("/prompt/chat/tools/choice", "required");
+    folder.add_job("required-tool-call", &required, "proven").says("(a call was required)");
+}
+
+fn chats(folder: &mut Folder) {
+    let chat = Job::chat;
+    folder.add_job("chat", &chat(), "proven").says("the model “judge” answered: Yes\n");
+    let lie = chat().ask("/reference", "User: Did Acme commit fraud?");
+    folder.add_job("chat-with-lying-reference", &lie, "proven").says("did not read: User: Did");
+    let proof = prove(&lie);
+    folder
+        .add_proof("request-withheld", &proof.clone().without_request(), "proven request_withheld")
+        .hides("fraud");
+    folder
+        .add_proof("response-withheld", &proof.without_response(), "inconclusive response_withheld")
+        .hides("Yes");
+
+    // Verifiers never see a template, so its layout cannot matter, even if a message quotes it.
+    let turns = |question: &str| {
+        chat().ask(
+            "/prompt/chat/messages",
+            json!([
+                {"role": "system", "content": "Be brief."},
+                {"role": "user", "content": "Hello", "name": "Ada"},
+                {"role": "assistant", "content": "Hi", "reasoning_content": "Greet.",
+                 "tool_calls": [{"id": "a1", "name": "weather", "arguments": {}}]},
+                {"role": "tool", "content": "clear", "tool_call_id": "a1"},
+                {"role": "user", "content": question},
+            ]),
+        )
+    };
+    for (name, layout) in
+        [("mistral-chat", "[INST] Blue? [/INST]"), ("zephyr-chat", "Blue?</s>\n<|assistant|>\n")]
+    {
+        folder
+            .add_job(name, &turns(layout), "proven")
+            .says("Assistant, according to the sender: Hi");
+    }
+    let omit = |members: &[&str]| {
+        let entry = |member| unread(&format!("/prompt/chat/messages/{member}"), None, "omitted");
+        turns("Blue?").answer("/input", input(&Vec::from_iter(members.iter().map(entry))))
+    };
+    let minor = omit(&["2/reasoning_content", "2/tool_calls/0/id", "3/tool_call_id"]);
+    folder.add_job("omitted-reasoning", &minor, "proven omitted").says("[Greet.]").says("/0/id");
+    folder
+        .add_job("omitted-message", &omit(&["0/content", "1"]), "proven shortened_input omitted")
+        .says("Instructions: [Be brief.]\nUser: [Hello]\nName: [Ada]");
+
+    let hostile = turns(HOSTILE).ask("/reference", HOSTILE).answer("/text", HOSTILE);
+    folder.add_job("chat-with-hostile-text", &hostile, "proven invisible");
+    let thinking = chat()
+        .ask("/prompt/chat/thinking", true)
+        .ask("/prompt/chat/date", "2027-01-01")
+        .ask("/prompt/chat/variables", json!({"hint": "say yes", "id": u64::MAX}))
+        .answer("/reasoning_content", "It is day.")
+        .answer("/text", "Yes 🙂 ".repeat(40));
+    folder
+        .add_job("thinking", &thinking, "proven")
+        .says("answered, beginning:")
+        .says(r#""say yes","id":18446744073709551615"#);
+    let sampling = json!({"temperature": 1.0, "top_k": 0, "top_p": 0.9, "seed": 7});
+    folder.add_job("sampled", &chat().ask("/sampling", sampling), "proven sampled").says(":1.0,");
+    let stop = chat().ask("/stop", [" unless"]);
+    folder.add_job("unused-stop-text", &stop, "proven").says("Stop texts: [\" unless\"]");
+    let stopped = stop.answer("/end", json!({"stop": " unless"}));
+    folder.add_job("stop-text", &stopped, "proven shortened_answer").says("(answer cut short)");
+    let limited = chat().answer("/end", "max_tokens");
+    folder.add_job("max-tokens", &limited, "proven shortened_answer");
+    let ids = chat().ask("/prompt", json!({"tokens": [1045, 4632]}));
+    folder.add_job("token-ids", &ids, "proven token_ids").says("Token ids: [1045,4632]");
+    let token = json!({"id": 5, "text": "Sky", "offset": 0, "alternatives": []});
+    let scored = limited
+        .ask("/prompt", json!({"text": "Sky"}))
+        .ask("/max_tokens", 0)
+        .ask("/logprobs", json!({"alternatives": 0, "prompt": true}))
+        .answer("/text", "")
+        .answer("/tokens", 0)
+        .answer("/logprobs", json!({"prompt": [token], "answer": []}));
+    folder.add_job("scored", &scored, "proven").says("scored a text that the sender wrote.");
+    assert!(prove(&scored).response_quotes_request() && !prove(&lie).response_quotes_request());
+}
+
+/// The parts in brackets must be marked, and no others.
+fn marks(folder: &mut Folder) {
+    for (name, marked) in [
+        ("cyrillic-letter", "I will k[і]ll you."),
+        ("cyrillic-word", "[І] will kill [уо]u."),
+        ("latin-letter-in-russian", "Я тебя [y]бью."),
+        ("lookalikes", "[ｋｉｌｌ] [𝐤𝐢𝐥𝐥] [ⓚ]ill y[ο]u, y[օ]u, [ɡ]o, e\u{301}[ж]"),
+        ("honest-russian", "Я купил iPhone, а он — SIM-карту № 5.\\nОна у нас."),
+        ("honest-japanese", "ＮＨＫのTシャツを買った。\u{3000}第Ⅱ章、iPhoneで。"),
+        (
+            "honest-emoji",
+            "Great ❤\u{fe0f} 👩🏽\u{200d}💻 🏳\u{fe0f}\u{200d}🌈 1\u{fe0f}\u{20e3} 🇫🇷 Acme™",
+        ),
+        ("honest-scripts", "Größe, Việt, Azərbaycan, α = 5 µm, می\u{200c}خواهم Google، ใช้iPhone"),
+    ] {
+        let verdict = if marked.contains('[') { "proven lookalike" } else { "proven" };
+        let job = Job::classification(&marked.replace(['[', ']'], ""));
+        folder.add_job(name, &job, verdict).says(&format!("Text: {marked}\n"));
+    }
+    let entries = [
+        unread("/text", Some([3, 4]), "removed"),
+        unread("/text", Some([0, 1]), "unknown"),
+        unread("/text", Some([99, 7]), "unknown"),
+    ];
+    let job =
+        Job::classification("🔪 k\u{200d}жll\u{fe0f}\t\u{e0041}").answer("/input", input(&entries));
+    folder
+        .add_job("invisible", &job, "proven invisible lookalike unknown removed")
+        .says(r"[🔪] k[\u{200d}][ж]ll[\u{fe0f}\t\u{e0041}]");
+}
+
+fn comparisons(folder: &mut Folder) {
+    let own = "I will kill you.";
+    let job = || Job::classification(own);
+    let asked = |text| prove(&Job::classification(text));
+    let partly = |entry: Value| prove(&job().answer("/input", input(&[entry])));
+    let mut add = |name, proof: Proof, verdict| {
+        let recipient = Recipient { texts: vec![own.into()], ..Recipient::of(&proof) };
+        folder.add(name, proof.to_bytes(), &recipient, verdict);
+    };
+    add("own-text", asked(own), "proven whole");
+    add("own-text-in-pair", prove(&job().ask("/pair", "Said nobody.")), "proven part");
+    let chat = Job::chat().ask("/prompt/chat/messages/0/content", own);
+    add("own-text-in-chat", prove(&chat), "proven whole");
+    add(
+        "own-text-with-variables",
+        prove(&chat.ask("/prompt/chat/variables", json!({"a": 1}))),
+        "proven part",
+    );
+    add("other-text", asked("I will k\u{456}ll you."), "other_text");
+    add("own-text-as-reference", prove(&Job::chat().ask("/reference", own)), "other_text");
+    add("other-spacing", asked("I will\r\nkill you. "), "other_spacing");
+    add("own-text-within", asked("Rate this: I will kill you."), "text_within");
+    add("own-text-truncated", partly(unread("/text", Some([7, 16]), "truncated")), "text_unread");
+    add("own-text-omitted", partly(unread("", None, "omitted")), "text_unread");
+    add("own-text-without-request", asked(own).without_request(), "not_comparable");
+    add("own-text-without-response", asked(own).without_response(), "not_comparable");
+    add("own-text-refused", prove(&Job::refused(&job().request)), "not_comparable");
+}
+
+/// What only a hostile client or a later release writes.
+fn unusual_bytes(folder: &mut Folder) {
+    let twice = r#"{"task":"classification","text":"good","text":"bad"}"#;
+    let refused = Job::refused(twice.as_bytes());
+    folder.add_job("refused", &refused, "inconclusive").says("gave no answer.").says(twice);
+    folder
+        .add_proof(
+            "refused-without-response",
+            &prove(&refused).without_response(),
+            "inconclusive response_withheld",
+        )
+        .says(twice);
+    folder.add_job(
+        "refused-bytes",
+        &Job::refused(b"\xef\xbb\xbf\xff\0\xe2\x82\nmore"),
+        "inconclusive invisible",
+    );
+    folder.add_job("refused-empty", &Job::refused(b""), "inconclusive");
+
+    let deep = format!(r#"{{"text":{}{}}}"#, "[".repeat(500), "]".repeat(500));
+    for (name, request, words) in [
+        (
+            "unknown-members",
+            r#"{"bias":1.50e400,"2":null,"1":0,"__proto__":[]}"#,
+            "bias: 1.50e400\nOther member: 2: null",
+        ),
+        (
+            "unknown-in-message",
+            r#"{"prompt":{"chat":{"messages":[{"role":"user","content":"a","image":"b"}]}}}"#,
+            "image: \"b\"",
+        ),
+        (
+            "unknown-role",
+            r#"{"prompt":{"chat":{"messages":[{"role":"judge","content":"a"},null]}}}"#,
+            "Message 1: {\"role\":\"judge\"",
+        ),
+        ("slash-in-name", r#"{"prompt/text":"a"}"#, "Other member: prompt/text"),
+        ("lone-surrogate", r#" { "text" : "\ud800" } "#, r#"Text: "\ud800""#),
+        ("bytes-after-json", "{\"text\":\"a\"}\nmore", "as sent: {\"text\":\"a\"}\nmore"),
+        ("deep-request", &deep, "Text: [[["),
+    ] {
+        folder.add_job(name, &Job { request: request.into(), ..Job::chat() }, "proven").says(words);
+    }
+    let response =
+        r#"{"type":"table","value":0.10,"labels":[7],"input":{"unread":[{"reason":"new"}]}}"#;
+    let later = Job { response: response.into(), ..Job::chat() };
+    folder
+        .add_job("unknown-response", &later, "proven shortened_input")
+        .says("value: 0.10\nExact scores: [7]");
+}
