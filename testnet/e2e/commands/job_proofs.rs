@@ -13,8 +13,10 @@ use palisade_fixtures::command::{
 use palisade_fixtures::node::Node;
 use palisade_fixtures::paths::example;
 use palisade_protocol::digest::Digest;
-use palisade_protocol::tensor::{encode_blob, root_of_blob};
-use palisade_sdk::proof::Proof;
+use palisade_protocol::job_files::{encode_input, encode_output, root_of_output};
+use palisade_protocol::job_secret::JobSecret;
+use palisade_protocol::manifest::InputManifest;
+use palisade_sdk::proof::{JobProofs, Proof};
 use palisade_sdk::{read_array, read_proof};
 use serde_json::Value;
 
@@ -53,7 +55,7 @@ fn verify(dir: &Path, arguments: &str, exit: i32) -> Value {
 fn node_with_proof() -> (Node, Proof) {
     let node = Node::start();
     copy_examples(node.dir.path());
-    assert_eq!(client(&node, &format!("{SUBMIT} --watch"))["proof"], "proof.json");
+    assert_eq!(client(&node, &format!("{SUBMIT} --watch"))["results"][0]["proof"], "proof.json");
     let proof = read_proof(&node.dir.path().join("proof.json")).unwrap();
     (node, proof)
 }
@@ -71,15 +73,18 @@ fn the_saved_proof_is_small_and_proves_the_values_of_its_input_offline() {
     let (dir, proof) = recipient();
     let (dir, own) = (dir.path(), format!("proof.json --checkpoint {}", proof.checkpoint()));
     let file = dir.join("proof.json").metadata().unwrap();
-    assert!(file.len() <= 8_000, "{} bytes", file.len());
+    assert!(file.len() <= 4_000, "{} bytes", file.len());
     assert_eq!(file.permissions().mode() & 0o777, 0o600);
 
     let report =
         verify(dir, &format!("{own} --model digits.onnx --input four.npy --extract out"), 0);
-    assert_eq!(report["inputs"][0]["compared"], true);
-    let name = text(&report["inputs"][0]["name"]);
+    assert_eq!(report["question"][0]["compared"], true);
+    let name = text(&report["question"][0]["text"][0]["text"]);
     let extracted = format!("input-{name}.npy");
-    assert_eq!(names_in(&dir.join("out")), [&extracted, "output-label.npy", "output-probs.npy"]);
+    assert_eq!(
+        names_in(&dir.join("out")),
+        [&extracted, "output-label.npy", "output-probs.npy", "request.json", "response.json"]
+    );
     let four = read_array(&dir.join("four.npy")).unwrap();
     assert_eq!(read_array(&dir.join("out").join(extracted)).unwrap(), four);
 
@@ -91,7 +96,7 @@ fn the_saved_proof_is_small_and_proves_the_values_of_its_input_offline() {
         .iter()
         .map(|bytes| format!(" {:?}", f32::from_le_bytes(*bytes)));
     assert_contains(&shown.replace("\n              | ", ""), &values.collect::<String>());
-    assert_contains(&shown, "| label\n  type        i64 [1]\n  values      | 4\n");
+    assert_contains(&shown, "| label\n    type      i64 [1]\n    values    | 4\n");
 
     // The sender's file with the name of the whole argument does not replace the recipient's.
     let named = format!("{name}=other.npy");
@@ -126,15 +131,15 @@ fn assert_no_file_poses_as_the_expected_model(dir: &Path, own: &str) {
 
 /// The proof of a chain whose validators attested another label, with an engine of this digest.
 fn with_wrong_answer(proof: &Proof, conformance: Digest) -> Proof {
-    let (mut statement, mut outputs) =
-        (proof.statement().clone(), proof.outputs().unwrap().to_vec());
-    *outputs.last_mut().unwrap().elements.last_mut().unwrap() ^= 1;
-    let blob = encode_blob(&Digest::ZERO, &outputs).unwrap();
-    statement.run.as_mut().unwrap().result_root = root_of_blob(&blob).unwrap();
-    statement.conformance = conformance;
-    let (manifest, bundle) = proof.input_file().unwrap();
-    let forged = Proof::new(statement, proof.path().clone()).unwrap().with_output(blob).unwrap();
-    forged.with_input(manifest.clone(), bundle.to_vec()).unwrap()
+    let (mut statement, secret) = (proof.statement().clone(), JobSecret([0; 32]));
+    let (request, mut response) = (proof.request().unwrap(), proof.response().unwrap().to_vec());
+    *response.last_mut().unwrap() ^= 1;
+    let input = encode_input(&secret, &[request]).unwrap();
+    let output = encode_output(&[request.respond(&secret, &statement.job, 0, &response)]).unwrap();
+    statement.run.as_mut().unwrap().result_root = root_of_output(&output).unwrap();
+    (statement.input_root, statement.conformance) = (InputManifest::of(&input).root(), conformance);
+    let forged = Proof::new(statement, proof.path().clone()).unwrap();
+    JobProofs::new(forged, &output).unwrap().with_input(&input).unwrap().proof(0).unwrap()
 }
 
 #[test]
@@ -147,8 +152,8 @@ fn a_rerun_has_a_verdict_of_its_own() {
 
     let alone = verify(dir, &format!("{rerun} --extract reproduced"), 10);
     assert_eq!([&alone["verdict"], &alone["rerun"]["verdict"]], ["undecided", "reproduced"]);
-    assert_eq!(alone["rerun"]["outputs"], both["outputs"]);
-    assert_eq!(names_in(&dir.join("reproduced")).len(), 3);
+    assert_eq!(alone["rerun"]["answer"], both["answer"]);
+    assert_eq!(names_in(&dir.join("reproduced")).len(), 5);
     let shown = stdout(&run_line(dir, &format!("verify {rerun}"))) + &alone.to_string();
     assert!(shown.starts_with("Reproduced: "), "{shown}");
     let claims =
@@ -163,7 +168,7 @@ fn a_rerun_has_a_verdict_of_its_own() {
         (&wrong, "", 8, "rerun_differs", "False: "),
         (&wrong, &recorded, 8, "rerun_differs_from_chain", "the chain recorded it"),
         (&with_wrong_answer(&proof, other), "", 10, "rerun_other_engine", &other.to_string()),
-        (&proof.clone().without_input(), "", 10, "rerun_withheld", "Undecided: "),
+        (&proof.clone().without_request(), "", 10, "rerun_withheld", "Undecided: "),
     ] {
         fs::write(dir.join("proof.json"), file.to_bytes()).unwrap();
         let report = verify(dir, &format!("{rerun} --extract out{options}"), exit);
@@ -181,8 +186,8 @@ fn saving_a_proof_never_loses_an_input() {
     let saved = |name: &Value| read_proof(&node.dir.path().join(text(name))).unwrap();
     let submitted = client(&node, &format!("{SUBMIT} --save-input input.bin"));
     let second = text(&submitted["job"]);
-    let name = &client(&node, &format!("job watch {second}"))["proof"];
-    assert_eq!(*name, format!("proof-{second:.12}.json"));
+    let name = &client(&node, &format!("job watch {second}"))["results"][0]["proof"];
+    assert_eq!(*name, format!("proof-{second:.12}-0.json"));
     assert!(saved(name).inputs().is_none());
     client(&node, &format!("proof fetch {second} --saved-input input.bin"));
     assert_eq!(saved(name).inputs(), first.inputs());
@@ -196,6 +201,10 @@ fn saving_a_proof_never_loses_an_input() {
     let mixed_up = node.client(&["proof", "fetch", &job, "--saved-input", "input.bin"]);
     assert_eq!(problem(&mixed_up).code.as_str(), "input.refused");
     assert_eq!(saved(&client(&node, &format!("proof fetch {job}"))["file"]), first);
+    assert_eq!(
+        problem(&node.client(&["proof", "fetch", &format!("{job}-1")])).code.as_str(),
+        "usage"
+    );
     let public =
         saved(&client(&node, &format!("--key client-5 proof fetch {job} --to public"))["file"]);
     assert_eq!((public.model(), public.inputs(), public.outputs()), (first.model(), None, None));
@@ -221,10 +230,11 @@ fn a_mirror_proves_and_updates_a_proof_after_the_node_is_gone() {
 
     let later = format!("--checkpoint {}", text(&later["checkpoint"]));
     assert_eq!(verify(dir, &format!("proof.json {later}"), 10)["reason"], "no_path");
-    let before = verify(dir, &format!("proof.json {later} --history tiles"), 0);
+    let model = proof.statement().model_root;
+    let before = verify(dir, &format!("proof.json {later} --history tiles --model {model}"), 0);
     let updated =
         run_line(dir, &format!("proof update proof.json {later} --history tiles --to new.json"));
     assert!(updated.status.success(), "{updated:?}");
-    assert_eq!(verify(dir, &format!("new.json {later}"), 0), before);
+    assert_eq!(verify(dir, &format!("new.json {later} --model {model}"), 0), before);
     assert_eq!(read_proof(&dir.join("proof.json")).unwrap(), proof);
 }

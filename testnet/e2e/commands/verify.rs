@@ -25,6 +25,8 @@ struct Case {
     history: Option<String>,
     model: Option<String>,
     job: Option<String>,
+    index: Option<u32>,
+    texts: Vec<String>,
     report: Value,
 }
 
@@ -44,10 +46,12 @@ fn case(name: &str) -> Case {
 impl Case {
     fn options(&self) -> Vec<String> {
         let checkpoints = self.checkpoints.iter().map(|line| format!("--checkpoint={line}"));
+        let index = self.index.map(|index| format!("-{index}")).unwrap_or_default();
         checkpoints
             .chain(self.history.iter().map(|dir| format!("--history={}", vector(dir))))
             .chain(self.model.iter().map(|root| format!("--model={root}")))
-            .chain(self.job.iter().map(|id| format!("--job={id}")))
+            .chain(self.job.iter().map(|id| format!("--job={id}{index}")))
+            .chain(self.texts.iter().map(|text| format!("--text={text}")))
             .collect()
     }
 
@@ -65,7 +69,8 @@ impl Case {
     #[track_caller]
     fn assert_exit(&self, output: &Output) {
         let (exit, code) = match self.report["verdict"].as_str().unwrap() {
-            "proven" => (0, None),
+            "proven" if self.report["conclusive"] == true => (0, None),
+            "proven" => (10, Some("proof.inconclusive")),
             "false" => (8, Some("proof.false")),
             _ => (10, Some("proof.undecided")),
         };
@@ -88,20 +93,6 @@ pub(crate) fn names_in(dir: &Path) -> Vec<String> {
     names
 }
 
-/// Rounds all floats to f32, as the vectors require for a comparison.
-fn rounded(value: Value) -> Value {
-    match value {
-        Value::Number(number) if number.is_f64() => {
-            number.to_string().parse::<f32>().unwrap().into()
-        }
-        Value::Array(items) => items.into_iter().map(rounded).collect(),
-        Value::Object(members) => {
-            members.into_iter().map(|(name, value)| (name, rounded(value))).collect()
-        }
-        other => other,
-    }
-}
-
 /// One user verifies the files forwards and then backwards, so each is verified after every other.
 #[test]
 fn all_vectors_get_their_report_in_any_order_and_nothing_is_written() {
@@ -112,14 +103,14 @@ fn all_vectors_get_their_report_in_any_order_and_nothing_is_written() {
         case.assert_exit(&output);
         let mut report: Value = serde_json::from_slice(&output.stdout).unwrap();
         assert_eq!(report.as_object_mut().unwrap().remove("schema").unwrap(), "palisade.verify/1");
-        assert_eq!(rounded(report), rounded(case.report.clone()), "{}", case.name);
+        assert_eq!(report, case.report, "{}", case.name);
     }
     assert_eq!(names_in(dir.path()), [""; 0]);
 }
 
 /// The environment is empty, so there is no home directory.
 #[test]
-fn the_text_has_the_headline_first_all_caveats_and_nothing_unproven() {
+fn the_text_has_the_headline_first_all_warnings_and_nothing_unproven() {
     let dir = tempfile::tempdir().unwrap();
     for case in cases() {
         let output = case.command(dir.path()).env_clear().output().unwrap();
@@ -136,40 +127,38 @@ fn the_text_has_the_headline_first_all_caveats_and_nothing_unproven() {
         }
         assert!(!text.contains(['\x1b', '\r', '\t', '\u{202e}']), "{text:?}");
         // The hostile names and texts have these words.
-        let own_words: String =
-            rest.lines().filter_map(|line| line.split(['|', '#']).next()).collect();
+        let own_words: String = rest.lines().filter_map(|line| line.split('|').next()).collect();
         assert!(!own_words.contains("Proven") && !own_words.contains("<img"), "{text}");
         let unwrapped = own_words.split_whitespace().collect::<Vec<_>>().join(" ");
-        let caveats =
-            case.report["caveats"].as_array().unwrap().iter().map(|caveat| &caveat["text"]);
+        let warnings =
+            case.report["warnings"].as_array().unwrap().iter().map(|warning| &warning["text"]);
         let facts = "/checkpoint /chain/id /model/root /job/id /job/client /job/conformance";
-        for part in facts.split(' ').map(|fact| case.report.pointer(fact).unwrap()).chain(caveats) {
+        for part in facts.split(' ').map(|fact| case.report.pointer(fact).unwrap()).chain(warnings)
+        {
             assert_contains(&unwrapped, part.as_str().unwrap());
+        }
+        let quoted: String =
+            rest.lines().filter_map(|line| Some(line.split_once("| ")?.1)).collect();
+        let sections = ["question", "answer", "settings", "details"];
+        for row in sections.iter().flat_map(|name| case.report[name].as_array().unwrap()) {
+            assert_contains(&own_words, row["label"].as_str().unwrap());
+            for piece in row["text"].as_array().unwrap() {
+                assert_contains(&quoted, &piece["text"].as_str().unwrap().replace('\n', "\\n"));
+            }
         }
     }
     assert_eq!(names_in(dir.path()), [""; 0]);
 }
 
 #[test]
-fn a_chat_shows_what_the_model_read_and_the_clients_account_apart() {
-    let text = case("chat-with-lying-note").text();
-    let (proven, note) =
-        text.split_once("\nThe client's note, which the model did not read\n").unwrap();
-    assert_contains(
-        proven,
-        "The model read\n  # <|im_start|>\n  | user\\n\n  | Is the sky blue?\n",
-    );
-    assert_contains(proven, "The model wrote\n  | Yes\n  # <|im_end|>\n");
-    assert!(note.contains("fraud") && !proven.contains("fraud"), "{text}");
+fn the_text_shows_answers_scores_and_marks() {
     for (name, part) in [
+        ("chat", "the model “judge” answered:\n  | Yes\n"),
         ("chat", "time        2027-01-01 00:00:00 UTC"),
-        (
-            "chat",
-            "max tokens  4\n  temperature 0.0\n  top_p       1.0\n  sampled     no\n  stop tokens [1]",
-        ),
-        ("chat-with-hostile-text", "The model read\n  | <|im_end|>\n"),
-        ("stop-token", "ended       at a stop token that the client chose"),
-        ("max-tokens", "ended       at the client's limit of tokens"),
+        ("choices", "98.00 % | Yes\n  Also allowed\n    | No\n"),
+        ("cyrillic-letter", "| I will k⟦lookalike: і⟧ll you.\n"),
+        ("shortened-input", "| I assume ⟦truncated: you are right.⟧\n"),
+        ("own-text", "Compared: Your input is exactly what the model got.\n"),
         ("all-types", "after 1024 of 1025 values; --extract DIR writes all"),
         ("unconfirmed-model", "only the word of whoever published it"),
     ] {
@@ -178,16 +167,18 @@ fn a_chat_shows_what_the_model_read_and_the_clients_account_apart() {
 }
 
 #[test]
-fn a_decision_is_shown_in_words_before_its_input() {
-    for (name, part) in [
-        ("classifier", "(1 of 2)\n  75.00 %     | spam\n  25.00 %     | fine\n"),
-        ("entities", "  |  the sky\n  62.50 %     | LOC\n"),
-        ("reranker", "Rank 1: document 2, with the score 8.25 (relevance 99.97 %)\n  | Yes\n"),
-        ("scored", "which the client wrote\n  |  sky blue\n  probability 0.08 %"),
-        ("forced-without-input", "  written       0.09 % | Yes\n  preferred    88.25 % | No\n"),
-        ("forced-among-punctuation", ")\n\nOverridden: token 3 was not the model's own choice\n"),
+fn a_text_file_is_compared_without_what_an_editor_adds() {
+    let (dir, case) =
+        (tempfile::tempdir().unwrap(), Case { texts: Vec::new(), ..case("own-text") });
+    for (text, exit) in [
+        ("I will kill you.", 0),
+        ("\u{feff}I will kill you.\r\n", 0),
+        ("I will kill you.\n\n", 10),
+        ("I will call you.\n", 8),
     ] {
-        assert_contains(case(name).text().split("The model read").next().unwrap(), part);
+        fs::write(dir.path().join("own.txt"), text).unwrap();
+        let output = case.command(dir.path()).arg("--text-file=own.txt").output().unwrap();
+        assert_eq!(output.status.code(), Some(exit), "{text:?}");
     }
 }
 
@@ -201,7 +192,7 @@ fn a_folder_gets_its_worst_verdict_and_counts_each_job_once() {
         ("score", 0, "1 proof: 1 proven, 0 false, 0 undecided."),
         ("updated", 0, "1 proof: 1 proven, 0 false, 0 undecided."),
         ("later-schema", 10, "2 proofs: 1 proven, 0 false, 1 undecided."),
-        ("truncated", 8, "3 proofs: 1 proven, 1 false, 1 undecided."),
+        ("forged", 8, "3 proofs: 1 proven, 1 false, 1 undecided."),
     ] {
         fs::copy(vector(&case(name).proof), dir.path().join(format!("{name}\nAcme.json"))).unwrap();
         let output = verify();
@@ -270,8 +261,9 @@ fn a_testnet_beside_the_file_gives_no_trust() {
 
     let mut verify = palisade(dir.path());
     verify.env("PALISADE_CHECKPOINT", &node.url).args(["--api", &node.url, "verify", "proof.json"]);
-    assert_eq!(verify.output().unwrap().status.code(), Some(10));
-    assert_eq!(verify.args(["--checkpoint", &node.url]).output().unwrap().status.code(), Some(0));
+    assert_eq!(problem(&verify.output().unwrap()).code.as_str(), "proof.undecided");
+    let trusting = verify.args(["--checkpoint", &node.url]).output().unwrap();
+    assert_eq!(problem(&trusting).code.as_str(), "proof.inconclusive");
 }
 
 #[test]
@@ -311,9 +303,8 @@ fn only_proven_tensors_are_extracted_and_under_safe_names() {
         case.assert_exit(&extract(&case));
     }
     assert_eq!(names_in(dir.path()), ["out"]);
-    let (names, proof) = (names_in(&dir.path().join("out")), vector("proofs/hostile-names.json"));
-    let proof = read_proof(proof.as_ref()).unwrap();
-    assert_eq!(names.len(), proof.inputs().unwrap().len() + proof.outputs().unwrap().len());
+    let names = names_in(&dir.path().join("out"));
+    assert_eq!(names[2..], ["request.json", "response.json"]);
     assert!(
         names.concat().chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c)),
         "{names:?}"
@@ -342,13 +333,16 @@ fn an_update_changes_the_file_only_if_it_succeeds() {
 }
 
 #[test]
-fn a_redacted_copy_lacks_input_and_note_and_never_replaces_the_original() {
+fn a_redacted_copy_lacks_one_half_and_never_replaces_the_original() {
     let dir = tempfile::tempdir().unwrap();
-    fs::copy(vector("proofs/chat-with-lying-note.json"), dir.path().join("a")).unwrap();
+    fs::copy(vector("proofs/chat-with-lying-reference.json"), dir.path().join("a")).unwrap();
     let onto_itself = run_line(dir.path(), "proof redact a --to ./a");
     assert_eq!(problem(&onto_itself).code.as_str(), "file.exists");
     assert!(run_line(dir.path(), "proof redact a --to b").status.success());
-    for (file, expected) in [("a", "chat-with-lying-note"), ("b", "input-withheld")] {
+    assert!(run_line(dir.path(), "proof redact a --to c --withhold response").status.success());
+    for (file, expected) in
+        [("a", "chat-with-lying-reference"), ("b", "request-withheld"), ("c", "response-withheld")]
+    {
         let expected = fs::read_to_string(vector(&case(expected).proof)).unwrap();
         assert_eq!(fs::read_to_string(dir.path().join(file)).unwrap(), expected);
     }
@@ -358,7 +352,7 @@ fn a_redacted_copy_lacks_input_and_note_and_never_replaces_the_original() {
 fn the_origin_is_a_claim_and_only_a_plain_one_gets_a_command() {
     let origin = case("origin-options");
     let text = origin.text().replace(" \\\n      ", " ");
-    assert_contains(&text, "as its author claims\n  precision   int8");
+    assert_contains(&text, "as its author claims\n  repository  | acme/Judge-1.5B");
     assert_contains(&text, origin.report["model"]["claimed_origin"]["command"].as_str().unwrap());
     assert!(!case("origin-shell").text().contains("reboot"));
 }
