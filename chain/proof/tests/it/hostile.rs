@@ -8,6 +8,7 @@ use palisade_proof::report::{Mark, Proven};
 use palisade_proof::{
     Expected, ExpectedModel, Failure, JobProofs, Part, Proof, Report, Verdict, verify,
 };
+use serde_json::json;
 
 use crate::chain::{Chain, prove};
 use crate::jobs::{HOSTILE, Job, SECRET, floats, input, unread};
@@ -26,6 +27,29 @@ fn proven(job: &Job, expected: &Expected) -> Proven {
         Report::Proven(proven) => *proven,
         Report::NotProven(failure) => panic!("{failure}"),
     }
+}
+
+#[test]
+fn every_value_of_a_request_is_shown() {
+    let call = json!({"id": "<1>", "name": "<2>", "arguments": {"<3>": "<4>"}});
+    let message = json!({
+        "role": "assistant", "content": "<5>", "name": "<6>", "reasoning_content": "<7>",
+        "tool_calls": [call], "tool_call_id": "<8>",
+    });
+    let tool = json!({"name": "<9>", "description": "<10>", "parameters": "<11>", "strict": true});
+    let tools = json!({"functions": [tool], "choice": {"function": "<12>"}, "parallel": true});
+    let job = Job::chat()
+        .ask("/prompt/chat/messages/0", message)
+        .ask("/prompt/chat/tools", tools)
+        .ask("/prompt/chat/date", "<13>")
+        .ask("/prompt/chat/variables", json!({"<14>": null}))
+        .ask("/stop", ["<15>"])
+        .ask("/format", json!({"regex": "<16>"}))
+        .ask("/reference", "<17>");
+    let rows = proven(&job, &Expected::default()).content.rows;
+    let shown = json!([rows.question, rows.settings]).to_string();
+    assert!((1..=17).all(|number| shown.contains(&format!("<{number}>"))), "{shown}");
+    assert!(!shown.contains("Other member"), "a new member of requests needs a label: {shown}");
 }
 
 #[test]

@@ -173,7 +173,8 @@ fn job(page: &mut Page, Proven { job, request, .. }: &Proven) {
             format!("{}; this one has the index {}", request.count, request.index),
         );
         if let Some(Limits { fuel, memory_bytes, response_bytes }) = &request.limits {
-            page.field("its limits", format!("{fuel} fuel, {response_bytes} bytes of response, {memory_bytes} bytes of memory"));
+            let bytes = format!("{response_bytes} bytes of response, {memory_bytes} of memory");
+            page.field("its limits", format!("{fuel} fuel, {bytes}"));
         }
     }
     let time = rfc3339(unsigned(job.time_ms) / 1_000).replace('T', " ").replace('Z', " UTC");
