@@ -6,12 +6,15 @@
 //! zeros of both signs and subnormal numbers. One digest covers all outputs, the samples and the fuel
 //! used. That of this release is [`palisade_protocol::engine::CONFORMANCE_DIGEST`].
 
+mod requests;
+
 use std::error::Error;
 
 use palisade_onnx::{Budget, Image, Limits, Model};
 use palisade_protocol::digest::{Digest, Tag, sha256, tagged_hash};
 use palisade_protocol::job::DeclineReason;
 
+pub use self::requests::{run_requests, text_model};
 use crate::report::{RunnerReport, RunnerResult};
 
 macro_rules! vectors {

@@ -6,7 +6,8 @@ use palisade_onnx::{Budget, ErrorKind, Model, ModelError, Tensor};
 use palisade_protocol::attestation::TraceHasher;
 use palisade_protocol::job_files::RequestLimits;
 use palisade_requests::cost::RESPONSE_BYTE_FUEL;
-use palisade_requests::{Refusal, RequestError};
+use palisade_requests::{Card, Refusal, Request, RequestError};
+use palisade_text::{Meter, Text};
 
 /// Reads the processor time of the calling thread.
 pub(crate) type CpuClock = fn() -> Duration;
@@ -47,6 +48,13 @@ impl From<ModelError> for Failure {
         };
         Self::new(code, error)
     }
+}
+
+/// The parts of a text model besides its graph. Nothing guarantees that the three fit each other.
+#[derive(Clone, Copy)]
+pub(crate) struct TextModel<'a> {
+    pub(crate) card: &'a Card,
+    pub(crate) text: &'a Text<'a>,
 }
 
 /// What all runs of the graph in one job have in common. None of it can influence a response.
@@ -99,6 +107,36 @@ impl<'a> Context<'a> {
         Ok(outputs?)
     }
 
+    /// Runs the tokenizer or the chat template with the fuel and the memory that are left.
+    pub(crate) fn metered<T>(
+        &mut self,
+        step: impl FnOnce(&mut Meter) -> Result<T, RequestError>,
+    ) -> Result<T, RequestError> {
+        let mut meter = Meter::new(self.fuel_left(), self.memory_left);
+        let result = step(&mut meter);
+        self.charge(meter.used())?;
+        result
+    }
+
+    /// Ends a request whose tokens have just been counted, if the card says that its limit may be too low.
+    /// Its client then learns the right limit without paying for a part of the run.
+    pub(crate) fn require_fuel(
+        &self,
+        request: &Request,
+        card: &Card,
+        tokens: &[u32],
+    ) -> Result<(), RequestError> {
+        // An unusual text or template can have cost more than the formula allows for.
+        let from_here =
+            self.fuel_used.saturating_add(request.fuel_after_tokenising(card, tokens).0);
+        let needed = request.fuel(card, tokens).0.max(from_here);
+        if needed > self.limits.fuel.0 {
+            // JSON has no larger exact integer, and no chain allows nearly as much.
+            return Err(RequestError::FuelExhausted { needed: Some(needed.min((1 << 53) - 1)) });
+        }
+        Ok(())
+    }
+
     /// Pays for work before it is done. Work over the limit uses up the remaining fuel.
     pub(crate) fn charge(&mut self, fuel: u64) -> Result<(), RequestError> {
         let left = self.fuel_left();
@@ -132,5 +170,10 @@ impl<'a> Context<'a> {
 
     pub(crate) fn fuel_used(&self) -> u64 {
         self.fuel_used
+    }
+
+    /// After a panic: whether it was the engine's.
+    pub(crate) fn is_in_graph(&self) -> bool {
+        self.is_in_graph
     }
 }

@@ -20,6 +20,7 @@
 
 pub mod conformance;
 mod context;
+mod encoder;
 pub mod entry;
 mod host_memory;
 mod load;

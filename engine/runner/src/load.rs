@@ -15,9 +15,10 @@ use std::io::{self, Read, Seek, SeekFrom, Write};
 use palisade_onnx::{Image, Limits, Model, ModelError};
 use palisade_protocol::codec::{Canonical, decode_canonical, encode};
 use palisade_protocol::engine::loaded_bytes_max;
+use palisade_text::{HEAD_PREFIX_BYTES, Text, TextFiles, head_bytes};
 use sha2::{Digest as _, Sha256};
 
-use crate::report::{REMARK_BYTES_MAX, truncated};
+use crate::report::{REMARK_BYTES_MAX, RefusalReason, truncated};
 use crate::request::LoadRequest;
 use crate::run::{Graph, Loaded, RunFailure};
 
@@ -97,10 +98,28 @@ pub(crate) fn load(
     file: &mut dyn Read,
 ) -> io::Result<Result<Parts, RunFailure>> {
     verified(request, file, |file| {
-        let (text, rest_bytes, mut rest) = (Vec::new(), request.file_bytes, file);
+        let mut head = Vec::new();
+        file.take(HEAD_PREFIX_BYTES as u64).read_to_end(&mut head)?;
+        let length = head_bytes(&head).unwrap_or(0);
+        file.take(length.saturating_sub(head.len()) as u64).read_to_end(&mut head)?;
+        let read_ahead = head.split_off(length.min(head.len()));
+        let mut rest = read_ahead.as_slice().chain(file);
+        let rest_bytes = request.file_bytes - head.len() as u64;
+        let text = match compile_text(head) {
+            Ok(text) => text,
+            Err(failure) => return Ok(Err(failure)),
+        };
         let graph = Model::read(&mut rest, rest_bytes, &limits(request.file_bytes))?;
         Ok(graph.map(|graph| Parts { graph, text }).map_err(RunFailure::from))
     })
+}
+
+fn compile_text(head: Vec<u8>) -> Result<Vec<u8>, RunFailure> {
+    if head.is_empty() {
+        return Ok(Vec::new());
+    }
+    let image = TextFiles::from_head(&head).and_then(|files| files.compile());
+    image.map_err(|refusal| RunFailure::refused(RefusalReason::UnsupportedText, refusal))
 }
 
 /// Writes what [`read`] reads.
@@ -136,5 +155,6 @@ pub(crate) fn read(loaded: &'static [u8]) -> Option<Result<Loaded<'static>, RunF
 
 /// `None` if the image of the text files is damaged.
 pub(crate) fn open<'a>(graph: Graph<'a>, text: &'a [u8]) -> Option<Loaded<'a>> {
-    text.is_empty().then_some(Loaded { graph })
+    let text = if text.is_empty() { None } else { Some(Text::open(text)?) };
+    Some(Loaded { graph, text })
 }

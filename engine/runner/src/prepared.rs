@@ -9,7 +9,7 @@ use palisade_protocol::units::Fuel;
 use thiserror::Error;
 
 use crate::context::CpuClock;
-use crate::report::{RefusalReason, RunnerReport};
+use crate::report::{RefusalReason, RunnerReport, RunnerResult, TextFacts};
 use crate::request::{LoadRequest, RunRequest, RunnerTask};
 use crate::run::{Loaded, RunFailure};
 use crate::{ENGINE_ONNX, ENGINE_PROBE, conformance, load, run, speed};
@@ -139,6 +139,19 @@ pub(crate) fn perform(
     }
 }
 
-fn inspect(_: Loaded<'_>) -> Result<RunnerReport, RunFailure> {
-    Err(RunFailure::refused(RefusalReason::UnsupportedText, "the model has no tokenizer"))
+fn inspect(Loaded { graph, text }: Loaded<'_>) -> Result<RunnerReport, RunFailure> {
+    let text = text.ok_or_else(|| {
+        RunFailure::refused(RefusalReason::UnsupportedText, "the model has no tokenizer")
+    })?;
+    let chat = text.chat_features().unwrap_or_default();
+    let facts = TextFacts {
+        graph_fuel: graph.opening_fuel(),
+        text_fuel: text.setup_fuel(),
+        vocabulary_size: text.vocabulary().len(),
+        prompt_tokens: text.prompt_tokens(),
+        thinks: chat.thinks,
+        calls_tools: chat.calls_tools,
+        reads_date: chat.reads_date,
+    };
+    Ok(RunnerReport::new(ENGINE_ONNX, RunnerResult::Inspected { facts }, ""))
 }

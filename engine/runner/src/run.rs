@@ -22,10 +22,11 @@ use palisade_protocol::limits::OUTPUT_BYTES_MAX;
 use palisade_protocol::manifest::{ModelKind, ModelManifest};
 use palisade_protocol::statement::JobLimits;
 use palisade_protocol::units::Fuel;
-use palisade_requests::RequestError;
 use palisade_requests::cost::{JSON_BYTE_FUEL, REQUEST_BYTE_FUEL, REQUEST_FUEL};
+use palisade_requests::{Card, RequestError};
+use palisade_text::Text;
 
-use crate::context::{Context, CpuClock, Failure, GraphRuns};
+use crate::context::{Context, CpuClock, Failure, GraphRuns, TextModel};
 use crate::report::{RefusalReason, RunnerReport, RunnerResult};
 use crate::request::RunRequest;
 use crate::{ENGINE_ONNX, task};
@@ -78,6 +79,7 @@ impl From<ModelError> for RunFailure {
 /// A model that the loader has accepted.
 pub(crate) struct Loaded<'a> {
     pub(crate) graph: Graph<'a>,
+    pub(crate) text: Option<Text<'a>>,
 }
 
 /// Both forms give the same reports.
@@ -171,20 +173,25 @@ pub(crate) fn run(
 impl Job<'_> {
     fn compute_output(&mut self, model: &Loaded<'_>, bundle: &[u8]) -> Result<Vec<u8>, Stop> {
         let RunRequest { job, model: manifest, limits, .. } = self.request;
-        let setup = model.graph.opening_fuel() + manifest.card.len() as u64 * JSON_BYTE_FUEL;
+        let setup = model.graph.opening_fuel()
+            + model.text.as_ref().map_or(0, Text::setup_fuel)
+            + manifest.card.len() as u64 * JSON_BYTE_FUEL;
         self.charge(setup, "opening the model")?;
         let graph = match model.graph {
             Graph::Image(image) => &image.open().map_err(RunFailure::from)?,
             Graph::Model(graph, _) => graph,
         };
         check_manifest(manifest, graph)?;
+        let card = read_card(manifest, model)?;
+        let text_model =
+            card.as_ref().zip(model.text.as_ref()).map(|(card, text)| TextModel { card, text });
         let records = read_requests(bundle, *limits)?;
 
         let start = (self.runs.clock)();
         let mut responses = Vec::with_capacity(records.len());
         for (index, record) in records.iter().enumerate() {
             let response = self.within_limits(graph, record, |context| {
-                task::respond(context, manifest, record.bytes)
+                task::respond(context, manifest, text_model, record.bytes)
             })?;
             responses.push(response.unwrap_or_else(|Failure { error, remark }| {
                 self.remark.get_or_insert_with(|| format!("request {index}: {remark}"));
@@ -269,6 +276,20 @@ fn check_manifest(manifest: &ModelManifest, graph: &Model) -> Result<(), RunFail
     Ok(())
 }
 
+/// `None` for a model that takes only tensors.
+fn read_card(manifest: &ModelManifest, model: &Loaded<'_>) -> Result<Option<Card>, RunFailure> {
+    if manifest.card.is_empty() {
+        return Ok(None);
+    }
+    let card =
+        Card::from_bytes(&manifest.card).ok_or_else(|| bad_model("the card is malformed"))?;
+    card.check().map_err(bad_model)?;
+    if model.text.is_none() {
+        return Err(bad_model("the model has a card, but no tokenizer"));
+    }
+    Ok(Some(card))
+}
+
 /// The requests of a bundle, if their limits fit those of the job.
 fn read_requests(bundle: &[u8], job: JobLimits) -> Result<Vec<RequestRecord<'_>>, RunFailure> {
     let refused = |remark: String| RunFailure::without_code(Outcome::InputRefused, remark);
@@ -289,4 +310,55 @@ fn read_requests(bundle: &[u8], job: JobLimits) -> Result<Vec<RequestRecord<'_>>
         }
     }
     Ok(records)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use palisade_protocol::job_files::encode_input;
+    use palisade_requests::{Request, RequestBody, Task};
+
+    use super::*;
+    use crate::conformance::text_model;
+    use crate::{LoadRequest, load};
+
+    thread_local!(static READINGS: Cell<&'static [u64]> = const { Cell::new(&[]) });
+
+    fn next_reading() -> Duration {
+        let (seconds, later) = READINGS.get().split_first().unwrap();
+        READINGS.set(later);
+        Duration::from_secs(*seconds)
+    }
+
+    /// Method: the clock is read before the request, before and after the graph, and after the request.
+    #[test]
+    fn time_outside_the_graph_is_limited_by_the_fuel_that_is_used() {
+        let (manifest, file) = text_model(Task::Embedding).unwrap();
+        let parts = load::load(&LoadRequest::of(&manifest), &mut &file[..]).unwrap().unwrap();
+        let limits =
+            JobLimits { fuel: Fuel(1 << 39), output_bytes: 1 << 20, memory_bytes: 1 << 30 };
+        let bytes =
+            &Request::from(RequestBody::Embedding { text: "a".into(), truncate: None }).to_bytes();
+        let record = RequestRecord { limits: RequestLimits::share_of(limits, 1), bytes };
+        let bundle = encode_input(&JobSecret([0; JobSecret::LEN]), &[record]).unwrap();
+        let run_with = |readings| {
+            READINGS.set(readings);
+            let model = load::open(Graph::Model(&parts.graph, 0), &parts.text).unwrap();
+            run(
+                &RunRequest::local(&manifest, &bundle, limits),
+                Ok(model),
+                &bundle,
+                Some(next_reading),
+            )
+            .result
+        };
+        assert!(matches!(run_with(&[5, 5, 60, 60][..]), RunnerResult::Completed { .. }));
+        for readings in [&[0, 1, 1, 1], &[0, 0, 0, 1]] {
+            assert_eq!(
+                run_with(readings),
+                RunnerResult::Declined { reason: DeclineReason::CpuLimit }
+            );
+        }
+    }
 }

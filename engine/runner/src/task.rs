@@ -1,5 +1,7 @@
 //! Answers one request: decodes and checks it, and passes it to the code of its task.
 
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+
 use palisade_protocol::job_files::RESPONSE_BYTES_MIN;
 use palisade_protocol::manifest::ModelManifest;
 use palisade_requests::cost::JSON_BYTE_FUEL;
@@ -7,7 +9,8 @@ use palisade_requests::{
     JSON_BYTES_MAX, OUTPUTS_MAX, Request, RequestBody, RequestError, Response, Task,
 };
 
-use crate::context::{Context, Failure};
+use crate::context::{Context, Failure, TextModel};
+use crate::encoder::Encoder;
 use crate::tensor;
 
 /// Memory for parsing a byte of JSON. The parser buffers all values twice, and a list takes two bytes.
@@ -19,6 +22,7 @@ const NAME_FUEL: u64 = 20;
 pub(crate) fn respond(
     context: &mut Context<'_>,
     manifest: &ModelManifest,
+    text_model: Option<TextModel<'_>>,
     bytes: &[u8],
 ) -> Result<Vec<u8>, Failure> {
     // Longer JSON is not parsed.
@@ -32,13 +36,48 @@ pub(crate) fn respond(
         let comparisons = outputs.len().min(OUTPUTS_MAX) * manifest.outputs.len();
         context.charge(comparisons as u64 * NAME_FUEL)?;
     }
-    let card: Option<&palisade_requests::Card> = None;
+    let card = text_model.map(|model| model.card);
     request.check(manifest, card)?;
     let model_task = card.map_or(Task::Tensors, |card| card.task);
     if let RequestBody::Tensors { tensors, outputs } = request.body {
         return tensor::respond(context, tensors, &outputs, model_task);
     }
-    Err(RequestError::WrongTask { model_task }.into())
+    let model = text_model.ok_or(RequestError::WrongTask { model_task })?;
+    // Text code computes on one thread and cannot change the model. So its panic is the same on every
+    // host, and leaves nothing behind. That of the engine may have been caused by the host.
+    let response =
+        match catch_unwind(AssertUnwindSafe(|| respond_to_text(context, model, &request))) {
+            Ok(response) => response?.to_bytes(),
+            Err(panic) if context.is_in_graph() => resume_unwind(panic),
+            Err(_) => {
+                return Err(Failure::new(RequestError::TokenizerFailed, "text code has panicked"));
+            }
+        };
+    context.charge_response(response.len() as u64)?;
+    Ok(response)
+}
+
+fn respond_to_text(
+    context: &mut Context<'_>,
+    model: TextModel<'_>,
+    request: &Request,
+) -> Result<Response, Failure> {
+    let encoder = Encoder { model, request };
+    match &request.body {
+        RequestBody::Embedding { text, .. } => encoder.embed(context, text),
+        RequestBody::Classification { text, pair, .. } => {
+            encoder.classify(context, text, pair.as_deref())
+        }
+        RequestBody::TokenClassification { text, aggregation, .. } => {
+            encoder.find_entities(context, text, *aggregation)
+        }
+        RequestBody::Reranking { query, documents, document_tokens, .. } => {
+            encoder.rank(context, query, documents, *document_tokens)
+        }
+        RequestBody::Generation(_) | RequestBody::Tensors { .. } => {
+            Err(RequestError::WrongTask { model_task: model.card.task }.into())
+        }
+    }
 }
 
 /// The response for an error. Its text is shortened until it fits the lowest limit of a request.

@@ -1,10 +1,10 @@
 #!/usr/bin/env python3
-"""Build the conformance vectors: one model for each family of operators.
+"""Build the conformance vectors: one model for each family of operators, and graphs for `requests.txt`.
 
     pip install -c .ci/requirements.txt numpy onnx
     python3 engine/runner/vectors/build.py
 
-Writes `*.onnx` to the folder of this script. The files are deterministic. The models have no inputs, only
+Writes `*.onnx` to the folder of this script. The files are deterministic. The former have no inputs, only
 constants, including values for which hosts often compute different results: NaN, infinities, zeros of both
 signs, subnormal numbers, ties and the largest integers. The outputs of all nodes are outputs of the model.
 
@@ -63,9 +63,12 @@ class Vector:
         self.nodes.append(node)
         return results[0]
 
-    def save(self, name):
-        outputs = [onnx.ValueInfoProto(name=output) for node in self.nodes for output in node.output]
-        graph = helper.make_graph(self.nodes, name, [], outputs, self.constants)
+    def save(self, name, inputs=(), **named):
+        """The outputs are the `named` values, or else those of all nodes."""
+        self.nodes += [helper.make_node("Identity", [value], [port]) for port, value in named.items()]
+        ports = named or [output for node in self.nodes for output in node.output]
+        outputs = [onnx.ValueInfoProto(name=port) for port in ports]
+        graph = helper.make_graph(self.nodes, name, inputs, outputs, self.constants)
         opsets = [helper.make_opsetid("", 21), helper.make_opsetid(ML, 3)]
         if any(node.domain == MICROSOFT for node in self.nodes):
             opsets.append(helper.make_opsetid(MICROSOFT, 1))
@@ -243,7 +246,28 @@ def speed(v):
         v("MatMulInteger", v("DynamicQuantizeLinear", x, outputs=3), quantized)
 
 
+def text_graphs():
+    """Their tokens are the 256 bytes and two control tokens."""
+    port = helper.make_tensor_value_info
+    ids, table = port("input_ids", T.INT64, [1, None]), noise(100, 258, 4)
+    for name, labels in [("reranker", 1), ("classifier", 3), ("tagger", 3)]:
+        v = Vector()
+        tokens = v("Gather", table, "input_ids")
+        mean = v("ReduceMean", tokens, ints(1), keepdims=0)
+        logits = v("MatMul", tokens if name == "tagger" else mean, noise(101, 4, labels))
+        v.save(name, [ids], embedding=mean, logits=logits, scores=v("Softmax", logits))
+    # The logits after a token depend on all tokens so far.
+    v = Vector()
+    cache = v("Concat", "past", v("Unsqueeze", v("Gather", table, "input_ids"), ints(0)), axis=2)
+    states = v("Sin", v("CumSum", v("Reshape", cache, ints(-1, 4)), np.array(0, np.int64)))
+    end = v("Add", "tokens_before", v("Size", "input_ids"))
+    logits = v("MatMul", v("Slice", states, v("Sub", end, "scored_tokens"), end), noise(102, 4, 258))
+    counts = [port(name, T.INT64, [1]) for name in ("tokens_before", "scored_tokens")]
+    v.save("decoder", [ids, *counts, port("past", T.FLOAT, [1, 1, None, 4])], logits=logits, present=cache)
+
+
 def main():
+    text_graphs()
     families = [functions, elementwise, products, windows, reductions, recurrent, layout, quantized, types, control, trees]
     for family in [*families, speed]:
         vector = Vector()

@@ -16,8 +16,6 @@ use super::checkpoint;
 /// Element types.
 pub(super) const F32: i32 = 1;
 pub(super) const U8: i32 = 2;
-pub(super) const U16: i32 = 4;
-pub(super) const I16: i32 = 5;
 pub(super) const I32: i32 = 6;
 pub(super) const I64: i32 = 7;
 pub(super) const BOOL: i32 = 9;

@@ -1,19 +1,17 @@
 //! Tests that the runner refuses malformed and unsupported model files, each with the right
 //! `RefusalReason`.
 
-use palisade_protocol::attestation::Answer;
-use palisade_protocol::job::Outcome;
+use palisade_requests::RequestError::{MemoryExceeded, ModelTrap};
 use palisade_runner::RefusalReason::{
-    self, BadModel, LimitExceeded, ShapeMismatch, UnsupportedOp, UnsupportedType,
+    self, BadModel, LimitExceeded, UnsupportedOp, UnsupportedType,
 };
 use palisade_runner::RunnerReport;
-use palisade_runner::report::MEMORY_EXCEEDED;
 
 use crate::onnx::{
     Bytes, DOUBLE, Dim, FLOAT, Graph, INT64, floats, graph_attribute, int_attribute, ints, node,
     tensor, value_info, x_to_y_graph,
 };
-use crate::support::{floats as array, manifest_of, refusal, run_as};
+use crate::support::{error, floats as array, manifest_of, refusal, run_as};
 
 fn relu() -> Graph {
     x_to_y_graph(vec![node("Relu", &["x"], &["y"])], vec![])
@@ -29,7 +27,7 @@ fn assert_refused(name: &str, graph: &Graph, expected: RefusalReason) {
 }
 
 fn succeeds(file: &[u8]) -> bool {
-    run_file(file).answer().is_some_and(|answer| answer.outcome == Outcome::Ok)
+    error(&run_file(file)).is_none()
 }
 
 #[test]
@@ -59,7 +57,7 @@ fn undefined_duplicate_and_cyclic_names_are_refused() {
     assert_refused("written twice", &x_to_y_graph(twice, vec![]), BadModel);
     let mut shadowed = relu();
     shadowed.weights = vec![floats("x", &[1], &[1.0])];
-    assert_refused("an initializer hides the input", &shadowed, ShapeMismatch);
+    assert_refused("an initializer hides the input", &shadowed, BadModel);
     let cycle = vec![node("Add", &["x", "y"], &["a"]), node("Relu", &["a"], &["y"])];
     assert_refused("a cycle", &x_to_y_graph(cycle, vec![]), BadModel);
 }
@@ -96,13 +94,13 @@ fn unknown_operators_and_attributes_are_refused() {
 fn unsupported_types_and_malformed_weights_are_refused() {
     let add = |w| x_to_y_graph(vec![node("Add", &["x", "w"], &["y"])], vec![w]);
     let double = tensor("w", DOUBLE, &[1], &[0; 8]);
-    assert_refused("f32 + f64", &add(double), UnsupportedType);
+    assert_eq!(error(&run_file(&add(double).file())), Some(ModelTrap), "f32 + f64");
     // Data type 14 is complex64.
     let complex = tensor("w", 14, &[1], &[0; 8]);
     assert_refused("complex weights", &add(complex), UnsupportedType);
     let mut graph = relu();
     graph.inputs = vec![value_info("x", DOUBLE, &[Dim::Named("N")])];
-    assert_refused("input differs from the manifest", &graph, ShapeMismatch);
+    assert_eq!(error(&run_file(&graph.file())), Some(ModelTrap), "not the manifest's type");
     // Fields 14 and 13 of `TensorProto` are `data_location` (1 is external) and `external_data`.
     let location = Bytes::default().text(1, "location").text(2, "/etc/passwd");
     let external = tensor("w", FLOAT, &[1], &[]).int(14, 1).bytes(13, &location.0);
@@ -145,9 +143,7 @@ fn eight_gigabyte_tensors_exceed_the_memory_limit() {
         (vec![node("Range", &["a", "b", "d"], &["y"])], bounds),
     ] {
         let report = run_file(&x_to_y_graph(nodes, weights).file());
-        let Answer { outcome, result_root: root, .. } = report.answer().expect("an answer");
-        let expected = Outcome::ModelTrap.root(MEMORY_EXCEEDED);
-        assert_eq!((outcome, Some(root)), (Outcome::ModelTrap, expected));
+        assert_eq!(error(&report), Some(MemoryExceeded));
         assert!(report.remark.contains("allowed"), "{}", report.remark);
     }
 }

@@ -19,6 +19,16 @@ fn this_host_conforms() {
     assert_eq!(report.result, expected, "{}", report.remark);
 }
 
+/// Equal errors would say little about a task.
+#[test]
+fn only_the_requests_that_are_meant_to_fail_get_an_error() {
+    let lines = palisade_runner::conformance::run_requests().unwrap();
+    assert_eq!(lines.len(), include_str!("../../vectors/requests.txt").lines().count());
+    for line in lines {
+        assert_eq!(line.contains("/error-"), line.contains(" error "), "{line}");
+    }
+}
+
 /// Path of the example `conformance`, which prints the results of the vectors. Cargo builds it
 /// together with the tests.
 fn example_path() -> PathBuf {

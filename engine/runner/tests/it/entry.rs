@@ -6,15 +6,13 @@ use std::fs::File;
 use std::io::{self, Seek, SeekFrom, Write};
 
 use palisade_protocol::codec::{decode_canonical, encode};
-use palisade_protocol::digest::JobId;
 use palisade_protocol::job::DeclineReason;
-use palisade_protocol::params::Params;
 use palisade_runner::entry::{AttackResult, RunnerFiles, load, serve};
 use palisade_runner::{
     ENGINE_ONNX, ENGINE_PROBE, LoadRequest, RunnerReport, RunnerResult, RunnerTask, Trial,
 };
 
-use crate::support::{declined, engine, floats, manifest_of, outputs, request};
+use crate::support::{Job, declined, floats, manifest_of, outputs};
 
 const ECHO: &[u8] = include_bytes!("../../../../examples/demo/echo.onnx");
 
@@ -77,12 +75,13 @@ fn a_damaged_or_unreadable_copy_gives_no_verdict() {
 
 #[test]
 fn a_trial_gives_the_result_and_the_fuel_of_a_runner() {
-    let (mut request, bytes) = request(manifest_of(ECHO), vec![(None, floats(&[2], &[1.0, 2.0]))]);
-    request.job = JobId::ZERO;
-    let trial = Trial::load(manifest_of(ECHO), ECHO).unwrap();
-    let report = trial.run(&request.input, &bytes, &[], &Params::local());
-    assert_eq!(outputs(&report)[0].name, "y");
-    assert_eq!(report, engine().run(&request, ECHO.to_vec(), &bytes));
+    for job in [Job::of(ECHO, &[floats(&[2], &[1.0, 2.0])], &[]), crate::text::classify("a text")] {
+        let (trial, bundle) =
+            (Trial::load(job.model.clone(), &job.file[..]).unwrap(), job.bundle());
+        let report = trial.perform(&RunnerTask::Run(Box::new(job.task(&bundle))), &bundle);
+        assert_eq!(crate::support::error(&report), None);
+        assert_eq!(report, job.run());
+    }
 }
 
 #[test]
@@ -97,8 +96,9 @@ fn a_model_that_was_loaded_before_gives_the_same_report() {
 
 /// The files of a valid task that runs the echo model.
 fn echo_files() -> RunnerFiles {
-    let (request, bytes) = request(manifest_of(ECHO), vec![(None, floats(&[2], &[1.0, 2.0]))]);
-    let task = encode(&RunnerTask::Run(Box::new(request)));
+    let job = Job::of(ECHO, &[floats(&[2], &[1.0, 2.0])], &[]);
+    let bytes = job.bundle();
+    let task = encode(&RunnerTask::Run(Box::new(job.task(&bytes))));
     RunnerFiles { task: file(&task), model: Some(loaded(ECHO)), bundle: Some(file(&bytes)) }
 }
 

@@ -4,20 +4,28 @@
 use palisade_model_files::npy::{Array, read};
 use palisade_onnx::{Image, Limits, Model};
 use palisade_protocol::job::{DeclineReason, Outcome};
+use palisade_protocol::manifest::{ModelKind, ModelManifest};
 use palisade_protocol::tensor::Dtype;
 use palisade_protocol::units::Fuel;
-use palisade_runner::report::MEMORY_EXCEEDED;
+use palisade_requests::RequestError;
+use palisade_requests::cost::RESPONSE_BYTE_FUEL;
 use palisade_runner::{RefusalReason, RunnerResult};
 
 use crate::onnx::{Dim, FLOAT, STRING, node, value_info};
-use crate::support::{declined, engine, floats, fuel, manifest_of, outputs, refusal, request, run};
+use crate::support::{
+    Job, declined, engine, error, floats, fuel, invalid, outputs, refusal, response, run,
+};
 
 const ECHO: &[u8] = include_bytes!("../../../../examples/demo/echo.onnx");
 const SPIN: &[u8] = include_bytes!("../../../../examples/demo/spin.onnx");
 const SPIN_X: &[u8] = include_bytes!("../../../../examples/demo/spin-x.npy");
 
-/// The fuel of a job that ends before its first node.
-fn opening_fuel(file: &[u8]) -> u64 {
+pub(crate) fn echo(count: usize) -> Job {
+    Job::of(ECHO, &[floats(&[count as u64], &vec![1.0; count])], &[])
+}
+
+/// The fuel of a job that ends before its first request.
+pub(crate) fn opening_fuel(file: &[u8]) -> u64 {
     let mut image = Vec::new();
     Model::load(file, &Limits::default()).unwrap().write_image(&mut image).unwrap();
     Image::new(Image::leak(&image)).unwrap().fuel()
@@ -35,14 +43,10 @@ fn spin_costs_about_a_second_of_fuel() {
 /// A run succeeds with exactly the fuel it needs. With less, it fails and is charged the limit.
 #[test]
 fn fuel_limit_is_exact() {
-    let (mut request, bytes) = request(manifest_of(ECHO), vec![(None, floats(&[4], &[1.0; 4]))]);
-    let needed = fuel(&engine().run(&request, ECHO.to_vec(), &bytes));
-    request.fuel_limit = Fuel(needed);
-    assert_eq!(fuel(&engine().run(&request, ECHO.to_vec(), &bytes)), needed);
-    request.fuel_limit = Fuel(needed - 1);
+    let needed = fuel(&echo(4).run());
+    assert_eq!(outputs(&echo(4).with_fuel(needed).run())[0].dims, [4]);
     for limit in [needed - 1, 7] {
-        request.fuel_limit = Fuel(limit);
-        let report = engine().run(&request, ECHO.to_vec(), &bytes);
+        let report = echo(4).with_fuel(limit).run();
         let expected =
             RunnerResult::Failed { outcome: Outcome::FuelExhausted, code: 0, fuel: Fuel(limit) };
         assert_eq!(report.result, expected);
@@ -51,19 +55,17 @@ fn fuel_limit_is_exact() {
 
 #[test]
 fn output_limit_is_exact() {
-    let (mut request, bytes) = request(manifest_of(ECHO), vec![(None, floats(&[4], &[1.0; 4]))]);
-    // The limit includes the padding.
-    request.out_bytes = 256;
-    let completed = engine().run(&request, ECHO.to_vec(), &bytes);
-    assert_eq!(outputs(&completed)[0].dims, [4]);
-    request.out_bytes -= 1;
-    let report = engine().run(&request, ECHO.to_vec(), &bytes);
+    let mut job = echo(200);
+    let bytes = response(&job.run()).to_bytes().len() as u64;
+    job.requests[0].0.response_bytes = bytes;
+    let completed = job.run();
+    assert_eq!(outputs(&completed)[0].dims, [200]);
+    job.requests[0].0.response_bytes -= 1;
+    let report = job.run();
+    assert_eq!(error(&report), Some(RequestError::ResponseTooLarge { bytes }));
     // Outputs that are too long are not encoded.
-    let fuel_used = fuel(&completed) - 8 * 256;
-    let expected =
-        RunnerResult::Failed { outcome: Outcome::OutputTooLarge, code: 0, fuel: Fuel(fuel_used) };
-    assert_eq!(report.result, expected);
-    assert_eq!(report.remark, r#"the outputs take 256 bytes, 255 allowed: "y" 16"#);
+    assert_eq!(fuel(&report), fuel(&completed) - RESPONSE_BYTE_FUEL * bytes);
+    assert!(report.remark.ends_with(r#"limit: "y" 800"#), "{}", report.remark);
 }
 
 #[test]
@@ -76,15 +78,14 @@ fn any_of_many_outputs_can_be_requested_and_none_is_left_out_silently() {
         ..Default::default()
     };
     let file = graph.file();
-    let (mut request, bytes) = request(manifest_of(&file), vec![(None, floats(&[2], &[1.0; 2]))]);
-    assert_eq!(request.model.outputs.len(), 65);
-    let report = engine().run(&request, file.clone(), &bytes);
-    assert_eq!(refusal(&report), Ok(RefusalReason::OutputMismatch));
-    assert_eq!(report.remark, "65 outputs, at most 64 allowed");
-    request.outputs = names[1..].to_vec();
-    assert_eq!(outputs(&engine().run(&request, file.clone(), &bytes))[63].name, names[64]);
-    request.out_bytes = 100;
-    let remark = engine().run(&request, file, &bytes).remark;
+    let arrays = [floats(&[2], &[1.0; 2])];
+    let report = run(&file, &arrays);
+    assert_eq!(error(&report), invalid("/outputs"));
+    assert!(report.remark.starts_with("request 0: 65 outputs, at most 64 allowed"));
+    let mut job = Job::of(&file, &arrays, &Vec::from_iter(names[1..].iter().map(String::as_str)));
+    assert_eq!(outputs(&job.run())[63].name, names[64]);
+    job.requests[0].0.response_bytes = 512;
+    let remark = job.run().remark;
     assert!(remark.ends_with(r#""present.41.value" 8, and 23 more"#), "{remark}");
 }
 
@@ -97,19 +98,14 @@ fn outputs_come_in_the_order_of_the_job() {
         ..Default::default()
     };
     let file = graph.file();
-    let (mut request, bytes) =
-        request(manifest_of(&file), vec![(None, floats(&[2], &[1.0, -2.0]))]);
-    let mut run_for = |outputs: &[&str]| {
-        request.outputs = outputs.iter().map(|name| (*name).to_owned()).collect();
-        engine().run(&request, file.clone(), &bytes)
-    };
+    let run_for = |names: &[&str]| Job::of(&file, &[floats(&[2], &[1.0, -2.0])], names).run();
     let output_names =
         |report| -> Vec<String> { outputs(&report).into_iter().map(|o| o.name).collect() };
     assert_eq!(output_names(run_for(&[])), ["p", "q"]);
     assert_eq!(output_names(run_for(&["q", "p"])), ["q", "p"]);
     assert_eq!(output_names(run_for(&["q"])), ["q"]);
     for wrong in [&["r"][..], &["p", "p"][..]] {
-        assert_eq!(refusal(&run_for(wrong)), Ok(RefusalReason::OutputMismatch), "{wrong:?}");
+        assert_eq!(error(&run_for(wrong)), invalid("/outputs"), "{wrong:?}");
     }
 }
 
@@ -129,25 +125,20 @@ fn the_memory_limit_is_checked_before_inputs_are_decoded() {
         dims: vec![10_000],
         elements: b"\x01\0\0\0\xff".repeat(10_000),
     };
-    let (mut request, bytes) = request(manifest_of(&file), vec![(None, strings)]);
-    // A decoded string takes 56 bytes of overhead plus its length, here one byte.
-    request.mem_bytes = 570_000;
-    let report = engine().run(&request, file.clone(), &bytes);
-    assert_eq!(refusal(&report), Ok(RefusalReason::ShapeMismatch));
-    request.mem_bytes -= 1;
-    let report = engine().run(&request, file.clone(), &bytes);
-    let expected = RunnerResult::Failed {
-        outcome: Outcome::ModelTrap,
-        code: MEMORY_EXCEEDED,
-        fuel: Fuel(opening_fuel(&file)),
-    };
-    assert_eq!(report.result, expected);
+    let mut job = Job::of(&file, &[strings], &[]);
+    // A string takes five bytes in the request, and 57 when it is decoded.
+    let json = palisade_requests::Request::json_len(&job.requests[0].1) as u64;
+    job.requests[0].0.memory_bytes = 620_000 + 256 * json;
+    assert_eq!(error(&job.run()), invalid("/tensors"));
+    job.requests[0].0.memory_bytes -= 1;
+    assert_eq!(error(&job.run()), Some(RequestError::MemoryExceeded));
 }
 
 /// A file that does not match its manifest is an error of this host, so no outcome is signed.
 #[test]
 fn wrong_files_are_declined() {
-    let (request, bytes) = request(manifest_of(ECHO), vec![(None, floats(&[4], &[1.0; 4]))]);
+    let bytes = echo(4).bundle();
+    let request = echo(4).task(&bytes);
     let mut corrupted = ECHO.to_vec();
     corrupted[0] ^= 1;
     let report = engine().run(&request, corrupted, &bytes);
@@ -157,28 +148,19 @@ fn wrong_files_are_declined() {
     assert_eq!(declined(&report), Some(DeclineReason::Unavailable));
 }
 
-/// Honest nodes do not send such requests, but the refusal must still be an answer.
 #[test]
-fn invalid_requests_are_refused() {
-    let (valid, bytes) = request(manifest_of(ECHO), vec![(None, floats(&[4], &[1.0; 4]))]);
-    assert_eq!(valid.input.inputs[0].dims, [4]);
-    type Change = fn(&mut palisade_runner::RunRequest);
-    let changes: [(Change, RefusalReason); 6] = [
-        (|r| r.input.inputs[0].name = "z".into(), RefusalReason::ShapeMismatch),
-        (|r| r.input.inputs[0].dims = vec![2, 2], RefusalReason::ShapeMismatch),
-        (|r| r.input.inputs[0].dims = vec![5], RefusalReason::ShapeMismatch),
-        (
-            |r| r.input.inputs[0].dtype = palisade_protocol::tensor::Dtype::I32,
-            RefusalReason::ShapeMismatch,
-        ),
-        (|r| r.model.outputs[0].name = "z".into(), RefusalReason::OutputMismatch),
-        (|r| r.model.kind = palisade_protocol::manifest::ModelKind::Probe, RefusalReason::BadModel),
+fn a_manifest_that_does_not_describe_its_graph_is_refused() {
+    let changes: [fn(&mut ModelManifest); 4] = [
+        |model| model.inputs[0].name = "z".into(),
+        |model| model.outputs[0].name = "z".into(),
+        |model| model.kind = ModelKind::Probe,
+        |model| model.version += 1,
     ];
-    for (index, (change, expected)) in changes.into_iter().enumerate() {
-        let mut request = valid.clone();
-        change(&mut request);
-        let report = engine().run(&request, ECHO.to_vec(), &bytes);
-        assert_eq!(refusal(&report), Ok(expected), "change {index}");
+    for (index, change) in changes.into_iter().enumerate() {
+        let mut job = echo(4);
+        change(&mut job.model);
+        let report = job.run();
+        assert_eq!(refusal(&report), Ok(RefusalReason::BadModel), "change {index}");
         assert_eq!(fuel(&report), opening_fuel(ECHO), "change {index}");
     }
 }

@@ -1,16 +1,14 @@
-//! Tests of what a run derives from the job secret: the trace and the salt of the output.
+//! Tests of what a run derives from the job secret: the trace and the salts of the output.
 
 use palisade_protocol::attestation::{Trace, TraceHasher};
 use palisade_protocol::digest::{Digest, JobId, Tag, ValidatorId, tagged_hash};
 use palisade_protocol::job::Outcome;
-use palisade_protocol::manifest::FileDigest;
-use palisade_protocol::units::Fuel;
-use palisade_runner::{RefusalReason, RunRequest, RunnerReport, RunnerResult};
+use palisade_protocol::job_files::{decode_input, decode_output};
+use palisade_requests::cost::RESPONSE_BYTE_FUEL;
+use palisade_runner::RunRequest;
 
 use crate::onnx::{node, x_to_y_graph};
-use crate::support::{
-    JOB, SECRET, engine, floats, fuel, manifest_of, outputs, refusal, request, run,
-};
+use crate::support::{JOB, Job, SECRET, engine, floats, fuel, outputs, response, run};
 
 /// `y = |-x|`.
 fn model() -> Vec<u8> {
@@ -18,13 +16,8 @@ fn model() -> Vec<u8> {
         .file()
 }
 
-/// Runs the model on 1 and 2, after a change to request and bundle.
-fn run_with(change: impl FnOnce(&mut RunRequest, &mut Vec<u8>)) -> RunnerReport {
-    let (mut request, mut bundle) =
-        request(manifest_of(&model()), vec![(None, floats(&[2], &[1.0, 2.0]))]);
-    change(&mut request, &mut bundle);
-    request.input.bundle = FileDigest::of(&bundle);
-    engine().run(&request, model(), &bundle)
+fn job() -> Job {
+    Job::of(&model(), &[floats(&[2], &[1.0, 2.0])], &[])
 }
 
 fn trace_of(samples: &[f32], output: &[u8]) -> Option<Trace> {
@@ -34,11 +27,12 @@ fn trace_of(samples: &[f32], output: &[u8]) -> Option<Trace> {
 }
 
 #[test]
-fn the_trace_covers_inner_values_and_the_output_begins_with_the_salt() {
-    let report = run_with(|_, _| {});
+fn the_trace_covers_inner_values_and_the_output_is_salted() {
+    let report = job().run();
     assert_eq!(report.trace, trace_of(&[-1.0, -2.0, 1.0, 2.0], report.result.blob()));
-    let RunnerResult::Completed { blob, .. } = &report.result else { panic!("{report:?}") };
-    assert!(blob.starts_with(SECRET.output_salt(&JOB).as_ref()));
+    let (bundle, blob) = (job().bundle(), report.result.blob());
+    let record = decode_output(blob).unwrap()[0];
+    assert_eq!(record, decode_input(&bundle).unwrap()[0].respond(&SECRET, &JOB, 0, record.bytes));
     assert_eq!(report.answer().unwrap().output_bytes as usize, blob.len());
 }
 
@@ -65,9 +59,12 @@ fn a_seat_that_computes_64_of_16384_rows_and_copies_the_answer_has_no_valid_seal
 
 #[test]
 fn another_job_or_secret_changes_root_and_trace_but_not_the_outputs() {
-    let first = run_with(|_, _| {});
-    let other_job = run_with(|request, _| request.job = JobId(Digest([2; 32])));
-    let other_secret = run_with(|_, bundle| bundle[31] ^= 1);
+    let first = job().run();
+    let mut bundle = job().bundle();
+    let task = RunRequest { job: JobId(Digest([2; 32])), ..job().task(&bundle) };
+    let other_job = engine().run(&task, model(), &bundle);
+    bundle[31] ^= 1;
+    let other_secret = job().run_on(&bundle);
     for other in [other_job, other_secret] {
         assert_eq!(outputs(&other), outputs(&first));
         assert_ne!(other.trace, first.trace);
@@ -77,21 +74,11 @@ fn another_job_or_secret_changes_root_and_trace_but_not_the_outputs() {
 
 #[test]
 fn a_failed_run_has_the_trace_of_the_nodes_that_ran() {
-    let needed = fuel(&run_with(|_, _| {}));
+    let needed = fuel(&job().run());
     // This is more than returning the output costs, and less than that and the last node.
-    let short_by = 2_200;
-    let exhausted = run_with(|request, _| request.fuel_limit = Fuel(needed - short_by));
+    let short_by = response(&job().run()).to_bytes().len() as u64 * RESPONSE_BYTE_FUEL + 1_150;
+    let exhausted = job().with_fuel(needed - short_by).run();
     assert_eq!(exhausted.answer().unwrap().outcome, Outcome::FuelExhausted);
     assert_eq!(exhausted.trace, trace_of(&[-1.0, -2.0], &[]));
-    assert_eq!(run_with(|request, _| request.fuel_limit = Fuel(1)).trace, trace_of(&[], &[]));
-}
-
-#[test]
-fn a_bundle_without_a_secret_is_refused() {
-    let report = run_with(|request, bundle| {
-        bundle.drain(..32);
-        request.input.inputs[0].offset = 0;
-    });
-    assert_eq!(refusal(&report), Ok(RefusalReason::ShapeMismatch));
-    assert!(report.answer().is_some());
+    assert_eq!(job().with_fuel(1).run().trace, trace_of(&[], &[]));
 }

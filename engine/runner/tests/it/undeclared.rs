@@ -4,10 +4,10 @@
 use palisade_model_files::describe::{DescribeError, FREE_AXIS_MAX, create_manifest};
 use palisade_protocol::manifest::DimSpec;
 use palisade_protocol::tensor::Dtype;
-use palisade_runner::RefusalReason;
+use palisade_requests::RequestError;
 
 use crate::onnx::{Bytes, Dim, FLOAT, Graph, INT64, int_attribute, node, value_info};
-use crate::support::{as_floats, engine, floats, manifest_of, outputs, refusal, request, run};
+use crate::support::{Job, as_floats, error, floats, invalid, manifest_of, outputs, run};
 
 /// Declares a value without a type. It stands for any non-tensor value, such as a sequence.
 fn untyped(name: &str) -> Bytes {
@@ -67,7 +67,7 @@ fn more_than_64_outputs_are_refused_and_none_is_dropped() {
         ..Graph::default()
     };
     let report = run(&graph.file(), &[floats(&[1], &[1.0])]);
-    assert_eq!(refusal(&report), Ok(RefusalReason::OutputMismatch));
+    assert_eq!(error(&report), invalid("/outputs"));
 }
 
 /// Multi-target classifiers return their probabilities as a sequence of tensors.
@@ -85,13 +85,9 @@ fn a_sequence_output_is_stacked_if_its_tensors_have_the_same_shape() {
     assert_eq!(as_floats(&tensors[0]), [2.0, 3.0]);
     let uneven = [floats(&[1], &[2.0]), floats(&[2], &[3.0; 2])];
     let refused = run(&file, &uneven);
-    assert_eq!(refusal(&refused), Ok(RefusalReason::OutputMismatch));
+    assert_eq!(error(&refused), Some(RequestError::BadOutput));
     // The other output can still be asked for.
-    let names = ["a", "b"].map(|name| Some(name.to_owned()));
-    let arrays = names.into_iter().zip(uneven).collect();
-    let (mut request, bytes) = request(manifest_of(&file), arrays);
-    request.outputs = vec!["y".to_owned()];
-    let tensors = outputs(&engine().run(&request, file, &bytes));
+    let tensors = outputs(&Job::of(&file, &uneven, &["y"]).run());
     assert_eq!(as_floats(&tensors[0]), [2.0]);
 }
 

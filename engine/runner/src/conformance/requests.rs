@@ -1,0 +1,109 @@
+//! Whole requests for tiny text models, so that the digest also covers the runner's own rules and prices.
+
+use std::collections::BTreeMap;
+use std::error::Error;
+
+use palisade_model_files::describe::{FREE_AXIS_MAX, create_manifest};
+use palisade_onnx::Image;
+use palisade_protocol::digest::sha256;
+use palisade_protocol::job::JobSecret;
+use palisade_protocol::job_files::{RequestLimits, RequestRecord, encode_input};
+use palisade_protocol::manifest::ModelManifest;
+use palisade_protocol::statement::JobLimits;
+use palisade_protocol::units::Fuel;
+use palisade_requests::{
+    Activation, Card, ChatFeatures, Factor, FuelFormula, FuelTerm, Head, Request, Response, Task,
+};
+use palisade_text::TextFiles;
+
+use super::{FUEL_MAX, MEMORY_BYTES_MAX};
+use crate::{LoadRequest, RunRequest, RunnerResult, load, run};
+
+/// Each line has the task of a model, a name, and a request. Empty members may be left out, and a line
+/// that is no request is sent as it is.
+const REQUESTS: &str = include_str!("../../vectors/requests.txt");
+const TEMPLATE: &str = "{% for message in messages %}<s>{{ message.role }}\n{{ message.content }}</s>{% endfor %}<s>assistant\n";
+const LIMITS: JobLimits =
+    JobLimits { fuel: Fuel(FUEL_MAX), output_bytes: 1 << 20, memory_bytes: MEMORY_BYTES_MAX };
+
+/// The manifest and the file of a model with random weights, whose tokens are bytes.
+///
+/// # Errors
+/// For [`Task::Tensors`].
+pub fn text_model(task: Task) -> Result<(ModelManifest, Vec<u8>), Box<dyn Error>> {
+    let (graph, labels): (&[u8], &[&str]) = match task {
+        Task::Tensors => return Err("not a text task".into()),
+        Task::Embedding => (include_bytes!("../../vectors/reranker.onnx"), &[]),
+        Task::Reranking => (include_bytes!("../../vectors/reranker.onnx"), &["relevant"]),
+        Task::Classification => (include_bytes!("../../vectors/classifier.onnx"), &["a", "b", "c"]),
+        Task::TokenClassification => {
+            (include_bytes!("../../vectors/tagger.onnx"), &["O", "B-X", "I-X"])
+        }
+        Task::Generation => (include_bytes!("../../vectors/decoder.onnx"), &[]),
+    };
+    let template = (task == Task::Generation).then_some(TEMPLATE);
+    let file = [&TextFiles::of_bytes(&[], &["<s>", "</s>"], template).to_head(), graph].concat();
+    let labels: Vec<String> = labels.iter().map(|label| (*label).to_owned()).collect();
+    // The formula is far too high, so that a long answer is refused for its fuel.
+    let terms = [(100_000, Factor::Input), (1 << 24, Factor::Generated)]
+        .map(|(coefficient, factor)| FuelTerm { coefficient, factors: vec![factor] });
+    let card = Card {
+        task,
+        tokens_max: if template.is_some() { 1_024 } else { 32 },
+        vocabulary_size: 258,
+        dimensions: (task == Task::Embedding).then_some(4),
+        head: (!labels.is_empty()).then_some(Head { labels, activation: Activation::Softmax }),
+        chat: template.map(|_| ChatFeatures::default()),
+        end_tokens: vec![257],
+        fuel: FuelFormula { setup: 100_000_000, terms: terms.into() },
+        sources: BTreeMap::new(),
+    };
+    let manifest = create_manifest(&file.clone().into(), "vector", "", FREE_AXIS_MAX)?;
+    Ok((ModelManifest { card: card.to_bytes(), ..manifest }, file))
+}
+
+/// Runs each request as a job. Its line says whether it was answered, and has the exact fuel and a hash of
+/// output and trace.
+///
+/// # Errors
+/// If a job has no output.
+pub fn run_requests() -> Result<Vec<String>, Box<dyn Error>> {
+    let cases: Vec<Vec<&str>> =
+        REQUESTS.lines().map(|line| line.splitn(3, ' ').collect()).collect();
+    let mut lines = Vec::new();
+    for cases in cases.chunk_by(|case, next| case[0] == next[0]) {
+        let task = cases[0][0];
+        let ((manifest, file), mut image) =
+            (text_model(serde_json::from_value(task.into())?)?, Vec::new());
+        load::write(load::load(&LoadRequest::of(&manifest), &mut &file[..])?, &mut image)?;
+        let image = Image::leak(&image);
+        for case in cases {
+            lines.push(format!("{task}/{} {}", case[1], run_request(&manifest, image, case[2])?));
+        }
+    }
+    Ok(lines)
+}
+
+fn run_request(
+    manifest: &ModelManifest,
+    image: &'static [u8],
+    json: &str,
+) -> Result<String, Box<dyn Error>> {
+    let mut bytes = json.as_bytes().to_vec();
+    if let Ok(request) = serde_json::from_str::<Request>(json) {
+        // All elements are zero.
+        let sizes = request.tensors().iter().filter_map(|one| one.dtype.tensor_bytes(&one.dims));
+        bytes = [request.to_bytes(), vec![0; sizes.sum::<u64>().try_into()?]].concat();
+    }
+    let record = RequestRecord { limits: RequestLimits::share_of(LIMITS, 1), bytes: &bytes };
+    let bundle = encode_input(&JobSecret([0; JobSecret::LEN]), &[record])?;
+    let request = RunRequest { threads: 1, ..RunRequest::local(manifest, &bundle, LIMITS) };
+    let report = run::run(&request, load::read(image).ok_or("a damaged image")?, &bundle, None);
+    let (RunnerResult::Completed { fuel, blob }, Some(trace)) = (&report.result, report.trace)
+    else {
+        return Err(report.remark.into());
+    };
+    let is_error = matches!(report.responses().as_deref(), Some([Response::Error(_)]));
+    let hash = sha256(&[blob, trace.0.as_ref()].concat());
+    Ok(format!("{} {} {hash}", if is_error { "error" } else { "answer" }, fuel.0))
+}
