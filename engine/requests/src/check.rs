@@ -28,6 +28,18 @@ pub const MESSAGES_MAX: usize = 4_096;
 /// Maximum number of functions that a model is offered.
 pub const FUNCTIONS_MAX: usize = 128;
 const FUNCTION_NAME_BYTES_MAX: usize = 64;
+/// The variables of each rendering, and the arguments that `apply_chat_template` acts on itself.
+const RESERVED_VARIABLES: [&str; 9] = [
+    "messages",
+    "tools",
+    "documents",
+    "add_generation_prompt",
+    "enable_thinking",
+    "chat_template",
+    "continue_final_message",
+    "truncation",
+    "max_length",
+];
 
 /// Why a model does not take a request.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
@@ -186,6 +198,13 @@ fn check_ids(ids: &[u32], truncate: Option<Truncate>, card: &Card) -> Result<(),
 }
 
 impl Chat {
+    /// The first variable that would replace a part of the chat or one of the model's special tokens.
+    #[must_use]
+    pub fn reserved_variable(&self) -> Option<&str> {
+        let mut names = self.variables.keys().map(String::as_str);
+        names.find(|name| RESERVED_VARIABLES.contains(name) || name.ends_with("_token"))
+    }
+
     fn check(&self, card: &Card) -> Result<(), Refusal> {
         let features = card.chat.ok_or_else(|| {
             Refusal::invalid("/prompt/chat", "the model has no chat template; send a plain prompt")
@@ -201,6 +220,10 @@ impl Chat {
             "/prompt/chat/tools",
             "the model writes tool calls in a syntax that is not supported; ask for a JSON schema"
         );
+        if let Some(name) = self.reserved_variable() {
+            let message = format!("the template's variable {name:.64} cannot be set; remove it");
+            return Err(Refusal::invalid("/prompt/chat/variables", message));
+        }
         self.tools.as_ref().map_or(Ok(()), Tools::check)
     }
 }

@@ -13,19 +13,6 @@ use crate::origin::Segment::{Index, Key, Path};
 use crate::origin::{Chars, Kind, OWN, Origin, Segment};
 use crate::row::invalid;
 
-/// The variables of each rendering, and the arguments that `apply_chat_template` acts on itself.
-const RESERVED: [&str; 9] = [
-    "messages",
-    "tools",
-    "documents",
-    "add_generation_prompt",
-    "enable_thinking",
-    "chat_template",
-    "continue_final_message",
-    "truncation",
-    "max_length",
-];
-
 /// Whether a text looks like `call_8fa3`. Such an id only links a result to its call, and most templates
 /// leave it out, so that is not reported.
 fn is_plain_id(id: &str) -> bool {
@@ -97,10 +84,8 @@ impl<'a> Renderer<'a> {
         }
         let source = self.sources.add(Some(root), Path("/variables"))?;
         self.variables = self.members(source, &mut chat.variables.iter(), 0)?;
-        let is_reserved = |name: &str| {
-            RESERVED.contains(&name) || FUNCTIONS.contains(&name) || name.ends_with("_token")
-        };
-        if chat.variables.keys().any(|name| is_reserved(name)) {
+        let is_function = |name: &String| FUNCTIONS.contains(&name.as_str());
+        if chat.reserved_variable().is_some() || chat.variables.keys().any(is_function) {
             return Err(self.refuse(invalid("/prompt/chat/variables")));
         }
         Ok(())
