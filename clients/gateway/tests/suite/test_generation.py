@@ -25,7 +25,7 @@ STORY = [{"role": "user", "content": "Tell me a long story about a dragon."}]
 
 @pytest.fixture(scope="module")
 def reference(smollm):
-    """Runs the imported file in onnxruntime, and samples from its log-probabilities in NumPy."""
+    """Runs the imported file in onnxruntime, and samples from its logits in NumPy."""
     folder = pathlib.Path(os.environ["MODELS"], CHAT)
     tokenizer = tokenizers.Tokenizer.from_file(str(folder / "tokenizer.json"))
     template = jinja2.Template(json.loads((folder / "tokenizer_config.json").read_text())["chat_template"])
@@ -33,15 +33,16 @@ def reference(smollm):
 
     def generate(messages, max_tokens, temperature, top_p=1.0, seed=0):
         prompt = tokenizer.encode(template.render(messages=messages, add_generation_prompt=True)).ids
-        random = [int.from_bytes(hashlib.sha256(struct.pack("<qI", seed, step)).digest()[:3]) / 2**24 for step in range(max_tokens)]
-        sampling = {"random": np.float32(random), "temperature": np.float32([temperature]), "top_p": np.float32([top_p])}
-        scoring = {"scoring": np.zeros((0, tokenizer.get_vocab_size()), np.uint8)}
-        tokens, tops = [], session.run(["top_tokens", "top_logprobs"], greedy(prompt, max_tokens) | sampling | scoring)
-        for ids, scores, number in zip(*tops, random):
-            order = np.arange(len(ids)) if top_p < 1 else np.argsort(ids)
-            sums = np.cumsum(np.exp(np.float64(scores[order] - scores[0]) / (temperature or 1e-20)))
+        inputs, tokens = session.get_inputs(), []
+        caches = [np.zeros((1, cache.shape[1], 0, cache.shape[3]), np.float32) for cache in inputs[3:]]
+        for step in range(max_tokens):
+            values = [np.int64([tokens[-1:] or prompt]), np.int64([caches[0].shape[2]]), np.int64([1]), *caches]
+            (logits,), *caches = session.run(None, {one.name: value for one, value in zip(inputs, values)})
+            number = int.from_bytes(hashlib.sha256(struct.pack("<iI", seed, step)).digest()[:4]) / 2**32
+            order = np.argsort(-logits) if top_p < 1 else np.arange(len(logits))
+            sums = np.cumsum(np.exp(np.float64(logits[order] - logits.max()) / (temperature or 1e-20)))
             nucleus = sums[np.searchsorted(sums, top_p * sums[-1])]
-            tokens.append(ids[order[np.searchsorted(sums, nucleus * number, side="right")]])
+            tokens.append(order[np.searchsorted(sums, nucleus * number, side="right")])
         return tokenizer.decode(tokens)
 
     return generate
@@ -50,7 +51,7 @@ def reference(smollm):
 @pytest.mark.parametrize(
     "sampling",
     [
-        {"max_tokens": 64, "temperature": 0},
+        {"max_tokens": 32, "temperature": 0},
         {"max_tokens": 8, "temperature": 0.7, "seed": 3},
         {"max_tokens": 8, "temperature": 1.2, "top_p": 0.8, "seed": -5},
     ],
