@@ -168,6 +168,10 @@ impl<'a> Context<'a> {
         self.fuel_max - self.fuel_used
     }
 
+    pub(crate) fn memory_left(&self) -> u64 {
+        self.memory_left
+    }
+
     pub(crate) fn fuel_used(&self) -> u64 {
         self.fuel_used
     }

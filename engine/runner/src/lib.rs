@@ -22,6 +22,7 @@ pub mod conformance;
 mod context;
 mod encoder;
 pub mod entry;
+mod generation;
 mod host_memory;
 mod load;
 mod prepared;

@@ -11,7 +11,7 @@ use palisade_requests::{
 
 use crate::context::{Context, Failure, TextModel};
 use crate::encoder::Encoder;
-use crate::tensor;
+use crate::{generation, tensor};
 
 /// Memory for parsing a byte of JSON. The parser buffers all values twice, and a list takes two bytes.
 const JSON_BYTE_MEMORY: u64 = 256;
@@ -74,7 +74,10 @@ fn respond_to_text(
         RequestBody::Reranking { query, documents, document_tokens, .. } => {
             encoder.rank(context, query, documents, *document_tokens)
         }
-        RequestBody::Generation(_) | RequestBody::Tensors { .. } => {
+        RequestBody::Generation(body) => {
+            Ok(Response::Generation(generation::respond(context, model, request, body)?.into()))
+        }
+        RequestBody::Tensors { .. } => {
             Err(RequestError::WrongTask { model_task: model.card.task }.into())
         }
     }

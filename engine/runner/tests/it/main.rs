@@ -5,6 +5,7 @@ mod big_model;
 mod conformance;
 mod digits;
 mod entry;
+mod generation;
 mod limits;
 mod many_tensors;
 mod mutated_models;
