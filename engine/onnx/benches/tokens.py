@@ -1,29 +1,26 @@
 #!/usr/bin/env python3
 """Compares the CPU time of an imported decoder with that of onnxruntime, each on one thread.
 
-    tokens.py [PROGRAM] --palisade PALISADE --cache FOLDER [--model REPOSITORY] [--runs N]
+    tokens.py --palisade PALISADE --cache FOLDER [--model REPOSITORY] [--runs N]
 
-Needs PyTorch and the packages of `.ci/builder-requirements.txt`. The engine runs what `palisade model import`
-writes. onnxruntime runs its own builder's export with weights of the same width, and updates its KV cache in
+Needs PyTorch and the packages of `.ci/builder-requirements.txt`. `palisade model run` runs the imported
+model. onnxruntime runs its own builder's export with weights of the same width, and updates its KV cache in
 place, as onnxruntime-genai does. FOLDER keeps the models for the next time.
 
 The two take turns, and the best run of each counts. A further token is the difference between a long and a short
 answer. Prints a Markdown table, and fails if a ratio is above its limit.
 """
 
-import contextlib
+import argparse
 import json
+import os
 import pathlib
 import subprocess
 import sys
-import tempfile
 import time
 
 import numpy as np
 import onnxruntime
-
-sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "tests/suite"))
-import engine
 
 # The name, the bits of a weight, the tokens of the prompt, the further tokens, and the highest ratio allowed.
 ROWS = [
@@ -44,28 +41,28 @@ def exported(model, bits, cache):
     return folder
 
 
-@contextlib.contextmanager
-def ours(program, path, inputs):
-    """Gives a function that runs a job, and returns the CPU time in nanoseconds and the fuel."""
-    with tempfile.NamedTemporaryFile() as file:
-        file.write(engine.pack(inputs))
-        file.flush()
-        pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "bufsize": 0}
-        with subprocess.Popen([program, "--repeat", path, file.name], **pipes) as process:
+def ours(given, bits):
+    """Gives a function that generates `limit` tokens, and returns nanoseconds of CPU and the fuel."""
 
-            def clock():
-                return int(pathlib.Path(f"/proc/{process.pid}/schedstat").read_text().split()[0])
+    def model(*arguments, text=None):
+        command = [given.palisade, "model", *arguments, "--output=json"]
+        env = os.environ | {"XDG_DATA_HOME": str(given.cache.resolve())}
+        return json.loads(subprocess.check_output(command, env=env, input=text, text=True))
 
-            def run():
-                start = clock()
-                process.stdin.write(b"\n")
-                _, fuel = process.stdout.readline().split()
-                return clock() - start, int(fuel)
+    root = model("import", given.model, f"--precision=int{bits}")["root"]
 
-            # The program prints two lines while it loads the model.
-            for _ in range(2):
-                process.stdout.readline()
-            yield run
+    def run(prompt, limit, form=None):
+        request = {"task": "generation", "prompt": {"tokens": prompt}, "max_tokens": limit}
+        report = model("run", root, "--requests=-", text=json.dumps(request | {"format": form}))
+        assert report["results"][0]["response"]["tokens"] == limit, "the answer has ended early"
+        return report["cpu_ms"] * 1e6, report["fuel"]
+
+    return run
+
+
+def prompt_of(length):
+    """Models go on repeating it, so their answers do not end."""
+    return [1_000 + at % 3 for at in range(length)]
 
 
 def theirs(folder):
@@ -97,36 +94,34 @@ def theirs(folder):
     return run
 
 
-def constraint_ratios(program, path, vocabulary, runs):
+def constraint_ratios(run, runs):
     """The CPU time and the fuel of 64 tokens under a constraint, each divided by that without one."""
-    free = engine.generation([100], 64)
-    with ours(program, path, free) as plain, ours(program, path, free | engine.constraint(vocabulary)) as constrained:
-        best = np.min([(constrained(), plain()) for _ in range(runs)], axis=0)
+    forms = [{"regex": "[a-m ]{1000}"}, None]
+    best = np.min([[run(prompt_of(18), 64, form) for form in forms] for _ in range(runs)], axis=0)
     return best[0] / best[1]
 
 
 def main():
-    parser = engine.arguments(__doc__)
+    parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--palisade", required=True)
     parser.add_argument("--cache", type=pathlib.Path, required=True, metavar="FOLDER")
     parser.add_argument("--model", default="HuggingFaceTB/SmolLM2-135M-Instruct", metavar="REPOSITORY")
     parser.add_argument("--runs", type=int, default=5)
     given = parser.parse_args()
-    program, failed = given.program or engine.build("--release"), False
+    # A local run takes as many threads as it has cores.
+    os.sched_setaffinity(0, [min(os.sched_getaffinity(0))])
+    runners, failed = {bits: ours(given, bits) for bits in (4, 8)}, False
     print("| | ms | onnxruntime | ratio | million fuel |\n" + "|---" * 5 + "|")
     for name, bits, length, further, ratio_max in ROWS:
-        path = engine.import_model(given.palisade, given.cache, given.model, f"--precision=int{bits}")
         peer = theirs(exported(given.model, bits, given.cache))
-        prompt, best = np.random.default_rng(1).integers(100, 10_000, length), []
+        prompt, best = prompt_of(length), []
         for limit in sorted({1, 1 + further}):
-            with ours(program, path, engine.generation(prompt, limit)) as run:
-                best.append(np.min([(*run(), peer(prompt, limit)) for _ in range(given.runs)], axis=0) / 1e6)
+            runs = [(*runners[bits](prompt, limit), peer(prompt, limit)) for _ in range(given.runs)]
+            best.append(np.min(runs, axis=0) / 1e6)
         ms, fuel, peer_ms = (best[1] - best[0]) / further if further else best[0]
         print(f"| {name}, {bits} bits | {ms:,.1f} | {peer_ms:,.1f} | {ms / peer_ms:.2f} | {fuel:,.1f} |", flush=True)
         failed |= ms / peer_ms > ratio_max
-    path = engine.import_model(given.palisade, given.cache, given.model, "--precision=int8")
-    config = json.loads((exported(given.model, 8, given.cache) / "genai_config.json").read_text())
-    slower, dearer = constraint_ratios(program, path, config["model"]["vocab_size"], given.runs)
+    slower, dearer = constraint_ratios(runners[8], given.runs)
     print(f"\nUnder a constraint, a token takes {slower:.3f} times the time and {dearer:.3f} times the fuel.")
     return int(failed or slower > CONSTRAINT_RATIO_MAX)
 

@@ -11,6 +11,7 @@ import onnxruntime
 import onnxruntime_genai.models
 import pytest
 import safetensors.torch
+import tokenizers
 import torch
 import transformers
 
@@ -25,7 +26,8 @@ SIZES = {
     "num_key_value_heads": 2,
     "max_position_embeddings": 1024,
     "pad_token_id": 1,
-    "eos_token_id": 2,
+    # It has no logit, so no answer ends early.
+    "eos_token_id": VOCABULARY,
 }
 WINDOW = {"sliding_window": 20}
 UPPER = WINDOW | {"use_sliding_window": True, "max_window_layers": 1}
@@ -79,33 +81,68 @@ def tiny(family, settings, loader=transformers.AutoModelForCausalLM):
     return model
 
 
-def job(prompt, limit=0, scored=0, top=0, temperature=0.0, top_p=1.0):
-    return {
-        "prompt": np.int64([prompt]),
-        "random": np.random.default_rng(1).random(limit, np.float32),
-        "temperature": np.float32([temperature]),
-        "top_p": np.float32([top_p]),
-        "stop": np.int64([-1]),
-        "scoring": np.zeros((scored, top), np.uint8),
-        "top_k": np.int64([0]),
-        "token_classes": np.uint16([]),
-        "transitions": np.zeros((0, 0), np.int16),
-    }
+@pytest.fixture
+def save_tiny(tmp_path_factory):
+    """Saves a model with a tokenizer whose words are their own ids, and returns the folder."""
+
+    def save(model):
+        folder = tmp_path_factory.mktemp("tiny")
+        model.save_pretrained(folder)
+        words = {str(number): number for number in range(model.config.vocab_size)}
+        tokenizer = tokenizers.Tokenizer(tokenizers.models.WordLevel(words, "1"))
+        tokenizer.pre_tokenizer = tokenizers.pre_tokenizers.WhitespaceSplit()
+        transformers.PreTrainedTokenizerFast(tokenizer_object=tokenizer).save_pretrained(folder)
+        return folder
+
+    return save
+
+
+def generation(ids, max_tokens=0, alternatives=None):
+    """With a number of alternatives, the prompt is scored too."""
+    logprobs = alternatives and {"alternatives": alternatives, "prompt": True}
+    prompt = {"tokens": list(map(int, ids))}
+    return {"task": "generation", "prompt": prompt, "max_tokens": max_tokens, "logprobs": logprobs}
+
+
+def embedding(ids):
+    return {"task": "embedding", "text": " ".join(map(str, ids))}
+
+
+def ask(palisade, root, *requests):
+    """The results of one local job, and the ratio of its card's fuel limit to its fuel."""
+    file = palisade.folder / "requests.jsonl"
+    file.write_text("\n".join(map(json.dumps, requests)))
+    report = palisade.json("model", "run", root, "--requests", file)
+    assert report["fuel"] <= report["fuel_limit"]
+    return report["results"], report["fuel_limit"] / report["fuel"]
 
 
 def logprobs_of(model, text):
     return model(torch.tensor(text[None, :-1]), use_cache=False).logits[0].log_softmax(-1).numpy()
 
 
+def among(model, prompt, continuations):
+    """The probability of each continuation, divided by that of all."""
+
+    def score(ids):
+        rows = logprobs_of(model, np.concatenate([prompt, ids]))
+        return rows[range(-len(ids), 0), ids].sum()
+
+    return torch.tensor([score(ids) for ids in continuations]).softmax(0).tolist()
+
+
 def compare(palisade, root, model):
-    """Compares all log-probabilities of a prompt and of its answer."""
-    outputs, report = palisade.run(root, **job(PROMPT, 8, len(PROMPT) - 1, VOCABULARY))
-    text = np.concatenate([PROMPT, outputs["tokens"]])
-    expected = logprobs_of(model, text)
-    assert list(outputs["tokens"]) == list(expected[-8:].argmax(-1))
-    assert np.abs(outputs["top_logprobs"] - np.take_along_axis(expected, outputs["top_tokens"], 1)).max() < 1e-4
-    assert np.abs(outputs["logprobs"] - expected[range(len(expected)), text[1:]]).max() < 1e-4
-    assert report["fuel"] <= report["fuel_limit"]
+    """Compares the log-probabilities of a prompt, of its answer and of their alternatives."""
+    (result,), _ = ask(palisade, root, generation(PROMPT, 8, 20))
+    scores = result["response"]["logprobs"]
+    answer = [token["id"] for token in scores["answer"]]
+    expected = logprobs_of(model, np.concatenate([PROMPT, answer]))
+    assert answer == list(expected[-8:].argmax(-1))
+    for token, row in zip(scores["prompt"][1:] + scores["answer"], expected, strict=True):
+        listed = [token, *token["alternatives"]]
+        found = np.array([one["logprob"] for one in listed])
+        assert np.abs(found - row[[one["id"] for one in listed]]).max() < 1e-4
+        assert np.abs(found[1:] - np.sort(row)[::-1][:20]).max() < 1e-4
 
 
 @pytest.mark.parametrize(("family", "settings"), CASES)
@@ -122,10 +159,10 @@ def test_log_probabilities_with_the_configuration_in_both_spellings(palisade, sa
 def test_embedding_by_the_last_token(palisade, save_tiny, family, loader):
     model, lengths = tiny(family, FAMILIES[family], loader), np.array([1, 150, 33])
     root = palisade.import_model(save_tiny(model), "--precision=f32", "--task=embedding")["root"]
-    mask = np.int64(np.arange(len(PROMPT)) < lengths[:, None])
-    outputs, _ = palisade.run(root, input_ids=PROMPT * mask, attention_mask=mask)
+    results, _ = ask(palisade, root, *(embedding(PROMPT[:length]) for length in lengths))
+    found = [result["outputs"][0]["values"] for result in results]
     expected = model.base_model(torch.tensor(PROMPT[None])).last_hidden_state[0].numpy()[lengths - 1]
-    assert np.abs(outputs["embedding"] - expected).max() < 1e-4
+    assert np.abs(found - expected).max() < 1e-4
 
 
 @pytest.mark.parametrize("family", ["qwen2", "phi3", "gemma3_text"])
@@ -165,9 +202,11 @@ def test_weights_that_are_not_finite_are_not_quantised(palisade, save_tiny, valu
 @pytest.mark.parametrize("precision", ["f32", "int8", "int4"])
 def test_onnxruntime_runs_the_file(palisade, save_tiny, precision):
     imported = palisade.import_model(save_tiny(tiny("gemma2", FAMILIES["gemma2"])), "--precision", precision)
-    session, inputs = onnxruntime.InferenceSession(imported["file"]), job(PROMPT, 8, 3, 2, 0.8, 0.9)
-    inputs |= {"token_classes": np.uint16(np.arange(VOCABULARY) % 2), "transitions": np.int16([[1, -1], [-1, 0]])}
-    inputs |= {"top_k": np.int64([9])}
+    session, numbers = onnxruntime.InferenceSession(imported["file"]), np.random.default_rng(1)
+    inputs = {"input_ids": [PROMPT[:9]], "tokens_before": [30], "scored_tokens": [3]}
+    inputs = {name: np.int64(value) for name, value in inputs.items()}
+    for cache in session.get_inputs()[3:]:
+        inputs[cache.name] = numbers.standard_normal((1, 2, 30, 16), np.float32)
     outputs, _ = palisade.run(imported["root"], **inputs)
     for found, expected in zip(outputs.values(), session.run(list(outputs), inputs), strict=True):
         np.testing.assert_allclose(found, expected, atol=1e-4)
@@ -187,8 +226,14 @@ def test_an_export_with_a_sliding_cache_generates(palisade, save_tiny, tmp_path,
     root = palisade.import_model(tmp_path / "onnx")["root"]
     compare(palisade, root, model)
     for length, limit in [(1000, 1), (1, 1000), (400, 400)]:
-        _, report = palisade.run(root, **job([3] * length, limit, 0, 1, 1.0, 0.9))
-        assert report["fuel"] <= report["fuel_limit"]
+        ask(palisade, root, generation([3] * length, limit))
+    # Scoring a choice shortens the cache again.
+    choices = {"format": {"choices": [" 7 8 9", " 7 9", " 8 9"]}}
+    (result,), _ = ask(palisade, root, generation(PROMPT, 3) | choices)
+    (choice,) = result["response"]["choices"]
+    rivals = [list(map(int, value.split())) for value in choice["allowed"]]
+    expected = among(model, PROMPT, rivals)[choice["chosen"]]
+    assert choice["probability"] == pytest.approx(expected, rel=0.01)
 
 
 @pytest.mark.parametrize(
@@ -215,11 +260,9 @@ def test_the_fuel_limit_is_close_for_published_shapes(palisade, save_tiny, famil
         for task in ["generation", "embedding"]
     )
     shutil.rmtree(folder)
-    jobs = [(30, 1, 0), (130, 1, 129), (10, 50, 0), (longest, longest // 10, 0)]
-    reports = [palisade.run(generator, **job([3] * length, limit, scored, 1, 1.0, 0.9)) for length, limit, scored in jobs]
-    for ones in (np.ones(shape, np.int64) for shape in [(1, 9), (longest // 10, 10)]):
-        reports.append(palisade.run(embedder, input_ids=ones, attention_mask=ones))
-    ratios = [report["fuel_limit"] / report["fuel"] for _, report in reports]
+    sizes = [(30, 1, None), (130, 1, 1), (10, 50, None), (longest, longest // 10, None)]
+    ratios = [ask(palisade, generator, generation([3] * size[0], *size[1:]))[1] for size in sizes]
+    ratios += [ask(palisade, embedder, embedding([3] * length))[1] for length in [9, longest]]
     print(np.round(ratios, 2))
     # The formula also counts a pass for the last token, which is never read. That shows in the smallest job.
     assert 1 <= ratios[0] <= 1.55
@@ -232,8 +275,45 @@ def test_smollm2_picks_the_token_of_the_original(palisade, name):
     text = np.array(transformers.AutoTokenizer.from_pretrained(name).encode(prose))
     expected = logprobs_of(transformers.AutoModelForCausalLM.from_pretrained(name, dtype=torch.float32), text).argmax(-1)
     for flags, least in [([], 0.95), (["--precision=int4"], 0.6)]:
-        outputs, report = palisade.run(palisade.import_model(name, *flags)["root"], **job(text, 0, len(text) - 1, 1))
-        agreement = (outputs["top_tokens"][:, 0] == expected).mean()
+        root = palisade.import_model(name, *flags)["root"]
+        (result,), ratio = ask(palisade, root, generation(text, 0, 1))
+        scored = result["response"]["logprobs"]["prompt"][1:]
+        agreement = np.mean([token["alternatives"][0]["id"] for token in scored] == expected)
         print(name, *flags, f"{agreement:.1%} of {len(expected)} positions")
         assert agreement >= least
-        assert report["fuel"] <= report["fuel_limit"] <= 1.4 * report["fuel"]
+        assert ratio <= 1.4
+
+
+# Words of one token and of several, and words that share their first tokens.
+DECISIONS = [
+    ("Is this review positive or negative? Great phone, I love it!", "positive", "negative"),
+    ("Is this review positive or negative? It broke after a day.", "Positive", "Negative"),
+    ("Is Oslo in Sweden?", "Yes", "No"),
+    ("Is this mail spam? You have won a prize.", "SPAM", "legitimate"),
+    ("The applicant has no income. Decide on the loan.", "disapproved", "disbursed"),
+    ("Describe a room with a broken bed in one word.", "unacceptable", "uncomfortable"),
+    ("Which is larger, New York or New Orleans?", "New York", "New Orleans"),
+]
+
+
+def test_smollm2_is_as_sure_of_a_choice_as_the_original(palisade):
+    name = "HuggingFaceTB/SmolLM2-135M-Instruct"
+    tokenizer = transformers.AutoTokenizer.from_pretrained(name)
+    model = transformers.AutoModelForCausalLM.from_pretrained(name, dtype=torch.float32)
+    cases, requests = [], []
+    for question, *words in DECISIONS:
+        messages = [{"role": "user", "content": question}]
+        request = {"task": "generation", "prompt": {"chat": {"messages": messages}}}
+        schema = {"properties": {"answer": {"enum": words}}, "required": ["answer"]}
+        for form in [{"choices": words}, {"json_schema": schema}]:
+            cases.append((messages, words))
+            requests.append(request | {"max_tokens": 32, "format": form})
+    results, _ = ask(palisade, palisade.import_model(name)["root"], *requests)
+    for (messages, words), result in zip(cases, results, strict=True):
+        (choice,), text = result["response"]["choices"], result["response"]["text"]
+        assert [value.strip('"') for value in choice["allowed"]] == words
+        prompt = tokenizer.apply_chat_template(messages, add_generation_prompt=True, tokenize=False)
+        before = tokenizer.encode(prompt) + tokenizer.encode(text.split(words[choice["chosen"]])[0])
+        expected = among(model, before, map(tokenizer.encode, words))[choice["chosen"]]
+        print(f"{text!r}: {choice['probability']:.1%}, and {expected:.1%} in transformers")
+        assert choice["probability"] == pytest.approx(expected, abs=0.05)

@@ -69,30 +69,6 @@ def import_model(palisade, store, source, *flags):
     return pathlib.Path(json.loads(done.stdout)["file"])
 
 
-def generation(prompt, limit, scoring=(0, 0), temperature=0, top_p=1):
-    """The inputs with which an imported decoder generates exactly `limit` tokens."""
-    return {
-        "prompt": np.int64([prompt]),
-        "random": np.random.default_rng(1).random(limit, np.float32),
-        "temperature": np.float32([temperature]),
-        "top_p": np.float32([top_p]),
-        "stop": np.int64([-1]),
-        "scoring": np.zeros(scoring, np.uint8),
-        "top_k": np.int64([0]),
-        "token_classes": np.uint16([]),
-        "transitions": np.zeros((0, 0), np.int16),
-    }
-
-
-def constraint(tokens, states=200, classes=300):
-    """The inputs for a random automaton, each state of which allows about half of the tokens."""
-    numbers = np.random.default_rng(1)
-    return {
-        "token_classes": numbers.integers(classes, size=tokens, dtype=np.uint16),
-        "transitions": numbers.integers(-states, states, (states, classes), np.int16).clip(min=-1),
-    }
-
-
 def table(program):
     """The rows of the engine's table, as `onnx::operators` writes them."""
     text = subprocess.run([program, "--operators"], check=True, capture_output=True, text=True).stdout

@@ -99,14 +99,20 @@ def save(folder, family, numbers):
 def cases(palisade):
     """Names, model bytes and inputs. `palisade` is the path of the command line."""
     numbers = np.random.default_rng(1)
-    inputs = engine.generation(numbers.integers(WORDS, size=139), 6, scoring=(130, 3), temperature=0.8, top_p=0.9)
-    inputs |= engine.constraint(WORDS)
-    ids = numbers.integers(WORDS, size=(3, 140))
-    inputs |= {"input_ids": ids, "attention_mask": np.tri(3, 140, 137, np.int64), "token_type_ids": ids % 2}
+    ids = numbers.integers(WORDS, size=(1, 140))
+    inputs = {"input_ids": ids, "attention_mask": np.ones_like(ids), "token_type_ids": ids % 2}
+    inputs |= {"tokens_before": np.int64([30]), "scored_tokens": np.int64([130])}
+    for name in (f"past_key_values.{at}.{part}" for at in range(LAYERS) for part in ["key", "value"]):
+        inputs[name] = numbers.standard_normal((1, KEYS // HEAD_SIZE, 30, HEAD_SIZE), np.float32)
     for family, task, precision in VARIANTS:
         with tempfile.TemporaryDirectory() as source, tempfile.TemporaryDirectory() as store:
             save(pathlib.Path(source), family, numbers)
             flags = "--task", task, "--precision", precision
             model = engine.import_model(palisade, pathlib.Path(store), source, *flags).read_bytes()
         ports = onnx.load_from_string(model).graph.input
-        yield f"{family}_{task}_{precision}", model, {port.name: inputs[port.name] for port in ports}
+        name, given = f"{family}_{task}_{precision}", {port.name: inputs[port.name] for port in ports}
+        yield name, model, given
+        if task == "generation":
+            # A single token takes other kernels.
+            single = {"input_ids": ids[:, :1], "scored_tokens": np.int64([1])}
+            yield f"{name}_token", model, given | single

@@ -1,14 +1,16 @@
 //! What holds without a reference. `tests/suite/test_decoders.py` compares with `transformers`.
 
 use palisade_api::ErrorCode;
-use palisade_onnx::{Budget, Element, ErrorKind, Limits, Model, Tensor};
-use palisade_proof::FuelFormula;
+use palisade_requests::{
+    Format, Generated, Generation, Logprobs, Prompt, Request, Response, Sampling, ScoredToken,
+};
+use palisade_sdk::Model;
 use serde_json::{Value, json};
 
 use super::family::FAMILIES;
 use super::*;
-use crate::import::fixture::Fixture;
-use crate::{ImportOptions, ImportedModel, Kind};
+use crate::import::fixture::{Fixture, ask, ints, quiet};
+use crate::{ImportOptions, InProcess, Store, import};
 
 const VOCABULARY: usize = 21;
 const PRECISIONS: [Precision; 3] = [Precision::F32, Precision::Int8, Precision::Int4];
@@ -66,95 +68,50 @@ fn tensors(config: &Value) -> Vec<(String, Vec<usize>)> {
     tensors
 }
 
-fn imported(config: &Value, task: Task, precision: Precision) -> ImportedModel {
-    let (kind, precision) = (Some(Kind::Text(task)), Some(precision));
-    let options = ImportOptions { kind, precision, ..ImportOptions::default() };
-    Fixture::new(config.clone(), &tensors(config)).import(&options).unwrap()
+/// Its tokens are the first letters, and none ends an answer.
+fn fixture(config: &Value) -> Fixture {
+    let fixture = Fixture::new(config.clone(), &tensors(config));
+    let letters = ('a'..).zip(0..VOCABULARY).map(|(letter, id)| (letter.to_string(), id));
+    let model = json!({"type": "BPE", "vocab": Value::from_iter(letters), "merges": []});
+    let tokenizer = json!({"added_tokens": [], "decoder": {"type": "Fuse"}, "model": model});
+    fixture.write("tokenizer.json", tokenizer.to_string());
+    fixture
 }
 
-struct Loaded {
-    model: Model,
-    formula: FuelFormula,
+fn imported(config: &Value, task: Task, precision: Precision) -> Model {
+    let (task, precision) = (Some(task), Some(precision));
+    fixture(config).import(&ImportOptions { task, precision, ..ImportOptions::default() }).unwrap()
 }
 
-impl Loaded {
-    fn new(config: &Value, task: Task, precision: Precision) -> Self {
-        let imported = imported(config, task, precision);
-        let model = Model::load(imported.model.file.to_vec().unwrap(), &Limits::default()).unwrap();
-        Self { model, formula: imported.card().unwrap().fuel }
-    }
-
-    fn run(
-        &self,
-        inputs: Vec<Tensor>,
-        threads: usize,
-    ) -> std::result::Result<Vec<Tensor>, ErrorKind> {
-        let budget = &mut Budget::new(1 << 40, 1 << 30).on_threads(threads);
-        self.model.run(inputs, budget).map_err(|error| error.kind)
-    }
-
-    /// The formula's limit, in percent of the fuel that the job uses.
-    fn limit_percent(&self, inputs: Vec<Tensor>) -> u64 {
-        let limit = self.formula.limit_with(|at| {
-            Some(inputs[usize::from(at.input)].dims()[usize::from(at.axis)] as u64)
-        });
-        let budget = &mut Budget::new(1 << 40, 1 << 30);
-        let bytes: u64 = self.model.run(inputs, budget).unwrap().iter().map(Tensor::bytes).sum();
-        100 * limit.unwrap().0 / (self.model.image_fuel().unwrap() + budget.fuel_used() + 2 * bytes)
-    }
+fn text(length: usize) -> String {
+    (0..length).map(|at| ('a'..).nth(at * at / 3 % VOCABULARY).unwrap()).collect()
 }
 
-fn tensor<T: Element>(dims: &[usize], elements: Vec<T>) -> Tensor {
-    Tensor::new(dims, elements).unwrap()
+fn greedy(text: &str, max_tokens: u32) -> Generation {
+    Generation::new(Prompt::Text(text.to_owned()), max_tokens)
 }
 
-fn text(length: usize) -> Vec<i64> {
-    (0..length).map(|at| (at * at / 3 % VOCABULARY) as i64).collect()
+/// Samples with `top_p`, and scores all tokens.
+fn scoring(text: &str, max_tokens: u32) -> Generation {
+    let sampling = Some(Sampling { temperature: 2.0, top_k: 0, top_p: 0.99, seed: 1 });
+    let logprobs = Some(Logprobs { alternatives: 20, prompt: true });
+    Generation { sampling, logprobs, ..greedy(text, max_tokens) }
 }
 
-/// The inputs of a job that samples with `top_p`, and has no stop token.
-fn job(prompt: &[i64], limit: usize, scoring: [usize; 2]) -> Vec<Tensor> {
-    vec![
-        tensor(&[1, prompt.len()], prompt.to_vec()),
-        tensor(&[limit], (0..limit).map(|at| (at as f32 * 0.618).fract()).collect()),
-        tensor(&[1], vec![3.0_f32]),
-        tensor(&[1], vec![0.99_f32]),
-        tensor(&[1], vec![-1_i64]),
-        tensor(&scoring, vec![0_u8; scoring[0] * scoring[1]]),
-        tensor(&[1], vec![0_i64]),
-        tensor::<u16>(&[0], Vec::new()),
-        tensor::<i16>(&[0, 0], Vec::new()),
-    ]
+fn generate(model: &Model, generation: Generation) -> Generated {
+    let Response::Generation(generated) = ask(model, generation).unwrap().0 else { panic!() };
+    *generated
 }
 
-/// Adds a constraint for the first `tokens` ids. The class of each is its remainder by the length of a row.
-fn constrained(mut job: Vec<Tensor>, tokens: u16, rows: &[&[i16]]) -> Vec<Tensor> {
-    let classes = u16::try_from(rows[0].len()).unwrap();
-    job[7] = tensor(&[tokens.into()], (0..tokens).map(|id| id % classes).collect());
-    job[8] = tensor(&[rows.len(), classes.into()], rows.concat());
-    job
-}
-
-fn ids(tensor: &Tensor) -> &[i64] {
-    tensor.elements().unwrap()
-}
-
-/// The inputs of an embedding job.
-fn batch(lengths: &[usize]) -> Vec<Tensor> {
-    let longest = *lengths.iter().max().unwrap();
-    let padded = |row: Vec<i64>| {
-        let rows = lengths
-            .iter()
-            .flat_map(|length| [&row[..*length], &vec![0; longest - length]].concat());
-        tensor(&[lengths.len(), longest], rows.collect())
-    };
-    vec![padded(text(longest)), padded(vec![1; longest])]
-}
-
-fn bits(tensor: &Tensor) -> Vec<u32> {
-    let elements = tensor.elements::<f32>().unwrap();
-    assert!(elements.iter().all(|value| value.is_finite()));
-    elements.iter().map(|value| value.to_bits()).collect()
+/// Those of prompt and answer, without their offsets.
+fn scores(generated: Generated) -> Vec<ScoredToken> {
+    let scores = generated.logprobs.unwrap();
+    scores
+        .prompt
+        .into_iter()
+        .chain(scores.answer)
+        .map(|one| ScoredToken { offset: 0, ..one })
+        .collect()
 }
 
 /// A root that changes needs a new recipe.
@@ -175,8 +132,8 @@ fn each_family_has_its_golden_roots() {
         let generators = PRECISIONS.map(|precision| (GENERATION, precision));
         for (task, precision) in generators.into_iter().chain([(Task::Embedding, Precision::Int8)])
         {
-            let root = imported(&config, task, precision).model.root();
-            roots += &format!("{root} {family} {} {precision}\n", task.name());
+            let root = imported(&config, task, precision).root();
+            roots += &format!("{root} {family} {task} {precision}\n");
         }
     }
     assert!(roots == include_str!("roots.txt"), "the roots are now:\n{roots}");
@@ -187,172 +144,119 @@ fn scores_have_the_same_bits_in_one_pass_in_pieces_and_token_by_token() {
     for (family, precision) in
         FAMILIES.iter().flat_map(|family| PRECISIONS.map(|one| (family.model_type, one)))
     {
-        let model = Loaded::new(&config(family, Value::Null), GENERATION, precision);
-        let alone = model.run(job(&[1], 170, [0, VOCABULARY]), 1).unwrap();
-        let text = [&[1], alone[0].elements::<i64>().unwrap()].concat();
-        for (length, scored, threads) in [(128, 127, 1), (129, 128, 2), (171, 170, 3), (171, 2, 1)]
-        {
-            let read = model.run(job(&text[..length], 0, [scored, VOCABULARY]), threads).unwrap();
-            for (output, width) in [(1, 1), (3, VOCABULARY)] {
-                let expected =
-                    &bits(&alone[output])[(length - 1 - scored) * width..][..scored * width];
-                assert!(bits(&read[output]) == expected, "{family} {precision} {length}");
-            }
+        let model = imported(&config(family, Value::Null), GENERATION, precision);
+        let alone = generate(&model, scoring("b", 170));
+        let (text, expected) = (format!("b{}", alone.text), scores(alone));
+        for length in [1, 129, 130, 171] {
+            let found = scores(generate(&model, scoring(&text[..length], 0)));
+            assert!(found == expected[..length], "{family} {precision} {length}");
         }
     }
 }
 
 #[test]
-fn an_embedding_does_not_depend_on_its_batch() {
-    for (family, precision) in FAMILIES.iter().zip(PRECISIONS.into_iter().cycle()) {
-        let model =
-            Loaded::new(&config(family.model_type, Value::Null), Task::Embedding, precision);
-        let embed = |lengths: &[usize]| bits(&model.run(batch(lengths), lengths.len()).unwrap()[0]);
-        assert_eq!(embed(&[1, 50, 23]), [embed(&[1]), embed(&[50]), embed(&[23])].concat());
+fn scoring_changes_no_token_and_a_format_no_score() {
+    let model = imported(&config("llama", Value::Null), GENERATION, Precision::Int8);
+    let format = Some(Format::Regex("([a-f][g-u]){15}".to_owned()));
+    let request = Generation { format, ..scoring(&text(140), 30) };
+    let answer = generate(&model, request.clone());
+    assert_eq!(generate(&model, Generation { logprobs: None, ..request }).text, answer.text);
+    assert!(answer.text.chars().map(|one| one < 'g').eq([true, false].repeat(15)));
+    assert!(scores(generate(&model, scoring(&(text(140) + &answer.text), 0))) == scores(answer));
+}
+
+#[test]
+fn going_back_in_the_cache_scores_a_choice_as_separate_requests_do() {
+    let values = ["abc", "abd", "aec", "fgh", "fia"].map(String::from);
+    for family in ["llama", "gemma3_text"] {
+        let model = imported(&config(family, Value::Null), GENERATION, Precision::F32);
+        let expected = values.each_ref().map(|value| {
+            let scores = scores(generate(&model, scoring(&(text(140) + value), 0)));
+            scores[140..].iter().map(|one| one.token.logprob.unwrap()).sum::<f32>().exp()
+        });
+        let format = Some(Format::Choices(values.to_vec()));
+        let choice = &generate(&model, Generation { format, ..greedy(&text(140), 3) }).choices[0];
+        let (own, all) = (expected[choice.chosen as usize], expected.iter().sum::<f32>());
+        assert!((choice.unconstrained_probability / own - 1.0).abs() < 1e-4, "{choice:?}");
+        assert!((0.995..1.0001).contains(&(choice.probability * all / own)), "{choice:?}");
     }
 }
 
 #[test]
-fn scoring_changes_no_token_and_only_a_new_token_stops_the_answer() {
-    let model = Loaded::new(&config("llama", Value::Null), GENERATION, Precision::Int8);
-    let run = |scoring, stop: &[i64]| {
-        let mut inputs = job(&text(140), 5, scoring);
-        inputs[4] = tensor(&[stop.len()], stop.to_vec());
-        model.run(inputs, 1).unwrap()
-    };
-    let (plain, scored) = (run([0, 0], &[]), run([135, 2], &[]));
-    assert_eq!(
-        plain.iter().map(Tensor::dims).collect::<Vec<_>>(),
-        [&[5][..], &[5], &[5, 1], &[5, 1]]
-    );
-    assert_eq!((&plain[0], &bits(&plain[1])[..]), (&scored[0], &bits(&scored[1])[135..]));
-    let all: Vec<i64> = (0..VOCABULARY as i64).collect();
-    assert_eq!(
-        run([139, 0], &all)[0].elements::<i64>().unwrap(),
-        &plain[0].elements::<i64>().unwrap()[..1]
-    );
-}
-
-#[test]
-fn a_constraint_changes_the_tokens_but_not_their_scores() {
-    let model = Loaded::new(&config("llama", Value::Null), GENERATION, Precision::Int8);
-    let in_turn: [&[i16]; 3] = [&[1, -1, -1], &[-1, 2, -1], &[-1, -1, 0]];
-    // The list of classes may be shorter or longer than the logits.
-    for (temperature, tokens) in [(0.0_f32, 21), (0.0, 7), (3.0, 7), (3.0, 30)] {
-        let mut inputs = constrained(job(&text(140), 30, [0, VOCABULARY]), tokens, &in_turn);
-        inputs[2] = tensor(&[1], vec![temperature]);
-        let answer = model.run(inputs, 1).unwrap();
-        assert_eq!(answer[0].len(), 30);
-        let steps = ids(&answer[0]).iter().zip(ids(&answer[2]).chunks(VOCABULARY));
-        for ((token, ranking), step) in steps.zip(0..) {
-            let is_allowed = |id: &&i64| **id % 3 == step % 3 && **id < tokens.into();
-            assert!(is_allowed(&token));
-            assert!(temperature > 0.0 || ranking.iter().find(is_allowed) == Some(token));
-        }
-        let whole = [&text(140), ids(&answer[0])].concat();
-        assert_eq!(model.run(job(&whole, 0, [30, VOCABULARY]), 1).unwrap()[1..], answer[1..]);
-    }
-}
-
-#[test]
-fn no_input_makes_a_job_write_a_forbidden_token() {
-    let model = Loaded::new(&config("llama", Value::Null), GENERATION, Precision::F32);
-    let run = |temperature: f32, random: f32, rows: &[&[i16]]| {
-        let mut inputs = constrained(job(&text(9), 3, [0, 0]), 2, rows);
-        (inputs[1], inputs[2]) = (tensor(&[3], vec![random; 3]), tensor(&[1], vec![temperature]));
-        inputs[3] = tensor(&[1], vec![1.0_f32]);
-        model.run(inputs, 1).map(|outputs| ids(&outputs[0]).to_vec())
-    };
-    for temperature in [0.0, 1.0] {
-        assert_eq!(run(temperature, 0.0, &[&[-1, 1], &[-1, -1]]), Ok(vec![1, -1]));
-    }
-    for (temperature, random) in [(1.0, 2.0), (1.0, -1.0), (1.0, f32::NAN), (f32::INFINITY, 0.5)] {
-        assert_eq!(run(temperature, random, &[&[-1, 0]]), Ok(vec![-1]));
-    }
-    assert_eq!(run(0.0, 0.0, &[&[-1, 1]]), Err(ErrorKind::Trap));
-}
-
-#[test]
-fn top_k_samples_from_the_most_likely_tokens() {
-    let model = Loaded::new(&config("llama", Value::Null), GENERATION, Precision::F32);
-    for (top_k, expected) in [(1_i64, 1), (3, 3), (0, VOCABULARY), (1_000, VOCABULARY)] {
-        let mut inputs = job(&[1], 200, [0, VOCABULARY]);
-        (inputs[2], inputs[3]) = (tensor(&[1], vec![1e30_f32]), tensor(&[1], vec![1.0_f32]));
-        inputs[6] = tensor(&[1], vec![top_k]);
-        let answer = model.run(inputs, 1).unwrap();
-        let steps = ids(&answer[0]).iter().zip(ids(&answer[2]).chunks(VOCABULARY));
-        let ranks = steps.filter_map(|(token, ranking)| ranking.iter().position(|id| id == token));
-        assert_eq!(ranks.max(), Some(expected - 1));
-    }
-}
-
-#[test]
-fn the_formula_covers_a_constraint() {
-    let model = Loaded::new(&config("llama", Value::Null), GENERATION, Precision::Int8);
-    for (tokens, classes, limit) in [(21, 1, 50), (60_000, 2, 1), (60_000, 2, 50), (21, 60_000, 50)]
-    {
-        let inputs = constrained(job(&[1], limit, [0, 0]), tokens, &[&vec![0; classes]]);
-        let percent = model.limit_percent(inputs);
-        assert!(percent >= 100, "{tokens} {classes} {limit}: {percent}");
-    }
-}
-
-#[test]
-fn a_job_beyond_its_prompt_or_the_context_traps() {
+fn an_answer_ends_with_the_context_and_the_graph_traps_beyond_it() {
     let scaling = json!({"type": "longrope", "short_factor": [1, 1, 1, 1, 1, 1]});
     let config =
         config("phi3", json!({"rope_scaling": scaling, "original_max_position_embeddings": 30}));
-    let model = Loaded::new(&config, GENERATION, Precision::F32);
-    let run = |length, limit, scoring| {
-        model.run(job(&text(length), limit, scoring), 1).map(|outputs| outputs[0].len())
-    };
-    assert_eq!([run(28, 3, [0, 0]), run(1, 0, [0, 0])], [Ok(3), Ok(0)]);
-    let beyond = [run(28, 4, [0, 0]), run(0, 1, [0, 0]), run(3, 1, [3, 0]), run(3, 1, [0, 22])];
-    assert_eq!(beyond, [Err(ErrorKind::Trap); 4]);
+    let model = imported(&config, GENERATION, Precision::F32);
+    assert_eq!(generate(&model, greedy(&text(28), 9)).tokens, 2);
+    let embedder = imported(&config, Task::Embedding, Precision::F32);
+    assert_eq!(
+        [30, 31].map(|length| ask(&embedder, ones(&embedder, length)).is_ok()),
+        [true, false]
+    );
 }
 
-#[test]
-fn logits_that_are_not_numbers_end_the_answer_without_a_token() {
-    // The attention scores overflow.
-    let scaling = json!({"type": "yarn", "factor": 2, "attention_factor": 1e30});
-    let model =
-        Loaded::new(&config("llama", json!({"rope_scaling": scaling})), GENERATION, Precision::F32);
-    for temperature in [0.0_f32, 1.0] {
-        let mut inputs = job(&text(9), 5, [0, 0]);
-        (inputs[2], inputs[4]) = (tensor(&[1], vec![temperature]), tensor(&[1], vec![2_i64]));
-        assert_eq!(model.run(inputs, 1).unwrap()[0].elements::<i64>().unwrap(), [-1]);
-    }
+/// The tensors for an embedding model.
+fn ones(model: &Model, length: usize) -> Request {
+    let array = |name: &str| (Some(name.to_owned()), ints(&[1, length], &vec![1; length]));
+    model.tensors([ports::INPUT_IDS, ports::ATTENTION_MASK].map(array).into()).unwrap().into()
 }
 
 #[test]
 fn the_formula_covers_the_fuel() {
-    let sizes = [
-        (1, 1, [0, 0]),
-        (3, 1, [2, 1]),
-        (131, 0, [130, 20]),
-        (700, 3, [0, 1]),
-        (1, 200, [0, 1]),
-        (200, 30, [199, 20]),
-    ];
+    let requests =
+        [(1, 1), (3, 1), (131, 1), (700, 3), (1, 200), (200, 30)].map(|(length, limit)| {
+            [greedy, scoring].map(|request| request(&text(length), limit).into())
+        });
     for (family, precision) in FAMILIES.iter().zip(PRECISIONS.into_iter().cycle()) {
         let config = config(family.model_type, json!({"attention_bias": true, "mlp_bias": true}));
         let [generator, embedder] =
-            [GENERATION, Task::Embedding].map(|task| Loaded::new(&config, task, precision));
-        let jobs = sizes.map(|(length, limit, scoring)| {
-            generator.limit_percent(job(&text(length), limit, scoring))
-        });
-        let batches = [&[1][..], &[1; 200], &[9; 30], &[400]]
-            .map(|lengths| embedder.limit_percent(batch(lengths)));
-        let is_covered = jobs.iter().chain(&batches).all(|percent| *percent >= 100);
-        assert!(is_covered, "{} {precision}: {jobs:?} {batches:?}", family.model_type);
+            [GENERATION, Task::Embedding].map(|task| imported(&config, task, precision));
+        let check = |model: &Model, request: &Request| {
+            let (card, (response, fuel)) =
+                (model.card().unwrap(), ask(model, request.clone()).unwrap());
+            let limit =
+                card.fuel.setup + request.fuel(&card, &[response.input().unwrap().tokens]).0;
+            assert!(
+                fuel <= limit,
+                "{} {precision}: {fuel} > {limit}: {request:?}",
+                family.model_type
+            );
+        };
+        requests.as_flattened().iter().for_each(|request| check(&generator, request));
+        for length in [1, 9, 400] {
+            check(
+                &embedder,
+                &Request::of_text(&embedder.card().unwrap(), &text(length), 0).unwrap(),
+            );
+        }
     }
+}
+
+#[test]
+fn the_import_names_the_settings_for_generation_that_it_does_not_apply() {
+    let (fixture, folder) = (fixture(&config("llama", Value::Null)), tempfile::tempdir().unwrap());
+    let notices = |settings: Value| {
+        fixture.write("generation_config.json", settings.to_string());
+        let options = ImportOptions { task: Some(GENERATION), ..ImportOptions::default() };
+        let staged =
+            import(&fixture.source(), &options, &Store::at(folder.path()), &InProcess, &quiet());
+        staged.unwrap().notices.concat()
+    };
+    assert_eq!(notices(json!({"eos_token_id": 2, "_from_model_config": true, "top_p": 1.0})), "");
+    fixture.write("config.json", config("llama", json!({"num_beams": 4})).to_string());
+    let found = notices(json!({"repetition_penalty": 1.1, "do_sample": true, "unheard_of": 1}));
+    assert!(
+        found.contains("do_sample=true, num_beams=4, repetition_penalty=1.1, unheard_of=1."),
+        "{found}"
+    );
 }
 
 #[test]
 fn a_long_context_does_not_enlarge_the_file() {
     let [short, long] = [64, 1 << 20].map(|positions| {
         let config = config("llama", json!({"max_position_embeddings": positions}));
-        imported(&config, GENERATION, Precision::Int8).model.file.len()
+        imported(&config, GENERATION, Precision::Int8).file.len()
     });
     assert!(long < short + 16);
 }
