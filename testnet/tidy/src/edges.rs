@@ -43,6 +43,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("http", "clock api"),
     ("home", "protocol api keystore"),
     ("sdk", "protocol requests proof fs clock ledger model-files api keystore"),
+    ("requests", "primitives"),
     ("constraint", "requests"),
     ("text", "requests"),
     ("models", "text requests protocol fs onnx-format model-files runner api keystore sdk"),
