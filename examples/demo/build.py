@@ -6,10 +6,13 @@
 
 `echo.onnx` returns its input unchanged. `spin.onnx` burns about 10^9 units of fuel, one second of
 an average host, in a file of a few hundred bytes. `wide.onnx` has an output that is too large for
-a job. `fragment.onnx` needs more memory than its tensors do. All are deterministic.
+a job. `fragment.onnx` needs more memory than its tensors do. `tiny-classifier` and `tiny-chat` are
+text models with random weights. All are deterministic.
 """
 
+import json
 import pathlib
+import string
 
 import numpy as np
 import onnx
@@ -18,6 +21,7 @@ from onnx import TensorProto, helper, numpy_helper
 HERE = pathlib.Path(__file__).resolve().parent
 SIDE = 1600
 PRODUCTS = 6
+WIDTH, CONTEXT = 8, 64
 
 
 def save(name, nodes, inputs, outputs, weights=()):
@@ -93,7 +97,72 @@ def fragment():
     save("fragment", nodes, [value("x")], [value("y")], weights)
 
 
+def save_text_model(name, shapes, config, tokenizer, controls, settings):
+    """Writes a folder as Hugging Face has them. The vocabulary begins with `controls` control tokens."""
+    random, header, data = np.random.default_rng(0), {}, b""
+    for tensor, shape in shapes.items():
+        values = random.normal(0, 0.5, shape).astype("<f4").tobytes()
+        header[tensor] = {"dtype": "F32", "shape": shape, "data_offsets": [len(data), len(data) + len(values)]}
+        data += values
+    folder, header = HERE / name, json.dumps(header).encode()
+    folder.mkdir(exist_ok=True)
+    (folder / "model.safetensors").write_bytes(len(header).to_bytes(8, "little") + header + data)
+    tokens = list(tokenizer["model"]["vocab"])
+    flags = dict.fromkeys(["single_word", "lstrip", "rstrip", "normalized"], False) | {"special": True}
+    tokenizer["added_tokens"] = [{"id": at, "content": tokens[at], **flags} for at in range(controls)]
+    config |= {"hidden_size": WIDTH, "intermediate_size": WIDTH, "num_attention_heads": 1}
+    config |= {"num_hidden_layers": 1, "max_position_embeddings": CONTEXT, "vocab_size": len(tokens)}
+    for file, content in (("config", config), ("tokenizer", tokenizer), ("tokenizer_config", settings)):
+        (folder / f"{file}.json").write_text(json.dumps(content) + "\n")
+
+
+def tiny_classifier():
+    """A BERT with one token for each lower-case letter."""
+    letters = string.ascii_lowercase
+    tokens = ["[PAD]", "[UNK]", "[CLS]", "[SEP]", *letters, *(f"##{letter}" for letter in letters)]
+    model = {"type": "WordPiece", "unk_token": "[UNK]", "continuing_subword_prefix": "##"}
+    model |= {"max_input_chars_per_word": 100, "vocab": {token: at for at, token in enumerate(tokens)}}
+    tokenizer = {
+        "pre_tokenizer": {"type": "BertPreTokenizer"},
+        "post_processor": {"type": "BertProcessing", "cls": ["[CLS]", 2], "sep": ["[SEP]", 3]},
+        "model": model,
+    }
+    layer = "bert.encoder.layer.0"
+    outputs = [f"{layer}.attention.output", f"{layer}.output"]
+    linear = [f"{layer}.attention.self.{part}" for part in ("query", "key", "value")]
+    linear += [f"{part}.dense" for part in (*outputs, f"{layer}.intermediate", "bert.pooler")]
+    modules = dict.fromkeys(linear, (WIDTH, WIDTH)) | {"classifier": (2, WIDTH)}
+    modules |= {f"{part}.LayerNorm": (WIDTH,) for part in (*outputs, "bert.embeddings")}
+    shapes = {f"{module}.weight": shape for module, shape in modules.items()}
+    shapes |= {f"{module}.bias": shape[:1] for module, shape in modules.items()}
+    for table, rows in (("word", len(tokens)), ("position", CONTEXT), ("token_type", 2)):
+        shapes[f"bert.embeddings.{table}_embeddings.weight"] = (rows, WIDTH)
+    config = {"model_type": "bert", "architectures": ["BertForSequenceClassification"]}
+    config["id2label"] = {0: "allow", 1: "flag"}
+    save_text_model("tiny-classifier", shapes, config, tokenizer, 4, {})
+
+
+def tiny_chat():
+    """A Llama with one token for each byte."""
+    # A byte-level tokenizer spells the 68 bytes that cannot be printed with the code points from 256 on.
+    tokens = ["<s>", "</s>", *map(chr, [*range(33, 127), *range(161, 173), *range(174, 256 + 68)])]
+    level = {"type": "ByteLevel", "add_prefix_space": False, "trim_offsets": False}
+    model = {"type": "BPE", "vocab": {token: at for at, token in enumerate(tokens)}, "merges": []}
+    linear = [*(f"self_attn.{part}" for part in "qkvo"), "mlp.gate", "mlp.up", "mlp.down"]
+    shapes = {f"model.layers.0.{part}_proj.weight": (WIDTH, WIDTH) for part in linear}
+    for norm in ("", "layers.0.input_layer", "layers.0.post_attention_layer"):
+        shapes[f"model.{norm}norm.weight"] = (WIDTH,)
+    shapes["model.embed_tokens.weight"] = (len(tokens), WIDTH)
+    config = {"model_type": "llama", "architectures": ["LlamaForCausalLM"]}
+    config |= {"tie_word_embeddings": True, "eos_token_id": 1}
+    template = "{% for it in messages %}<s>{{ it.role }}:{{ it.content }}</s>{% endfor %}<s>"
+    tokenizer = {"pre_tokenizer": level, "decoder": level, "model": model}
+    save_text_model("tiny-chat", shapes, config, tokenizer, 2, {"chat_template": template})
+
+
 def main():
+    tiny_classifier()
+    tiny_chat()
     echo()
     spin()
     wide()
