@@ -183,8 +183,6 @@ services:
       - --password-file=/net/clients/client/password
       - --daily-limit=100PAL
       - --all-models
-    # It runs no sandbox, so the engine's own profiles apply.
-    security_opt: [no-new-privileges]
     environment: { XDG_STATE_HOME: /net/clients/client/state }
     healthcheck: { disable: true }
     restart: "no"

@@ -13,6 +13,7 @@ use palisade_sdk::requests::RequestError;
 use palisade_sdk::{Input, Model, Request, Response, Result};
 
 use crate::cmd::Context;
+use crate::cmd::job::answer;
 use crate::local::{self, Usage};
 
 /// Result and resource usage of a trial run.
@@ -37,10 +38,7 @@ pub(crate) struct Estimate {
 impl Estimate {
     /// The error that `remark` explains.
     pub(crate) fn first_error(&self) -> Option<&RequestError> {
-        self.responses.iter().find_map(|response| match response {
-            Response::Error(error) => Some(error),
-            _ => None,
-        })
+        answer::first_error(&self.responses)
     }
 
     /// Applies a lower fuel limit. Fuel is deterministic, so a run that used more would end as

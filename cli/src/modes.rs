@@ -96,6 +96,8 @@ fn load_model(engine: Option<&OsString>) -> u8 {
 /// Runs one job with the given engine number. The task, the loaded model and the input bundle are
 /// inherited file descriptors, in this order, and the report is written to stdout.
 fn run_job(engine: Option<&OsString>) -> u8 {
+    // The runner catches panics and reports them. Their messages must not use up the limit of stderr.
+    std::panic::set_hook(Box::new(|_| {}));
     // If this fails, models only run more slowly.
     let _kept = palisade_heap::keep_for_tensors();
     let mut files = palisade_sandbox::inherited().into_iter();

@@ -1,6 +1,6 @@
 //! `palisade job …`: submits jobs, follows them and prints their results.
 
-pub(super) mod answer;
+pub(crate) mod answer;
 pub(super) mod inputs;
 pub(super) mod outputs;
 mod probe;
@@ -168,7 +168,10 @@ fn submit(
         context.output.event(&document, &format!("submitted {id}"));
         let in_doubt = |error| job.in_doubt(crate::output::from_error(&error));
         let ended = watch::wait(context, &client, id).map_err(in_doubt)?;
-        match client.conclude(&wallet, &order, &job, ended.proven())? {
+        // An output that cannot be fetched is paid for. Without one, an error is that of the next job.
+        let explain =
+            |problem| if ended.proven().has_outputs() { job.in_doubt(problem) } else { problem };
+        match client.conclude(&wallet, &order, &job, ended.proven()).map_err(explain)? {
             Conclusion::Resubmitted(next) => {
                 // Of several requests, the first job has answered some, so its input is kept.
                 save_input = save_input.filter(|_| order.requests.len() == 1);
@@ -177,7 +180,7 @@ fn submit(
             Conclusion::Ended(result) => {
                 let summary = watch::Summary::of_order(&ended, &result);
                 summary.report(context, node, save).map_err(in_doubt)?;
-                return summary.exit();
+                return summary.exit(result.require_answers());
             }
         }
     }

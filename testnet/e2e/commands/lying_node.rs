@@ -9,6 +9,7 @@ use palisade_api::ErrorCode;
 use palisade_api::history::CertifiedStatement;
 use palisade_fixtures::command::{assert_contains, assert_fails, palisade, problem, stdout};
 use palisade_protocol::digest::{Address, Digest, JobId};
+use palisade_protocol::job_files::decode_output;
 use palisade_protocol::tx::{CancelJob, TxBody};
 use palisade_protocol::units::Height;
 use palisade_sdk::{SignedTx, Wallet, read_proof};
@@ -97,8 +98,11 @@ fn an_honest_node_yields_outputs_and_a_proof() {
     assert_eq!(job["proof"], "../out/proof.json");
     let proof = read_proof(&setup.path("out/proof.json")).unwrap();
     assert_eq!(proof.statement(), agreed().statement());
-    assert_eq!(proof.output_blob().unwrap(), output(&agreed().job()));
-    let output = job["outputs"][0]["name"].as_str().unwrap();
+    assert_eq!(
+        proof.response().unwrap(),
+        decode_output(&output(&agreed().job())).unwrap()[0].bytes
+    );
+    let output = job["results"][0]["outputs"][0]["name"].as_str().unwrap();
     assert!(setup.path(&format!("out/{output}.npy")).exists());
     assert_eq!(setup.json(&["job", "show", &setup.job])["verified"], true);
     assert_eq!(setup.json(&["proof", "fetch", &setup.job])["job"], setup.job);
@@ -117,9 +121,9 @@ fn a_submitted_job_can_be_shown_with_the_saved_proof() {
     assert_eq!(starts, ["submitted", "output", "attested", "cost", "proof", "next:"], "{printed}");
 
     let mut verify: Vec<&str> = printed.lines().last().unwrap().split(' ').skip(2).collect();
-    verify.extend(files);
+    verify.extend(["--input", &input]);
     let verdict = stdout(&setup.run(&verify));
-    assert_contains(&verdict, "the expected model gave this answer to this input.\n");
+    assert_contains(&verdict, "Proven on a test chain");
     assert_contains(&verdict, "with 50.0 % of the voting power");
 }
 
@@ -185,7 +189,7 @@ fn withheld_outputs_fail_the_command_of_their_client() {
     setup.node.lie("/output", |_, _| fake_node::problem(ErrorCode::BlobMissing));
     setup.assert_no_result(&setup.job, "blob.missing", 3, "");
     let watched = setup.json(&["--key", "client-5", "job", "watch", &setup.job, "--no-proof"]);
-    assert_eq!((&watched["state"], watched.get("outputs")), (&json!("final"), None));
+    assert_eq!((&watched["state"], &watched["results"]), (&json!("final"), &json!([])));
 }
 
 #[test]

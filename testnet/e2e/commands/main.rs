@@ -40,6 +40,7 @@ mod stdout_full;
 mod testnet_disk_full;
 mod testnet_init;
 mod testnet_names;
+mod text_requests;
 mod tls;
 mod upgrade_trial;
 mod verify;

@@ -65,6 +65,15 @@ impl AnswerDocument {
     }
 }
 
+pub(crate) fn first_error<'a>(
+    responses: impl IntoIterator<Item = &'a Response>,
+) -> Option<&'a RequestError> {
+    responses.into_iter().find_map(|response| match response {
+        Response::Error(error) => Some(error),
+        _ => None,
+    })
+}
+
 /// Replaces the hint of a problem if an option helps against its error.
 pub(in crate::cmd) fn with_advice(problem: Problem, error: Option<&RequestError>) -> Problem {
     match error {

@@ -12,7 +12,7 @@ use palisade_api::{ErrorCode, Exit, Problem};
 use palisade_protocol::digest::JobId;
 use palisade_protocol::units::Amount;
 use palisade_sdk::proof::Proof;
-use palisade_sdk::{Answer, Client, EndedJob, JobResult, OrderResult, ProvenJob, Response};
+use palisade_sdk::{Answer, Client, EndedJob, JobResult, OrderResult, ProvenJob};
 use serde::Serialize;
 use signal_hook::consts::SIGINT;
 use signal_hook::iterator::Signals;
@@ -90,7 +90,7 @@ pub(super) fn run(
     save.check_count(answers.len())?;
     let summary = Summary { job, answers, rent: Amount::ZERO, earlier: Amount::ZERO };
     summary.report(context, node, save)?;
-    summary.exit()
+    summary.exit(result.as_ref().map_or(Ok(()), JobResult::require_answers))
 }
 
 /// Prints a job's progress until its end is proven.
@@ -140,14 +140,16 @@ impl<'a> Summary<'a> {
         Self { job, answers: result.answers().collect(), rent, earlier }
     }
 
-    /// An error if a response is one, and `JobFailed` if the statement proves that there is no output.
-    pub(super) fn exit(&self) -> Result<Exit> {
-        for one in &self.answers {
-            if let (Err(problem), Response::Error(error)) = (one.require(), one.response()) {
-                return Err(answer::with_advice(problem, Some(error)).into());
-            }
+    /// `JobFailed` if the statement proves that there is no output. Otherwise `answered` decides: the SDK's
+    /// check that no response is an error.
+    pub(super) fn exit(&self, answered: Result<(), Problem>) -> Result<Exit> {
+        let error = answer::first_error(self.answers.iter().map(|one| one.response()));
+        match answered {
+            Err(problem) if Exit::of(problem.exit_code) != Exit::JobFailed => Err(problem.into()),
+            Err(problem) if error.is_some() => Err(answer::with_advice(problem, error).into()),
+            _ if self.job.proven().has_outputs() => Ok(Exit::Ok),
+            _ => Ok(Exit::JobFailed),
         }
-        Ok(if self.job.proven().has_outputs() { Exit::Ok } else { Exit::JobFailed })
     }
 
     /// Saves proofs and tensors, and prints the answers.
