@@ -68,6 +68,18 @@ class Net:
         wait_until(lambda: self.get("/v1/status")["height"] >= height)
 
     @contextmanager
+    def gateway(self, *options: str) -> Iterator[tuple[str, str]]:
+        """Yields the address and the token of a shared gateway."""
+        command = [str(find_binary()), "gateway", "--output=json", "--listen=127.0.0.1:0", *options]
+        with subprocess.Popen(command, cwd=self.directory, stdout=subprocess.PIPE) as process:
+            try:
+                assert process.stdout
+                started = json.loads(process.stdout.readline())
+                yield started["url"], Path(started["token_file"]).read_text()
+            finally:
+                process.kill()
+
+    @contextmanager
     def paused(self, nodes: slice = slice(None)) -> Iterator[None]:
         names = [node["name"] for node in self.nodes[nodes]]
         self.run("testnet", "fault", "pause", *names)

@@ -26,9 +26,10 @@ def run_example(name: str, *arguments: object, options: str = "-B") -> list[list
     return [line.split() for line in subprocess.check_output(command, text=True).splitlines()]
 
 
-@pytest.mark.usefixtures("net")
-def test_the_guide(capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_guide(net: Net, capsys: pytest.CaptureFixture[str]) -> None:
     """The tests of wallets and shared gateways run the snippets that name other hosts."""
+    for name in ("tiny-classifier", "tiny-chat"):
+        net.run("model", "import", EXAMPLES / "demo" / name)
     names: dict[str, Any] = {}
     for code in snippets(PACKAGE / "README.md"):
         if "https://" not in code:

@@ -62,6 +62,18 @@ def test_a_model_runs_by_name_by_root_and_with_another_client(net: Net, client: 
         assert other.run(echo.root, [1]).outputs["y"] == other.run(echo, [1]).outputs["y"] == 1
 
 
+def test_each_trial_run_of_the_gateway_needs_the_sandbox(
+    net: Net, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    net.run("model", "import", ECHO, "--name=tried")
+    monkeypatch.setenv("TMPDIR", str(tmp_path))
+    with net.gateway("--model=tried", f"--state-dir={net.directory / 'tried'}") as gateway:
+        assert Client.gateway(*gateway).run("tried", [1]).outputs == {"y": [1]}
+        tmp_path.rmdir()
+        with pytest.raises(PalisadeError, match="the sandbox needs a temporary folder"):
+            Client.gateway(*gateway).run("tried", [1, 2])
+
+
 def test_the_last_of_many_outputs_is_chosen(client: Client) -> None:
     """The long names make the manifest longer than a chunk, as that of a 2 GiB model is."""
     names = [f"{number:0250}" for number in range(1_024)]
@@ -86,8 +98,8 @@ def test_mistakes_are_named_and_cost_nothing(net: Net, client: Client) -> None:
         (lambda: client.run(ECHO, [1], max_price=5), "job.price_limit"),
         (lambda: client.run(ECHO, [1], priority_fee=-1), "not an amount"),
         (lambda: client.run(ECHO, [1], fuel_limit=1 << 60), "fuel limit"),
-        (lambda: client.run(ECHO, [1], note={"case": wrong}), "strings to strings"),
-        (lambda: client.run(ECHO, [1], note={"case": "x" * 513}), "up to 512"),
+        (lambda: client.run(ECHO, [1], reference=wrong), "is a string"),
+        (lambda: client.run(ECHO, [1], reference="x" * 100_000), "reference"),
         (lambda: client.run(ECHO, [1], timeout=-1), "not a time limit"),
         (lambda: client.map(ECHO, [[1], [[1]]]), r"inputs\[1\]: x has the shape \[1, 1\]"),
         (lambda: client.map(ECHO, [[1]], parallel=0), "parallel=0"),
@@ -115,11 +127,12 @@ def test_map_keeps_the_order_and_can_join_inputs(client: Client) -> None:
 
 def test_a_job_with_too_large_outputs_has_a_proof_and_others_can_be_chosen(client: Client) -> None:
     wide = EXAMPLES / "demo/wide.onnx"
-    with pytest.raises(JobError, match="output_too_large") as caught:
+    with pytest.raises(JobError, match=r"request\.failed") as caught:
         client.run(wide, [1])
     proof = pickle.loads(pickle.dumps(caught.value)).proof
-    assert verify(proof.to_bytes(), checkpoint=proof.checkpoint).outputs is None
-    with pytest.raises(JobError, match="output_too_large"):
+    proven = verify(proof.to_bytes(), checkpoint=proof.checkpoint, model=wide)
+    assert (bool(proven), proven.response["code"]) == (False, "response_too_large")
+    with pytest.raises(JobError, match=r"request\.failed"):
         client.job(proof.job).result()
     assert client.run(wide, [1], outputs=["y"]).outputs == {"y": [1]}
 

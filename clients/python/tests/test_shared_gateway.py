@@ -2,15 +2,11 @@
 
 from __future__ import annotations
 
-import json
-import subprocess
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
 from palisade import Amount, Client, PalisadeError, UnavailableError, verify
-from palisade.process import find_binary
 from support import DIGITS, ECHO, IMAGES, LABELS, Net
 
 
@@ -18,15 +14,8 @@ from support import DIGITS, ECHO, IMAGES, LABELS, Net
 def gateway(shared_net: Net) -> Iterator[tuple[str, str]]:
     """Its address and its token."""
     shared_net.run("model", "import", DIGITS, "--name=digits")
-    options = ["--output=json", "--listen=127.0.0.1:0", "--model=digits", "--request-limit=1PAL"]
-    command = [str(find_binary()), "gateway", *options]
-    with subprocess.Popen(command, cwd=shared_net.directory, stdout=subprocess.PIPE) as process:
-        try:
-            assert process.stdout
-            started = json.loads(process.stdout.readline())
-            yield started["url"], Path(started["token_file"]).read_text()
-        finally:
-            process.kill()
+    with shared_net.gateway("--model=digits", "--request-limit=1PAL") as started:
+        yield started
 
 
 def test_it_runs_its_models_for_a_client_without_the_binary(gateway: tuple[str, str]) -> None:

@@ -28,10 +28,13 @@ def test_each_vector_gets_its_verdict(case: dict[str, Any]) -> None:
     file, wanted = VECTORS / case["proof"], case["report"]
     options = {"checkpoint": case["checkpoints"], "model": case["model"], "job": case["job"]}
     options["history"] = VECTORS / case["history"] if case["history"] else ()
+    options["text"] = case["texts"]
+    if case["index"] is not None:
+        options["job"] += f"-{case['index']}"
     if wanted["verdict"] == "proven":
         proven = verify(file, **options)
-        assert proven.caveats == tuple(caveat["code"] for caveat in wanted["caveats"])
-        assert proven.text == wanted["text"]
+        assert proven.warnings == tuple(warning["code"] for warning in wanted["warnings"])
+        assert bool(proven) == wanted["conclusive"]
         assert str(proven).startswith(wanted["headline"])
     else:
         with pytest.raises(ERRORS[wanted["verdict"]]) as caught:
@@ -39,16 +42,16 @@ def test_each_vector_gets_its_verdict(case: dict[str, Any]) -> None:
         assert caught.value.reason == wanted["reason"]
 
 
-def test_input_and_note_are_disclosed_on_request(client: Client, tmp_path: Path) -> None:
-    note, file = {"case": "17", "a\tb": "\\u{41}\n\u202e"}, tmp_path / "--help"
-    proof = client.run(DIGITS, IMAGES[0], note=note).proof
+def test_input_and_reference_are_disclosed_on_request(client: Client, tmp_path: Path) -> None:
+    reference, file = "case\t17\\u{41}\n\u202e", tmp_path / "--help"
+    proof = client.run(DIGITS, IMAGES[0], reference=reference).proof
     proof.save(file)
     withheld = verify(file, checkpoint=proof.checkpoint)
-    assert (withheld.inputs, withheld.note, withheld.job) == (None, {}, proof.job)
+    assert (withheld.inputs, withheld.request, withheld.job) == ({}, {}, proof.job)
     proof.save(file, with_input=True)
     assert (file.stat().st_mode & 0o777, list(tmp_path.iterdir())) == (0o600, [file])
     true: dict[str, Any] = {"model": DIGITS, "job": proof.job, "inputs": IMAGES[0]}
-    assert verify(file, checkpoint=proof.checkpoint, **true).note == note
+    assert verify(file, checkpoint=proof.checkpoint, **true).request["reference"] == reference
     for name, other in {"model": ECHO, "job": "0" * 64, "inputs": IMAGES[1]}.items():
         with pytest.raises(FalseProofError):
             verify(file, checkpoint=proof.checkpoint, **{**true, name: other})

@@ -1,4 +1,4 @@
-"""Run ONNX models on a Palisade network, and verify what they answer.
+"""Run models on a Palisade network, and verify what they answer.
 
     from palisade import Client
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import time
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import FIRST_COMPLETED, Future, wait
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import numpy as np
 
@@ -14,7 +14,8 @@ from palisade.amount import Amount
 from palisade.deadline import Deadline
 from palisade.errors import MapError, PalisadeError
 from palisade.jobs import Job, Jobs, Order, Terms
-from palisade.models import Model, arrays_for
+from palisade.models import Inputs, Model, arrays_for
+from palisade.requests import is_text
 from palisade.results import Result
 from palisade.tensors import Array
 
@@ -35,6 +36,23 @@ class Group:
     """The length of each input's first axis; empty if there is only one input."""
     entries: Sequence[Entry]
     """What is known so far about each input."""
+
+    @classmethod
+    def all_of(
+        cls, model: Model, inputs: Iterable[Inputs], per_job: int, terms: Terms, deadline: Deadline
+    ) -> Iterator[Group]:
+        """Copies each input at once, because the caller may reuse its buffer for the next."""
+        arrays = []
+        for at, each in enumerate(inputs):
+            deadline.check("the inputs")
+            if per_job == 1:
+                yield cls(terms.order(model, each, f"inputs[{at}]"), (), [None])
+            elif is_text(model, each):
+                raise PalisadeError("usage", "per_job joins arrays, not texts", _APART)
+            else:
+                arrays.append(arrays_for(model, each, f"inputs[{at}]"))
+        for at in range(0, len(arrays), per_job):
+            yield cls.of(model, arrays[at : at + per_job], terms)
 
     @classmethod
     def of(cls, model: Model, inputs: Sequence[dict[str, Array]], terms: Terms) -> Group:
@@ -68,7 +86,7 @@ class Group:
         for at, rows in enumerate(self.rows):
             outputs = {name: array[start : start + rows] for name, array in result.outputs.items()}
             cost, rent = Amount(share + (at < remainder)), Amount(0 if at else result.rent)
-            results.append(Result(outputs, result.proof, cost, rent))
+            results.append(replace(result, outputs=outputs, cost=cost, rent=rent))
             start += rows
         return results
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import getpass
 import sys
 import threading
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -16,7 +16,7 @@ from palisade.deadline import Deadline
 from palisade.errors import PalisadeError, UnavailableError
 from palisade.gateway import Gateway, PrivateGateway, RunningGateway
 from palisade.jobs import Job, Jobs, PriorityFee, Terms
-from palisade.models import Inputs, Model, ModelSource, Registration, arrays_for, open_model
+from palisade.models import Inputs, Model, ModelSource, Registration, open_model
 from palisade.results import Result
 
 # Jobs at a time that keep a validator's host busy while others wait for blocks.
@@ -109,14 +109,15 @@ class Client:
         fuel_limit: int | None = None,
         max_price: int | None = None,
         priority_fee: PriorityFee = None,
-        note: Mapping[str, str] | None = None,
+        reference: str | None = None,
         timeout: float | None = None,
+        **options: Any,
     ) -> Result:
         """Submits a job and waits for its verified result. See `submit` and `Job.result`."""
         deadline, jobs = Deadline(timeout), self._jobs()
-        terms = Terms(outputs, fuel_limit, max_price, priority_fee, note)
+        terms = Terms(outputs, fuel_limit, max_price, priority_fee, reference, options)
         model = open_model(jobs.gateway, model, deadline)
-        with jobs.borrow(terms.order(model, arrays_for(model, inputs))) as job:
+        with jobs.borrow(terms.order(model, inputs)) as job:
             job._submit(deadline)
             return job._collect(job._start(), deadline)
 
@@ -129,29 +130,37 @@ class Client:
         fuel_limit: int | None = None,
         max_price: int | None = None,
         priority_fee: PriorityFee = None,
-        note: Mapping[str, str] | None = None,
+        reference: str | None = None,
         timeout: float | None = None,
+        **options: Any,
     ) -> Job:
         """Submits a job, and returns once a node has accepted it.
 
         `model` is as for `Client.model`. On its first use, this pays its rent and waits until the
-        validators have it. `inputs` are arrays by name, or the array of a model with one input.
+        validators have it.
+
+        For a text model, `inputs` is a text, a chat as a list of `{"role": …, "content": …}`, or a
+        whole request as a dictionary with a `task`. `options` are members of the request, such as
+        `pair`, `documents`, `max_tokens` (128 by default) and `stop`. `choices` or a JSON `schema`
+        restricts a generated answer, and `truncate=True` shortens a text that is too long.
+
+        For any model, `inputs` are arrays by name, or the array of a model with one input.
         `outputs` are the names of those to return, by default all.
 
         `fuel_limit` bounds the computation; by default the gateway chooses it. `max_price` limits,
         in upal, the rent and all attempts together, without transaction fees. `priority_fee` buys a
         better place in the queue: upal, or "auto" for what a node suggests.
 
-        `note` binds up to 16 labels to the job, such as `{"case": "17"}`. No node sees them; a
-        proof that is saved with its input shows them.
+        `reference` is your own label, such as a case number. The model does not read it, but the
+        validators see it, and so does the reader of a proof that is saved with its input.
 
         Raises `QueueFullError`, `UnavailableError` or another `PalisadeError`. An equal call on
         this client then continues with the same job, and does not pay for a second one.
         """
         deadline, jobs = Deadline(timeout), self._jobs()
-        terms = Terms(outputs, fuel_limit, max_price, priority_fee, note)
+        terms = Terms(outputs, fuel_limit, max_price, priority_fee, reference, options)
         model = open_model(jobs.gateway, model, deadline)
-        with jobs.borrow(terms.order(model, arrays_for(model, inputs))) as job:
+        with jobs.borrow(terms.order(model, inputs)) as job:
             job._submit(deadline)
             return job
 
@@ -166,31 +175,28 @@ class Client:
         fuel_limit: int | None = None,
         max_price: int | None = None,
         priority_fee: PriorityFee = None,
-        note: Mapping[str, str] | None = None,
+        reference: str | None = None,
         timeout: float | None = None,
+        **options: Any,
     ) -> list[Result]:
         """Runs a model on many inputs, and returns their results in the same order.
 
         `parallel` jobs run at a time, at most 256. The default is 32, or more if validators have
-        many workers. With `per_job`, that many inputs are joined along their first axis into one
+        many workers. With `per_job`, that many arrays are joined along their first axis into one
         job, whose outputs are split along theirs. That is right if the model treats rows
         independently. The other arguments are those of `submit`, and apply to each job.
 
-        Nothing is sent unless all inputs fit the model. After a failure no more jobs start, and
+        Nothing is sent unless all arrays fit the model. After a failure no more jobs start, and
         those that run are waited for. `MapError.results` then has the state of each input, also
         after a timeout, and so has the attribute `results` of a `KeyboardInterrupt`.
         """
         deadline, jobs = Deadline(timeout), self._jobs()
-        terms = Terms(outputs, fuel_limit, max_price, priority_fee, note)
+        terms = Terms(outputs, fuel_limit, max_price, priority_fee, reference, options)
         per_job = count("per_job", per_job)
         model = open_model(jobs.gateway, model, deadline)
-        arrays = []
-        for at, each in enumerate(inputs):
-            deadline.check("the inputs")
-            arrays.append(arrays_for(model, each, f"inputs[{at}]"))
-        starts = range(0, len(arrays), per_job)
-        groups = [Group.of(model, arrays[at : at + per_job], terms) for at in starts]
-        arrays.clear()
+        if isinstance(inputs, str):
+            raise PalisadeError("usage", "map takes a list of texts", "For one, use client.run.")
+        groups = list(Group.all_of(model, inputs, per_job, terms, deadline))
         if parallel is None:
             hosts = self._status(deadline)["hosts"] if len(groups) > _PARALLEL_MIN else 1
             parallel = max(_JOBS_PER_HOST * hosts, _PARALLEL_MIN)
@@ -230,7 +236,10 @@ class Client:
         return Registration(root, Amount(lease["rent"]), lease["until_ms"])
 
     def job(self, identifier: str) -> Job:
-        """Returns a job that any program has submitted with this wallet, by its id of 64 digits."""
+        """Returns a job that any program has submitted with this wallet, by its id of 64 digits.
+
+        `JOB-INDEX` chooses one of several requests of a job.
+        """
         return Job(self._jobs().gateway, None, identifier)
 
     def checkpoint(self, *, timeout: float | None = None) -> str:

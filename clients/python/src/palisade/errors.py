@@ -55,7 +55,7 @@ class QueueFullError(PalisadeError):
 
 
 class JobError(PalisadeError):
-    """The job ended without a result. `proof.outcome` says why."""
+    """The job ended without a result (`job.not_paid`), or with an error (`request.failed`)."""
 
     proof: JobProof
     cost: Amount

@@ -27,8 +27,6 @@ from palisade.deadline import Deadline, in_background
 from palisade.errors import PalisadeError, QueueFullError, UnavailableError, UnprovenError
 from palisade.process import Process
 
-JSON_LENGTH = "Inference-Header-Content-Length"
-"""The header with the length of the JSON in a body that continues with tensors."""
 # More than the largest outputs together with their proofs.
 _RESPONSE_BYTES_MAX = 512 << 20
 _CONNECT_SECONDS = 30
@@ -190,11 +188,16 @@ def _read(response: http.client.HTTPResponse) -> Response:
     body = response.read(_RESPONSE_BYTES_MAX)
     if response.length or response.read(1):
         raise ValueError("the response is incomplete")
-    length = int(response.headers.get(JSON_LENGTH, len(body)))
-    document = json.loads(body[:length])
+    document, rest = split_json(body)
     if not isinstance(document, dict) or (response.status >= 300 and "receipt" not in document):
         raise ValueError(f"status {response.status}")
-    return Response(response.status, document, memoryview(body)[length:])
+    return Response(response.status, document, rest)
+
+
+def split_json(data: bytes) -> tuple[Any, memoryview]:
+    """Returns the JSON in the first line, and the bytes after that line."""
+    end = data.find(b"\n") + 1 or len(data)
+    return json.loads(data[:end]), memoryview(data)[end:]
 
 
 def _remove_state(started: Future[Any]) -> None:

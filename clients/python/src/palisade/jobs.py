@@ -18,10 +18,10 @@ from palisade import tensors
 from palisade.arguments import count, upal
 from palisade.deadline import Deadline, in_background
 from palisade.errors import JobError, PalisadeError
-from palisade.gateway import JSON_LENGTH, Gateway, PrivateGateway, Response
-from palisade.models import Model
+from palisade.gateway import Gateway, PrivateGateway, Response
+from palisade.models import Inputs, Model, arrays_for
+from palisade.requests import is_text, text_request
 from palisade.results import Result, read_result
-from palisade.tensors import Array
 
 PriorityFee = int | Literal["auto"] | None
 _UNFINISHED_MAX = 1_024
@@ -35,8 +35,7 @@ _IN_DOUBT = ("api.timeout", "gateway.unreachable", "job.in_doubt", "tx.in_doubt"
 class Order:
     """The request for a job."""
 
-    description: bytes
-    elements: bytes
+    body: bytes
     prices: Mapping[str, int | str] = field(compare=False)
     """A call that differs from a failed one only in these is still a retry."""
 
@@ -50,7 +49,8 @@ class Terms:
         fuel_limit: int | None,
         max_price: int | None,
         priority_fee: PriorityFee,
-        note: Mapping[str, str] | None,
+        reference: str | None,
+        options: Mapping[str, Any],
     ) -> None:
         if isinstance(outputs, str):
             raise PalisadeError("usage", f"outputs must be a list, such as [{outputs!r}]")
@@ -61,19 +61,29 @@ class Terms:
             self._prices["priority_fee"] = "auto"
         elif priority_fee is not None:
             self._prices["priority_fee"] = f"{upal('priority_fee', priority_fee)}upal"
-        self._fields: dict[str, Any] = {"outputs": list(outputs)}
+        self._options = {**options, "outputs": list(outputs)} if outputs else {**options}
+        self._fields: dict[str, Any] = {}
         if fuel_limit is not None:
             self._fields["fuel_limit"] = count("fuel_limit", fuel_limit)
-        if note:
-            if not isinstance(note, Mapping) or not all(isinstance(note[k], str) for k in note):
-                raise PalisadeError("usage", 'a note maps strings to strings, like {"case": "17"}')
-            self._fields["note"] = dict(note)
+        if reference is not None:
+            if not isinstance(reference, str):
+                raise PalisadeError("usage", 'a reference is a string, such as "case 17"')
+            self._options["reference"] = reference
 
-    def order(self, model: Model, arrays: Mapping[str, Array]) -> Order:
-        encoded = [tensors.encode(name, array) for name, array in arrays.items()]
-        fields = {**self._fields, "model": model.root, "inputs": [each for each, _ in encoded]}
-        elements = b"".join(elements for _, elements in encoded)
-        return Order(json.dumps(fields).encode(), elements, self._prices)
+    def order(self, model: Model, inputs: Inputs, label: str = "inputs") -> Order:
+        """`label` names the argument in an error."""
+        if is_text(model, inputs):
+            request, rest = text_request(model, inputs, self._options), b""
+        else:
+            encoded = [tensors.encode(*each) for each in arrays_for(model, inputs, label).items()]
+            request = {**self._options, "task": "tensors", "tensors": [it for it, _ in encoded]}
+            rest = b"\n" + b"".join(elements for _, elements in encoded)
+        fields = {**self._fields, "model": model.root, "request": request}
+        try:
+            line = json.dumps(fields, ensure_ascii=False, allow_nan=False).encode()
+        except (TypeError, ValueError) as error:
+            raise PalisadeError("input.refused", f"{label}: {error}") from None
+        return Order(line + rest, self._prices)
 
 
 class Job:
@@ -140,7 +150,7 @@ class Job:
             self._submission.exception()
         response = self._request("result" if self._submitted else "run")
         result = read_result(response, self._submitted.get("rent", 0))
-        self.id = result.proof.job
+        self.id = result.proof.job if self._order else self.id
         return result
 
     def _request(self, step: str) -> Response:
@@ -159,8 +169,8 @@ class Job:
         if self._submitted.get("max_price") is not None:
             query["max_price"] = self._submitted["max_price"]
         path = f"jobs?{urlencode(query)}"
-        headers = {"Idempotency-Key": self._key, JSON_LENGTH: str(len(order.description))}
-        response = self._gateway.request(path, order.description + order.elements, headers)
+        headers = {"Idempotency-Key": self._key}
+        response = self._gateway.request(path, order.body, headers)
         self.id = response.document.get("job") or self.id
         return response
 

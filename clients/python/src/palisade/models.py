@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import re
 import tempfile
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -86,16 +86,24 @@ class Model:
     """The hash that identifies it, in 64 digits. It depends on the name too."""
     inputs: tuple[Input, ...]
     outputs: tuple[str, ...]
+    _card: dict[str, Any] = field(compare=False)
     _source: ModelSource = field(compare=False)
     _opened_by: UUID = field(compare=False)
 
+    @property
+    def task(self) -> str:
+        """Such as `classification` or `generation`, or `tensors` if it takes no text."""
+        return str(self._card.get("task", "tensors"))
+
     def __repr__(self) -> str:
+        if self.task != "tensors":
+            return printable(f"Model({self.name}: {self.task})")
         inputs, outputs = ", ".join(map(str, self.inputs)), ", ".join(self.outputs)
         return printable(f"Model({self.name}: {inputs} -> {outputs})")
 
 
 ModelSource = PathLike | bytes | Serializable | Model
-Inputs = Mapping[str, ArrayLike] | ArrayLike
+Inputs = Mapping[str, Any] | Sequence[Mapping[str, Any]] | ArrayLike
 
 
 def open_model(gateway: Gateway, source: ModelSource, deadline: Deadline) -> Model:
@@ -112,11 +120,12 @@ def open_model(gateway: Gateway, source: ModelSource, deadline: Deadline) -> Mod
         body = {"name": place} if isinstance(place, str) else {"path": str(place)}
         found = gateway.call("models", body, deadline, "the gateway to start and open the model")
     inputs = tuple(
-        Input(it["name"], DTYPES[it["datatype"]], None if it["shape"] is None else (*it["shape"],))
+        Input(it["name"], DTYPES[it["dtype"]], None if it["shape"] is None else (*it["shape"],))
         for it in found["inputs"]
     )
     source = place if isinstance(source, str | os.PathLike) else source
-    return Model(found["name"], found["root"], inputs, tuple(found["outputs"]), source, gateway.id)
+    outputs, card = tuple(found["outputs"]), found["card"] or {}
+    return Model(found["name"], found["root"], inputs, outputs, card, source, gateway.id)
 
 
 @contextmanager

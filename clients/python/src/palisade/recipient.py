@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+import json
 import os
-import re
 import tempfile
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack
@@ -16,44 +16,49 @@ import numpy as np
 from palisade import tensors
 from palisade.arguments import PathLike
 from palisade.deadline import Deadline
-from palisade.errors import FalseProofError, PalisadeError, UndecidedProofError
+from palisade.errors import FalseProofError, PalisadeError, UndecidedProofError, printable
 from palisade.models import Inputs, ModelSource, name_or_path
 from palisade.process import Process
+from palisade.results import Answer
 from palisade.tensors import Array
 
 _PROOF_ERRORS = {"proof.false": FalseProofError, "proof.undecided": UndecidedProofError}
 
 
 @dataclass(frozen=True, repr=False)
-class Verified:
-    """What a true proof shows. `print` gives the verdict with its caveats.
+class Verified(Answer):
+    """What a true proof shows. `print` gives the verdict with its warnings.
 
-    The names and text in `inputs`, `outputs` and `note` are the sender's, and are not escaped.
-    Strings in arrays may lack NUL characters at their end, which only `report` then shows.
+    It is truthy only if the model is the one that you expect, and has answered. What the sender
+    withholds is empty. Only the strings in `report` are escaped for printing. Strings in arrays may
+    lack NUL characters at their end, which only `report` then shows.
     """
 
     job: str
     checkpoint: str
     """The newest trusted checkpoint, as `SIZE:ROOT`."""
-    inputs: dict[str, Array] | None
-    """`None` if the sender withholds them."""
-    outputs: dict[str, Array] | None
-    """`None` if the sender withholds them, or if the job ended without a result."""
-    note: dict[str, str]
-    """The client's own words. If a name occurs twice, its values are joined by a newline."""
-    caveats: tuple[str, ...]
-    """The codes of what the proof does not show, such as `cut_off`. A program must check them."""
-    text: dict[str, Any] | None
-    """The job of a text model in words: the member `text` of the report."""
+    request: dict[str, Any]
+    """The JSON of the request, with all that could influence the answer, and its `reference`."""
+    inputs: dict[str, Array]
+    """The tensors of the request."""
+    warnings: tuple[str, ...]
+    """Codes such as `sampled`. An honest, complete proof has none. A program must check them."""
     report: dict[str, Any]
-    """What `palisade verify --output json` prints. Its strings are safe to print."""
+    """What `palisade verify --output json` prints."""
+
+    def __bool__(self) -> bool:
+        return bool(self.report["conclusive"])
 
     def __str__(self) -> str:
-        caveats = (f"- {caveat['text']}" for caveat in self.report["caveats"])
-        return "\n".join([self.report["headline"], *caveats])
+        warnings = (f"- {warning['text']}" for warning in self.report["warnings"])
+        return "\n".join([self._headline(), *warnings])
+
+    def _headline(self) -> str:
+        quote = "".join(piece["text"] for piece in self.report["quote"])
+        return f"{self.report['headline']} {printable(quote)}".rstrip()
 
     def __repr__(self) -> str:
-        return f"<{self.report['headline']}>"
+        return f"<{self._headline()}>"
 
 
 def verify(
@@ -63,6 +68,7 @@ def verify(
     history: PathLike | Sequence[PathLike] = (),
     model: ModelSource | None = None,
     job: str | None = None,
+    text: str | Sequence[str] = (),
     inputs: Inputs | None = None,
     ca: PathLike | None = None,
     timeout: float | None = None,
@@ -73,9 +79,11 @@ def verify(
     address of such a source. Several must be consistent. `history` is any node, mirror or folder of
     tiles; it is needed if `checkpoint` is neither an address nor the one that the proof names.
 
-    `model` (as for `Client.run`), `job` and `inputs` say what you expect. Without `model`, a proof
-    shows only that *some* model gave this answer. `inputs` are NumPy arrays, and are compared bit
-    for bit. `ca` is a PEM file with the authorities to trust for HTTPS.
+    `model` (as for `Client.run`), `job`, `text` and `inputs` say what you expect. Without `model`,
+    a proof shows only that *some* model gave this answer, so the result is not truthy. Each `text`
+    must be in the request exactly, and `report["comparison"]` says whether the model got more.
+    `inputs` are NumPy arrays, and are compared bit for bit. `ca` is a PEM file with the authorities
+    to trust for HTTPS.
 
     Raises `FalseProofError`, `UndecidedProofError` with what is missing, or after `timeout` seconds
     `UnavailableError`.
@@ -90,19 +98,21 @@ def verify(
             arguments.append(f"--job={job}")
         if inputs is not None:
             arguments += _expected_inputs(inputs, folder)
-        report = _run(["verify", *arguments, "--extract=tensors"], folder, deadline)
-        files = (folder / "tensors" / name for name in report.pop("extracted", ()))
-        note: dict[str, list[str]] = {}
-        for entry in report["note"] or ():
-            note.setdefault(_unescape(entry["name"]), []).append(_unescape(entry["value"]))
+        for at, each in enumerate([text] if isinstance(text, str) else text):
+            # Other users of this machine can read arguments.
+            (folder / f"{at}.txt").write_bytes(each.encode())
+            arguments.append(f"--text-file={at}.txt")
+        report = _run(["verify", *arguments, "--extract=parts"], folder, deadline)
+        files = [folder / "parts" / name for name in report.pop("extracted", ())]
+        request, response = (_json(folder / f"parts/{it}.json") for it in ("request", "response"))
         return Verified(
+            response=response,
+            outputs=_load(response, [it for it in files if it.name.startswith("output-")]),
             job=report["job"]["id"],
             checkpoint=report["checkpoint"],
-            inputs=_load(report["inputs"], files),
-            outputs=_load(report["outputs"], files),
-            note={name: "\n".join(values) for name, values in note.items()},
-            caveats=tuple(caveat["code"] for caveat in report["caveats"]),
-            text=report["text"],
+            request=request,
+            inputs=_load(request, [it for it in files if it.name.startswith("input-")]),
+            warnings=tuple(warning["code"] for warning in report["warnings"]),
             report=report,
         )
 
@@ -136,7 +146,7 @@ def _run(arguments: Sequence[str], folder: Path, deadline: Deadline) -> dict[str
         failure = deadline.result(process.failure, "the verdict")
     finally:
         process.stop()
-    if failure is None:
+    if failure is None or failure.code == "proof.inconclusive":
         return report
     if failure.code not in _PROOF_ERRORS:
         raise failure
@@ -177,31 +187,27 @@ def _expected_inputs(inputs: Inputs, folder: Path) -> Iterator[str]:
         yield f"--input={name}={at}.npy" if name else f"--input={at}.npy"
 
 
-def _load(shown: list[dict[str, Any]] | None, files: Iterator[Path]) -> dict[str, Array] | None:
-    """Reads the next of the extracted files for each of these tensors of a report."""
-    if shown is None:
-        return None
+def _json(file: Path) -> dict[str, Any]:
+    """A request that validators have refused need not be JSON, and only the report shows it."""
+    try:
+        found = json.loads(file.read_bytes())
+    except (FileNotFoundError, ValueError, RecursionError):
+        return {}
+    return found if isinstance(found, dict) else {}
+
+
+def _load(part: Mapping[str, Any], files: Sequence[Path]) -> dict[str, Array]:
+    """Reads the extracted tensors of a request or a response."""
     arrays = {}
-    for tensor, path in zip(shown, files, strict=False):
+    for at, path in enumerate(files):
         try:
+            tensor = part["tensors"][at]
             if path.suffix == ".npy":
                 array = np.load(path)
             else:
-                shape = [int(length) for length in tensor["shape"]]
-                array = tensors.decode("BYTES", shape, memoryview(path.read_bytes()))
-        except (ValueError, OverflowError) as error:
-            detail = f"NumPy cannot hold {tensor['name']}: {error}"
+                array, _ = tensors.decode(tensor, memoryview(path.read_bytes()))
+            arrays[tensor["name"]] = array.astype(object) if array.dtype.kind == "U" else array
+        except (LookupError, TypeError, ValueError, OverflowError) as error:
+            detail = f"NumPy cannot hold {path.name}: {error}"
             raise PalisadeError("output.refused", detail, "`palisade verify` shows it.") from None
-        arrays[_unescape(tensor["name"])] = (
-            array.astype(object) if array.dtype.kind == "U" else array
-        )
     return arrays
-
-
-def _unescape(text: str) -> str:
-    """Reverses the escaping of a report's strings, which the proof format specifies."""
-
-    def character(found: re.Match[str]) -> str:
-        return chr(int(found[1], 16)) if found[1] else {r"\\": "\\", r"\t": "\t"}[found[0]]
-
-    return re.sub(r"\\u\{([0-9a-f]+)\}|\\\\|\\t", character, text)

@@ -11,7 +11,7 @@ from palisade import tensors
 from palisade.amount import Amount
 from palisade.arguments import PathLike
 from palisade.errors import JobError, PalisadeError, printable
-from palisade.gateway import Response
+from palisade.gateway import Response, split_json
 from palisade.tensors import Array
 
 
@@ -33,7 +33,7 @@ class JobProof:
     job: str
     height: int
     outcome: str
-    """`ok`, or why there is no result, such as `fuel_exhausted`."""
+    """`ok`, or why the job has no response, such as `fuel_exhausted`."""
     fuel: int
     cost: Amount
     """The most that this job costs. After `Client.job`, that lacks the fee of its transaction."""
@@ -47,7 +47,7 @@ class JobProof:
     _file_with_input: bytes = field(repr=False)
 
     def to_bytes(self, *, with_input: bool = False) -> bytes:
-        """Returns the proof file. It discloses the outputs, and on request input and note."""
+        """Returns the proof file. It discloses the answer, and `with_input` the request."""
         if with_input and not self._file_with_input:
             detail = "only the results of run, submit and map have their input"
             raise PalisadeError("blob.missing", detail, "Save this proof without it.")
@@ -67,11 +67,41 @@ class JobProof:
 
 
 @dataclass(frozen=True)
-class Result:
+class Answer:
+    """A response. A property raises `PalisadeError` if the response is of another task."""
+
+    response: dict[str, Any]
+    """Its JSON, with members such as `ranking`, `entities`, `choices` and `end`."""
+    outputs: dict[str, Array]
+    """Its tensors by name. Strings are `str` objects."""
+
+    @property
+    def text(self) -> str:
+        """What a language model has written. It is not escaped."""
+        return str(self._of("generation")["text"])
+
+    @property
+    def labels(self) -> dict[str, float]:
+        """The scores of a classifier by label, the best first."""
+        return {each["label"]: each["score"] for each in self._of("classification")["labels"]}
+
+    @property
+    def vector(self) -> Array:
+        """The embedding of the text."""
+        self._of("embedding")
+        return self.outputs["embedding"]
+
+    def _of(self, task: str) -> dict[str, Any]:
+        if (found := self.response.get("type", "missing")) != task:
+            detail = f"the type of this response is {found}, not {task}"
+            raise PalisadeError("usage", detail, "See the attributes response and outputs.")
+        return self.response
+
+
+@dataclass(frozen=True)
+class Result(Answer):
     """The verified result of a job."""
 
-    outputs: dict[str, Array]
-    """Arrays by the names of the model's outputs. Strings are `str` objects."""
     proof: JobProof
     cost: Amount
     """What the job cost, with attempts that ran out of fuel; of joined inputs, a share."""
@@ -80,29 +110,32 @@ class Result:
 
     def __repr__(self) -> str:
         shown = ", ".join(f"{name}={_describe(array)}" for name, array in self.outputs.items())
+        for member in self.response.keys() & {"text", "labels", "ranking", "entities"}:
+            shown = f"{member}={getattr(self, member, self.response[member])!r:.200}"
         rent = f" and {self.rent} of rent" if self.rent else ""
         return printable(f"Result({shown}; {self.cost}{rent})")
 
 
 def read_result(response: Response, earlier_rent: int) -> Result:
-    """Converts the gateway's last word on a job. Raises `JobError` if that has no outputs."""
+    """Converts the gateway's last word on a job. Raises `JobError` if that has no answer."""
     document, rest = response.document, response.binary
     receipt = document["receipt"]
     if receipt is None:
         raise response.error()
     cost = Amount(receipt["cost"] + receipt["earlier_cost"])
     rent = Amount(receipt["rent"] + earlier_rent)
-    if "outputs" not in document:
+    if "response_bytes" not in document:
         detail = f"the job ended without a result: {receipt['outcome']}; {cost} was charged"
-        error = JobError("job.not_paid", detail, document["hint"])
+        error = JobError("job.not_paid", detail, document["hint"] or "")
+        if receipt["outcome"] == "ok":
+            error = JobError("request.failed", document["detail"], error.hint)
         error.proof, error.cost, error.rent = _read_proof(receipt, b""), cost, rent
         raise error
-    outputs = {}
-    for tensor in document["outputs"]:
-        size = tensor["parameters"]["binary_data_size"]
-        outputs[tensor["name"]] = tensors.decode(tensor["datatype"], tensor["shape"], rest[:size])
-        rest = rest[size:]
-    return Result(outputs, _read_proof(receipt, bytes(rest)), cost, rent)
+    size, outputs = document["response_bytes"], {}
+    answer, elements = split_json(bytes(rest[:size]))
+    for tensor in answer.get("tensors", ()):
+        outputs[tensor["name"]], elements = tensors.decode(tensor, elements)
+    return Result(answer, outputs, _read_proof(receipt, bytes(rest[size:])), cost, rent)
 
 
 def _read_proof(receipt: dict[str, Any], file_with_input: bytes) -> JobProof:

@@ -1,0 +1,51 @@
+"""Requests for text models. The gateway checks them, and validators tokenise the text."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from palisade.arguments import count
+from palisade.errors import PalisadeError
+from palisade.models import Model
+
+_MAX_TOKENS = 128
+_FORMATS = {"choices": "choices", "schema": "json_schema"}
+
+
+def is_text(model: Model, inputs: object) -> bool:
+    """A text model takes tensors too, but only by their names."""
+    return model.task != "tensors" and (not isinstance(inputs, Mapping) or "task" in inputs)
+
+
+def text_request(model: Model, inputs: Any, options: Mapping[str, Any]) -> dict[str, Any]:
+    """Returns the JSON of a request. `Client.submit` explains the arguments."""
+    request = {"task": model.task, **_question(model, inputs), **options}
+    for option, kind in _FORMATS.items():
+        if option in request and "format" not in request:
+            request["format"] = {kind: request.pop(option)}
+    tokens, side = model._card["tokens_max"], "right"
+    if model.task == "generation":
+        request.setdefault("max_tokens", min(_MAX_TOKENS, tokens // 2))
+        tokens, side = tokens - count("max_tokens", request["max_tokens"] or 1), "left"
+    if isinstance(request.get("truncate"), bool):
+        request["truncate"] = {"tokens": tokens, "side": side} if request["truncate"] else None
+    return request
+
+
+def _question(model: Model, inputs: Any) -> Mapping[str, Any]:
+    if isinstance(inputs, Mapping):
+        return inputs
+    match model.task, inputs:
+        case "generation", str() if model._card["chat"]:
+            return _question(model, [{"role": "user", "content": inputs}])
+        case "generation", str():
+            return {"prompt": {"text": inputs}}
+        case "generation", [{}, *_]:
+            return {"prompt": {"chat": {"messages": inputs}}}
+        case "reranking", str():
+            return {"query": inputs}
+        case _, str():
+            return {"text": inputs}
+    detail = f"{model} takes a text or a chat, not this {type(inputs).__name__}"
+    raise PalisadeError("input.refused", detail, "For several texts, use client.map.")
