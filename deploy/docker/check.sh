@@ -124,8 +124,9 @@ docker logs "$client" 2>&1 | grep -E '^(cost|attested by|output label)'
 step "its proof verifies against the checkpoint of a node"
 docker cp "$client:/net/clients/client/proof.json" "$context/proof.json" >/dev/null ||
     fail "no proof: $(docker logs "$client" 2>&1 | tail -3)"
-report=$("${compose[@]}" -p "$project" exec -T alice palisade --output json \
-    verify /dev/stdin --checkpoint http://127.0.0.1:8645 <"$context/proof.json") || fail "not proven: $report"
+model=$(docker logs "$client" 2>&1 | grep -Eo -- '--model [0-9a-f]{64}') || fail "the client names no model"
+report=$("${compose[@]}" -p "$project" exec -T alice palisade --output json verify /dev/stdin \
+    "${model/ /=}" --checkpoint http://127.0.0.1:8645 <"$context/proof.json") || fail "not proven: $report"
 
 step "a job's output is for who paid, on a listener off loopback"
 job=$(grep -o '"job":{.*' <<<"$report" | field id)

@@ -1,6 +1,6 @@
 """Verifies the proofs of an evaluation, and computes its score from them alone.
 
-File names and notes are the sender's word, so a proof is matched to its question by what the model read.
+File names and references are the sender's word, so a proof is matched to its question by the request in it.
 """
 
 import argparse
@@ -10,17 +10,14 @@ import re
 import subprocess
 import sys
 
-# Any other caveat, including one that a later version adds, may mean that the sender influenced the answer.
-ACCEPTED_CAVEATS = {"local_chain", "note", "cut_off"}
+# Any other warning, including one that a later version adds, may mean that the sender influenced the answer.
+ACCEPTED_WARNINGS = {"local_chain", "shortened_answer"}
 
 
 def prompt(instruction, question):
-    """What the model must have read. This is the ChatML template; adapt it for a model with another one."""
-    start, end = {"control": "<|im_start|>"}, {"control": "<|im_end|>"}
-    pieces = []
-    for role, content in (("system", instruction), ("user", question)):
-        pieces += [start, {"text": f"{role}\n{content}"}, end, {"text": "\n"}]
-    return [*pieces, start, {"text": "assistant\n"}]
+    """What the model must have been asked: these messages, and nothing else."""
+    messages = [{"role": "system", "content": instruction}, {"role": "user", "content": question}]
+    return {"chat": {"messages": messages, "tools": None, "thinking": False, "date": None, "variables": {}}}
 
 
 def verify(folder, model, checkpoint):
@@ -32,17 +29,28 @@ def verify(folder, model, checkpoint):
     return json.loads(done.stdout)["proofs"]
 
 
-def proven_answer(exam, question, reports):
-    expected = [prompt(exam["instruction"], question)]
-    found = [report for report in reports if report["text"] and report["text"]["read"] == expected]
+def read_proof(folder, report):
+    """The request, the response and the warnings of a verified file. A withheld request is empty."""
+    if not re.fullmatch(r"[\w.-]+", report["file"], re.ASCII):
+        # The report escapes other names, which could then lead to another file.
+        sys.exit(f"Rejected: the file {report['file']!r} needs a plain name.")
+    proof = json.loads((folder / report["file"]).read_bytes())
+    warnings = {warning["code"] for warning in report["warnings"]}
+    return json.loads(proof.get("request", "{}")), json.loads(proof["response"]), warnings
+
+
+def proven_answer(exam, question, proofs):
+    found = [proof for proof in proofs if proof[0].get("prompt") == prompt(exam["instruction"], question)]
     if len(found) != 1:
         sys.exit(f"Rejected: {len(found)} proofs have exactly the prompt for {question!r}.")
-    text, caveats = found[0]["text"], {caveat["code"] for caveat in found[0]["caveats"]}
-    if others := caveats - ACCEPTED_CAVEATS:
-        sys.exit(f"Rejected: the answer to {question!r} has the caveats {sorted(others)}.")
-    if text["settings"]["max_tokens"] != exam["max_tokens"] or text["end"] not in ("end_token", "max_tokens"):
+    request, response, warnings = found[0]
+    if others := warnings - ACCEPTED_WARNINGS:
+        sys.exit(f"Rejected: the answer to {question!r} has the warnings {sorted(others)}.")
+    if request["max_tokens"] != exam["max_tokens"]:
         sys.exit(f"Rejected: the answer to {question!r} did not have the agreed limit.")
-    return "".join(piece.get("text", "") for piece in text["written"])
+    if others := {name for name in request if request[name]} - {"task", "prompt", "max_tokens", "reference"}:
+        sys.exit(f"Rejected: the answer to {question!r} was constrained or changed by {sorted(others)}.")
+    return response["text"]
 
 
 def main():
@@ -55,7 +63,8 @@ def main():
 
     exam = json.loads(args.questions.read_text())
     reports = verify(args.proofs, args.model, args.checkpoint)
-    answers = [proven_answer(exam, item["question"], reports) for item in exam["questions"]]
+    proofs = [read_proof(args.proofs, report) for report in reports]
+    answers = [proven_answer(exam, item["question"], proofs) for item in exam["questions"]]
     score = 0
     for item, answer in zip(exam["questions"], answers):
         is_right = re.search(rf"\b{re.escape(item['answer'])}\b", answer, re.IGNORECASE) is not None

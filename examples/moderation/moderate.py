@@ -27,7 +27,6 @@ def call(path, body=None):
 
 
 def moderate(case, post):
-    # One post for each request, because a proof discloses all texts of its job.
     metadata = {"case": case, "rule": f"remove if any score is at least {THRESHOLD:.0%}"}
     headers, answer = call(f"/models/{MODEL}", {"inputs": post, "metadata": metadata})
     (labels,) = json.loads(answer)

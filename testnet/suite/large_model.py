@@ -158,23 +158,9 @@ class Run:
         return json.loads(printed)
 
     def locally(self):
-        arrays = {
-            "prompt": np.int64([PROMPT]),
-            "random": np.zeros(ANSWER_TOKENS, np.float32),
-            "temperature": np.float32([0]),
-            "top_p": np.float32([1]),
-            "stop": np.int64([1]),
-            "scoring": np.zeros((0, 0), np.uint8),
-            "top_k": np.int64([0]),
-            "token_classes": np.uint16([]),
-            "transitions": np.zeros((0, 0), np.int16),
-        }
-        for name, array in arrays.items():
-            np.save(self.folder / name, array)
-        inputs = [f"--input={name}={name}.npy" for name in arrays]
-        ran = self.palisade("model run", "model", "run", NAME, "--output-dir=out", *inputs)
-        tokens = np.load(self.folder / "out/tokens.npy")
-        assert len(tokens) == ANSWER_TOKENS and tokens.min() >= 0, tokens
+        prompt = " ".join(f"w{token}" for token in PROMPT)
+        ran = self.palisade("model run", "model", "run", NAME, f"--prompt={prompt}", f"--max-tokens={ANSWER_TOKENS}")
+        assert ran["results"][0]["response"]["tokens"] == ANSWER_TOKENS, ran
         print({key: ran[key] for key in ("fuel", "cpu_ms", "memory_bytes", "seat_price")})
 
     def as_paid_job(self, net):
@@ -189,17 +175,17 @@ class Run:
                 answer = json.loads(ask(address, "/v1/completions", json.dumps(request).encode()))
             print(answer)
             assert answer["usage"]["total_tokens"] == len(PROMPT) + ANSWER_TOKENS
-            job = answer["id"].rpartition("-")[2]
+            job = answer["id"].split("-")[1]
             (self.folder / "proof.json").write_bytes(ask(address, f"/v1/proofs/{job}?input=true"))
         trust = ["--checkpoint", net.palisade("chain", "checkpoint").strip(), "--history", net.api()]
         self.palisade("verify", "verify", "proof.json", *trust, "--model", NAME)
         print(net.palisade("job", "show", job))
 
     def check_memory(self, weights_mib):
-        """A runner's tensors are limited by its job. An import ends with a trial, which loads the weights."""
+        """A runner's tensors are limited by its job."""
         too_large = []
         for name, peak in sorted(self.memory.peaks.items()):
-            beside = peak - weights_mib if name.endswith(("import", "loader", "runner")) else peak
+            beside = peak - weights_mib if name.endswith(("loader", "runner")) else peak
             print(f"{name:32}{peak:8.0f} MiB at most, {max(beside, 0):5.0f} MiB beside the weights")
             too_large += [name] if beside >= MEMORY_MIB_MAX and not name.endswith("runner") else []
         # A small model can be loaded between two samples.

@@ -121,10 +121,10 @@ def assert_nobody_is_punished(host):
 
 
 def assert_proven(machine, file, source):
-    """Verifies a proof on a machine, with the newest checkpoint and the history of the host `source`."""
+    """Verifies a proof of digits on a machine, with the newest checkpoint and the history of the host `source`."""
     wait("all tiles", lambda: status(source).get("missing_tiles") == 0)
     checkpoint = get(source, "/v1/status")["checkpoint"]
-    report = machine.ask(f"verify {file} --checkpoint {checkpoint} --history {source.url}")
+    report = machine.ask(f"verify {file} --model digits.onnx --checkpoint {checkpoint} --history {source.url}")
     assert report["verdict"] == "proven", report
 
 

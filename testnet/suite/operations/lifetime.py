@@ -55,7 +55,7 @@ class Users:
 
     def verify(self, proof, trust):
         report = self.machine.ask(f"verify {proof} {trust} --model digits.onnx --input digit-00.npy")
-        (label,) = (output for output in report["outputs"] if output["name"] == "label")
+        _, label = (row["tensor"] for row in report["answer"])
         assert report["verdict"] == "proven" and label["values"] == [4], report
 
     def check_first_proof(self, step, checkpoint, history):
@@ -117,7 +117,7 @@ def all_keys_rotate_twelve_times(_users, *founders):
 
 def its_block_is_pruned(users, *founders):
     trust = f"--checkpoint {checkpoint_of(founders[0].host)} --history {founders[0].host.url}"
-    block = users.machine.ask(f"verify first.json {trust}")["job"]["height"]
+    block = users.machine.ask(f"verify first.json {trust} --model digits.onnx")["job"]["height"]
     is_pruned = lambda host: "block.pruned" in host.run(f"palisade chain block {block}").stderr
     wait("pruning", lambda: all(is_pruned(it.host) for it in founders))
     return founders[0]

@@ -15,7 +15,7 @@ REPLIES = ["refused", "welcome", "granted", "closed", "hand_back", "busy", "chun
 REFUSALS = ["other_release", "not_conforming", "malformed", "foreign_reply"]
 REFUSALS += ["too_many_workers", "too_many_claims", "not_holder", "bad_result"]
 INPUT_FILE = 3
-OK, MODEL_TRAP = 0, 1
+OK, INPUT_REFUSED = 0, 1
 
 
 def hashes(items):
@@ -136,7 +136,7 @@ class HostileWorker:
             return [decode(self.receive()[0])[0] for _ in jobs]
 
     def result(self, job, outcome, output=b""):
-        """With `MODEL_TRAP` and no output, the result is consistent and only a run could refute it."""
+        """With `INPUT_REFUSED` and no output, the result is consistent and only a run could refute it."""
         trace, root = bytes(32), tagged("outcome", struct.pack(">BI", outcome, 0))
         answer = struct.pack(">B32sIQ32s", outcome, root, len(output), 0, tagged("trace-hash", trace))
         return self.encode(FINISH, job + answer + trace + struct.pack(">QQ", 0, len(output)) + output)

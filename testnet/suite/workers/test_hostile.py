@@ -4,7 +4,7 @@ import json
 import random
 
 import numpy as np
-from hostile_worker import CLAIM, MODEL_TRAP, OK, HostileWorker
+from hostile_worker import CLAIM, INPUT_REFUSED, OK, HostileWorker
 from pool_net import ECHO, TIMEOUT_SECONDS, WORKERS, fetch, wait
 
 FOUR_WITH_AN_EMPTY_POOL = """
@@ -51,7 +51,7 @@ def test_seats_that_hostile_workers_hoard_or_spoil_go_to_an_honest_one(pair):
         assert [hoarder.claim(job) for job in ids] == 4 * ["granted"] + 2 * ["too_many_claims"]
 
         # A node that has just started lets workers continue seats that nobody holds, so use a held one.
-        assert other.read_input(ids[0]) == other.finish(ids[0], MODEL_TRAP) == "not_holder"
+        assert other.read_input(ids[0]) == other.finish(ids[0], INPUT_REFUSED) == "not_holder"
         assert other.claim(ids[4]) == "granted"
         assert other.finish(ids[4], OK, output=bytes(256)) == "bad_result"
         other.digest = bytes(32)
@@ -75,7 +75,7 @@ def test_wrong_answers_are_slashed_once_and_the_audit_log_names_the_worker(new_n
         claimed = [job for job in iter(liar.pull, None) if liar.claim(job) == "granted"]
         # After the first lie, alice gets no further seats.
         if len(claimed) >= 2:
-            replies = zip(claimed, liar.finish_at_once(claimed, MODEL_TRAP), strict=True)
+            replies = zip(claimed, liar.finish_at_once(claimed, INPUT_REFUSED), strict=True)
             lies.update(job.hex() for job, reply in replies if reply == "closed")
             net.wait_for_blocks(10)
         return net.alice()["held_slashes"]
