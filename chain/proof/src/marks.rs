@@ -156,7 +156,6 @@ fn ends_word(character: &Character) -> bool {
     match character.value {
         _ if character.script.is_some() => false,
         ..='~' | '\u{a0}' | '\u{2009}' | '\u{202f}' => true,
-        '\u{300}'..='\u{36f}' => false,
         _ => character.mark.is_none(),
     }
 }
@@ -187,7 +186,8 @@ fn push_code(text: &mut String, character: char) {
 /// put Latin words directly beside them.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Script {
-    /// Mathematical, circled and phonetic forms of Latin letters.
+    /// Mathematical, circled and phonetic forms of Latin letters, and combining accents: a dot above an
+    /// "i" cannot be seen at all.
     Styled,
     Latin,
     Cyrillic,
@@ -201,7 +201,7 @@ enum Script {
 fn script(character: char) -> Option<Script> {
     Some(match u32::from(character) {
         0x17f | 0x1c0 | 0x251 | 0x261..=0x262 | 0x269..=0x26a | 0x274 | 0x280 | 0x28f
-        | 0x299 | 0x29c | 0x29f | 0x1d00..=0x1dbf | 0x2102 | 0x210a..=0x2112 | 0x2115
+        | 0x299 | 0x29c | 0x29f | 0x300..=0x36f | 0x1d00..=0x1dbf | 0x2102 | 0x210a..=0x2112 | 0x2115
         | 0x2119..=0x211d | 0x2124 | 0x2128 | 0x212a | 0x212c..=0x2134 | 0x2145..=0x2149
         | 0x249c..=0x24e9 | 0xa730..=0xa731 | 0xab30..=0xab6f | 0xfb00..=0xfb06
         | 0x1ccd6..=0x1ccf9 | 0x1d400..=0x1d7ff | 0x1f110..=0x1f169 | 0x1fbf0..=0x1fbf9 => Script::Styled,

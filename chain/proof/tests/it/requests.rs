@@ -221,7 +221,7 @@ fn marks(folder: &mut Folder) {
         ("cyrillic-letter", "I will k[і]ll you."),
         ("cyrillic-word", "[І] will kill [уо]u."),
         ("latin-letter-in-russian", "Я тебя [y]бью."),
-        ("lookalikes", "[ｋｉｌｌ] [𝐤𝐢𝐥𝐥] [ⓚ]ill y[ο]u, y[օ]u, [ɡ]o, e\u{301}[ж]"),
+        ("lookalikes", "[ｋｉｌｌ] [𝐤𝐢𝐥𝐥] [ⓚ]ill y[ο]u, y[օ]u, [ɡ]o, ki[\u{307}]ll"),
         ("honest-russian", "Я купил iPhone, а он — SIM-карту № 5.\\nОна у нас."),
         ("honest-japanese", "ＮＨＫのTシャツを買った。\u{3000}第Ⅱ章、iPhoneで。"),
         (
