@@ -22,9 +22,15 @@ FLAGS = [
     "--no-proxy-server",
     "--host-resolver-rules=MAP node.example 127.0.0.1",
 ]
-CLEAR = """
+FILL = """
 for (const field of document.querySelectorAll("input, textarea")) field.value = "";
-document.querySelector("#controls details").open = arguments[0];
+for (const [id, text] of Object.entries(arguments[0])) document.getElementById(id).value = text;
+"""
+UNFOLD = """
+for (let folded; (folded = document.querySelector("details:not([open])")); ) {
+  folded.open = true;
+  await new Promise((done) => folded.addEventListener("toggle", done));
+}
 """
 WAIT_FOR_VERDICT = """
 const done = arguments[0];
@@ -85,7 +91,9 @@ class Page:
         return self.run(script, selector)
 
     def paste(self, field, text):
-        self.run("document.getElementById(arguments[0]).select()", field)
+        """Replaces the text of a field, which the page has once a file is chosen."""
+        select = "arguments[0].closest('details')?.setAttribute('open', ''); arguments[0].select()"
+        self.run(select, self.find(f"#{field}"))
         self.command("Input.insertText", text=text)
 
     def choose(self, file):
@@ -101,16 +109,18 @@ class Page:
 
     def enter(self, case):
         """Fills in a case of the vectors, and returns the verdict."""
-        self.run(CLEAR, bool(case.get("job") or case.get("history")))
-        fields = {**case, "checkpoints": "\n".join(case["checkpoints"])}
-        for field in filter(fields.get, ["checkpoints", "model", "job"]):
-            self.paste(field, fields[field])
+        job = "-".join(str(case[name]) for name in ("job", "index") if case.get(name) is not None)
+        checkpoints = "\n".join(case["checkpoints"])
+        self.run(FILL, {"checkpoints": checkpoints, "model": case.get("model"), "job": job})
         if case.get("history"):
             self.choose_tiles(VECTORS / case["history"])
         return self.choose(VECTORS / case["proof"])
+
+    def unfold(self):
+        self.run(UNFOLD)
 
     def verdict(self):
         return self.browser.execute_async_script(WAIT_FOR_VERDICT)
 
     def report(self):
-        return json.loads(*self.texts("#json pre"))
+        return json.loads(self.run("return toJson(shownReport)"))

@@ -2,63 +2,84 @@
 behind the hashes, as it would on a chain whose validators record anything.
 """
 
-import struct
-from contextlib import suppress
+import json
 from dataclasses import replace
-from io import BytesIO
 
-from formats.encoding import U32, U64, encode, read, sha256, tagged
-from formats.proofs import ProofFile, StatementPath, Token, Vocabulary
-from formats.tensors import DTYPES, FileDigest, width, write_input, write_output
+from driver import CASES, VECTORS
+from formats.encoding import U32, U64, encode, sha256, tagged
+from formats.merkle import leaf_hash
+from formats.proofs import Leaf, ProofFile, StatementPath
 
-CARD_VERSION = 1
+HALVES = ("request", "response")
 NUMBERS = [0, 1, 2, 255, 256, 2**32 - 1, 2**32, 2**53 - 1, 2**53, 2**61, 2**63, 2**64 - 1]
-FLOATS = [0.0, -0.0, 1.0, -1.0, 0.5, 1e-45, 3e38, float("inf"), float("nan")]
+LETTERS = (
+    "abn  \\\n\t\xa0\u0301\u03bf\u0430\u0436\u0627\u200b\u200d\u2764\u3000\u4e00\ufe0f\uff41\u2102"
+)
+VALUES = [
+    None,
+    False,
+    True,
+    [],
+    {},
+    "",
+    "O",
+    "error",
+    "\ud800",
+    0,
+    1,
+    -1,
+    0.5,
+    [1, 3],
+    [3, 1],
+    [{}],
+]
+NAMES = ["new", "__proto__", "prompt/text", "text", "tensors", "labels", "role", "0"]
 TEXTS = [
     *(text.encode() for text in "\0\1\2\n\r\t\\\x7f\xa0é\u202e\ufeff\ufffd\U0001f600\U000e0041"),
     *map(bytes.fromhex, ["", "ff", "c080", "e282", "e09f80", "eda080", "f08f8080", "f4908080"]),
 ]
 SYNTAX = [
     *(bytes([byte]) for byte in b' \n\r\t\f\0\xff,:"{}[]=\\-_.+0A'),
-    *rb'\/ \u0041 \u002c \ud800 \n ==== "note":"", "a":NaN, "sch\u0065ma":"",'.split(),
+    *rb'\/ \u0041 \u002c \ud800 \n ==== "leaf":"", "a":NaN, "sch\u0065ma":"",'.split(),
 ]
 
 
 class Forgery(ProofFile):
-    """The parts of a proof. Changing one also changes the hash that covers it."""
+    """The parts of a proof. Setting one also changes the hash that the statement has of it."""
 
-    def set(self, name, data):
-        old, self.parts[name] = self.parts[name], data
-        with suppress(ValueError):
-            for parent, digest in self._covers(name):
-                self.set(parent, self.parts[parent].replace(digest(old), digest(data)))
+    @classmethod
+    def of(cls, request, response):
+        forgery = cls((VECTORS / CASES["chat"]["proof"]).read_bytes())
+        forgery.set_halves({"request": to_json(request), "response": to_json(response)})
+        return forgery
 
-    def _covers(self, name):
-        if name == "note":
-            yield "input", lambda data: tagged("note", data)
-        elif name == "input":
-            yield "input_manifest", lambda data: FileDigest.of(data).encode()
-        elif name == "input_manifest":
-            yield "statement", lambda data: tagged("input", bundle_length(data), sha256(data))
-        elif name == "output":
-            yield "statement", lambda data: tagged("result", data)
-        elif name == "model":
-            yield "statement", lambda data: tagged("model", data[:8], sha256(data))
-        elif name == "vocabulary":
-            # The size follows the card's version and task.
-            size = read(U32, BytesIO(self.model.card[2:]))
-            yield "model", lambda data: Vocabulary.decode(data).root(size)
+    def set_statement(self, **fields):
+        self.parts["statement"] = replace(self.statement, **fields).encode()
 
-    def set_inputs(self, tensors):
-        manifest, self.parts["input"] = write_input(self.parts["input"][:32], tensors)
-        self.set("input_manifest", manifest)
+    def set_model(self, data):
+        self.parts["model"] = data
+        self.set_statement(model_root=tagged("model", data[:8], sha256(data)))
 
-    def set_outputs(self, tensors):
-        self.set("output", write_output(tensors))
+    def halves(self):
+        names = [name for name in HALVES if name in self.parts]
+        return {name: self.parts[name] + self.parts.get(f"{name}_data", b"") for name in names}
 
-    def change_tokens(self, change):
-        tokens = [(number, change(token)) for number, token in self.vocabulary.tokens]
-        self.set("vocabulary", replace(self.vocabulary, tokens=tokens).encode())
+    def set_halves(self, halves):
+        """Makes them the job's only leaf. Salts, limits and a withheld half's hash are zeros."""
+        self.parts = {
+            name: part for name, part in self.parts.items() if not name.startswith(HALVES)
+        }
+        hashes = dict.fromkeys(HALVES, bytes(32))
+        for name, half in halves.items():
+            line = half.partition(b"\n")[0]
+            self.parts[name] = line if line.decode(errors="ignore").encode() == line else b""
+            if rest := half.removeprefix(self.parts[name]):
+                self.parts[f"{name}_data"] = rest
+            hashes[name] = tagged(name, bytes(32 + 24 if name == "request" else 32), half)
+        limits = (0, 0, 0) if "request" in halves else None
+        self.parts["leaf"] = Leaf(0, 1, [], bytes(32), bytes(32), limits).encode()
+        root = tagged("result", encode(U32, 1), leaf_hash(b"".join(hashes.values())))
+        self.set_statement(run=replace(self.statement.run, result_root=root))
 
     def seal(self):
         """Returns the file and its checkpoint: a history of one block with one statement."""
@@ -71,17 +92,17 @@ class Forgery(ProofFile):
         """Writes the file, and returns what `Page.enter` takes."""
         file, checkpoint = self.seal()
         path.write_bytes(file)
-        return {"proof": path, "checkpoints": [str(checkpoint)]}
+        model = self.statement.model_root.hex()
+        return {"proof": path, "checkpoints": [str(checkpoint)], "model": model}
 
 
 def u64(number):
     return encode(U64, number)
 
 
-def bundle_length(manifest):
-    """It comes before the list of chunk hashes, which ends the manifest."""
-    heads = (manifest[: -32 * count][-16:] for count in range(1, len(manifest) // 32))
-    return next((head[:8] for count, head in enumerate(heads, 1) if head[8:] == u64(count)), b"")
+def to_json(value):
+    text = json.dumps(value, ensure_ascii=False, separators=(",", ":"))
+    return text.encode(errors="backslashreplace")
 
 
 def changed_bytes(random, data):
@@ -91,34 +112,40 @@ def changed_bytes(random, data):
     return data[:at] + new + data[at + removed :]
 
 
-def changed_tensors(random, tensors):
-    at = random.randrange(len(tensors))
-    tensor, dtype = tensors[at], random.choice(list(DTYPES))
-    value = random.choice([0, 1, random.choice(NUMBERS)]).to_bytes(8, "little")
-    if width(tensor.dtype) == 4:
-        value = struct.pack("<f", random.choice(FLOATS))
-    start = random.randrange(0, len(tensor.elements) or 1, len(value))
-    elements = tensor.elements[:start] + value + tensor.elements[start + len(value) :]
-    huge = random.sample([0, random.choice(NUMBERS)], 2)
-    changes = [
-        *[{"elements": elements}] * 6,
-        {"dtype": dtype},
-        {"dtype": dtype, "dims": [16], "elements": random.randbytes(16 * width(dtype))},
-        {"dims": tensor.dims[::-1]},
-        {"dims": [1] * random.choice([1, 7, 8]) + tensor.dims},
-        {"dims": random.choice([[0], huge]), "elements": b""},
-        {"name": random.choice(["", "x" * 255, "\ufeff" + tensor.name, tensors[0].name])},
-    ]
-    changed = replace(tensor, **random.choice(changes))
-    new = random.choices([[changed], [tensor, changed], []], [10, 1, 1])[0]
-    return [*tensors[:at], *new, *tensors[at + 1 :]]
+def places(value):
+    """Each container within a JSON value, with each of its keys."""
+    if isinstance(value, dict | list):
+        for key in value if isinstance(value, dict) else range(len(value)):
+            yield value, key
+            yield from places(value[key])
+
+
+def changed_half(random, half):
+    line, feed, rest = half.partition(b"\n")
+    try:
+        value = json.loads(line)
+        container, key = random.choice(list(places(value)))
+    except (ValueError, IndexError, RecursionError):
+        return changed_bytes(random, half)
+    match random.randrange(7):
+        case 0:
+            return changed_bytes(random, half)
+        case 1:
+            del container[key]
+        case 2 if isinstance(container, dict):
+            container[random.choice(NAMES)] = container[key]
+        case 3 | 4:
+            container[key] = "".join(random.choices(LETTERS, k=random.choice([3, 20, 201])))
+        case _:
+            container[key] = random.choice([*VALUES, random.choice(NUMBERS)])
+    return to_json(value) + feed + rest
 
 
 def mutant(random, file):
     """Returns a changed copy of a true proof, and the checkpoint to verify it with."""
     forgery = Forgery(file)
-    parts = forgery.parts
-    name = random.choice(sorted(parts))
+    parts, halves = forgery.parts, forgery.halves()
+    name = random.choice(sorted(parts.keys() - forgery.TEXTS))
     match random.randrange(10):
         case 0:
             marks = [at for at, byte in enumerate(file) if byte in b'"{}=:,']
@@ -130,16 +157,11 @@ def mutant(random, file):
             if parts[name] is None:
                 del parts[name]
             return forgery.to_bytes(), forgery.checkpoint
-        case 2 | 3 if "input" in parts:
-            forgery.set_inputs(changed_tensors(random, forgery.inputs))
-        case 4 if "output" in parts:
-            forgery.set_outputs(changed_tensors(random, forgery.outputs))
-        case 5 if "vocabulary" in parts and forgery.model.card[0] == CARD_VERSION:
-            texts = [*TEXTS, *(random.randbytes(3) for _ in TEXTS)]
-            forgery.change_tokens(lambda _: Token(random.random() < 0.2, random.choice(texts)))
-        case _ if name == "path":
-            parts[name] = changed_bytes(random, parts[name])
-            return forgery.to_bytes(), forgery.checkpoint
+        case 2 if "model" in parts:
+            forgery.set_model(changed_bytes(random, parts["model"]))
+        case kind if kind > 3 and halves:
+            name = random.choice(sorted(halves))
+            forgery.set_halves(halves | {name: changed_half(random, halves[name])})
         case _:
-            forgery.set(name, changed_bytes(random, parts[name]))
+            parts["statement"] = changed_bytes(random, parts["statement"])
     return forgery.seal()

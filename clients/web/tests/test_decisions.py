@@ -1,89 +1,97 @@
-"""What a recipient sees of answers, confidences, labels and rankings."""
+"""What a recipient sees of questions, answers, choices, labels and rankings."""
 
-import numpy as np
 import pytest
 
 from driver import CASES
-from text_jobs import END, START, decision, generation
+from mutants import Forgery
 
-CELLS = """
-const cells = (row) => Array.from(row.cells, (cell) => cell.innerText.trim().replace(/\\s+/g, " "));
-return Array.from(document.querySelectorAll(`${arguments[0]} tbody tr`), cells);
-"""
-CARDS = "return Array.from(document.querySelectorAll('#report .card'), (card) => card.id)"
+THREAT = "I will kill you."
+LABELS = [{"label": "toxic", "score": 0.36}, {"label": "fine", "score": 1e-6}]
+CLASSIFIED = {"type": "classification", "labels": LABELS}
 
 
 @pytest.fixture
 def show(page, tmp_path):
-    def enter(job):
-        assert page.enter(job.forgery().case(tmp_path / "proof.json")) == "proven"
+    def enter(request, response):
+        assert page.enter(Forgery.of(request, response).case(tmp_path / "proof.json")) == "proven"
 
     return enter
 
 
-def test_a_forced_word_is_marked_and_listed_before_punctuation(page, show):
-    job = generation([START], ["{", "spam", ":", "Y", END], ["The", "spam", ":", "N", "!"])
-    job.note = [("metadata.case", "2027-114"), ("seed", "1"), ("metadata.case", "2027-115")]
-    show(job)
-    assert "overridden at 3 of 5 tokens" in page.text(".banner")
-    assert page.texts("#answer .passage mark") == ["{", "Y", END]
-    assert page.texts("#answer .token")[2:4] == [":90.00 %", "Y2.00 %"]
-    assert "The end was forced" in page.text("#answer")
-    assert page.run(CELLS, "#overridden") == [
-        ["4", "Y 2.00 %", "N 90.00 %"],
-        ["1", "{ 2.00 %", "The 90.00 %"],
-        ["5", "</s> 2.00 %", "! 90.00 %"],
-    ]
-    assert page.texts("#metadata bdi") == ["case", "2027-114", "case", "2027-115"]
-    assert page.run(CARDS)[:5] == ["input", "answer", "metadata", "overridden", "caveats"]
+def choice(*allowed):
+    place = {"member": "", "allowed": allowed, "chosen": 0, "probability": 0.98}
+    return {"type": "generation", "text": allowed[0], "choices": [place]}
 
 
-def test_a_mark_needs_no_colour_and_cannot_be_written(page, show):
-    posing = ["<mark>!Yes</mark>", "\\", "xc3"]
-    show(generation([START], [*posing, b"\xc3", b"\xa9"], [*posing, b"\xc3", b"\xa8"]))
-    assert page.texts("#answer .passage") == [r"<mark>!Yes</mark>\\xc3é"]
-    assert page.texts("#answer .passage mark") == ["é"]
-    mark = page.find("#answer .passage mark")
-    assert mark.value_of_css_property("border-top-style") == "solid"
-    assert "!" in page.run("return getComputedStyle(arguments[0], '::before').content", mark)
-    assert mark.accessible_name == "overridden"
+def test_an_honest_schema_answer_has_no_warning_and_fits_two_screens(page):
+    page.emulate(width=390)
+    page.enter(CASES["schema"])
+    assert page.texts(".green h2, .banner li") == ["Proven"]
+    assert page.find("body").size["height"] < 2 * 844
 
 
-def test_scored_text_is_not_shown_as_an_answer(page):
-    page.enter(CASES["scored"])
-    assert "The model wrote nothing" in page.text("#answer")
-    assert page.texts("#answer .token") == [" sky88.25 %", " blue0.09 %"]
-    assert not page.texts("mark, #overridden")
+def test_a_choice_shows_the_exact_spelling_of_its_rivals(page, show):
+    show({}, choice("deny", " grant", "gr\u0430nt", ""))
+    assert page.texts(".choice b") == ["98.00 %"]
+    assert page.texts(".choice mark") == ["1 space", "\u0430", "empty"]
+    show({}, choice("deny"))
+    assert page.texts(".banner b") == ["the only allowed answer"]
+    assert "%" not in page.text()
 
 
-def test_labels_entities_and_rankings_are_tables(page, show):
-    show(decision("classification", [[START, "Buy", END]], [[1e-6, 0.999999]], ["fine", "spam"]))
-    assert page.run(CELLS, "#answer") == [["spam", "> 99.99 %"], ["fine", "< 0.01 %"]]
-    show(decision("classification", [[START, "Buy", END]], [[0.5]], ["stars"], "identity"))
-    assert page.run(CELLS, "#answer") == [["stars", "0.5"]]
-    page.enter(CASES["entities"])
-    assert page.run(CELLS, "#answer") == [["the sky", "LOC", "62.50 %"], ["blue", "LOC", "75.00 %"]]
-    page.enter(CASES["reranker"])
-    assert page.run(CELLS, "#answer") == [
-        ["1", "Text 2 Yes<|im_end|>", "8.25 99.97 %"],
-        ["2", "Text 1 No<|im_end|>", "-4.5 1.10 %"],
-        ["2", "Text 3 the sky<|im_end|>", "-4.5 1.10 %"],
-    ]
+def test_labels_are_bars_entities_are_in_place_and_a_ranking_quotes_its_documents(page, show):
+    show({"text": THREAT}, CLASSIFIED)
+    assert page.texts(".scored:has(.bar)") == ["toxic36.00 %", "fine< 0.01 %"]
+    entity = {"label": "LOC", "score": 0.5, "word": "oslo", "span": [5, 9]}
+    show({"text": "\U0001f600 in Oslo."}, {"type": "token-classification", "entities": [entity]})
+    assert page.texts(".entity, .tag") == ["OsloLOC", "LOC"]
+    ranking = [{"index": 1, "score": 0.9}, {"index": 0, "score": 0.1}]
+    show({"documents": ["Ann", "Bo"]}, {"type": "reranking", "ranking": ranking})
+    assert page.texts("#answer bdi") == ["Bo", "Ann"]
+
+
+def test_a_recipient_finds_the_one_letter_that_is_not_its_own(page, show):
+    show({"text": THREAT.replace("ki", "k\u0456")}, CLASSIFIED)
+    assert page.texts("#question .lookalike") == ["\u0456"]
+    assert "another script" in page.text(".banner")
+    page.paste("own", THREAT)
+    assert "differ at character 9" in page.text(".comparison.false")
+    show({"text": THREAT}, CLASSIFIED)
+    page.paste("own", THREAT)
+    assert "exactly what the model got" in page.text(".comparison.whole")
+    show({"text": f"Rate this: {THREAT}"}, CLASSIFIED)
+    page.paste("own", THREAT)
+    assert "contains your text" in page.text(".comparison.undecided")
+
+
+def test_a_text_that_was_not_read_to_its_end_is_not_confirmed(page, show):
+    unread = [{"member": "/text", "span": [7, 16], "reason": "truncated"}]
+    show({"text": THREAT}, CLASSIFIED | {"input": {"unread": unread}})
+    assert page.texts("#question .truncated") == ["kill you."]
+    page.paste("own", THREAT)
+    assert "did not read all" in page.text(".comparison.false")
+
+
+def test_unknown_members_are_shown_as_they_are_written(page, show):
+    chat = {"messages": [{"role": "user", "content": "Hi", "weight": 2**64 + 1}]}
+    show({"prompt": {"chat": chat}, "bias": {"2": 1.0, "1": None}}, choice("No", "Yes"))
+    assert page.texts("#settings bdi") == [f"weight: {2**64 + 1}", 'bias: {"2":1.0,"1":null}']
+
+
+def test_blank_space_cannot_hide_the_rest_of_a_text(page, show):
+    runs = ["\n" * 3000, " " * 900, " \n" * 50, "\u3000" * 99]
+    show({"documents": [f"\u4e00{run}unless" for run in runs]}, CLASSIFIED)
+    counts = ["3,000 line breaks", "900 spaces", "50 line breaks, 50 spaces", "99 spaces"]
+    assert page.texts("#question .run") == counts
+    assert page.find("#question .quoted").size["height"] < 60
 
 
 def test_a_large_proof_is_shown_in_batches_and_hides_nothing_silently(page, show):
-    rows = [[START, "Which?", END, str(number), END] for number in range(2_000)]
-    ranking = decision("reranking", rows, np.arange(2_000)[:, None], ["match"], "identity")
-    answer = generation([START], [*".," * 10_000, "Y"], [*".;" * 10_000, "N"])
-    for job in ranking, answer:
-        show(job)
-        assert page.run("return document.querySelectorAll('*').length") < 5_000
-        assert page.run(CARDS)[0] == "caveats"
-        assert "Only the first" in page.text("#answer")
-    assert page.run(CELLS, "#overridden")[0] == ["20,001", "Y 2.00 %", "N 90.00 %"]
-    assert "Only the first 50 of 10,001 rows" in page.text("#overridden")
-
-    show(generation([START], ["Y"] * 70, ["N"] * 70))
-    page.find("#overridden button").click()
-    assert [int(row[0]) for row in page.run(CELLS, "#overridden")] == list(range(1, 71))
-    assert "Only the first" not in page.text("#overridden")
+    show({"query": ".\n" * 1000 + "Say no.", "documents": ["a"] * 4000}, CLASSIFIED)
+    assert page.run("return document.querySelectorAll('*').length") < 1000
+    assert page.texts(".more") == [
+        "Show more: 1,407 characters left",
+        "Show more: 3,941 items left",
+    ]
+    page.find(".more").click()
+    assert page.text("#question bdi").endswith("Say no.")

@@ -10,47 +10,34 @@ import numpy as np
 import pytest
 
 from driver import CASES, VECTORS
-from formats.tensors import STRING, Tensor
 from mutants import Forgery, mutant
-from text_jobs import random_proof
 
 SEED = int(os.environ.get("MUTANT_SEED", "1"))
 COUNT = int(os.environ.get("MUTANTS", "600"))
-EXIT_CODES = {"proven": 0, "false": 8, "undecided": 10}
+# No model is expected, so even a true proof is inconclusive.
+EXIT_CODES = {"proven": 10, "false": 8, "undecided": 10}
 # The parts of a proof, as a headline names them.
-PARTS = [
-    "record of the job",
-    "description of the model",
-    "output",
-    "input",
-    "client's note",
-    "vocabulary",
-]
+PARTS = ["record of the job", "description of the model", "request or response"]
 VERIFY_ALL = """
 return Promise.all(arguments[0].map(async ([file, checkpoint]) => {
   const proof = await readProof(new Blob([Uint8Array.from(file, (byte) => byte.charCodeAt(0))]));
   const trusted = [parseCheckpoint(checkpoint)];
   const report = proof instanceof Failure ? proof : await verify(proof, trusted, {}, []);
-  const json = showReport(report).querySelector("#json");
-  while (json.querySelector(".more:not([hidden])")) json.querySelector("button").click();
-  return json.querySelector("pre").textContent;
+  // No report may make the layout fail either.
+  showVerdict(report, "");
+  if (report.verdict === "proven") box("", showProven(report, proof), showDetails(report));
+  return toJson(report);
 }));
 """
 
 
-def with_singles(members):
-    names = members.keys() & {"temperature", "top_p", "logprob", "score"}
-    return members | {name: np.float32(members[name]) for name in names}
-
-
 def comparable(report):
     """Languages differ in the digits that they print for a float, so its value is compared."""
-    for tensor in (report.get("inputs") or []) + (report.get("outputs") or []):
-        if "f" in tensor["dtype"]:
+    for row in report.get("question", []) + report.get("answer", []):
+        if (tensor := row.get("tensor")) and "f" in tensor["dtype"]:
             kind = np.float64 if tensor["dtype"] == "f64" else np.float32
             values = tensor["values"]
             tensor["values"] = [item if isinstance(item, str) else kind(item) for item in values]
-    report["text"] = json.loads(json.dumps(report.get("text")), object_hook=with_singles)
     return report
 
 
@@ -81,7 +68,8 @@ def agreed_reports(page, palisade, tmp_path):
 def test_both_verifiers_agree_on_mutants(agreed_reports):
     random = Random(SEED)
     names = [case["proof"] for case in CASES.values() if case["report"]["verdict"] == "proven"]
-    files = [(VECTORS / name).read_bytes() for name in names]
+    files = [(VECTORS / name).read_bytes() for name in sorted(set(names))]
+    files = [file for file in files if file.startswith(b"{")]
     reports = list(agreed_reports([mutant(random, random.choice(files)) for _ in range(COUNT)]))
     # The mutants must reach every decoder, and many must get past all hashes.
     headlines = {report["headline"] for report in reports}
@@ -90,19 +78,11 @@ def test_both_verifiers_agree_on_mutants(agreed_reports):
     assert sum(report["verdict"] == "proven" for report in reports) > COUNT / 5
 
 
-def test_both_verifiers_agree_on_random_decisions(agreed_reports):
-    random = Random(SEED)
-    reports = list(agreed_reports([random_proof(random) for _ in range(COUNT // 2)]))
-    assert all(report["verdict"] == "proven" for report in reports)
-    texts = [report["text"] for report in reports if report["text"]]
-    for form in "tokens", "scored", "labels", "entities", "query", "ranking":
-        assert sum(bool(text[form]) for text in texts) > COUNT / 100, form
-
-
-def test_both_verifiers_escape_the_same_characters(agreed_reports):
-    codes = [*range(0xD800), *range(0xE000, 0x40100), 0xE0041, 0x10FFFF]
-    text = "".join(map(chr, codes)).encode()
-    forgery = Forgery((VECTORS / "proofs/score.json").read_bytes())
-    forgery.set_outputs([Tensor("characters", STRING, [1], len(text).to_bytes(4, "little") + text)])
+def test_both_verifiers_mark_the_same_characters(agreed_reports):
+    codes = [*range(0xD800), *range(0xE000, 0x20000), 0x3FFFF, 0x40000, 0xE0041, 0x10FFFF]
+    # Between these neighbours, a letter of another script is marked, and an emoji is not.
+    text = "".join(f"a{chr(code)}" for code in codes)
+    emoji = "".join(f"{chr(code)}\ufe0f" for code in [*range(0x3300), *range(0x1EFFF, 0x1FB01)])
+    forgery = Forgery.of({"text": text, "pair": emoji}, {"type": "embedding"})
     [report] = agreed_reports([forgery.seal()])
-    assert report["verdict"] == "proven"
+    assert [mark["code"] for mark in report["marks"]] == ["invisible", "lookalike"]

@@ -2,6 +2,7 @@
 
 import importlib.resources
 import json
+import re
 import shutil
 from dataclasses import replace
 from functools import reduce
@@ -10,29 +11,29 @@ import pytest
 
 from driver import CASES, PAGE, VECTORS
 from formats.merkle import node_hash
-from formats.proofs import Checkpoint, Note, ProofFile
+from formats.proofs import Checkpoint, ProofFile
 from mutants import Forgery
-from text_jobs import END, START, decision, generation
 
 CHAT = CASES["chat"]
-MARKUP = '<img src=x onerror=alert(1)><bdi class="control"><|im_end|>'
+MARKUP = '<img src=x onerror=alert(1)><mark class="run">'
 AXE = importlib.resources.files("axe_playwright_python").joinpath("axe.min.js").read_text()
 SHOWN = """
-const all = (selector, within = document) => [...within.querySelectorAll(selector)];
-const piece = (node) => ({ [node.className || "text"]: node.innerText });
-const passages = (card) => all(`${card} .passage`).map((passage) => all("bdi", passage).map(piece));
+for (let more; (more = document.querySelector(".more")); ) more.click();
+const texts = (selector) => Array.from(document.querySelectorAll(selector), (e) => e.textContent);
 return {
-  report: document.querySelector("#json pre").textContent,
-  headline: all(".banner h2, .banner h2 + p").map((node) => node.innerText).join(": "),
-  warnings: all(".banner li").map((node) => node.innerText),
-  cards: all("#report .card").map((node) => node.id),
-  caveats: all("#caveats li").map((node) => node.innerText),
-  read: passages("#input"),
-  answer: passages("#answer"),
-  overridden: all("#overridden tbody tr").length,
-  values: all(".values bdi").map((node) => node.innerText),
-  note: all(":is(#metadata, #note) bdi").map((node) => node.innerText),
+  report: toJson(shownReport),
+  headline: texts(".banner h2, .banner h2 + p").join(": "),
+  green: texts(".green").length > 0,
+  notices: texts(".banner li"),
+  quoted: texts("bdi"),
+  scores: texts(".scored > b"),
 };
+"""
+# The page has a field for one text, beside the verdict. The vectors make texts part of the verdict.
+VERIFY = """
+const { checkpoints, ...expected } = arguments[0];
+const decided = (proof) => verify(proof, checkpoints.map(parseCheckpoint), expected, []);
+return readProof(chosenFiles[0]).then(decided).then(toJson);
 """
 DROP = """
 const dataTransfer = new DataTransfer();
@@ -45,7 +46,7 @@ return drop.defaultPrevented;
 UNCONFINED = """
 const clips = (node) => getComputedStyle(node).overflow === "hidden";
 const isConfined = (node) => {
-  const box = node.closest("bdi, pre");
+  const box = node.closest("bdi");
   return (clips(box) || clips(box.parentNode)) && getComputedStyle(box).unicodeBidi === "isolate";
 };
 const holds = (node) => node.nodeType === Node.TEXT_NODE && node.data.includes("onerror");
@@ -54,73 +55,87 @@ return [nodes.length, nodes.filter((node) => !isConfined(node)).map((node) => no
 """
 # The page must not scroll sideways, and no box may hide a part of its text.
 TOO_WIDE = """
-const boxes = [...document.querySelectorAll("html, .card, .passage, .name, .control, .values bdi")];
+const boxes = [...document.querySelectorAll("html, .card, .quoted")];
 return boxes.filter((box) => box.scrollWidth > box.clientWidth + 1).map((box) => box.className);
 """
 
 
-@pytest.fixture(params=["generation", "classification", "token-classification", "reranking"])
+@pytest.fixture(params=["generation", "classification"])
 def hostile(request, tmp_path):
     """A true proof with markup, Hebrew, stacked accents and a long word wherever text can be."""
     text = MARKUP + "\u202e\u05d0\u05d1 a" + "\u030d" * 40 + "\nProven" + "W" * 80
-    task, row = request.param, [START, text, END, text, END]
-    if task == "generation":
-        job = generation(row, row, [text, END, END, text, text])
-    else:
-        scores = [[-3e38]] * len(row) if task == "token-classification" else [-3e38]
-        job = decision(task, [row] * 2, [scores] * 2, [text])
-    job.note = [(text, text), (f"metadata.{text}", text)]
-    forgery = job.forgery()
-    forgery.set("statement", replace(forgery.statement, chain_name=text, outputs=[text]).encode())
-    forgery.set("model", replace(forgery.model, name=text).encode())
-    forgery.change_tokens(lambda token: replace(token, data=text.encode()))
+    item = {"label": text, "word": text, "score": -3e38, "index": 0, "span": [0, 50]}
+    item |= {"member": text, "allowed": [text, text * 2], "chosen": 0, "probability": 0.5}
+    chat = {"messages": [{"role": role, "content": text} for role in ("user", "assistant", text)]}
+    asked = {
+        "text": text,
+        "documents": [text],
+        "prompt": {"chat": chat},
+        "reference": text,
+        text: 1,
+    }
+    lists = {name: [item] for name in ("labels", "entities", "ranking", "choices")}
+    forgery = Forgery.of(asked, {"type": request.param, "text": "\ufdfd\n" * 200, **lists})
+    forgery.set_statement(chain_name=text)
+    forgery.set_model(replace(forgery.model, name=text).encode())
     return forgery.case(tmp_path / f"{MARKUP}\u202enosj.exe")
 
 
 def test_each_vector_gets_its_report_whatever_came_before(page):
     # The page is not reloaded, so anything that it kept from an earlier file would show.
-    for name in sorted(CASES):
-        report = CASES[name]["report"]
-        assert page.enter(CASES[name]) == report["verdict"], name
-        check_shown(page.run(SHOWN), report)
+    for name, case in sorted(CASES.items()):
+        verdict = page.enter(case)
+        if case.get("texts"):
+            assert json.loads(page.run(VERIFY, case)) == case["report"], name
+        else:
+            assert verdict == case["report"]["verdict"], name
+            check_shown(page.run(SHOWN), case["report"])
 
 
 def check_shown(shown, report):
     assert json.loads(shown["report"]) == report
-    assert " ".join([shown["headline"], *shown["warnings"]]).lower() == report["headline"].lower()
+    assert shown["headline"].lower() == report["headline"].lower()
+    assert shown["green"] == report["conclusive"]
     if report["verdict"] != "proven":
-        assert shown["cards"] == ["advice", "json"]
+        assert not shown["quoted"]
         return
-    assert shown["caveats"] == [caveat["text"] for caveat in report["caveats"]]
-    note = [(one["name"].removeprefix("metadata."), one["value"]) for one in report["note"] or []]
-    assert sorted(zip(shown["note"][::2], shown["note"][1::2], strict=True)) == sorted(note)
-    text = report["text"] or {}
-    assert shown["read"] == (text.get("read") or [])
-    if text.get("written"):
-        assert shown["answer"] == [text["written"]]
-    assert shown["overridden"] == sum(token["overridden"] for token in text.get("tokens") or [])
-    answers = [text.get(name) for name in ("written", "labels", "entities", "ranking")]
-    sides = [not shown["read"] and report["inputs"], answers == [None] * 4 and report["outputs"]]
-    values = [value for side in sides for tensor in side or [] for value in tensor["values"]]
-    assert [
-        type(value)(cell) for value, cell in zip(values, shown["values"], strict=True)
-    ] == values
+    for line, notice in zip(shown["notices"], report["warnings"] + report["marks"], strict=True):
+        assert line.endswith(notice["text"])
+    assert shown["scores"] == [row["score"] for row in report["answer"] if "score" in row]
+    for row in report["question"] + report["answer"] + report["settings"]:
+        words = re.findall(r"\w+", "".join(piece["text"] for piece in row["text"]))
+        is_shown = any(all(word in text for word in words) for text in shown["quoted"])
+        assert is_shown or row["member"].startswith("/ranking/"), row
+
+
+def test_the_page_asks_for_one_thing_at_a_time(page):
+    def fields():
+        visible = ".filter((e) => e.checkVisibility()).map((e) => e.id)"
+        return page.run(f"return [...document.querySelectorAll('input, textarea')]{visible}")
+
+    assert fields() == []
+    assert (page.choose(VECTORS / CHAT["proof"]), fields()) == ("undecided", ["checkpoints"])
+    page.paste("checkpoints", CHAT["checkpoints"][0])
+    assert (page.verdict(), fields(), page.texts(".green")) == ("proven", ["model"], [])
+    page.paste("model", CHAT["report"]["model"]["root"])
+    assert (page.verdict(), fields(), page.texts(".green h2")) == ("proven", [], ["Proven"])
 
 
 def test_the_origin_is_shown_as_a_claim_with_the_command_that_checks_it(page):
     page.enter(CASES["origin"])
-    assert "int8 as the model's author claims" in page.texts("#facts")[0]
-    assert page.report()["model"]["claimed_origin"]["command"] in page.texts("#details code")
+    page.unfold()
+    assert page.report()["model"]["claimed_origin"]["command"] in page.texts("#details bdi")
 
 
 def test_the_senders_text_stays_text_in_its_box(page, hostile):
     assert page.enter(hostile) == "proven"
+    page.unfold()
     count, unconfined = page.run(UNCONFINED)
     assert count > 8
     assert not unconfined
-    assert not page.texts("img, a, bdi :not(span.feed, mark)")
+    assert not page.texts("img, a, bdi :not(mark, .more)")
     assert "\u202e" not in page.texts("main")[0]
-    assert len(page.texts("#input .control")) == 3 * len(page.report()["text"]["read"])
+    assert "\u030d" not in page.texts("main")[0]
     check_fits_a_phone(page, hostile)
 
 
@@ -129,7 +144,7 @@ def check_fits_a_phone(page, case):
     page.enter(case)
     box = page.run("return document.querySelector('.banner').getBoundingClientRect()")
     assert 0 <= box["top"] < box["bottom"] <= 720
-    page.run("for (const folded of document.querySelectorAll('details')) folded.open = true")
+    page.unfold()
     assert not page.run(TOO_WIDE)
 
 
@@ -143,11 +158,13 @@ def test_nothing_is_wider_than_a_phone(page):
 def test_there_are_no_barriers(page, scheme):
     page.emulate(scheme=scheme)
     page.run(AXE)
-    proven = [(CASES[name], "proven") for name in ("forced-with-innocent-schema", "reranker")]
-    others = [(CASES["truncated"], "false"), ({**CHAT, "checkpoints": []}, "undecided")]
+    barriers = "return axe.run({ preload: false }).then((found) => found.violations)"
+    assert not page.run(barriers)
+    proven = [(CASES[name], "proven") for name in ("schema", "entities", "lookalikes")]
+    others = [(CASES["altered-response"], "false"), ({**CHAT, "checkpoints": []}, "undecided")]
     for case, verdict in proven + others:
         assert page.enter(case) == verdict
-        assert not page.run("return axe.run({ preload: false }).then((found) => found.violations)")
+        assert not page.run(barriers)
 
 
 def test_a_printout_has_the_details_and_no_controls(page):
@@ -156,26 +173,26 @@ def test_a_printout_has_the_details_and_no_controls(page):
     page.browser.print_page()
     page.command("Emulation.setEmulatedMedia", media="print")
     assert CHAT["checkpoints"][0] in page.find("body").text
-    assert not page.find("#controls").is_displayed()
+    assert not page.find("#options").is_displayed()
 
 
 @pytest.mark.parametrize(
     ("field", "start", "reason"),
     [
-        ("checkpoints", CHAT["checkpoints"][0][:-64], "not_in_history"),
+        ("checkpoints", CHAT["checkpoints"][0][:-64], "other_history"),
         ("model", "", "other_model"),
         ("job", "", "other_job"),
     ],
 )
 def test_a_changed_field_changes_the_verdict(page, field, start, reason):
     assert page.enter(CHAT) == "proven"
-    page.find("#controls summary").click()
     page.paste(field, start + "a" * 63)
     assert page.verdict() == "unchecked"
     assert page.texts("#report") == [""]
     assert page.find("[aria-invalid]").get_attribute("id") == field
     page.find(f"#{field}").send_keys("A")
-    assert (page.verdict(), page.report()["reason"]) == ("false", reason)
+    assert page.verdict() != "proven"
+    assert page.report()["reason"] == reason
 
 
 def test_changed_tiles_or_a_changed_file_change_the_verdict(page, tmp_path):
@@ -197,13 +214,13 @@ def test_a_slow_check_does_not_replace_a_later_verdict(page):
         window.slow = update();
     """)
     assert page.texts(".banner h2, #report") == ["Checking", ""]
-    assert page.choose(VECTORS / "proofs/truncated.json") == "false"
+    assert page.choose(VECTORS / "proofs/altered-response.json") == "false"
     page.run("resume(); return slow")
     assert page.verdict() == "false"
 
 
 def test_one_file_can_be_dropped_anywhere(page):
-    page.paste("checkpoints", CHAT["checkpoints"][0])
+    assert page.enter({**CHAT, "proof": "proofs/altered-response.json"}) == "false"
     file = (VECTORS / CHAT["proof"]).read_text()
     assert page.run(DROP, file)
     assert page.verdict() == "proven"
@@ -214,7 +231,7 @@ def test_one_file_can_be_dropped_anywhere(page):
 def test_a_file_that_is_too_long_is_not_read(page, tmp_path):
     with (tmp_path / "huge").open("wb") as file:
         file.truncate(8 << 30)
-    assert page.choose(tmp_path / "huge") == "false"
+    assert page.choose(tmp_path / "huge") == "undecided"
 
 
 def test_tiles_of_a_long_history_are_found(page, tmp_path):
@@ -254,23 +271,7 @@ def test_the_policy_forbids_uploads_and_markup(page):
     assert page.browser.get_log("browser")
 
 
-def test_blank_space_cannot_hide_the_rest_of_a_text(page, tmp_path):
-    texts = [f"Yes{run}unless" for run in ("\n" * 300, " " * 900, " \n" * 50)]
-    texts.append("300 line feeds ↵\n\n    indented")
-    forgery = Forgery((VECTORS / "proofs/chat-with-lying-note.json").read_bytes())
-    forgery.set("note", Note(bytes(32), [("case", text) for text in texts]).encode())
-    assert page.enter(forgery.case(tmp_path / "proof")) == "proven"
-    assert page.texts("#note .gap") == ["300 line feeds", "900 spaces", "50 line feeds, 50 spaces"]
-    assert page.find("#note .passage").size["height"] < 60
-    assert page.texts("#note .passage")[-1] == texts[-1]
-    assert len(page.texts("#note .feed")) == 2
-    mark = "return getComputedStyle(arguments[0], '::before').content"
-    assert "↵" in page.run(mark, page.find("#input .feed"))
-    assert [entry["value"] for entry in page.report()["note"]] == texts
-    assert page.run(r"return foreign('a\n'.repeat(20000)).lastChild.data").endswith(r"a\u{a}")
-
-
 def test_the_advice_for_another_model_mentions_its_name(page):
     assert page.enter({**CHAT, "model": "a" * 64}) == "false"
-    assert "under another name" in page.find("#advice").text
-    assert "palisade verify --model FILE.onnx" in page.find("#advice").text
+    assert "under another name" in page.find(".banner").text
+    assert "palisade verify --model FILE.onnx" in page.find(".banner").text

@@ -74,21 +74,23 @@ def test_a_real_node_decides_proofs(page, testnet, tmp_path):
     testnet("job", "submit", *job, "--watch", "--proof", file)
     api = testnet("testnet", "endpoints")["api"]
     # The command waits until this node has the job's block.
-    wanted = testnet("verify", file, "--checkpoint", api)
+    wanted = testnet("verify", file, "--checkpoint", api, "--model", digits / "digits.onnx")
     page.open(f"{api}/verify")
+    assert api.removeprefix("http://") in page.text("#source")
     assert page.choose(file) == "proven"
+    page.paste("model", wanted["model"]["root"])
+    assert page.verdict() == "proven"
     report = page.report()
-    for name in ["headline", "chain", "job", "model", "inputs", "caveats"]:
+    for name in ["headline", "chain", "job", "model", "question", "warnings"]:
         assert report[name] == wanted[name]
-    for place in ["#source", "#verdict"]:
-        assert api.removeprefix("http://") in page.find(place).text
+    assert api.removeprefix("http://") in page.text("#verdict")
 
     # Only a path from the node links two checkpoints.
     page.paste("checkpoints", str(ProofFile(file.read_bytes()).checkpoint))
     assert page.verdict() == "proven"
     forged = tmp_path / "forged.json"
     forged.write_bytes(Forgery(file.read_bytes()).seal()[0])
-    assert (page.choose(forged), page.report()["reason"]) == ("false", "not_in_history")
+    assert (page.choose(forged), page.report()["reason"]) == ("undecided", "other_history")
 
 
 def test_the_node_learns_only_the_block(page, node):
@@ -106,6 +108,7 @@ def test_a_bad_path_is_never_false(page, node):
 
 
 def test_a_node_without_a_checkpoint_is_not_ignored(page, node):
+    page.choose(FILE)
     page.paste("checkpoints", str(PROOF.checkpoint))
     for answer in ["", "7:abc", "/elsewhere"]:
         node.answers |= {CHECKPOINT: answer, "/elsewhere": NEWEST}
@@ -116,6 +119,7 @@ def test_a_pasted_checkpoint_cannot_add_a_block_to_the_nodes_history(page, node)
     index, size = PROOF.path.index - 1, PROOF.checkpoint.size
     node.answers[CHECKPOINT] = Checkpoint(index + 1, root_of(LEAVES[: index + 1]))
     node.answers[f"/v1/history/path?index={index}&size={size}"] = true_path(index, size)
+    page.choose(FILE)
     page.paste("checkpoints", str(PROOF.checkpoint))
     assert (page.choose(FILE), page.report()["reason"]) == ("undecided", "early_checkpoint")
 
