@@ -84,6 +84,13 @@ mod tests {
     }
 
     #[test]
+    fn the_same_answers_give_the_same_minimal_automaton() {
+        let dfa = |source: &str| compiled(&Regex(source.to_owned())).dfa;
+        assert_eq!(dfa("éa|aa|é|a"), dfa("[aé]a?"));
+        assert_eq!(dfa("(a*b*)*a(1a)*"), dfa("[ab]*(a1a1)*(a|a1a)"));
+    }
+
+    #[test]
     fn compiling_takes_the_same_fuel_and_memory_each_time_and_no_more_than_it_gets() {
         let constraint = schema(r#"{"properties": {"a": {"format": "date"}, "b": {}}}"#);
         let budget = Budget::default();

@@ -7,9 +7,9 @@ use palisade_requests::cost::FORMAT_FUEL_MAX;
 use crate::error::{ConstraintError, Result};
 
 /// A step is a few machine instructions, such as one lookup in a table.
-const STEPS_MAX: usize = 200_000_000;
+const STEPS_MAX: usize = 100_000_000;
 const MEMORY_BYTES_MAX: usize = 48 << 20;
-const STEP_FUEL: usize = 4;
+const STEP_FUEL: usize = 8;
 const BYTE_FUEL: usize = 4;
 const _: () =
     assert!((STEPS_MAX * STEP_FUEL + MEMORY_BYTES_MAX * BYTE_FUEL) as u64 <= FORMAT_FUEL_MAX);

@@ -1,7 +1,5 @@
 //! [`Dfa`]: the minimal deterministic automaton over bytes.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use indexmap::IndexSet;
 
 use crate::budget::{Budget, at_most};
@@ -31,15 +29,18 @@ impl Dfa {
         let states = determinize(nfa, starts)?;
         let blocks = equivalent_states(&states, nfa.budget)?;
         let Some(start) = blocks[0] else { return Ok(None) };
-        let members: BTreeMap<_, _> = blocks.iter().zip(&states).collect();
-        let mut order = IndexSet::from([start]);
+        // One member of each block, and the position of each block in that list.
+        let (mut members, mut numbers) = (vec![&states[0]], vec![None; states.len() + 2]);
+        numbers[start] = Some(0);
         let mut minimal = Vec::new();
-        while let Some(&block) = order.get_index(minimal.len()) {
-            let member = members[&Some(block)];
+        while let Some(&member) = members.get(minimal.len()) {
             let mut edges: Vec<Edge> = Vec::new();
             for edge in &member.edges {
                 let Some(target) = blocks[edge.next] else { continue };
-                let next = order.insert_full(target).0;
+                let next = *numbers[target].get_or_insert_with(|| {
+                    members.push(&states[edge.next]);
+                    members.len() - 1
+                });
                 match edges.last_mut() {
                     Some(before) if before.next == next && before.last + 1 == edge.first => {
                         before.last = edge.last;
@@ -70,7 +71,7 @@ fn determinize(nfa: &Nfa, starts: &[NodeId]) -> Result<Vec<State>> {
     nfa.budget.work(nfa.nodes.len())?;
     let mut visited_by = vec![usize::MAX; nfa.nodes.len()];
     let mut subsets = IndexSet::from([starts.to_vec()]);
-    let mut states = Vec::new();
+    let (mut states, mut subset) = (Vec::new(), Vec::new());
     while let Some(mut pending) = subsets.get_index(states.len()).cloned() {
         let (mut leaving, mut accepts) = (Vec::new(), 0);
         while let Some(node) = pending.pop() {
@@ -85,18 +86,22 @@ fn determinize(nfa: &Nfa, starts: &[NodeId]) -> Result<Vec<State>> {
                 Node::Reject => (pending, leaving, accepts) = Default::default(),
             }
         }
+        nfa.budget.work(256 + 8 * leaving.len())?;
         leaving.sort_unstable_by_key(|edge| edge.next);
         let mut edges = Vec::new();
         for (first, last) in byte_ranges(&leaving) {
             nfa.budget.work(16 + 2 * leaving.len())?;
-            let taken = leaving.iter().filter(|edge| (edge.first..=edge.last).contains(&first));
-            let mut subset: Vec<_> = taken.map(|edge| edge.next).collect();
-            subset.dedup();
-            subset.shrink_to_fit();
-            let size = subset.len();
-            if size >= starts.len() {
-                let (next, is_new) = subsets.insert_full(subset);
-                nfa.budget.allocate(if is_new { 256 + 8 * size } else { 64 })?;
+            subset.clear();
+            for edge in &leaving {
+                if edge.first <= first && first <= edge.last && subset.last() != Some(&edge.next) {
+                    subset.push(edge.next);
+                }
+            }
+            if subset.len() >= starts.len() {
+                nfa.budget.work(32 + 2 * subset.len())?;
+                let known = subsets.get_index_of(&subset);
+                nfa.budget.allocate(known.map_or(256 + 8 * subset.len(), |_| 64))?;
+                let next = known.unwrap_or_else(|| subsets.insert_full(subset.clone()).0);
                 edges.push(Edge { first, last, next });
             }
         }
@@ -107,11 +112,51 @@ fn determinize(nfa: &Nfa, starts: &[NodeId]) -> Result<Vec<State>> {
 }
 
 /// Splits all bytes into ascending ranges, within which no edge starts or ends.
-fn byte_ranges<'a>(edges: impl IntoIterator<Item = &'a Edge>) -> Vec<(u8, u8)> {
-    let mut firsts = BTreeSet::from([0_u8]);
-    firsts.extend(edges.into_iter().flat_map(|edge| [edge.first, edge.last.wrapping_add(1)]));
-    let lasts = firsts.iter().skip(1).map(|first| first - 1).chain([u8::MAX]);
-    firsts.iter().copied().zip(lasts).collect()
+fn byte_ranges(edges: &[Edge]) -> Vec<(u8, u8)> {
+    let (mut lasts, mut is_last) = (vec![u8::MAX], [false; 256]);
+    is_last[255] = true;
+    for edge in edges {
+        for last in [edge.first.wrapping_sub(1), edge.last] {
+            if !std::mem::replace(&mut is_last[usize::from(last)], true) {
+                lasts.push(last);
+            }
+        }
+    }
+    lasts.sort_unstable();
+    let mut first = 0;
+    lasts.iter().map(|last| (std::mem::replace(&mut first, last.wrapping_add(1)), *last)).collect()
+}
+
+/// A bit for each byte.
+type ByteSet = (u128, u128);
+
+fn add_bytes(set: &mut ByteSet, edge: &Edge) {
+    let from = |bit: u32| u128::MAX.checked_shl(bit).unwrap_or(0);
+    let (start, end) = (u32::from(edge.first), u32::from(edge.last) + 1);
+    set.0 |= from(start) & !from(end);
+    set.1 |= from(start.saturating_sub(128)) & !from(end.saturating_sub(128));
+}
+
+/// Disjoint blocks of states.
+struct Partition {
+    blocks: Vec<Vec<usize>>,
+    block_of: Vec<Option<usize>>,
+    /// The index of each state in its block.
+    index_of: Vec<usize>,
+}
+
+impl Partition {
+    fn assign(&mut self, state: usize, block: usize) {
+        if let Some(old) = self.block_of[state].replace(block) {
+            let index = self.index_of[state];
+            self.blocks[old].swap_remove(index);
+            if let Some(moved) = self.blocks[old].get(index) {
+                self.index_of[*moved] = index;
+            }
+        }
+        self.index_of[state] = self.blocks[block].len();
+        self.blocks[block].push(state);
+    }
 }
 
 /// Hopcroft's algorithm: states get the same block if they accept the same texts, and `None` if they
@@ -121,51 +166,48 @@ fn equivalent_states(states: &[State], budget: &Budget) -> Result<Vec<Option<usi
     for (source, state) in states.iter().enumerate() {
         state.edges.iter().for_each(|edge| incoming[edge.next].push((source, edge)));
     }
-    let accepting = (0..states.len()).filter(|state| states[*state].is_accepting);
-    let mut block_of = vec![None; states.len()];
-    let mut blocks = vec![BTreeSet::new(); 2];
-    for state in reachable(accepting, |state| incoming[state].iter().map(|(source, _)| *source)) {
-        let block = usize::from(states[state].is_accepting);
-        block_of[state] = Some(block);
-        blocks[block].insert(state);
+    let (block_of, index_of) = (vec![None; states.len()], vec![0; states.len()]);
+    let mut partition = Partition { blocks: vec![Vec::new(); 2], block_of, index_of };
+    let mut live: Vec<_> = (0..states.len()).filter(|state| states[*state].is_accepting).collect();
+    while let Some(state) = live.pop() {
+        if partition.block_of[state].is_none() {
+            partition.assign(state, states[state].is_accepting.into());
+            live.extend(incoming[state].iter().map(|(source, _)| *source));
+        }
     }
-    let mut splitters = BTreeSet::from([0, 1]);
-    while let Some(splitter) = splitters.pop_last() {
-        let mut bytes_into = BTreeMap::<usize, [u64; 4]>::new();
-        for (source, edge) in blocks[splitter].iter().flat_map(|state| &incoming[*state]) {
-            budget.work(64)?;
-            let bytes = bytes_into.entry(*source).or_default();
-            (edge.first..=edge.last)
-                .for_each(|byte| bytes[usize::from(byte / 64)] |= 1 << (byte % 64));
-        }
-        let mut groups = BTreeMap::<_, BTreeSet<_>>::new();
-        for (source, bytes) in bytes_into {
-            groups.entry((block_of[source], bytes)).or_default().insert(source);
-        }
-        for ((old, _), group) in groups {
-            let Some(old) = old.filter(|old| group.len() < blocks[*old].len()) else { continue };
-            let new = blocks.len();
-            for state in &group {
-                blocks[old].remove(state);
-                block_of[*state] = Some(new);
+    let (mut splitters, mut is_splitter) = (vec![0, 1], vec![true; 2]);
+    let mut bytes_into = vec![ByteSet::default(); states.len()];
+    while let Some(splitter) = splitters.pop() {
+        is_splitter[splitter] = false;
+        let mut sources = Vec::new();
+        for state in &partition.blocks[splitter] {
+            budget.work(16 + 16 * incoming[*state].len())?;
+            for (source, edge) in &incoming[*state] {
+                if bytes_into[*source] == (0, 0) {
+                    sources.push(*source);
+                }
+                add_bytes(&mut bytes_into[*source], edge);
             }
-            let needs_new = splitters.contains(&old) || group.len() <= blocks[old].len();
-            splitters.insert(if needs_new { new } else { old });
-            blocks.push(group);
+        }
+        budget.work(64 + 64 * sources.len())?;
+        let key =
+            |source: usize| (partition.block_of[source], std::mem::take(&mut bytes_into[source]));
+        let mut sources: Vec<_> = sources.iter().copied().map(key).zip(&sources).collect();
+        // A stable sort, because the order of states influences the fuel.
+        sources.sort_by_key(|(key, _)| *key);
+        for group in sources.chunk_by(|left, right| left.0 == right.0) {
+            let (((old, _), _), new) = (group[0], partition.blocks.len());
+            let Some(old) = old.filter(|old| group.len() < partition.blocks[*old].len()) else {
+                continue;
+            };
+            partition.blocks.push(Vec::new());
+            is_splitter.push(false);
+            group.iter().for_each(|(_, state)| partition.assign(**state, new));
+            let needs_new = is_splitter[old] || group.len() <= partition.blocks[old].len();
+            let next = if needs_new { new } else { old };
+            is_splitter[next] = true;
+            splitters.push(next);
         }
     }
-    Ok(block_of)
-}
-
-/// `starts`, and all that can be reached from them.
-fn reachable<I: IntoIterator<Item = usize>>(
-    starts: impl IntoIterator<Item = usize>,
-    neighbours: impl Fn(usize) -> I,
-) -> BTreeSet<usize> {
-    let mut pending = Vec::from_iter(starts);
-    let mut found: BTreeSet<_> = pending.iter().copied().collect();
-    while let Some(state) = pending.pop() {
-        pending.extend(neighbours(state).into_iter().filter(|next| found.insert(*next)));
-    }
-    found
+    Ok(partition.block_of)
 }
