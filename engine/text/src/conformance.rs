@@ -7,7 +7,7 @@
 use crate::fuzz;
 
 /// The SHA-256 of the Unicode tables of our dependencies.
-const CRATE_TABLES: &str = "0";
+const CRATE_TABLES: &str = "4cf219f2f8b2789be822d277d1071db61ffb2496b82f3e11e2e0e296e3b8a651";
 
 /// Lines of a name and a hash. They cover ids, errors and fuel.
 #[must_use]

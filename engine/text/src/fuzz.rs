@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 use crate::template::{FILTERS, TESTS};
+pub use crate::tokenizer::pattern::PROPERTIES;
 use crate::{Limit, Member, Meter, Text, TextFiles, TextSettings, narrow};
 
 /// Each of these lists is separated by semicolons.
@@ -219,11 +220,12 @@ fn components() -> Value {
 }
 
 /// Cases that have each component of a tokenizer, and each feature of a template.
-pub(crate) fn vectors() -> Vec<(String, Case)> {
+#[must_use]
+pub fn vectors() -> Vec<(String, Case)> {
     let (mut draw, components, mut cases) = (Draw(0), components(), Vec::new());
     for at in 0..components["normalizers"].as_array().map_or(0, Vec::len) {
         let file = draw.tokenizer(&components, &|_, list| vec![list[at % list.len()].clone()]);
-        let texts = vec![FRAGMENTS.replace(';', "") + "<s>", draw.text()];
+        let texts = vec![FRAGMENTS.replace(';', "") + "<s>", draw.text() + " abc ab"];
         let mut case = Case { texts, ..Case::of_tokenizer(&file) };
         case.limit.truncate = [None, Some(Side::Left), Some(Side::Right)][at % 3]
             .map(|side| Truncate { tokens: 41, side });

@@ -122,6 +122,7 @@ fn prepare(source: &str) -> Result<(String, String), String> {
             (_, Token::BlockStart | Token::VariableStart) => tag.clear(),
             (_, Token::TemplateData(text) | Token::Str(text)) => literals.extend([text, "\n"]),
             (_, Token::String(text)) => literals.extend([text, "\n"]),
+            ([.., Token::Comma | Token::ParenOpen], Token::Pow) => {}
             (_, Token::Div | Token::Pow) => return Err(format!("{token} is not supported")),
             ([Token::BlockStart], Token::Ident("elif")) => elifs += 1,
             (

@@ -14,6 +14,8 @@ pub(super) const FUNCTIONS: [&str; 5] =
     ["dict", "namespace", "raise_exception", "range", "strftime_now"];
 /// Statements and expressions that are open at once, through all calls of macros.
 const DEPTH_MAX: usize = 256;
+/// The name of an argument `**members`, which only `dict` takes.
+const SPLAT: &str = "**";
 const NODE_FUEL: usize = 80;
 const MESSAGE_CHARACTERS_MAX: usize = 200;
 
@@ -347,7 +349,10 @@ impl<'a> Renderer<'a> {
                 CallArg::Kwarg(name, value) => {
                     arguments.named.push((name, self.evaluate(value)?))?
                 }
-                CallArg::PosSplat(_) | CallArg::KwargSplat(_) => return Err(Stop::Failed),
+                CallArg::KwargSplat(value) => {
+                    arguments.named.push((SPLAT, self.evaluate(value)?))?
+                }
+                CallArg::PosSplat(_) => return Err(Stop::Failed),
             }
         }
         Ok(arguments)
@@ -388,7 +393,7 @@ impl<'a> Renderer<'a> {
     fn function(&mut self, name: &str, arguments: Arguments<'a>) -> Result<Value<'a>> {
         let mut values = Values::new(self.meter);
         match (name, &arguments.positional[..]) {
-            ("namespace", []) => {
+            ("namespace", []) if arguments.named.iter().all(|(name, _)| *name != SPLAT) => {
                 self.namespaces.push(arguments.named)?;
                 Ok(Value::Namespace(self.namespaces.len() - 1))
             }
@@ -397,7 +402,16 @@ impl<'a> Renderer<'a> {
                     values.append(&members.values)?;
                 }
                 for (name, value) in arguments.named.iter() {
-                    self.insert(&mut values, [Value::own(self.meter, name)?, value.clone()])?;
+                    match (*name, value) {
+                        (SPLAT, Value::Map(map)) => {
+                            for pair in map.pairs() {
+                                self.insert(&mut values, pair.clone())?;
+                            }
+                        }
+                        (SPLAT, _) => return Err(Stop::Failed),
+                        _ => self
+                            .insert(&mut values, [Value::own(self.meter, name)?, value.clone()])?,
+                    }
                 }
                 Items::new(values).map(Value::Map)
             }

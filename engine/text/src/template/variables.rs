@@ -148,6 +148,13 @@ impl<'a> Renderer<'a> {
             Some(schema) => self.json(source, Path("/parameters"), schema, 0)?,
             None => Value::Undefined,
         };
+        // Parameters are always an object, so a template need not say it. Comparing counts as reading.
+        if function.parameters.as_ref().and_then(|schema| schema.get("type")?.as_str())
+            == Some("object")
+        {
+            let kind = self.attribute(&parameters, "type")?;
+            self.equals(&kind, &Value::own(self.meter, "object")?)?;
+        }
         let members = [("name", name), ("description", description), ("parameters", parameters)];
         let (kind, function) =
             (Value::own(self.meter, "function")?, Value::object(self.meter, &members)?);

@@ -14,7 +14,7 @@ use crate::meter::{Buffer, Result};
 use crate::narrow;
 
 /// What `\p{..}` may name. The conformance digest covers exactly these.
-pub(crate) const PROPERTIES: &str = "L Lu Ll Lt Lm Lo M Mn Mc Me N Nd Nl No P S Z Zs C Cc Cf \
+pub const PROPERTIES: &str = "L Lu Ll Lt Lm Lo M Mn Mc Me N Nd Nl No P S Z Zs C Cc Cf \
                                      Han Hangul Hiragana Katakana Latin Thai";
 const PATTERN_BYTES_MAX: usize = 2048;
 const INSTRUCTIONS_MAX: usize = 512;

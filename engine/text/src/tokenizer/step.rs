@@ -232,7 +232,13 @@ impl<'a> Encoding<'a> {
                 out.append(&text[done..])?;
             }
             Step::Compose => self.compose(text, &mut out)?,
-            Step::CharsMap(trie, texts) => self.map_graphemes([*trie, *texts], text, &mut out)?,
+            Step::CharsMap(trie, texts) => {
+                self.map_graphemes([*trie, *texts], text, &mut out)?;
+                // In `tokenizers`, what follows a deleted start of the prompt still gets a first prefix.
+                if let (0, Some(unit)) = (first.start, out.first_mut()) {
+                    unit.start = 0;
+                }
+            }
             _ => {
                 for &unit in text {
                     self.rewrite_character(step, unit, &mut out)?;
