@@ -13,8 +13,8 @@ use palisade_fixtures::command::{
 use palisade_fixtures::node::Node;
 use palisade_fixtures::paths::example;
 use palisade_protocol::digest::Digest;
+use palisade_protocol::job::JobSecret;
 use palisade_protocol::job_files::{encode_input, encode_output, root_of_output};
-use palisade_protocol::job_secret::JobSecret;
 use palisade_protocol::manifest::InputManifest;
 use palisade_sdk::proof::{JobProofs, Proof};
 use palisade_sdk::{read_array, read_proof};

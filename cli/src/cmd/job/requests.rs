@@ -222,7 +222,7 @@ fn parse<T: DeserializeOwned>(json: &[u8], place: &str) -> Result<T> {
 
 /// The day in UTC, such as `2027-01-31`.
 fn today() -> String {
-    let now = palisade_clock::rfc3339(palisade_clock::unix_seconds());
+    let now = palisade_clock::timestamp::rfc3339(palisade_clock::unix_seconds());
     now.chars().take_while(|character| *character != 'T').collect()
 }
 

@@ -7,11 +7,10 @@ use std::fmt;
 
 use palisade_protocol::digest::Digest;
 use palisade_protocol::engine::{CONFORMANCE_DIGEST, ENGINE_ONNX};
+use palisade_protocol::job::JobSecret;
 use palisade_protocol::job_files::{decode_output, encode_input};
-use palisade_protocol::job_secret::JobSecret;
 use palisade_protocol::limits::{JOB_FUEL_MAX, JOB_MEM_BYTES_MAX, OUTPUT_BYTES_MAX};
 use palisade_protocol::statement::JobLimits;
-use palisade_protocol::tensor::decode_blob;
 use palisade_protocol::units::Fuel;
 use palisade_runner::RunnerResult;
 use palisade_sdk::Model;
