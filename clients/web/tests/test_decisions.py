@@ -39,6 +39,14 @@ def test_a_choice_shows_the_exact_spelling_of_its_rivals(page, show):
     assert "%" not in page.text()
 
 
+def test_the_banner_drops_only_the_punctuation_of_json(page, show):
+    show({}, choice('{"decision": "declined", "risk": 7}'))
+    assert page.texts(".banner bdi") == ["decision: declined · risk: 7"]
+    for text in '{"a": "no", "a": "yes"}', '{"a": "no · b: yes"}', '{"a": "no"} unless':
+        show({}, choice(text))
+        assert page.texts(".banner bdi") == [text]
+
+
 def test_labels_are_bars_entities_are_in_place_and_a_ranking_quotes_its_documents(page, show):
     show({"text": THREAT}, CLASSIFIED)
     assert page.texts(".scored:has(.bar)") == ["toxic36.00 %", "fine< 0.01 %"]
