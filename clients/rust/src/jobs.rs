@@ -202,7 +202,7 @@ impl Client {
         (open.attempts, open.responses) = (job.attempts, job.responses.clone());
         open.select(&job.positions)?;
         let next =
-            open.collect(end, job.input.clone().into()).and_then(|()| match open.conclude() {
+            open.collect(end, job.input.clone().into()).and_then(|()| match open.conclude()? {
                 Some(result) => Ok(Conclusion::Ended(Box::new(result))),
                 None => open.submit().map(Box::new).map(Conclusion::Resubmitted),
             });

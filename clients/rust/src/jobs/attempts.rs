@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use palisade_api::amount::format_pal;
-use palisade_api::{ErrorCode, Problem};
+use palisade_api::{ErrorCode, Exit, Problem};
 use palisade_clock::Deadline;
 use palisade_protocol::job::JobSecret;
 use palisade_protocol::tx::TxBody;
@@ -180,8 +180,10 @@ impl<'a> OpenOrder<'a> {
     }
 
     /// Follows [`Self::collect`]. Returns the result of the order, or `None` if another job is to follow.
-    pub(super) fn conclude(&mut self) -> Option<OrderResult> {
-        let mut result = self.responses.result.take()?;
+    pub(super) fn conclude(&mut self) -> Result<Option<OrderResult>> {
+        let Some(mut result) = self.responses.result.clone() else {
+            return Ok(None);
+        };
         let text = match self.responses.needs.len() {
             _ if result.last.is_out_of_fuel() => format!(
                 "job {} ran out of its {} fuel",
@@ -198,16 +200,16 @@ impl<'a> OpenOrder<'a> {
                 self.client
                     .transport
                     .progress(&format!("{text}: trying {} fuel", quote.fuel_limit));
-                self.responses.result = Some(result);
-                return None;
+                return Ok(None);
             }
             Ok(None) => result.obstacle = self.obstacle(&result),
+            Err(problem) if !rules_out_a_job(&problem) => return Err(self.explain_refusal(problem)),
             Err(problem) => {
                 let text = format!("no retry: {}", problem.detail);
                 result.obstacle = Some(Problem::new(ErrorCode::RequestFailed, text));
             }
         }
-        Some(result)
+        Ok(Some(result))
     }
 
     fn plan_resubmission(&mut self, result: &OrderResult) -> Result<Option<Quote>> {
@@ -254,6 +256,13 @@ impl<'a> OpenOrder<'a> {
         result.obstacle = Some(problem);
         Ok(result)
     }
+}
+
+/// Whether a quote has failed because of the order's limit or its trial run. After any other error, such as
+/// that of a node, a call that repeats the order may get further.
+fn rules_out_a_job(problem: &Problem) -> bool {
+    [ErrorCode::JobPriceLimit, ErrorCode::ModelRentTooHigh].contains(&problem.code)
+        || Exit::of(problem.exit_code) == Exit::JobFailed
 }
 
 pub(super) fn other_order() -> Problem {

@@ -335,7 +335,7 @@ impl<'a, F: Fn(usize, Result<OrderResult>) + Sync> Run<'a, F> {
             Ok(Some(JobEnd::Proven(proven))) => {
                 let files =
                     job.payment.and_then(|it| it.files).expect("this call has sent the job");
-                match order.1.collect(&proven, files.input).map(|()| order.1.conclude()) {
+                match order.1.collect(&proven, files.input).and_then(|()| order.1.conclude()) {
                     Ok(Some(result)) => result.require_outputs().map(|()| result),
                     Ok(None) => return again(order),
                     Err(problem) => Err(problem),

@@ -98,7 +98,7 @@ impl Client {
             && let JobEnd::Proven(proven) = open.await_earlier(id, &payment, &mut record)?
         {
             open.end_job(&proven, &payment.tx, input, &mut record)?;
-            if let Some(result) = open.conclude() {
+            if let Some(result) = open.conclude()? {
                 return Ok(result);
             }
         }
@@ -161,7 +161,7 @@ impl<'a> OpenOrder<'a> {
                         prepared.input_of(&sent.payment),
                         record,
                     )?;
-                    if let Some(result) = self.conclude() {
+                    if let Some(result) = self.conclude()? {
                         return Ok(result);
                     }
                 }

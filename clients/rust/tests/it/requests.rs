@@ -276,6 +276,21 @@ fn an_order_that_is_killed_at_any_step_pays_each_job_once() {
 }
 
 #[test]
+fn a_node_that_gives_no_price_for_a_resubmission_does_not_end_a_recorded_order() {
+    asking(&MIXED, |net, client, order| {
+        let mut journal = Vec::new();
+        let first = client.run_recorded(&wallet(), &order, &SECRET, None, |charge| {
+            net.nodes[0].lie("/estimate", |_, _| problem(ErrorCode::AuthRole));
+            store_in(&mut journal)(charge)
+        });
+        assert_eq!(first.unwrap_err().code, ErrorCode::AuthRole);
+        let honest = net.client(&[&net.nodes[1]]);
+        let result = honest.run_recorded(&wallet(), &order, &SECRET, Some(&journal), |_| Ok(()));
+        assert_eq!((labels(&result.unwrap()), paid(net).len()), (MIXED.to_vec(), 2));
+    });
+}
+
+#[test]
 fn a_rejected_job_is_recognised_although_its_limits_were_learnt() {
     asking(&MIXED, |net, client, order| {
         at_once(client, order);
