@@ -155,7 +155,9 @@ fn the_saved_proof_verifies_offline() {
         assert!([8, 10].contains(&output.code) && !is_proven, "byte {offset}: {}", output.document);
     }
     let other_chain = format!("{size}:{}", "ab".repeat(32));
-    assert_eq!(net.cli.run(&["verify", arg(&file), "--checkpoint", &other_chain]).code, 8);
+    net.cli
+        .run(&["verify", arg(&file), "--checkpoint", &other_chain])
+        .assert_error(10, "proof.undecided");
 
     for (sample, code) in [("digit-02.npy", 0), ("digit-03.npy", 8)] {
         let input = example(&format!("digits/samples/{sample}"));
@@ -250,8 +252,8 @@ fn assert_contained(net: &Cluster, attacks: &[(&str, &str, &[&str])]) {
             assert!(reasons.contains(reason), "{attack}: {declined:?}");
         }
         // The price of the work and the load is burned for both seats of the first call. The few bytes of
-        // the files round the prices of fuel and of bytes up.
-        let cost = 2 * params.seat_price(job.fuel_limit.saturating_add(load_work(1)), 1).0;
+        // the model round the price of fuel up, and the input is padded.
+        let cost = 2 * params.seat_price(job.fuel_limit.saturating_add(load_work(1)), 256).0;
         assert_eq!(job.paid.0, 0, "{attack}");
         assert_eq!(job.burned.0, cost, "{attack}: {job:?}");
         assert_eq!(job.refunded.0, job.locked.0 - cost, "{attack}");

@@ -53,7 +53,7 @@ fn no_order_of_files_changes_a_verdict_or_the_paying_client() {
     };
     let (before, verifier) = (cache(), verifier(&[&node.url], &[]));
     for proof in [&forged, old.proof(), new.proven().proof(), &forged, old.proof()] {
-        let expected = if *proof == forged { "not_in_history" } else { "proven" };
+        let expected = if *proof == forged { "other_history" } else { "proven" };
         assert_eq!(verdict(&verifier, proof), expected);
     }
     assert_eq!(cache(), before);
