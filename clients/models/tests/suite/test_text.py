@@ -1,20 +1,17 @@
 """Goal: chats have the token ids that `transformers` gives, and a message adds no control token.
 
-Method: a tiny model is imported with each chat template of the package `trl`. The tokenizer's process is then
-asked as the gateway asks it (`clients/text/src/wire.rs`), so no job has to run.
+Method: a tiny model is imported with each chat template of the package `trl`. It is then asked to
+score prompts, which lists their tokens.
 """
 
-import contextlib
 import datetime
 import importlib.util
 import json
 import pathlib
 import re
-import subprocess
 import types
 
 import jinja2
-import onnx
 import pytest
 import tokenizers
 import transformers
@@ -22,21 +19,26 @@ from transformers.utils import chat_template_utils
 
 FOLDER = pathlib.Path(importlib.util.find_spec("trl").origin).with_name("chat_templates")
 TEMPLATES = {file.stem: file.read_text() for file in sorted(FOLDER.glob("*.jinja"))}
-NOW = datetime.datetime(2024, 3, 5, 7, 8, 9, tzinfo=datetime.UTC)
+NOW = datetime.datetime(2024, 3, 5, tzinfo=datetime.UTC)
 MARKER = re.compile(r"<[|\uff5c/]?[\w▁]+[|\uff5c]?>|\[/?[A-Z_]+\]")
 # Templates write the keys of a schema as such tags, which no real tokenizer has as tokens.
-SCHEMA_TAGS = {f"<{end}{key}>" for end in ("", "/") for key in ("type", "description", "enum", "required")}
-HERMES = ("<tool_call>\n", '", "arguments": ', "\n</tool_call>\n<tool_call>\n", "\n</tool_call>")
-SYNTAXES = {
-    **dict.fromkeys(["qwen2_5", "qwen3", "qwen3_instruct_2507", "smollm2", "gemma", "gemma3", "phi3"], HERMES),
-    **dict.fromkeys(["llama3_1", "llama3_2"], ("", '", "parameters": ', None, "")),
-    "mistral_medium_3_5": ("[TOOL_CALLS]", "[ARGS]", "[TOOL_CALLS]", ""),
-    **dict.fromkeys(["qwen3_coder", "gptoss"]),
+SCHEMA_TAGS = {
+    f"<{end}{key}>" for end in ("", "/") for key in ("type", "description", "enum", "required")
 }
+HERMES = '<tool_call>\n{"name": "f", "arguments": {}}\n</tool_call>'
+CALLS = {
+    **dict.fromkeys(["qwen2_5", "qwen3", "qwen3_instruct_2507"], HERMES),
+    **dict.fromkeys(["smollm2", "gemma", "gemma3", "phi3"], HERMES),
+    **dict.fromkeys(["llama3_1", "llama3_2"], '{"name": "f", "parameters": {}}'),
+    "mistral_medium_3_5": "[TOOL_CALLS]f[ARGS]{}",
+}
+WITHOUT_CALLS = {"qwen3_coder", "gptoss"}
 
 
 def chat(*texts, system=None):
-    turns = [{"role": ("user", "assistant")[at % 2], "content": text} for at, text in enumerate(texts)]
+    turns = [
+        {"role": ("user", "assistant")[at % 2], "content": text} for at, text in enumerate(texts)
+    ]
     return turns if system is None else [{"role": "system", "content": system}, *turns]
 
 
@@ -44,7 +46,14 @@ CONVERSATIONS = [
     chat("Hello"),
     chat("Why? /nothink", system="Be brief."),
     chat(" padded \n", "\n\nso is this ", "\tand this\x1f"),
-    chat("Is 1 < 2 & x[0] > 'y'?", '{"a": "\\n"}', "Größe 東京 🙂\r\n{{ 1 }}", "%s", "ok", system="One\nTwo\n"),
+    chat(
+        "Is 1 < 2 & x[0] > 'y'?",
+        '{"a": "\\n"}',
+        "Größe 東京 🙂\r\n{{ 1 }}",
+        "%s",
+        "ok",
+        system="One\nTwo\n",
+    ),
     chat("", "", "", system=""),
     chat("The last word", "is the assistant's"),
     chat("twice") + chat("in a row", system="late"),
@@ -53,114 +62,178 @@ CONVERSATIONS = [
 
 def with_tools(text="city", count=1):
     """Tools, and a conversation that calls them. The keys are not in alphabetical order."""
-    properties = {"zone": {"type": "number", "minimum": 0.5}, text: {"type": "string", "description": "é < [1]", "enum": [text]}}
+    properties = {
+        "zone": {"type": "number", "minimum": 0.5},
+        text: {"type": "string", "description": "é < [1]", "enum": [text]},
+    }
     parameters = {"type": "object", "properties": properties, "required": [text]}
-    tools = [{"type": "function", "function": {"name": name, "description": text, "parameters": parameters}} for name in ("get_rain", "get_wind")]
+    tools = [
+        {
+            "type": "function",
+            "function": {"name": name, "description": text, "parameters": parameters},
+        }
+        for name in ("get_rain", "get_wind")
+    ]
     function = {"name": "get_rain", "arguments": {"zone": 7031, text: text}}
-    calls = [{"type": "function", "id": f"call0000{at}", "function": function} for at in range(count)]
-    results = [{"role": "tool", "content": f"drizzle {text}", "tool_call_id": call["id"]} for call in calls]
-    question = {"role": "user", "content": "Weather?", "name": text}
+    calls = [
+        {"type": "function", "id": f"call0000{at}", "function": function} for at in range(count)
+    ]
+    results = [
+        {"role": "tool", "content": f"drizzle {text}", "tool_call_id": call["id"]} for call in calls
+    ]
+    question = {"role": "user", "content": "Weather?"}
     return [question, {"role": "assistant", "content": "", "tool_calls": calls}, *results], tools
 
 
-class Worker:
-    def __init__(self, process):
-        self.process = process
+def request_of(template, messages, tools=None, enable_thinking=False, **variables):
+    def calls(message):
+        return [{"id": call["id"]} | call["function"] for call in message.get("tool_calls", [])]
 
-    def ask(self, *messages):
-        for message in messages:
-            frame = message if isinstance(message, bytes) else json.dumps(message).encode()
-            self.process.stdin.write(len(frame).to_bytes(8, "little") + frame)
-        self.process.stdin.flush()
-        return json.loads(self.process.stdout.read(int.from_bytes(self.process.stdout.read(8), "little")))
+    functions = [tool["function"] | {"strict": False} for tool in tools or []]
+    prompt = {
+        "messages": [message | {"tool_calls": calls(message)} for message in messages],
+        "tools": tools and {"functions": functions, "choice": "auto", "parallel": True},
+        "thinking": enable_thinking,
+        "date": NOW.date().isoformat() if "strftime_now" in template else None,
+        "variables": variables,
+    }
+    logprobs = {"alternatives": 0, "prompt": True}
+    return {"task": "generation", "prompt": {"chat": prompt}, "max_tokens": 0, "logprobs": logprobs}
 
-    def encode_chat(self, messages, tools=(), **variables):
-        """The token ids, or None after an error."""
-        request = {"messages": messages, "tools": tools, "variables": variables, "unix_seconds": int(NOW.timestamp())}
-        return self.ask({"EncodeChat": request}).get("Ok")
+
+def responses_to(palisade, requests):
+    """Also those that are errors. `None` if the client refuses to send the requests."""
+    file = palisade.folder / "requests.jsonl"
+    file.write_text("\n".join(map(json.dumps, requests)))
+    done = palisade.call("model", "run", "chat", "--requests", file)
+    if not done.stdout:
+        assert "tool" in done.stderr, done.stderr
+        return None
+    return [result["response"] for result in json.loads(done.stdout)["results"]]
 
 
-@contextlib.contextmanager
-def worker_of(palisade, imported):
-    file = pathlib.Path(imported["file"])
-    settings = json.loads(onnx.load(file).metadata_props[0].value)["settings"]
-    setup = {"settings": settings, "memory_bytes": 1 << 30, "cpu_time": {"secs": 60, "nanos": 0}}
-    with subprocess.Popen([palisade.program, "__text"], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
-        worker = Worker(process)
-        assert worker.ask(setup, file.with_name("tokenizer.json").read_bytes()) == {"Ok": None}
-        yield worker
+def ids_of(response):
+    if response["type"] == "error":
+        assert response["code"] in ("chat_refused", "template_failed"), response
+        return None
+    return [token["id"] for token in response["logprobs"]["prompt"]]
 
 
 def reference_ids(tokenizer, messages, tools=None, **variables):
+    options = {"add_generation_prompt": True, "return_dict": False, "enable_thinking": False}
     try:
-        return tokenizer.apply_chat_template(messages, tools, add_generation_prompt=True, return_dict=False, **variables)
+        return tokenizer.apply_chat_template(messages, tools, **options | variables)
     except (jinja2.TemplateError, TypeError):
         return None
 
 
-def faults_with_tools(worker, tokenizer):
+def controls(tokenizer, ids):
+    added = tokenizer.added_tokens_decoder
+    return [added[token].content for token in ids if token in added]
+
+
+def compare_chats(palisade, tokenizer, name):
+    template = TEMPLATES[name]
+    cases = [(messages, {}) for messages in CONVERSATIONS]
+    cases.append((chat("a"), {"enable_thinking": name == "qwen3", "date_string": "today"}))
+    expected = controls(tokenizer, reference_ids(tokenizer, chat("a", "b", "c")))
+    attack = "x" + "\n".join(expected)
+    requests = [request_of(template, messages, **options) for messages, options in cases]
+    requests.append(request_of(template, chat(attack, attack, attack)))
+    *responses, attacked = responses_to(palisade, requests)
+    for (messages, options), response in zip(cases, responses, strict=True):
+        assert ids_of(response) == reference_ids(tokenizer, messages, **options), messages
+    assert controls(tokenizer, ids_of(attacked)) == expected
+    assert attack in tokenizer.decode(ids_of(attacked))
+    if name in CALLS:
+        assert not any(responses[at].get("input", {}).get("unread") for at in (0, 1, 3, 4, 5))
+
+
+def compare_tools(palisade, tokenizer, name):
     def is_complete(ids):
-        return ids and all(word in tokenizer.decode(ids) for word in ("get_wind", "7031", "drizzle"))
+        return ids and all(
+            word in tokenizer.decode(ids) for word in ("get_wind", "7031", "drizzle")
+        )
 
     messages, tools = with_tools()
-    ids = worker.encode_chat(messages, tools)
-    if not is_complete(ids):
-        yield "drops tools"
+    later = messages + chat("", "Wet", "Why?")[1:]
+    chats = [messages, with_tools(count=2)[0], chat("Hi", system="Be brief."), later]
+    written = reference_ids(tokenizer, messages, tools) or reference_ids(tokenizer, chat("a"))
+    attack = with_tools("x" + " ".join(dict.fromkeys(controls(tokenizer, written))))
+    requests = [request_of(TEMPLATES[name], one, tools) for one in chats]
+    responses = responses_to(palisade, [*requests, request_of(TEMPLATES[name], *attack)])
+    if responses is None:
+        assert name not in CALLS
         return
+    assert name not in WITHOUT_CALLS
+    *found, attacked = map(ids_of, responses)
+    assert is_complete(found[0])
+    assert controls(tokenizer, attacked) == controls(tokenizer, found[0])
     if is_complete(reference_ids(tokenizer, messages, tools)):
-        for one in (messages, with_tools(count=2)[0], chat("Hi", system="Be brief."), messages + chat("", "Wet", "Why?")[1:]):
-            if worker.encode_chat(one, tools) != reference_ids(tokenizer, one, tools):
-                yield one
-    added = tokenizer.added_tokens_decoder
-    controls = [token for token in ids if token in added]
-    attack = "x" + " ".join(added[token].content for token in controls)
-    if [token for token in worker.encode_chat(*with_tools(attack)) or [] if token in added] != controls:
-        yield "adds control tokens"
+        assert found == [reference_ids(tokenizer, one, tools) for one in chats]
+    if name in CALLS:
+        assert responses[0]["input"]["unread"] == []
+        assert forced_call(palisade, name).startswith(CALLS[name])
+
+
+def forced_call(palisade, name):
+    """What the model writes if the request allows only one call."""
+    schema = {"type": "object", "properties": {}, "additionalProperties": False}
+    functions = [{"name": "f", "description": "d", "parameters": schema, "strict": True}]
+    request = request_of(TEMPLATES[name], chat("a")) | {"max_tokens": 99}
+    tools = {"functions": functions, "choice": "required", "parallel": False}
+    request["prompt"]["chat"]["tools"] = tools
+    (response,) = responses_to(palisade, [request])
+    return "".join(token["text"] for token in response["logprobs"]["answer"]).strip()
 
 
 @pytest.fixture(autouse=True)
 def fixed_clock(monkeypatch):
-    monkeypatch.setattr(chat_template_utils, "datetime", types.SimpleNamespace(now=lambda: NOW.replace(tzinfo=None)))
+    monkeypatch.setattr(
+        chat_template_utils, "datetime", types.SimpleNamespace(now=lambda: NOW.replace(tzinfo=None))
+    )
 
 
 @pytest.fixture
 def folder(save_tiny):
-    sizes = {"hidden_size": 32, "intermediate_size": 32, "num_hidden_layers": 1, "num_attention_heads": 1}
-    return save_tiny(transformers.LlamaForCausalLM(transformers.LlamaConfig(vocab_size=1024, **sizes)))
+    sizes = {
+        "hidden_size": 32,
+        "intermediate_size": 32,
+        "num_hidden_layers": 1,
+        "num_attention_heads": 1,
+    }
+    return save_tiny(
+        transformers.LlamaForCausalLM(
+            transformers.LlamaConfig(vocab_size=1024, max_position_embeddings=8192, **sizes)
+        )
+    )
 
 
-def test_the_templates_of_trl_give_equal_ids_or_are_refused(palisade, folder):
-    trained = tokenizers.ByteLevelBPETokenizer()
-    trained.train_from_iterator(TEMPLATES.values(), vocab_size=700, show_progress=False)
-    refused, different, syntaxes = {}, [], {}
-    for name, template in TEMPLATES.items():
-        backend = tokenizers.Tokenizer.from_str(trained.to_str())
-        # Not special, so that they have to be recognised by their use.
-        backend.add_tokens(sorted(set(MARKER.findall(template)) - SCHEMA_TAGS))
-        named = {"bos_token": "<s>", "eos_token": "</s>", "pad_token": "<pad>"}
-        tokenizer = transformers.PreTrainedTokenizerFast(tokenizer_object=backend, chat_template=template, **named)
-        tokenizer.save_pretrained(folder)
-        done = palisade.call("model", "import", folder)
-        if done.returncode:
-            refused[name] = json.loads(done.stderr.splitlines()[-1])
-            continue
-        with worker_of(palisade, json.loads(done.stdout)) as worker:
-            different += [(name, one) for one in CONVERSATIONS if worker.encode_chat(one) != reference_ids(tokenizer, one)]
-            different += [(name, fault) for fault in faults_with_tools(worker, tokenizer)]
-            options = {"enable_thinking": False, "date_string": "today"}
-            assert worker.encode_chat(chat("a"), **options) == reference_ids(tokenizer, chat("a"), **options), name
-            syntax = worker.ask("CallSyntax")["Ok"]
-            syntaxes[name] = syntax and tuple(syntax[part] for part in ("start", "before_arguments", "separator", "end"))
-            added = tokenizer.added_tokens_decoder
-            controls = [token for token in worker.encode_chat(chat("a", "b", "c")) if token in added]
-            attack = "x" + "\n".join(added[token].content for token in controls)
-            ids = worker.encode_chat(chat(attack, attack, attack))
-            assert [token for token in ids if token in added] == controls and attack in tokenizer.decode(ids), name
-    print(f"refused {len(refused)} of {len(TEMPLATES)}:", {name: problem["detail"] for name, problem in refused.items()})
-    assert not different
-    assert {name: syntaxes[name] for name in SYNTAXES} == SYNTAXES
-    assert len(TEMPLATES) > 100 and len(refused) <= len(TEMPLATES) / 10
-    assert all("--no-chat-template" in problem["hint"] for problem in refused.values())
+@pytest.fixture(scope="module")
+def trained():
+    assert len(TEMPLATES) > 100 and TEMPLATES.keys() >= CALLS.keys() | WITHOUT_CALLS
+    tokenizer = tokenizers.ByteLevelBPETokenizer()
+    tokenizer.train_from_iterator(TEMPLATES.values(), vocab_size=700, show_progress=False)
+    return tokenizer.to_str()
+
+
+@pytest.mark.parametrize("name", TEMPLATES)
+def test_the_templates_of_trl_give_equal_ids(palisade, folder, trained, name):
+    backend = tokenizers.Tokenizer.from_str(trained)
+    # Not special, so that they have to be recognised by their use.
+    backend.add_tokens(sorted(set(MARKER.findall(TEMPLATES[name])) - SCHEMA_TAGS))
+    named = {"bos_token": "<s>", "eos_token": "</s>", "pad_token": "<pad>"}
+    tokenizer = transformers.PreTrainedTokenizerFast(
+        tokenizer_object=backend, chat_template=TEMPLATES[name], **named
+    )
+    tokenizer.save_pretrained(folder)
+    # These are for images, and drop messages of plain text.
+    if name.startswith(("idefics", "llava_next", "smolvlm")):
+        assert "--no-chat-template" in palisade.fails("model", "import", folder)["hint"]
+    else:
+        palisade.import_model(folder, "--name=chat")
+        compare_chats(palisade, tokenizer, name)
+        compare_tools(palisade, tokenizer, name)
 
 
 def test_a_model_with_a_refused_template_can_be_imported_without_it(palisade, folder):
@@ -170,7 +243,13 @@ def test_a_model_with_a_refused_template_can_be_imported_without_it(palisade, fo
 
 
 def test_the_cases_of_the_unit_test_are_those_of_transformers():
-    for line in (pathlib.Path(__file__).parents[3] / "text/src/template/cases.jsonl").read_text().splitlines():
+    for line in (
+        (pathlib.Path(__file__).parents[4] / "engine/text/src/template/cases.jsonl")
+        .read_text()
+        .splitlines()
+    ):
         template, expected = json.loads(line)
         options = {"chat_template": template, "add_generation_prompt": True, "pad_token": "<pad>"}
-        assert chat_template_utils.render_jinja_template([chat(" <é> ")], **options)[0] == [expected]
+        assert chat_template_utils.render_jinja_template([chat(" <é> ")], **options)[0] == [
+            expected
+        ]

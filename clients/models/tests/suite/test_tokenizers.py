@@ -1,6 +1,10 @@
-"""The `tokenizer.json` that an import writes gives the ids of `AutoTokenizer`."""
+"""Validators split a text as the publisher's `tokenizer.json` does, or else as `AutoTokenizer`.
+
+Method: a tiny model that classifies tokens gets the tokenizer, and reports each token and its place.
+"""
 
 import json
+import pathlib
 import shutil
 
 import huggingface_hub
@@ -10,7 +14,11 @@ import tokenizers
 import transformers
 
 MINILM, MPNET = "sentence-transformers/all-MiniLM-L6-v2", "sentence-transformers/all-mpnet-base-v2"
-NER, ROBERTA, SMOLLM = "dslim/bert-base-NER", "FacebookAI/roberta-base", "HuggingFaceTB/SmolLM2-135M-Instruct"
+NER, ROBERTA, SMOLLM = (
+    "dslim/bert-base-NER",
+    "FacebookAI/roberta-base",
+    "HuggingFaceTB/SmolLM2-135M-Instruct",
+)
 PUBLISHED = [
     *(MINILM, MPNET, NER, ROBERTA, SMOLLM),
     "sentence-transformers/paraphrase-multilingual-MiniLM-L12-v2",
@@ -34,6 +42,7 @@ TEXTS = [
     "3.14159  2024 x² ½ ١٢٣ if (a>=10) {\n    1\n}",
     "[CLS] a[SEP]b [MASK] [mask] [UNK] <s>a</s> b <mask> c <MASK> <pad><unk><bos>",
     "<|im_start|>user\nhi<|im_end|> <|endoftext|> <new> a<NEW>b <extra> <EXTRA> Palisade palisades",
+    "Steps:\n\n1. Mix\n\n2. Bake for  45 minutes",
     "a" * 101,
     "more than any truncation allows " * 120,
 ]
@@ -60,19 +69,65 @@ def change(folder, changes):
         if members is None:
             path.unlink()
         else:
-            path.write_text(json.dumps((json.loads(path.read_text()) if path.exists() else {}) | members))
+            path.write_text(
+                json.dumps((json.loads(path.read_text()) if path.exists() else {}) | members)
+            )
+
+
+def imported_file(palisade, folder):
+    onnx.save(onnx.parser.parse_model(ENCODER), folder / "model.onnx")
+    imported = palisade.import_model(folder, "--name=compared", "--pooling=mean", "--tokens-max=64")
+    return onnx.load(imported["file"]).metadata_props[0].value.split("\n", 1)[1]
+
+
+def compare_with_class(own, folder):
+    reference = transformers.AutoTokenizer.from_pretrained(folder)
+    for texts in [*zip(TEXTS), *zip(TEXTS, TEXTS[1:], strict=False)]:
+        found, expected = own.encode(*texts), reference(*texts).encodings[0]
+        assert (found.ids, found.type_ids) == (expected.ids, expected.type_ids), texts
+        assert found.offsets == expected.offsets, texts
+        assert own.decode(found.ids) == reference.backend_tokenizer.decode(found.ids), texts
+
+
+def compare_with_job(palisade, file, reference, folder):
+    sizes = {"hidden_size": 4, "intermediate_size": 4, "max_position_embeddings": 2048}
+    config = transformers.BertConfig(
+        vocab_size=reference.get_vocab_size(), num_hidden_layers=1, num_attention_heads=1, **sizes
+    )
+    transformers.BertForTokenClassification(config).save_pretrained(folder)
+    (folder / FILE).write_text(file)
+    added = reference.get_added_tokens_decoder()
+    special = [token.content for token in added.values() if token.special]
+    prose = pathlib.Path(__file__).with_name("prose.txt").read_text().splitlines()
+    texts = [text for text in TEXTS + prose if text and not any(name in text for name in special)]
+    task = {"task": "token-classification", "aggregation": "none"}
+    palisade.import_model(folder, "--name=tokens")
+    results = palisade.ask("tokens", [task | {"text": text} for text in texts])
+    for text, result in zip(texts, results, strict=True):
+        found, expected = result["response"], reference.encode(text)
+        assert found["input"]["tokens"] == len(expected.ids), text
+        assert len(found["entities"]) == expected.special_tokens_mask.count(0), text
+        for entity in found["entities"]:
+            piece = reference.id_to_token(expected.ids[entity["token"]])
+            if piece in ("[UNK]", "<unk>"):
+                assert any(part["reason"] == "unknown" for part in found["input"]["unread"]), text
+            else:
+                assert entity["word"] == piece, text
+            # Ours also cover the marks that a normaliser has joined to a letter.
+            if text.isascii():
+                assert tuple(entity["span"]) == expected.offsets[entity["token"]], text
 
 
 def compare(palisade, folder):
-    reference = transformers.AutoTokenizer.from_pretrained(folder)
-    onnx.save(onnx.parser.parse_model(ENCODER), folder / "model.onnx")
-    palisade.import_model(folder, "--name=compared", "--pooling=mean", "--tokens-max=8")
-    (written,) = palisade.folder.rglob(FILE)
-    own = tokenizers.Tokenizer.from_file(str(written))
-    for texts in [*zip(TEXTS), *zip(TEXTS, TEXTS[1:], strict=False)]:
-        found, expected = own.encode(*texts), reference(*texts).encodings[0]
-        assert (found.ids, found.type_ids, found.offsets) == (expected.ids, expected.type_ids, expected.offsets), texts
-        assert own.decode(found.ids) == reference.backend_tokenizer.decode(found.ids), texts
+    file = imported_file(palisade, folder)
+    reference = tokenizers.Tokenizer.from_str(file)
+    reference.no_padding()
+    reference.no_truncation()
+    if (folder / FILE).exists():
+        assert file == (folder / FILE).read_text()
+    else:
+        compare_with_class(reference, folder)
+    compare_with_job(palisade, file, reference, folder / "classifier")
 
 
 @pytest.mark.parametrize("repository", PUBLISHED)
@@ -83,53 +138,77 @@ def test_published_tokenizers(palisade, tmp_path, repository):
 
 STRIPPING = {"content": "<new>", "lstrip": True, "rstrip": True}
 CHANGES = {
-    "cased": (MINILM, {CONFIG: {"do_lower_case": False, "strip_accents": True, "tokenize_chinese_chars": False}}),
+    "cased": (
+        MINILM,
+        {
+            FILE: None,
+            CONFIG: {
+                "do_lower_case": False,
+                "strip_accents": True,
+                "tokenize_chinese_chars": False,
+            },
+        },
+    ),
     "no-configuration": (NER, {CONFIG: None, SPECIAL: None}),
-    "added": (NER, {ADDED: {"Palisade": 28996, "<new>": 28997}, SPECIAL: {"additional_special_tokens": ["<extra>"]}}),
-    "added-to-file": (MINILM, {ADDED: {"Palisade": 30522}, SPECIAL: {"cls_token": STRIPPING}}),
-    "added-in-configuration": (ROBERTA, {FILE: None, CONFIG: {"added_tokens_decoder": {"50265": STRIPPING}}}),
+    "added": (
+        NER,
+        {
+            ADDED: {"Palisade": 28996, "<new>": 28997},
+            SPECIAL: {"additional_special_tokens": ["<extra>"]},
+        },
+    ),
+    "stripping": (
+        MINILM,
+        {FILE: None, ADDED: {"Palisade": 30522}, SPECIAL: {"cls_token": STRIPPING}},
+    ),
+    "added-in-configuration": (
+        ROBERTA,
+        {FILE: None, CONFIG: {"added_tokens_decoder": {"50265": STRIPPING}}},
+    ),
     "mpnet-vocabulary": (MPNET, {FILE: None}),
-    "prefix-space": (ROBERTA, {CONFIG: {"add_prefix_space": True}}),
-    "bos-with-file": (SMOLLM, {CONFIG: {"add_bos_token": True}}),
-    "bos-without-file": (SMOLLM, {FILE: None, CONFIG: {"add_bos_token": True, "add_eos_token": True}}),
+    "prefix-space": (ROBERTA, {FILE: None, CONFIG: {"add_prefix_space": True}}),
+    "bos-without-file": (
+        SMOLLM,
+        {FILE: None, CONFIG: {"add_bos_token": True, "add_eos_token": True}},
+    ),
     "qwen-vocabulary": (SMOLLM, {FILE: None, "config.json": {"model_type": "qwen2"}}),
     "wrong-class": (SMOLLM, {CONFIG: {"tokenizer_class": "LlamaTokenizerFast"}}),
-    "generic-class": (SMOLLM, {CONFIG: {"tokenizer_class": "PreTrainedTokenizerFast", "pad_token": "<new>"}}),
 }
 
 
 @pytest.mark.parametrize(("repository", "changes"), CHANGES.values(), ids=CHANGES)
-def test_configuration_files_are_applied(palisade, tmp_path, repository, changes):
+def test_configuration_files_count_only_without_a_published_file(
+    palisade, tmp_path, repository, changes
+):
     download(repository, tmp_path)
     change(tmp_path, changes)
     compare(palisade, tmp_path)
 
 
-@pytest.mark.parametrize(
-    ("family", "settings"),
-    [
-        ("llama", {}),
-        ("llama", {"legacy": True}),
-        ("llama", {"add_prefix_space": False}),
-        ("mistral", {}),
-        ("phi3", {}),
-        ("gemma2", {"tokenizer_class": "GemmaTokenizer"}),
-        ("gemma3_text", {"tokenizer_class": None}),
-    ],
-)
-def test_tokenizers_with_byte_fallback(palisade, tmp_path, family, settings):
+@pytest.mark.parametrize("layout", ["llama", "mistral", "gemma"])
+def test_tokenizers_with_byte_fallback(palisade, tmp_path, layout):
     """A small vocabulary with the steps that conversions from SentencePiece have."""
     special = ["<unk>", "<s>", "</s>", "<bos>", "<eos>", "<pad>", "<mask>"]
     merges = [("▁", "a"), ("▁", "▁"), ("▁a", "n"), ("▁", "b")]
     pieces = [*special, *(f"<0x{byte:02X}>" for byte in range(256)), *"▁abn", *map("".join, merges)]
     vocabulary = {piece: number for number, piece in enumerate(pieces)}
-    file = tokenizers.Tokenizer(tokenizers.models.BPE(vocabulary, merges, unk_token="<unk>", byte_fallback=True))
+    file = tokenizers.Tokenizer(
+        tokenizers.models.BPE(vocabulary, merges, unk_token="<unk>", byte_fallback=True)
+    )
     before, after = tokenizers.normalizers, tokenizers.decoders
-    file.normalizer = before.Sequence([before.Prepend("▁"), before.Replace(" ", "▁")])
-    file.decoder = after.Sequence([after.Replace("▁", " "), after.ByteFallback(), after.Fuse(), after.Strip(" ", 1)])
-    file.post_processor = tokenizers.processors.TemplateProcessing("<s> $A", "<s> $A <s>:1 $B:1", [("<s>", 1)])
+    if layout == "mistral":
+        file.pre_tokenizer = tokenizers.pre_tokenizers.Metaspace("▁", "first", split=False)
+    else:
+        prefix = [before.Prepend("▁")] if layout == "llama" else []
+        file.normalizer = before.Sequence([*prefix, before.Replace(" ", "▁")])
+    file.decoder = after.Sequence(
+        [after.Replace("▁", " "), after.ByteFallback(), after.Fuse(), after.Strip(" ", 1)]
+    )
+    file.post_processor = tokenizers.processors.TemplateProcessing(
+        "<s> $A", "<s> $A <s>:1 $B:1", [("<s>", 1)]
+    )
     file.add_special_tokens(special)
     file.add_tokens(["<new>"])
     file.save(str(tmp_path / FILE))
-    change(tmp_path, {"config.json": {"model_type": family}, CONFIG: {"tokenizer_class": "LlamaTokenizer"} | settings})
+    change(tmp_path, {"config.json": {"model_type": layout}})
     compare(palisade, tmp_path)
