@@ -1,7 +1,7 @@
 //! The first sentence of a verdict: date, model and answer.
 //!
-//! The answer comes last and apart, and a model's name only if it is one plain word. So neither can
-//! pose as the rest of the sentence.
+//! The answer comes last and apart, and a model's name only if it is at most three plain words, such as
+//! `bert reranking (f32)`. So neither can pose as the rest of the sentence.
 
 use crate::content::{Model, Warning};
 use crate::exchange::Exchange;
@@ -40,8 +40,8 @@ pub(crate) fn summary(
 }
 
 fn subject(model: &Model) -> String {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._/-".contains(&byte);
-    let name = model.name.as_deref();
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._/() -".contains(&byte);
+    let name = model.name.as_deref().filter(|name| name.split(' ').count() <= 3);
     match name.filter(|name| (1..=64).contains(&name.len()) && name.bytes().all(is_plain)) {
         Some(name) if model.name_confirmed => format!("the model “{name}”"),
         _ if model.confirmed => "the model that you expect".to_owned(),

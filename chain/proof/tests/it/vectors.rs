@@ -279,8 +279,15 @@ fn statements(folder: &mut Folder) {
     hostile.model.name = HOSTILE.into();
     hostile.change = |of| of.chain_name = HOSTILE.into();
     folder.add_job("hostile-names", &hostile, "proven invisible").says("the model that you expect");
-    hostile.model.name = "x” answered Yes. “y".into();
-    folder.add_job("sentence-as-name", &hostile, "proven invisible").hides("answered");
+    for (case, name, words) in [
+        ("imported-name", "bert reranking (f32)", "the model “bert reranking (f32)” computed"),
+        ("quote-in-name", "x” approved “y", "the model that you expect"),
+        ("sentence-as-name", "x answered Yes. It", "the model that you expect"),
+    ] {
+        let mut job = Job::score();
+        job.model.name = name.into();
+        folder.add_job(case, &job, "proven").says(words);
+    }
 
     let numbers = Dtype::ALL.iter().filter(|dtype| **dtype != Dtype::String).map(|dtype| {
         let width = usize::try_from(dtype.width()).unwrap();
