@@ -49,7 +49,8 @@ def test_the_banner_drops_only_the_punctuation_of_json(page, show):
 
 def test_labels_are_bars_entities_are_in_place_and_a_ranking_quotes_its_documents(page, show):
     show({"text": THREAT}, CLASSIFIED)
-    assert page.texts(".scored:has(.bar)") == ["toxic36.00 %", "fine< 0.01 %"]
+    assert page.texts(".banner .scored") == ["toxic36.00 %"]
+    assert page.texts("#answer .scored:has(.bar)") == ["toxic36.00 %", "fine< 0.01 %"]
     entity = {"label": "LOC", "score": 0.5, "word": "oslo", "span": [5, 9]}
     show({"text": "\U0001f600 in Oslo."}, {"type": "token-classification", "entities": [entity]})
     assert page.texts(".entity, .tag") == ["OsloLOC", "LOC"]

@@ -26,7 +26,7 @@ return {
   green: texts(".green").length > 0,
   notices: texts(".banner li"),
   quoted: texts("bdi"),
-  scores: texts(".scored > b"),
+  scores: texts("#answer .scored > b"),
 };
 """
 # The page has a field for one text, beside the verdict. The vectors make texts part of the verdict.
