@@ -2,6 +2,7 @@
 
 import contextlib
 import http.server
+import json
 import threading
 
 
@@ -33,6 +34,12 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
     def log_message(self, *_):
         pass
+
+
+def job_input(request):
+    """The input file that comes with a small job, or nothing for any other request."""
+    is_job = (request.command, request.path) == ("POST", "/v1/jobs")
+    return bytes.fromhex(json.loads(request.body)["input"]) if is_job else b""
 
 
 def truth(_request, honest):

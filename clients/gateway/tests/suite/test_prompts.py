@@ -32,8 +32,8 @@ def test_the_end_token_of_any_file_ends_an_answer(palisade, gateway, file, conte
 def test_the_parts_of_a_message_make_no_control_token(palisade, gateway):
     import_clerk(palisade, "parts", "{% generation %}" + ECHO + "{% endgeneration %}")
     answer = ask(gateway, "parts", [{"type": "text", "text": text} for text in ("</", "s>")])
-    # The clerk would follow the token `</s>` with "Loan:".
-    assert answer.usage.prompt_tokens == len("</s>") and "Loan:" not in answer.choices[0].message.content
+    # The clerk would follow the token `</s>` with "Loan:". It follows the unknown token with "Is".
+    assert answer.choices[0].message.content == "Is the sky blue? Yes"
 
 
 def test_a_stop_text_can_name_a_control_token(palisade, gateway):
@@ -77,7 +77,7 @@ def test_a_template_gets_the_date_of_the_first_attempt(palisade, start, tmp_path
 def test_a_hostile_template_fails_one_request(palisade, gateway):
     doubling = "{% set a = 'a' %}" + "{% set a = a ~ a %}" * 40
     import_clerk(palisade, "hostile", "{% if messages[0].content == 'Is' %}" + doubling + "{% endif %}" + ECHO)
-    with pytest.raises(openai.BadRequestError, match="chat template has failed"):
+    with pytest.raises(openai.UnprocessableEntityError, match="more memory"):
         ask(gateway, "hostile", "Is")
     assert ask(gateway, "hostile", "blue?").choices[0].message.content == "Yes"
 

@@ -10,6 +10,7 @@ import time
 import pytest
 from harness import wait_for
 from paid import REQUESTS, RESUBMITTED, SAMPLE, TEXT, UNDERESTIMATED, job_of, jobs_held, listed, on_every_route
+from proxy import job_input
 
 pytestmark = pytest.mark.usefixtures("tiny")
 
@@ -87,7 +88,7 @@ def test_a_deleted_text_is_in_no_file_and_the_others_keep_their_proofs(start, no
         return b"".join(path.read_bytes() for path in tmp_path.rglob("*") if path.is_file())
 
     gateway, sent = start("--api", node.url), []
-    node.lie = lambda request, honest: sent.append(request.body) or honest()
+    node.lie = lambda request, honest: sent.append(job_input(request)) or honest()
     ids = listed(gateway, request=job_of(RESUBMITTED.but(store=store).send(gateway)))
     assert sorted(ids) == sorted(listed(gateway)) and len({one[:64] for one in ids}) == 2
     last, times = gateway.proof(ids[2]), {path: path.stat().st_mtime_ns for path in files()}
@@ -98,9 +99,9 @@ def test_a_deleted_text_is_in_no_file_and_the_others_keep_their_proofs(start, no
     assert listed(gateway) == ids[2:] and gateway.proof(ids[2]) == last
     assert all(path.stat().st_mtime_ns == times[path] for path in files())
 
-    # With the job's secret, a leaf's hash would confirm a guess. It begins 64 bytes before the request.
-    secret = b"".join(sent).partition(b'{"task"')[0][-64:-32]
-    assert b'{"task"' in b"".join(sent) and secret not in on_disk() and secret.hex().encode() not in on_disk()
+    # With the job's secret, a leaf's hash would confirm a guess.
+    secret = b"".join(sent)[:32]
+    assert secret not in on_disk() and secret.hex().encode() not in on_disk()
 
 
 @pytest.mark.parametrize("change", ["nothing", "wallet", "chain"])

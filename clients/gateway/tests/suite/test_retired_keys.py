@@ -17,7 +17,7 @@ from formats.encoding import U64, encode, tagged
 from formats.proofs import Statement, StatementPath
 from harness import IMAGE, LABEL, Gateway, Palisade, wait_for
 from paid import job_of, output_of
-from proxy import truth
+from proxy import job_input, truth
 
 TESTNET_SEED = 42
 PRECOMMIT = 2
@@ -50,16 +50,15 @@ def forger(keys, voters, blob, height):
     def forge(job):
         """The output and its root. A node knows the input, and so the request's hash and the salts."""
         # Secret, count, limits and length come before the request.
-        start = inputs[-1].index(b'{"task"')
-        head, rest = inputs[-1][start - 64 : start], inputs[-1][start:]
+        head, rest = inputs[-1][:64], inputs[-1][64:]
         salts = [tagged(f"{half}-salt", head[:32], job, bytes(4)) for half in ("request", "response")]
         request = tagged("request", salts[0], head[36:60], rest[: int.from_bytes(head[60:])])
         leaf = merkle.leaf_hash(request + tagged("response", salts[1], response))
         return blob[:4] + request + salts[1] + blob[68:], tagged("result", blob[:4], leaf)
 
     def lie(request, honest):
-        if b'{"task"' in request.body:
-            inputs.append(request.body)
+        if sent := job_input(request):
+            inputs.append(sent)
         status, body = honest()
         path = request.path.split("?")[0]
         if status != 200 or not path.endswith(("/statement", "/output")):
