@@ -93,7 +93,13 @@ impl<'a> Answer<'a> {
         start: Start,
     ) -> Self {
         let vocabulary = model.text.vocabulary();
-        let has_first_space = start != Start::Continuation && vocabulary.drops_first_space();
+        // Choices such as " Yes" and " No" mean the tokenizer's own space, not a second one.
+        let needs_space = automaton.is_some_and(|automaton| {
+            let can_begin = |byte: &u8| automaton.after_byte(State::default(), *byte).is_some();
+            (0..=u8::MAX).filter(can_begin).eq(*b" ")
+        });
+        let has_first_space =
+            start != Start::Continuation && vocabulary.drops_first_space() && !needs_space;
         let phase = match start {
             Start::Thinking => Phase::Thinking(0),
             _ => Phase::Padding(if has_first_space { b" " } else { b"" }),
