@@ -67,10 +67,8 @@ struct Positions {
     last: String,
     /// i32 `[1]`: the number of tokens, including those in the cache.
     total: String,
-    /// Cosines and sines for each of [`Architecture::ropes`], only of the tokens that are being read.
+    /// Cosines and sines for each of [`Architecture::ropes`].
     angles: Vec<[String; 2]>,
-    /// i64 `[1, tokens]`: the row of the angles for each token.
-    rows: String,
 }
 
 struct Writer<'a> {
@@ -130,12 +128,9 @@ impl Writer<'_> {
         let builder = &mut self.builder;
         let angles = self.architecture.ropes().map(|rope| rope.tables(builder, [before, total]));
         let angles = angles.collect();
-        let [zero, one] = [0, 1].map(|value| builder.scalar(value));
-        let length = builder.apply("Size", &[ports::INPUT_IDS]);
-        let rows = builder.apply("Range", &[&zero, &length, &one]);
-        let rows = builder.reshape(&rows, &[1, -1]);
+        let one = builder.scalar(1);
         let last = builder.apply("Sub", &[total, &one]);
-        Positions { last: builder.cast(&last, I32), total: builder.cast(total, I32), angles, rows }
+        Positions { last: builder.cast(&last, I32), total: builder.cast(total, I32), angles }
     }
 
     /// A checkpoint may store tied weights under either name.
@@ -238,7 +233,7 @@ impl Writer<'_> {
         ];
         attributes.extend(window.map(|window| int("local_window_size", window as i64)));
         attributes.extend(self.architecture.attention_cap.map(|cap| float("softcap", cap)));
-        let Positions { last, total, angles, rows } = positions;
+        let Positions { last, total, angles } = positions;
         let [cosines, sines] = window.and(angles.get(1)).unwrap_or(&angles[0]);
         let past = [0, 1].map(|at| cache.map_or("", |cache| &cache[at].past));
         let present = [0, 1].map(|at| {
@@ -247,7 +242,7 @@ impl Writer<'_> {
         let output = self.builder.fresh_name();
         self.builder.node(
             "com.microsoft.GroupQueryAttention",
-            &[&query, &key, &value, past[0], past[1], last, total, cosines, sines, rows],
+            &[&query, &key, &value, past[0], past[1], last, total, cosines, sines],
             &[&output, &present[0], &present[1]],
             &attributes,
         );

@@ -133,7 +133,8 @@ pub(super) fn of_generation(architecture: &Architecture, precision: Precision) -
     let count = architecture.windows.len();
     let surcharge = if keys.saturating_mul(context) < LARGE_TENSOR { 0 } else { 2 * keys * count };
     let scratch = if 256 * (context + 2 * head_size + 8) < LARGE_TENSOR { 0 } else { 256 };
-    let cached = (count * (4 * keys + scratch) + 2) as f64;
+    let angles = 4 * head_size * architecture.ropes().count();
+    let cached = (count * (4 * keys + scratch) + angles) as f64;
     let large = cached + surcharge as f64;
 
     let logits = (12 * vocabulary) as f64;

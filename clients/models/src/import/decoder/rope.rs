@@ -11,7 +11,7 @@ use palisade_sdk::Result;
 use super::architecture::positive;
 use super::family::Family;
 use crate::import::config::Config;
-use crate::import::graph::{Builder, F32};
+use crate::import::graph::{Builder, F32, int};
 
 const ORIGINAL_POSITIONS: &str = "original_max_position_embeddings";
 const PARTIAL: &str = "partial_rotary_factor";
@@ -169,8 +169,8 @@ impl Rope {
         Ok(())
     }
 
-    /// Cosines and sines, f32 `[tokens, pairs]`, of the positions between two bounds, which are i64 `[1]`.
-    /// They end with the context, so a run that reads beyond it traps.
+    /// Cosines and sines, f32 `[tokens, pairs]`, up to the second of two bounds, which are i64 `[1]`. Those
+    /// before the first are not read, and are zeros. They end with the context, so a run beyond it traps.
     pub(super) fn tables(&self, builder: &mut Builder, bounds: [&str; 2]) -> [String; 2] {
         let [one, most] = [1, self.positions as i64].map(|value| builder.scalar(value));
         let [start, end] = bounds.map(|bound| builder.reshape(bound, &[]));
@@ -182,9 +182,13 @@ impl Rope {
         let frequencies = builder.constant(F32, &[self.frequencies.len() as i64], bytes);
         let angles = builder.apply("Mul", &[&column, &frequencies]);
         let amplitude = builder.float(self.amplitude);
+        let pairs = builder.ints(&[self.frequencies.len() as i64]);
+        let shape = builder.apply_with("Concat", &[bounds[0], &pairs], &[int("axis", 0)]);
+        let zeros = builder.apply("ConstantOfShape", &[&shape]);
         ["Cos", "Sin"].map(|function| {
             let table = builder.apply(function, &[&angles]);
-            builder.apply("Mul", &[&table, &amplitude])
+            let table = builder.apply("Mul", &[&table, &amplitude]);
+            builder.apply_with("Concat", &[&zeros, &table], &[int("axis", 0)])
         })
     }
 }
