@@ -216,7 +216,7 @@ fn read_lines(path: &Path) -> Result<Vec<Request>> {
 
 fn parse<T: DeserializeOwned>(json: &[u8], place: &str) -> Result<T> {
     serde_json::from_slice(json).map_err(|error| {
-        refused(&format!("{place}: {error}")).hint("docs/run/cli.md has examples of requests.")
+        refused(&format!("{place}: {error}")).hint("docs/reference/requests.md lists the members.")
     })
 }
 

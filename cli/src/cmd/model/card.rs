@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use palisade_models::Precision;
 use palisade_protocol::manifest::{ModelManifest, Origin};
 use palisade_sdk::proof::import_command;
 use palisade_sdk::requests::{Card, ChatFeatures, Task};
@@ -17,7 +18,7 @@ pub(super) struct CardDocument {
     chat: Option<ChatFeatures>,
     /// The SHA-256 of each file that the import has read, by its path.
     sources: BTreeMap<String, String>,
-    /// Null if `origin` is.
+    /// Null for a model that came as an ONNX file.
     pub(super) precision: Option<String>,
     origin: Option<OriginDocument>,
 }
@@ -42,7 +43,7 @@ impl CardDocument {
             labels: card.and_then(|card| Some(card.head.as_ref()?.labels.clone())),
             chat: card.and_then(|card| card.chat),
             sources: card.map(|card| card.sources.clone()).unwrap_or_default(),
-            precision: model.origin.as_ref().map(|origin| origin.precision.clone()),
+            precision: card.and_then(|_| precision_of(model)),
             origin: model.origin.clone().map(OriginDocument::from),
         }
     }
@@ -77,6 +78,12 @@ impl CardDocument {
             _ => "--text TEXT",
         }
     }
+}
+
+/// A model from a folder has no origin, but the import ends every name with the precision.
+fn precision_of(model: &ModelManifest) -> Option<String> {
+    let names = [Precision::F32, Precision::Int8, Precision::Int4].map(|it| it.to_string());
+    names.into_iter().find(|name| model.name.ends_with(&format!(" ({name})")))
 }
 
 impl From<Origin> for OriginDocument {
