@@ -42,9 +42,10 @@ def test_a_proof_has_the_very_text_and_its_labels(client: Client, roots: Roots) 
     assert (proven.labels, proven.warnings) == (result.labels, ("local_chain",))
     assert (proven.request["text"], proven.request["reference"]) == (text, "case 7")
     assert not verified(result, text=text), "any model could have given this answer"
-    for other in ("a p\u043est\n", "a post"):
-        with pytest.raises(FalseProofError):
-            verified(result, model=model, text=other)
+    with pytest.raises(FalseProofError):
+        verified(result, model=model, text="a p\u043est\n")
+    with pytest.raises(PalisadeError, match="line breaks"):
+        verified(result, model=model, text="a post")
     with pytest.raises(PalisadeError, match="classification, not generation"):
         _ = result.text
 
@@ -87,7 +88,7 @@ def test_mistakes_are_named_and_cost_nothing(net: Net, client: Client, roots: Ro
         (lambda: client.run(classifier, "a", piar="b"), "piar"),
         (lambda: client.run(classifier, "\ud800"), "surrogate"),
         (lambda: client.run(chat, [{"role": "judge", "content": "a"}]), "judge"),
-        (lambda: client.run(chat, "a", schema={"not": {}}), "not"),
+        (lambda: client.run(chat, "a", schema={"not": {}}), "no answer satisfies"),
         (lambda: client.run(ECHO, "a"), "takes x float32"),
         (lambda: client.run(ECHO, [1], max_tokens=1), "max_tokens"),
     ]
