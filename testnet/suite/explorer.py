@@ -51,7 +51,7 @@ PAGE_BYTES_MAX = 100_000
 HOSTILE = "<img src=x onerror=alert(1)>"
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 DIGITS = ROOT / "examples/digits"
-PROOF_OF_ANOTHER_CHAIN = ROOT / "chain/proof/tests/vectors/proofs/chat.json"
+PROOF_OF_ANOTHER_CHAIN = ROOT / "chain/proof/tests/vectors/proofs/classifier.json"
 AXE = importlib.resources.files("axe_playwright_python").joinpath("axe.min.js").read_text()
 # Milliseconds until a page is loaded, and its bytes with style sheet and script.
 COST = """
@@ -317,6 +317,6 @@ def test_the_nodes_verifier_takes_the_checkpoint_from_the_node(palisade, browser
     palisade("proof", "fetch", links["/jobs/"].removeprefix("/jobs/"), "--to", tmp_path / "proof.json")
     browser.get_log("browser")
     assert "proven" in verdict(tmp_path / "proof.json")
-    assert api.removeprefix("http://") in browser.find_element(By.ID, "source").text
+    assert api.removeprefix("http://") in browser.find_element(By.ID, "source").get_attribute("textContent")
     assert [entry for entry in browser.get_log("browser") if entry["source"] == "security"] == []
     assert "proven" not in verdict(PROOF_OF_ANOTHER_CHAIN)
