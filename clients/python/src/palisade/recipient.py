@@ -99,8 +99,8 @@ def verify(
         if inputs is not None:
             arguments += _expected_inputs(inputs, folder)
         for at, each in enumerate([text] if isinstance(text, str) else text):
-            # Other users of this machine can read arguments. The program drops one line break.
-            (folder / f"{at}.txt").write_bytes(each.encode() + b"\r\n")
+            # Other users can read arguments. The program drops a byte order mark and a line break.
+            (folder / f"{at}.txt").write_bytes(each.encode("utf-8-sig") + b"\r\n")
             arguments.append(f"--text-file={at}.txt")
         report = _run(["verify", *arguments, "--extract=parts"], folder, deadline)
         files = [folder / "parts" / name for name in report.pop("extracted", ())]
