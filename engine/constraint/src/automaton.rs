@@ -42,6 +42,17 @@ impl Automaton {
         control_bytes(id).into_iter().try_fold(state.0, step).map(State)
     }
 
+    /// The text that must follow, up to the next place with an alternative.
+    pub fn forced(&self, mut state: State) -> impl Iterator<Item = u8> {
+        std::iter::from_fn(move || match self.dfa.states[state.0].edges[..] {
+            [only] if only.first == only.last && only.first < MARK => {
+                state = State(only.next);
+                Some(only.first)
+            }
+            _ => None,
+        })
+    }
+
     /// Whether the answer satisfies the constraint.
     #[must_use]
     pub fn can_end(&self, state: State) -> bool {

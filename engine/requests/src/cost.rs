@@ -180,6 +180,8 @@ fn generation_fuel(generation: &Generation, card: &Card, counts: TokenCounts) ->
         let bytes = to_json(&(&generation.format, generation.tools())).len() as u64;
         once = FORMAT_FUEL_MAX + 20_000 * bytes;
         generated += 400 * bytes;
+        // A token is tokenised again, up to twice, with the text that is forced after it.
+        generated += 2 * (TEXT_FUEL + 48 * TEXT_BYTE_FUEL);
         generated += logits * (PROBABILITY_FUEL + FORMAT_TOKEN_FUEL + 12 * FORMAT_BYTE_FUEL);
     }
     let [scored, generated] = [(counts.scored, scored), (counts.generated, generated)]

@@ -210,6 +210,8 @@ impl Run<'_> {
                 Some(sampling) => logits.sample(context, &self.answer, sampling, step)?,
                 None => logits.best(context, &self.answer)?,
             };
+            let longer = self.longer_token(context, id)?;
+            let id = longer.filter(|longer| logits.is_possible(*longer)).unwrap_or(id);
             if let Some(wanted) = logprobs {
                 let vocabulary = self.model.text.vocabulary();
                 self.scores.answer.push(logits.score(context, vocabulary, id, wanted)?);
@@ -224,6 +226,20 @@ impl Run<'_> {
             }
         }
         Ok(None)
+    }
+
+    /// The token that usually spells this one together with text that the format forces after it. A model
+    /// that must write `answer` prefers `a`, which begins many words. It would go on with `ns`, `w` and
+    /// `er`, and then decide differently than after the word that it knows.
+    fn longer_token(&self, context: &mut Context<'_>, id: u32) -> Result<Option<u32>, Failure> {
+        let Some(bytes) = self.answer.with_forced(id) else { return Ok(None) };
+        let length = |id| self.model.text.vocabulary().bytes(id).len();
+        Ok(match spelling::usual_tokens(context, self.model, &bytes)?.as_deref() {
+            Some(&[first, ..]) if length(first) > length(id) => {
+                self.answer.allows(context, first)?.then_some(first)
+            }
+            _ => None,
+        })
     }
 
     fn finish(

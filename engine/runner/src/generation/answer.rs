@@ -20,6 +20,8 @@ pub(super) const THINKING_OPEN: &str = "<think>";
 pub(super) const THINKING_CLOSE: &str = "</think>";
 /// The length of [`THINKING_OPEN`] with the white space that a model may write before it.
 const OPENING_BYTES_MAX: usize = 16;
+/// Enough of a forced text to find its first token.
+const FORCED_BYTES_MAX: usize = 32;
 
 /// For all that happens to a byte of the answer: stop texts, the search for calls and values, and copies.
 const BYTE_FUEL: u64 = 400;
@@ -133,6 +135,18 @@ impl<'a> Answer<'a> {
             bytes.try_fold(self.phase, |phase, byte| self.after(phase, *byte)).is_some() && read > 0
         };
         context.charge(FORMAT_TOKEN_FUEL + FORMAT_BYTE_FUEL * read).map(|()| is_allowed)
+    }
+
+    /// The bytes of a token with the first of those that must follow it. `None` if nothing must.
+    pub(super) fn with_forced(&self, id: u32) -> Option<Vec<u8>> {
+        let automaton = self.automaton?;
+        if self.vocabulary.is_control(id) || self.end_tokens.contains(&id) {
+            return None;
+        }
+        let own = self.vocabulary.bytes(id);
+        let phase = own.iter().try_fold(self.phase, |phase, byte| self.after(phase, *byte))?;
+        let forced = Vec::from_iter(automaton.forced(phase.state()?).take(FORCED_BYTES_MAX));
+        (!forced.is_empty()).then(|| [own, &forced].concat())
     }
 
     /// Appends a token that is allowed, and says whether it ends the answer.

@@ -74,6 +74,10 @@ impl Logits {
         Ok(candidates[sums.partition_point(|sum| *sum <= point)].0)
     }
 
+    pub(super) fn is_possible(&self, id: u32) -> bool {
+        self.values.get(id as usize).is_some_and(|logit| logit.is_finite())
+    }
+
     /// The natural logarithm of a token's probability, before sampling and format apply.
     pub(super) fn logprob(&mut self, context: &mut Context<'_>, id: u32) -> Result<f32, Failure> {
         if self.log_total.is_none() {

@@ -269,6 +269,13 @@ fn a_choice_compares_whole_values() {
 }
 
 #[test]
+fn a_forced_word_gets_its_usual_token() {
+    let edges = [("^", "a", 0.9), ("^", "answer", 0.1), ("answer", "2", 1.0), ("r", "1", 1.0)];
+    let found = Toy::new(&edges).ask(one_of(&["answer1", "answer2"], plain()));
+    assert_eq!((found.text.as_str(), found.tokens), ("answer2", 2));
+}
+
+#[test]
 fn a_probability_is_too_low_if_not_all_rivals_can_be_scored() {
     let toy = Toy::new(&[("^", "a", 0.6), ("^", "b", 0.4), ("b", "b", 1.0)]);
     let found = [9, 99].map(|length| {
