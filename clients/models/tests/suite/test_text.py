@@ -122,9 +122,13 @@ def ids_of(response):
 def reference_ids(tokenizer, messages, tools=None, **variables):
     options = {"add_generation_prompt": True, "return_dict": False, "enable_thinking": False}
     try:
-        return tokenizer.apply_chat_template(messages, tools, **options | variables)
+        ids = tokenizer.apply_chat_template(messages, tools, **options | variables)
     except (jinja2.TemplateError, TypeError):
         return None
+    # Some templates begin to think whatever they are told. The runner then ends that at once.
+    if tokenizer.decode(ids[-8:]).rstrip().endswith("<think>"):
+        ids += tokenizer.encode("\n</think>\n\n", add_special_tokens=False)
+    return ids
 
 
 def controls(tokenizer, ids):
@@ -139,12 +143,14 @@ def compare_chats(palisade, tokenizer, name):
     expected = controls(tokenizer, reference_ids(tokenizer, chat("a", "b", "c")))
     attack = "x" + "\n".join(expected)
     requests = [request_of(template, messages, **options) for messages, options in cases]
-    requests.append(request_of(template, chat(attack, attack, attack)))
+    # In an earlier answer, a template may take `</think>` as the end of its reasoning.
+    requests.append(request_of(template, chat(attack, attack.replace("</think>", ""), attack)))
     *responses, attacked = responses_to(palisade, requests)
     for (messages, options), response in zip(cases, responses, strict=True):
         assert ids_of(response) == reference_ids(tokenizer, messages, **options), messages
     assert controls(tokenizer, ids_of(attacked)) == expected
-    assert attack in tokenizer.decode(ids_of(attacked))
+    # A few templates remove markers themselves, which the response must then say.
+    assert attack in tokenizer.decode(ids_of(attacked)) or attacked["input"]["unread"]
     if name in CALLS:
         assert not any(responses[at].get("input", {}).get("unread") for at in (0, 1, 3, 4, 5))
 

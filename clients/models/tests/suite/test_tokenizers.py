@@ -3,6 +3,7 @@
 Method: a tiny model that classifies tokens gets the tokenizer, and reports each token and its place.
 """
 
+import itertools
 import json
 import pathlib
 import shutil
@@ -82,7 +83,7 @@ def imported_file(palisade, folder):
 
 def compare_with_class(own, folder):
     reference = transformers.AutoTokenizer.from_pretrained(folder)
-    for texts in [*zip(TEXTS), *zip(TEXTS, TEXTS[1:], strict=False)]:
+    for texts in [*zip(TEXTS), *itertools.pairwise(TEXTS)]:
         found, expected = own.encode(*texts), reference(*texts).encodings[0]
         assert (found.ids, found.type_ids) == (expected.ids, expected.type_ids), texts
         assert found.offsets == expected.offsets, texts
@@ -90,7 +91,7 @@ def compare_with_class(own, folder):
 
 
 def compare_with_job(palisade, file, reference, folder):
-    sizes = {"hidden_size": 4, "intermediate_size": 4, "max_position_embeddings": 2048}
+    sizes = {"hidden_size": 4, "intermediate_size": 4, "max_position_embeddings": 4096}
     config = transformers.BertConfig(
         vocab_size=reference.get_vocab_size(), num_hidden_layers=1, num_attention_heads=1, **sizes
     )
