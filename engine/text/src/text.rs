@@ -258,6 +258,13 @@ impl<'a> Text<'a> {
             };
             let piece = String::from_utf8_lossy(tokenizer.vocabulary.pieces.get(self.image, id));
             if tokenizer.frames.trims_offsets {
+                // An added token can have taken the white space around it.
+                let piece = match self.vocabulary().added_id(&piece) {
+                    Some(_) if Some(id) != tokenizer.model.unknown => {
+                        text.get(start..end).unwrap_or_default().iter().collect()
+                    }
+                    _ => piece.to_string(),
+                };
                 let is_space = |one: &char| one.is_whitespace() || *one == character_of_byte(b' ');
                 let leading = piece.chars().take_while(is_space).count();
                 let is_first = spans.is_empty() || start == 0;
