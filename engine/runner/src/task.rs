@@ -15,6 +15,10 @@ use crate::{generation, tensor};
 
 /// Memory for parsing a byte of JSON. The parser buffers all values twice, and a list takes two bytes.
 const JSON_BYTE_MEMORY: u64 = 256;
+/// Fuel for each list or object below [`PLAIN_DEPTH`]. It takes two bytes, but three allocations.
+const NESTED_FUEL: u64 = 800;
+/// Only chats and formats are deeper, and their fuel limits allow for it.
+const PLAIN_DEPTH: u32 = 4;
 /// Fuel for comparing two names of outputs.
 const NAME_FUEL: u64 = 20;
 
@@ -28,6 +32,7 @@ pub(crate) fn respond(
     // Longer JSON is not parsed.
     let json = Some(Request::json_len(bytes)).filter(|json| *json <= JSON_BYTES_MAX).unwrap_or(0);
     context.charge(json as u64 * JSON_BYTE_FUEL)?;
+    context.charge(count_nested(&bytes[..json]) * NESTED_FUEL)?;
     context.reserve(json as u64 * JSON_BYTE_MEMORY)?;
     context.require_memory(bytes.len() as u64)?;
     let request =
@@ -83,6 +88,25 @@ fn respond_to_text(
     }
 }
 
+/// The number of lists and objects below [`PLAIN_DEPTH`].
+fn count_nested(json: &[u8]) -> u64 {
+    let (mut count, mut depth, mut is_in_string) = (0, 0_u32, false);
+    let mut bytes = json.iter();
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'"' => is_in_string = !is_in_string,
+            b'\\' => _ = bytes.next(),
+            b'[' | b'{' if !is_in_string => {
+                depth += 1;
+                count += u64::from(depth > PLAIN_DEPTH);
+            }
+            b']' | b'}' if !is_in_string => depth = depth.saturating_sub(1),
+            _ => {}
+        }
+    }
+    count
+}
+
 /// The response for an error. Its text is shortened until it fits the lowest limit of a request.
 pub(crate) fn encode_error(mut error: RequestError) -> Vec<u8> {
     loop {
@@ -103,6 +127,11 @@ pub(crate) fn encode_error(mut error: RequestError) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn brackets_in_strings_are_not_nesting() {
+        assert_eq!(count_nested(br#"[[[["]]]]\"]\\",[{}],"[[",[]]],[]]]"#), 3);
+    }
 
     #[test]
     fn every_error_fits_the_lowest_limit() {
