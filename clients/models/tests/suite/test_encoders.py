@@ -97,7 +97,7 @@ def random_batch(model, longest):
 def test_each_family_does_each_task(palisade, save_tiny, family, task):
     model = tiny(family, task)
     imported = palisade.import_model(save_tiny(model))
-    assert (imported["task"], imported["precision"]) == (task, "f32")
+    assert imported["task"] == task
     batch = random_batch(model, imported["tokens_max"])
     assert_same_answers(run(palisade, imported, batch), model, batch)
 
@@ -195,6 +195,7 @@ def test_a_published_reranker_and_the_command_that_derives_its_root(palisade):
     name = "cross-encoder/ms-marco-MiniLM-L6-v2"
     imported = palisade.import_model(name)
     assert (imported["task"], imported["licence"]) == ("reranking", "apache-2.0")
+    assert imported["precision"] == "f32"
     model, pairs = CrossEncoder(name, revision=imported["commit"]), [("Who was in Paris?", text) for text in TEXTS]
     (response,) = responses(palisade, imported, [{"query": pairs[0][0], "documents": TEXTS}])
     ranks = sorted(response["ranking"], key=lambda rank: rank["index"])

@@ -73,7 +73,7 @@ fn fixture(config: &Value) -> Fixture {
     let fixture = Fixture::new(config.clone(), &tensors(config));
     let letters = ('a'..).zip(0..VOCABULARY).map(|(letter, id)| (letter.to_string(), id));
     let model = json!({"type": "BPE", "vocab": Value::from_iter(letters), "merges": []});
-    let tokenizer = json!({"added_tokens": [], "decoder": {"type": "Fuse"}, "model": model});
+    let tokenizer = json!({"added_tokens": [], "decoder": {"type": "ByteLevel"}, "model": model});
     fixture.write("tokenizer.json", tokenizer.to_string());
     fixture
 }

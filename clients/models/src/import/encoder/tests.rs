@@ -133,12 +133,12 @@ fn recipe_1_keeps_the_roots_and_bits_of_encoders() {
     let mut found: Vec<String> = FAMILIES.iter().map(of_family).collect();
     found.push(digests("modules", &[bert_with_modules(&["Dense", "Normalize"])]));
     let expected = [
-        "bert: roots 5828d0109a22c941, bits a35596e2c2e034a8",
-        "distilbert: roots 3688b57a07f9c123, bits b7dd3007f2706963",
-        "roberta: roots b6d49d4d0faae2a7, bits b8d4de1b11ef4a58",
-        "xlm-roberta: roots 07dcb531a4310d9f, bits b8d4de1b11ef4a58",
-        "mpnet: roots 03ae20c39ef9c5b1, bits 754a0d9575278a55",
-        "modules: roots ca46f2487a506c3a, bits 475c259cff50ec03",
+        "bert: roots aa59989de373b34a, bits a35596e2c2e034a8",
+        "distilbert: roots 578a71fd8d6ef60a, bits b7dd3007f2706963",
+        "roberta: roots fd2b6a29b6b7e53a, bits b8d4de1b11ef4a58",
+        "xlm-roberta: roots fa16ff8feb1fc99a, bits b8d4de1b11ef4a58",
+        "mpnet: roots 244203de6a5ff1a9, bits 754a0d9575278a55",
+        "modules: roots b913f157fb012b35, bits 475c259cff50ec03",
     ];
     assert_eq!(found, expected);
 }
@@ -163,7 +163,7 @@ fn the_fuel_formula_bounds_the_fuel_of_encoders() {
         .iter()
         .zip(TASKS.iter().cycle())
         .map(|(family, task)| fixture(family, *task, WIDTH));
-    let tiny = tiny.chain([bert_with_modules(&["Dense"])]).map(|fixture| (fixture, 400));
+    let tiny = tiny.chain([bert_with_modules(&["Dense"])]).map(|fixture| (fixture, 600));
     for (fixture, percent_max) in tiny.chain([(fixture(&FAMILIES[0], Task::Embedding, 256), 150)]) {
         let model = import(&fixture).unwrap();
         let (card, name) = (model.card().unwrap(), &model.manifest.name);

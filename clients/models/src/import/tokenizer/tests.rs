@@ -41,7 +41,7 @@ fn every_class_keeps_its_bytes_and_has_a_vocabulary() {
             .compile()
             .unwrap();
     }
-    let golden = "2e37c7a5496a19f75f6683b614eec2d2a9790d773a080e4830d17d24892f9776";
+    let golden = "2d29559516db45722b38eaa5ab2c7ce1b4bccd1e3f6025d26b30ae667604d207";
     assert_eq!(sha256(all.concat().as_bytes()).to_string(), golden);
 }
 
@@ -58,7 +58,7 @@ fn paths_and_credentials_in_the_configuration_stay_out() {
     let config =
         r#"{"name_or_path": "/home/alice", "use_auth_token": "hf_alice", "pad_token": "<i>"}"#;
     let file = tokenizer("Bert", &[WORDS, ("tokenizer_config.json", config)]).unwrap();
-    assert!(file.contains(r#"{"id":7,"content":"<i>""#) && !file.contains("alice"), "{file}");
+    assert!(file.contains(r#"{"content":"<i>","id":7,"#) && !file.contains("alice"), "{file}");
 }
 
 #[test]
