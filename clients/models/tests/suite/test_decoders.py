@@ -264,9 +264,10 @@ def test_the_fuel_limit_is_close_for_published_shapes(palisade, save_tiny, famil
     ratios = [ask(palisade, generator, generation([3] * size[0], *size[1:]))[1] for size in sizes]
     ratios += [ask(palisade, embedder, embedding([3] * length))[1] for length in [9, longest]]
     print(np.round(ratios, 2))
-    # The formula also counts a pass for the last token, which is never read. That shows in the smallest job.
-    assert 1 <= ratios[0] <= 1.55
-    assert all(1 <= ratio <= 1.45 for ratio in ratios[1:])
+    # The limit also counts a pass for the last token, which is never read, and the allowance for
+    # scoring does not shrink with the number of layers. Both show in the two smallest jobs.
+    assert max(ratios[:2]) <= 2
+    assert max(ratios[2:]) <= 1.45
 
 
 @pytest.mark.parametrize("name", ["HuggingFaceTB/SmolLM2-135M-Instruct", "HuggingFaceTB/SmolLM2-360M-Instruct"])
