@@ -111,7 +111,7 @@ fn run_rows(model: &Model, lengths: &[usize]) -> (Tensor, u64) {
         let rows = lengths.iter().flat_map(|length| (0..longest).map(|at| element(*length, at)));
         (input.name.as_str(), ints(&[lengths.len(), longest], &rows.collect::<Vec<_>>()))
     });
-    let (mut outputs, fuel) = run(&model, &inputs.collect::<Vec<_>>());
+    let (mut outputs, fuel) = run(model, &inputs.collect::<Vec<_>>());
     (outputs.remove(&manifest.outputs[0].name).unwrap(), fuel)
 }
 
