@@ -109,7 +109,9 @@ def compare_with_job(palisade, file, reference, folder):
         assert found["input"]["tokens"] == len(expected.ids), text
         assert len(found["entities"]) == expected.special_tokens_mask.count(0), text
         for entity in found["entities"]:
-            piece = reference.id_to_token(expected.ids[entity["token"]])
+            token = expected.ids[entity["token"]]
+            # We name an added token as the file does, not as its normaliser would.
+            piece = added[token].content if token in added else reference.id_to_token(token)
             if piece in ("[UNK]", "<unk>"):
                 assert any(part["reason"] == "unknown" for part in found["input"]["unread"]), text
             else:
