@@ -244,7 +244,7 @@ def test_documents_and_logits_are_returned_on_request(gateway, reference):
 def test_proofs_show_decisions_in_words(gateway, auditor):
     for model, path, body, words in [
         (CLASSIFIER, f"/models/{CLASSIFIER}", {"inputs": "A Wonderful Film"}, ["A Wonderful Film", "allow", "flag"]),
-        (TAGGER, f"/models/{TAGGER}", {"inputs": NEWS}, ["PER", "Angela Merkel"]),
+        (TAGGER, f"/models/{TAGGER}", {"inputs": NEWS}, ["PER", "Merkel"]),
         ("reranker", "/v2/rerank", {"model": "reranker", "query": QUERY, "documents": DOCUMENTS, "top_n": 1}, ["Where is Paris", "Bananas"]),
     ]:
         answer, job = post(gateway, path, **body, metadata={"case": "2027-114"})

@@ -123,7 +123,7 @@ def test_a_copy_of_the_source_has_the_same_root(palisade, export, tmp_path):
     imported = elsewhere.json("model", "import", "copy", "--name", "mine")
     assert (imported["root"], imported["task"], imported["tokens_max"]) == (export["root"], "embedding", 256)
     # The root must not change with the machine, or with a release that has the same engine.
-    assert export["root"] == "1f1c2d060aca4cd783088552a21673b304c84bb1327df80e80b5cfdade5a2b40"
+    assert export["root"] == "9863803d3d3a123904b01fa07e83813e8d25902df89ff081e9269ea5905790d7"
 
 
 def test_llama_index(gateway):

@@ -46,6 +46,6 @@ def test_both_verifiers_show_question_answer_confidence_and_case(gateway, smollm
 
     choice = gateway.proven(job)[1]["choices"][-1]
     assert choice["allowed"][choice["chosen"]] == f'"{verdict.label}"'
-    expected = [QUESTION, "legitimate", f"{100 * choice['probability']:.2f} %", METADATA["case"]]
+    expected = [QUESTION, "legitimate", f"{min(100 * choice['probability'], 99.99):.2f} %", METADATA["case"]]
     for shown in recipient.reads(proof, root), page.text():
         assert not [part for part in expected if part not in shown], shown
