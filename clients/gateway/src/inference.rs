@@ -150,15 +150,17 @@ pub(crate) fn infer(gateway: &Gateway, http: &HttpRequest, body: Vec<u8>) -> Res
 }
 
 /// Reserves the memory for the elements of inputs. The request, the job and the SDK's result have them
-/// once each, and the proof and the job's file in Base64. Binary elements are already reserved once, as
-/// the body.
+/// once each, and the job's file in Base64. Binary elements are already reserved once, as the body.
+///
+/// One more copy in Base64 exists for a moment, and is not counted. Otherwise the largest input would
+/// not fit beside the bodies of waiting calls, and could wait for ever.
 pub(crate) fn reserve_inputs(
     http: &HttpRequest,
     binary_bytes: usize,
     other_bytes: usize,
 ) -> Result<()> {
     let bytes = binary_bytes + other_bytes;
-    http.reserve(3 * bytes + 2 * (bytes * 4 / 3) - binary_bytes)
+    http.reserve(3 * bytes + bytes * 4 / 3 - binary_bytes)
 }
 
 /// The JSON of a request, and the elements of its binary tensors.
