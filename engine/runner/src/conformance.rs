@@ -4,7 +4,8 @@
 //!
 //! There is one model for each family of operators. They run on constants, including NaN, infinities,
 //! zeros of both signs and subnormal numbers. One digest covers all outputs, the samples and the fuel
-//! used. That of this release is [`palisade_protocol::engine::CONFORMANCE_DIGEST`].
+//! used. It also covers tokenizers, templates and Unicode tables, and whole requests for each task.
+//! That of this release is [`palisade_protocol::engine::CONFORMANCE_DIGEST`].
 
 mod requests;
 
@@ -36,7 +37,7 @@ pub(crate) const FUEL_MAX: u64 = 1 << 32;
 pub(crate) const MEMORY_BYTES_MAX: u64 = 1 << 28;
 
 /// Runs the vectors on this host. Returns a line for each output, and for the samples and the fuel of
-/// each model.
+/// each model. The lines for text and for requests follow.
 ///
 /// # Errors
 /// If a model fails.
@@ -60,6 +61,8 @@ pub fn run_vectors() -> Result<Vec<String>, Box<dyn Error>> {
         lines.push(format!("{name}/samples {} {}", samples.len(), sha256(&samples)));
         lines.push(format!("{name}/fuel {} {}", image.fuel(), budget.fuel_used()));
     }
+    lines.extend(palisade_text::conformance_lines());
+    lines.extend(run_requests()?);
     Ok(lines)
 }
 
