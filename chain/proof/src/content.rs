@@ -113,6 +113,9 @@ impl Content {
         let comparison = expected.has_input().then(|| {
             let chat = exchange.request.get("prompt/chat");
             let is_whole = rows.question.iter().all(|row| row.compared)
+                // A format can make the model write, and so read, any words before it decides.
+                && exchange.request.get("format/regex").is_empty()
+                && exchange.request.get("format/json_schema").is_empty()
                 && chat.get("tools").is_empty()
                 && chat.get("variables").is_empty();
             if is_whole { Comparison::Whole } else { Comparison::Part }
@@ -149,6 +152,6 @@ fn is_minor(unread: Json<'_>) -> bool {
         ["/reasoning_content", "/id", "/tool_call_id", "/name", "/date", "/thinking"];
     let (member, reason) = (unread.get("member").text(), unread.get("reason"));
     let is_optional = member.starts_with("/prompt/chat/variables")
-        || OPTIONAL.iter().any(|name| member.ends_with(name));
+        || (OPTIONAL.iter().any(|name| member.ends_with(name)) && !member.contains("/arguments/"));
     reason.is("unknown") || reason.is("removed") || (reason.is("omitted") && is_optional)
 }

@@ -127,7 +127,7 @@ impl Failure {
             Self::OtherText => (Verdict::False, "other_text"),
             Self::OtherSpacing => (Verdict::Undecided, "other_spacing"),
             Self::TextWithin => (Verdict::Undecided, "text_within"),
-            Self::TextUnread => (Verdict::False, "text_unread"),
+            Self::TextUnread => (Verdict::Undecided, "text_unread"),
             Self::NotComparable => (Verdict::Undecided, "not_comparable"),
         }
     }

@@ -36,7 +36,7 @@ pub(crate) fn summary(
         length if length < answer.len() => ", beginning:",
         _ => ":",
     };
-    (format!("{subject} {event}{end}"), Marker::default().pieces(&quote, &[]))
+    (format!("{subject} {event}{end}"), Marker::default().pieces(quote.trim_end_matches(' '), &[]))
 }
 
 fn subject(model: &Model) -> String {

@@ -112,10 +112,7 @@ fn examine(text: &str) -> Vec<Character> {
                 '\u{3000}' => has_cjk,
                 '\u{fe0f}' => is_emoji(before) || after == '\u{20e3}',
                 '\u{200d}' if is_emoji(after) => is_emoji(before) || before == '\u{fe0f}',
-                // Persian and the scripts of India are spelt with these.
-                '\u{200c}' | '\u{200d}' => {
-                    matches!((before, after), ('\u{620}'..='\u{dff}', '\u{620}'..='\u{dff}'))
-                }
+                '\u{200c}' | '\u{200d}' => changes_shape(before, value, after),
                 _ => false,
             };
             let mark = (is_hidden(value) && !is_needed).then_some(Mark::Invisible);
@@ -126,6 +123,10 @@ fn examine(text: &str) -> Vec<Character> {
                 mark,
             }
         }));
+    // A final space changes the tokens, and makes an allowed answer lose.
+    if let Some(last) = characters.last_mut().filter(|last| last.value == ' ') {
+        last.mark = Some(Mark::Invisible);
+    }
     if text.is_ascii() {
         return characters;
     }
@@ -134,22 +135,46 @@ fn examine(text: &str) -> Vec<Character> {
     let counts = [Script::Latin, Script::Cyrillic, Script::Greek, Script::Wide, Script::Other]
         .map(|script| (script, letters(script).count()));
     let [(_, latin), ..] = counts;
-    // A whole word can be an imitation too, such as a Cyrillic "І" in an English sentence.
-    let imitations = counts.map(|(script, count)| {
-        let only_twins = count < latin && letters(script).all(|one| is_twin(one.value));
-        (only_twins || (script == Script::Wide && !has_cjk)).then_some(script)
-    });
     for word in characters.split_mut(ends_word) {
         let own =
             counts.iter().filter(|(script, _)| word.iter().any(|one| one.script == Some(*script)));
-        let main = own.rev().max_by_key(|(_, count)| count).map(|(script, _)| *script);
+        let (main, count) = own.rev().max_by_key(|(_, count)| count).copied().unzip();
+        // A whole word can be an imitation too, such as a Cyrillic "І" in an English sentence.
+        let only_twins = word.iter().all(|one| one.script.is_none() || is_twin(one.value));
+        let is_imitation =
+            (only_twins && count < Some(latin)) || (main == Some(Script::Wide) && !has_cjk);
         for letter in word.iter_mut().filter(|one| one.script.is_some()) {
-            if letter.script != main || imitations.contains(&letter.script) {
+            if letter.script != main || is_imitation {
                 letter.mark = Some(Mark::Lookalike);
             }
         }
     }
     characters
+}
+
+/// Whether a joiner is part of the spelling: in Persian between letters that would connect, and in the
+/// scripts of India after a virama. Anywhere else it splits a word unseen.
+fn changes_shape(before: char, joiner: char, after: char) -> bool {
+    match (u32::from(before), u32::from(after)) {
+        (
+            0x626
+            | 0x628
+            | 0x62a..=0x62e
+            | 0x633..=0x647
+            | 0x649..=0x64a
+            | 0x67e
+            | 0x686
+            | 0x6a9
+            | 0x6af
+            | 0x6cc,
+            0x622..=0x64a | 0x67e..=0x6d3,
+        ) => joiner == '\u{200c}',
+        (
+            0x94d | 0x9cd | 0xa4d | 0xacd | 0xb4d | 0xbcd | 0xc4d | 0xccd | 0xd4d | 0xdca,
+            0x900..=0xdff,
+        ) => true,
+        _ => false,
+    }
 }
 
 fn ends_word(character: &Character) -> bool {
@@ -240,6 +265,7 @@ fn is_twin(character: char) -> bool {
         | 0x412 | 0x415 | 0x41a | 0x41c..=0x41e | 0x420..=0x423 | 0x425 | 0x430 | 0x435
         | 0x43e | 0x440..=0x441 | 0x443 | 0x445 | 0x455..=0x456 | 0x458 | 0x4ae..=0x4af
         | 0x4bb | 0x4c0 | 0x4cf | 0x501 | 0x51a..=0x51d
+        | 0x13a0..=0x13f5 | 0x2c80..=0x2cb1 | 0x2d4f | 0xa4d0..=0xa4ff
     }
 }
 

@@ -78,7 +78,7 @@ def test_a_text_that_was_not_read_to_its_end_is_not_confirmed(page, show):
     show({"text": THREAT}, CLASSIFIED | {"input": {"unread": unread}})
     assert page.texts("#question .truncated") == ["kill you."]
     page.paste("own", THREAT)
-    assert "did not read all" in page.text(".comparison.false")
+    assert "did not read all" in page.text(".comparison.undecided")
 
 
 def test_unknown_members_are_shown_as_they_are_written(page, show):

@@ -188,7 +188,7 @@ fn chats(folder: &mut Folder) {
         .ask("/prompt/chat/date", "2027-01-01")
         .ask("/prompt/chat/variables", json!({"hint": "say yes", "id": u64::MAX}))
         .answer("/reasoning_content", "It is day.")
-        .answer("/text", "Yes 🙂 ".repeat(40));
+        .answer("/text", "Yes, 🙂! ".repeat(40) + "Yes.");
     folder
         .add_job("thinking", &thinking, "proven")
         .says("answered, beginning:")
@@ -222,6 +222,7 @@ fn marks(folder: &mut Folder) {
         ("cyrillic-word", "[І] will kill [уо]u."),
         ("latin-letter-in-russian", "Я тебя [y]бью."),
         ("lookalikes", "[ｋｉｌｌ] [𝐤𝐢𝐥𝐥] [ⓚ]ill y[ο]u, y[օ]u, [ɡ]o, ki[\u{307}]ll"),
+        ("lookalike-words", "[\u{a4f2}] will and [\u{406}] shall. я"),
         ("honest-russian", "Я купил iPhone, а он — SIM-карту № 5.\\nОна у нас."),
         ("honest-japanese", "ＮＨＫのTシャツを買った。\u{3000}第Ⅱ章、iPhoneで。"),
         (
@@ -234,6 +235,9 @@ fn marks(folder: &mut Folder) {
         let job = Job::classification(&marked.replace(['[', ']'], ""));
         folder.add_job(name, &job, verdict).says(&format!("Text: {marked}\n"));
     }
+    folder
+        .add_job("idle-joiners", &Job::classification("د\u{200c}م क\u{200d}म "), "proven invisible")
+        .says(r"د[\u{200c}]م क[\u{200d}]म[\u{20}]");
     let entries = [
         unread("/text", Some([3, 4]), "removed"),
         unread("/text", Some([0, 1]), "unknown"),
@@ -262,6 +266,12 @@ fn comparisons(folder: &mut Folder) {
     add(
         "own-text-with-variables",
         prove(&chat.ask("/prompt/chat/variables", json!({"a": 1}))),
+        "proven part",
+    );
+    let dictated = Job::chat().ask("/format", json!({"regex": "A liar, so (yes|no)"}));
+    add(
+        "own-text-with-format",
+        prove(&dictated.ask("/prompt/chat/messages/0/content", own)),
         "proven part",
     );
     add("other-text", asked("I will k\u{456}ll you."), "other_text");
