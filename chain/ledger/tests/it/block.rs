@@ -115,7 +115,7 @@ fn golden_roots() {
 }
 
 const GENESIS_ROOT: &str = "59037fe85a0224b3359a8651a3f55e742be3c0b56896da19cd8afb70ac8a679f";
-const ROOT_AFTER_JOB: &str = "665184ff248dbb505066277049eaab16b3de442eb9430b4a465e5749549622e5";
+const ROOT_AFTER_JOB: &str = "af24a39de41f391591b4d8d5f19f7912b37591e57f29e65f1c1175b644444f18";
 
 #[test]
 fn a_chain_that_is_ahead_of_the_clock_goes_on_only_by_the_least_step() {
