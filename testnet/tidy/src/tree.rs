@@ -73,7 +73,8 @@ pub(crate) fn is_comment(line: &str) -> bool {
 pub(crate) fn folder(name: &str) -> String {
     match name {
         "primitives" | "proof" | "protocol" | "ledger" | "consensus" => format!("chain/{name}"),
-        "onnx" | "onnx-format" | "onnx-fixtures" | "model-files" | "runner" | "executor" => {
+        "onnx" | "onnx-format" | "onnx-fixtures" | "model-files" | "runner" | "text"
+        | "constraint" | "executor" => {
             format!("engine/{name}")
         }
         "api" | "keystore" | "metrics" | "clock" | "fs" | "heap" | "home" | "http"
@@ -81,7 +82,7 @@ pub(crate) fn folder(name: &str) -> String {
             format!("common/{name}")
         }
         "signer" => format!("node/{name}"),
-        "gateway" | "models" | "text" | "constraint" => format!("clients/{name}"),
+        "gateway" | "models" => format!("clients/{name}"),
         "fixtures" => "testnet/e2e/fixtures".to_owned(),
         "net-fixtures" => "net/fixtures".to_owned(),
         "sdk-fixtures" => "clients/rust/fixtures".to_owned(),
