@@ -137,7 +137,7 @@ fn a_watched_job_that_runs_out_of_fuel_is_followed_by_another() {
         ["job", "submit", "--watch", "--no-estimate", "--model", &model, "--input", &input];
     let printed = stdout(&setup.run(&submit));
     assert_eq!(printed.matches("submitted ").count(), 2, "{printed}");
-    assert_contains(&printed, "PAL for attempts that ran out of fuel\nproof saved");
+    assert_contains(&printed, "PAL for earlier attempts\nproof saved");
 }
 
 #[test]

@@ -156,7 +156,9 @@ fn certificate_is_reloaded_without_restart() {
     let node = start_with_tls();
     let dir = node.dir.path();
     let status = || run(dir, &["--home", "net/nodes/alice", "status"]).status.code();
-    assert_eq!(status(), Some(0), "commands trust the certificate authority of their home");
+    // `status` also fails while the node is not ready.
+    let succeeds = || poll(Duration::from_secs(60), || (status() == Some(0)).then_some(()));
+    assert!(succeeds().is_some(), "commands trust the certificate authority of their home");
     assert_eq!(certs(dir, "rotate").status.code(), Some(0));
 
     // After changing the authority, clients trust only the new certificate.
@@ -164,8 +166,7 @@ fn certificate_is_reloaded_without_restart() {
     assert_eq!(certs(dir, "init").status.code(), Some(0));
     assert_eq!(status(), Some(4), "the node still serves the old certificate");
     node.signal(Signal::SIGHUP);
-    let reloaded = poll(Duration::from_secs(60), || (status() == Some(0)).then_some(()));
-    assert!(reloaded.is_some(), "the node never served the new certificate");
+    assert!(succeeds().is_some(), "the node never served the new certificate");
     assert_eq!(node.stop(), Some(0));
 }
 

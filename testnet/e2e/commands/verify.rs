@@ -214,7 +214,7 @@ fn quotations_fit_a_narrow_terminal() {
     let output = case("hostile-names").command(dir.path()).stderr(terminal.slave).output().unwrap();
     let text = stdout(&output);
     let quotations = text.lines().filter(|line| line.starts_with(' ') && line.contains('|'));
-    assert_eq!(quotations.map(str::len).max(), Some(40), "{text}");
+    assert_eq!(quotations.map(|line| line.chars().count()).max(), Some(40), "{text}");
 }
 
 #[test]
