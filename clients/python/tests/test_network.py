@@ -26,7 +26,7 @@ def test_public_fuel_and_length_do_not_tell_a_diagnosis(net: Net, client: Client
     results = client.map(model, rows[::24, np.newaxis])
     assert {result.outputs["output_label"][0] for result in results} == {"benign", "malignant"}
     answers = [net.get(f"/v1/jobs/{result.proof.job}")["answer"] for result in results]
-    assert [(int(it["fuel"]), it["output_bytes"]) for it in answers] == [(100_000, 256)] * 24
+    assert [(int(it["fuel"]), it["output_bytes"]) for it in answers] == [(100_000, 512)] * 24
 
 
 def test_a_stock_rfc_6962_library_confirms_the_history(net: Net, client: Client) -> None:

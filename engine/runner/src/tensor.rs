@@ -2,6 +2,7 @@
 
 use palisade_model_files::describe::list_output_sizes;
 use palisade_onnx::Data;
+use palisade_protocol::limits::PADDING_STEP_BYTES;
 use palisade_protocol::tensor::TENSOR_RANK_MAX;
 use palisade_requests::{Dtype, RequestError, Response, Task, Tensor};
 
@@ -28,6 +29,7 @@ pub(crate) fn respond(
     let tensors = requested.iter().map(|(name, output)| describe(name, output));
     let mut response =
         Response::Tensors { tensors: tensors.collect::<Result<_, _>>()?, model_task }.to_bytes();
+    hide_string_lengths(&mut response, requested.iter().map(|(_, output)| *output));
 
     // The elements are copied only when they are known to fit and are paid for.
     let sizes = requested.iter().map(|(name, output)| (*name, encoded_bytes(output)));
@@ -40,6 +42,18 @@ pub(crate) fn respond(
     requested.iter().for_each(|(_, output)| response.extend(output.to_bytes()));
     response.shrink_to_fit();
     Ok(response)
+}
+
+/// Adds spaces to the JSON, so that they and the strings fill whole steps of the padding. The length of a
+/// job's output is public, and a step could otherwise end between a short label and a longer one.
+fn hide_string_lengths<'a>(
+    json: &mut Vec<u8>,
+    outputs: impl Iterator<Item = &'a palisade_onnx::Tensor>,
+) {
+    let strings = outputs.filter(|output| matches!(output.data(), Data::String(_)));
+    let bytes: u64 = strings.map(encoded_bytes).sum();
+    let end = json.iter().rposition(|byte| *byte == b'}').unwrap_or(0);
+    json.splice(end..end, (bytes..bytes.next_multiple_of(PADDING_STEP_BYTES)).map(|_| b' '));
 }
 
 /// Converts an element type of the engine to one of the protocol. Both use the codes of ONNX.
