@@ -59,6 +59,13 @@ impl Budget {
         Self { threads, ..self }
     }
 
+    /// Continues after runs in this process whose [peak](Self::peak_bytes) was `bytes`. The allocator still
+    /// has that memory, so only what exceeds it is charged as new.
+    #[must_use]
+    pub fn after_peak(self, bytes: u64) -> Self {
+        Self { peak_bytes: Cell::new(bytes), ..self }
+    }
+
     /// The fuel that was used, rounded up.
     #[must_use]
     pub fn fuel_used(&self) -> u64 {

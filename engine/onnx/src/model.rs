@@ -149,7 +149,8 @@ impl Model {
     /// # Errors
     /// If the inputs do not match the model, a node fails, or the budget is exhausted.
     pub fn run(&self, inputs: Vec<Tensor>, budget: &mut Budget) -> Result<Vec<Tensor>> {
-        self.run_into(inputs, budget, None)
+        let outputs = self.run_into(inputs, budget, None)?;
+        outputs.into_iter().map(|output| finish(output, budget)).collect()
     }
 
     /// As [`Model::run`], and passes the samples of the run to `sink`: up to 64 elements of each
@@ -165,7 +166,27 @@ impl Model {
         sink: &mut dyn FnMut(&[u8]),
     ) -> Result<Vec<Tensor>> {
         let sink = RefCell::new(sink);
-        self.run_into(inputs, budget, Some(&|bytes| (sink.borrow_mut())(bytes)))
+        let outputs = self.run_into(inputs, budget, Some(&|bytes| (sink.borrow_mut())(bytes)))?;
+        outputs.into_iter().map(|output| finish(output, budget)).collect()
+    }
+
+    /// As [`Model::run_sampled`], for one step of a loop that the caller runs, such as a token of a language
+    /// model. All outputs but the first are the loop's state, which may only become inputs of the next step:
+    /// their NaNs differ between processors, because searching a large state at every step would be slow.
+    ///
+    /// # Errors
+    /// As [`Model::run`].
+    pub fn run_step(
+        &self,
+        inputs: Vec<Tensor>,
+        budget: &mut Budget,
+        sink: &mut dyn FnMut(&[u8]),
+    ) -> Result<Vec<Tensor>> {
+        let sink = RefCell::new(sink);
+        let outputs = self.run_into(inputs, budget, Some(&|bytes| (sink.borrow_mut())(bytes)))?;
+        let mut outputs = outputs.into_iter();
+        let first = outputs.next().map(|output| finish(output, budget)).transpose()?;
+        Ok(first.into_iter().chain(outputs).collect())
     }
 
     fn run_into(
@@ -201,14 +222,15 @@ impl Model {
         let live_bytes = inputs.iter().map(Tensor::bytes).fold(0, u64::saturating_add);
         budget.claim(live_bytes)?;
         let inputs = inputs.into_iter().map(Some).collect();
-        let outputs = crate::run::run(&self.graph, inputs, budget, samples)?;
-        let finish = |output| {
-            let output = stacked(output, budget)?;
-            budget.charge(output.len() as u64, NAN_MILLIFUEL)?;
-            canonicalize_nans(output)
-        };
-        outputs.into_iter().map(finish).collect()
+        crate::run::run(&self.graph, inputs, budget, samples)
     }
+}
+
+/// Gives an output the form in which it is the same on every processor.
+fn finish(output: Tensor, budget: &Budget) -> Result<Tensor> {
+    let output = stacked(output, budget)?;
+    budget.charge(output.len() as u64, NAN_MILLIFUEL)?;
+    canonicalize_nans(output)
 }
 
 /// Builds the main graph, which then has the only references to its weights.

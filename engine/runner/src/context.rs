@@ -12,6 +12,10 @@ use palisade_text::{Meter, Text};
 /// Reads the processor time of the calling thread.
 pub(crate) type CpuClock = fn() -> Duration;
 
+/// A method of the engine that runs a graph, and passes on the samples of the run.
+type RunGraph =
+    fn(&Model, Vec<Tensor>, &mut Budget, &mut dyn FnMut(&[u8])) -> Result<Vec<Tensor>, ModelError>;
+
 /// Why a request has no answer.
 #[derive(Debug)]
 pub(crate) struct Failure {
@@ -77,6 +81,8 @@ pub(crate) struct Context<'a> {
     fuel_max: u64,
     fuel_used: u64,
     memory_left: u64,
+    /// The most memory that a run of the graph has used for this request.
+    peak_bytes: u64,
     is_in_graph: bool,
 }
 
@@ -88,19 +94,30 @@ impl<'a> Context<'a> {
         job_fuel_left: u64,
     ) -> Self {
         let (fuel_max, memory_left) = (limits.fuel.0.min(job_fuel_left), limits.memory_bytes);
-        Self { graph, runs, limits, fuel_max, fuel_used: 0, memory_left, is_in_graph: false }
+        let (fuel_used, peak_bytes, is_in_graph) = (0, 0, false);
+        Self { graph, runs, limits, fuel_max, fuel_used, memory_left, peak_bytes, is_in_graph }
     }
 
     /// Runs the graph with the fuel and the memory that are left.
     pub(crate) fn run(&mut self, inputs: Vec<Tensor>) -> Result<Vec<Tensor>, Failure> {
-        let mut budget =
-            Budget::new(self.fuel_left(), self.memory_left).on_threads(self.runs.threads);
+        self.run_with(Model::run_sampled, inputs)
+    }
+
+    /// As [`Self::run`], with the outputs of [`Model::run_step`].
+    pub(crate) fn run_step(&mut self, inputs: Vec<Tensor>) -> Result<Vec<Tensor>, Failure> {
+        self.run_with(Model::run_step, inputs)
+    }
+
+    fn run_with(&mut self, run: RunGraph, inputs: Vec<Tensor>) -> Result<Vec<Tensor>, Failure> {
+        let mut budget = Budget::new(self.fuel_left(), self.memory_left)
+            .on_threads(self.runs.threads)
+            .after_peak(self.peak_bytes);
         let GraphRuns { clock, trace, fuel, cpu, .. } = &mut *self.runs;
         let start = clock();
         self.is_in_graph = true;
-        let outputs =
-            self.graph.run_sampled(inputs, &mut budget, &mut |samples| trace.update(samples));
+        let outputs = run(self.graph, inputs, &mut budget, &mut |samples| trace.update(samples));
         self.is_in_graph = false;
+        self.peak_bytes = budget.peak_bytes();
         *cpu += clock().saturating_sub(start);
         *fuel += budget.fuel_used();
         self.charge(budget.fuel_used())?;

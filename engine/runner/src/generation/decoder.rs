@@ -61,7 +61,7 @@ impl Decoder {
         let ids = Tensor::new([1, piece.len()], piece.iter().copied().map(i64::from).collect())?;
         let mut inputs = vec![ids, number(self.tokens.len())?, number(rows)?];
         inputs.append(&mut self.caches);
-        self.caches = context.run(inputs)?;
+        self.caches = context.run_step(inputs)?;
         self.tokens.extend(piece);
         let logits = self.caches.remove(0);
         let (values, width) = match (logits.elements::<f32>(), logits.dims()) {

@@ -127,16 +127,17 @@ pub(super) fn of_generation(architecture: &Architecture, precision: Precision) -
     let padded_heads =
         (key_value_heads * (heads / key_value_heads).next_multiple_of(QUERY_TILE)) as f64;
 
-    // What each step costs for each token in the cache: its keys and values are written, take memory,
-    // and are searched for NaNs.
+    // What each step costs for each token in the cache.
     let (keys, context) = (key_value_heads * head_size, architecture.context());
     let count = architecture.windows.len();
     let surcharge = if keys.saturating_mul(context) < LARGE_TENSOR { 0 } else { 2 * keys * count };
     let scratch = if 256 * (context + 2 * head_size + 8) < LARGE_TENSOR { 0 } else { 256 };
     let angles = 4 * head_size * architecture.ropes().count();
-    let cached = (count * (4 * keys + scratch) + angles) as f64;
+    let cached = (count * (keys + scratch) + angles) as f64;
     let large = cached + surcharge as f64;
 
+    // A token takes new memory once, for its keys and values before and after a step.
+    let token = token + (4 * keys * count) as f64;
     let logits = (12 * vocabulary) as f64;
     let read = layers.row + token + heads as f64 * query + (layers.start + nodes) / piece + large;
     let written = layers.single + token + padded_heads * query + nodes + output.single + logits;
