@@ -1,7 +1,5 @@
 //! Turns a chat into the variables of `apply_chat_template`, and gives its characters their origins.
 
-use std::collections::BTreeMap;
-
 use palisade_requests::{Chat, Function, Json, Message, Role, ToolCall};
 
 use super::render::{FUNCTIONS, Renderer};
@@ -12,19 +10,6 @@ use crate::meter::{Result, Stop};
 use crate::origin::Segment::{Index, Key, Path};
 use crate::origin::{Chars, Kind, OWN, Origin, Segment};
 use crate::row::invalid;
-
-/// Whether a text looks like `call_8fa3`. Such an id only links a result to its call, and most templates
-/// leave it out, so that is not reported.
-fn is_plain_id(id: &str) -> bool {
-    let is_separator = |one: char| "_-".contains(one);
-    id.len() <= 80
-        && id.chars().all(|one| one.is_ascii_alphanumeric() || is_separator(one))
-        && id
-            .split(is_separator)
-            .filter(|part| !part.contains(|one: char| one.is_ascii_digit()))
-            .count()
-            <= 2
-}
 
 fn parse_date(text: &str) -> Option<time::Date> {
     let number = |start, end| text.get(start..end)?.parse::<u8>().ok();
@@ -44,21 +29,18 @@ impl<'a> Renderer<'a> {
         let meter = self.meter;
         let (mut messages, mut tools) = (Values::new(meter), Values::new(meter));
         let list = self.sources.add(None, Path("/prompt/chat/messages"))?;
-        let mut called = BTreeMap::new();
         for (at, message) in chat.messages.iter().enumerate() {
             let source = self.sources.add(Some(list), Index(at))?;
-            let function = message.tool_call_id.as_ref().and_then(|id| called.get(id).copied());
-            messages.push(self.message(source, message, function)?)?;
-            called.extend(message.tool_calls.iter().map(|call| (&call.id, &call.name)));
+            messages.push(self.message(source, message)?)?;
         }
         let list = self.sources.add(None, Path("/prompt/chat/tools/functions"))?;
         for (at, function) in chat.tools.iter().flat_map(|tools| &tools.functions).enumerate() {
             let source = self.sources.add(Some(list), Index(at))?;
             tools.push(self.tool(source, function)?)?;
         }
-        let has_results = chat.messages.iter().any(|message| message.role == Role::Tool);
+        let uses_tools = |one: &Message| one.role == Role::Tool || !one.tool_calls.is_empty();
         if let Some(role) = settings.describes_tools_as
-            && (has_results || !called.is_empty() || !tools.is_empty())
+            && (!tools.is_empty() || chat.messages.iter().any(uses_tools))
         {
             messages = self.write_tools_as_text(chat, &messages, &tools, role)?;
             tools.truncate(0);
@@ -91,19 +73,10 @@ impl<'a> Renderer<'a> {
         Ok(())
     }
 
-    /// Templates test for members with `in`, so empty ones are left out. `function` is the one that this
-    /// message is a result of.
-    fn message(
-        &mut self,
-        source: usize,
-        message: &'a Message,
-        function: Option<&String>,
-    ) -> Result<Value<'a>> {
+    /// Templates test for members with `in`, so empty ones are left out.
+    fn message(&mut self, source: usize, message: &'a Message) -> Result<Value<'a>> {
         let content = self.string(source, "/content", Some(&message.content))?;
-        let name = match &message.name {
-            Some(name) if function == Some(name) => self.link(source, "/name", name)?,
-            name => self.string(source, "/name", name.as_ref())?,
-        };
+        let name = self.string(source, "/name", message.name.as_ref())?;
         let reasoning =
             self.string(source, "/reasoning_content", message.reasoning_content.as_ref())?;
         let (list, mut calls) =
@@ -123,13 +96,16 @@ impl<'a> Renderer<'a> {
                     "tool_calls",
                     if calls.is_empty() { Value::Undefined } else { Value::list(calls)? },
                 ),
-                ("tool_call_id", self.id(source, "/tool_call_id", message.tool_call_id.as_ref())?),
+                (
+                    "tool_call_id",
+                    self.string(source, "/tool_call_id", message.tool_call_id.as_ref())?,
+                ),
             ],
         )
     }
 
     fn tool_call(&mut self, source: usize, call: &'a ToolCall) -> Result<Value<'a>> {
-        let id = self.id(source, "/id", Some(&call.id))?;
+        let id = self.string(source, "/id", Some(&call.id))?;
         let function = Value::object(
             self.meter,
             &[
@@ -180,21 +156,6 @@ impl<'a> Renderer<'a> {
     ) -> Result<Value<'a>> {
         let Some(text) = text else { return Ok(Value::Undefined) };
         Value::text(self.traced(parent, Path(path), text, Kind::Text)?)
-    }
-
-    fn id(&mut self, parent: usize, path: &'a str, id: Option<&'a String>) -> Result<Value<'a>> {
-        match id {
-            Some(id) if is_plain_id(id) => self.link(parent, path, id),
-            _ => self.string(parent, path, id),
-        }
-    }
-
-    /// A string that links a result to its call, and that a template may leave out.
-    fn link(&mut self, parent: usize, path: &'a str, text: &'a str) -> Result<Value<'a>> {
-        self.meter.charge(500 + 40 * text.len())?;
-        let text = self.traced(parent, Path(path), text, Kind::Setting)?;
-        text.iter().for_each(|one| self.recognise(one.origin));
-        Value::text(text)
     }
 
     /// One origin for all the characters of a number or date.

@@ -93,7 +93,13 @@ fn honest_chats_have_nothing_unread() {
     ] {
         assert_eq!(omitted(template, &chat), "", "{template}");
     }
-    assert_eq!(omitted(TURNS, &chat_with_tools("call_8fa3")), "");
+}
+
+#[test]
+fn an_id_that_the_template_drops_is_reported_however_plain_it_looks() {
+    let expected =
+        "/messages/0/tool_calls/0/id 0-9, /messages/1/name 0-9, /messages/1/tool_call_id 0-9";
+    assert_eq!(omitted(TURNS, &chat_with_tools("call_8fa3")), expected);
 }
 
 #[test]
@@ -112,8 +118,8 @@ fn what_a_template_leaves_out_is_reported_although_the_prompt_has_the_same_text(
 fn omitted_parts_of_tools_and_calls_are_reported() {
     let template = "{{ tools | map(attribute='function.name') | join }}{% for m in messages %}\
                     {{ m.tool_calls[0].function if m.tool_calls else m.content }}{% endfor %}";
-    let expected = "/messages/0/content 0-3, /messages/0/tool_calls/0/id 0-3, /messages/1/tool_call_id 0-3, \
-                    /tools/functions/0/description 0-3, /tools/functions/0/parameters/a~1b";
+    let expected = "/messages/0/content 0-3, /messages/0/tool_calls/0/id 0-3, /messages/1/name 0-3, \
+                    /messages/1/tool_call_id 0-3, /tools/functions/0/description 0-3, /tools/functions/0/parameters/a~1b";
     let mut chat = chat_with_tools("a/b");
     chat.tools.as_mut().unwrap().functions[0].parameters =
         serde_json::from_str(r#"{"type": "object", "a/b": "c"}"#).unwrap();
