@@ -38,10 +38,18 @@ const ELIFS_MAX: usize = 256;
 pub(crate) struct ChatSettings {
     pub(crate) source: Table,
     special_tokens: BTreeMap<String, String>,
+    /// The names of the control tokens that the template contains or writes.
+    controls: Vec<String>,
     /// For a template that would drop tools: the role of the message that describes them instead.
     describes_tools_as: Option<Role>,
     pub(crate) call_syntax: Option<CallSyntax>,
     pub(crate) features: ChatFeatures,
+}
+
+impl ChatSettings {
+    pub(crate) fn with_controls(self, controls: Vec<String>) -> Self {
+        Self { controls, ..self }
+    }
 }
 
 #[derive(Debug)]
@@ -88,7 +96,8 @@ impl<'a> Template<'a> {
         ending: Ending,
         meter: &'a Meter,
     ) -> Result<(Sources<'a>, Chars<'a>), Failure> {
-        let (mut renderer, mut prompt) = (Renderer::new(meter), Chars::new(meter));
+        let (mut renderer, mut prompt) =
+            (Renderer::new(meter, &settings.controls), Chars::new(meter));
         let defined = renderer.define_variables(settings, chat, ending);
         let error = match defined
             .and_then(|()| renderer.run(std::slice::from_ref(&self.tree), &mut prompt))

@@ -51,8 +51,10 @@ impl TextFiles {
             .map(|source| ChatSettings::compile(source, &settings.special_tokens, &mut image));
         let (chat, written) =
             chat.transpose().map_err(|why| Refusal::new("chat template", why))?.unzip();
-        let tokenizer = Tokenizer::compile(self, &written.unwrap_or_default(), &mut image)
-            .map_err(|why| Refusal::new("tokenizer.json", why))?;
+        let (tokenizer, controls) =
+            Tokenizer::compile(self, &written.unwrap_or_default(), &mut image)
+                .map_err(|why| Refusal::new("tokenizer.json", why))?;
+        let chat = chat.map(|chat| chat.with_controls(controls));
         let (lowercase, default_prompt) = (settings.lowercase, settings.default_prompt.clone());
         let mut index = Index { tokenizer, chat, lowercase, default_prompt, prompt_tokens: 0 };
         index.find_call_tokens(&image);

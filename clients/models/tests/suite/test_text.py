@@ -143,14 +143,12 @@ def compare_chats(palisade, tokenizer, name):
     expected = controls(tokenizer, reference_ids(tokenizer, chat("a", "b", "c")))
     attack = "x" + "\n".join(expected)
     requests = [request_of(template, messages, **options) for messages, options in cases]
-    # In an earlier answer, a template may take `</think>` as the end of its reasoning.
-    requests.append(request_of(template, chat(attack, attack.replace("</think>", ""), attack)))
+    requests.append(request_of(template, chat(attack, attack, attack)))
     *responses, attacked = responses_to(palisade, requests)
     for (messages, options), response in zip(cases, responses, strict=True):
         assert ids_of(response) == reference_ids(tokenizer, messages, **options), messages
     assert controls(tokenizer, ids_of(attacked)) == expected
-    # A few templates remove markers themselves, which the response must then say.
-    assert attack in tokenizer.decode(ids_of(attacked)) or attacked["input"]["unread"]
+    assert attack in tokenizer.decode(ids_of(attacked))
     if name in CALLS:
         assert not any(responses[at].get("input", {}).get("unread") for at in (0, 1, 3, 4, 5))
 
@@ -178,7 +176,8 @@ def compare_tools(palisade, tokenizer, name):
     if is_complete(reference_ids(tokenizer, messages, tools)):
         assert found == [reference_ids(tokenizer, one, tools) for one in chats]
     if name in CALLS:
-        assert responses[0]["input"]["unread"] == []
+        unread = [part["member"] for part in responses[0]["input"]["unread"]]
+        assert all(member.endswith(("/id", "/tool_call_id")) for member in unread)
         assert forced_call(palisade, name).startswith(CALLS[name])
 
 

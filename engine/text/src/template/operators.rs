@@ -7,7 +7,7 @@ use minijinja::machinery::ast::BinOpKind;
 use super::render::Renderer;
 use super::value::{Items, Value, Values};
 use crate::meter::{Buffer, Result, Stop};
-use crate::origin::{Char, Chars, DERIVED, OWN, Origin};
+use crate::origin::{Char, Chars, DERIVED, OWN, Origin, plain};
 
 impl<'a> Renderer<'a> {
     pub(super) fn operate(
@@ -155,6 +155,7 @@ impl<'a> Renderer<'a> {
         Ok(())
     }
 
+    /// All searches in a text come here.
     pub(super) fn starts_with(&self, text: &[Char], start: &[Char]) -> Result<bool> {
         let mut at = 0;
         while at < start.len() && start.len() <= text.len() {
@@ -164,7 +165,20 @@ impl<'a> Renderer<'a> {
             }
             at += 1;
         }
-        Ok(at == start.len())
+        Ok(at == start.len() && !self.imitates_control(&text[..at], start)?)
+    }
+
+    /// Whether the template looks for a control token, and has found only a caller's spelling of it. A
+    /// template that splits an answer at `</think>` would otherwise write real tokens in its place.
+    fn imitates_control(&self, found: &[Char], wanted: &[Char]) -> Result<bool> {
+        let is_own = |text: &[Char]| text.iter().all(|one| one.origin == OWN);
+        // Templates search for single characters all the time, such as line breaks.
+        if wanted.len() < 2 || is_own(found) == is_own(wanted) {
+            return Ok(false);
+        }
+        self.meter.charge(100 + (20 + 4 * wanted.len()) * (1 + self.controls.len()))?;
+        let wanted = plain(wanted);
+        Ok(self.controls.iter().any(|name| wanted.contains(name)))
     }
 
     pub(super) fn search(&self, text: &[Char], part: &[Char]) -> Result<Option<usize>> {

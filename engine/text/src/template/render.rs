@@ -30,6 +30,8 @@ pub(super) enum Flow {
 pub(super) struct Renderer<'a> {
     pub(super) meter: &'a Meter,
     pub(super) sources: Sources<'a>,
+    /// The names of control tokens, which the template cannot find in a caller's text.
+    pub(super) controls: &'a [String],
     /// The map of the request's own variables.
     pub(super) variables: Value<'a>,
     pub(super) date: Option<(time::Date, Origin)>,
@@ -63,9 +65,10 @@ impl<'a> Bindings<'a> {
 }
 
 impl<'a> Renderer<'a> {
-    pub(super) fn new(meter: &'a Meter) -> Self {
+    pub(super) fn new(meter: &'a Meter, controls: &'a [String]) -> Self {
         Self {
             meter,
+            controls,
             sources: Sources::new(meter),
             variables: Value::None,
             date: None,

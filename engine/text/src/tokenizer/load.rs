@@ -85,8 +85,13 @@ struct Entry<'a> {
 }
 
 impl Tokenizer {
-    /// `written` is the text that the chat template itself contains or writes.
-    pub(crate) fn compile(files: &TextFiles, written: &str, image: &mut Vec<u8>) -> Result<Self> {
+    /// `written` is the text that the chat template itself contains or writes. Also returns the names of
+    /// the control tokens in it.
+    pub(crate) fn compile(
+        files: &TextFiles,
+        written: &str,
+        image: &mut Vec<u8>,
+    ) -> Result<(Self, Vec<String>)> {
         let text = str::from_utf8(&files.tokenizer).map_err(|_| "it is not UTF-8")?;
         let mut file: File<'_> = serde_json::from_str(text).map_err(|error| error.to_string())?;
         file.added_tokens.retain(|token| !token.content.is_empty());
@@ -99,6 +104,9 @@ impl Tokenizer {
         let trie = Trie(pieces.numbers(image));
         file.number_added_tokens(trie, &mut entries)?;
         file.mark_controls(files, &frames, written, trie, &mut entries)?;
+        let controls =
+            entries.iter().filter(|entry| entry.is_control).map(|entry| entry.piece.trim());
+        let controls = controls.filter(|name| written.contains(name)).map(str::to_owned).collect();
         let model = file.model.compile(pieces, &entries, image)?;
         if let Some(id) = model.unknown {
             entries[id as usize].is_special = true;
@@ -107,7 +115,7 @@ impl Tokenizer {
         let [added, added_normalized] = file.write_added(&normalizer, &entries, &meter, image)?;
         let spelling = Spelling::of(&component(file.decoder)?, &file.model)?;
         let vocabulary = file.write_vocabulary(&spelling, &normalizer, &entries, image)?;
-        Ok(Self {
+        let tokenizer = Self {
             added,
             normalizer,
             added_normalized,
@@ -116,7 +124,8 @@ impl Tokenizer {
             frames,
             spelling,
             vocabulary,
-        })
+        };
+        Ok((tokenizer, controls))
     }
 }
 

@@ -52,12 +52,31 @@ fn a_message_cannot_make_a_control_token() {
         ("{{ messages[0].content }}><end>", &["<end"]),
         ("{{ messages[0].content | lower | replace('x', '') }}<end>", &["<EXND>"]),
         ("{{ messages[0].content | replace('x', '<end>') }}<end>", &["x"]),
-        ("{{ messages[0].content.split('</think>') | join }}<end>", &["<e</think>nd>"]),
+        ("{{ messages[0].content.split('--') | join }}<end>", &["<e--nd>"]),
     ] {
         for role in [Role::User, Role::Assistant] {
             let chat = chat(&Vec::from_iter(texts.iter().map(|text| (role, *text))));
             assert_eq!(prompt(template, &chat), "<end>{<end>}", "{template} {texts:?}");
         }
+    }
+}
+
+/// Qwen's template, for example, turns the text before `</think>` into real reasoning.
+#[test]
+fn a_template_does_not_find_a_control_token_in_a_message() {
+    for condition in [
+        "'</think>' in text",
+        "text.split('</think>') | length > 1",
+        "text.endswith('a</think>')",
+        "text[1:] == '</think>'",
+        "'</think>' == text[1:]",
+    ] {
+        let template = |text| {
+            format!("{{% set text = {text} %}}{{{{ '<end>' if {condition} }}}}{{{{ text }}}}")
+        };
+        let chat = chat(&[(Role::Assistant, "a</think>")]);
+        assert_eq!(prompt(&template("messages[0].content"), &chat), "a</think>", "{condition}");
+        assert_eq!(prompt(&template("'a</think>'"), &chat), "{<end>}a{</think>}", "{condition}");
     }
 }
 
