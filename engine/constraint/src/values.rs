@@ -13,6 +13,9 @@ use crate::error::Result;
 /// So a rating from 1 to 10 is a choice, and a year is not.
 const UNLISTED_MAX: usize = 16;
 
+/// A number is free if all of these were allowed in its place, which no range of a few values does.
+const NUMBERS: &str = "0 1 50 999999999";
+
 /// What kind of text a value is, which says where it ends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ValueKind {
@@ -89,6 +92,45 @@ impl Automaton {
             chosen.clone_into(&mut values[position]);
             (values, position)
         }))
+    }
+
+    /// Whether the model could write what it liked in place of `value`, a scalar of JSON that began in
+    /// `state`. A string is free if every letter and digit was allowed at each of its positions. So a
+    /// pattern cannot dictate a word and then pose as open by allowing many kinds of padding after it.
+    ///
+    /// # Errors
+    /// If the budget is exceeded.
+    pub fn is_free(&self, state: State, value: &str, budget: &Budget) -> Result<bool> {
+        let after = |state, text: &[u8]| {
+            text.iter().try_fold(state, |state, byte| self.after_byte(state, *byte))
+        };
+        let Some(content) = value.strip_prefix('"') else {
+            budget.work(64)?;
+            let is_whole = |text: &[u8]| {
+                let ends = |state| {
+                    self.can_end(state)
+                        || b",]}".iter().any(|end| self.after_byte(state, *end).is_some())
+                };
+                after(state, text).is_some_and(ends)
+            };
+            return Ok(match value {
+                "null" => true,
+                "true" | "false" => is_whole(b"true") && is_whole(b"false"),
+                _ => NUMBERS.split(' ').all(|number| is_whole(number.as_bytes())),
+            });
+        };
+        let (mut state, mut is_escaped) = (self.after_byte(state, b'"'), false);
+        for character in content.chars() {
+            budget.work(64)?;
+            let Some(here) = state else { return Ok(false) };
+            let mut letters = (b'0'..=b'z').filter(u8::is_ascii_alphanumeric);
+            if !is_escaped && !letters.all(|byte| self.after_byte(here, byte).is_some()) {
+                return Ok(false);
+            }
+            is_escaped = !is_escaped && character == '\\';
+            state = after(here, character.encode_utf8(&mut [0; 4]).as_bytes());
+        }
+        Ok(true)
     }
 
     /// A depth-first search. Each branch leads to a value, so too many branches show an open place, and

@@ -118,6 +118,9 @@ pub struct Generated {
     pub end: End,
     /// The places at which the request allowed only listed values.
     pub choices: Vec<Choice>,
+    /// The other places at which not every value was allowed, as with a pattern or a range.
+    /// They are pointers like [`Choice::member`].
+    pub restricted: Vec<String>,
     /// The number of tokens that it has written, including the one that ended the answer.
     pub tokens: u32,
     pub input: InputUsage,
@@ -154,9 +157,10 @@ pub struct Choice {
     pub allowed: Vec<String>,
     /// The position of the chosen value in `allowed`.
     pub chosen: u32,
-    /// The probability of the chosen value among the allowed ones. If there were too many to score them
-    /// all, it is a lower bound.
+    /// The probability of the chosen value among the allowed ones.
     pub probability: f32,
+    /// Whether `probability` is only a lower bound, because there were too many values to score them all.
+    pub at_least: bool,
     /// Its probability among everything that the model could have written there.
     pub unconstrained_probability: f32,
 }

@@ -258,7 +258,7 @@ impl Run<'_> {
             }
             _ => (written.clone(), Vec::new()),
         };
-        let choices = self.choices(context, &written, &calls, &end)?;
+        let (choices, restricted) = self.choices(context, &written, &calls, &end)?;
         let call = |Call { name, arguments }| FunctionCall {
             name: written[name].to_owned(),
             arguments: written[arguments].to_owned(),
@@ -270,6 +270,7 @@ impl Run<'_> {
             tokens: count(self.answer.tokens.len()),
             logprobs: self.generation.logprobs.map(|_| self.into_scores(&written, &input, &end)),
             choices,
+            restricted,
             input,
             end,
         })

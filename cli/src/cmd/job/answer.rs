@@ -130,13 +130,14 @@ fn generation(generated: &Generated) -> Vec<String> {
     lines
 }
 
-fn choice(Choice { member, allowed, chosen, probability, .. }: &Choice) -> String {
+fn choice(Choice { member, allowed, chosen, probability, at_least, .. }: &Choice) -> String {
     let chosen = allowed.get(*chosen as usize).map_or("", String::as_str);
     let place = if member.is_empty() { String::new() } else { format!(" for {member}") };
     match (allowed.len(), probability * 100.0) {
         (1, _) => format!("chose {chosen}{place}, the only allowed answer"),
         (count, percent) => {
-            format!("chose {chosen}{place}, with {percent:.1} % among {count} allowed")
+            let bound = if *at_least { "at least " } else { "" };
+            format!("chose {chosen}{place}, with {bound}{percent:.1} % among {count} allowed")
         }
     }
 }
@@ -167,8 +168,10 @@ mod tests {
                 allowed,
                 chosen: 1,
                 probability,
+                at_least: true,
                 unconstrained_probability,
             }],
+            restricted: Vec::new(),
             tokens: 7,
             input: InputUsage::default(),
             logprobs: None,
@@ -177,7 +180,7 @@ mod tests {
             r"thinks | \u{202e}",
             r"| \u{1b}[2J\r",
             "| cost 0 PAL",
-            r"chose \nyes for /a, with 98.0 % among 2 allowed",
+            r"chose \nyes for /a, with at least 98.0 % among 2 allowed",
             "cut off at the limit of 7 tokens",
         ];
         assert_eq!(generation(&generated), expected);

@@ -32,6 +32,14 @@ struct Place {
     range: Range<usize>,
 }
 
+/// The values of an answer that the model was not free to write.
+#[derive(Default)]
+struct Places {
+    listed: Vec<Place>,
+    /// Pointers to those with too many alternatives to list.
+    restricted: Vec<String>,
+}
+
 /// An allowed value, of whose tokens the first `scored` have the log-probability `logprob`.
 struct Value {
     tokens: Vec<u32>,
@@ -49,19 +57,28 @@ impl Value {
     }
 }
 
+/// How sure the model was of a chosen value.
+struct Confidence {
+    among_allowed: f64,
+    among_all: f64,
+    /// Whether the steps have run out before `among_allowed` was within [`TOLERANCE`].
+    is_lower_bound: bool,
+}
+
 /// The tokens of the values so far. The items of a list all allow the same ones.
 type Spellings = BTreeMap<Vec<u8>, Vec<u32>>;
 
 impl Run<'_> {
-    /// `text` is that of the answer, and contains `calls`.
+    /// The members `choices` and `restricted` of a response. `text` is that of the answer, and contains
+    /// `calls`.
     pub(super) fn choices(
         &mut self,
         context: &mut Context<'_>,
         text: &str,
         calls: &[Call],
         end: &End,
-    ) -> Result<Vec<Choice>, Failure> {
-        let mut places = self.places(context, text, calls, end)?;
+    ) -> Result<(Vec<Choice>, Vec<String>), Failure> {
+        let Places { listed: mut places, restricted } = self.places(context, text, calls, end)?;
         let max_tokens = self.generation.max_tokens.min(self.model.card.tokens_max) as usize;
         let mut steps_left = CHOICE_STEPS as usize + max_tokens - self.answer.tokens.len();
         let mut places_left = places.iter().filter(|place| place.choice.allowed.len() > 1).count();
@@ -70,13 +87,14 @@ impl Run<'_> {
         for place in places.iter_mut().rev() {
             let share = steps_left.div_ceil(places_left.max(1)).min(CHOICE_STEPS as usize);
             let mut unused = share;
-            let [among_allowed, among_all] = self.weigh(context, place, spellings, &mut unused)?;
-            place.choice.probability = narrow(among_allowed);
-            place.choice.unconstrained_probability = narrow(among_all);
+            let confidence = self.weigh(context, place, spellings, &mut unused)?;
+            place.choice.probability = narrow(confidence.among_allowed);
+            place.choice.at_least = confidence.is_lower_bound;
+            place.choice.unconstrained_probability = narrow(confidence.among_all);
             steps_left -= share - unused;
             places_left -= usize::from(place.choice.allowed.len() > 1);
         }
-        Ok(places.into_iter().map(|place| place.choice).collect())
+        Ok((places.into_iter().map(|place| place.choice).collect(), restricted))
     }
 
     fn places(
@@ -85,13 +103,13 @@ impl Run<'_> {
         text: &str,
         calls: &[Call],
         end: &End,
-    ) -> Result<Vec<Place>, Failure> {
-        let (mut places, mut documents) = (Vec::new(), Vec::new());
+    ) -> Result<Places, Failure> {
+        let (mut places, mut documents) = (Places::default(), Vec::new());
         let mut add = |kind, range: Range<usize>, member: &dyn Fn() -> String| {
             // A cut-off `1` may have been the beginning of `10`.
             let is_closed = kind == ValueKind::Scalar && text.ends_with('"');
             if *end == End::Complete || range.end < text.len() || is_closed {
-                places.extend(self.place(context, kind, range, member)?);
+                self.add_place(context, &mut places, kind, range, member)?;
             }
             Ok::<_, Failure>(())
         };
@@ -117,66 +135,97 @@ impl Run<'_> {
                 add(ValueKind::Scalar, range, &|| format!("{root}{}", scalars.pointer()))?;
             }
         }
-        places.sort_by_key(|place| place.range.start);
+        places.listed.sort_by_key(|place| place.range.start);
         Ok(places)
     }
 
-    /// `None` unless the value at this range of the text was one of a list.
-    fn place(
+    /// Adds the value at this range of the text, unless the model was free there.
+    fn add_place(
         &self,
         context: &mut Context<'_>,
+        places: &mut Places,
         kind: ValueKind,
         range: Range<usize>,
         member: &dyn Fn() -> String,
-    ) -> Result<Option<Place>, Failure> {
+    ) -> Result<(), Failure> {
         let answer = &self.answer;
         let range = answer.text_start + range.start..answer.text_start + range.end;
         let Some((automaton, value)) = answer.automaton.zip(answer.bytes.get(range.clone())) else {
-            return Ok(None);
+            return Ok(());
         };
         let (state, value) = (answer.state_at(range.start), String::from_utf8_lossy(value));
-        let found = within_budget(context, |budget| automaton.values(state, kind, &value, budget))?;
-        let Some((allowed, chosen)) = found else { return Ok(None) };
-        let (member, chosen) = (member(), count(chosen));
+        let listed =
+            within_budget(context, |budget| automaton.values(state, kind, &value, budget))?;
+        if listed.is_none()
+            && kind == ValueKind::Scalar
+            && within_budget(context, |budget| automaton.is_free(state, &value, budget))?
+        {
+            return Ok(());
+        }
+        let member = member();
         context.charge(ENTRY_FUEL + LABEL_BYTE_FUEL * member.len() as u64)?;
         context.reserve(256 + 2 * member.len() as u64)?;
-        let choice =
-            Choice { member, allowed, chosen, probability: 0.0, unconstrained_probability: 0.0 };
-        Ok(Some(Place { choice, kind, range }))
+        let Some((allowed, chosen)) = listed else {
+            places.restricted.push(member);
+            return Ok(());
+        };
+        let (chosen, probability, unconstrained_probability) = (count(chosen), 0.0, 0.0);
+        let choice = Choice {
+            member,
+            allowed,
+            chosen,
+            probability,
+            at_least: false,
+            unconstrained_probability,
+        };
+        places.listed.push(Place { choice, kind, range });
+        Ok(())
     }
 
-    /// The probability of the chosen value among the allowed ones, and among all continuations.
     fn weigh(
         &mut self,
         context: &mut Context<'_>,
         place: &Place,
         spellings: &mut Spellings,
         steps_left: &mut usize,
-    ) -> Result<[f64; 2], Failure> {
+    ) -> Result<Confidence, Failure> {
         let (tokens, texts) = self.continuations(place);
         let written = self.answer.tokens[tokens.clone()].iter();
         let as_written = libm::exp(written.map(|token| f64::from(token.logprob)).sum());
         if place.choice.allowed.len() == 1 {
-            return Ok([1.0, as_written]);
+            return Ok(Confidence {
+                among_allowed: 1.0,
+                among_all: as_written,
+                is_lower_bound: false,
+            });
         }
         let values = texts.map(|text| self.spell(context, text, spellings));
         let mut values = values.collect::<Result<Vec<_>, _>>()?;
         let chosen = place.choice.chosen as usize;
-        let mut current = chosen;
-        while self.score_token(context, tokens.start, &mut values, current, steps_left)? {
-            let Some(next) = next_to_score(&values, chosen, current) else { break };
-            current = next;
+        let mut next = Some(chosen);
+        while let Some(current) = next
+            && self.score_token(context, tokens.start, &mut values, current, steps_left)?
+        {
+            next = next_to_score(&values, chosen, current);
         }
-        let chosen = &values[chosen];
+        let (chosen, is_lower_bound) = (&values[chosen], next.is_some());
         if chosen.next().is_some() {
-            return Ok([as_written; 2]);
+            return Ok(Confidence {
+                among_allowed: as_written,
+                among_all: as_written,
+                is_lower_bound,
+            });
         }
         // The tokens of `1` also begin `10`.
         let longer = values.iter().filter(|other| {
             other.tokens.len() > chosen.tokens.len() && other.tokens.starts_with(&chosen.tokens)
         });
         let own = 1.0 - mass(longer, chosen.logprob).min(1.0);
-        Ok([own / mass(&values, chosen.logprob), own * libm::exp(chosen.logprob)])
+        Ok(Confidence {
+            among_allowed: own / mass(&values, chosen.logprob),
+            among_all: own * libm::exp(chosen.logprob),
+            is_lower_bound,
+        })
     }
 
     /// The tokens of the answer that have the chosen value, and the bytes with which each allowed value

@@ -276,13 +276,37 @@ fn a_forced_word_gets_its_usual_token() {
 }
 
 #[test]
-fn a_probability_is_too_low_if_not_all_rivals_can_be_scored() {
+fn a_probability_is_a_lower_bound_if_not_all_rivals_can_be_scored() {
     let toy = Toy::new(&[("^", "a", 0.6), ("^", "b", 0.4), ("b", "b", 1.0)]);
     let found = [9, 99].map(|length| {
         let impossible = "b".repeat(length) + "!";
-        format!("{:.2}", toy.ask(one_of(&["a", &impossible], plain())).choices[0].probability)
+        let choice = toy.ask(one_of(&["a", &impossible], plain())).choices.remove(0);
+        format!("{:.2} {}", choice.probability, choice.at_least)
     });
-    assert_eq!(found, ["1.00", "0.60"]);
+    assert_eq!(found, ["1.00 false", "0.60 true"]);
+}
+
+#[test]
+fn a_value_that_is_neither_listed_nor_free_is_restricted() {
+    for (value, schema, is_restricted) in [
+        (r#""no""#, r#"{"type": "string"}"#, false),
+        (r#""n\n\"é""#, r#"{"type": "string"}"#, false),
+        (r#""no""#, r#"{"type": "string", "maxLength": 9}"#, false),
+        (r#""no""#, r#"{"type": "string", "maxLength": 2}"#, true),
+        (r#""no""#, r#"{"type": "string", "pattern": "^no {0,20}$"}"#, true),
+        (r#""no""#, r#"{"type": "string", "pattern": "^[nN][oO].*$"}"#, true),
+        ("9", r#"{"type": "integer"}"#, false),
+        ("9", r#"{"type": "number", "minimum": 0}"#, false),
+        ("9", r#"{"type": "number", "minimum": 9, "maximum": 10}"#, true),
+        ("false", r#"{"type": ["boolean", "string"]}"#, false),
+        ("false", r#"{"anyOf": [{"const": false}, {"type": "array"}]}"#, true),
+    ] {
+        let text = format!(r#"{{"a":{value}}}"#);
+        let schema = format!(r#"{{"properties": {{"a": {schema}}}, "required": ["a"]}}"#);
+        let found = Toy::new(&[("^", &text, 1.0)]).ask(with_schema(&schema));
+        assert_eq!((found.text, found.choices), (text, Vec::new()), "{schema}");
+        assert_eq!(found.restricted, Vec::from_iter(is_restricted.then_some("/a")), "{schema}");
+    }
 }
 
 #[test]
