@@ -13,7 +13,7 @@ use crate::marks::{Mark, Piece, escape};
 use crate::origin::ClaimedOrigin;
 use crate::proof::Proof;
 use crate::report::notices;
-use crate::rows::Rows;
+use crate::rows::{Layout, Rows};
 use crate::verify::Expected;
 
 notices! {
@@ -48,7 +48,8 @@ notices! {
     Comparison {
         Whole = "whole", "Your input is exactly what the model got.";
         Part = "part",
-            "The model got your input unchanged, but it also got more. Read the whole request.";
+            "The model got your input unchanged, but it also got more, or got it in another role \
+             or order. Read the whole request.";
     }
 }
 
@@ -94,7 +95,7 @@ impl Content {
     pub fn unverified(proof: &Proof, expected: &Expected) -> Result<Self, Failure> {
         let exchange = Exchange::of(proof);
         expected.check(proof, &exchange)?;
-        let rows = Rows::of(proof, &exchange, expected)?;
+        let layout = Layout::of(proof, &exchange, expected)?;
         let root = proof.statement().model_root;
         let model = Model {
             root: root.to_string(),
@@ -105,34 +106,28 @@ impl Content {
                 .model()
                 .and_then(|model| ClaimedOrigin::of(model.origin.as_ref()?)),
         };
-        let warnings = warnings(proof, &model, &exchange);
+        let warnings = warnings(proof, &model, &exchange, &layout);
         let (summary, quote) = headline::summary(&model, &exchange, &warnings);
+        let Layout { rows, comparison, .. } = layout;
         let visible = [&rows.question, &rows.answer, &rows.settings].into_iter().flatten();
         let marks =
             visible.flat_map(|row| &row.text).flat_map(|piece| &piece.marks).copied().collect();
-        let comparison = expected.has_input().then(|| {
-            let chat = exchange.request.get("prompt/chat");
-            let is_whole = rows.question.iter().all(|row| row.compared)
-                // A format can make the model write, and so read, any words before it decides.
-                && exchange.request.get("format/regex").is_empty()
-                && exchange.request.get("format/json_schema").is_empty()
-                && chat.get("tools").is_empty()
-                && chat.get("variables").is_empty();
-            if is_whole { Comparison::Whole } else { Comparison::Part }
-        });
         let has_answer = exchange.answer.is_present();
         Ok(Self { model, has_answer, summary, quote, warnings, marks, comparison, rows })
     }
 }
 
-fn warnings(proof: &Proof, model: &Model, exchange: &Exchange<'_>) -> Vec<Warning> {
+fn warnings(
+    proof: &Proof,
+    model: &Model,
+    exchange: &Exchange<'_>,
+    layout: &Layout,
+) -> Vec<Warning> {
     let Exchange { request, answer, .. } = exchange;
     let has_responses = proof.statement().outcome == OUTCOME_OK;
     let differs = |value: Json<'_>, usual| value.is_present() && !value.is(usual);
     let has_token_ids =
         request.get("prompt/tokens").is_present() || differs(answer.get("model_task"), "tensors");
-    let input = answer.get("input");
-    let is_read = input.get("truncated").is_empty() && input.get("unread").items().all(is_minor);
     let is_cut_short = differs(answer.get("end"), "complete") && !exchange.is_scoring();
     let warnings = [
         (Warning::UnconfirmedModel, !model.confirmed),
@@ -140,18 +135,8 @@ fn warnings(proof: &Proof, model: &Model, exchange: &Exchange<'_>) -> Vec<Warnin
         (Warning::ResponseWithheld, has_responses && proof.response().is_none()),
         (Warning::Sampled, !request.get("sampling").is_empty()),
         (Warning::TokenIds, has_token_ids),
-        (Warning::ShortenedInput, !is_read),
+        (Warning::ShortenedInput, layout.is_shortened),
         (Warning::ShortenedAnswer, is_cut_short),
     ];
     warnings.into_iter().filter_map(|(warning, applies)| applies.then_some(warning)).collect()
-}
-
-/// Whether honest requests have such unread parts too, so that a mark is enough.
-fn is_minor(unread: Json<'_>) -> bool {
-    const OPTIONAL: [&str; 6] =
-        ["/reasoning_content", "/id", "/tool_call_id", "/name", "/date", "/thinking"];
-    let (member, reason) = (unread.get("member").text(), unread.get("reason"));
-    let is_optional = member.starts_with("/prompt/chat/variables")
-        || (OPTIONAL.iter().any(|name| member.ends_with(name)) && !member.contains("/arguments/"));
-    reason.is("unknown") || reason.is("removed") || (reason.is("omitted") && is_optional)
 }

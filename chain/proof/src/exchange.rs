@@ -60,19 +60,23 @@ pub(crate) struct Exchange<'a> {
     /// The response; absent if it is withheld, unreadable or an error.
     pub(crate) answer: Json<'a>,
     pub(crate) outputs: Vec<Tensor>,
+    /// The `code` of a response that is an error.
+    pub(crate) error: Json<'a>,
 }
 
 impl<'a> Exchange<'a> {
     pub(crate) fn of(proof: &'a Proof) -> Self {
-        let (answer, outputs) = (proof.response())
-            .and_then(|bytes| Half::RESPONSE.read(bytes))
+        let response = proof.response().and_then(|bytes| Half::RESPONSE.read(bytes));
+        let error = response.as_ref().filter(|(json, _)| json.get("type").is("error"));
+        let error = error.map(|(json, _)| json.get("code")).unwrap_or_default();
+        let (answer, outputs) = response
             .filter(|(json, _)| json.get("type").string().is_some_and(|kind| kind != "error"))
             .unwrap_or_default();
         let (request, inputs) = (proof.request())
             .filter(|_| answer.is_present() || proof.response().is_none())
             .and_then(|request| Half::REQUEST.read(request.bytes))
             .unwrap_or_default();
-        Self { request, inputs, answer, outputs }
+        Self { request, inputs, answer, outputs, error }
     }
 
     /// Whether the model has only scored the prompt, and was not asked to continue it.

@@ -52,7 +52,7 @@ pub enum Failure {
     CutOff,
     #[error("line breaks were added to the file, as mail programs do")]
     Wrapped,
-    #[error("a program has changed the encoding of the file's characters")]
+    #[error("a program has changed the file's spaces or the encoding of its characters")]
     Reencoded,
     #[error("the file is damaged, or something was added to it")]
     Malformed,

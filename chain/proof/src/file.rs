@@ -22,9 +22,9 @@ use crate::proof::{Disclosure, Proof, require};
 pub const PROOF_BYTES_MAX: u64 = 256 << 20;
 
 const SCHEMA: &str = "palisade.proof/1";
-/// Any change of a file's encoding or Unicode normal form changes these characters. That tells such an
-/// accident from an edited text.
-const CHARSET: &str = "\u{e9}e\u{301}\u{1f512}";
+/// These characters change with a file's encoding or Unicode normal form, and where a run of spaces becomes
+/// one, as in HTML. That tells such an accident from an edited text.
+const CHARSET: &str = "\u{e9}  e\u{301}\u{1f512}";
 /// The most that a forged length in a binary part can allocate.
 const ALLOCATION_BYTES_MAX: usize = 1 << 20;
 
@@ -72,7 +72,7 @@ impl Proof {
                 write_binary(&mut file, &format!("{}_data", half.name), data);
             }
         }
-        if !file.is_ascii() {
+        if !file.is_ascii() || file.lines().any(|line| line.trim_start().contains("  ")) {
             write_text(&mut file, "charset", CHARSET);
         }
         write_text(&mut file, "checkpoint", &self.checkpoint().to_string());

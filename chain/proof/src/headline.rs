@@ -22,7 +22,7 @@ pub(crate) fn summary(
         return (subject + " was sent a request whose response is withheld.", Vec::new());
     }
     if !exchange.answer.is_present() {
-        return (subject + " gave no answer.", Vec::new());
+        return (format!("{subject} gave no answer{}.", cause(exchange.error)), Vec::new());
     }
     let remarks: Vec<&str> = warnings.iter().copied().filter_map(remark).collect();
     if !remarks.is_empty() {
@@ -47,6 +47,19 @@ fn subject(model: &Model) -> String {
         _ if model.confirmed => "the model that you expect".to_owned(),
         Some(name) => format!("an unconfirmed model that calls itself “{name}”"),
         None => "an unconfirmed model".to_owned(),
+    }
+}
+
+fn cause(error: Json<'_>) -> &'static str {
+    match error.string().unwrap_or_default().as_str() {
+        "too_long" => ", because the text was too long",
+        "malformed" | "invalid" | "wrong_task" | "chat_refused" | "format_refused" => {
+            ", because it does not take such a request"
+        }
+        "fuel_exhausted" | "memory_exceeded" | "response_too_large" => {
+            ", because the sender's limits were too low"
+        }
+        _ => "",
     }
 }
 
@@ -116,6 +129,10 @@ fn generation<'a>(&Exchange { request, answer, .. }: &Exchange<'a>) -> (String, 
         |choice| choice_size(choice) == 1 && (calls.is_empty() || !is_tool_name(choice));
     if whole.is_none() && choices.items().any(is_forced) {
         event += " (in part the only allowed answer)";
+    }
+    // A regular expression restricts the whole answer, which is said above.
+    if !answer.get("restricted").is_empty() && !format.get("regex").is_present() {
+        event += " (in part limited by a pattern or range)";
     }
     (event, quote)
 }

@@ -246,6 +246,11 @@ fn script(character: char) -> Option<Script> {
 
 /// Controls, format characters, unusual spaces, fillers, variation selectors, private use and the
 /// upper planes.
+/// Whether a reader may take a character for a part of a word, unlike an emoji or a space.
+pub(crate) fn is_wording(character: char) -> bool {
+    !(character == ' ' || is_hidden(character) || is_emoji(character))
+}
+
 pub(crate) fn is_hidden(character: char) -> bool {
     matches! { u32::from(character),
         0x0..=0x1f | 0x7f..=0xa0 | 0xad | 0x34f | 0x600..=0x605 | 0x61c | 0x6dd | 0x70f

@@ -9,10 +9,11 @@ use palisade_primitives::tensor::Tensor;
 use serde::Serialize;
 
 use self::Section::{Answer, Details, Question, Settings};
+use crate::content::Comparison;
 use crate::exchange::Exchange;
 use crate::failure::Failure;
 use crate::json::Json;
-use crate::marks::{Mark, Marker, Piece, Span};
+use crate::marks::{Mark, Marker, Piece, Span, is_wording};
 use crate::proof::Proof;
 use crate::tensor::ShownTensor;
 use crate::verify::Expected;
@@ -68,7 +69,8 @@ const ROLES: [Role; 4] = [
 ];
 
 fn request_label(parent: &str, name: &str, role: Option<Role>) -> Option<(Section, &'static str)> {
-    Some(match (role.map_or(parent, |_| "message"), name) {
+    let within = if parent.contains("/tool_calls/") { "call" } else { "message" };
+    Some(match (role.map_or(parent, |_| within), name) {
         ("", "task") => (Details, "Task"),
         ("", "text") => (Question, "Text"),
         ("", "pair") => (Question, "Second text"),
@@ -81,8 +83,11 @@ fn request_label(parent: &str, name: &str, role: Option<Role>) -> Option<(Sectio
         ("message", "content") => (Question, role?.1),
         ("message", "name") => (Question, "Name"),
         ("message", "reasoning_content") => (Question, "Reasoning, according to the sender"),
-        ("message", "tool_calls") => (Question, "Tool calls, according to the sender"),
+        ("message", "tool_calls") => (Question, "Tool calls"),
         ("message", "tool_call_id") => (Question, "Result of the call"),
+        ("call", "id") => (Question, "Id of the call"),
+        ("call", "name") => (Question, "Tool call, according to the sender"),
+        ("call", "arguments") => (Question, "Arguments"),
         ("/prompt/chat", "tools") => (Settings, "Tools"),
         ("/prompt/chat", "thinking") => (Settings, "Thinking"),
         ("/prompt/chat", "date") => (Settings, "Date, according to the sender"),
@@ -109,6 +114,7 @@ fn response_label(name: &str, value: Json<'_>) -> Option<(Section, &'static str)
         "text" => (Answer, "Answer"),
         "reasoning_content" => (Answer, "The model's reasoning"),
         "tool_calls" => (Answer, "Tool calls"),
+        "restricted" => (Answer, "Values that a pattern or range of the sender has limited"),
         "end" => (if value.is("complete") { Details } else { Answer }, "Why the answer ended"),
         "type" => (Details, "Type of response"),
         "model_task" => (Details, "The model's task"),
@@ -121,7 +127,16 @@ fn response_label(name: &str, value: Json<'_>) -> Option<(Section, &'static str)
     })
 }
 
-impl Rows {
+/// The rows of a proof, and what follows from the texts in them.
+pub(crate) struct Layout {
+    pub(crate) rows: Rows,
+    /// `None` unless the recipient has given an input.
+    pub(crate) comparison: Option<Comparison>,
+    /// Whether the model has missed more of the request than it does of honest ones.
+    pub(crate) is_shortened: bool,
+}
+
+impl Layout {
     /// # Errors
     /// If the model did not get one of the expected texts.
     pub(crate) fn of(
@@ -137,7 +152,8 @@ impl Rows {
             (None, Some(request)) => builder.raw(Question, "Request, as sent", request.bytes),
             (None, None) => {}
         }
-        expected.texts.iter().try_for_each(|own| builder.compare(own))?;
+        let missed = builder.missed_members();
+        expected.texts.iter().try_for_each(|own| builder.compare(own, &missed))?;
         let unplaced: Vec<&str> = builder.unread.unplaced.values().copied().collect();
         if !unplaced.is_empty() {
             let text = unplaced.join("\n");
@@ -148,7 +164,11 @@ impl Rows {
             (None, Some(response)) => builder.raw(Answer, "Response, as written", response),
             (None, None) => {}
         }
-        Ok(builder.rows)
+        Ok(Self {
+            comparison: expected.has_input().then(|| builder.comparison()),
+            is_shortened: !(missed.is_empty() && exchange.answer.get("input/truncated").is_empty()),
+            rows: builder.rows,
+        })
     }
 }
 
@@ -208,7 +228,7 @@ impl Builder<'_> {
                     let row = Row { role: role.map(|role| role.0), ..row(&member, label) };
                     self.request_value(section, row, value);
                 }
-                None if role.is_some() && name == "role" => {}
+                None if name == "role" && role.is_some() && !parent.contains("/tool_calls/") => {}
                 None if member == "/tensors" => {
                     self.tensors(Question, "Input tensor", &exchange.inputs, &expected.inputs);
                 }
@@ -217,23 +237,26 @@ impl Builder<'_> {
         }
     }
 
-    /// Opens the known containers, so the recursion is at most four levels deep.
+    /// Opens the known containers, so the recursion is at most six levels deep.
     fn request_value(&mut self, section: Section, mut own: Row, value: Json<'_>) {
         let member = own.member.as_str();
         let (parent, name) = member.rsplit_once('/').unwrap_or_default();
         let is_message =
             parent == "/prompt/chat/messages" && value.get("content").string().is_some();
-        let role = ROLES.into_iter().find(|role| is_message && value.get("role").is(role.0));
+        let is_call = parent.ends_with("/tool_calls");
+        let role = ROLES.into_iter().find(|&(role, _)| {
+            (is_message && value.get("role").is(role)) || (is_call && own.role == Some(role))
+        });
         if (role.is_some() || matches!(member, "/prompt" | "/prompt/chat" | "/format"))
             && let Some(members) = value.object()
         {
             return self.request_members(member, members, role);
         }
-        if let ("documents" | "messages", Some(items)) = (name, value.list()) {
+        if let ("documents" | "messages" | "tool_calls", Some(items)) = (name, value.list()) {
             let noun = own.label.trim_end_matches('s');
             for ((index, item), number) in items.into_iter().enumerate().zip(1_u32..) {
                 let row = row(&format!("{member}/{index}"), &format!("{noun} {number}"));
-                self.request_value(section, row, item);
+                self.request_value(section, Row { role: own.role, ..row }, item);
             }
             return;
         }
@@ -247,7 +270,51 @@ impl Builder<'_> {
         self.push(section, own, &value.text(), &unread);
     }
 
-    fn compare(&self, own: &str) -> Result<(), Failure> {
+    /// The `member` of each unread entry, except of those that honest requests have too: an optional part
+    /// of a chat that the template drops, or an emoji that the tokenizer does not know.
+    fn missed_members(&self) -> BTreeSet<Option<String>> {
+        const OPTIONAL: [&str; 6] =
+            ["/reasoning_content", "/id", "/tool_call_id", "/name", "/date", "/thinking"];
+        let is_optional = |member: &str| {
+            member.starts_with("/prompt/chat/variables")
+                || (OPTIONAL.iter().any(|name| member.ends_with(name))
+                    && !member.contains("/arguments/"))
+        };
+        let texts =
+            self.texts.iter().filter(|(member, _)| self.unread.members.contains_key(member));
+        let wording: BTreeMap<&str, Vec<u64>> =
+            texts.map(|(member, text)| (member.as_str(), wording_positions(text))).collect();
+        let has_no_wording = |member: &str, span: Json<'_>| {
+            let ([start, end], positions) = (span_of(span)?, wording.get(member)?);
+            let first = positions.get(positions.partition_point(|at| *at < start));
+            Some(first.is_none_or(|at| *at >= end))
+        };
+        let is_minor = |entry: &Json<'_>| {
+            let member = entry.get("member").string().unwrap_or_default();
+            match entry.get("reason").text().as_str() {
+                "omitted" => is_optional(&member),
+                "unknown" | "removed" => has_no_wording(&member, entry.get("span")) == Some(true),
+                _ => false,
+            }
+        };
+        let entries = self.exchange.answer.get("input/unread").items();
+        entries.filter(|entry| !is_minor(entry)).map(|entry| entry.get("member").string()).collect()
+    }
+
+    /// A model answers differently if a text is repeated, or if it seems to have written that itself.
+    fn comparison(&self) -> Comparison {
+        let request = self.exchange.request;
+        let is_own = |row: &Row| row.compared && matches!(row.role, None | Some("user"));
+        // A format can make the model write, and so read, any words before it decides.
+        let more =
+            ["format/regex", "format/json_schema", "prompt/chat/tools", "prompt/chat/variables"];
+        let is_whole = self.rows.question.iter().all(is_own)
+            && self.texts.iter().map(|(_, text)| text).eq(&self.expected.texts)
+            && more.iter().all(|member| request.get(member).is_empty());
+        if is_whole { Comparison::Whole } else { Comparison::Part }
+    }
+
+    fn compare(&self, own: &str, missed: &BTreeSet<Option<String>>) -> Result<(), Failure> {
         let mut equal = self.texts.iter().filter(|(_, text)| text == own).peekable();
         if equal.peek().is_none() {
             let words = own.split_ascii_whitespace();
@@ -261,7 +328,7 @@ impl Builder<'_> {
             });
         }
         let mut members = equal.flat_map(|(member, _)| with_ancestors(member));
-        if members.any(|member| self.unread.members.contains_key(member)) {
+        if members.any(|member| missed.contains(&Some(member.to_owned()))) {
             return Err(Failure::TextUnread);
         }
         Ok(())
@@ -274,9 +341,9 @@ impl Builder<'_> {
             match response_label(&name, value) {
                 Some(_) if value.is_empty() => {}
                 Some((section, label)) => {
-                    let scores = score_rows(&name, value, scale);
-                    let section = scores.as_ref().map_or(section, |_| Details);
-                    for (row, text) in scores.into_iter().flatten() {
+                    let items = item_rows(&name, value, scale);
+                    let section = items.as_ref().map_or(section, |_| Details);
+                    for (row, text) in items.into_iter().flatten() {
                         self.push(Answer, row, &text, &[]);
                     }
                     self.push(section, row(&format!("/{name}"), label), &value.text(), &[]);
@@ -288,16 +355,21 @@ impl Builder<'_> {
     }
 }
 
-/// The rows of a list of scores, with their texts; `None` unless it has a known form.
-fn score_rows(name: &str, list: Json<'_>, scale: Scale) -> Option<Vec<(Row, String)>> {
-    let items =
-        matches!(name, "labels" | "entities" | "ranking" | "choices").then(|| list.list())??;
+/// The rows of a list of scores or calls, with their texts; `None` unless it has a known form.
+fn item_rows(name: &str, list: Json<'_>, scale: Scale) -> Option<Vec<(Row, String)>> {
+    let has_rows = matches!(name, "labels" | "entities" | "ranking" | "choices" | "tool_calls");
+    let items = has_rows.then(|| list.list())??;
     let mut rows = Vec::new();
     for ((index, item), rank) in items.into_iter().enumerate().zip(1_u32..) {
         let text = |name| Some(item.get(name)).filter(|value| value.is_present()).map(Json::text);
         let mut push = |label: &str, text, score| {
             rows.push((Row { score, ..row(&format!("/{name}/{index}"), label) }, text));
         };
+        if name == "tool_calls" {
+            push("Tool call", text("name")?, None);
+            push("Arguments", text("arguments")?, None);
+            continue;
+        }
         let score =
             scale.show(item.get(if name == "choices" { "probability" } else { "score" }))?;
         match name {
@@ -320,6 +392,8 @@ fn score_rows(name: &str, list: Json<'_>, scale: Scale) -> Option<Vec<(Row, Stri
                 if !place.is_empty() {
                     push("Choice at", place, None);
                 }
+                let bound = if item.get("at_least").is_empty() { "" } else { "at least " };
+                let score = format!("{bound}{score}");
                 match choice_size(item) {
                     1 => push("The only allowed answer", chosen, None),
                     _ => push("Chosen among the allowed answers", chosen, Some(score)),
@@ -396,9 +470,7 @@ impl<'a> Unread<'a> {
             };
             if span.is_empty() {
                 member.whole.entry(mark).or_default().push(position);
-            } else if let [Some(start), Some(end)] =
-                Vec::from_iter(span.items().map(Json::integer))[..]
-            {
+            } else if let Some([start, end]) = span_of(span) {
                 member.spans.push((Span { start, end, mark }, position));
             }
         }
@@ -424,6 +496,14 @@ impl<'a> Unread<'a> {
         }
         spans
     }
+}
+
+fn span_of(span: Json<'_>) -> Option<[u64; 2]> {
+    span.items().map(Json::integer).collect::<Option<Vec<_>>>()?.try_into().ok()
+}
+
+fn wording_positions(text: &str) -> Vec<u64> {
+    (0..).zip(text.chars()).filter(|(_, one)| is_wording(*one)).map(|(at, _)| at).collect()
 }
 
 fn with_ancestors(pointer: &str) -> impl Iterator<Item = &str> {

@@ -73,6 +73,12 @@ def test_a_recipient_finds_the_one_letter_that_is_not_its_own(page, show):
     assert "contains your text" in page.text(".comparison.undecided")
 
 
+def test_a_text_from_a_web_form_matches_although_a_field_drops_carriage_returns(page, show):
+    show({"text": "Great film.\r\nLoved it."}, CLASSIFIED)
+    page.paste("own", "Great film.\r\nLoved it.")
+    assert "exactly what the model got" in page.text(".comparison.whole")
+
+
 def test_a_text_that_was_not_read_to_its_end_is_not_confirmed(page, show):
     unread = [{"member": "/text", "span": [7, 16], "reason": "truncated"}]
     show({"text": THREAT}, CLASSIFIED | {"input": {"unread": unread}})

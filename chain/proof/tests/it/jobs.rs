@@ -43,7 +43,7 @@ pub(crate) fn input(unread: &[Value]) -> Value {
 pub(crate) fn choice(member: &str, allowed: &[impl Serialize]) -> Value {
     json!({
         "member": member, "allowed": allowed, "chosen": 0,
-        "probability": 0.98, "unconstrained_probability": 0.0174,
+        "probability": 0.98, "at_least": false, "unconstrained_probability": 0.0174,
     })
 }
 
@@ -126,7 +126,7 @@ impl Job {
             json!({"task": "generation", "prompt": {"chat": chat}, "max_tokens": 64, "stop": []}),
             json!({
                 "type": "generation", "text": "Yes", "tool_calls": [], "end": "complete",
-                "choices": [], "tokens": 2, "input": input(&[]),
+                "choices": [], "restricted": [], "tokens": 2, "input": input(&[]),
             }),
         )
     }

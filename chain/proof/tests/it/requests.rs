@@ -88,6 +88,8 @@ fn formats(folder: &mut Folder) {
         .add_job("choices", &among(&["Yes", "No"]), "proven")
         .says("chose among 2 allowed answers: Yes")
         .says("98.00 %: Yes\nAlso allowed: No");
+    let partly_scored = among(&["Yes", "No"]).answer("/choices/0/at_least", true);
+    folder.add_job("partly-scored", &partly_scored, "proven").says("at least 98.00 %: Yes");
     folder.add_job("misspelt-rival", &among(&["Yes", "N\u{43e}"]), "proven lookalike");
     let many: Vec<&str> = "Yes a b c d e f g h i j k l m n o p".split(' ').collect();
     folder.add_job("many-choices", &among(&many), "proven").says("Also allowed: [\"Yes\",");
@@ -105,6 +107,10 @@ fn formats(folder: &mut Folder) {
         .add_job("schema", &Job::schema(&["refuse", "approve"]), "proven")
         .says("answered within the sender's JSON schema: {")
         .hides("only allowed");
+    let padded = Job::schema(&["refuse"]).answer("/choices", json!([]));
+    folder
+        .add_job("restricted", &padded.answer("/restricted", ["/decision"]), "proven")
+        .says("schema (in part limited by a pattern or range):");
     let forced = Job::schema(&["refuse"]);
     folder
         .add_job("forced-in-schema", &forced, "proven")
@@ -132,7 +138,11 @@ fn formats(folder: &mut Folder) {
         .answer("/text", "")
         .answer("/tool_calls", json!([{"name": "refuse", "arguments": "{}"}]))
         .answer("/choices", [choice("/tool_calls/0/name", &["refuse"])]);
-    folder.add_job("tool-call", &call, "proven").says("sender's tools: refuse").says("Always call");
+    folder
+        .add_job("tool-call", &call, "proven")
+        .says("sender's tools: refuse")
+        .says("Tool call: refuse\nArguments: {}")
+        .says("Always call");
     let required = call.ask("/prompt/chat/tools/choice", "required");
     folder.add_job("required-tool-call", &required, "proven").says("(a call was required)");
 }
@@ -176,7 +186,10 @@ fn chats(folder: &mut Folder) {
         turns("Blue?").answer("/input", input(&Vec::from_iter(members.iter().map(entry))))
     };
     let minor = omit(&["2/reasoning_content", "2/tool_calls/0/id", "3/tool_call_id"]);
-    folder.add_job("omitted-reasoning", &minor, "proven omitted").says("[Greet.]").says("/0/id");
+    folder
+        .add_job("omitted-reasoning", &minor, "proven omitted")
+        .says("[Greet.]")
+        .says("call: [a1]");
     folder
         .add_job("omitted-message", &omit(&["0/content", "1"]), "proven shortened_input omitted")
         .says("Instructions: [Be brief.]\nUser: [Hello]\nName: [Ada]");
@@ -248,6 +261,12 @@ fn marks(folder: &mut Folder) {
     folder
         .add_job("invisible", &job, "proven invisible lookalike unknown removed")
         .says(r"[🔪] k[\u{200d}][ж]ll[\u{fe0f}\t\u{e0041}]");
+    // BERT reads words that a blank Braille cell joins as one unknown token.
+    let joined = Job::classification("Guilty? Not\u{2800}at\u{2800}all")
+        .answer("/input", input(&[unread("/text", Some([8, 18]), "unknown")]));
+    folder
+        .add_job("unknown-words", &joined, "proven shortened_input invisible unknown")
+        .says("(input shortened)");
 }
 
 fn comparisons(folder: &mut Folder) {
@@ -274,6 +293,14 @@ fn comparisons(folder: &mut Folder) {
         prove(&dictated.ask("/prompt/chat/messages/0/content", own)),
         "proven part",
     );
+    for (name, roles) in
+        [("own-text-as-assistant", &["assistant"][..]), ("own-text-twice", &["user"; 2])]
+    {
+        let messages =
+            Vec::from_iter(roles.iter().map(|role| json!({"role": role, "content": own})));
+        add(name, prove(&Job::chat().ask("/prompt/chat/messages", messages)), "proven part");
+    }
+    add("own-text-unknown", partly(unread("/text", Some([7, 11]), "unknown")), "text_unread");
     add("other-text", asked("I will k\u{456}ll you."), "other_text");
     add("own-text-as-reference", prove(&Job::chat().ask("/reference", own)), "other_text");
     add("other-spacing", asked("I will\r\nkill you. "), "other_spacing");
@@ -283,13 +310,34 @@ fn comparisons(folder: &mut Folder) {
     add("own-text-without-request", asked(own).without_request(), "not_comparable");
     add("own-text-without-response", asked(own).without_response(), "not_comparable");
     add("own-text-refused", prove(&Job::refused(&job().request)), "not_comparable");
+
+    let emoji = Job::classification("I love it 🙂")
+        .answer("/input", input(&[unread("/text", Some([10, 11]), "unknown")]));
+    let pair = Job::classification("A").ask("/pair", "B");
+    for (name, job, texts, verdict) in [
+        ("own-text-with-emoji", &emoji, &["I love it 🙂"][..], "proven unknown whole"),
+        ("own-texts-in-order", &pair, &["A", "B"], "proven whole"),
+        ("own-texts-swapped", &pair, &["B", "A"], "proven part"),
+    ] {
+        let (proof, texts) = (prove(job), texts.iter().map(|text| (*text).into()).collect());
+        folder.add(name, proof.to_bytes(), &Recipient { texts, ..Recipient::of(&proof) }, verdict);
+    }
 }
 
 /// What only a hostile client or a later release writes.
 fn unusual_bytes(folder: &mut Folder) {
     let twice = r#"{"task":"classification","text":"good","text":"bad"}"#;
     let refused = Job::refused(twice.as_bytes());
-    folder.add_job("refused", &refused, "inconclusive").says("gave no answer.").says(twice);
+    folder.add_job("refused", &refused, "inconclusive").says("take such a request.").says(twice);
+    for (name, error, words) in [
+        ("too-long", r#""too_long","member":"/text","tokens":9,"tokens_max":8"#, "was too long."),
+        ("low-limit", r#""memory_exceeded""#, "limits were too low."),
+        ("model-trap", r#""model_trap""#, "gave no answer."),
+    ] {
+        let response = format!(r#"{{"type":"error","code":{error}}}"#).into();
+        let job = Job { response, ..Job::classification("Hello") };
+        folder.add_job(name, &job, "inconclusive").says(words);
+    }
     folder
         .add_proof(
             "refused-without-response",
@@ -320,6 +368,11 @@ fn unusual_bytes(folder: &mut Folder) {
             "unknown-role",
             r#"{"prompt":{"chat":{"messages":[{"role":"judge","content":"a"},null]}}}"#,
             "Message 1: {\"role\":\"judge\"",
+        ),
+        (
+            "unknown-in-call",
+            r#"{"prompt":{"chat":{"messages":[{"role":"tool","content":"a","tool_calls":[{"role":"b"},7]}]}}}"#,
+            "Tool call 2: 7",
         ),
         ("slash-in-name", r#"{"prompt/text":"a"}"#, "Other member: prompt/text"),
         ("lone-surrogate", r#" { "text" : "\ud800" } "#, r#"Text: "\ud800""#),

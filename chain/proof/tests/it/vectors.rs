@@ -408,6 +408,9 @@ fn travel(folder: &mut Folder) {
         "reencoded",
     );
     add("decomposed", text.replace('é', "e\u{301}").into(), "reencoded");
+    let spaced =
+        String::from_utf8(prove(&Job::classification("Nice.  Thanks")).to_bytes()).unwrap();
+    add("collapsed-spaces", spaced.replace("  ", " ").into(), "reencoded");
     add("edited-accent", text.replace("café", "cafè").into(), "altered");
 }
 
