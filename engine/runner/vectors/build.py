@@ -266,8 +266,16 @@ def text_graphs():
     v.save("decoder", [ids, *counts, port("past", T.FLOAT, [1, 1, None, 4])], logits=logits, present=cache)
 
 
+def label_graph():
+    """Takes tensors, and answers with a string."""
+    v = Vector()
+    label = v("LabelEncoder", "index", domain=ML, keys_int64s=[0, 1], values_strings=["benign", "malignant"])
+    v.save("labels", [helper.make_tensor_value_info("index", T.INT64, [1])], label=label)
+
+
 def main():
     text_graphs()
+    label_graph()
     families = [functions, elementwise, products, windows, reductions, recurrent, layout, quantized, types, control, trees]
     for family in [*families, speed]:
         vector = Vector()

@@ -62,6 +62,12 @@ pub fn text_model(task: Task) -> Result<(ModelManifest, Vec<u8>), Box<dyn Error>
     Ok((ModelManifest { card: card.to_bytes(), ..manifest }, file))
 }
 
+/// A model that takes tensors, and answers with a string.
+fn tensor_model() -> Result<(ModelManifest, Vec<u8>), Box<dyn Error>> {
+    let file = include_bytes!("../../vectors/labels.onnx").to_vec();
+    Ok((create_manifest(&file.clone().into(), "vector", "", FREE_AXIS_MAX)?, file))
+}
+
 /// Runs each request as a job. Its line says whether it was answered, and has the exact fuel and a hash of
 /// output and trace.
 ///
@@ -73,8 +79,11 @@ pub fn run_requests() -> Result<Vec<String>, Box<dyn Error>> {
     let mut lines = Vec::new();
     for cases in cases.chunk_by(|case, next| case[0] == next[0]) {
         let task = cases[0][0];
-        let ((manifest, file), mut image) =
-            (text_model(serde_json::from_value(task.into())?)?, Vec::new());
+        let (manifest, file) = match serde_json::from_value(task.into())? {
+            Task::Tensors => tensor_model()?,
+            task => text_model(task)?,
+        };
+        let mut image = Vec::new();
         load::write(load::load(&LoadRequest::of(&manifest), &mut &file[..])?, &mut image)?;
         let image = Image::leak(&image);
         for case in cases {
