@@ -267,6 +267,7 @@ pub(super) fn read(path: &Path) -> Result<Result<Proof, Failure>, Problem> {
     read_proof_file(path).map_err(|problem| {
         let cause = path.metadata().err().map(|error| format!(": {error}")).unwrap_or_default();
         Problem::new(problem.code, format!("cannot read the proof file{cause}"))
+            .hint("Check the path that you gave, and its permissions.")
     })
 }
 

@@ -87,6 +87,7 @@ def test_mistakes_are_named_and_cost_nothing(net: Net, client: Client) -> None:
     mistakes: list[tuple[Callable[[], object], str]] = [
         (lambda: client.run("missing.onnx", [1]), r"missing.onnx.*\(file.unreadable\)"),
         (lambda: client.run("missing", [1]), "palisade model import"),
+        (lambda: client.run("ab" * 32, [1]), r"no node knows.*\(model_not_found\)"),
         (lambda: client.run(b"not a model", [1]), "model.refused"),
         (lambda: client.run(wrong, [1]), "float is not an ONNX model"),
         (lambda: client.run(unknown, [1]), "Nope"),

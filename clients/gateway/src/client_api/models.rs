@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use palisade_api::ErrorCode;
 use palisade_protocol::manifest::{DimSpec, InputSpec};
 use palisade_protocol::units::Amount;
 use palisade_requests::Card;
@@ -123,7 +124,16 @@ pub(crate) fn push_model(
 fn open_named(gateway: &Gateway, name: &str) -> Result<Arc<Served>> {
     match (gateway.catalog.get(name), name.parse(), gateway.mode) {
         (Err(refusal), Ok(root), Mode::Private) if refusal.code == Code::ModelNotFound => {
-            Ok(gateway.catalog.add(Model::registered(gateway.payer.client().transport(), &root)?))
+            match Model::registered(gateway.payer.client().transport(), &root) {
+                Err(problem) if problem.code == ErrorCode::ModelUnknown => {
+                    let text = format!("no node knows a model with the root {root}");
+                    Err(Refusal {
+                        hint: Some(problem.hint),
+                        ..Refusal::new(Code::ModelNotFound, text)
+                    })
+                }
+                model => Ok(gateway.catalog.add(model?)),
+            }
         }
         (served, ..) => served,
     }

@@ -33,5 +33,6 @@ pub(super) fn if_present<T>(path: &Path, result: io::Result<T>) -> Result<Option
 }
 
 pub(super) fn failed(path: &Path, error: &io::Error) -> Problem {
-    Problem::new(ErrorCode::StorageFailed, format!("{}: {error}", path.display()))
+    let advice = "check the free space and permissions there, or choose another --state-dir";
+    Problem::new(ErrorCode::StorageFailed, format!("{}: {error}; {advice}", path.display()))
 }

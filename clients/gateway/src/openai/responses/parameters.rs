@@ -92,7 +92,7 @@ struct TextOptions {
 #[serde(deny_unknown_fields)]
 struct ReasoningOptions {
     effort: Option<ReasoningEffort>,
-    /// Has no effect, because the whole reasoning is returned.
+    /// Clients ask for a summary in order to see any reasoning. They get all of it, whatever this says.
     summary: Option<String>,
 }
 
