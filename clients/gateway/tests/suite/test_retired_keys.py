@@ -89,7 +89,7 @@ def test_a_forgery_fails_once_an_idle_gateway_has_seen_the_new_keys(own, listene
         return TrustedHeader.decode(cache.read_bytes()).voters
 
     keys = [Key(tagged("dev-key", encode(U64, TESTNET_SEED), f"{node['name']}/consensus".encode())) for node in own.net.endpoints()]
-    with Gateway(own, "--api", listener.url, "--node-timeout", "5") as gateway:
+    with Gateway(Palisade(own.program, own.folder), "--api", listener.url, "--node-timeout", "5") as gateway:
         blank = gateway.classify(image=0 * IMAGE)
         blob = output_of(gateway, job_of(blank))
         first_set = trusted_voters()
