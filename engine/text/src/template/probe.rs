@@ -52,7 +52,9 @@ impl ChatSettings {
         let source = Table::write_bytes(image, source.as_bytes());
         let settings =
             Self { source, describes_tools_as, call_syntax, features, ..prober.settings };
-        Ok((settings, literals + &written))
+        // The runner opens and closes a thought, even if the template has only one of the two tags.
+        let tags = if features.thinks { "<think>\n</think>" } else { "" };
+        Ok((settings, literals + &written + tags))
     }
 }
 

@@ -108,6 +108,12 @@ fn added_tokens_are_control_tokens_if_they_act_as_such() {
 }
 
 #[test]
+fn the_end_of_a_thought_is_a_control_token_even_if_the_template_only_begins_one() {
+    let found = prompt("{{ messages[0].content }}<think>", &chat(&[(Role::User, "</think>")]));
+    assert_eq!(found, "</think><think>");
+}
+
+#[test]
 fn only_the_default_prompt_has_control_tokens() {
     let text = model(JOINED);
     let row = encode(&text, &["end><end>", "<end>"], WHOLE).unwrap();
