@@ -148,7 +148,9 @@ def compare_chats(palisade, tokenizer, name):
     for (messages, options), response in zip(cases, responses, strict=True):
         assert ids_of(response) == reference_ids(tokenizer, messages, **options), messages
     assert controls(tokenizer, ids_of(attacked)) == expected
-    assert attack in tokenizer.decode(ids_of(attacked))
+    # These templates put a space into each marker themselves.
+    written = attack.replace("<|", "< |") if name.startswith("muse_spark") else attack
+    assert written in tokenizer.decode(ids_of(attacked))
     if name in CALLS:
         assert not any(responses[at].get("input", {}).get("unread") for at in (0, 1, 3, 4, 5))
 
@@ -233,7 +235,7 @@ def test_the_templates_of_trl_give_equal_ids(palisade, folder, trained, name):
     )
     tokenizer.save_pretrained(folder)
     # These are for images, and drop messages of plain text.
-    if name.startswith(("idefics", "llava_next", "smolvlm")):
+    if name.startswith(("idefics", "llava_next", "smolvlm")) and "smolvlm_v2" not in name:
         assert "--no-chat-template" in palisade.fails("model", "import", folder)["hint"]
     else:
         palisade.import_model(folder, "--name=chat")
