@@ -21,6 +21,9 @@ pub(super) enum NodeSpec {
     Branch(Branch),
     /// A leaf, with the range of its votes in [`Forest::votes`].
     Leaf(Range<usize>),
+    /// The node that is already stored at this index. The converters of LightGBM and XGBoost write a set
+    /// of categories as a chain of tests that all lead to one node.
+    Shared(u32),
 }
 
 /// An inner node, which tests one feature and continues with one of two children.
@@ -136,24 +139,39 @@ impl Forest {
         })
     }
 
-    /// Appends a tree in breadth-first order. `describe` maps the caller's index of a node,
-    /// starting with `root`, to its description. `describe` must fail if it is called twice for one
-    /// branch; otherwise a cycle would make this function loop forever.
+    /// Appends a tree in breadth-first order. `describe` maps the caller's index of a node, starting
+    /// with `root`, to its description, and also gets the index at which that will be stored. It must
+    /// not describe one branch twice; otherwise a cycle would make this function loop forever.
     pub(super) fn add_tree(
         &mut self,
         root: usize,
-        mut describe: impl FnMut(usize) -> Result<NodeSpec>,
+        mut describe: impl FnMut(usize, u32) -> Result<NodeSpec>,
     ) -> Result<()> {
         let first = self.nodes.len();
         let mut tree = Tree { root: to_u32(first)?, depth: 0 };
         // `queue[at]` is the caller's index of the node that is stored at `first + at`.
-        let mut queue = vec![root];
-        let (mut at, mut level_end, mut max_votes) = (0, 1, 0);
+        let (mut queue, mut is_leaf) = (vec![root], Vec::new());
+        let (mut at, mut level_end, mut max_votes, mut has_shared) = (0, 1, 0, false);
         while let Some(source) = queue.get(at) {
             if at == level_end {
                 (level_end, tree.depth) = (queue.len(), tree.depth + 1);
             }
-            match describe(*source)? {
+            let spec = describe(*source, to_u32(first + at)?)?;
+            is_leaf.push(match spec {
+                NodeSpec::Shared(original) => is_leaf[original as usize - first],
+                _ => matches!(spec, NodeSpec::Leaf(_)),
+            });
+            match spec {
+                // The copy leads where the original does, so no subtree is stored twice.
+                NodeSpec::Shared(original) => {
+                    has_shared = true;
+                    self.nodes.push(self.nodes[original as usize]);
+                    self.details.push(self.details[original as usize]);
+                    self.vote_ranges.push(self.vote_ranges[original as usize]);
+                    if let Some(empty) = self.sets.get(&original) {
+                        self.sets.insert(to_u32(first + at)?, empty.clone());
+                    }
+                }
                 NodeSpec::Leaf(range) => {
                     max_votes = range.len().max(max_votes);
                     // A leaf is a test that every value passes and that leads to the leaf itself.
@@ -168,9 +186,37 @@ impl Forest {
             }
             at += 1;
         }
+        if has_shared {
+            tree.depth = self.longest_path(first, &is_leaf)?;
+        }
         self.max_row_votes += max_votes;
         self.trees.push(tree);
         Ok(())
+    }
+
+    /// The depth of the last tree, which begins at `first`, if a node can be reached on several paths. It
+    /// visits a node when all that lead to it are done (Kahn, 1962), which never happens in a cycle.
+    fn longest_path(&self, first: usize, is_leaf: &[bool]) -> Result<usize> {
+        let count = is_leaf.len();
+        let children = |at: usize| {
+            let next = self.nodes[first + at].next as usize;
+            (!is_leaf[at]).then(|| [next - first, next - first + 1]).into_iter().flatten()
+        };
+        let (mut parents, mut depths) = (vec![0_u32; count], vec![0_u32; count]);
+        (0..count).flat_map(children).for_each(|child| parents[child] += 1);
+        let (mut ready, mut visited) = (vec![0], 0);
+        while let Some(at) = ready.pop() {
+            visited += 1;
+            for child in children(at) {
+                depths[child] = depths[child].max(depths[at] + 1);
+                parents[child] -= 1;
+                ready.extend((parents[child] == 0).then_some(child));
+            }
+        }
+        match visited == count {
+            true => Ok(depths.into_iter().fold(0, u32::max) as usize),
+            false => Err(bad_model("the branches of a tree form a cycle")),
+        }
     }
 
     /// Appends a branch whose children will be stored at `next` and `next + 1`.

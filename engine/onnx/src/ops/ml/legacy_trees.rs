@@ -5,7 +5,6 @@
 //! weights). Entries are keyed by tree id and node id and may come in any order, so both groups are
 //! sorted by that key first. Votes for a branch and nodes that no root leads to are not scored.
 
-use std::mem::replace;
 use std::ops::Range;
 
 use crate::attributes::Attributes;
@@ -33,7 +32,7 @@ pub(super) fn forest_of(
     let nodes = Nodes::of(attributes)?;
     let (votes, vote_ends) = votes_of(attributes, vote_names, &nodes)?;
     let mut forest = Forest::new(votes, targets)?;
-    let mut visited = vec![false; nodes.order.len()];
+    let mut stored_at = vec![None; nodes.order.len()];
     let same_tree = |a: &u32, b: &u32| nodes.trees[*a as usize] == nodes.trees[*b as usize];
     let mut first = 0;
     for tree in nodes.order.chunk_by(same_tree) {
@@ -41,10 +40,11 @@ pub(super) fn forest_of(
         first = range.end;
         // The root is the first node listed for its tree.
         let root = range.clone().min_by_key(|at| nodes.order[*at]).unwrap_or(0);
-        forest.add_tree(root, |at| {
-            if replace(&mut visited[at], true) {
-                return Err(bad_model("two branches lead to the same node"));
+        forest.add_tree(root, |at, index| {
+            if let Some(original) = stored_at[at] {
+                return Ok(NodeSpec::Shared(original));
             }
+            stored_at[at] = Some(index);
             nodes.describe(at, &range, || {
                 let start = at.checked_sub(1).map_or(0, |before| vote_ends[before]);
                 start..vote_ends[at]

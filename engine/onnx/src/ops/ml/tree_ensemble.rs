@@ -40,7 +40,7 @@ pub(super) fn forest_of(attributes: &Attributes, targets: usize) -> Result<Fores
     let (branch_count, leaf_count) = (branches.features.len(), leaf_targets.len());
     let mut visited = vec![false; branch_count];
     for root in list("tree_roots") {
-        forest.add_tree(to_usize(*root)?, |at| match at.checked_sub(branch_count) {
+        forest.add_tree(to_usize(*root)?, |at, _| match at.checked_sub(branch_count) {
             Some(leaf) if leaf < leaf_count => Ok(NodeSpec::Leaf(leaf..leaf + 1)),
             Some(leaf) => Err(bad_model(format!("there is no leaf {leaf}"))),
             None if replace(&mut visited[at], true) => {

@@ -76,14 +76,36 @@ fn each_branch_mode_compares_as_specified() {
     }
 }
 
+/// Nodes 0 to 2 are a chain that asks for 1, 3 and 2. Each leads to node 3, which asks for at most 2.
+#[test]
+fn several_branches_may_lead_to_one_node_but_not_back() {
+    let mut tree = TreeAttributes {
+        trees: vec![0; 6],
+        ids: (0..6).collect(),
+        features: vec![0; 6],
+        modes: vec!["BRANCH_EQ", "BRANCH_EQ", "BRANCH_EQ", "BRANCH_LEQ", "LEAF", "LEAF"],
+        thresholds: vec![1.0, 3.0, 2.0, 2.0, 0.0, 0.0],
+        true_ids: vec![3, 3, 3, 4, 0, 0],
+        false_ids: vec![1, 2, 5, 5, 0, 0],
+        missing: Vec::new(),
+        leaves: vec![4, 5],
+        targets: vec![0, 0],
+    };
+    let rows = || tensor(&[5, 1], [0.0_f32, 1.0, 2.0, 3.0, f32::NAN]);
+    assert_eq!(regress(&tree, rows()), Ok(vec![20.0, 10.0, 10.0, 20.0, 20.0]));
+    for earlier in 0..=3 {
+        tree.false_ids[3] = earlier;
+        assert_eq!(regress(&tree, rows()), Err(ErrorKind::BadModel), "{earlier}");
+    }
+}
+
 #[test]
 fn malformed_trees_are_rejected() {
     let rows = || tensor(&[1, 1], [0.5_f32]);
-    // In order: a cycle, a node with two incoming edges, two unknown children, a duplicate id, a
+    // In order: a cycle, two unknown children, a duplicate id, a
     // child in another tree, two lists that are too short, and an invalid feature, leaf and target.
-    let changes: [fn(&mut TreeAttributes); 11] = [
+    let changes: [fn(&mut TreeAttributes); 10] = [
         |tree| tree.true_ids[0] = 0,
-        |tree| tree.true_ids[0] = 2,
         |tree| tree.true_ids[0] = 3,
         |tree| tree.false_ids[0] = i64::MIN,
         |tree| tree.ids[2] = 1,
