@@ -1,11 +1,12 @@
 #!/usr/bin/env python3
-"""Train the wine example and export it as ONNX, as a user of scikit-learn would.
+"""Train the wine example and import it, as a user of scikit-learn would.
 
-    pip install -c .ci/requirements.txt scikit-learn skl2onnx
+    pip install -c .ci/requirements.txt './clients/python[tables]'
     python3 examples/wine/train.py
 
 Writes, beside this script, `wine.onnx`, twenty held-out wines as `samples.npy` and their cultivars as
-`labels.txt`. Everything is seeded. The committed files are what the tests refer to.
+`labels.txt`. It needs the program `palisade`. Everything is seeded. The tests refer to the
+committed files.
 """
 
 import pathlib
@@ -14,7 +15,8 @@ import numpy as np
 from sklearn.datasets import load_wine
 from sklearn.ensemble import RandomForestClassifier
 from sklearn.model_selection import train_test_split
-from skl2onnx import to_onnx
+
+import palisade
 
 HERE = pathlib.Path(__file__).resolve().parent
 SEED = 20260
@@ -22,20 +24,18 @@ SAMPLES = 20
 
 
 def main():
-    wines = load_wine()
+    wines = load_wine(as_frame=True)
     names = np.array(["barolo", "grignolino", "barbera"])[wines.target]
     x, held, y, truth = train_test_split(
-        wines.data.astype(np.float32), names, test_size=0.3, random_state=SEED, stratify=names
+        wines.data, names, test_size=0.3, random_state=SEED, stratify=names
     )
     forest = RandomForestClassifier(n_estimators=30, max_depth=5, random_state=SEED).fit(x, y)
     accuracy = forest.score(held, truth)
     if accuracy < 0.95:
         raise SystemExit(f"accuracy {accuracy:.3f} on the held-out wines")
     print(f"accuracy {accuracy:.3f} on {len(held)} held-out wines")
-    # The converter's defaults: labels are text, and a ZipMap makes a list of maps of the probabilities.
-    model = to_onnx(forest, x[:1])
-    (HERE / "wine.onnx").write_bytes(model.SerializeToString(deterministic=True))
-    np.save(HERE / "samples.npy", held[:SAMPLES])
+    palisade.import_model(forest, sample=x, name="wine", file=HERE / "wine.onnx")
+    np.save(HERE / "samples.npy", np.ascontiguousarray(held[:SAMPLES]))
     (HERE / "labels.txt").write_text("\n".join(truth[:SAMPLES]) + "\n")
 
 

@@ -240,6 +240,7 @@ fn stage(
         head: None,
         chat: text.chat_features(),
         end_tokens: Vec::new(),
+        table: None,
         fuel: FuelFormula::default(),
         sources: BTreeMap::new(),
     };

@@ -35,7 +35,7 @@ fn request_for(card: &Card) -> Option<Request> {
     let (text, truncate) =
         (TEXT.to_owned(), Some(Truncate { tokens: card.tokens_max, side: Side::Right }));
     let body = match card.task {
-        Task::Tensors => return None,
+        Task::Tensors | Task::Table => return None,
         Task::Embedding => RequestBody::Embedding { text, truncate },
         Task::Classification => RequestBody::Classification { text, pair: None, truncate },
         Task::TokenClassification => {

@@ -98,6 +98,13 @@ impl Model {
             .map_err(|error| {
                 Problem::new(ErrorCode::ModelRefused, printable(&error.to_string()))
             })?;
+        if !manifest.card.is_empty() {
+            check_own_card(&manifest.card).map_err(|why| {
+                let text = format!("the entry {} of the file: {why:.300}", describe::CARD_KEY);
+                Problem::new(ErrorCode::ModelRefused, printable(&text))
+                    .hint("In Python, palisade.import_model writes such a file.")
+            })?;
+        }
         Ok(Self { manifest, file })
     }
 
@@ -269,6 +276,13 @@ impl Model {
     pub(crate) fn upload(&self) -> Upload<'_> {
         Upload::new(self.root(), encode(&self.manifest), &self.manifest.file, self.file.clone())
     }
+}
+
+/// The card of a text model comes from its import, and is not in the file.
+fn check_own_card(bytes: &[u8]) -> Result<(), String> {
+    let card: Card = serde_json::from_slice(bytes).map_err(|error| error.to_string())?;
+    card.check()?;
+    card.table.map(drop).ok_or_else(|| "only the card of a table can be there".to_owned())
 }
 
 impl Input {

@@ -20,6 +20,9 @@ use crate::ModelFile;
 /// Default limit for an input axis without a fixed length. An element takes at least one byte, so
 /// this value excludes no valid input that has elements.
 pub const FREE_AXIS_MAX: u64 = INPUT_BYTES_MAX;
+/// The entry of an ONNX file's metadata that holds its card. A model of tables has one, so that one file
+/// is all that an auditor needs.
+pub const CARD_KEY: &str = "palisade.card";
 /// Maximum length of the entries that [`list_output_sizes`] spells out.
 pub const OUTPUT_LIST_BYTES_MAX: usize = 896;
 
@@ -64,13 +67,14 @@ pub fn create_manifest(
     let model = decode(file)?;
     let graph = graph_of(&model)?;
     let inputs = inputs_of(graph);
+    let card = model.metadata_props.iter().find(|entry| entry.key == CARD_KEY);
     let manifest = ModelManifest {
         version: MANIFEST_VERSION,
         kind: ModelKind::Onnx,
         name: name.to_owned(),
         licence: licence.to_owned(),
         origin: None,
-        card: Vec::new(),
+        card: card.map(|entry| entry.value.clone().into_bytes()).unwrap_or_default(),
         file: file.digest(drop)?,
         inputs: inputs.map(|input| input_spec(input, free_axis_max)).collect::<Result<_, _>>()?,
         outputs: graph.output.iter().map(output_spec).collect(),

@@ -188,6 +188,7 @@ pub fn model(choices: &mut Choices<'_>) -> (proto::Model, Vec<Tensor>) {
             opset("com.microsoft", 1),
         ],
         functions: Vec::new(),
+        metadata_props: Vec::new(),
     };
     (model, inputs)
 }

@@ -49,7 +49,7 @@ macro_rules! layouts {
 // Mirrors `proto`. Syntax: `{ field number: nested message } [field number: bytes per decoded integer]`.
 // The `*_data` integers of `Tensor` stay packed in `proto`, but are counted at their decoded size.
 layouts! {
-    MODEL: Model { 7: GRAPH, 8: OPERATOR_SET, 25: FUNCTION } []
+    MODEL: Model { 7: GRAPH, 8: OPERATOR_SET, 14: ENTRY, 25: FUNCTION } []
     OPERATOR_SET: OperatorSet {} []
     FUNCTION: Function { 7: NODE, 9: OPERATOR_SET, 11: ATTRIBUTE } []
     GRAPH: Graph { 1: NODE, 5: TENSOR, 11: VALUE, 12: VALUE, 15: SPARSE_TENSOR } []

@@ -77,6 +77,7 @@ fn load(
         graph: Some(graph),
         opset_import: opsets(opset, ml_opset),
         functions,
+        metadata_props: Vec::new(),
     };
     let mut image = Vec::new();
     Model::load(file.encode_to_vec(), &Limits::default())?.write_image(&mut image).unwrap();

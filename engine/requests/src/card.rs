@@ -6,7 +6,9 @@ use std::fmt;
 use palisade_primitives::units::Fuel;
 use serde::{Deserialize, Serialize};
 
-/// Names of the inputs and outputs of the graph of a text model.
+use crate::Table;
+
+/// Names of the inputs and outputs of the graph of a model with a card.
 pub mod ports {
     /// Token ids: i64 `[1, length]`.
     pub const INPUT_IDS: &str = "input_ids";
@@ -18,8 +20,12 @@ pub mod ports {
     pub const EMBEDDING: &str = "embedding";
     /// f32 `[1, labels]`, or `[1, length, labels]` if the model classifies tokens.
     pub const LOGITS: &str = "logits";
-    /// The logits after the head's activation, in the same shape.
+    /// The logits after the head's activation, in the same shape. For a table, the probabilities.
     pub const SCORES: &str = "scores";
+    /// The only input of a model of tables: f64 `[1, columns]`.
+    pub const ROW: &str = "row";
+    /// What a model of tables without labels gives: f32 `[1, 1]`.
+    pub const VALUE: &str = "value";
     /// A decoder gives this name to the length of its token ids if it cannot read a prompt in pieces.
     pub const WHOLE_PROMPT: &str = "whole_prompt";
 }
@@ -35,15 +41,19 @@ pub enum Task {
     Classification,
     Reranking,
     TokenClassification,
+    Table,
 }
 
-/// The card of a text model. Its manifest holds it as JSON, so the model's root covers it.
+/// The card of a model of texts or tables. Its manifest holds it as JSON, so the model's root covers it.
+/// That of a table has only `task`, `table` and `fuel`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Card {
     pub task: Task,
     /// The most tokens of one text or pair, or of a prompt and its answer.
+    #[serde(default)]
     pub tokens_max: u32,
+    #[serde(default)]
     pub vocabulary_size: u32,
     /// The length of an embedding.
     pub dimensions: Option<u32>,
@@ -51,9 +61,13 @@ pub struct Card {
     /// `None` for a model without a chat template.
     pub chat: Option<ChatFeatures>,
     /// The tokens with which the model ends an answer.
+    #[serde(default)]
     pub end_tokens: Vec<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub table: Option<Table>,
     pub fuel: FuelFormula,
     /// The SHA-256 of each file that the import has read, by its path.
+    #[serde(default)]
     pub sources: BTreeMap<String, String>,
 }
 
@@ -95,7 +109,7 @@ pub struct ChatFeatures {
 pub struct FuelFormula {
     /// The fuel for opening graph, tokenizer and template, which a job pays once.
     pub setup: u64,
-    /// A polynomial for one text, pair or prompt.
+    /// A polynomial for one text, pair, prompt or row.
     pub terms: Vec<FuelTerm>,
 }
 
@@ -147,7 +161,10 @@ impl Card {
         if self.task == Task::Tensors {
             return Err("a model that takes only tensors has no card");
         }
-        Ok(())
+        if self.table.is_some() != (self.task == Task::Table) {
+            return Err("a card has columns exactly if its task is a table");
+        }
+        self.table.as_ref().map_or(Ok(()), Table::check)
     }
 
     /// `None` if the bytes are empty or not a card.

@@ -61,7 +61,7 @@ impl Refusal {
         }
     }
 
-    fn invalid(member: &str, message: impl Display) -> Self {
+    pub(crate) fn invalid(member: &str, message: impl Display) -> Self {
         let error = RequestError::Invalid { member: member.to_owned() };
         Self { error, message: message.to_string() }
     }
@@ -89,9 +89,10 @@ impl Request {
             "/reference",
             "the reference has {bytes} bytes, at most {REFERENCE_BYTES_MAX} allowed"
         );
-        let task = self.body.task();
+        let (task, table) = (self.body.task(), card.and_then(|card| card.table.as_ref()));
         match (&self.body, card.filter(|card| card.task == task)) {
-            (RequestBody::Tensors { tensors, outputs }, _) => {
+            // A table's codes would give a proof whose numbers nobody can read.
+            (RequestBody::Tensors { tensors, outputs }, _) if table.is_none() => {
                 manifest.accepts(tensors).map_err(|error| Refusal::invalid("/tensors", error))?;
                 check_outputs(outputs, manifest)?;
             }
@@ -106,6 +107,9 @@ impl Request {
                 require!(*document_tokens != Some(0), member, "keep at least one token");
             }
             (RequestBody::Generation(generation), Some(card)) => generation.check(card)?,
+            (RequestBody::Table { row }, _) => {
+                table.map(|table| table.encode(row)).transpose()?;
+            }
             _ => {}
         }
         let keeps_a_token = self.body.truncate().is_none_or(|truncate| truncate.tokens > 0);

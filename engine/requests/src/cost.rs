@@ -7,7 +7,7 @@
 use palisade_primitives::units::Fuel;
 
 use crate::encoding::to_json;
-use crate::{Card, Chat, Generation, Prompt, Request, RequestBody, TokenCounts};
+use crate::{Card, Chat, Generation, Json, Prompt, Request, RequestBody, Table, TokenCounts};
 
 /// For the salts and hashes of a request, and for an error as its response.
 pub const REQUEST_FUEL: u64 = 12_000;
@@ -24,6 +24,12 @@ pub const SCORE_FUEL: u64 = 20;
 pub const ENTRY_FUEL: u64 = 1_000;
 /// For copying and escaping a byte of a label.
 pub const LABEL_BYTE_FUEL: u64 = 8;
+
+/// For finding and coding the value of a column, and for comparing it with one category.
+const COLUMN_FUEL: u64 = 300;
+const CATEGORY_FUEL: u64 = 20;
+/// The longest form of a number in JSON.
+const NUMBER_BYTES: usize = 24;
 
 /// For looking at a logit of a model that generates.
 pub const LOGIT_FUEL: u64 = 3;
@@ -55,11 +61,11 @@ const ENTRY_BYTES: u64 = 128;
 
 impl Request {
     /// A guess from bytes, which is above the true number for most texts and tokenizers. There is one
-    /// number for each document that is ranked, none for tensors, and otherwise one.
+    /// number for each document that is ranked, none for tensors or a row, and otherwise one.
     #[must_use]
     pub fn estimate_tokens(&self, card: &Card) -> Vec<u32> {
         let estimates = match &self.body {
-            RequestBody::Tensors { .. } => Vec::new(),
+            RequestBody::Tensors { .. } | RequestBody::Table { .. } => Vec::new(),
             RequestBody::Embedding { text, .. } | RequestBody::TokenClassification { text, .. } => {
                 vec![tokens_of(text)]
             }
@@ -81,10 +87,13 @@ impl Request {
         estimates.into_iter().map(cap).collect()
     }
 
-    /// The fuel limit for a text request with these numbers of tokens. More tokens never give less.
+    /// The fuel limit for a row, or for a text request with these numbers of tokens. More tokens never give less.
     /// The job also needs [`FuelFormula::setup`](crate::FuelFormula::setup), once.
     #[must_use]
     pub fn fuel(&self, card: &Card, tokens: &[u32]) -> Fuel {
+        if let Some(table) = &card.table {
+            return self.fuel_of_row(card, table);
+        }
         let json = to_json(self).len() as u64;
         let text = |bytes: usize| TEXT_FUEL + TEXT_BYTE_FUEL * bytes as u64;
         let tokenising = match &self.body {
@@ -98,6 +107,23 @@ impl Request {
         };
         let reading = REQUEST_FUEL + json * (REQUEST_BYTE_FUEL + JSON_BYTE_FUEL);
         Fuel(sum([reading, tokenising, self.fuel_after_tokenising(card, tokens).0]))
+    }
+
+    /// It allows for the longest value of each column. A proof shows the limits of its request and its
+    /// job, which would otherwise tell how long the other rows are.
+    fn fuel_of_row(&self, card: &Card, table: &Table) -> Fuel {
+        let columns = table.columns.iter().map(|column| {
+            let texts = column.categories().iter().filter_map(Json::as_str);
+            column.name.len() + 6 + texts.map(str::len).fold(NUMBER_BYTES, usize::max)
+        });
+        let rest = (64 + self.reference.as_ref().map_or(0, String::len)).next_multiple_of(256);
+        let json = (columns.sum::<usize>() + rest) as u64;
+        Fuel(sum([
+            REQUEST_FUEL + json * (REQUEST_BYTE_FUEL + JSON_BYTE_FUEL) + table_fuel(table),
+            card.fuel.at(TokenCounts::default()).0,
+            table.labels.len() as u64 * (SCORE_FUEL + ENTRY_FUEL),
+            row_response_bytes(table) * (RESPONSE_BYTE_FUEL + LABEL_BYTE_FUEL),
+        ]))
     }
 
     /// The part of [`Self::fuel`] that is for the graph and the response.
@@ -132,6 +158,7 @@ impl Request {
         let labels = labels(card).iter().map(|label| ENTRY_BYTES + label.len() as u64);
         let answer = match &self.body {
             RequestBody::Tensors { .. } => 0,
+            RequestBody::Table { .. } => return card.table.as_ref().map_or(0, row_response_bytes),
             RequestBody::Embedding { .. } => 4 * dimensions(card),
             RequestBody::Classification { .. } => labels.sum(),
             RequestBody::TokenClassification { .. } => {
@@ -160,6 +187,17 @@ impl Generation {
         let generated = u64::from(self.max_tokens.min(card.tokens_max)) + choices;
         TokenCounts { input, generated, scored }
     }
+}
+
+/// The fuel for checking a row and turning it into numbers. It does not depend on the values.
+#[must_use]
+pub fn table_fuel(table: &Table) -> u64 {
+    let categories = table.columns.iter().map(|column| column.categories().len() as u64);
+    sum(categories.map(|count| COLUMN_FUEL + count * CATEGORY_FUEL))
+}
+
+fn row_response_bytes(table: &Table) -> u64 {
+    64 + sum(table.labels.iter().map(|label| 48 + label.len() as u64))
 }
 
 /// An upper bound on the fuel for choosing and scoring tokens, outside the graph.

@@ -22,6 +22,7 @@ mod error;
 mod json;
 mod request;
 mod response;
+mod table;
 #[cfg(test)]
 mod tests;
 
@@ -35,3 +36,4 @@ pub use self::error::RequestError;
 pub use self::json::Json;
 pub use self::request::*;
 pub use self::response::*;
+pub use self::table::*;

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::encoding::tensor_headers;
-use crate::{Card, Chat, Json, Message, Role, Task, Tensor, ToolChoice, Tools};
+use crate::{Card, Chat, Json, Message, Role, Row, Task, Tensor, ToolChoice, Tools};
 
 /// One question to a model, which runs apart from the other requests of its job.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -14,7 +14,8 @@ pub struct Request {
     pub reference: Option<String>,
 }
 
-/// What the model gets. It must be for the task in the model's card, or else tensors.
+/// What the model gets. It must be for the task in the model's card, or tensors for any model but
+/// one of tables.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(tag = "task", rename_all = "kebab-case", deny_unknown_fields)]
 pub enum RequestBody {
@@ -51,6 +52,9 @@ pub enum RequestBody {
         document_tokens: Option<u32>,
     },
     Generation(Box<Generation>),
+    Table {
+        row: Row,
+    },
 }
 
 /// Allows validators to shorten a text. Without it, a text that is too long is an error: an insult after
@@ -164,7 +168,7 @@ impl Request {
     pub fn of_text(card: &Card, text: &str, max_tokens: u32) -> Option<Self> {
         let (text, truncate, aggregation) = (text.to_owned(), None, Aggregation::default());
         Some(match card.task {
-            Task::Tensors | Task::Reranking => return None,
+            Task::Tensors | Task::Reranking | Task::Table => return None,
             Task::Embedding => RequestBody::Embedding { text, truncate }.into(),
             Task::Classification => {
                 RequestBody::Classification { text, pair: None, truncate }.into()
@@ -186,7 +190,7 @@ impl RequestBody {
     #[must_use]
     pub fn truncate(&self) -> Option<Truncate> {
         match self {
-            Self::Tensors { .. } => None,
+            Self::Tensors { .. } | Self::Table { .. } => None,
             Self::Embedding { truncate, .. }
             | Self::Classification { truncate, .. }
             | Self::TokenClassification { truncate, .. }
@@ -204,6 +208,7 @@ impl RequestBody {
             Self::TokenClassification { .. } => Task::TokenClassification,
             Self::Reranking { .. } => Task::Reranking,
             Self::Generation(_) => Task::Generation,
+            Self::Table { .. } => Task::Table,
         }
     }
 }
@@ -243,6 +248,12 @@ impl From<RequestBody> for Request {
 impl From<Generation> for Request {
     fn from(generation: Generation) -> Self {
         RequestBody::Generation(Box::new(generation)).into()
+    }
+}
+
+impl From<Row> for Request {
+    fn from(row: Row) -> Self {
+        RequestBody::Table { row }.into()
     }
 }
 

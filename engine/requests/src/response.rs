@@ -41,6 +41,19 @@ pub enum Response {
         input: InputUsage,
     },
     Generation(Box<Generated>),
+    Table {
+        /// All classes, the most likely first. Empty if the model gives a number.
+        labels: Vec<Probability>,
+        value: Option<f32>,
+    },
+}
+
+/// A class of a row.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct Probability {
+    pub label: String,
+    /// From 0 to 1.
+    pub score: f32,
 }
 
 /// How much of a request's text the model has read.
@@ -200,11 +213,11 @@ pub struct Token {
 }
 
 impl Response {
-    /// `None` for an error and for tensors.
+    /// `None` unless it answers a text.
     #[must_use]
     pub fn input(&self) -> Option<&InputUsage> {
         match self {
-            Self::Error(_) | Self::Tensors { .. } => None,
+            Self::Error(_) | Self::Tensors { .. } | Self::Table { .. } => None,
             Self::Embedding { input, .. }
             | Self::Classification { input, .. }
             | Self::TokenClassification { input, .. }

@@ -194,7 +194,7 @@ fn output<'t>(
 }
 
 /// The elements of an output, of which there is at least one.
-fn finite_numbers<'t>(
+pub(crate) fn finite_numbers<'t>(
     context: &mut Context<'_>,
     outputs: &'t [Tensor],
     name: &str,
@@ -217,7 +217,7 @@ fn finite_numbers<'t>(
 }
 
 /// Pays for an entry of the response with this label.
-fn charge_entry(context: &mut Context<'_>, label: &str) -> Result<(), RequestError> {
+pub(crate) fn charge_entry(context: &mut Context<'_>, label: &str) -> Result<(), RequestError> {
     context.charge(ENTRY_FUEL + label.len() as u64 * LABEL_BYTE_FUEL)?;
     context.reserve(ENTRY_MEMORY + label.len() as u64 * LABEL_BYTE_MEMORY)
 }

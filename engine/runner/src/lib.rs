@@ -30,6 +30,7 @@ pub mod report;
 pub mod request;
 mod run;
 mod speed;
+mod table;
 mod task;
 mod tensor;
 mod trial;

@@ -26,7 +26,7 @@ use palisade_requests::cost::{JSON_BYTE_FUEL, REQUEST_BYTE_FUEL, REQUEST_FUEL};
 use palisade_requests::{Card, RequestError};
 use palisade_text::Text;
 
-use crate::context::{Context, CpuClock, Failure, GraphRuns, TextModel};
+use crate::context::{Context, CpuClock, Failure, GraphRuns};
 use crate::report::{RefusalReason, RunnerReport, RunnerResult};
 use crate::request::RunRequest;
 use crate::{ENGINE_ONNX, task};
@@ -137,10 +137,11 @@ pub(crate) fn run(
     }
     // A shorter bundle is refused below.
     let secret = JobSecret::of_bundle(bundle).unwrap_or(JobSecret([0; JobSecret::LEN]));
+    let has_text = model.as_ref().is_ok_and(|model| model.text.is_some());
     let runs = GraphRuns {
         threads: request.threads.into(),
         // Reading the clock is a system call, which a model without text steps does not need.
-        clock: clock.filter(|_| !request.model.card.is_empty()).unwrap_or(Duration::default),
+        clock: clock.filter(|_| has_text).unwrap_or(Duration::default),
         trace: TraceHasher::new(&request.job, &secret),
         fuel: 0,
         cpu: Duration::ZERO,
@@ -183,15 +184,13 @@ impl Job<'_> {
         };
         check_manifest(manifest, graph)?;
         let card = read_card(manifest, model)?;
-        let text_model =
-            card.as_ref().zip(model.text.as_ref()).map(|(card, text)| TextModel { card, text });
         let records = read_requests(bundle, *limits)?;
 
         let start = (self.runs.clock)();
         let mut responses = Vec::with_capacity(records.len());
         for (index, record) in records.iter().enumerate() {
             let response = self.within_limits(graph, record, |context| {
-                task::respond(context, manifest, text_model, record.bytes)
+                task::respond(context, manifest, card.as_ref(), model.text.as_ref(), record.bytes)
             })?;
             responses.push(response.unwrap_or_else(|Failure { error, remark }| {
                 self.remark.get_or_insert_with(|| format!("request {index}: {remark}"));
@@ -284,7 +283,7 @@ fn read_card(manifest: &ModelManifest, model: &Loaded<'_>) -> Result<Option<Card
     let card =
         Card::from_bytes(&manifest.card).ok_or_else(|| bad_model("the card is malformed"))?;
     card.check().map_err(bad_model)?;
-    if model.text.is_none() {
+    if model.text.is_none() && card.table.is_none() {
         return Err(bad_model("the model has a card, but no tokenizer"));
     }
     Ok(Some(card))

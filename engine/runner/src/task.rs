@@ -6,12 +6,13 @@ use palisade_protocol::job_files::RESPONSE_BYTES_MIN;
 use palisade_protocol::manifest::ModelManifest;
 use palisade_requests::cost::JSON_BYTE_FUEL;
 use palisade_requests::{
-    JSON_BYTES_MAX, OUTPUTS_MAX, Request, RequestBody, RequestError, Response, Task,
+    Card, JSON_BYTES_MAX, OUTPUTS_MAX, Request, RequestBody, RequestError, Response, Task,
 };
+use palisade_text::Text;
 
 use crate::context::{Context, Failure, TextModel};
 use crate::encoder::Encoder;
-use crate::{generation, tensor};
+use crate::{generation, table, tensor};
 
 /// Memory for parsing a byte of JSON. The parser buffers all values twice, and a list takes two bytes.
 const JSON_BYTE_MEMORY: u64 = 256;
@@ -26,7 +27,8 @@ const NAME_FUEL: u64 = 20;
 pub(crate) fn respond(
     context: &mut Context<'_>,
     manifest: &ModelManifest,
-    text_model: Option<TextModel<'_>>,
+    card: Option<&Card>,
+    text: Option<&Text<'_>>,
     bytes: &[u8],
 ) -> Result<Vec<u8>, Failure> {
     // Longer JSON is not parsed.
@@ -41,25 +43,34 @@ pub(crate) fn respond(
         let comparisons = outputs.len().min(OUTPUTS_MAX) * manifest.outputs.len();
         context.charge(comparisons as u64 * NAME_FUEL)?;
     }
-    let card = text_model.map(|model| model.card);
     request.check(manifest, card)?;
     let model_task = card.map_or(Task::Tensors, |card| card.task);
     if let RequestBody::Tensors { tensors, outputs } = request.body {
         return tensor::respond(context, tensors, &outputs, model_task);
     }
-    let model = text_model.ok_or(RequestError::WrongTask { model_task })?;
-    // Text code computes on one thread and cannot change the model. So its panic is the same on every
-    // host, and leaves nothing behind. That of the engine may have been caused by the host.
-    let response =
-        match catch_unwind(AssertUnwindSafe(|| respond_to_text(context, model, &request))) {
-            Ok(response) => response?.to_bytes(),
-            Err(panic) if context.is_in_graph() => resume_unwind(panic),
-            Err(_) => {
-                return Err(Failure::new(RequestError::TokenizerFailed, "text code has panicked"));
-            }
-        };
+    let columns = card.and_then(|card| card.table.as_ref());
+    let response = match (&request.body, columns, card.zip(text)) {
+        (RequestBody::Table { row }, Some(table), _) => table::respond(context, table, row)?,
+        (_, _, Some((card, text))) => catching_panics(context, TextModel { card, text }, &request)?,
+        _ => return Err(RequestError::WrongTask { model_task }.into()),
+    };
+    let response = response.to_bytes();
     context.charge_response(response.len() as u64)?;
     Ok(response)
+}
+
+/// Text code computes on one thread and cannot change the model. So its panic is the same on every host,
+/// and leaves nothing behind. That of the engine may have been caused by the host.
+fn catching_panics(
+    context: &mut Context<'_>,
+    model: TextModel<'_>,
+    request: &Request,
+) -> Result<Response, Failure> {
+    match catch_unwind(AssertUnwindSafe(|| respond_to_text(context, model, request))) {
+        Ok(response) => response,
+        Err(panic) if context.is_in_graph() => resume_unwind(panic),
+        Err(_) => Err(Failure::new(RequestError::TokenizerFailed, "text code has panicked")),
+    }
 }
 
 fn respond_to_text(
@@ -82,7 +93,7 @@ fn respond_to_text(
         RequestBody::Generation(body) => {
             Ok(Response::Generation(generation::respond(context, model, request, body)?.into()))
         }
-        RequestBody::Tensors { .. } => {
+        RequestBody::Tensors { .. } | RequestBody::Table { .. } => {
             Err(RequestError::WrongTask { model_task: model.card.task }.into())
         }
     }

@@ -12,6 +12,7 @@ After a change here or in the engine, run `cargo run -p palisade-runner --exampl
 and replace `protocol::engine::CONFORMANCE_DIGEST` with the one that it prints to stderr.
 """
 
+import json
 import pathlib
 
 import numpy as np
@@ -273,7 +274,32 @@ def label_graph():
     v.save("labels", [helper.make_tensor_value_info("index", T.INT64, [1])], label=label)
 
 
+def table_graph():
+    """A tree in which two branches lead to one node, as LightGBM writes a set of categories."""
+    v = Vector()
+    declined = v(
+        "TreeEnsembleRegressor", "row", domain=ML, n_targets=1,
+        nodes_treeids=[0] * 6, nodes_nodeids=[0, 1, 2, 3, 4, 5], nodes_featureids=[1, 1, 0, 0, 0, 0],
+        nodes_values=[1.0, 2.0, 30.0, 0.0, 0.0, 0.0], nodes_modes=["BRANCH_EQ", "BRANCH_EQ", "BRANCH_LEQ"] + ["LEAF"] * 3,
+        nodes_truenodeids=[2, 2, 3, 0, 0, 0], nodes_falsenodeids=[1, 5, 4, 0, 0, 0],
+        target_treeids=[0] * 3, target_nodeids=[3, 4, 5], target_ids=[0] * 3, target_weights=[1.0000004, 0.83, 0.5],
+    )
+    scores = v("Concat", v("Sub", np.array(1, F), declined), declined, axis=1)
+    v.save("table", [helper.make_tensor_value_info("row", T.DOUBLE, [None, 3])], scores=scores)
+    columns = [
+        {"name": "age", "type": "number", "missing": False},
+        {"name": "home", "type": "category", "categories": ["own", "rent", "other"], "missing": True},
+        {"name": "known", "type": "boolean", "missing": False},
+    ]
+    fuel = {"setup": 300_000, "terms": [{"coefficient": 20_000, "factors": []}]}
+    card = {"task": "table", "table": {"columns": columns, "labels": ["approved", "declined"]}, "fuel": fuel}
+    model = onnx.load(HERE / "table.onnx")
+    helper.set_model_props(model, {"palisade.card": json.dumps(card)})
+    onnx.save(model, HERE / "table.onnx")
+
+
 def main():
+    table_graph()
     text_graphs()
     label_graph()
     families = [functions, elementwise, products, windows, reductions, recurrent, layout, quantized, types, control, trees]

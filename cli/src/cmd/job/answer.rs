@@ -109,6 +109,10 @@ fn words(response: &Response) -> Vec<String> {
             ranking.iter().map(line).collect()
         }
         Response::Generation(generated) => generation(generated),
+        Response::Table { labels, value } => {
+            let labels = labels.iter().take(LABELS_MAX).map(|one| scored(one.score, &one.label));
+            labels.chain(value.map(|value| value.to_string())).collect()
+        }
     }
 }
 

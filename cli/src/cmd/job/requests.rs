@@ -7,7 +7,7 @@ use palisade_api::{ErrorCode, Problem, printable, refuse};
 use palisade_keystore::file::read_user_file;
 use palisade_protocol::limits::{INPUT_BYTES_MAX, REQUESTS_MAX};
 use palisade_sdk::requests::{
-    Aggregation, Card, Format, Generation, JSON_BYTES_MAX, Message, Prompt, RequestBody, Role,
+    Aggregation, Card, Format, Generation, JSON_BYTES_MAX, Message, Prompt, RequestBody, Role, Row,
     Side, Task, Truncate,
 };
 use palisade_sdk::{Model, Request, Result};
@@ -16,11 +16,12 @@ use serde::de::DeserializeOwned;
 use super::inputs;
 
 const MAX_TOKENS_DEFAULT: u32 = 128;
+const TAKES_ROWS: &str = "this model takes a row of a table: give it with --row";
 const HINT: &str = "palisade model show MODEL names its task, and palisade model run --help the \
                     options for each task.";
 
 #[derive(clap::Args, Debug)]
-#[command(group(ArgGroup::new("kind").args(["text", "prompt", "requests", "input"])))]
+#[command(group(ArgGroup::new("kind").args(["text", "prompt", "row", "requests", "input"])))]
 pub(crate) struct RequestArgs {
     /// Text to classify or embed, the query for a reranker, or a message to a language model. Repeat it
     /// for several requests.
@@ -29,14 +30,18 @@ pub(crate) struct RequestArgs {
     /// Text for a language model to continue, without its chat template. Repeat it for several requests.
     #[arg(long, value_name = "TEXT")]
     prompt: Vec<String>,
-    /// File with one request for a text model on each line, as JSON; - is standard input.
+    /// Row for a model of tables, such as '{"age": 41, "housing": "rent"}'. Repeat it for several
+    /// requests.
+    #[arg(long, value_name = "JSON")]
+    row: Vec<String>,
+    /// File with one request for a model of texts or tables on each line, as JSON; - is standard input.
     #[arg(long, value_name = "FILE")]
     requests: Option<PathBuf>,
     /// Tensor as a .npy file, FILE or NAME=FILE; repeat for each input of the model.
     #[arg(long, value_name = "[NAME=]FILE")]
     input: Vec<String>,
     /// Name of an output tensor to return; repeat for each. By default all outputs of the model.
-    #[arg(long, value_name = "NAME", conflicts_with_all = ["text", "prompt", "requests"])]
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["text", "prompt", "row", "requests"])]
     output_name: Vec<String>,
     /// Your own label, such as a case number. Proofs show it, and the model does not read it.
     #[arg(long, value_name = "TEXT")]
@@ -47,7 +52,7 @@ pub(crate) struct RequestArgs {
 
 /// What applies to each `--text` or `--prompt`.
 #[derive(clap::Args, Debug)]
-#[group(multiple = true, conflicts_with_all = ["requests", "input"])]
+#[group(multiple = true, conflicts_with_all = ["row", "requests", "input"])]
 struct TextOptions {
     /// The second text for a classifier of pairs, such as a hypothesis.
     #[arg(long, value_name = "TEXT")]
@@ -82,6 +87,11 @@ impl RequestArgs {
         let card = model.card();
         let mut requests = match (&self.requests, &card) {
             (Some(path), _) => read_lines(path)?,
+            _ if !self.row.is_empty() => {
+                let row = |json: &String| parse::<Row>(json.as_bytes(), "--row").map(Request::from);
+                self.row.iter().map(row).collect::<Result<_>>()?
+            }
+            (None, Some(card)) if card.task == Task::Table => return Err(refused(TAKES_ROWS)),
             (None, Some(card)) if self.input.is_empty() => self.of_texts(card)?,
             _ if self.text.is_empty() && self.prompt.is_empty() => {
                 let (tensors, outputs) =
@@ -154,6 +164,7 @@ impl RequestArgs {
             Task::Tensors => {
                 return Err(refused("this model takes tensors: give them with --input"));
             }
+            Task::Table => return Err(refused(TAKES_ROWS)),
             Task::Embedding => RequestBody::Embedding { text, truncate },
             Task::Classification => {
                 RequestBody::Classification { text, pair: options.text_pair.clone(), truncate }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use palisade_models::Precision;
 use palisade_protocol::manifest::{ModelManifest, Origin};
 use palisade_sdk::proof::import_command;
-use palisade_sdk::requests::{Card, ChatFeatures, Task};
+use palisade_sdk::requests::{Card, ChatFeatures, Column, ColumnKind, Task};
 use serde::Serialize;
 
 /// It is the word of the model's author, so its strings are untrusted.
@@ -14,6 +14,8 @@ pub(super) struct CardDocument {
     pub(super) task: Task,
     pub(super) tokens_max: Option<u32>,
     labels: Option<Vec<String>>,
+    /// Null unless it is a model of tables.
+    columns: Option<Vec<Column>>,
     /// Null without a chat template.
     chat: Option<ChatFeatures>,
     /// The SHA-256 of each file that the import has read, by its path.
@@ -37,10 +39,14 @@ impl CardDocument {
     pub(super) fn of(model: &ModelManifest) -> Self {
         let card = Card::from_bytes(&model.card);
         let card = card.as_ref();
+        let table = card.and_then(|card| card.table.as_ref());
+        let labels = card.and_then(|card| card.head.as_ref()).map(|head| &head.labels);
+        let labels = labels.or(table.map(|table| &table.labels));
         Self {
             task: card.map_or(Task::Tensors, |card| card.task),
-            tokens_max: card.map(|card| card.tokens_max),
-            labels: card.and_then(|card| Some(card.head.as_ref()?.labels.clone())),
+            tokens_max: card.filter(|_| table.is_none()).map(|card| card.tokens_max),
+            labels: labels.filter(|labels| !labels.is_empty()).cloned(),
+            columns: table.map(|table| table.columns.clone()),
             chat: card.and_then(|card| card.chat),
             sources: card.map(|card| card.sources.clone()).unwrap_or_default(),
             precision: card.and_then(|_| precision_of(model)),
@@ -54,6 +60,7 @@ impl CardDocument {
         rows.extend(self.tokens_max.map(|max| ("context", format!("{max} tokens"))));
         rows.extend(self.precision.clone().map(|precision| ("precision", precision)));
         rows.extend(self.labels.iter().map(|labels| ("labels", labels.join(", "))));
+        rows.extend(self.columns.iter().flatten().map(|column| ("column", describe(column))));
         if let Some(ChatFeatures { thinks, calls_tools, .. }) = self.chat {
             let features = [(true, "yes"), (thinks, ", thinks"), (calls_tools, ", calls tools")];
             rows.push((
@@ -75,9 +82,21 @@ impl CardDocument {
         match self.task {
             Task::Tensors => "--input FILE.npy",
             Task::Reranking => "--text QUERY --document TEXT",
+            Task::Table => "--row JSON",
             _ => "--text TEXT",
         }
     }
+}
+
+fn describe(Column { name, kind, missing }: &Column) -> String {
+    let values = match kind {
+        ColumnKind::Number => "a number".to_owned(),
+        ColumnKind::Boolean => "true or false".to_owned(),
+        ColumnKind::Category { categories } => {
+            Vec::from_iter(categories.iter().map(ToString::to_string)).join(", ")
+        }
+    };
+    format!("{name}: {values}{}", if *missing { ", or null" } else { "" })
 }
 
 /// A model from a folder has no origin, but the import ends every name with the precision.

@@ -122,7 +122,7 @@ struct ImportDocument<'a> {
     file: String,
     /// The files of the source that went into the model.
     embedded: Vec<EmbeddedDocument>,
-    /// Null for a model of tensors, and if this host cannot run the model.
+    /// Null for a model that takes no text, and if this host cannot run the model.
     trial: Option<String>,
     /// The publisher's settings that are not applied.
     notices: Vec<String>,
@@ -164,6 +164,7 @@ impl ImportDocument<'_> {
             Task::Generation => "/v1/chat/completions or /v1/completions".to_owned(),
             Task::Classification | Task::TokenClassification => format!("/models/{name}"),
             Task::Reranking => "/v2/rerank".to_owned(),
+            Task::Table => format!("/v1/models/{name}:predict"),
         };
         lines.push(format!("the gateway serves it at POST {route}"));
         lines.join("\n") + "\nnext: palisade gateway"
@@ -236,7 +237,7 @@ pub(super) fn import(context: &Context, args: &ImportArgs) -> Result<Exit> {
 /// A text model's answer in one line, so that nobody pays to publish a model that cannot answer. `None`,
 /// after a notice, if this host cannot run the model: validators still can.
 fn trial(context: &Context, engine: &LocalEngine, model: &Model) -> Result<Option<String>> {
-    if model.card().is_none() {
+    if model.card().is_none_or(|card| card.task == Task::Table) {
         return Ok(None);
     }
     if let Err(Problem { detail, .. }) = local::check_host(model) {

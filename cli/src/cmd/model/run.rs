@@ -86,14 +86,14 @@ pub(super) fn run(context: &Context, args: &RunArgs) -> Result<Exit> {
     Err(answer::with_advice(problem, Some(error)).into())
 }
 
-/// `None` unless all requests are texts that got an answer.
+/// `None` for tensors, and if a text got no answer.
 fn card_limit(model: &Model, requests: &[Request], responses: &[Response]) -> Option<u64> {
     let card = model.card()?;
     requests.iter().zip(responses).try_fold(card.fuel.setup, |sum, (request, response)| {
-        let tokens = match (card.task, response.input()?) {
-            // The response counts only the tokens of all documents together.
-            (Task::Reranking, _) => request.estimate_tokens(&card),
-            (_, input) => vec![input.tokens],
+        let tokens = match card.task {
+            // A ranking counts only the tokens of all documents together.
+            Task::Reranking | Task::Table => request.estimate_tokens(&card),
+            _ => vec![response.input()?.tokens],
         };
         Some(sum.saturating_add(request.fuel(&card, &tokens).0))
     })

@@ -54,6 +54,7 @@ pub(crate) fn model(graph: proto::Graph) -> proto::Model {
         graph: Some(graph),
         opset_import: vec![proto::OperatorSet { domain, version }],
         functions: Vec::new(),
+        metadata_props: Vec::new(),
     }
 }
 

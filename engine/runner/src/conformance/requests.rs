@@ -1,4 +1,4 @@
-//! Whole requests for tiny text models, so that the digest also covers the runner's own rules and prices.
+//! Whole requests for tiny models, so that the digest also covers the runner's own rules and prices.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -29,10 +29,10 @@ const LIMITS: JobLimits =
 /// The manifest and the file of a model with random weights, whose tokens are bytes.
 ///
 /// # Errors
-/// For [`Task::Tensors`].
+/// For a task that has no text.
 pub fn text_model(task: Task) -> Result<(ModelManifest, Vec<u8>), Box<dyn Error>> {
     let (graph, labels): (&[u8], &[&str]) = match task {
-        Task::Tensors => return Err("not a text task".into()),
+        Task::Tensors | Task::Table => return Err("not a text task".into()),
         Task::Embedding => (include_bytes!("../../vectors/reranker.onnx"), &[]),
         Task::Reranking => (include_bytes!("../../vectors/reranker.onnx"), &["relevant"]),
         Task::Classification => (include_bytes!("../../vectors/classifier.onnx"), &["a", "b", "c"]),
@@ -55,6 +55,7 @@ pub fn text_model(task: Task) -> Result<(ModelManifest, Vec<u8>), Box<dyn Error>
         head: (!labels.is_empty()).then_some(Head { labels, activation: Activation::Softmax }),
         chat: template.map(|_| ChatFeatures::default()),
         end_tokens: vec![257],
+        table: None,
         fuel: FuelFormula { setup: 100_000_000, terms: terms.into() },
         sources: BTreeMap::new(),
     };
@@ -62,10 +63,8 @@ pub fn text_model(task: Task) -> Result<(ModelManifest, Vec<u8>), Box<dyn Error>
     Ok((ModelManifest { card: card.to_bytes(), ..manifest }, file))
 }
 
-/// A model that takes tensors, and answers with a string.
-fn tensor_model() -> Result<(ModelManifest, Vec<u8>), Box<dyn Error>> {
-    let file = include_bytes!("../../vectors/labels.onnx").to_vec();
-    Ok((create_manifest(&file.clone().into(), "vector", "", FREE_AXIS_MAX)?, file))
+fn with_manifest(file: &[u8]) -> Result<(ModelManifest, Vec<u8>), Box<dyn Error>> {
+    Ok((create_manifest(&file.to_vec().into(), "vector", "", FREE_AXIS_MAX)?, file.to_vec()))
 }
 
 /// Runs each request as a job. Its line says whether it was answered, and has the exact fuel and a hash of
@@ -80,7 +79,8 @@ pub fn run_requests() -> Result<Vec<String>, Box<dyn Error>> {
     for cases in cases.chunk_by(|case, next| case[0] == next[0]) {
         let task = cases[0][0];
         let (manifest, file) = match serde_json::from_value(task.into())? {
-            Task::Tensors => tensor_model()?,
+            Task::Tensors => with_manifest(include_bytes!("../../vectors/labels.onnx"))?,
+            Task::Table => with_manifest(include_bytes!("../../vectors/table.onnx"))?,
             task => text_model(task)?,
         };
         let mut image = Vec::new();

@@ -60,6 +60,7 @@ impl Toy {
         };
         let term = |factor| FuelTerm { coefficient: 20_000, factors: vec![factor] };
         let card = Card {
+            table: None,
             task: Task::Generation,
             tokens_max: 2_000,
             vocabulary_size: size.try_into().unwrap(),

@@ -1,0 +1,184 @@
+//! [`Table`]: the columns of a model that decides about one row, such as a loan application.
+//!
+//! A request names each value, and validators turn the row into numbers. So a proof shows
+//! `"housing":"rent"`, and nobody but the model's author chooses the code that stands for it.
+
+use std::collections::BTreeSet;
+
+use indexmap::IndexMap;
+use serde::{Deserialize, Serialize};
+
+use crate::{Json, Refusal};
+
+/// Maximum number of columns of a table.
+pub const COLUMNS_MAX: usize = 1_024;
+/// So many names or categories are listed in an error.
+const LISTED_MAX: usize = 12;
+
+/// The values of a request by the names of their columns, in any order. `null` is a missing value.
+pub type Row = IndexMap<String, Json>;
+
+/// The part of a card that describes the rows of a model, and its answers.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Table {
+    /// In the order of the graph's input [`ports::ROW`](crate::ports::ROW).
+    pub columns: Vec<Column>,
+    /// The name of each class. A model without any gives a number.
+    pub labels: Vec<String>,
+    /// Columns of the author's data that the model does not read, such as ids. A client may drop them from
+    /// its rows. No request has them, so no proof suggests that they have counted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ignored: Vec<String>,
+}
+
+/// One value of a row.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Column {
+    pub name: String,
+    #[serde(flatten)]
+    pub kind: ColumnKind,
+    /// Whether the value may be `null`, which the graph gets as NaN.
+    pub missing: bool,
+}
+
+/// Which values a column has, and the number that the graph gets for each.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(tag = "type", rename_all = "snake_case")]
+pub enum ColumnKind {
+    Number,
+    /// 0 or 1.
+    Boolean,
+    /// The position of the value in this list of strings, numbers or booleans.
+    Category {
+        categories: Vec<Json>,
+    },
+}
+
+impl Table {
+    /// The input of the graph for a row: one number for each column.
+    ///
+    /// # Errors
+    /// For the first column that is unknown or absent, or does not have such a value.
+    pub fn encode(&self, row: &Row) -> Result<Vec<f64>, Refusal> {
+        let names = || self.columns.iter().map(|column| &column.name);
+        // A misspelt name is also an absent one, and is the more helpful of the two.
+        if row.len() != self.columns.len() || !names().all(|name| row.contains_key(name)) {
+            let known = BTreeSet::from_iter(names());
+            if let Some(name) = row.keys().find(|name| !known.contains(name)) {
+                return Err(refusal(name, &format!("is unknown; the model has {}", list(names()))));
+            }
+        }
+        let encode = |column: &Column| {
+            let value = row.get(&column.name).ok_or_else(|| "is absent".to_owned());
+            value.and_then(|value| column.encode(value)).map_err(|why| refusal(&column.name, &why))
+        };
+        self.columns.iter().map(encode).collect()
+    }
+
+    pub(crate) fn check(&self) -> Result<(), &'static str> {
+        let names = BTreeSet::from_iter(self.columns.iter().map(|column| &column.name));
+        if names.len() != self.columns.len() || !(1..=COLUMNS_MAX).contains(&names.len()) {
+            return Err("a table has 1 to 1,024 columns with different names");
+        }
+        let is_nested = |value: &Json| matches!(value, Json::Array(_) | Json::Object(_));
+        if self.columns.iter().flat_map(Column::categories).any(is_nested) {
+            return Err("a category is a string, a number or a boolean");
+        }
+        Ok(())
+    }
+}
+
+impl Column {
+    /// Empty unless it is a column of categories.
+    #[must_use]
+    pub fn categories(&self) -> &[Json] {
+        if let ColumnKind::Category { categories } = &self.kind { categories } else { &[] }
+    }
+
+    /// The error completes a sentence about the column.
+    fn encode(&self, value: &Json) -> Result<f64, String> {
+        let shown = || format!("{:.80}", value.to_string());
+        match (&self.kind, value) {
+            (_, Json::Null) if self.missing => Ok(f64::NAN),
+            (_, Json::Null) => {
+                Err("needs a value; the model takes no missing one there".to_owned())
+            }
+            (ColumnKind::Number, _) => {
+                value.as_f64().ok_or_else(|| format!("takes a number, not {}", shown()))
+            }
+            (ColumnKind::Boolean, Json::Bool(truth)) => Ok(f64::from(*truth)),
+            (ColumnKind::Boolean, _) => Err(format!("takes true or false, not {}", shown())),
+            (ColumnKind::Category { categories }, _) => {
+                // 3 and 3.0 are one category.
+                let is_equal = |known: &Json| match (known, value) {
+                    (Json::Number(one), Json::Number(other)) if one.is_f64() || other.is_f64() => {
+                        one.as_f64() == other.as_f64()
+                    }
+                    _ => known == value,
+                };
+                let found = (0_u32..).zip(categories).find(|(_, known)| is_equal(known));
+                found.map(|(code, _)| f64::from(code)).ok_or_else(|| {
+                    format!("has no category {}; it has {}", shown(), list(categories.iter()))
+                })
+            }
+        }
+    }
+}
+
+fn refusal(column: &str, why: &str) -> Refusal {
+    let member = format!("/row/{}", column.replace('~', "~0").replace('/', "~1"));
+    Refusal::invalid(&member, format_args!("the column \"{column:.80}\" {why}"))
+}
+
+fn list(items: impl ExactSizeIterator<Item = impl ToString>) -> String {
+    let more = items.len().checked_sub(LISTED_MAX).filter(|more| *more > 0);
+    let listed = items.take(LISTED_MAX).map(|item| format!("{:.80}", item.to_string()));
+    Vec::from_iter(listed.chain(more.map(|more| format!("and {more} more")))).join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn encode(row: &str) -> Result<String, String> {
+        let table = r#"{"labels": [], "columns": [
+            {"name": "age", "type": "number", "missing": false},
+            {"name": "a/b", "type": "boolean", "missing": true},
+            {"name": "home", "type": "category", "categories": ["own", 3, true], "missing": true}]}"#;
+        let table: Table = serde_json::from_str(table).unwrap();
+        match table.encode(&serde_json::from_str(row).unwrap()) {
+            Ok(numbers) => Ok(format!("{numbers:?}")),
+            Err(refusal) => Err(format!("{} {refusal}", refusal.member().unwrap())),
+        }
+    }
+
+    #[test]
+    fn values_become_numbers_in_the_order_of_the_card() {
+        for (row, expected) in [
+            (r#"{"home": "own", "a/b": true, "age": 41}"#, "[41.0, 1.0, 0.0]"),
+            (r#"{"age": -0.1, "a/b": false, "home": 3.0}"#, "[-0.1, 0.0, 1.0]"),
+            (r#"{"age": 1e300, "a/b": null, "home": true}"#, "[1e300, NaN, 2.0]"),
+        ] {
+            assert_eq!(encode(row).unwrap(), expected);
+        }
+    }
+
+    #[test]
+    fn an_error_names_its_column() {
+        for (row, expected) in [
+            (r#"{"Age": 1, "a/b": null, "home": 3}"#, r#"/row/Age the column "Age" is unknown;"#),
+            (r#"{"age": 1, "home": 3}"#, r#"/row/a~1b the column "a/b" is absent"#),
+            (r#"{"age": null, "a/b": null, "home": 3}"#, r#"/row/age the column "age" needs a"#),
+            (r#"{"age": "1", "a/b": null, "home": 3}"#, r#"/row/age the column "age" takes a num"#),
+            (r#"{"age": 1, "a/b": 1, "home": 3}"#, r#"/row/a~1b the column "a/b" takes true or"#),
+            (
+                r#"{"age": 1, "a/b": null, "home": "3"}"#,
+                r#"/row/home the column "home" has no cat"#,
+            ),
+        ] {
+            let found = encode(row).unwrap_err();
+            assert!(found.starts_with(expected), "{found}");
+        }
+    }
+}
