@@ -61,9 +61,15 @@ impl Proof {
         proof.with_disclosure(Disclosure { leaf: decode(&leaf, Part::Leaf)?, request, response })
     }
 
-    /// Writes the proof file.
+    /// Writes the proof file: [`Self::request_part`], and then [`Self::job_part`].
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
+        (self.request_part() + &self.job_part()).into_bytes()
+    }
+
+    /// The beginning of the file, with all that differs between the requests of a job.
+    #[must_use]
+    pub fn request_part(&self) -> String {
         let mut file = format!("{{\n  \"schema\": \"{SCHEMA}\"");
         let request = self.request().map(|request| request.bytes);
         for (half, bytes) in [(Half::REQUEST, request), (Half::RESPONSE, self.response())] {
@@ -75,13 +81,19 @@ impl Proof {
         if !file.is_ascii() || file.lines().any(|line| line.trim_start().contains("  ")) {
             write_text(&mut file, "charset", CHARSET);
         }
+        write_binary(&mut file, "leaf", &self.request_leaf().map(encode).unwrap_or_default());
+        file
+    }
+
+    /// The rest of the file, which whoever keeps many proofs of a job needs only once.
+    #[must_use]
+    pub fn job_part(&self) -> String {
+        let mut file = String::new();
         write_text(&mut file, "checkpoint", &self.checkpoint().to_string());
         write_binary(&mut file, "statement", &encode(self.statement()));
         write_binary(&mut file, "path", &encode(self.path()));
         write_binary(&mut file, "model", &self.model().map(encode).unwrap_or_default());
-        write_binary(&mut file, "leaf", &self.request_leaf().map(encode).unwrap_or_default());
-        file.push_str("\n}\n");
-        file.into_bytes()
+        file + "\n}\n"
     }
 }
 

@@ -81,8 +81,11 @@ fn event<'a>(exchange: &Exchange<'a>) -> (String, Json<'a>) {
         Scale::of(answer).show(best.get("score")).filter(|_| best.get("label").is_present());
     let document = document_number(answer.get("ranking").first());
     let event = match (answer.get("type").text().as_str(), score, document) {
-        ("classification", Some(score), _) => {
+        ("classification" | "table", Some(score), _) => {
             return (format!("gave its highest score, {score}, to the label"), best.get("label"));
+        }
+        ("table", ..) if let Some(number) = Scale::Raw.show(answer.get("value")) => {
+            &format!("computed the number {number}")
         }
         ("reranking", _, Some(number)) => &format!("ranked document {number} first"),
         ("token-classification", ..) => "labelled the words of a text",

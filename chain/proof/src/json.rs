@@ -1,5 +1,6 @@
 //! [`Json`]: reads JSON one level at a time, so that nothing is rounded, reordered or nested deeply.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::Deserializer as _;
@@ -7,7 +8,7 @@ use serde::de::{Error as _, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
 /// Larger objects and lists are shown as they are written, which bounds the rows of a report.
-const MEMBERS_MAX: usize = 64;
+const MEMBERS_MAX: usize = 1_024;
 const ITEMS_MAX: usize = 4_096;
 
 /// A value as it is written. An absent value has no characters.
@@ -82,9 +83,9 @@ impl<'a> Visitor<'a> for Members {
     }
 
     fn visit_map<A: MapAccess<'a>>(self, mut map: A) -> Result<Self::Value, A::Error> {
-        let mut members = Self::Value::new();
+        let (mut members, mut names) = (Self::Value::new(), BTreeSet::new());
         while let Some((name, value)) = map.next_entry::<String, &RawValue>()? {
-            if members.len() == MEMBERS_MAX || members.iter().any(|(other, _)| *other == name) {
+            if members.len() == MEMBERS_MAX || !names.insert(name.clone()) {
                 return Err(A::Error::custom("too many members, or a repeated one"));
             }
             members.push((name, Json(value.get())));

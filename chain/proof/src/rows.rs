@@ -13,7 +13,7 @@ use crate::content::Comparison;
 use crate::exchange::Exchange;
 use crate::failure::Failure;
 use crate::json::Json;
-use crate::marks::{Mark, Marker, Piece, Span, is_wording};
+use crate::marks::{Mark, Marker, Piece, Span, escape, is_wording};
 use crate::proof::Proof;
 use crate::tensor::ShownTensor;
 use crate::verify::Expected;
@@ -32,12 +32,15 @@ pub struct Rows {
     pub details: Vec<Row>,
 }
 
-/// One value. Only `text` and the strings of a tensor are the words of a sender or a model.
+/// One value. Only `column`, `text` and the strings of a tensor are the words of a sender or a model.
 #[derive(Clone, PartialEq, Debug, Default, Serialize)]
 pub struct Row {
     /// A JSON pointer into the request or the response.
     pub member: String,
     pub label: String,
+    /// The name of the value in the row of a table.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub column: Option<String>,
     pub text: Vec<Piece>,
     /// The role of the chat message that it belongs to.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -73,6 +76,7 @@ fn request_label(parent: &str, name: &str, role: Option<Role>) -> Option<(Sectio
     Some(match (role.map_or(parent, |_| within), name) {
         ("", "task") => (Details, "Task"),
         ("", "text") => (Question, "Text"),
+        ("", "row") => (Question, "Row"),
         ("", "pair") => (Question, "Second text"),
         ("", "query") => (Question, "Query"),
         ("", "documents") => (Question, "Documents"),
@@ -112,6 +116,7 @@ fn request_label(parent: &str, name: &str, role: Option<Role>) -> Option<(Sectio
 fn response_label(name: &str, value: Json<'_>) -> Option<(Section, &'static str)> {
     Some(match name {
         "text" => (Answer, "Answer"),
+        "value" => (Answer, "Number"),
         "reasoning_content" => (Answer, "The model's reasoning"),
         "tool_calls" => (Answer, "Tool calls"),
         "restricted" => (Answer, "Values that a pattern or range of the sender has limited"),
@@ -251,6 +256,18 @@ impl Builder<'_> {
             && let Some(members) = value.object()
         {
             return self.request_members(member, members, role);
+        }
+        if let Some(columns) = value.object().filter(|_| member == "/row") {
+            for (name, value) in columns {
+                let (label, text) = match value.0 {
+                    "null" => ("Missing value", String::new()),
+                    _ if Scale::Raw.show(value).is_some() => ("Number", value.text()),
+                    _ => ("Value", value.text()),
+                };
+                let row = Row { column: Some(escape(&name)), ..row(member, label) };
+                self.push(section, row, &text, &[]);
+            }
+            return;
         }
         if let ("documents" | "messages" | "tool_calls", Some(items)) = (name, value.list()) {
             let noun = own.label.trim_end_matches('s');

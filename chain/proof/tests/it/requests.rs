@@ -8,9 +8,30 @@ use crate::jobs::{HOSTILE, Job, choice, input, unread};
 use crate::vectors::{Folder, Recipient};
 
 pub(crate) fn add_cases(folder: &mut Folder) {
-    for add in [tasks, formats, chats, marks, comparisons, unusual_bytes] {
+    for add in [tasks, tables, formats, chats, marks, comparisons, unusual_bytes] {
         add(folder);
     }
+}
+
+fn tables(folder: &mut Folder) {
+    let job = |row: &str, answer: &str| Job {
+        request: format!(r#"{{"task":"table","row":{row},"reference":"case-114"}}"#).into(),
+        response: format!(r#"{{"type":"table",{answer}}}"#).into(),
+        ..Job::chat()
+    };
+    let row = r#"{"age":41,"income":52000,"housing":"rent","employer":null,"owner":false}"#;
+    let labels = r#""labels":[{"label":"declined","score":0.83},{"label":"approved","score":0.17}],"value":null"#;
+    let decision = Job { index: 6, count: 11, ..job(row, labels) };
+    folder
+        .add_job("table", &decision, "proven")
+        .says("highest score, 83.00 %, to the label: declined")
+        .says("Number: 52000\nValue: rent\nMissing value: \nValue: false");
+    let number = job(row, r#""labels":[],"value":123456.5"#);
+    folder.add_job("table-number", &number, "proven").says("computed the number 123456.5.");
+    let hostile = job(r#"{"a\n\u202eb":"1 · income 9","":"","list":[1],"zip":"10115"}"#, labels);
+    folder.add_job("table-hostile", &hostile, "proven").says("Value: [1]\nValue: 10115");
+    let twice = job(r#"{"age":41,"age":14}"#, labels);
+    folder.add_job("table-repeated-column", &twice, "proven").says(r#"Row: {"age":41,"age":14}"#);
 }
 
 fn tasks(folder: &mut Folder) {
@@ -382,9 +403,9 @@ fn unusual_bytes(folder: &mut Folder) {
         folder.add_job(name, &Job { request: request.into(), ..Job::chat() }, "proven").says(words);
     }
     let response =
-        r#"{"type":"table","value":0.10,"labels":[7],"input":{"unread":[{"reason":"new"}]}}"#;
+        r#"{"type":"forecast","level":0.10,"labels":[7],"input":{"unread":[{"reason":"new"}]}}"#;
     let later = Job { response: response.into(), ..Job::chat() };
     folder
         .add_job("unknown-response", &later, "proven shortened_input")
-        .says("value: 0.10\nExact scores: [7]");
+        .says("level: 0.10\nExact scores: [7]");
 }

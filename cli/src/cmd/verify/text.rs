@@ -5,7 +5,7 @@ use palisade_clock::timestamp::rfc3339;
 use palisade_protocol::statement::OUTCOME_OK;
 use palisade_sdk::CheckpointSource;
 use palisade_sdk::proof::report::{
-    ClaimedOrigin, Content, Integer, Limits, Model, Proven, Row, ShownTensor,
+    ClaimedOrigin, Content, Integer, Limits, Model, Piece, Proven, Row, ShownTensor,
 };
 use palisade_sdk::proof::{Failure, Report};
 
@@ -106,6 +106,11 @@ fn section(page: &mut Page, heading: &str, rows: &[Row]) {
     }
     let mut previous = None;
     for row in rows {
+        if let Some(column) = &row.column {
+            let name = Piece { text: format!("{column}: "), marks: Vec::new() };
+            page.pieces(&format!("  {:<14}", row.label), &[&[name], &row.text[..]].concat());
+            continue;
+        }
         // The labels of a classification are one list.
         if previous.replace(&row.label) != Some(&row.label) || row.score.is_none() {
             let compared = if row.compared { " (equal to yours)" } else { "" };
@@ -173,7 +178,8 @@ fn job(page: &mut Page, Proven { job, request, .. }: &Proven) {
             format!("{}; this one has the index {}", request.count, request.index),
         );
         if let Some(Limits { fuel, memory_bytes, response_bytes }) = &request.limits {
-            let bytes = format!("{response_bytes} bytes of response, {memory_bytes} of memory");
+            let bytes =
+                format!("{response_bytes} bytes of response, {memory_bytes} bytes of memory");
             page.field("its limits", format!("{fuel} fuel, {bytes}"));
         }
     }
@@ -189,7 +195,7 @@ fn job(page: &mut Page, Proven { job, request, .. }: &Proven) {
         format!("{}, with the conformance digest {}", job.engine, job.conformance),
     );
     if let Some(fuel) = job.fuel {
-        page.field("fuel used", fuel);
+        page.field("fuel used", format!("{fuel}, by the whole job"));
     }
     let (fuel, output, memory) = (job.fuel_limit, job.output_bytes_limit, job.memory_bytes_limit);
     page.field(
