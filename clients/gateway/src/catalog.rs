@@ -36,6 +36,7 @@ impl Served {
                 Task::Generation => "generates text; use POST /v1/chat/completions",
                 Task::Classification => "classifies texts; use POST /models/NAME",
                 Task::TokenClassification => "finds entities; use POST /models/NAME",
+                Task::Table => "takes rows of a table; use POST /v1/models/NAME:predict",
                 Task::Reranking => {
                     "ranks documents; use POST /v2/rerank. If it scores single texts, import it \
                      with --task classification"

@@ -26,8 +26,17 @@ pub(crate) struct Checks {
 }
 
 impl Checks {
+    pub(crate) fn check_all(
+        &self,
+        served: &Served,
+        requests: &[Request],
+        fields: Fields<'_>,
+    ) -> Result<()> {
+        requests.iter().enumerate().try_for_each(|(at, one)| self.check(served, one, at, fields))
+    }
+
     /// Checks the request at position `at` of a call.
-    pub(crate) fn check(
+    fn check(
         &self,
         served: &Served,
         request: &Request,
@@ -37,7 +46,9 @@ impl Checks {
         let card = served.card.as_ref();
         let checked = request.check(&served.model.manifest, card);
         checked.map_err(|refusal| fields.refuse(at, &refusal.error, &refusal.message))?;
-        if let Some(card) = card.filter(|_| request.body.task() != Task::Tensors) {
+        if let Some(card) =
+            card.filter(|_| ![Task::Tensors, Task::Table].contains(&request.body.task()))
+        {
             check_length(card, request, at, fields)?;
         }
         match &request.body {
@@ -97,7 +108,7 @@ fn check_length(card: &Card, request: &Request, at: usize, fields: Fields<'_>) -
 /// The most bytes of text that the model has to read at once, and the member to blame for them.
 fn longest_input(body: &RequestBody) -> (String, usize) {
     let bytes = match body {
-        RequestBody::Tensors { .. } => 0,
+        RequestBody::Tensors { .. } | RequestBody::Table { .. } => 0,
         RequestBody::Embedding { text, .. } | RequestBody::TokenClassification { text, .. } => {
             text.len()
         }

@@ -136,7 +136,7 @@ fn rerank(
     });
     let warnings = ranking.truncated.iter().map(|text| format!("{text} was truncated")).collect();
     let answer = CohereRanking {
-        id: ranking.ids[0].job.to_string(),
+        id: ranking.ids[0].short(),
         results: results.collect(),
         meta: CohereMeta { warnings },
     };

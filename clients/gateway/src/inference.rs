@@ -5,24 +5,28 @@
 pub(crate) mod datatype;
 pub(crate) mod describe;
 mod elements;
+mod table;
 mod tensors;
 
 use palisade_protocol::limits::INPUT_BYTES_MAX;
+use palisade_protocol::tensor::Tensor;
 use palisade_protocol::units::Fuel;
-use palisade_requests::RequestBody;
+use palisade_requests::{RequestBody, Response, Table};
 use palisade_sdk::npy::Array;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use self::elements::Elements;
 use self::tensors::{RequestInput, ResponseOutput};
+use crate::catalog::Served;
 use crate::error::{Refusal, Result};
 use crate::fields::Fields;
 use crate::metadata::Metadata;
 use crate::payer::{Call, Terms};
 use crate::request::HttpRequest;
+use crate::request_id::RequestId;
 use crate::response::HttpResponse;
-use crate::{Gateway, json};
+use crate::{Gateway, json, tables};
 
 /// The one version of every model.
 const VERSION: &str = "1";
@@ -100,7 +104,8 @@ fn model_name(http: &HttpRequest) -> &str {
 /// Run a model on tensors
 ///
 /// With the header `Inference-Header-Content-Length`, a body is that many bytes of JSON, followed by the
-/// elements of the tensors that have a `binary_data_size`.
+/// elements of the tensors that have a `binary_data_size`. A model for tables takes an input for each column,
+/// or one matrix.
 #[utoipa::path(post, path = "/v2/models/{model}/infer", tag = "Inference protocol",
     request_body(content((InferenceRequest = "application/json"), ("application/octet-stream"))),
     responses((status = 200, description = "The verified outputs",
@@ -114,20 +119,20 @@ pub(crate) fn infer(gateway: &Gateway, http: &HttpRequest, body: Vec<u8>) -> Res
     let arrays = read_inputs(http, inputs, binary)?;
     drop(body);
 
-    let (tensors, params) = (served.model.tensors(arrays)?, gateway.payer.params()?);
-    let outputs: Vec<String> = chosen.iter().map(|output| output.name.clone()).collect();
-    served.model.check_outputs(&outputs)?;
-    let fuel_limit = parameters.fuel_limit.map(|fuel| Fuel(fuel).rounded_up());
-    if fuel_limit.is_some_and(|fuel| fuel == Fuel::ZERO || fuel > params.job_fuel_max) {
+    let (fuel_limit, params) = (parameters.fuel_limit.map(Fuel), gateway.payer.params()?);
+    let terms = Terms { fuel_limit: fuel_limit.map(Fuel::rounded_up), ..Terms::default() };
+    if terms.fuel_limit.is_some_and(|fuel| fuel == Fuel::ZERO || fuel > params.job_fuel_max) {
         let why = format!("must be between 1 and {}", params.job_fuel_max);
         return Err(Refusal::invalid("parameters.fuel_limit", why));
     }
-    let fields = Fields { name: &|_, _| "inputs".to_owned(), truncation: "" };
-    let answers = Call::begin(gateway, http, &served, parameters.store, fields)?
-        .with_terms(Terms { fuel_limit, ..Terms::default() })
-        .run(&[parameters.metadata.label(RequestBody::Tensors { tensors, outputs })])?;
+    let names = chosen.iter().map(|output| output.name.clone()).collect();
+    let inference = Inference { gateway, http, served: &served, parameters: &parameters, terms };
+    let (ids, tensors) = match served.card.as_ref().and_then(|card| card.table.as_ref()) {
+        Some(table) => inference.of_rows(table, arrays, names)?,
+        None => inference.of_tensors(arrays, names)?,
+    };
 
-    let (job, tensors) = (answers[0].id.job, answers[0].response.tensors());
+    let job = ids[0].job;
     let (mut outputs, mut binary) = (Vec::new(), Vec::new());
     for (at, tensor) in tensors.iter().enumerate() {
         let is_binary = chosen.get(at).and_then(|output| output.parameters.binary_data);
@@ -138,7 +143,7 @@ pub(crate) fn infer(gateway: &Gateway, http: &HttpRequest, body: Vec<u8>) -> Res
             outputs.push(ResponseOutput::json(tensor));
         }
     }
-    let id = id.unwrap_or_else(|| job.to_string());
+    let id = id.unwrap_or_else(|| ids[0].short());
     // The input is gone, so the largest answer fits after the largest input.
     http.hold_only(2 * (id.len() + tensors.iter().map(|it| it.elements.len()).sum::<usize>()));
     let json_bytes = outputs.iter().flat_map(|it| &it.data).map(Elements::json_bytes_max).sum();
@@ -146,7 +151,63 @@ pub(crate) fn infer(gateway: &Gateway, http: &HttpRequest, body: Vec<u8>) -> Res
     let parameters =
         InferenceJob { job: job.to_string(), model_root: served.model.root().to_string() };
     let answer = InferenceResponse { model_name, model_version: VERSION, id, parameters, outputs };
-    Ok(respond(&answer, &binary).of_job(job))
+    Ok(respond(&answer, &binary).of_requests(ids))
+}
+
+struct Inference<'a> {
+    gateway: &'a Gateway,
+    http: &'a HttpRequest,
+    served: &'a Served,
+    parameters: &'a InferenceParameters,
+    terms: Terms,
+}
+
+/// Both take the inputs and the names of the chosen outputs, and return the requests' ids and the outputs.
+impl Inference<'_> {
+    fn of_tensors(
+        &self,
+        inputs: Vec<(Option<String>, Array)>,
+        outputs: Vec<String>,
+    ) -> Result<(Vec<RequestId>, Vec<Tensor>)> {
+        let tensors = self.served.model.tensors(inputs)?;
+        self.served.model.check_outputs(&outputs)?;
+        let request = self.parameters.metadata.label(RequestBody::Tensors { tensors, outputs });
+        let answer = self.call(&|_, _| "inputs".to_owned())?.run(&[request])?.remove(0);
+        match answer.response {
+            Response::Tensors { tensors, .. } => Ok((vec![answer.id], tensors)),
+            _ => Err(Refusal::unexpected(answer.id)),
+        }
+    }
+
+    fn of_rows(
+        &self,
+        table: &Table,
+        inputs: Vec<(Option<String>, Array)>,
+        chosen: Vec<String>,
+    ) -> Result<(Vec<RequestId>, Vec<Tensor>)> {
+        let rows = table::rows(self.http, table, inputs)?;
+        let all = table::outputs(table, rows.len() as u64);
+        let names = Vec::from_iter(all.iter().map(|output| &output.name));
+        let find = |name: &String| all.iter().find(|output| output.name == *name).cloned();
+        let outputs = match chosen.len() {
+            0 => Some(all.clone()),
+            count => chosen.iter().map(find).collect::<Option<_>>().filter(|_| count <= all.len()),
+        };
+        let mut outputs = outputs
+            .ok_or_else(|| Refusal::invalid("outputs", format!("the model has {names:?}")))?;
+        let requests = tables::requests_of(self.http, &self.parameters.metadata, rows)?;
+        let answers = self.call(&|at, _| format!("inputs, row {at}"))?.run(&requests)?;
+        for output in &mut outputs {
+            answers.iter().try_for_each(|answer| table::append(output, table, answer))?;
+        }
+        Ok((answers.iter().map(|answer| answer.id).collect(), outputs))
+    }
+
+    fn call<'a>(&'a self, name: &'a (dyn Fn(usize, &str) -> String + Sync)) -> Result<Call<'a>> {
+        let fields = Fields { name, truncation: "" };
+        let call = Call::begin(self.gateway, self.http, self.served, self.parameters.store, fields);
+        Ok(call?.with_terms(self.terms))
+    }
 }
 
 /// Reserves the memory for the elements of inputs. The request, the job and the SDK's result have them

@@ -44,6 +44,7 @@ mod request_id;
 mod response;
 mod routes;
 mod server;
+mod tables;
 mod texts;
 mod trial;
 

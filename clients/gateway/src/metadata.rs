@@ -1,14 +1,18 @@
 //! [`Metadata`]: the caller's own labels for a request, such as a case number.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use palisade_requests::{Request, RequestBody};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::error::Result;
+use crate::error::{Refusal, Result};
 use crate::json::TEXT_COPIES;
 use crate::request::HttpRequest;
+
+/// Sets the reference for a caller whose framework passes on headers, but not `metadata`.
+pub(crate) const REFERENCE_HEADER: &str = "Palisade-Reference";
 
 /// OpenAI's limits.
 const ENTRIES_MAX: usize = 16;
@@ -51,6 +55,23 @@ impl Metadata {
         http.reserve(bodies.len() * TEXT_COPIES * bytes)?;
         Ok(bodies.map(|body| Request { body, reference: reference.clone() }).collect())
     }
+}
+
+/// The requests of a call, with the reference in its [`REFERENCE_HEADER`].
+pub(crate) fn with_header_reference<'a>(
+    http: &HttpRequest,
+    requests: &'a [Request],
+) -> Result<Cow<'a, [Request]>> {
+    let Some(reference) = http.header(REFERENCE_HEADER) else { return Ok(requests.into()) };
+    if reference.is_empty() || requests.iter().any(|request| request.reference.is_some()) {
+        let why = "must be a text in UTF-8, and the body must not give a reference too";
+        return Err(Refusal::invalid(REFERENCE_HEADER, why));
+    }
+    let bytes = requests.iter().map(|one| one.to_bytes().len() + TEXT_COPIES * reference.len());
+    http.reserve(bytes.sum())?;
+    let label =
+        |one: &Request| Request { body: one.body.clone(), reference: Some(reference.to_owned()) };
+    Ok(requests.iter().map(label).collect())
 }
 
 impl TryFrom<BTreeMap<String, String>> for Metadata {

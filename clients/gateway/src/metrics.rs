@@ -15,6 +15,7 @@ pub(crate) struct Metrics {
     pub(crate) request_seconds: HistogramVec,
     pub(crate) signed: IntCounter,
     pub(crate) joined: IntCounter,
+    pub(crate) gathered: IntCounter,
     pub(crate) waiting: IntGauge,
     pub(crate) rent: IntCounter,
     pub(crate) spent: IntGauge,
@@ -44,6 +45,10 @@ impl Metrics {
             joined: registry.counter(
                 "palisade_gateway_jobs_joined_total",
                 "Jobs that a retry did not pay again.",
+            )?,
+            gathered: registry.counter(
+                "palisade_gateway_requests_gathered_total",
+                "HTTP requests that were answered by a job which they shared with others.",
             )?,
             waiting: registry.gauge(
                 "palisade_gateway_retries_waiting",

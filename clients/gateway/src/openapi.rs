@@ -8,6 +8,7 @@ use utoipa::{OpenApi, PartialSchema as _};
 
 use crate::Gateway;
 use crate::error::Result;
+use crate::metadata::REFERENCE_HEADER;
 use crate::protocol::{
     ClientError, CohereError, HuggingFaceError, InferenceError, OpenAiError, Protocol,
 };
@@ -34,6 +35,7 @@ use crate::routes::{self, Route};
     crate::inference::describe::model_metadata,
     crate::inference::describe::model_ready,
     crate::inference::infer,
+    crate::tables::predict_rows,
     crate::client_api::account,
     crate::client_api::status,
     crate::client_api::models::open_model,
@@ -110,8 +112,11 @@ fn complete(operation: &mut Operation, route: &Route) {
     }
     let key = ParameterBuilder::new().name("Idempotency-Key").parameter_in(ParameterIn::Header);
     add(key.description(Some("Requests with the same key are paid once")));
+    let reference =
+        ParameterBuilder::new().name(REFERENCE_HEADER).parameter_in(ParameterIn::Header);
+    add(reference.description(Some("Your own label for the requests, in place of metadata")));
     if let Some(RefOr::T(answer)) = operation.responses.responses.get_mut("200") {
-        for (name, text) in [(REQUEST_ID, "The first job"), (JOBS, "All jobs, if at most 48")] {
+        for (name, text) in [(REQUEST_ID, "The first request"), (JOBS, "All jobs, if at most 48")] {
             answer.headers.insert(
                 name.to_owned(),
                 HeaderBuilder::new().description(Some(text)).build().into(),

@@ -5,6 +5,7 @@ mod call;
 mod delivery;
 mod files;
 mod folders;
+mod gathering;
 mod identity;
 mod job_file;
 mod journal;
@@ -14,6 +15,7 @@ mod recent;
 mod record;
 mod requests;
 mod run;
+mod shared_job;
 mod spending;
 
 use std::path::Path;
@@ -33,9 +35,10 @@ pub(crate) use self::delivery::Delivery;
 use self::folders::Folders;
 pub(crate) use self::identity::Identity;
 pub(crate) use self::output_memory::TENSOR_COPIES;
-pub(crate) use self::proof_store::{Listed, ProofStore};
+pub(crate) use self::proof_store::{Filter, Listed, ProofStore};
 pub(crate) use self::requests::Attempt;
 use self::requests::Requests;
+use self::shared_job::SharedJobs;
 use self::spending::Spending;
 use crate::error::{OUTBID, Refusal, Result};
 use crate::metrics::{Counted, Metrics};
@@ -99,6 +102,7 @@ pub(crate) struct Payer {
     mode: Mode,
     spending: Spending,
     requests: Arc<Requests>,
+    shared: SharedJobs,
     proofs: ProofStore,
     places: Semaphore,
     metrics: Metrics,
@@ -118,8 +122,9 @@ impl Payer {
         let folders = Folders::open(state, &format!("{chain:.16}-{}", wallet.address()))?;
         let [spending, requests, proofs] = [folders::SPENDING, folders::REQUESTS, folders::PROOFS]
             .map(|part| folders.own.join(part));
-        Ok(Self {
+        let payer = Self {
             spending: Spending::open(spending, mode, limits.daily, today)?,
+            shared: SharedJobs::new(folders.own.join(folders::GATHERED)),
             requests: Requests::new(requests, mode, limits.retry_window),
             proofs: ProofStore::new(proofs),
             places: Semaphore::new(match mode {
@@ -132,7 +137,9 @@ impl Payer {
             mode,
             metrics,
             folders,
-        })
+        };
+        payer.restore_shared_jobs()?;
+        Ok(payer)
     }
 
     pub(crate) fn account(&self) -> Address {
@@ -212,6 +219,7 @@ impl Payer {
     pub(crate) fn sweep_for_ever(&self) -> ! {
         loop {
             self.requests.sweep(palisade_clock::file_time());
+            self.shared.sweep(palisade_clock::file_time());
             self.proofs.sweep(palisade_clock::file_time());
             self.folders.sweep(self.limits.keep, palisade_clock::file_time());
             std::thread::sleep(SWEEP_INTERVAL);

@@ -8,7 +8,7 @@ use utoipa::{IntoParams, ToSchema};
 
 use crate::Gateway;
 use crate::error::{Code, Refusal, Result};
-use crate::payer::Listed;
+use crate::payer::{Filter, Listed};
 use crate::request::HttpRequest;
 use crate::request_id::RequestId;
 use crate::response::HttpResponse;
@@ -24,8 +24,14 @@ const COPIES_PERCENT: usize = 350;
 struct ListQuery {
     /// Only the proofs of the response that had this `x-request-id`, in the order of its texts.
     request: Option<String>,
+    /// Only the proofs of the model with this name or root.
+    model: Option<String>,
+    /// Only the proofs of requests with exactly this reference.
+    reference: Option<String>,
     /// Only proofs that were created at this Unix time, in seconds, or later.
     since: Option<u64>,
+    /// Only proofs that were created before this Unix time.
+    until: Option<u64>,
     /// The `last_id` of the previous page.
     after: Option<String>,
     /// From 1 to 1000; 100 by default.
@@ -54,6 +60,8 @@ struct ProofEntry {
     id: String,
     /// Unix time in seconds.
     created: u64,
+    /// The root of the model.
+    model: String,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -76,22 +84,33 @@ pub(crate) fn list_proofs(gateway: &Gateway, http: &HttpRequest) -> Result<HttpR
         find(gateway, &id).map_err(|_| Refusal::invalid("after", why))
     };
     let after = query.after.map(cursor).transpose()?;
-    let is_recent = |created| unix_seconds(created) >= query.since.unwrap_or(0);
+    let period = query.since.unwrap_or(0)..query.until.unwrap_or(u64::MAX);
+    let is_in_period = |created| period.contains(&unix_seconds(created));
+    // A root need not be served any more.
+    let root_of =
+        |name: String| name.parse().or_else(|_| gateway.catalog.find(&name).map(|it| it.root));
+    let filter = Filter::new(query.model.map(root_of).transpose()?, query.reference.as_deref());
     let proofs: Vec<Listed> = if let Some(first) = &query.request {
         let wrong = || Refusal::invalid("request", "must be a response's x-request-id");
-        let all = store.of_call(RequestId::parse(first).ok_or_else(wrong)?.job)?;
+        let all = store.of_call(RequestId::parse(first).ok_or_else(wrong)?)?;
         let start = all.iter().position(|proof| Some(*proof) == after).map_or(0, |at| at + 1);
-        all.into_iter().skip(start).filter(|proof| is_recent(proof.created)).collect()
+        all.into_iter()
+            .skip(start)
+            .filter(|it| is_in_period(it.created) && filter.takes(it))
+            .collect()
     } else {
         let from = after.map(|proof| (proof.created, proof.id.job));
-        let jobs = store.jobs().filter(|job| Some(*job) >= from && is_recent(job.0));
+        let chosen = |job| store.of_job(job).into_iter().filter(move |proof| filter.takes(proof));
+        let jobs = store.jobs().filter(|job| Some(*job) >= from && is_in_period(job.0));
+        let jobs = jobs.filter(|(_, job)| filter.takes_all() || chosen(*job).next().is_some());
         // Each job adds a proof, except perhaps that of the cursor.
-        let proofs = oldest(limit + 2, jobs).into_iter().flat_map(|(_, job)| store.of_job(job));
+        let proofs = oldest(limit + 2, jobs).into_iter().flat_map(|(_, job)| chosen(job));
         proofs.filter(|proof| Some(*proof) > after).take(limit + 1).collect()
     };
     let entry = |proof: &Listed| ProofEntry {
         id: proof.id.to_string(),
         created: unix_seconds(proof.created),
+        model: proof.model.to_string(),
     };
     let data: Vec<_> = proofs.iter().take(limit).map(entry).collect();
     let last_id = data.last().map(|last| last.id.clone());

@@ -29,7 +29,7 @@ impl HttpRequest {
     }
 
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
-        self.headers.get(name).map(|value| value.to_str().unwrap_or_default())
+        self.headers.get(name).map(|value| str::from_utf8(value.as_bytes()).unwrap_or_default())
     }
 
     /// A parameter of the path; empty if the route has none of this name.

@@ -17,6 +17,11 @@ impl RequestId {
         Self { job: proof.statement().job, index: proof.index().unwrap_or(0) }
     }
 
+    /// The form that leaves out an index of 0.
+    pub(crate) fn short(self) -> String {
+        if self.index == 0 { self.job.to_string() } else { self.to_string() }
+    }
+
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let (job, index) = text.split_once('-').unwrap_or((text, "0"));
         Some(Self { job: job.parse().ok()?, index: index.parse().ok()? })

@@ -46,16 +46,13 @@ impl HttpResponse {
 
     pub(crate) fn of_requests(self, ids: impl IntoIterator<Item = RequestId>) -> Self {
         let mut ids = ids.into_iter().peekable();
-        let named = match ids.peek() {
-            None => return self,
-            Some(RequestId { job, index: 0 }) => self.with_header(REQUEST_ID, job),
-            Some(id) => self.with_header(REQUEST_ID, id),
-        };
-        let jobs: IndexSet<String> = ids.map(|id| id.job.to_string()).collect();
+        let Some(first) = ids.peek() else { return self };
+        let named = self.with_header(REQUEST_ID, first.short());
+        let jobs: IndexSet<JobId> = ids.map(|id| id.job).collect();
         if jobs.len() > LISTED_JOBS_MAX {
             return named;
         }
-        named.with_header(JOBS, Vec::from_iter(jobs).join(","))
+        named.with_header(JOBS, Vec::from_iter(jobs.iter().map(JobId::to_string)).join(","))
     }
 
     /// `on_last_piece` is as in [`Body::notifying`].

@@ -11,6 +11,7 @@ use crate::request::HttpRequest;
 use crate::response::HttpResponse;
 use crate::{
     Gateway, client_api, cohere, huggingface, inference, json, metrics, openai, openapi, proofs,
+    tables,
 };
 
 /// The first route that matches is taken. The name of a model may contain slashes.
@@ -18,6 +19,7 @@ use crate::{
 pub(crate) fn all() -> Vec<Route> {
     vec![
         Route::get("/v1/models", "models", OpenAi, openai::models::models),
+        Route::post("/v1/models/{model:.+}:predict", "rows", Inference, tables::predict_rows),
         Route::get("/v1/models/{model:.+}", "models", OpenAi, openai::models::model),
         Route::post("/v1/chat/completions", "chat", OpenAi, openai::chat::chat),
         Route::post("/v1/responses", "responses", OpenAi, openai::responses::responses),

@@ -23,7 +23,7 @@ use crate::Gateway;
 use crate::memory::Memory;
 use crate::options::Options;
 
-const CONNECTIONS_MAX: usize = 768;
+const CONNECTIONS_MAX: usize = 2_048;
 /// How long a client may take for a head, or for the next MiB of a body.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
 /// How long it may take for that MiB while another request waits for memory.
@@ -63,8 +63,11 @@ pub(crate) fn run(
     std::thread::spawn(move || for_sweeper.payer.sweep_for_ever());
     std::thread::spawn(move || for_follower.payer.catch_up_for_ever());
     let internal = |error: io::Error| Problem::new(ErrorCode::Internal, error);
-    let runtime =
-        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(internal)?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .max_blocking_threads(CONNECTIONS_MAX)
+        .enable_all()
+        .build()
+        .map_err(internal)?;
     let served = runtime.block_on(async {
         let mut interrupt = signal(SignalKind::interrupt())?;
         let mut terminate = signal(SignalKind::terminate())?;

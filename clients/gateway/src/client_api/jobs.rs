@@ -1,5 +1,6 @@
 //! Passes requests to jobs, and returns their responses with their proofs.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use palisade_api::{ErrorCode, Problem};
@@ -31,8 +32,15 @@ use crate::{Gateway, json};
 /// How long a job that another program has just sent may take to appear in a block.
 const INCLUSION_WAIT: Duration = Duration::from_secs(15);
 const INCLUSION_POLL_INTERVAL: Duration = Duration::from_millis(100);
-const FIELDS: Fields<'_> =
-    Fields { name: &|_, member| format!("request{member}"), truncation: "truncate" };
+const FIELDS: Fields<'_> = Fields {
+    name: &|_, member| format!("request{}", without_column(member)),
+    truncation: "truncate",
+};
+
+/// The message about a column names it already.
+fn without_column(member: &str) -> &str {
+    if member.starts_with("/row/") { "" } else { member }
+}
 
 /// These may differ between the attempts at one request.
 #[derive(Deserialize, IntoParams)]
@@ -40,6 +48,7 @@ const FIELDS: Fields<'_> =
 #[into_params(parameter_in = Query)]
 struct JobQuery {
     /// `submit` returns once a node has the job, `result` waits for a submitted job, and `run` does both.
+    /// `check` costs nothing, and only refuses what the others would.
     #[param(inline)]
     step: Step,
     /// The most to pay in upal for rent, priority fee and all attempts, without transaction fees.
@@ -51,6 +60,7 @@ struct JobQuery {
 #[derive(Clone, Copy, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 enum Step {
+    Check,
     Submit,
     Result,
     Run,
@@ -61,12 +71,19 @@ enum Step {
 struct JobRequest<'a> {
     /// The root of an opened model.
     model: String,
-    /// One text, for whatever the model's task is. Give either this or `request`.
+    /// One text, for whatever the model's task is. Give one of this, `request` and `requests`.
     text: Option<String>,
     /// A request as validators take it. Members that are null may be left out.
     #[serde(borrow)]
     #[schema(value_type = Option<Object>)]
     request: Option<&'a RawValue>,
+    /// Several requests without tensors, which share as few jobs as possible.
+    #[serde(borrow)]
+    #[schema(value_type = Option<Vec<Object>>)]
+    requests: Option<Vec<&'a RawValue>>,
+    /// The position that errors give for the first of `requests`.
+    #[serde(default)]
+    offset: u32,
     /// Replaces the limit that the gateway would find, and is never raised.
     fuel_limit: Option<u64>,
     #[schema(inline)]
@@ -96,7 +113,23 @@ struct JobSubmitted {
 #[derive(Serialize, ToSchema)]
 struct JobResponse {
     receipt: Receipt,
+    /// The position of the request in its job.
+    index: u32,
     response_bytes: usize,
+}
+
+/// The answer to `requests`. Three parts follow this line for each: its response, and the beginning of its
+/// proof file without and with the request.
+#[derive(Serialize, ToSchema)]
+struct JobResponses {
+    /// One for each job. Its `proof` is only the end of a proof file.
+    receipts: Vec<Receipt>,
+    /// Of all jobs and attempts, in upal.
+    cost: u64,
+    /// For each request: the position of its receipt, its index in that job, and the bytes of its parts.
+    answers: Vec<[usize; 5]>,
+    /// Why a response is an error, by the position of its request.
+    errors: BTreeMap<usize, String>,
 }
 
 /// Submit or run a job
@@ -106,7 +139,7 @@ struct JobResponse {
 #[utoipa::path(post, path = "/client/jobs", tag = "Python package", params(JobQuery),
     request_body(content((JobRequest = "application/octet-stream"))),
     responses(
-        (status = 200, description = "The verified response", content((JobResponse = "application/octet-stream"))),
+        (status = 200, description = "The verified response", content((JobResponse = "application/octet-stream"), (JobResponses = "application/vnd.palisade.responses"))),
         (status = 202, description = "A node has accepted the job", body = JobSubmitted)))]
 pub(crate) fn submit_or_run(
     gateway: &Gateway,
@@ -122,28 +155,69 @@ pub(crate) fn submit_or_run(
     reserve_inputs(http, elements.len(), 0)?;
     let job: JobRequest<'_> = json::decode(line)?;
     let (served, fuel_limit) = (gateway.catalog.get(&job.model)?, job.fuel_limit.map(Fuel));
-    let mut request = job.read(&served, elements.get(1..).unwrap_or_default())?;
+    let (is_list, offset) = (job.requests.is_some(), job.offset as usize);
+    let mut requests = job.read(&served, elements.get(1..).unwrap_or_default())?;
     drop(body);
 
+    let name = |at, member: &str| format!("inputs[{}]{}", offset + at, without_column(member));
+    let fields = if is_list { Fields { name: &name, ..FIELDS } } else { FIELDS };
+    if matches!(step, Step::Check) {
+        gateway.checks.check_all(&served, &requests, fields)?;
+        return Ok(HttpResponse::json(&serde_json::Map::new()));
+    }
     let priority_fee = priority_fee.map(|fee| fee.parse::<PriorityFee>()).transpose()?;
     let terms = Terms { fuel_limit, max_price: max_price.map(Amount), priority_fee };
-    let call = Call::begin(gateway, http, &served, None, FIELDS)?.with_terms(terms);
-    if let (RequestBody::Generation(generation), Some(card)) = (&mut request.body, &served.card) {
-        add_date(&mut generation.prompt, card, call.salt());
+    let call = Call::begin(gateway, http, &served, None, fields)?.with_terms(terms);
+    for request in &mut requests {
+        if let (RequestBody::Generation(generation), Some(card)) = (&mut request.body, &served.card)
+        {
+            add_date(&mut generation.prompt, card, call.salt());
+        }
     }
     match step {
-        Step::Submit => Ok(submitted(call.send(&request)?)),
-        Step::Result if !call.is_signed(&request) => {
+        Step::Submit => Ok(submitted(call.send(&requests)?)),
+        Step::Result if !call.is_signed(&requests)? => {
             let text =
                 "the gateway no longer knows this request; palisade job watch JOB asks the nodes";
             Err(Refusal::new(Code::AnswerNotStored, text))
         }
-        Step::Result | Step::Run => Ok(answer(gateway, call.prove(&request)?)),
+        _ if is_list => {
+            let all = call.prove(&requests)?;
+            let cost = call.cost(&all).0;
+            Ok(answers(gateway, all, cost, fields))
+        }
+        _ => {
+            let finished = call.prove(&requests)?.remove(0);
+            finished.answer(0, fields, gateway.payer.client().genesis())?;
+            Ok(answer(gateway, finished))
+        }
     }
 }
 
 impl JobRequest<'_> {
-    fn read(self, served: &Served, mut elements: &[u8]) -> Result<Request> {
+    fn read(mut self, served: &Served, elements: &[u8]) -> Result<Vec<Request>> {
+        let Some(list) = self.requests.take() else {
+            return Ok(vec![self.read_one(served, elements)?]);
+        };
+        let has_more = self.text.is_some() || self.request.is_some() || self.reference.is_some();
+        if list.is_empty() || has_more || !elements.is_empty() {
+            let why = "must not be empty, and replaces text, request and reference";
+            return Err(Refusal::invalid("requests", why));
+        }
+        let read = |(at, json): (usize, &RawValue)| {
+            let param = || format!("inputs[{}]", self.offset as usize + at);
+            // The first is faster, and the second explains its errors.
+            match serde_json::from_str(json.get()).or_else(|_| json::decode_at(&param(), json))? {
+                Request { body: RequestBody::Tensors { .. }, .. } => {
+                    Err(Refusal::invalid(&param(), "tensors need a job of their own"))
+                }
+                request => Ok(request),
+            }
+        };
+        list.into_iter().enumerate().map(read).collect()
+    }
+
+    fn read_one(self, served: &Served, mut elements: &[u8]) -> Result<Request> {
         let mut request = match (self.text, self.request) {
             (Some(text), None) => {
                 let of_text = |card| Request::of_text(card, &text, CHAT_TOKENS);
@@ -235,7 +309,39 @@ fn answer(gateway: &Gateway, finished: Finished) -> HttpResponse {
     let (id, response) = (RequestId::of(proof), proof.response().unwrap_or_default().to_vec());
     let with_request = proof.request().map(|_| proof.to_bytes()).unwrap_or_default();
     let receipt = finished.receipt(gateway.payer.client().genesis());
-    let line = HttpResponse::json(&JobResponse { receipt, response_bytes: response.len() }).body;
+    let line = HttpResponse::json(&JobResponse {
+        receipt,
+        index: id.index,
+        response_bytes: response.len(),
+    })
+    .body;
     let body = [line, b"\n".to_vec(), response, with_request].concat();
     HttpResponse::new("application/octet-stream", body).of_requests([id])
+}
+
+fn answers(gateway: &Gateway, all: Vec<Finished>, cost: u64, fields: Fields<'_>) -> HttpResponse {
+    let (genesis, ids) =
+        (gateway.payer.client().genesis(), all.iter().map(|it| RequestId::of(&it.proof)));
+    let (ids, mut jobs, mut parts) = (Vec::from_iter(ids), Vec::new(), Vec::new());
+    let mut line =
+        JobResponses { receipts: Vec::new(), cost, answers: Vec::new(), errors: BTreeMap::new() };
+    for (at, (finished, id)) in all.into_iter().zip(&ids).enumerate() {
+        if let Err(refusal) = finished.answer(at, fields, genesis) {
+            line.errors.insert(at, refusal.message);
+        }
+        let receipt = jobs.iter().position(|job| *job == id.job).unwrap_or_else(|| {
+            let proof = finished.proof.job_part();
+            line.receipts.push(Receipt { proof, ..finished.clone().receipt(genesis) });
+            jobs.push(id.job);
+            jobs.len() - 1
+        });
+        let Finished { proof, .. } = finished;
+        let (response, with) =
+            (proof.response().unwrap_or_default().to_vec(), proof.request_part());
+        let without = proof.without_request().request_part();
+        line.answers.push([receipt, id.index as usize, response.len(), without.len(), with.len()]);
+        parts.extend([response, without.into_bytes(), with.into_bytes()]);
+    }
+    let body = [HttpResponse::json(&line).body, b"\n".to_vec(), parts.concat()].concat();
+    HttpResponse::new("application/vnd.palisade.responses", body).of_requests(ids)
 }

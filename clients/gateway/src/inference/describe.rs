@@ -1,11 +1,13 @@
 //! The routes that describe the server and its models.
 
 use palisade_protocol::manifest::{DimSpec, InputSpec, OutputSpec};
+use palisade_protocol::tensor::Tensor;
+use palisade_requests::{Card, Column};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::datatype::name_of;
-use super::{VERSION, model_name};
+use super::{VERSION, model_name, table};
 use crate::Gateway;
 use crate::error::Result;
 use crate::request::HttpRequest;
@@ -83,11 +85,26 @@ pub(crate) fn model_metadata(gateway: &Gateway, http: &HttpRequest) -> Result<Ht
         datatype: dtype.map_or("INVALID", name_of),
         shape: vec![-1; rank.unwrap_or(1).into()],
     };
-    Ok(HttpResponse::json(&ModelMetadata {
+    let of_column = |column: &Column| TensorMetadata {
+        name: column.name.clone(),
+        datatype: name_of(table::dtype_of(column)),
+        shape: vec![-1],
+    };
+    let of_rows = |Tensor { name, dtype, dims, .. }| TensorMetadata {
         name,
-        versions: vec![VERSION],
-        platform: "onnx_onnxv1",
-        inputs: manifest.inputs.into_iter().map(input).collect(),
-        outputs: manifest.outputs.into_iter().map(output).collect(),
-    }))
+        datatype: name_of(dtype),
+        shape: dims.into_iter().map(|length| i64::try_from(length).unwrap_or(-1)).collect(),
+    };
+    let (inputs, outputs) = match Card::from_bytes(&manifest.card).and_then(|card| card.table) {
+        Some(table) => (
+            table.columns.iter().map(of_column).collect(),
+            table::outputs(&table, u64::MAX).into_iter().map(of_rows).collect(),
+        ),
+        None => (
+            manifest.inputs.into_iter().map(input).collect(),
+            manifest.outputs.into_iter().map(output).collect(),
+        ),
+    };
+    let (versions, platform) = (vec![VERSION], "onnx_onnxv1");
+    Ok(HttpResponse::json(&ModelMetadata { name, versions, platform, inputs, outputs }))
 }

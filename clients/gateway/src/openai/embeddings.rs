@@ -112,7 +112,7 @@ pub(crate) fn embeddings(
         Embedding { object: "embedding", index, id: answer.id.to_string(), vector }
     });
     let list = EmbeddingList {
-        id: answers[0].id.job.to_string(),
+        id: answers[0].id.short(),
         object: "list",
         model: body.model,
         system_fingerprint: served.model.root().to_string(),

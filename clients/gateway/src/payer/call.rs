@@ -1,14 +1,11 @@
 //! [`Call`]: one call of an API, which becomes requests, and those become the orders of the SDK.
 //!
 //! ```text
-//! check all requests -> reserve memory -> split into orders -> reserve money -> run
+//! check all requests -> reserve memory -> split into orders -> gather, or reserve money -> run
 //! ```
 //! Everything that can be refused is refused before the first job is paid.
 
-use std::slice;
-
 use palisade_protocol::job::JobSecret;
-use palisade_protocol::tx::fee_for;
 use palisade_protocol::units::{Amount, Fuel};
 use palisade_requests::{Request, Response, Task};
 use palisade_sdk::{JobOrder, PriorityFee, SentJob, TrialRun};
@@ -16,18 +13,16 @@ use palisade_sdk::{JobOrder, PriorityFee, SentJob, TrialRun};
 use super::output_memory::OutputMemory;
 use super::record::{Origin, Part};
 use super::run::{Planned, Run};
-use super::spending::Reservation;
+use super::shared_job::Fate;
 use super::{Retention, Salt};
 use crate::Gateway;
 use crate::catalog::Served;
-use crate::error::Result;
+use crate::error::{Refusal, Result};
 use crate::fields::Fields;
+use crate::metadata::with_header_reference;
 use crate::receipt::Finished;
 use crate::request::HttpRequest;
 use crate::request_id::RequestId;
-
-/// An upper bound on the bytes of a job's transaction.
-const TX_BYTES: usize = 512;
 
 pub(crate) struct Call<'a> {
     gateway: &'a Gateway,
@@ -38,7 +33,7 @@ pub(crate) struct Call<'a> {
     terms: Terms,
 }
 
-/// What the caller of a single request may choose, within the gateway's limits.
+/// What the caller may choose for each job, within the gateway's limits.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Terms {
     /// `None` leaves it to the SDK.
@@ -81,38 +76,90 @@ impl<'a> Call<'a> {
     /// Returns an answer for each request, in the same order. It pays for no job that an earlier
     /// attempt has signed.
     pub(crate) fn run(&self, requests: &[Request]) -> Result<Vec<Answer>> {
-        let (run, orders) = self.start(requests)?;
-        let answers = run.all(&orders)?;
+        let Self { gateway: Gateway { payer, .. }, http, served, fields, origin, .. } = *self;
+        let requests = with_header_reference(http, requests)?;
+        let (orders, memory) = self.prepare(&requests)?;
+        let read = |at, finished: Finished| {
+            let response = finished.answer(at, fields, payer.client.genesis())?;
+            Ok(Answer { id: RequestId::of(&finished.proof), response })
+        };
+        let fate = match &orders[..] {
+            [order] if self.terms.fuel_limit.is_none() => {
+                payer.gather(http.attempt(), origin, served, order)?
+            }
+            _ => Fate::ALONE,
+        };
+        let answers = match fate {
+            Fate::Answered(all) => {
+                all.into_iter().enumerate().map(|(at, one)| read(at, one)).collect::<Result<_>>()?
+            }
+            Fate::Alone { superseded, _running } => {
+                let answers = self.start(&orders, memory).and_then(|run| run.all(&orders, read));
+                if answers.as_ref().err().is_none_or(Refusal::is_paid_failure) {
+                    superseded.into_iter().try_for_each(|id| payer.proofs.delete(id))?;
+                }
+                answers?
+            }
+        };
         let ids: Vec<RequestId> = answers.iter().map(|answer| answer.id).collect();
-        self.gateway.payer.proofs.add_call(&ids, self.origin.retention)?;
+        payer.proofs.add_call(&ids, origin.retention)?;
         Ok(answers)
     }
 
-    /// As [`Self::run`], for a caller that gets the proof and the costs.
-    pub(crate) fn prove(&self, request: &Request) -> Result<Finished> {
-        let (run, orders) = self.start(slice::from_ref(request))?;
-        Ok(run.one(&orders[0], |finished, _| finished)?.remove(0))
+    /// As [`Self::run`], for a caller that gets the proofs and the costs, and therefore jobs of its own.
+    /// A response may be an error.
+    pub(crate) fn prove(&self, requests: &[Request]) -> Result<Vec<Finished>> {
+        let (orders, memory) = self.prepare(requests)?;
+        self.start(&orders, memory)?.all(&orders, |_, finished| Ok(finished))
     }
 
-    /// Pays for a request. A later attempt at the same call gets its result.
-    pub(crate) fn send(&self, request: &Request) -> Result<SentJob> {
+    /// What the jobs with these proofs have cost, with their fees and the attempts before them.
+    pub(crate) fn cost(&self, all: &[Finished]) -> Amount {
+        let cost = |job| {
+            let last = all.iter().find(|one| one.proof.statement().job == job)?;
+            Some(
+                last.proof
+                    .statement()
+                    .cost_max
+                    .saturating_add(last.fee)
+                    .saturating_add(last.earlier_cost),
+            )
+        };
+        self.http
+            .attempt()
+            .last_jobs()
+            .into_iter()
+            .filter_map(cost)
+            .fold(Amount::ZERO, Amount::saturating_add)
+    }
+
+    /// Pays for the first job. A later attempt at the same call gets the results.
+    pub(crate) fn send(&self, requests: &[Request]) -> Result<SentJob> {
         self.http.attempt().leave_open();
-        let (run, orders) = self.start(slice::from_ref(request))?;
-        run.send(&orders[0])
+        let (orders, memory) = self.prepare(requests)?;
+        self.start(&orders, memory)?.send(&orders[0])
     }
 
-    /// Whether an earlier attempt has signed a job for this request.
-    pub(crate) fn is_signed(&self, request: &Request) -> bool {
-        self.http.attempt().earlier(self.plan(0, slice::from_ref(request)).part).is_some()
+    /// Whether an earlier attempt has signed a job for these requests.
+    pub(crate) fn is_signed(&self, requests: &[Request]) -> Result<bool> {
+        Ok(self.http.attempt().earlier(self.split(requests)?[0].part).is_some())
     }
 
-    fn start<'r>(&'r self, requests: &'r [Request]) -> Result<(Run<'r>, Vec<Planned<'r>>)> {
-        let Self { gateway: Gateway { payer, checks, .. }, http, served, fields, origin, .. } =
-            *self;
-        for (at, request) in requests.iter().enumerate() {
-            checks.check(served, request, at, fields)?;
-        }
-        let memory = OutputMemory::expect(http, served.card.as_ref(), requests)?;
+    fn prepare<'r>(
+        &'r self,
+        requests: &'r [Request],
+    ) -> Result<(Vec<Planned<'r>>, OutputMemory<'a>)> {
+        self.gateway.checks.check_all(self.served, requests, self.fields)?;
+        let memory = OutputMemory::expect(self.http, self.served.card.as_ref(), requests)?;
+        Ok((self.split(requests)?, memory))
+    }
+
+    fn start(&self, orders: &[Planned<'_>], memory: OutputMemory<'a>) -> Result<Run<'a>> {
+        Run::new(&self.gateway.payer, self.http.attempt(), self.origin, orders, Some(memory))
+    }
+
+    fn split<'r>(&'r self, requests: &'r [Request]) -> Result<Vec<Planned<'r>>> {
+        let (payer, served) = (&self.gateway.payer, self.served);
         // The requests of a job run in turn, and generating takes long.
         let groups = if requests.len() == 1 || served.task() == Task::Generation {
             requests.chunks(1).collect()
@@ -124,9 +171,7 @@ impl<'a> Call<'a> {
             orders.push(self.plan(first, group));
             first += group.len();
         }
-        let (attempt, reservation) = (http.attempt(), self.reserve(&orders)?);
-        let rent_fee = std::sync::OnceLock::new();
-        Ok((Run { payer, attempt, origin, reservation, memory, fields, rent_fee }, orders))
+        Ok(orders)
     }
 
     fn plan<'r>(&'r self, first: usize, requests: &'r [Request]) -> Planned<'r> {
@@ -140,21 +185,5 @@ impl<'a> Call<'a> {
         order.trial = self.served.has_trials.then_some(trials as &dyn TrialRun);
         let secret = JobSecret(self.salt().derive(&format!("job {first}")));
         Planned { part: Part::of(&order, &secret), order, secret, first }
-    }
-
-    /// Sets aside the price of the orders that no earlier attempt has signed. Returns `None` for the
-    /// replay of a call that has ended.
-    fn reserve(&self, orders: &[Planned<'_>]) -> Result<Option<Reservation<'a>>> {
-        let (payer, attempt) = (&self.gateway.payer, self.http.attempt());
-        if attempt.is_replay(orders.iter().map(|planned| planned.part))? {
-            return Ok(None);
-        }
-        let mut total = Amount::ZERO;
-        for planned in orders.iter().filter(|planned| attempt.earlier(planned.part).is_none()) {
-            let quote =
-                payer.client.quote(&planned.order).map_err(|problem| payer.explain(problem))?;
-            total = total.saturating_add(quote.price).saturating_add(fee_for(TX_BYTES, 1));
-        }
-        payer.spending.reserve(total, payer.limits.request).map(Some)
     }
 }

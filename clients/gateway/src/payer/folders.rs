@@ -4,8 +4,9 @@
 //! <state>/<chain>-<account>/lock              held by the running gateway
 //!                          /spending/<day>    what each nonce has cost, or may cost
 //!                          /requests/<name>   the salt and the signed jobs of a call
+//!                          /gathered/<id>     the calls that share a job, and their texts until it ends
 //!                          /proofs/<job>      the proofs of its requests, with their texts
-//!                          /proofs/<job>.ids  all requests of the call that began with this job
+//!                          /proofs/<id>.ids   all requests of the call that began with this one
 //! ```
 
 use std::fs::File;
@@ -23,6 +24,7 @@ use super::requests;
 pub(super) const SPENDING: &str = "spending";
 pub(super) const REQUESTS: &str = "requests";
 pub(super) const PROOFS: &str = "proofs";
+pub(super) const GATHERED: &str = "gathered";
 const LOCK: &str = "lock";
 
 pub(super) struct Folders {
@@ -34,7 +36,9 @@ pub(super) struct Folders {
 impl Folders {
     pub(super) fn open(state: &Path, name: &str) -> Result<Self> {
         let own = state.join(name);
-        [SPENDING, REQUESTS, PROOFS].iter().try_for_each(|part| private_dir(&own.join(part)))?;
+        [SPENDING, REQUESTS, GATHERED, PROOFS]
+            .iter()
+            .try_for_each(|part| private_dir(&own.join(part)))?;
         let _turn = take_turn(state).map_err(|error| failed(state, &error))?;
         let _lock = File::create(own.join(LOCK)).map_err(|error| failed(&own, &error))?;
         _lock.try_lock().map_err(|_| {
@@ -66,6 +70,7 @@ impl Folders {
                 expire(dir.join(PROOFS), keep);
                 expire(dir.join(SPENDING), keep);
                 expire(dir.join(REQUESTS), requests::AGE_MAX);
+                expire(dir.join(GATHERED), requests::AGE_MAX);
             }
         }
     }

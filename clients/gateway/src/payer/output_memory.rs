@@ -60,6 +60,7 @@ fn expected_bytes(card: &Card, request: &Request) -> usize {
         RequestBody::Classification { .. } => {
             card.head.as_ref().map_or(0, |head| head.labels.len())
         }
+        RequestBody::Table { .. } => card.table.as_ref().map_or(0, |table| 1 + table.labels.len()),
         RequestBody::TokenClassification { .. } => tokens(),
         RequestBody::Reranking { documents, .. } => documents.len(),
         RequestBody::Generation(generation) => generation.logprobs.map_or(0, |logprobs| {

@@ -1,6 +1,6 @@
 //! [`ProofStore`]: the proofs of requests, with their texts, on disk or only in memory.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Cursor};
 use std::path::PathBuf;
@@ -9,7 +9,8 @@ use std::time::SystemTime;
 
 use palisade_keystore::file::write_private;
 use palisade_proof::Proof;
-use palisade_protocol::digest::JobId;
+use palisade_protocol::digest::{Digest, JobId};
+use palisade_requests::Request;
 use palisade_sdk::{OrderResult, Result, not_proven};
 
 use super::files::{failed, files_in, if_present, read_if_present, remove_if_present};
@@ -33,8 +34,8 @@ type MemoryFile = (SystemTime, Vec<u8>);
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Item {
     Job(JobId),
-    /// The ids of all requests of a call that has several jobs, under the job of its first request.
-    Call(JobId),
+    /// The ids of all requests of a call that has several, under the first.
+    Call(RequestId),
 }
 
 /// A proof in a listing. Older ones sort first.
@@ -44,6 +45,30 @@ pub(crate) struct Listed {
     pub(crate) id: RequestId,
     /// Without the few kilobytes that all proofs of the job share.
     pub(crate) bytes: usize,
+    pub(crate) model: Digest,
+    reference: Digest,
+}
+
+/// Chooses among the proofs. The default takes all.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Filter {
+    model: Option<Digest>,
+    reference: Option<Digest>,
+}
+
+impl Filter {
+    pub(crate) fn new(model: Option<Digest>, reference: Option<&str>) -> Self {
+        Self { model, reference: reference.map(|text| job_file::hash_of(Some(text))) }
+    }
+
+    pub(crate) fn takes_all(self) -> bool {
+        self.model.is_none() && self.reference.is_none()
+    }
+
+    pub(crate) fn takes(self, proof: &Listed) -> bool {
+        self.model.is_none_or(|model| model == proof.model)
+            && self.reference.is_none_or(|reference| reference == proof.reference)
+    }
 }
 
 impl ProofStore {
@@ -53,26 +78,28 @@ impl ProofStore {
 
     /// Keeps the last response to each request. An earlier one, after which the request was resubmitted,
     /// would be a second copy of the text under an id that the caller never learns.
-    pub(super) fn add(&self, order: &OrderResult, retention: Retention) -> Result<()> {
-        let last: BTreeSet<_> = order.answers().map(|it| (it.job(), it.index())).collect();
+    pub(super) fn add(
+        &self,
+        order: &OrderResult,
+        requests: &[Request],
+        retention: Retention,
+    ) -> Result<()> {
         for result in order.results() {
             let job = result.job();
+            let mut last =
+                order.answers().zip(requests).filter(|(it, _)| it.job() == job).peekable();
             // A retry must not make a file last longer.
-            if last.iter().all(|(other, _)| *other != job) || !self.of_job(job).is_empty() {
+            if last.peek().is_none() || !self.of_job(job).is_empty() {
                 continue;
             }
-            let mut failure = None;
-            let proofs = result.answers().map(|answer| {
-                let proof = last.contains(&(job, answer.index())).then(|| answer.proof())?;
-                proof.map(|proof| proof.to_bytes()).map_err(|problem| failure = Some(problem)).ok()
-            });
-            let file = job_file::create(&result.proven().proof().to_bytes(), proofs);
-            failure.map_or(Ok(()), Err)?;
-            self.write(
-                Item::Job(job),
-                file.map_err(|error| failed(&self.dir, &error))?,
-                retention,
-            )?;
+            let mut parts = vec![Default::default(); result.answers().len()];
+            for (answer, request) in last {
+                let reference = job_file::hash_of(request.reference.as_deref());
+                parts[answer.index() as usize] = (answer.proof()?.request_part(), reference);
+            }
+            let (model, shared) =
+                (result.statement().model_root, result.proven().proof().job_part());
+            self.write(Item::Job(job), job_file::create(model, shared, parts), retention)?;
         }
         Ok(())
     }
@@ -83,11 +110,11 @@ impl ProofStore {
         for id in ids {
             lock(&self.memory).renew(&Item::Job(id.job), palisade_clock::file_time());
         }
-        if ids.iter().all(|id| id.job == ids[0].job) {
+        if ids.len() == 1 {
             return Ok(());
         }
         let lines: Vec<String> = ids.iter().map(RequestId::to_string).collect();
-        self.write(Item::Call(ids[0].job), lines.join("\n").into_bytes(), retention)
+        self.write(Item::Call(ids[0]), lines.join("\n").into_bytes(), retention)
     }
 
     pub(crate) fn get(&self, id: RequestId) -> Result<Option<Proof>> {
@@ -98,25 +125,25 @@ impl ProofStore {
     /// The proofs of a job, by their index. A file that cannot be read has none.
     pub(crate) fn of_job(&self, job: JobId) -> Vec<Listed> {
         let listed = self.open(job, |file, created| {
-            let listed = |(index, bytes)| {
-                let bytes = usize::try_from(bytes).map_err(io::Error::other)?;
-                Ok(Listed { created, id: RequestId { job, index }, bytes })
+            let model = file.model;
+            let listed = |(index, job_file::Entry { length, reference, .. })| {
+                let bytes = usize::try_from(length).map_err(io::Error::other)?;
+                Ok(Listed { created, id: RequestId { job, index }, bytes, model, reference })
             };
             file.requests().map(listed).collect()
         });
         listed.ok().flatten().unwrap_or_default()
     }
 
-    /// The proofs of the call whose first request is in this job, in the caller's order.
-    pub(crate) fn of_call(&self, first: JobId) -> Result<Vec<Listed>> {
+    /// The proofs of the call that began with this request, in the caller's order.
+    pub(crate) fn of_call(&self, first: RequestId) -> Result<Vec<Listed>> {
         let in_memory = lock(&self.memory).get(&Item::Call(first)).map(|(_, ids)| ids.clone());
-        let Some(lines) = in_memory.or(read_if_present(&self.path(Item::Call(first)))?) else {
-            return Ok(self.of_job(first));
-        };
-        let mut jobs = BTreeMap::new();
+        let lines = in_memory.or(read_if_present(&self.path(Item::Call(first)))?);
+        let (lines, mut jobs) =
+            (lines.unwrap_or_else(|| first.to_string().into()), BTreeMap::new());
         let find = |id: RequestId| {
             let kept = jobs.entry(id.job).or_insert_with(|| self.of_job(id.job));
-            kept.iter().find(|proof| proof.id == id).copied()
+            kept.binary_search_by_key(&id, |proof| proof.id).ok().map(|at| kept[at])
         };
         Ok(String::from_utf8_lossy(&lines)
             .lines()

@@ -28,6 +28,15 @@ pub(super) struct Earlier {
     pub(super) order: Vec<u8>,
 }
 
+/// The place of a [`Part`] in a job that several calls share.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Share {
+    pub(super) part: Part,
+    pub(super) id: [u8; 32],
+    /// The index of its first request.
+    pub(super) first: usize,
+}
+
 /// What the first attempt at a request fixes for its retries.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Origin {
@@ -54,8 +63,12 @@ pub(super) enum Line {
         part: Part,
         job: Earlier,
     },
+    Gathered {
+        origin: Origin,
+        share: Share,
+    },
     /// The last job of a part is proven to be refunded, so a retry needs a new one. It still gets the
-    /// responses of the jobs before that.
+    /// responses of the jobs before that. A shared job also ends so if it has failed.
     Refunded(Part),
     Ended(End),
 }
@@ -66,6 +79,7 @@ pub(super) struct Record {
     pub(super) origin: Option<Origin>,
     /// An order has further jobs if it has resubmitted requests.
     pub(super) jobs: BTreeMap<Part, Vec<Earlier>>,
+    pub(super) shares: Vec<Share>,
     pub(super) end: Option<End>,
 }
 
@@ -98,6 +112,10 @@ impl Record {
                 // It takes the place of a job that the chain will never include.
                 jobs.truncate(job.costs_before.len());
                 jobs.push(job);
+            }
+            Line::Gathered { origin, share } => {
+                self.origin = Some(origin);
+                self.shares.push(share);
             }
             Line::Refunded(part) => drop(self.jobs.get_mut(&part).and_then(Vec::pop)),
             Line::Ended(end) => self.end = Some(end),

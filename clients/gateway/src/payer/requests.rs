@@ -11,13 +11,14 @@ use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::{Duration, SystemTime};
 
 use palisade_keystore::format::random;
+use palisade_protocol::digest::JobId;
 use tokio::sync::OwnedMutexGuard;
 
 use super::delivery::Delivery;
-use super::files::{age, files_in, remove_if_present};
+use super::files::{age, failed, files_in, remove_if_present};
 use super::identity::{Identity, Name};
 use super::recent::Recent;
-use super::record::{Earlier, End, Line, Origin, Part, Record};
+use super::record::{Earlier, End, Line, Origin, Part, Record, Share};
 use super::{DAY_SECONDS, MEMORY_AGE_MAX, Retention, Salt, journal};
 use crate::error::{Code, Refusal, Result};
 use crate::lock;
@@ -32,7 +33,7 @@ pub(super) struct Requests {
     mode: Mode,
     retry_window: Duration,
     active: Mutex<BTreeMap<Name, Weak<Active>>>,
-    /// The records that were erased from the disk when their request ended.
+    /// The records that were erased from the disk when their request ended, or that it has not taken.
     erased: Mutex<Recent<Name, Record>>,
 }
 
@@ -80,13 +81,38 @@ impl Requests {
 
     fn activate(self: &Arc<Self>, name: &Name) -> Arc<Active> {
         let mut all = lock(&self.active);
-        all.retain(|_, active| active.strong_count() > 0);
         all.get(name).and_then(Weak::upgrade).unwrap_or_else(|| {
             let (turn, record) = Default::default();
             let new = Arc::new(Active { requests: self.clone(), name: name.clone(), turn, record });
             all.insert(name.clone(), Arc::downgrade(&new));
             new
         })
+    }
+
+    /// Notes a share again, unless its record has it or is that of a later request.
+    pub(super) fn restore(
+        &self,
+        name: &Name,
+        origin: Origin,
+        share: Share,
+    ) -> palisade_sdk::Result<()> {
+        let path = self.dir.join(&name.0);
+        let record = Record::read(&path)?;
+        match record.origin {
+            Some(own) if own == origin && record.shares.contains(&share) => return Ok(()),
+            Some(own) if own == origin => {}
+            Some(other) if other.salt.unix_seconds >= origin.salt.unix_seconds => return Ok(()),
+            Some(_) => remove_if_present(&path)?,
+            None => {}
+        }
+        let noted = journal::note(&path, &Line::Gathered { origin, share });
+        noted.map(drop).map_err(|error| failed(&path, &error))
+    }
+
+    /// The job that was signed for the group with this id, unless it has failed.
+    pub(super) fn shared_job(&self, id: [u8; 32]) -> palisade_sdk::Result<Option<JobId>> {
+        let record = Record::read(&self.dir.join(Identity::of_shared_job(id).name.0))?;
+        Ok(record.jobs.values().flatten().last().map(Earlier::id))
     }
 
     /// Deletes the records that have expired.
@@ -106,6 +132,16 @@ impl Requests {
                     drop(remove_if_present(&path));
                 }
             }
+        }
+    }
+}
+
+impl Drop for Active {
+    fn drop(&mut self) {
+        let mut all = lock(&self.requests.active);
+        // A new attempt may have taken the name already.
+        if all.get(&self.name).is_some_and(|active| active.strong_count() == 0) {
+            all.remove(&self.name);
         }
     }
 }
@@ -131,6 +167,11 @@ impl Active {
             return;
         }
         record.end = Some(end);
+        if origin.retention == Retention::Disk
+            && let Some(copy) = lock(&self.requests.erased).get_mut(&self.name)
+        {
+            copy.end = Some(end);
+        }
         if origin.retention == Retention::Memory {
             // The file has no text, but its hashes and its salt would confirm a guess at the text.
             if let Err(problem) = remove_if_present(&self.path()) {
@@ -191,10 +232,51 @@ impl Attempt {
         lock(&self.active.record).jobs.get(&part)?.last().cloned()
     }
 
+    /// The last job of each part.
+    pub(super) fn last_jobs(&self) -> Vec<JobId> {
+        lock(&self.active.record)
+            .jobs
+            .values()
+            .filter_map(|jobs| jobs.last())
+            .map(Earlier::id)
+            .collect()
+    }
+
+    pub(super) fn name(&self) -> &Name {
+        &self.active.name
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        lock(&self.active.record).end.is_some()
+    }
+
+    pub(super) fn shares(&self, part: Part) -> Vec<Share> {
+        lock(&self.active.record).shares.iter().copied().filter(|it| it.part == part).collect()
+    }
+
+    /// This need not be durable, because the shared job has a durable list of its members.
+    pub(super) fn note_share(&self, origin: Origin, share: Share) {
+        let (line, path) = (Line::Gathered { origin, share }, self.active.path());
+        let mut record = lock(&self.active.record);
+        let noted = journal::note(&path, &line);
+        record.apply(line);
+        if let Err(error) = noted {
+            tracing::warn!("{}", failed(&path, &error));
+            let (name, now) = (self.active.name.clone(), palisade_clock::file_time());
+            lock(&self.active.requests.erased).insert(name, record.clone(), record.bytes(), now);
+        }
+    }
+
+    /// Frees a part from its last job, which will give no answer.
+    pub(super) fn give_up(&self, part: Part) -> Result<()> {
+        self.commit(Line::Refunded(part))
+    }
+
     /// Adds a line to the record, durably.
     pub(super) fn commit(&self, line: Line) -> Result<()> {
         let mut record = lock(&self.active.record);
         journal::commit(&self.active.path(), &line, self.active.requests.mode)?;
+        lock(&self.active.requests.erased).remove(&self.active.name);
         record.apply(line);
         Ok(())
     }

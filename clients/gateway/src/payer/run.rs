@@ -6,22 +6,22 @@ use palisade_api::amount::format_pal;
 use palisade_api::{ErrorCode, Problem};
 use palisade_proof::Proof;
 use palisade_protocol::job::JobSecret;
+use palisade_protocol::tx::fee_for;
 use palisade_protocol::units::Amount;
-use palisade_requests::Response;
 use palisade_sdk::{Charge, JobOrder, OrderResult, SentJob, SignedJob};
 
 use super::output_memory::OutputMemory;
 use super::record::{Earlier, Line, Origin, Part};
 use super::spending::Reservation;
-use super::{Answer, Attempt, Payer};
+use super::{Attempt, Payer};
 use crate::error::{Code, Refusal, Result};
-use crate::fields::Fields;
 use crate::lock;
 use crate::receipt::Finished;
-use crate::request_id::RequestId;
 
 /// The most jobs of one call that run at once.
 const CALL_JOBS_MAX: usize = 8;
+/// An upper bound on the bytes of a job's transaction.
+const TX_BYTES: usize = 512;
 
 type OnCharge<'a> = &'a mut dyn FnMut(Charge<'_>) -> Result<(), Problem>;
 
@@ -35,29 +35,50 @@ pub(super) struct Planned<'a> {
 }
 
 pub(super) struct Run<'a> {
-    pub(super) payer: &'a Payer,
-    pub(super) attempt: &'a Attempt,
-    pub(super) origin: Origin,
+    payer: &'a Payer,
+    attempt: &'a Attempt,
+    origin: Origin,
     /// `None` while a call that has ended is replayed, which must cost nothing.
-    pub(super) reservation: Option<Reservation<'a>>,
-    pub(super) memory: OutputMemory<'a>,
-    pub(super) fields: Fields<'a>,
+    reservation: Option<Reservation<'a>>,
+    /// `None` for a shared job, whose members have each reserved their part.
+    memory: Option<OutputMemory<'a>>,
     /// The fee of the transaction that has registered the model.
-    pub(super) rent_fee: OnceLock<Amount>,
+    rent_fee: OnceLock<Amount>,
 }
 
-impl Run<'_> {
+impl<'a> Run<'a> {
+    /// Sets aside the price of the orders that no earlier attempt has signed.
+    pub(super) fn new(
+        payer: &'a Payer,
+        attempt: &'a Attempt,
+        origin: Origin,
+        orders: &[Planned<'_>],
+        memory: Option<OutputMemory<'a>>,
+    ) -> Result<Self> {
+        let mut reservation = None;
+        if !attempt.is_replay(orders.iter().map(|planned| planned.part))? {
+            let mut total = Amount::ZERO;
+            for planned in orders.iter().filter(|planned| attempt.earlier(planned.part).is_none()) {
+                let quote = payer.client.quote(&planned.order).map_err(|it| payer.explain(it))?;
+                total = total.saturating_add(quote.price).saturating_add(fee_for(TX_BYTES, 1));
+            }
+            reservation = Some(payer.spending.reserve(total, payer.limits.request)?);
+        }
+        Ok(Self { payer, attempt, origin, reservation, memory, rent_fee: OnceLock::new() })
+    }
+
     /// Runs the jobs on a few threads, of which this is one. After a failure no further job begins.
-    pub(super) fn all(&self, jobs: &[Planned<'_>]) -> Result<Vec<Answer>> {
+    pub(super) fn all<T: Send>(
+        &self,
+        jobs: &[Planned<'_>],
+        take: impl Fn(usize, Finished) -> Result<T> + Sync,
+    ) -> Result<Vec<T>> {
         let waiting = Mutex::new(0..jobs.len());
         let results = Mutex::new(Vec::new());
         let next = || lock(&waiting).next();
         let work = || {
             while let Some(at) = next() {
-                let result = self.one(&jobs[at], |finished, response| Answer {
-                    id: RequestId::of(&finished.proof),
-                    response,
-                });
+                let result = self.one(&jobs[at], &take);
                 if result.is_err() {
                     *lock(&waiting) = 0..0;
                 }
@@ -76,26 +97,27 @@ impl Run<'_> {
         Ok(answers?.into_iter().flatten().collect())
     }
 
-    /// Carries out one order, and returns what `take` keeps of each answer.
+    /// Carries out one order, and returns what `take` keeps of the request at each position of the call.
     pub(super) fn one<T>(
         &self,
         job: &Planned<'_>,
-        take: fn(Finished, Response) -> T,
+        take: impl Fn(usize, Finished) -> Result<T>,
     ) -> Result<Vec<T>> {
-        let read = |at: usize, finished: Finished| {
-            let response =
-                finished.answer(job.first + at, self.fields, self.payer.client.genesis())?;
-            Ok(take(finished, response))
-        };
         if let Some(proofs) = self.kept(job)? {
-            let finished = proofs.into_iter().map(|proof| self.finished(job, proof, Amount::ZERO));
-            return finished.enumerate().map(|(at, finished)| read(at, finished)).collect();
+            let finished = self.finished(job, Amount::ZERO);
+            return (job.first..)
+                .zip(proofs)
+                .map(|(at, proof)| take(at, finished(proof)))
+                .collect();
         }
         let result = self.run(job).map_err(|refusal| self.naming(job, refusal))?;
-        let answers = result.answers().enumerate();
-        answers
-            .map(|(at, answer)| read(at, self.finished(job, answer.proof()?, result.rent())))
-            .collect()
+        let finished = self.finished(job, result.rent());
+        let answers = (job.first..).zip(result.answers());
+        answers.map(|(at, answer)| take(at, finished(answer.proof()?))).collect()
+    }
+
+    fn reserve_memory(&self, bytes: usize) -> Result<()> {
+        self.memory.as_ref().map_or(Ok(()), |memory| memory.reserve(bytes))
     }
 
     /// The proofs of an earlier attempt, if its last job has answered all requests and they are still
@@ -112,7 +134,7 @@ impl Run<'_> {
         // The caller has sent the requests again, so their part of the proofs is reserved already.
         let inputs: usize = job.order.requests.iter().map(|request| request.to_bytes().len()).sum();
         let decoded = kept.iter().map(|proof| proof.bytes).sum::<usize>() * 3 / 4;
-        self.memory.reserve(decoded.saturating_sub(inputs))?;
+        self.reserve_memory(decoded.saturating_sub(inputs))?;
         kept.iter().map(|proof| Ok(self.payer.proofs.get(proof.id)?)).collect()
     }
 
@@ -138,14 +160,14 @@ impl Run<'_> {
         let last = result.last_job();
         if !last.has_outputs() {
             let receipt =
-                self.finished(job, last.proof().clone(), result.rent()).receipt(client.genesis());
+                self.finished(job, result.rent())(last.proof().clone()).receipt(client.genesis());
             let refusal = Refusal::of_outcome(last.job(), &receipt.outcome, Amount(receipt.cost));
             if refusal.is_temporary() && self.reservation.is_some() {
-                self.attempt.commit(Line::Refunded(job.part))?;
+                self.attempt.give_up(job.part)?;
             }
             return Err(refusal.with_receipt(last, receipt));
         }
-        proofs.add(&result, self.origin.retention)?;
+        proofs.add(&result, job.order.requests, self.origin.retention)?;
         Ok(result)
     }
 
@@ -177,15 +199,11 @@ impl Run<'_> {
         rent.saturating_add(self.rent_fee.get().copied().unwrap_or_default())
     }
 
-    fn finished(&self, job: &Planned<'_>, proof: Proof, rent: Amount) -> Finished {
-        let signed = self.attempt.earlier(job.part);
+    /// Adds the costs of an order to each of its proofs.
+    fn finished(&self, job: &Planned<'_>, rent: Amount) -> impl Fn(Proof) -> Finished {
+        let (signed, rent) = (self.attempt.earlier(job.part), self.with_rent_fee(rent));
         let (fee, before) = signed.map_or((0, 0), |it| (it.fee, it.costs_before.iter().sum()));
-        Finished {
-            proof,
-            fee: Amount(fee),
-            earlier_cost: Amount(before),
-            rent: self.with_rent_fee(rent),
-        }
+        move |proof| Finished { proof, fee: Amount(fee), earlier_cost: Amount(before), rent }
     }
 
     fn reservation(&self) -> Result<&Reservation<'_>> {
@@ -241,8 +259,9 @@ impl Run<'_> {
                 self.payer.spending.settle(tx.nonce, cost);
                 costs.push(cost.0);
                 tracing::info!(job = %job.job(), cost_with_fee = format_pal(cost.0), "verified");
-                self.memory
-                    .reserve(job.statement().run.map_or(0, |run| run.output_bytes as usize))?;
+                self.reserve_memory(
+                    job.statement().run.map_or(0, |run| run.output_bytes as usize),
+                )?;
             }
         }
         Ok(())

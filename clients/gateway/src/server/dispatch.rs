@@ -24,7 +24,7 @@ use crate::response::HttpResponse;
 use crate::routes::{self, Blocking, Handler, Route};
 
 /// The most requests that are handled at once. Each may have a thread.
-const REQUESTS_MAX: usize = 256;
+const REQUESTS_MAX: usize = 1_536;
 
 pub(super) struct Shared {
     gateway: Arc<Gateway>,

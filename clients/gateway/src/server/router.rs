@@ -28,12 +28,15 @@ fn capture(pattern: &str, mut segments: &[&str]) -> Option<Vec<(String, String)>
     let extra_segments = segments.len().checked_sub(pattern.matches('/').count())?;
     let mut parameters = Vec::new();
     for part in pattern.split('/').skip(1) {
-        let count = if part.ends_with(":.+}") { 1 + extra_segments } else { 1 };
+        let count = if part.contains(":.+}") { 1 + extra_segments } else { 1 };
         let text = segments.split_off(..count)?.join("/");
         // Clients send the slash of a model's name as it is, or as %2F.
         let value = percent_decode_str(&text).decode_utf8_lossy();
         match part.strip_prefix('{').and_then(|rest| rest.split([':', '}']).next()) {
-            Some(name) => parameters.push((name.to_owned(), value.into_owned())),
+            Some(name) => {
+                let (_, suffix) = part.split_once('}')?;
+                parameters.push((name.to_owned(), value.strip_suffix(suffix)?.to_owned()));
+            }
             None if part == value => {}
             None => return None,
         }
@@ -52,6 +55,7 @@ mod tests {
             ("/v2/models/a/b/infer", "/v2/models/{model:.+}/infer", "a/b"),
             ("//v2/models/a%2Fb/infer/", "/v2/models/{model:.+}/infer", "a/b"),
             ("/v2/models/infer", "/v2/models/{model:.+}", "infer"),
+            ("/v1/models/a/b:predict", "/v1/models/{model:.+}:predict", "a/b"),
             ("/v1/proofs/a", "/v1/proofs/{id}", "a"),
         ] {
             let target = find(&all, path);

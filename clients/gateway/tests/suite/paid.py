@@ -10,12 +10,13 @@ import pytest
 from formats.proofs import ProofFile
 from harness import IMAGE
 from proxy import truth
-from tiny import CHAT, CLASSIFIER, EMBEDDER, RERANKER, TAGGER
+from tiny import CHAT, CLASSIFIER, EMBEDDER, LOAN, RERANKER, TAGGER
 
 # The tiny models have a token for each character. Clients expect that of digits, but not of words.
 TEXT = "4711-0815-CONFIDENTIAL"
 UNDERESTIMATED = "unexpectedly many tokens " * 12
 MESSAGES = [{"role": "user", "content": TEXT}]
+ROW = {"age": 40, "housing": "rent", "verified": False}
 SCHEMA = {"type": "object", "properties": {"ok": {"type": "boolean"}}, "required": ["ok"], "additionalProperties": False}
 TOOL = {"type": "function", "function": {"name": "decide", "parameters": SCHEMA}}
 
@@ -33,8 +34,9 @@ class Request:
     def unstored(self):
         return self.but(parameters={"store": False}) if self.path.endswith("/infer") else self.but(store=False)
 
-    def send(self, gateway, key=None):
-        return gateway.http.post(self.path, content=json.dumps(self.body), headers={"Idempotency-Key": key} if key else {})
+    def send(self, gateway, key=None, reference=None):
+        headers = {"Idempotency-Key": key, "Palisade-Reference": reference}
+        return gateway.http.post(self.path, content=json.dumps(self.body), headers={name: value for name, value in headers.items() if value})
 
     @contextlib.contextmanager
     def abandoned(self, gateway):
@@ -62,11 +64,16 @@ REQUESTS = {
     "rerank": Request(f"/models/{RERANKER}/rerank", {"query": TEXT, "texts": ["a", "b"]}),
     "cohere-v1": Request("/v1/rerank", {"model": RERANKER, "query": TEXT, "documents": ["a", "b"]}),
     "cohere-v2": Request("/v2/rerank", {"model": RERANKER, "query": TEXT, "documents": ["a", "b"]}),
+    "rows": Request(f"/v1/models/{LOAN}:predict", {"instances": [ROW, ROW], "references": [TEXT, "2"]}, proofs=2),
     "infer": Request("/v2/models/digits/infer", {"inputs": [{"name": "image", "datatype": "FP32", "shape": IMAGE.shape, "data": IMAGE.ravel().tolist()}]}),
 }
 # Its second text needs a second job.
 RESUBMITTED = REQUESTS["embeddings"].but(input=[TEXT, UNDERESTIMATED, "3"])
 on_every_route = pytest.mark.parametrize("asked", REQUESTS.values(), ids=REQUESTS)
+
+
+def rows(*instances, **fields):
+    return Request(REQUESTS["rows"].path, {"instances": instances} | fields)
 
 
 def job_of(answer, status=200):

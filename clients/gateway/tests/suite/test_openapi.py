@@ -15,7 +15,7 @@ def document(gateway):
 
 
 def operation_of(document, request):
-    (item,) = (item for path, item in document["paths"].items() if re.fullmatch(re.sub("{.*?}", "[^/]+", path), request.url.path))
+    (item,) = (item for path, item in document["paths"].items() if re.fullmatch(re.sub("{.*?}", "[^/:]+", path), request.url.path))
     return item[request.method.lower()]
 
 

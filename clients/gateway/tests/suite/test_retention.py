@@ -76,7 +76,8 @@ def test_proofs_are_listed_in_pages_and_deleted(start, files):
     for job in listed(gateway):
         statuses = [gateway.http.request(method, f"/v1/proofs/{job}").status_code for method in ("DELETE", "GET", "DELETE")]
         assert statuses == [200, 404, 404]
-    assert "proofs" not in {path.parent.name for path in files()}
+    # The list of the ids of a call stays until it expires.
+    assert [path.name for path in files() if path.parent.name == "proofs"] == [f"{batch}-0.ids"]
     for param, value in ("limit", 0), ("limit", 1001), ("after", first), ("request", "../token"):
         refused = gateway.http.get("/v1/proofs", params={param: value})
         assert (refused.status_code, refused.json()["error"]["param"]) == (400, param)

@@ -10,6 +10,9 @@ import httpx
 import local_net
 import pytest
 from harness import DIGITS, Gateway, Palisade, account, wait_for
+from paid import ROW, rows
+from tiny import LOAN
+from together import SharedJob
 
 MANIFEST = """
 chain_name = "palisade-local-1"
@@ -78,31 +81,55 @@ def test_a_node_cannot_choose_the_priority_fee(start, node, node_url):
             assert int(job_of(node_url, gateway.classify())["priority_fee"]) in fees
 
 
+def drain(own, option):
+    for node in own.net.endpoints()[1:]:
+        (home,) = own.folder.glob(f"*/*/nodes/{node['name']}")
+        own.json("--home", home, "--api", node["api"], "drain", option)
+
+
+def states(own):
+    return {job["state"] for job in httpx.get(f"{own.net.api()}/v1/jobs").json()["jobs"]}
+
+
+def outbid(own):
+    job = ["--model", "digits", "--input", DIGITS.parent / "samples/digit-00.npy", "--key", "client-1"]
+    own.json("job", "submit", *job, "--priority-fee", "0.1PAL")
+
+
 def test_a_full_queue_and_a_displaced_job_invite_a_retry(own):
-    def drain(option):
-        for node in own.net.endpoints()[1:]:
-            (home,) = own.folder.glob(f"*/*/nodes/{node['name']}")
-            own.json("--home", home, "--api", node["api"], "drain", option)
-
-    def is_queue_full():
-        return any(job["state"] == "queued" for job in httpx.get(f"{url}/v1/jobs").json()["jobs"])
-
     url = own.net.api()
     own.json("model", "push", "digits", "--key", "client-1")
-    drain("--force")
+    drain(own, "--force")
     with ThreadPoolExecutor(1) as pool, Gateway(own) as gateway:
         queued = pool.submit(gateway.classify, "first")
-        wait_for(is_queue_full)
+        wait_for(lambda: "queued" in states(own))
         full = gateway.classify("second")
-        job = ["--model", "digits", "--input", DIGITS.parent / "samples/digit-00.npy", "--key", "client-1"]
-        own.json("job", "submit", *job, "--priority-fee", "0.1PAL")
+        outbid(own)
         displaced = queued.result()
         for refused in full, displaced:
             assert (refused.status_code, refused.headers["x-should-retry"]) == (429, "true"), refused.text
             assert "--priority-fee" in refused.text
         assert job_of(url, displaced)["state"] == "displaced" and account(url, gateway.account)[0] == 1
-    drain("--off")
-    wait_for(lambda: not is_queue_full())
+    drain(own, "--off")
+    wait_for(lambda: "queued" not in states(own))
     with Gateway(own) as gateway:
         assert [gateway.classify(name).status_code for name in ("first", "second")] == [200] * 2
         assert account(url, gateway.account)[0] == 3
+
+
+def test_a_displaced_shared_job_invites_a_retry_of_each_call(tiny, own, node, tmp_path):
+    for model in "digits", LOAN:
+        own.json("model", "push", model, "--key", "client-1")
+    node.client.base_url = own.net.api()
+    requests = [rows(ROW, references=[f"applicant-{at}"]) for at in range(2)]
+    with Gateway(own, "--api", node.url, "--state-dir", tmp_path / "state") as gateway:
+        shared = SharedJob(gateway, node, tmp_path / "state", rows(ROW), requests)
+        wait_for(lambda: states(own).isdisjoint({"queued", "running"}))
+        drain(own, "--force")
+        shared.submit()
+        outbid(own)
+        assert [(answer.status_code, answer.headers["x-should-retry"]) for answer in shared.answers()] == [(429, "true")] * 2
+        assert b"applicant" not in shared.file.read_bytes()
+        drain(own, "--off")
+        wait_for(lambda: "queued" not in states(own))
+        assert [call.retry(gateway).status_code for call in shared.calls * 2] == [200] * 4 and shared.paid() == 3

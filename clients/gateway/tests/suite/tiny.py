@@ -1,13 +1,21 @@
-"""Text models with random weights, for tests that need a route but no meaningful answer. The fixture `tiny` imports them."""
+"""Models with random weights, for tests that need a route but no meaningful answer. The fixture `tiny` imports them."""
 
 import json
 import string
 import struct
 
 import numpy as np
+import onnx
 import tokenizers
+from onnx import TensorProto, helper, numpy_helper
 
 CHAT, EMBEDDER, CLASSIFIER, RERANKER, TAGGER = (f"tiny-{name}" for name in ("chat", "embedder", "classifier", "reranker", "tagger"))
+LOAN = "tiny-loan"
+COLUMNS = [
+    {"name": "age", "type": "number", "missing": False},
+    {"name": "housing", "type": "category", "categories": ["own", "rent"], "missing": True},
+    {"name": "verified", "type": "boolean", "missing": False},
+]
 WIDTH = 32
 SIZES = {"hidden_size": WIDTH, "intermediate_size": WIDTH, "num_attention_heads": 2, "num_hidden_layers": 1}
 SQUARE = (WIDTH, WIDTH)
@@ -28,6 +36,7 @@ def import_all(palisade):
         CLASSIFIER: import_encoder(palisade, CLASSIFIER, "ForSequenceClassification", ["allow", "flag"]),
         RERANKER: import_encoder(palisade, RERANKER, "ForSequenceClassification", ["LABEL_0"]),
         TAGGER: import_encoder(palisade, TAGGER, "ForTokenClassification", ["O", "B-PER", "I-PER"]),
+        LOAN: import_table(palisade, LOAN, ["approved", "declined"]),
     }
 
 
@@ -65,6 +74,27 @@ def import_encoder(palisade, name, head="Model", labels=(), overflows_on=None):
         weights["bert.embeddings.word_embeddings.weight"][tokens.index(overflows_on)] = np.finfo(np.float32).max
         weights["bert.embeddings.position_embeddings.weight"][:] = 2.0**110
     return import_folder(palisade, name, tokenizer, weights, config, {}, *([] if labels else ["--task", "embedding"]))
+
+
+def import_table(palisade, name, labels=()):
+    """A linear model of `COLUMNS`, which reads a missing value as -1. Without labels it is a regressor."""
+    output, width = ("scores", len(labels)) if labels else ("value", 1)
+    nodes = [
+        helper.make_node("Cast", ["row"], ["numbers"], to=TensorProto.FLOAT),
+        helper.make_node("IsNaN", ["numbers"], ["is_missing"]),
+        helper.make_node("Where", ["is_missing", "default", "numbers"], ["filled"]),
+        helper.make_node("MatMul", ["filled", "weights"], ["sums"]),
+        helper.make_node("Softmax" if labels else "Identity", ["sums"], [output]),
+    ]
+    weights = np.float32([[1 / 32, 0], [-2, 0], [1, 0]])[:, :width]
+    constants = [numpy_helper.from_array(weights, "weights"), numpy_helper.from_array(np.array(-1, np.float32), "default")]
+    row = helper.make_tensor_value_info("row", TensorProto.DOUBLE, ["N", len(COLUMNS)])
+    graph = helper.make_graph(nodes, name, [row], [helper.make_tensor_value_info(output, TensorProto.FLOAT, ["N", width])], constants)
+    model = helper.make_model(graph, opset_imports=[helper.make_opsetid("", 18)], ir_version=8)
+    fuel = {"setup": 400_000, "terms": [{"coefficient": 50_000, "factors": []}]}
+    helper.set_model_props(model, {"palisade.card": json.dumps({"task": "table", "table": {"columns": COLUMNS, "labels": labels}, "fuel": fuel})})
+    onnx.save(model, palisade.folder / f"{name}.onnx")
+    return palisade.json("model", "import", f"{name}.onnx", "--name", name)
 
 
 def random_weights(shapes):

@@ -1,0 +1,127 @@
+//! Lets clients of the inference protocol use a model for tables: tensors become rows, and back.
+
+use palisade_protocol::tensor::{Dtype, Tensor};
+use palisade_requests::{Column, ColumnKind, Json, Response, Row, Table};
+use palisade_sdk::npy::Array;
+
+use super::elements::Elements;
+use crate::error::{Refusal, Result};
+use crate::payer::Answer;
+use crate::request::HttpRequest;
+use crate::tables::{check_count, named};
+
+/// What a value of a row takes in memory besides its text, while it is converted.
+const VALUE_BYTES: usize = 256;
+
+/// `inputs` are one tensor for each column, or a single matrix with all columns.
+pub(super) fn rows(
+    http: &HttpRequest,
+    table: &Table,
+    inputs: Vec<(Option<String>, Array)>,
+) -> Result<Vec<Row>> {
+    let count = inputs.first().and_then(|(_, array)| array.dims.first()).map_or(0, |it| *it);
+    let length = usize::try_from(count).unwrap_or(usize::MAX);
+    check_count("inputs", length)?;
+    let width = table.columns.len();
+    http.reserve(length * width.max(inputs.len()) * VALUE_BYTES)?;
+    if let [(_, matrix)] = &inputs[..]
+        && matrix.dims == [count, width as u64]
+    {
+        let values = values(matrix);
+        let row = |row: &[Json]| named(table, table.columns.iter().zip(row).map(cell));
+        return Ok(values.chunks(width).map(row).collect());
+    }
+    let mut rows = vec![Row::new(); length];
+    for (at, (name, array)) in inputs.into_iter().enumerate() {
+        let name = name.unwrap_or_default();
+        if !(array.dims == [count] || array.dims == [count, 1]) || rows[0].contains_key(&name) {
+            let why = format!(
+                "each column needs one input of the shape [{count}], or all {width} need one matrix"
+            );
+            return Err(Refusal::invalid(&format!("inputs[{at}]"), why));
+        }
+        let Some(column) = table.columns.iter().find(|column| column.name == name) else {
+            let why =
+                format!("the column \"{name:.80}\" is unknown; GET /v2/models/NAME lists all");
+            return Err(Refusal::invalid(&format!("inputs[{at}]"), why));
+        };
+        for (row, value) in rows.iter_mut().zip(values(&array)) {
+            row.insert(name.clone(), cell((column, &value)));
+        }
+    }
+    Ok(rows)
+}
+
+/// A missing number is NaN, and an `f32` has the digits that its sender wrote.
+fn values(array: &Array) -> Vec<Json> {
+    let json = if array.dtype == Dtype::F32 {
+        let numbers = array.elements.as_chunks().0.iter().map(|bytes| f32::from_le_bytes(*bytes));
+        let show = |number: f32| {
+            if number.is_finite() { number.to_string() } else { format!("\"{number}\"") }
+        };
+        format!("[{}]", Vec::from_iter(numbers.map(show)).join(","))
+    } else {
+        serde_json::to_string(&Elements(array.dtype, &array.elements)).unwrap_or_default()
+    };
+    let mut values: Vec<Json> = serde_json::from_str(&json).unwrap_or_default();
+    if array.dtype != Dtype::String {
+        values.iter_mut().filter(|it| it.as_str() == Some("NaN")).for_each(|it| *it = Json::Null);
+    }
+    values
+}
+
+/// A tensor has no `null`, and a matrix of numbers has no booleans.
+fn cell((column, value): (&Column, &Json)) -> Json {
+    match (&column.kind, value.as_f64()) {
+        (ColumnKind::Boolean, Some(0.0)) => Json::Bool(false),
+        (ColumnKind::Boolean, Some(1.0)) => Json::Bool(true),
+        _ if value.as_str() == Some("") && !column.categories().contains(value) => Json::Null,
+        _ => value.clone(),
+    }
+}
+
+pub(super) fn dtype_of(column: &Column) -> Dtype {
+    match &column.kind {
+        ColumnKind::Boolean => Dtype::Bool,
+        _ if column.categories().iter().any(|one| one.as_str().is_some()) => Dtype::String,
+        _ => Dtype::F64,
+    }
+}
+
+/// The name, type and shape of each output. `scores` has the classes in the order of the model's card.
+pub(super) fn outputs(table: &Table, rows: u64) -> Vec<Tensor> {
+    let empty = |name: &str, dtype, dims| Tensor {
+        name: name.to_owned(),
+        dtype,
+        dims,
+        elements: Vec::new(),
+    };
+    let mut outputs = match table.labels.len() as u64 {
+        0 => vec![empty("value", Dtype::F32, vec![rows])],
+        classes => vec![
+            empty("label", Dtype::String, vec![rows]),
+            empty("scores", Dtype::F32, vec![rows, classes]),
+        ],
+    };
+    outputs.push(empty("id", Dtype::String, vec![rows]));
+    outputs
+}
+
+/// Adds the elements of one row to an output.
+pub(super) fn append(output: &mut Tensor, table: &Table, answer: &Answer) -> Result<()> {
+    let Response::Table { labels, value } = &answer.response else {
+        return Err(Refusal::unexpected(answer.id));
+    };
+    let string = |text: &str| {
+        let length = u32::try_from(text.len()).unwrap_or(u32::MAX);
+        [&length.to_le_bytes(), text.as_bytes()].concat()
+    };
+    let score = |name: &String| labels.iter().find(|one| one.label == *name).map(|one| one.score);
+    output.elements.extend(match output.name.as_str() {
+        "id" => string(&answer.id.to_string()),
+        "label" => string(labels.first().map_or("", |best| &best.label)),
+        "scores" => table.labels.iter().filter_map(score).flat_map(f32::to_le_bytes).collect(),
+        _ => value.iter().flat_map(|value| value.to_le_bytes()).collect(),
+    });
+    Ok(())
+}

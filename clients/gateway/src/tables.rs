@@ -1,0 +1,135 @@
+//! Rows of a table, as records in the form of KServe's first protocol and of TensorFlow Serving.
+
+use indexmap::IndexMap;
+use palisade_requests::{Json, Request, RequestBody, Response, Row, Table, Task};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::Gateway;
+use crate::catalog::Served;
+use crate::error::{Refusal, Result};
+use crate::fields::Fields;
+use crate::metadata::Metadata;
+use crate::payer::Call;
+use crate::request::HttpRequest;
+use crate::response::HttpResponse;
+
+pub(crate) const ROWS_MAX: usize = 16_384;
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct PredictRows {
+    /// Each is an object with a value for every column, or a list in the order of the model's columns.
+    #[schema(value_type = Vec<Value>)]
+    instances: Vec<Json>,
+    /// Your own label for each row, such as a case number.
+    references: Option<Vec<String>>,
+    #[serde(default)]
+    metadata: Metadata,
+    /// Whether the proofs, with their rows, are kept on disk.
+    store: Option<bool>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct RowPredictions<'a> {
+    predictions: Vec<RowPrediction<'a>>,
+    model_root: String,
+}
+
+#[derive(Serialize, ToSchema)]
+struct RowPrediction<'a> {
+    /// Names the proof of this row.
+    id: String,
+    /// The most likely class.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    label: Option<&'a str>,
+    /// The probability of each class, the highest first.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Object>)]
+    scores: Option<IndexMap<&'a str, f32>>,
+    /// Of a model that has no classes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value: Option<f32>,
+}
+
+/// Decide about rows of a table
+///
+/// Each row has a proof of its own.
+#[utoipa::path(post, path = "/v1/models/{model}:predict", tag = "Inference protocol", request_body = PredictRows,
+    responses((status = 200, description = "A verified prediction for each row", body = RowPredictions)))]
+pub(crate) fn predict_rows(
+    gateway: &Gateway,
+    http: &HttpRequest,
+    body: PredictRows,
+) -> Result<HttpResponse> {
+    let served = gateway.catalog.get(http.path("model"))?;
+    let table = table_of(&served)?;
+    check_count("instances", body.instances.len())?;
+    let rows = body.instances.into_iter().enumerate().map(|(at, one)| match one {
+        Json::Object(row) => Ok(row),
+        Json::Array(values) if values.len() == table.columns.len() => Ok(named(table, values)),
+        _ => {
+            let why = format!("must be an object, or a list of {} values", table.columns.len());
+            Err(Refusal::invalid(&format!("instances[{at}]"), why))
+        }
+    });
+    let mut requests = requests_of(http, &body.metadata, rows.collect::<Result<_>>()?)?;
+    if let Some(references) = body.references {
+        if references.len() != requests.len() || body.metadata.reference().is_some() {
+            let why = "must have one entry for each of the instances, and replaces metadata";
+            return Err(Refusal::invalid("references", why));
+        }
+        requests.iter_mut().zip(references).for_each(|(one, text)| one.reference = Some(text));
+    }
+    let name = |at, member: &str| match member {
+        "/reference" => format!("references[{at}]"),
+        _ => format!("instances[{at}]"),
+    };
+    let fields = Fields { name: &name, truncation: "" };
+    let answers = Call::begin(gateway, http, &served, body.store, fields)?.run(&requests)?;
+
+    let predictions = answers.iter().map(|answer| {
+        let Response::Table { labels, value } = &answer.response else {
+            return Err(Refusal::unexpected(answer.id));
+        };
+        let scores = labels.iter().map(|one| (one.label.as_str(), one.score));
+        Ok(RowPrediction {
+            id: answer.id.to_string(),
+            label: labels.first().map(|best| best.label.as_str()),
+            scores: (!labels.is_empty()).then(|| scores.collect()),
+            value: *value,
+        })
+    });
+    let (predictions, root) = (predictions.collect::<Result<_>>()?, served.model.root());
+    let response =
+        HttpResponse::json(&RowPredictions { predictions, model_root: root.to_string() });
+    Ok(response.of_requests(answers.iter().map(|answer| answer.id)))
+}
+
+pub(crate) fn table_of(served: &Served) -> Result<&Table> {
+    let table = served.card_for(&[Task::Table])?.table.as_ref();
+    table.ok_or_else(|| Refusal::invalid("model", "has no columns"))
+}
+
+pub(crate) fn check_count(param: &str, rows: usize) -> Result<()> {
+    if !(1..=ROWS_MAX).contains(&rows) {
+        return Err(Refusal::invalid(param, format!("must have 1 to {ROWS_MAX} rows, not {rows}")));
+    }
+    Ok(())
+}
+
+/// A row whose values are in the order of the model's columns.
+pub(crate) fn named(table: &Table, values: impl IntoIterator<Item = Json>) -> Row {
+    table.columns.iter().map(|column| column.name.clone()).zip(values).collect()
+}
+
+pub(crate) fn requests_of(
+    http: &HttpRequest,
+    metadata: &Metadata,
+    rows: Vec<Row>,
+) -> Result<Vec<Request>> {
+    // Rows that arrive as lists get a copy of every name.
+    let names = rows.iter().flat_map(Row::keys).map(|name| 128 + name.len());
+    http.reserve(crate::json::TEXT_COPIES * names.sum::<usize>())?;
+    metadata.label_all(http, rows.into_iter().map(|row| RequestBody::Table { row }))
+}
