@@ -7,9 +7,19 @@ from collections.abc import Callable
 from typing import Any
 
 import numpy as np
+import pandas as pd
 import pytest
 
-from palisade import Client, FalseProofError, JobError, PalisadeError, Result, Verified, verify
+from palisade import (
+    Client,
+    FalseProofError,
+    JobError,
+    MapError,
+    PalisadeError,
+    Result,
+    Verified,
+    verify,
+)
 from support import ECHO, EXAMPLES, Net
 
 Roots = dict[str, str]
@@ -79,12 +89,33 @@ def test_a_long_text_is_an_error_unless_it_may_be_shortened(client: Client, root
     assert "shortened_input" in verified(client.run(model, text, truncate=True)).warnings
 
 
+def test_a_text_that_fails_affects_no_other_of_its_job(
+    net: Net, client: Client, roots: Roots
+) -> None:
+    model, texts = roots["classification"], ["apples", "a " * 70, "pears"]
+    with pytest.raises(MapError, match=r"inputs\[1\].*64") as caught:
+        client.map(model, texts)
+    first, failed, last = results = caught.value.results
+    assert isinstance(first, Result)
+    assert isinstance(failed, JobError)
+    assert isinstance(last, Result)
+    assert first.proof.job == failed.job == last.proof.job
+    assert verified(failed, model=model).response["code"] == "too_long"
+    assert verified(last, model=model, text="pears").labels == client.run(model, "pears").labels
+    before = net.balance(client.address)
+    with pytest.raises(MapError) as again:
+        client.map(model, texts)
+    assert again.value.results == results
+    assert net.balance(client.address) == before
+
+
 def test_mistakes_are_named_and_cost_nothing(net: Net, client: Client, roots: Roots) -> None:
     classifier, chat = roots["classification"], roots["generation"]
     mistakes: list[tuple[Callable[[], object], str]] = [
         (lambda: client.run(classifier, ["a", "b"]), "use client.map"),
         (lambda: client.map(classifier, "ab"), "use client.run"),
-        (lambda: client.map(classifier, ["a", "b"], per_job=2), "not texts"),
+        (lambda: client.map(classifier, pd.DataFrame({"text": ["a"]})), "one column"),
+        (lambda: client.map(classifier, ["a", "b"], references=["1"]), "for each input"),
         (lambda: client.run(classifier, "a", piar="b"), "piar"),
         (lambda: client.run(classifier, "\ud800"), "surrogate"),
         (lambda: client.run(chat, [{"role": "judge", "content": "a"}]), "judge"),

@@ -26,6 +26,7 @@ from palisade.jobs import Job
 from palisade.models import Model, Registration
 from palisade.recipient import Verified, update_proof, verify
 from palisade.results import JobProof, Result, Validator
+from palisade.tables import import_model
 
 __all__ = [
     "Amount",
@@ -46,6 +47,7 @@ __all__ = [
     "UnprovenError",
     "Validator",
     "Verified",
+    "import_model",
     "update_proof",
     "verify",
 ]

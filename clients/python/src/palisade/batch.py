@@ -12,11 +12,11 @@ import numpy as np
 
 from palisade.amount import Amount
 from palisade.deadline import Deadline
-from palisade.errors import MapError, PalisadeError
-from palisade.jobs import Job, Jobs, Order, Terms
+from palisade.errors import JobError, MapError, PalisadeError
+from palisade.jobs import Job, JobPart, Jobs, Order, Terms
 from palisade.models import Inputs, Model, arrays_for
-from palisade.requests import is_text
-from palisade.results import Result
+from palisade.requests import is_worded
+from palisade.results import Outcome, Result
 from palisade.tensors import Array
 
 Entry = Result | Job | PalisadeError | None
@@ -25,6 +25,10 @@ _BUSY = ("job.queue_full", "rate_limit_exceeded")
 _BUSY_PAUSE_SECONDS = 1
 _AWAITED = "the results of map"
 _APART = "Leave out per_job, so that each input is a job of its own."
+# How many requests share a job by default. Beyond that, a job's own cost no longer matters.
+_PER_JOB = {"table": 1_024, "embedding": 16, "classification": 16, "token-classification": 16}
+# A gateway takes 262,144 values at once, and a value has at least four bytes with its name.
+_LIST_BYTES_MAX = 512 << 10
 
 
 @dataclass
@@ -36,23 +40,55 @@ class Group:
     """The length of each input's first axis; empty if there is only one input."""
     entries: Sequence[Entry]
     """What is known so far about each input."""
+    job: Job | None = None
+    """While it is not known how that ends."""
 
     @classmethod
     def all_of(
-        cls, model: Model, inputs: Iterable[Inputs], per_job: int, terms: Terms, deadline: Deadline
+        cls,
+        model: Model,
+        inputs: Iterable[tuple[Inputs, str | None]],
+        per_job: int | None,
+        terms: Terms,
+        deadline: Deadline,
     ) -> Iterator[Group]:
         """Copies each input at once, because the caller may reuse its buffer for the next."""
-        arrays = []
-        for at, each in enumerate(inputs):
+        arrays: list[dict[str, Array]] = []
+        requests: dict[int, str] = {}
+        per_list = per_job or _PER_JOB.get(model.task, 1)
+        for at, (each, reference) in enumerate(inputs):
             deadline.check("the inputs")
-            if per_job == 1:
-                yield cls(terms.order(model, each, f"inputs[{at}]"), (), [None])
-            elif is_text(model, each):
-                raise PalisadeError("usage", "per_job joins arrays, not texts", _APART)
+            label = f"inputs[{at}]"
+            if per_list > 1 and not arrays and is_worded(model, each):
+                requests[at] = terms.request(model, each, label, reference)
+            elif per_job in (None, 1):
+                yield from cls._lists(model, requests, per_list, terms)
+                requests = {}
+                yield cls(terms.order(model, each, label, reference), (), [None])
+            elif reference is not None:
+                detail = "arrays that per_job joins have one proof, and so one reference"
+                raise PalisadeError("usage", detail, _APART)
+            elif requests:
+                raise PalisadeError("usage", "per_job cannot join arrays with texts", _APART)
             else:
-                arrays.append(arrays_for(model, each, f"inputs[{at}]"))
-        for at in range(0, len(arrays), per_job):
-            yield cls.of(model, arrays[at : at + per_job], terms)
+                arrays.append(arrays_for(model, each, label))
+        yield from cls._lists(model, requests, per_list, terms)
+        for start in range(0, len(arrays), per_list):
+            yield cls.of(model, arrays[start : start + per_list], terms)
+
+    @classmethod
+    def _lists(
+        cls, model: Model, requests: dict[int, str], per_job: int, terms: Terms
+    ) -> Iterator[Group]:
+        """Divides consecutive requests, which are given by their positions, among jobs."""
+        shared, size = [], 0
+        for at, request in requests.items():
+            shared.append(request)
+            size += len(request.encode())
+            if len(shared) == per_job or size > _LIST_BYTES_MAX or at + 1 not in requests:
+                order = terms.order_of_list(model, shared, at + 1 - len(shared))
+                yield cls(order, (), [None] * len(shared))
+                shared, size = [], 0
 
     @classmethod
     def of(cls, model: Model, inputs: Sequence[dict[str, Array]], terms: Terms) -> Group:
@@ -68,13 +104,20 @@ class Group:
             raise PalisadeError("input.refused", detail, _APART) from None
         return cls(terms.order(model, joined), rows, [None] * len(inputs))
 
-    def fill(self, entry: Entry) -> None:
-        self.entries = [entry] * len(self.entries)
+    def begin(self, job: Job) -> None:
+        self.job, count = job, len(self.entries)
+        self.entries = [JobPart(job, at) if self.order.is_list else job for at in range(count)]
 
-    def split(self, result: Result) -> list[Result]:
+    def fail(self, error: PalisadeError) -> None:
+        self.job, self.entries = None, [error] * len(self.entries)
+
+    def end(self, outcomes: list[Outcome]) -> None:
+        first = outcomes[0]
+        self.entries = self._split(first) if self.rows and isinstance(first, Result) else outcomes
+        self.job = None
+
+    def _split(self, result: Result) -> list[Result]:
         """Returns a result for each input. They share proof and cost; the first has the rent."""
-        if not self.rows:
-            return [result]
         for name, array in result.outputs.items():
             if array.shape[:1] != (sum(self.rows),):
                 detail = f"output {name} has shape {list(array.shape)}, not {sum(self.rows)} rows"
@@ -104,12 +147,15 @@ class Batch:
                 group.entries = finished[at]
             else:
                 self._waiting.append(group)
-        self._running: dict[Future[Result], tuple[Group, Job]] = {}
+        self._running: dict[Future[list[Outcome]], tuple[Group, Job]] = {}
         self._paused_until = 0.0
         self._failure: PalisadeError | None = None
 
     def run(self, parallel: int) -> list[Result]:
         try:
+            # Sending the first job checks it too.
+            for group in list(self._waiting)[1:]:
+                self._jobs.check(group.order, self._deadline)
             self._start_first()
             while self._running or self._may_start():
                 self._deadline.check(_AWAITED)
@@ -124,18 +170,20 @@ class Batch:
             raise
         finally:
             self._keep_for_retry()
-        if self._failure:
-            raise MapError(self._failure, self._entries()) from self._failure
-        return [entry for entry in self._entries() if isinstance(entry, Result)]
+        entries = self._entries()
+        errors = (entry for entry in entries if isinstance(entry, PalisadeError))
+        if failure := self._failure or next(errors, None):
+            raise MapError(failure, entries) from failure
+        return [entry for entry in entries if isinstance(entry, Result)]
 
     def _keep_for_retry(self) -> None:
         finished = {}
         for at, group in enumerate(self._groups):
-            if isinstance(job := group.entries[0], Job):
-                self._jobs.put_back(job)
-            elif results := [entry for entry in group.entries if isinstance(entry, Result)]:
-                finished[at] = results
-        if 0 < len(finished) < len(self._groups):
+            if group.job:
+                self._jobs.put_back(group.job)
+            elif any(isinstance(entry, Result) for entry in group.entries):
+                finished[at] = [it for it in group.entries if isinstance(it, Result | JobError)]
+        if finished and not all(isinstance(entry, Result) for entry in self._entries()):
             self._jobs.put_back_map(self._requests, finished)
 
     def _start_first(self) -> None:
@@ -160,7 +208,7 @@ class Batch:
     def _take(self) -> tuple[Group, Job]:
         group = self._waiting.popleft()
         job = self._jobs.take(group.order)
-        group.fill(job)
+        group.begin(job)
         return group, job
 
     def _start(self, group: Group, job: Job) -> None:
@@ -174,12 +222,12 @@ class Batch:
         for ending in wait(self._running, seconds, FIRST_COMPLETED).done:
             group, job = self._running.pop(ending)
             try:
-                group.entries = group.split(job._collect(ending, self._deadline))
+                group.end(job._collect(ending, self._deadline))
             except PalisadeError as error:
                 self._fail(group, job, error)
 
     def _fail(self, group: Group, job: Job, error: PalisadeError) -> None:
-        group.fill(error)
+        group.fail(error)
         self._jobs.put_back(job)
         if error.code in _BUSY:
             self._waiting.appendleft(group)

@@ -5,7 +5,8 @@ from __future__ import annotations
 import getpass
 import sys
 import threading
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from itertools import zip_longest
 from pathlib import Path
 from typing import Any
 
@@ -17,12 +18,13 @@ from palisade.errors import PalisadeError, UnavailableError
 from palisade.gateway import Gateway, PrivateGateway, RunningGateway
 from palisade.jobs import Job, Jobs, PriorityFee, Terms
 from palisade.models import Inputs, Model, ModelSource, Registration, open_model
+from palisade.requests import each_input
 from palisade.results import Result
 
 # Jobs at a time that keep a validator's host busy while others wait for blocks.
 _JOBS_PER_HOST = 8
 _PARALLEL_MIN = 32
-# A gateway handles no more requests at once.
+# Each has a thread here, and another in the gateway.
 _PARALLEL_MAX = 256
 
 
@@ -119,7 +121,7 @@ class Client:
         model = open_model(jobs.gateway, model, deadline)
         with jobs.borrow(terms.order(model, inputs)) as job:
             job._submit(deadline)
-            return job._collect(job._start(), deadline)
+            return job._result(deadline)
 
     def submit(
         self,
@@ -139,12 +141,15 @@ class Client:
         `model` is as for `Client.model`. On its first use, this pays its rent and waits until the
         validators have it.
 
+        For a table model, `inputs` is one row: a dictionary, a Series, a DataFrame of one row, or
+        the values in the order of the model's columns. `None` and NaN are missing values.
+
         For a text model, `inputs` is a text, a chat as a list of `{"role": …, "content": …}`, or a
         whole request as a dictionary with a `task`. `options` are members of the request, such as
         `pair`, `documents`, `max_tokens` (128 by default) and `stop`. `choices` or a JSON `schema`
         restricts a generated answer, and `truncate=True` shortens a text that is too long.
 
-        For any model, `inputs` are arrays by name, or the array of a model with one input.
+        For other models, `inputs` are arrays by name, or the array of a model with one input.
         `outputs` are the names of those to return, by default all.
 
         `fuel_limit` bounds the computation; by default the gateway chooses it. `max_price` limits,
@@ -170,7 +175,8 @@ class Client:
         inputs: Iterable[Inputs],
         *,
         parallel: int | None = None,
-        per_job: int = 1,
+        per_job: int | None = None,
+        references: Iterable[str] | None = None,
         outputs: Sequence[str] = (),
         fuel_limit: int | None = None,
         max_price: int | None = None,
@@ -181,22 +187,25 @@ class Client:
     ) -> list[Result]:
         """Runs a model on many inputs, and returns their results in the same order.
 
-        `parallel` jobs run at a time, at most 256. The default is 32, or more if validators have
-        many workers. With `per_job`, that many arrays are joined along their first axis into one
-        job, whose outputs are split along theirs. That is right if the model treats rows
-        independently. The other arguments are those of `submit`, and apply to each job.
+        Rows of a table, as in a DataFrame, share jobs by the thousand, and texts for an encoder by
+        the dozen. Each still has a proof of its own, and its entry of `references`. `per_job` sets
+        that number. For arrays, it joins that many along their first axis into one request, whose
+        outputs are split along theirs. That is right if the model treats rows independently.
 
-        Nothing is sent unless all arrays fit the model. After a failure no more jobs start, and
-        those that run are waited for. `MapError.results` then has the state of each input, also
-        after a timeout, and so has the attribute `results` of a `KeyboardInterrupt`.
+        `parallel` jobs run at a time, at most 256. The default is 32, or more if validators have
+        many workers. The other arguments are those of `submit`, and apply to each job.
+
+        Nothing is sent unless all rows or arrays fit the model. An error of one request in a shared
+        job affects no other. After a job has failed no more start, and those that run are waited
+        for. `MapError.results` then has the state of each input, also after a timeout, and so has
+        the attribute `results` of a `KeyboardInterrupt`.
         """
         deadline, jobs = Deadline(timeout), self._jobs()
         terms = Terms(outputs, fuel_limit, max_price, priority_fee, reference, options)
-        per_job = count("per_job", per_job)
+        per_job = None if per_job is None else count("per_job", per_job)
         model = open_model(jobs.gateway, model, deadline)
-        if isinstance(inputs, str):
-            raise PalisadeError("usage", "map takes a list of texts", "For one, use client.run.")
-        groups = list(Group.all_of(model, inputs, per_job, terms, deadline))
+        labelled = _labelled(each_input(model, inputs), references, reference)
+        groups = list(Group.all_of(model, labelled, per_job, terms, deadline))
         if parallel is None:
             hosts = self._status(deadline)["hosts"] if len(groups) > _PARALLEL_MIN else 1
             parallel = max(_JOBS_PER_HOST * hosts, _PARALLEL_MIN)
@@ -278,3 +287,18 @@ class Client:
 
     def _status(self, deadline: Deadline) -> dict[str, Any]:
         return self._jobs().gateway.call("status", None, deadline, "the state of the chain")
+
+
+def _labelled(
+    inputs: Iterable[Inputs], references: Iterable[str] | None, common: str | None
+) -> Iterator[tuple[Inputs, str | None]]:
+    if references is None:
+        yield from ((each, None) for each in inputs)
+        return
+    wrong = PalisadeError("usage", "references is a string for each input, and replaces reference")
+    if common is not None or isinstance(references, str):
+        raise wrong
+    for each, reference in zip_longest(inputs, references):
+        if each is None or not isinstance(reference, str):
+            raise wrong
+        yield each, reference

@@ -70,8 +70,9 @@ class MapError(PalisadeError):
     def __init__(
         self, cause: PalisadeError, results: Sequence[Result | Job | PalisadeError | None]
     ) -> None:
-        hint = "See error.results. Repeating the call runs only the inputs that have no Result."
-        super().__init__(cause.code, cause.detail, hint)
+        hint = "See error.results. Repeating the call runs only the jobs that gave no Result."
+        is_refused = cause.code == "invalid_value"
+        super().__init__(cause.code, cause.detail, cause.hint if is_refused else hint)
         self.job = cause.job
         self.results = list(results)
         """For each input its `Result`, its error, its running `Job`, or `None` if not sent."""

@@ -20,8 +20,8 @@ from palisade.deadline import Deadline, in_background
 from palisade.errors import JobError, PalisadeError
 from palisade.gateway import Gateway, PrivateGateway, Response
 from palisade.models import Inputs, Model, arrays_for
-from palisade.requests import is_text, text_request
-from palisade.results import Result, read_result
+from palisade.requests import is_worded, worded_request
+from palisade.results import Outcome, Result, read_outcomes
 
 PriorityFee = int | Literal["auto"] | None
 _UNFINISHED_MAX = 1_024
@@ -38,6 +38,7 @@ class Order:
     body: bytes
     prices: Mapping[str, int | str] = field(compare=False)
     """A call that differs from a failed one only in these is still a retry."""
+    is_list: bool = False
 
 
 class Terms:
@@ -70,20 +71,49 @@ class Terms:
                 raise PalisadeError("usage", 'a reference is a string, such as "case 17"')
             self._options["reference"] = reference
 
-    def order(self, model: Model, inputs: Inputs, label: str = "inputs") -> Order:
+    def order(
+        self, model: Model, inputs: Inputs, label: str = "inputs", reference: str | None = None
+    ) -> Order:
         """`label` names the argument in an error."""
-        if is_text(model, inputs):
-            request, rest = text_request(model, inputs, self._options), b""
+        if is_worded(model, inputs):
+            request, rest = self.request(model, inputs, label, reference), b""
         else:
             encoded = [tensors.encode(*each) for each in arrays_for(model, inputs, label).items()]
-            request = {**self._options, "task": "tensors", "tensors": [it for it, _ in encoded]}
+            described = {"task": "tensors", "tensors": [it for it, _ in encoded]}
+            request = _encode({**self._with(reference), **described}, label)
             rest = b"\n" + b"".join(elements for _, elements in encoded)
-        fields = {**self._fields, "model": model.root, "request": request}
+        return Order(self._body(model, f'"request":{request}') + rest, self._prices)
+
+    def request(self, model: Model, inputs: Inputs, label: str, reference: str | None) -> str:
+        """Returns the JSON for a text or a row."""
         try:
-            line = json.dumps(fields, ensure_ascii=False, allow_nan=False).encode()
-        except (TypeError, ValueError) as error:
-            raise PalisadeError("input.refused", f"{label}: {error}") from None
-        return Order(line + rest, self._prices)
+            request = worded_request(model, inputs, self._with(reference))
+        except PalisadeError as error:
+            raise PalisadeError(error.code, f"{label}: {error.detail}", error.hint) from None
+        return _encode(request, label)
+
+    def order_of_list(self, model: Model, requests: Sequence[str], offset: int) -> Order:
+        """`offset` is the position of the first request among all inputs."""
+        members = f'"offset":{offset},"requests":[{",".join(requests)}]'
+        return Order(self._body(model, members), self._prices, is_list=True)
+
+    def _with(self, reference: str | None) -> Mapping[str, Any]:
+        return self._options if reference is None else {**self._options, "reference": reference}
+
+    def _body(self, model: Model, members: str) -> bytes:
+        return f"{json.dumps({**self._fields, 'model': model.root})[:-1]},{members}}}".encode()
+
+
+_ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
+
+
+def _encode(request: Mapping[str, Any], label: str) -> str:
+    try:
+        text = _ENCODER.encode(request)
+        text.encode()  # Half of a surrogate pair fails here.
+    except (TypeError, ValueError) as error:
+        raise PalisadeError("input.refused", f"{label}: {error}") from None
+    return text
 
 
 class Job:
@@ -100,7 +130,7 @@ class Job:
         self._lock = threading.Lock()
         self._submission: Future[None] | None = None
         self._submitted: dict[str, Any] = {}
-        self._ending: Future[Result] | None = None
+        self._ending: Future[list[Outcome]] | None = None
         self._is_collected = False
 
     def result(self, timeout: float | None = None) -> Result:
@@ -108,8 +138,10 @@ class Job:
 
         Raises `JobError` if the job has ended without one. After any other error, it may still run.
         """
-        deadline = Deadline(timeout)
-        return self._collect(self._start(), deadline)
+        return self._result(Deadline(timeout))
+
+    def _result(self, deadline: Deadline) -> Result:
+        return _require(self._collect(self._start(), deadline)[0])
 
     def _submit(self, deadline: Deadline) -> None:
         """Waits until a node has the job."""
@@ -123,14 +155,14 @@ class Job:
                 self._submission = in_background(self._request_submission)
             deadline.result(self._submission, "a node to accept the job")
 
-    def _start(self) -> Future[Result]:
+    def _start(self) -> Future[list[Outcome]]:
         """Asks for the result, unless a request for it is under way or has been answered."""
         with self._lock:
             if self._ending is None or _needs_retry(self._ending):
                 self._ending = in_background(self._request_result)
             return self._ending
 
-    def _collect(self, ending: Future[Result], deadline: Deadline) -> Result:
+    def _collect(self, ending: Future[list[Outcome]], deadline: Deadline) -> list[Outcome]:
         """Hands the job's end to the caller, after which an equal call is a new job."""
         try:
             with self._explaining():
@@ -144,14 +176,14 @@ class Job:
     def _request_submission(self) -> None:
         self._submitted = self._request("submit").checked()
 
-    def _request_result(self) -> Result:
+    def _request_result(self) -> list[Outcome]:
         if self._submission is not None:
             # It decides which step is next.
             self._submission.exception()
         response = self._request("result" if self._submitted else "run")
-        result = read_result(response, self._submitted.get("rent", 0))
-        self.id = result.proof.job if self._order else self.id
-        return result
+        outcomes = read_outcomes(response, self._submitted.get("rent", 0))
+        self.id = outcomes[0].proof.job if self._order else self.id
+        return outcomes
 
     def _request(self, step: str) -> Response:
         give_up = time.monotonic() + _RECONNECT_SECONDS
@@ -199,14 +231,42 @@ class Job:
         return f"Job({self.id[:12]})"
 
 
+class JobPart(Job):
+    """One of several requests of a job."""
+
+    def __init__(self, whole: Job, position: int) -> None:
+        self._whole, self._position = whole, position
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._whole, name)
+
+    def _result(self, deadline: Deadline) -> Result:
+        # The other requests have not reached the caller, so the job is not collected.
+        with self._explaining():
+            outcomes = deadline.result(self._whole._start(), "the result of the job")
+        return _require(outcomes[self._position])
+
+
+def _require(outcome: Outcome) -> Result:
+    if isinstance(outcome, JobError):
+        raise outcome
+    return outcome
+
+
 class Jobs:
     """Creates the jobs of a gateway, and lets a repeated call find the job of one that failed."""
 
     def __init__(self, gateway: Gateway) -> None:
         self.gateway = gateway
         self._unfinished: deque[Job] = deque(maxlen=_UNFINISHED_MAX)
-        self._unfinished_map: tuple[object, dict[int, list[Result]]] = (None, {})
+        self._unfinished_map: tuple[object, dict[int, list[Outcome]]] = (None, {})
         self._lock = threading.Lock()
+
+    def check(self, order: Order, deadline: Deadline) -> None:
+        """Has the gateway check a list of requests, which costs nothing."""
+        if order.is_list:
+            asked = in_background(lambda: self.gateway.request("jobs?step=check", order.body, {}))
+            deadline.result(asked, "the check of the inputs").checked()
 
     def take(self, order: Order) -> Job:
         """Returns an unfinished job for an equal order, or else a new one."""
@@ -224,7 +284,7 @@ class Jobs:
             with self._lock:
                 self._unfinished.append(job)
 
-    def take_map(self, requests: object) -> dict[int, list[Result]]:
+    def take_map(self, requests: object) -> dict[int, list[Outcome]]:
         """Returns the results by job of the last `map` that failed, if it had equal requests."""
         with self._lock:
             earlier, finished = self._unfinished_map
@@ -233,7 +293,7 @@ class Jobs:
             self._unfinished_map = (None, {})
             return finished
 
-    def put_back_map(self, requests: object, finished: dict[int, list[Result]]) -> None:
+    def put_back_map(self, requests: object, finished: dict[int, list[Outcome]]) -> None:
         with self._lock:
             self._unfinished_map = (requests, finished)
 

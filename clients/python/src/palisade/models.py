@@ -92,7 +92,7 @@ class Model:
 
     @property
     def task(self) -> str:
-        """Such as `classification` or `generation`, or `tensors` if it takes no text."""
+        """Such as `table`, `classification` or `generation`, or `tensors` for arrays only."""
         return str(self._card.get("task", "tensors"))
 
     def __repr__(self) -> str:

@@ -1,25 +1,47 @@
-"""Requests for text models. The gateway checks them, and validators tokenise the text."""
+"""Requests in words: texts, chats and rows. The gateway checks them, and validators encode them."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any
 
 from palisade.arguments import count
 from palisade.errors import PalisadeError
 from palisade.models import Model
+from palisade.rows import is_frame, records_of, row_of
 
 _MAX_TOKENS = 128
 _FORMATS = {"choices": "choices", "schema": "json_schema"}
 
 
-def is_text(model: Model, inputs: object) -> bool:
+def is_worded(model: Model, inputs: object) -> bool:
     """A text model takes tensors too, but only by their names."""
-    return model.task != "tensors" and (not isinstance(inputs, Mapping) or "task" in inputs)
+    if model.task in ("tensors", "table"):
+        return model.task == "table"
+    return not isinstance(inputs, Mapping) or "task" in inputs
 
 
-def text_request(model: Model, inputs: Any, options: Mapping[str, Any]) -> dict[str, Any]:
+def worded_request(model: Model, inputs: Any, options: Mapping[str, Any]) -> dict[str, Any]:
     """Returns the JSON of a request. `Client.submit` explains the arguments."""
+    if model.task != "table":
+        return _text_request(model, inputs, options)
+    table = model._card["table"]
+    columns = [column["name"] for column in table["columns"]]
+    return {"task": "table", "row": row_of(inputs, columns, table.get("ignored", ())), **options}
+
+
+def each_input(model: Model, inputs: Iterable[Any]) -> Iterable[Any]:
+    """Iterating a DataFrame would give the names of its columns."""
+    if isinstance(inputs, str | Mapping):
+        detail = "map takes a DataFrame, or a list of texts, rows or arrays"
+        raise PalisadeError("usage", detail, "For one, use client.run.")
+    if is_frame(inputs) and model.task != "table":
+        detail = "only a table model takes a DataFrame"
+        raise PalisadeError("usage", detail, 'Give one column, such as frame["text"], or arrays.')
+    return records_of(inputs)
+
+
+def _text_request(model: Model, inputs: Any, options: Mapping[str, Any]) -> dict[str, Any]:
     request = {"task": model.task, **_question(model, inputs), **options}
     for option, kind in _FORMATS.items():
         if option in request and "format" not in request:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import tempfile
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -28,9 +29,11 @@ class Validator:
 
 @dataclass(frozen=True)
 class JobProof:
-    """The proof of a job, which the gateway has verified. `save` writes it for somebody else."""
+    """The proof of a request, which the gateway has verified. `save` writes it for others."""
 
     job: str
+    index: int
+    """The position of the request in its job. The proof shows no other."""
     height: int
     outcome: str
     """`ok`, or why the job has no response, such as `fuel_exhausted`."""
@@ -45,13 +48,19 @@ class JobProof:
     """The checkpoint with which it verifies offline, as `SIZE:ROOT`."""
     _file: bytes = field(repr=False)
     _file_with_input: bytes = field(repr=False)
+    _end_of_files: bytes = field(repr=False)
+
+    @property
+    def id(self) -> str:
+        """Names the request, as `JOB-INDEX`."""
+        return f"{self.job}-{self.index}"
 
     def to_bytes(self, *, with_input: bool = False) -> bytes:
         """Returns the proof file. It discloses the answer, and `with_input` the request."""
         if with_input and not self._file_with_input:
             detail = "only the results of run, submit and map have their input"
             raise PalisadeError("blob.missing", detail, "Save this proof without it.")
-        return self._file_with_input if with_input else self._file
+        return (self._file_with_input if with_input else self._file) + self._end_of_files
 
     def save(self, path: PathLike, *, with_input: bool = False) -> None:
         """Writes `to_bytes` to a file that only its owner can read. Raises `OSError`."""
@@ -83,7 +92,17 @@ class Answer:
     @property
     def labels(self) -> dict[str, float]:
         """The scores of a classifier by label, the best first."""
-        return {each["label"]: each["score"] for each in self._of("classification")["labels"]}
+        labels = self._of("classification", "table")["labels"]
+        if self.response.get("value") is not None:
+            raise PalisadeError("usage", "a regressor has no labels", "See the attribute value.")
+        return {each["label"]: each["score"] for each in labels}
+
+    @property
+    def value(self) -> float:
+        """The number that a regressor gives for a row."""
+        if (value := self._of("table")["value"]) is None:
+            raise PalisadeError("usage", "a classifier has no value", "See the attribute labels.")
+        return float(value)
 
     @property
     def vector(self) -> Array:
@@ -91,9 +110,9 @@ class Answer:
         self._of("embedding")
         return self.outputs["embedding"]
 
-    def _of(self, task: str) -> dict[str, Any]:
-        if (found := self.response.get("type", "missing")) != task:
-            detail = f"the type of this response is {found}, not {task}"
+    def _of(self, *tasks: str) -> dict[str, Any]:
+        if (found := self.response.get("type", "missing")) not in tasks:
+            detail = f"the type of this response is {found}, not {' or '.join(tasks)}"
             raise PalisadeError("usage", detail, "See the attributes response and outputs.")
         return self.response
 
@@ -104,20 +123,26 @@ class Result(Answer):
 
     proof: JobProof
     cost: Amount
-    """What the job cost, with attempts that ran out of fuel; of joined inputs, a share."""
+    """What the job cost, with attempts that ran out of fuel; of a shared job, a share."""
     rent: Amount
     """What this call has also paid to register the model, by a node's figures. Usually 0."""
 
     def __repr__(self) -> str:
         shown = ", ".join(f"{name}={_describe(array)}" for name, array in self.outputs.items())
-        for member in self.response.keys() & {"text", "labels", "ranking", "entities"}:
-            shown = f"{member}={getattr(self, member, self.response[member])!r:.200}"
+        for member in self.response.keys() & {"text", "labels", "value", "ranking", "entities"}:
+            if member not in ("labels", "value") or self.response[member] not in (None, []):
+                shown = f"{member}={getattr(self, member, self.response[member])!r:.200}"
         rent = f" and {self.rent} of rent" if self.rent else ""
         return printable(f"Result({shown}; {self.cost}{rent})")
 
 
-def read_result(response: Response, earlier_rent: int) -> Result:
-    """Converts the gateway's last word on a job. Raises `JobError` if that has no answer."""
+Outcome = Result | JobError
+
+
+def read_outcomes(response: Response, earlier_rent: int) -> list[Outcome]:
+    """Converts the gateway's last word on a job. Raises `JobError` if that has no answer at all."""
+    if "answers" in response.document:
+        return list(_read_list(response, earlier_rent))
     document, rest = response.document, response.binary
     receipt = document["receipt"]
     if receipt is None:
@@ -131,16 +156,50 @@ def read_result(response: Response, earlier_rent: int) -> Result:
             error = JobError("request.failed", document["detail"], error.hint)
         error.proof, error.cost, error.rent = _read_proof(receipt, b""), cost, rent
         raise error
-    size, outputs = document["response_bytes"], {}
-    answer, elements = split_json(bytes(rest[:size]))
+    size = document["response_bytes"]
+    proof = _read_proof(receipt, bytes(rest[size:]), document.get("index", 0))
+    return [Result(*_read_answer(bytes(rest[:size])), proof, cost, rent)]
+
+
+def _read_list(response: Response, earlier_rent: int) -> Iterator[Outcome]:
+    """The requests share the cost equally, and the first has the rent."""
+    document, rest, end = response.document, bytes(response.binary), 0
+    receipts, answers = document["receipts"], document["answers"]
+    jobs = [vars(_read_proof(receipt, b"")) for receipt in receipts]
+    share, remainder = divmod(document["cost"], len(answers))
+    rent = Amount(earlier_rent + max(it["rent"] for it in receipts))
+    for at, (job, index, answer_bytes, without_bytes, with_bytes) in enumerate(answers):
+        start, without = end, end + answer_bytes
+        with_input = without + without_bytes
+        end = with_input + with_bytes
+        own = {
+            "index": index,
+            "_file": rest[without:with_input],
+            "_file_with_input": rest[with_input:end],
+            "_end_of_files": jobs[job]["_file"],
+        }
+        proof, cost = JobProof(**jobs[job] | own), Amount(share + (at < remainder))
+        if detail := document["errors"].get(str(at)):
+            error = JobError("request.failed", detail, "Change this input, and send it again.")
+            error.job, error.proof, error.cost, error.rent = proof.job, proof, cost, rent
+            yield error
+        else:
+            yield Result(*_read_answer(rest[start:without]), proof, cost, rent)
+        rent = Amount(0)
+
+
+def _read_answer(encoded: bytes) -> tuple[dict[str, Any], dict[str, Array]]:
+    answer, elements = split_json(encoded)
+    outputs = {}
     for tensor in answer.get("tensors", ()):
         outputs[tensor["name"]], elements = tensors.decode(tensor, elements)
-    return Result(answer, outputs, _read_proof(receipt, bytes(rest[size:])), cost, rent)
+    return answer, outputs
 
 
-def _read_proof(receipt: dict[str, Any], file_with_input: bytes) -> JobProof:
+def _read_proof(receipt: dict[str, Any], file_with_input: bytes, index: int = 0) -> JobProof:
     return JobProof(
         job=receipt["job"],
+        index=index,
         height=receipt["height"],
         outcome=receipt["outcome"],
         fuel=receipt["fuel"],
@@ -150,6 +209,7 @@ def _read_proof(receipt: dict[str, Any], file_with_input: bytes) -> JobProof:
         checkpoint=receipt["checkpoint"],
         _file=receipt["proof"].encode(),
         _file_with_input=file_with_input,
+        _end_of_files=b"",
     )
 
 
