@@ -1,7 +1,7 @@
 //! The chain's current parameters. Proposals change prices and limits, so those of the genesis do not last, and
 //! a node's word for others needs a proof.
 
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
 use palisade_api::chain::ChainParams;
@@ -16,8 +16,13 @@ use crate::{Client, Result, Transport, faulty_node, lock};
 /// Time for which the parameters are used without asking again.
 const PARAMS_AGE_MAX: Duration = Duration::from_secs(10);
 
-/// The last verified parameters, and until when they are used.
-pub(crate) type KnownParams = Mutex<Option<(Params, Deadline)>>;
+#[derive(Debug, Default)]
+pub(crate) struct KnownParams {
+    /// The last verified parameters, and until when they are used.
+    pub(crate) last: Mutex<Option<(Params, Deadline)>>,
+    /// All threads that find those too old share one request, and its error.
+    asking: Mutex<Weak<OnceLock<Result<Params>>>>,
+}
 
 impl Client {
     /// The chain's parameters: those of the genesis, with the changes that a certified header proves. A node
@@ -26,15 +31,24 @@ impl Client {
     /// # Errors
     /// As [`faulty_node`] if the node names values that it cannot prove.
     pub fn params(&self) -> Result<Params> {
-        let known = match &*lock(&self.params) {
+        let known = match &*lock(&self.params.last) {
             Some((params, until)) if !until.passed() => return Ok(params.clone()),
             Some((params, _)) => params.clone(),
             None => self.genesis.params.clone(),
         };
-        let params =
-            self.transport.on_any_ready_node(|node| self.params_at(node, known.clone()))?;
-        *lock(&self.params) = Some((params.clone(), Deadline::after(PARAMS_AGE_MAX)));
-        Ok(params)
+        let answer = {
+            let mut asking = lock(&self.params.asking);
+            let answer = asking.upgrade().filter(|it| it.get().is_none()).unwrap_or_default();
+            *asking = Arc::downgrade(&answer);
+            answer
+        };
+        let ask = || {
+            let params =
+                self.transport.on_any_ready_node(|node| self.params_at(node, known.clone()))?;
+            *lock(&self.params.last) = Some((params.clone(), Deadline::after(PARAMS_AGE_MAX)));
+            Ok(params)
+        };
+        answer.get_or_init(ask).clone()
     }
 
     fn params_at(&self, node: &Transport, mut params: Params) -> Result<Params> {

@@ -378,7 +378,7 @@ impl Transport {
             }
             let status = response.status().as_u16();
             let body = read_body(response)?;
-            drop(permit);
+            permit.answered();
             if status < 400 {
                 return Ok(body);
             }

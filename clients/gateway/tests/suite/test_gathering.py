@@ -5,6 +5,8 @@ Method: `together.py` puts calls into one job. Nonces on the chain count the pay
 
 import json
 import re
+import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -211,3 +213,21 @@ def test_the_daily_limit_holds_and_a_refused_call_is_in_no_job(start, node_url):
     assert len({one[:64] for one in ids}) == account(node_url, gateway.account)[0] - nonce > 0 and spent <= limit
     # What a job has locked beyond its cost returns a few blocks later.
     wait_for(lambda: balance - account(node_url, gateway.account)[1] <= spent)
+
+
+def test_many_first_calls_over_a_slow_link_stay_within_the_connections_of_a_node(start, node):
+    gateway, connections, refused = start("--api", node.url), threading.Semaphore(16), []
+
+    def slow(request, honest):
+        if not connections.acquire(blocking=False):
+            refused.append(request.path)
+            return 503, b""
+        try:
+            time.sleep(0.8)
+            return honest()
+        finally:
+            connections.release()
+
+    node.lie = slow
+    calls = [Call(gateway, rows(ROW | {"age": age})) for age in range(300)]
+    assert {call.answer().status_code for call in calls} == {200} and not refused
