@@ -230,3 +230,17 @@ def test_the_converters_are_optional() -> None:
         palisade.import_model(None, sample=None, name="none")"""
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=False)
     assert "clients/python[tables]" in done.stderr
+
+
+def test_booleans_with_missing_values_stay_booleans_and_ids_get_a_warning(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    verified = TRAINING["verified"].astype("boolean").mask(TRAINING["income"].isna())
+    frame = pd.DataFrame({"verified": verified, "customer": TRAINING.index.astype(str)})[:200]
+    pipeline = make_pipeline(
+        make_column_transformer((OneHotEncoder(), ["verified"]), (OrdinalEncoder(), ["customer"])),
+        linear_model.LogisticRegression(),
+    ).fit(frame, TARGETS["binary"][:200])
+    column = import_model(pipeline, sample=frame, name="ids")._card["table"]["columns"][0]
+    assert column == {"name": "verified", "type": "boolean", "missing": True}
+    assert ['"customer" looks like ids' in it.getMessage() for it in caplog.records] == [True]

@@ -118,7 +118,9 @@ class Column:
         """`known` is the model's categories for this column, if it has any."""
         name, seen = str(sample.name), sample.dropna().unique().tolist()
         kind = pd.api.types.infer_dtype([*seen, *(known or ())])
-        if kind == "boolean" and sample.dtype.name != "category":
+        # An encoder knows the values of a boolean column with missing values as 0 and 1.
+        is_boolean = kind == "boolean" or pd.api.types.infer_dtype(seen) == "boolean"
+        if is_boolean and sample.dtype.name != "category":
             return cls(name, sample, "boolean", [False, True])
         is_number = kind in ("integer", "floating", "mixed-integer-float", "decimal", "empty")
         if is_number and known is None and sample.dtype.name != "category":

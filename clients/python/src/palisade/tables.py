@@ -24,6 +24,10 @@ from palisade.tensors import Array
 _LOG = logging.getLogger("palisade")
 _CARD_BYTES = 128 * 1024
 _ROWS_PER_RUN = 4096
+_LOOKS_LIKE_IDS = (
+    'The column "%s" looks like ids. The model lists all its %d values, and whoever gets the model '
+    "can read them. If they are private, train without this column."
+)
 # XGBoost adds up its leaves in float32, so its own results are no more precise than this.
 _SCORE_TOLERANCE = 1e-4
 _RELATIVE_TOLERANCE = 1e-5
@@ -99,6 +103,8 @@ class _Export:
             _LOG.info("Requests leave out the columns that the model ignores: %s", self.ignored)
         self._card(0, 0)  # Too many categories would take long to tabulate.
         for at, column in enumerate(table.columns):
+            if len(column.categories) > 50 and 2 * column.sample.nunique() > column.sample.count():
+                _LOG.warning(_LOOKS_LIKE_IDS, column.name, len(column.categories))
             row = table.matrix[:1].copy()
             row[0, at] = np.nan
             column.missing = bool(column.sample.hasnans) or original.accepts(table.frame(row))
