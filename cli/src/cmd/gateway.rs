@@ -54,8 +54,12 @@ pub(crate) struct GatewayArgs {
 
 #[derive(clap::Subcommand, Debug)]
 enum GatewayCommand {
-    /// Print the bearer token, and create it if there is none.
-    Token,
+    /// Print a bearer token, and create the owner's if there is none.
+    Token {
+        /// What the token allows.
+        #[arg(long, value_enum, default_value_t = palisade_gateway::Role::Owner)]
+        role: palisade_gateway::Role,
+    },
 }
 
 #[derive(Serialize)]
@@ -77,8 +81,8 @@ struct StartedDocument<'a> {
 pub(crate) fn run(context: &Context, args: &GatewayArgs) -> Result<Exit> {
     match args.command {
         None => serve(&context.with_checkpoint(&args.checkpoint)?, args)?,
-        Some(GatewayCommand::Token) => {
-            let token = args.options.token()?;
+        Some(GatewayCommand::Token { role }) => {
+            let token = role.token(&args.options.token()?);
             let document = TokenDocument { schema: "palisade.gateway-token/1", token: &token };
             context.output.document(&document, || token.clone());
         }

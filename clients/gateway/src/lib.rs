@@ -17,6 +17,7 @@
 //! It is not a service for others: whoever has the token spends its one wallet and reads its proofs.
 #![forbid(unsafe_code)]
 
+mod access;
 mod catalog;
 mod checks;
 mod client_api;
@@ -54,6 +55,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use palisade_api::{ErrorCode, Problem};
 use palisade_sdk::{Client, Wallet};
 
+pub use crate::access::Role;
 use crate::catalog::Catalog;
 use crate::checks::Checks;
 use crate::metrics::Metrics;

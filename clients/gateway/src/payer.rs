@@ -1,6 +1,7 @@
 //! [`Payer`]: runs the jobs of a call within the spending limits, pays once however often the call is
 //! retried, and keeps the proofs. Begin with [`call`].
 
+mod audit_trail;
 mod call;
 mod delivery;
 mod files;
@@ -30,6 +31,7 @@ use palisade_sdk::{Client, PriorityFee, Wallet};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 
+pub(crate) use self::audit_trail::Action;
 pub(crate) use self::call::{Answer, Call, Terms};
 pub(crate) use self::delivery::Delivery;
 use self::folders::Folders;

@@ -8,7 +8,7 @@ use utoipa::{IntoParams, ToSchema};
 
 use crate::Gateway;
 use crate::error::{Code, Refusal, Result};
-use crate::payer::{Filter, Listed};
+use crate::payer::{Action, Filter, Listed};
 use crate::request::HttpRequest;
 use crate::request_id::RequestId;
 use crate::response::HttpResponse;
@@ -107,6 +107,7 @@ pub(crate) fn list_proofs(gateway: &Gateway, http: &HttpRequest) -> Result<HttpR
         let proofs = oldest(limit + 2, jobs).into_iter().flat_map(|(_, job)| chosen(job));
         proofs.filter(|proof| Some(*proof) > after).take(limit + 1).collect()
     };
+    gateway.payer.audit(http, Action::List, None)?;
     let entry = |proof: &Listed| ProofEntry {
         id: proof.id.to_string(),
         created: unix_seconds(proof.created),
@@ -131,7 +132,11 @@ pub(crate) fn get_proof(gateway: &Gateway, http: &HttpRequest) -> Result<HttpRes
     let (query, listed) = (http.query::<ProofQuery>()?, find(gateway, http.path("id"))?);
     http.reserve(listed.bytes.saturating_mul(COPIES_PERCENT) / 100)?;
     let kept = gateway.payer.proofs().get(listed.id)?.ok_or_else(not_found)?;
-    let disclosed = if query.input == Some(true) { kept } else { kept.without_request() };
+    let (disclosed, action) = match query.input {
+        Some(true) => (kept, Action::ReadRequestAndResponse),
+        _ => (kept.without_request(), Action::ReadResponse),
+    };
+    gateway.payer.audit(http, action, Some(listed.id))?;
     Ok(HttpResponse::new("application/json", disclosed.to_bytes()))
 }
 
@@ -142,6 +147,7 @@ pub(crate) fn get_proof(gateway: &Gateway, http: &HttpRequest) -> Result<HttpRes
     responses((status = 200, description = "The request and its response are deleted", body = DeletedProof)))]
 pub(crate) fn delete_proof(gateway: &Gateway, http: &HttpRequest) -> Result<HttpResponse> {
     let id = find(gateway, http.path("id"))?.id;
+    gateway.payer.audit(http, Action::Delete, Some(id))?;
     gateway.payer.proofs().delete(id)?;
     Ok(HttpResponse::json(&DeletedProof { id: id.to_string(), deleted: true }))
 }

@@ -1,13 +1,18 @@
 //! [`HttpRequest`]: what a handler knows about an HTTP request besides its body.
 
+use std::net::IpAddr;
+
 use palisade_http::header::HeaderMap;
 use serde::de::DeserializeOwned;
 
+use crate::access::Role;
 use crate::error::{Refusal, Result};
 use crate::memory::Reservation;
 use crate::payer::{Attempt, Delivery};
 
 pub(crate) struct HttpRequest {
+    pub(crate) role: Role,
+    pub(crate) address: Option<IpAddr>,
     headers: HeaderMap,
     /// The parameters in the route's pattern, with their values.
     path: Vec<(String, String)>,
@@ -19,13 +24,15 @@ pub(crate) struct HttpRequest {
 impl HttpRequest {
     pub(crate) fn new(
         http: &palisade_http::Request,
+        role: Role,
         path: Vec<(String, String)>,
         attempt: Option<Attempt>,
         memory: Reservation,
     ) -> Self {
         let (headers, query) =
             (http.headers.clone(), http.uri.query().unwrap_or_default().to_owned());
-        Self { headers, path, query, attempt, memory }
+        let address = http.peer.address.map(|address| address.ip());
+        Self { role, address, headers, path, query, attempt, memory }
     }
 
     pub(crate) fn header(&self, name: &str) -> Option<&str> {

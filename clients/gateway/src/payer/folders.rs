@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! <state>/<chain>-<account>/lock              held by the running gateway
+//!                          /audit/<day>.jsonl who has listed, read or deleted proofs
 //!                          /spending/<day>    what each nonce has cost, or may cost
 //!                          /requests/<name>   the salt and the signed jobs of a call
 //!                          /gathered/<id>     the calls that share a job, and their texts until it ends
@@ -21,6 +22,7 @@ use palisade_sdk::Result;
 use super::files::{age, failed, files_in, remove_if_present};
 use super::requests;
 
+pub(super) const AUDIT: &str = "audit";
 pub(super) const SPENDING: &str = "spending";
 pub(super) const REQUESTS: &str = "requests";
 pub(super) const PROOFS: &str = "proofs";
@@ -36,7 +38,7 @@ pub(super) struct Folders {
 impl Folders {
     pub(super) fn open(state: &Path, name: &str) -> Result<Self> {
         let own = state.join(name);
-        [SPENDING, REQUESTS, GATHERED, PROOFS]
+        [AUDIT, SPENDING, REQUESTS, GATHERED, PROOFS]
             .iter()
             .try_for_each(|part| private_dir(&own.join(part)))?;
         let _turn = take_turn(state).map_err(|error| failed(state, &error))?;

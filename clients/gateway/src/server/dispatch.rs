@@ -1,19 +1,19 @@
 //! The way of a request to its handler. Each step comes before the next, more expensive one:
 //!
 //! ```text
-//! token -> method -> body, within the memory budget -> its turn among retries -> thread -> handler
+//! token -> method -> role -> body, within the memory budget -> its turn among retries -> thread -> handler
 //! ```
 
 use std::sync::Arc;
 
 use palisade_http::header::{AUTHORIZATION, CONTENT_ENCODING, HeaderValue};
 use palisade_http::{Method, RequestBody};
-use palisade_protocol::digest::{Digest, sha256};
 use tokio::sync::Semaphore;
 
 use super::body;
 use super::router::{self, Target};
 use crate::Gateway;
+use crate::access::{Role, Tokens};
 use crate::error::{Code, Refusal, Result};
 use crate::health::{self, Readiness};
 use crate::memory::{Memory, Reservation};
@@ -29,8 +29,7 @@ const REQUESTS_MAX: usize = 1_536;
 pub(super) struct Shared {
     gateway: Arc<Gateway>,
     routes: Vec<Route>,
-    /// Hashes are compared, so that the time of a comparison says nothing about the token.
-    token_hash: Digest,
+    tokens: Tokens,
     places: Arc<Semaphore>,
     readiness: Readiness,
     pub(super) memory: Memory,
@@ -59,6 +58,15 @@ fn refuse(refusal: Refusal, protocol: Protocol, routes: &[&Route]) -> HttpRespon
     }
 }
 
+fn authorize(role: Option<Role>, route: &Route) -> Result<Role> {
+    let allowed = Role::of_route(route);
+    role.filter(|role| *role == Role::Owner || allowed.contains(role)).ok_or_else(|| {
+        let needed = allowed[0].name();
+        let text = format!("this needs another token: palisade gateway token --role {needed}");
+        Refusal::new(Code::WrongRole, text)
+    })
+}
+
 fn methods(routes: &[&Route]) -> String {
     routes.iter().map(|route| route.method.as_str()).collect::<Vec<_>>().join(", ")
 }
@@ -68,7 +76,7 @@ impl Shared {
         Self {
             gateway,
             routes: routes::all(),
-            token_hash: sha256(token.as_bytes()),
+            tokens: Tokens::new(token),
             places: Arc::new(Semaphore::new(REQUESTS_MAX)),
             readiness: Readiness::default(),
             memory: Memory::default(),
@@ -108,14 +116,15 @@ impl Shared {
         unsent: &mut Unsent,
     ) -> Result<HttpResponse> {
         let routes = &target.routes;
-        if !routes.first().is_some_and(|route| route.is_public()) {
-            self.authenticate(http)?;
-        }
-        match routes.iter().find(|route| route.method == http.method).map(|route| &route.handler) {
-            Some(Handler::Live) => Ok(health::live()),
-            Some(Handler::Ready) => health::ready(self.gateway.clone(), &self.readiness).await,
-            Some(Handler::Blocking { run, body_bytes_max }) => {
-                self.run(http, body, target, unsent, run.clone(), *body_bytes_max).await
+        let is_public = routes.first().is_some_and(|route| route.is_public());
+        let role = (!is_public).then(|| self.authenticate(http)).transpose()?;
+        let route = routes.iter().find(|route| route.method == http.method);
+        match route.map(|route| (route, &route.handler)) {
+            Some((_, Handler::Live)) => Ok(health::live()),
+            Some((_, Handler::Ready)) => health::ready(self.gateway.clone(), &self.readiness).await,
+            Some((route, Handler::Blocking { run, body_bytes_max })) => {
+                let role = authorize(role, route)?;
+                self.run((http, role), body, target, unsent, run.clone(), *body_bytes_max).await
             }
             None if routes.is_empty() => {
                 let text = format!("no route {:.100}; GET /openapi.json lists all", target.path);
@@ -127,22 +136,23 @@ impl Shared {
         }
     }
 
-    fn authenticate(&self, http: &palisade_http::Request) -> Result<()> {
+    fn authenticate(&self, http: &palisade_http::Request) -> Result<Role> {
         let value = http.headers.get(AUTHORIZATION).map_or(&[][..], HeaderValue::as_bytes);
         let (scheme, token) = value.split_at_checked("Bearer ".len()).unwrap_or_default();
-        if !scheme.eq_ignore_ascii_case(b"Bearer ") || sha256(token) != self.token_hash {
+        let role = self.tokens.role_of(token).filter(|_| scheme.eq_ignore_ascii_case(b"Bearer "));
+        let Some(role) = role else {
             let text = "send Authorization: Bearer TOKEN; palisade gateway token prints the token";
             return Err(Refusal::new(Code::InvalidApiKey, text));
-        }
+        };
         if !http.connection.authenticate() {
             return Err(Refusal::busy("the gateway's limit on open files allows no more requests"));
         }
-        Ok(())
+        Ok(role)
     }
 
     async fn run(
         &self,
-        http: &palisade_http::Request,
+        (http, role): (&palisade_http::Request, Role),
         body: RequestBody,
         target: &Target<'_>,
         unsent: &mut Unsent,
@@ -164,7 +174,7 @@ impl Shared {
             }
             _ => None,
         };
-        let request = HttpRequest::new(http, target.parameters.clone(), attempt, memory);
+        let request = HttpRequest::new(http, role, target.parameters.clone(), attempt, memory);
         // The thread continues if the client hangs up, so that a retry finds the result.
         let handled = tokio::task::spawn_blocking(move || {
             let _place = place;

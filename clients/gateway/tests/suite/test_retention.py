@@ -17,10 +17,10 @@ pytestmark = pytest.mark.usefixtures("tiny")
 
 @pytest.fixture
 def files(tmp_path, monkeypatch):
-    """Returns the gateway's files, except its token, its costs, and the SDK's copies of what is on the chain."""
+    """Returns the gateway's files, except its token, its costs, its audit trail, and the SDK's copies of what is on the chain."""
     for variable in "HOME", "TMPDIR", "XDG_STATE_HOME", "XDG_CACHE_HOME":
         monkeypatch.setenv(variable, str(tmp_path))
-    harmless = ["token", "*lock", "spending/*", "palisade/sent/*", "palisade/trusted/*"]
+    harmless = ["token", "*lock", "spending/*", "audit/*", "palisade/sent/*", "palisade/trusted/*"]
     return lambda: [path for path in tmp_path.rglob("*") if path.is_file() and not any(map(path.match, harmless))]
 
 
