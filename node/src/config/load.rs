@@ -271,7 +271,7 @@ fn comment_of(line: &str) -> Option<&'static str> {
             "for a validator: its sentries, in the format of persistent; it connects only to them"
         }
         "private_peer_ids" => "for a sentry: the validators behind it, which it does not announce",
-        "auditors" => "public keys of wallets that may read the private data of all clients",
+        "auditors" => "public keys of wallets that may see the addresses of peers",
         "operators" => "public keys that may sign write requests to admin_listen",
         "exempt" => "IP addresses of peers that are exempt from connection limits and IP bans",
         "consensus_factor" => "factor for rate limits of consensus messages, 1 to 1000",

@@ -124,7 +124,7 @@ pub struct ApiSection {
     pub authorities: Vec<String>,
     /// Reverse proxies whose `X-Forwarded-For` header is trusted.
     pub trusted_proxies: Vec<IpAddr>,
-    /// Public keys of wallets that may read private data, such as the addresses of peers and uploaded inputs.
+    /// Public keys of wallets that may see the addresses of peers. They get no inputs.
     pub auditors: Vec<String>,
     /// Public keys (wallet or operator keys) that may sign write requests to `admin_listen`.
     pub operators: Vec<String>,
