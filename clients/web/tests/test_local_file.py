@@ -95,9 +95,10 @@ def test_each_vector_gets_its_report_whatever_came_before(page):
 def check_shown(shown, report):
     assert json.loads(shown["report"]) == report
     # The banner puts the row of a table between the sentence and the label.
-    of_row = re.sub(r"gave its highest score, .* to the label:", "scored this row:", report["headline"])
-    has_row = any(text.startswith("age 41 · income 52,000 · housing rent · employer missing") for text in shown["quoted"])
-    assert shown["headline"].lower() == (of_row if has_row else report["headline"]).lower()
+    headline, row = report["headline"], "age 41 · income 52,000 · housing rent · employer missing"
+    if any(text.startswith(row) for text in shown["quoted"]):
+        headline = re.sub(r"gave its highest score, .*:", "scored this row:", headline)
+    assert shown["headline"].lower() == headline.lower()
     assert shown["green"] == report["conclusive"]
     if report["verdict"] != "proven":
         assert not shown["quoted"]
@@ -107,7 +108,9 @@ def check_shown(shown, report):
     assert shown["scores"] == [row["score"] for row in report["answer"] if "score" in row]
     for row in report["question"] + report["answer"] + report["settings"]:
         words = re.findall(r"\w+", "".join(piece["text"] for piece in row["text"]))
-        texts = [text.replace(",", "") for text in shown["quoted"]] if row["label"] == "Number" else shown["quoted"]
+        texts = shown["quoted"]
+        if row["label"] == "Number":
+            texts = [text.replace(",", "") for text in texts]
         is_shown = any(all(word in text for word in words) for text in texts)
         assert is_shown or row["member"].startswith("/ranking/"), row
 
