@@ -32,7 +32,7 @@ use crate::units::{Amount, Fuel};
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Encode, Decode)]
 pub struct Answer {
     pub outcome: Outcome,
-    /// Hash of the output ([`crate::result`]), or of the failure ([`Outcome::root`]).
+    /// Hash of the output ([`crate::job_files`]), or of the failure ([`Outcome::root`]).
     pub result_root: Digest,
     /// Length of the padded output; 0 unless the outcome is `Ok`.
     pub output_bytes: u32,
@@ -90,7 +90,7 @@ impl TraceHasher {
         self.0.update(samples);
     }
 
-    /// `output` is the [output blob](crate::result), or empty if the run has failed.
+    /// `output` is the [output blob](crate::job_files), or empty if the run has failed.
     #[must_use]
     pub fn finish(self, output: &[u8]) -> Trace {
         let output = tagged_hash(Tag::TraceOutput, &[output]);

@@ -11,10 +11,10 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use palisade_onnx_fixtures::allocation::{CountingAllocator, measured};
 use palisade_proof::{Expected, JobProofs, Proof, verify};
 use palisade_protocol::codec::decode_canonical;
+use palisade_protocol::job::JobSecret;
 use palisade_protocol::job_files::{
     RequestLimits, RequestRecord, encode_input, encode_output, root_of_output,
 };
-use palisade_protocol::job_secret::JobSecret;
 use palisade_protocol::manifest::{InputManifest, ModelSummary};
 use palisade_protocol::statement::Statement;
 
