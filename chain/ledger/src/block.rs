@@ -24,7 +24,7 @@ use crate::money::{InvariantBroken, Move};
 use crate::state::State;
 use crate::table::LeafChange;
 use crate::transaction::{NonceRule, TxOutcome, execute};
-use crate::{evidence, fees, governance, history, jobs, registry, staking};
+use crate::{evidence, fees, governance, history, jobs, members, registry, staking};
 
 /// Release builds check all invariants once in this many blocks.
 const INVARIANT_CHECK_BLOCKS: u64 = 100;
@@ -169,6 +169,7 @@ fn end_block(
     staking::apply_rotations(ctx)?;
     // A pause or a cancellation that passes in this block comes in time for its jobs and slashes.
     governance::end_block(ctx)?;
+    members::end_block(ctx)?;
     jobs::end_block(ctx)?;
     registry::end_block(ctx);
     staking::execute_held_slashes(ctx)?;

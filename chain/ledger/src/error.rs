@@ -4,6 +4,7 @@
 use palisade_protocol::digest::{Address, Digest, JobId, ValidatorId};
 use palisade_protocol::evidence::EquivocationError;
 use palisade_protocol::history::Checkpoint;
+use palisade_protocol::names::{ListingName, MemberName};
 use palisade_protocol::tx::TxDecodeError;
 use palisade_protocol::units::{Amount, Height, Round, Shares, TimeMs};
 use thiserror::Error;
@@ -92,9 +93,22 @@ tx_errors! {
     ProposalOpen { proposal: u64 } = "gov.proposal_open", "proposal {proposal} of this validator is still open";
     BadAction { reason: String } = "gov.bad_action", "{reason}";
     ProposalNotOpen { proposal: u64 } = "gov.not_open", "there is no open proposal {proposal}";
-    NotVoter = "gov.not_voter", "this account operated no validator of the set when the proposal was submitted";
+    NotVoter = "gov.not_voter", "this account operates no validator that is in the set, or was when the proposal was submitted";
     NotGuardian = "gov.not_guardian", "this account is no address of the guardian, or the role has expired or was used";
     Paused { until: Height } = "job.paused", "new jobs are paused, at least until height {until} unless a proposal ends the pause";
+
+    MembersOnly { address: Address } = "member.required", "only members may use this chain, and {address} is neither the account nor a wallet of one";
+    NoRightToValidate { address: Address } = "member.may_not_validate", "{address} is not the account of a member that may register a validator";
+    DelegationRefused = "member.no_delegation", "on this chain all validators have equal power, and only an operator can bond to its validator";
+    NotMemberAccount = "member.not_account", "only the account of a member can add or remove other wallets";
+    AlreadyMember { address: Address, member: MemberName } = "member.address_taken", "{address} already belongs to {member}";
+    TooManyWallets { max: usize } = "member.too_many_wallets", "a member has at most {max} wallets, including those that have not accepted yet";
+    NoOffer { member: MemberName } = "member.no_offer", "{member} has not added this account as a wallet";
+    UnknownWallet { wallet: Address } = "member.unknown_wallet", "{wallet} is not a wallet of the sender's member";
+    NotLister { member: MemberName } = "listing.not_yours", "only the account of {member} can list a model under that name";
+    Listed { listing: ListingName, model: Digest } = "listing.taken", "{listing} is bound to model {model} for ever";
+    UnknownListing { listing: ListingName } = "listing.unknown", "no model is listed as {listing}";
+    Suspended { listing: ListingName } = "listing.suspended", "{listing} is suspended, because its member was expelled or has got a new account by a vote";
 
     UnknownEngine { engine: u16 } = "job.unknown_engine", "engine {engine} is not available on this chain";
     BadParams { what: &'static str } = "job.bad_params", "{what}";

@@ -3,7 +3,7 @@
 //! |fee|amount|receiver|
 //! |---|---|---|
 //! |transaction|at least [`fee_min`](palisade_protocol::signed::Signed::fee_min)|half is burned, half is added to the block's reward|
-//! |storage, for rows that may stay for ever|[`ACCOUNT_FEE`](palisade_protocol::tx::ACCOUNT_FEE) for a new account and for each voter of a proposal, [`DELEGATION_FEE`](palisade_protocol::tx::DELEGATION_FEE) for a new delegation, [`VALIDATOR_FEE`](palisade_protocol::tx::VALIDATOR_FEE) for a registration, a change of keys or a payout address|burned|
+//! |storage, for rows that may stay for ever|[`ACCOUNT_FEE`](palisade_protocol::tx::ACCOUNT_FEE) for a new account, for a wallet and for each voter of a proposal, [`DELEGATION_FEE`](palisade_protocol::tx::DELEGATION_FEE) for a new delegation, [`VALIDATOR_FEE`](palisade_protocol::tx::VALIDATOR_FEE) for a registration, a change of keys or a payout address, [`LISTING_FEE`](palisade_protocol::tx::LISTING_FEE) for a listing|burned|
 //! |protocol, out of what a job pays|2 % ([`crate::escrow`])|reward pool|
 //! |reservation and priority, out of what a job pays; rent of a model|[`palisade_protocol::params`]|reward pool|
 //!

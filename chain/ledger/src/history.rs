@@ -6,7 +6,7 @@ use palisade_protocol::codec::Canonical;
 use palisade_protocol::digest::{Digest, JobId};
 use palisade_protocol::history::block_leaf;
 use palisade_protocol::merkle::Frontier;
-use palisade_protocol::statement::{Attester, Run, STATEMENT_VERSION, Statement};
+use palisade_protocol::statement::{Attester, Listed, Run, STATEMENT_VERSION, Statement};
 
 use crate::context::Context;
 use crate::jobs::{Phase, Seat};
@@ -68,7 +68,13 @@ fn statement(ctx: &Context, job: JobId, conformance: Digest) -> Result<Statement
         (None, Phase::Failed(code)) => code.name(),
         (None, phase) => phase.name(),
     };
-    let attester = |seat: &Seat| Attester { validator: seat.validator, power: seat.stake.0 };
+    let attester = |&Seat { validator, stake, .. }: &Seat| {
+        let name = ctx.state.validators.get(&validator).and_then(|row| row.member.clone());
+        Attester { validator, name, power: stake.0 }
+    };
+    let listing = spec.listing.as_ref().and_then(|name| {
+        Some(Listed { name: name.clone(), time_ms: ctx.state.listings.get(name)?.time_ms })
+    });
     Ok(Statement {
         version: STATEMENT_VERSION,
         chain: ctx.state.chain_id(),
@@ -78,7 +84,9 @@ fn statement(ctx: &Context, job: JobId, conformance: Digest) -> Result<Statement
         time_ms: ctx.block.time_ms,
         job,
         client: head.client,
+        client_name: ctx.state.requests.get(&job).and_then(|row| row.client_name.clone()),
         model_root: spec.model_root(),
+        listing,
         input_root: spec.input_root(),
         limits: spec.limits(),
         engine: spec.engine,

@@ -34,15 +34,16 @@ use palisade_protocol::digest::{Address, Digest, JobId, TxId, ValidatorId};
 use palisade_protocol::events::FailCode;
 use palisade_protocol::job::JobSpec;
 use palisade_protocol::limits::VALIDATORS_MAX;
+use palisade_protocol::names::MemberName;
 use palisade_protocol::params::{Lane, Prices};
 use palisade_protocol::units::{Amount, Fuel, Height};
 
-pub(crate) use lifecycle::end_block;
+pub(crate) use lifecycle::{drop_open_seats, end_block};
 pub(crate) use loads::LoadedModels;
 pub use queue::QueuePlace;
 pub(crate) use report::{is_padded, report};
 pub use seat::{Attestation, Seat, SeatState};
-pub(crate) use submit::{cancel, submit};
+pub(crate) use submit::{cancel, refund_queued_jobs, submit};
 
 pub use crate::escrow::EscrowAmounts;
 use crate::table::Record;
@@ -223,13 +224,15 @@ pub struct JobRequest {
     pub nonce: u64,
     /// The transaction that submitted it.
     pub tx: TxId,
+    /// The member to which the client belonged then.
+    pub client_name: Option<MemberName>,
     pub spec: JobSpec,
     /// The prices at its submission, which apply to it to the end.
     pub prices: Prices,
 }
 
 impl Canonical for JobRequest {
-    const BYTES_MAX: usize = 96 + JobSpec::BYTES_MAX;
+    const BYTES_MAX: usize = 96 + MemberName::BYTES_MAX + JobSpec::BYTES_MAX;
 }
 
 impl Record for JobRequest {

@@ -24,12 +24,15 @@
 //! |6 evidence|0|evidence 32|[`EvidenceRecord`](crate::evidence::EvidenceRecord)|
 //! |7 models|0|model root 32|[`Lease`](crate::registry::Lease)|
 //! ||1|lane 1|[`LoadedModels`](crate::jobs::LoadedModels)|
+//! |8 members|0|name|[`Member`](crate::members::Member)|
+//! ||1|name|[`Listing`](crate::members::Listing)|
 //!
 //! The number after each part of a key is its width in bytes. Keys are big-endian; values are canonical encodings.
 //! A change of the layout changes the state root and would fork the chain; golden roots in the tests detect it.
 
 use palisade_protocol::digest::{Address, Digest, EvidenceId, JobId, ValidatorId};
 use palisade_protocol::events::Offence;
+use palisade_protocol::names::{ListingName, MemberName};
 use palisade_protocol::params::Lane;
 use palisade_protocol::units::Height;
 
@@ -105,6 +108,21 @@ macro_rules! digest_keys {
 }
 
 digest_keys!(ValidatorId, JobId, EvidenceId);
+
+macro_rules! name_keys {
+    ($($name:ident),*) => {
+        $(impl Key for $name {
+            fn write(&self, out: &mut Vec<u8>) {
+                out.extend_from_slice(self.as_str().as_bytes());
+            }
+            fn read(bytes: &[u8]) -> Option<Self> {
+                std::str::from_utf8(bytes).ok()?.parse().ok()
+            }
+        })*
+    };
+}
+
+name_keys!(MemberName, ListingName);
 
 impl<K: Key> Key for (ValidatorId, K) {
     fn write(&self, out: &mut Vec<u8>) {

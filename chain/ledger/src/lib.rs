@@ -5,7 +5,7 @@
 //!             admission (mempool, API)      selection (proposer)
 //!                            \              /
 //!   header, transactions ->  transaction: check, fee, effect in its domain  -> events, money movements
-//!                              account  staking  registry  jobs  evidence  governance
+//!                              account  staking  registry  jobs  evidence  governance  members
 //!                            end of block: reward, proposals, jobs, slashes, matured stake, next set
 //!                            statements of decided jobs -> history
 //!                            changed rows -> state root
@@ -15,8 +15,8 @@
 //! tree whose root is the state root.
 //!
 //! Reading order: `state`, `block`, `transaction`, then the domains `account`, [`staking`],
-//! [`registry`], `escrow`, [`jobs`], `evidence`, [`governance`]. [`money`] and `invariants` keep the supply
-//! constant; [`root`], `layout` and [`state_proof`] let others verify the state, and `history` the past.
+//! [`registry`], `escrow`, [`jobs`], `evidence`, [`governance`], [`members`]. [`money`] and `invariants` keep
+//! the supply constant; [`root`], `layout` and [`state_proof`] let others verify the state, and `history` the past.
 //!
 //! Invariants: I1–I10 (`invariants`). A state depends only on genesis and the blocks, and its root
 //! only on its rows.
@@ -53,6 +53,7 @@ mod history;
 mod invariants;
 pub mod jobs;
 mod layout;
+pub mod members;
 pub mod money;
 pub mod registry;
 #[cfg(feature = "rehearsal")]

@@ -107,6 +107,7 @@ pub(crate) fn register(
     body: &RegisterModel,
 ) -> Result<(), TxError> {
     let (state, now) = (&ctx.state, ctx.block.time_ms);
+    state.check_client(payer)?;
     let (params, model, bytes) = (state.params(), body.model.model_root(), body.model.file_bytes);
     if bytes == 0 || bytes > params.model_bytes_max {
         return Err(TxError::ModelLength { bytes, max: params.model_bytes_max });

@@ -7,6 +7,7 @@
 //! jailed     -> active        Unjail transaction | Activate transaction
 //! any        -> gone          all of the operator's stake unbonded
 //! any        -> tombstoned    double signing
+//! any        -> gone          its member is expelled, or loses the right to validate
 //! ```
 //! Bonded stake gets voting power only after the validator's node has shown that it is running,
 //! with a heartbeat: a signature over a recent block. Withdrawn stake is paid out after
@@ -47,6 +48,7 @@ use palisade_protocol::digest::{Address, ValidatorId};
 use palisade_protocol::events::{Availability, JailReason};
 use palisade_protocol::keys::PublicKey;
 use palisade_protocol::limits::{MONIKER_BYTES_MAX, PEER_ID_BYTES_MAX};
+use palisade_protocol::names::MemberName;
 use palisade_protocol::params::Params;
 use palisade_protocol::units::{Amount, Height};
 
@@ -66,7 +68,7 @@ pub(crate) use host_memory::set_model_bytes_max;
 pub use hosts::CountedHosts;
 pub(crate) use hosts::set_hosts;
 pub use jail::{Exit, Jail};
-pub(crate) use jail::{tombstone, unjail};
+pub(crate) use jail::{remove_validator, tombstone, unjail};
 pub(crate) use operator::replace_operator;
 pub use payout::Payout;
 pub(crate) use payout::set_payout;
@@ -92,6 +94,8 @@ pub struct Validator {
     pub operator: Address,
     /// Name for display, not unique.
     pub moniker: String,
+    /// The member that runs it, or did. Unlike the moniker, this name was confirmed by a vote or the genesis.
+    pub member: Option<MemberName>,
     /// Signs votes and proposals. After a key rotation this is the key valid at the next height.
     pub consensus_pk: PublicKey,
     /// Signs validator transactions, block headers, relayed certificates and peer proofs.
@@ -132,7 +136,7 @@ pub struct LastReport {
 }
 
 impl Canonical for Validator {
-    const BYTES_MAX: usize = 746 + MONIKER_BYTES_MAX + PEER_ID_BYTES_MAX;
+    const BYTES_MAX: usize = 747 + MemberName::BYTES_MAX + MONIKER_BYTES_MAX + PEER_ID_BYTES_MAX;
 }
 
 impl Record for Validator {
@@ -152,6 +156,7 @@ impl Validator {
             version: 1,
             operator,
             moniker: moniker.to_owned(),
+            member: None,
             consensus_pk,
             session_pk,
             peer_id: peer_id.to_owned(),
@@ -220,7 +225,7 @@ impl State {
         let self_bond_min = self.params().self_bond_min;
         match (row.exit, row.jail) {
             (Some(Exit::Tombstoned(_)), _) => "tombstoned",
-            (Some(Exit::Gone), _) => "gone",
+            (Some(Exit::Gone | Exit::Removed), _) => "gone",
             (None, Some(_)) => "jailed",
             (None, None) if row.self_bond() < self_bond_min => "below_min_bond",
             (None, None) if row.active_stake < self_bond_min => "activating",

@@ -26,6 +26,7 @@ use crate::governance::{ChangedParams, Governance, Proposal};
 use crate::history::History;
 use crate::jobs::{JobHead, JobRequest, LoadedModels};
 use crate::layout::SingletonKey;
+use crate::members::{Listing, Member};
 use crate::money::InvariantBroken;
 use crate::registry::Lease;
 use crate::root::{Proof, Tree};
@@ -82,6 +83,10 @@ pub struct State {
     /// The registered models, by root.
     pub leases: Table<Lease>,
     pub(crate) loaded_models: Table<LoadedModels>,
+    /// By name.
+    pub members: Table<Member>,
+    /// By name, so those of one member are adjacent.
+    pub listings: Table<Listing>,
     index: Index,
     tree: Tree,
 }
@@ -115,6 +120,8 @@ impl State {
             evidence: Table::default(),
             leases: Table::default(),
             loaded_models: Table::default(),
+            members: Table::default(),
+            listings: Table::default(),
             index: Index::default(),
             tree: Tree::default(),
         }
@@ -139,6 +146,7 @@ impl State {
         for validator in &genesis.validators {
             state.add_founder(validator);
         }
+        state.add_genesis_members(genesis);
         for lease in &genesis.leases {
             state.put_lease(Lease::new(lease.model, lease.until));
         }
@@ -292,6 +300,8 @@ impl State {
         self.evidence.drain_changes(&mut changes)?;
         self.leases.drain_changes(&mut changes)?;
         self.loaded_models.drain_changes(&mut changes)?;
+        self.members.drain_changes(&mut changes)?;
+        self.listings.drain_changes(&mut changes)?;
         let updates = changes.iter().map(|change| (change.key.as_slice(), change.value.as_deref()));
         self.tree = self.tree.update(updates);
         Ok(changes)

@@ -16,6 +16,8 @@
 //! address. Models keep their leases, and validators report again which of them they hold. The proposers' round
 //! robin starts with equal priorities, as in every genesis.
 //!
+//! Members keep their names, wallets and listings. One whose validator does not continue loses the right to validate.
+//!
 //! It has the last parameters, no guardian, and the protocol and the engine of the release that writes it. That
 //! is how a chain is upgraded that can no longer vote. It continues the history, so its checkpoints prove the
 //! jobs of its predecessor too.
@@ -28,10 +30,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use palisade_protocol::digest::{Address, ValidatorId};
 use palisade_protocol::engine::CONFORMANCE_DIGEST;
 use palisade_protocol::genesis::{
-    Genesis, GenesisAccount, GenesisLease, GenesisPool, GenesisValidator,
+    Genesis, GenesisAccount, GenesisLease, GenesisListing, GenesisMember, GenesisPool,
+    GenesisValidator,
 };
 use palisade_protocol::limits::SUPPLY_MAX;
-use palisade_protocol::units::Amount;
+use palisade_protocol::units::{Amount, TimeMs};
 
 use crate::PROTOCOL_VERSION;
 use crate::money::InvariantBroken;
@@ -62,7 +65,14 @@ impl State {
             .collect();
         let leases =
             self.leases.iter().map(|(_, row)| GenesisLease { model: row.model, until: row.until });
+        let listings = self.listings.iter().map(|(name, row)| GenesisListing {
+            name: name.clone(),
+            model: row.model,
+            time_ms: if self.is_suspended(name, row) { TimeMs::ZERO } else { row.time_ms },
+        });
         let genesis = Genesis {
+            members: self.successor_members(&founders),
+            listings: listings.collect(),
             chain_name: chain_name.to_owned(),
             time_ms: head.time_ms,
             accounts: state.successor_accounts(&founders),
@@ -84,6 +94,20 @@ impl State {
             head.block,
             genesis.to_toml()
         ))
+    }
+
+    fn successor_members(
+        &self,
+        founders: &BTreeMap<ValidatorId, GenesisValidator>,
+    ) -> Vec<GenesisMember> {
+        let members = self.members.iter().map(|(name, row)| GenesisMember {
+            name: name.clone(),
+            account: row.account,
+            may_validate: row.may_validate
+                && row.validator.is_none_or(|id| founders.contains_key(&id)),
+            wallets: row.wallets.clone(),
+        });
+        members.collect()
     }
 
     /// The balances, with all money that does not stay bonded to one of the `founders`.

@@ -9,7 +9,7 @@ use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 
 use crate::money::InvariantBroken;
 
-/// The key of a row. Its encoding has a fixed width, so that byte order equals key order.
+/// The key of a row. Its encodings sort as the keys do.
 pub trait Key: Ord + Clone {
     fn write(&self, out: &mut Vec<u8>);
     /// Decodes a key. Returns `None` unless `bytes` is exactly one encoded key.
@@ -97,10 +97,7 @@ impl<R: Record> Table<R> {
     }
 
     /// Iterates from this key on, in key order.
-    pub(crate) fn range_from(
-        &self,
-        start: R::Key,
-    ) -> impl Iterator<Item = (&R::Key, &R)> + use<'_, R> {
+    pub fn range_from(&self, start: R::Key) -> impl Iterator<Item = (&R::Key, &R)> + use<'_, R> {
         self.rows.range(start..)
     }
 

@@ -15,7 +15,7 @@ use crate::context::Context;
 use crate::error::TxError;
 use crate::money::{Compartment, Move, Reason};
 use crate::state::State;
-use crate::{account, evidence, fees, governance, jobs, registry, staking};
+use crate::{account, evidence, fees, governance, jobs, members, registry, staking};
 
 /// Which nonces of a wallet are accepted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -205,5 +205,9 @@ fn apply(ctx: &mut Context, sender: TxSender, tx: &Tx, id: TxId) -> Result<(), T
         TxBody::Vote(body) => governance::vote(ctx, account, body),
         TxBody::Pause(_) => governance::request_pause(ctx, account),
         TxBody::RegisterModel(body) => registry::register(ctx, account, body),
+        TxBody::AddWallet(body) => members::add_wallet(ctx, account, body, id),
+        TxBody::AcceptWallet(body) => members::accept_wallet(ctx, account, body),
+        TxBody::RemoveWallet(body) => members::remove_wallet(ctx, account, body),
+        TxBody::ListModel(body) => members::list_model(ctx, account, body, id),
     }
 }

@@ -267,6 +267,8 @@ tags! {
     Evidence = "palisade/evidence/v1";
     /// Proof of possession of a key that a validator registers.
     Possession = "palisade/possession/v1";
+    /// An application for membership. It is checked by the members who vote, and never reaches the chain.
+    Application = "palisade/application/v1";
     /// Proof that a validator's node is running, required for activation and unjailing.
     Heartbeat = "palisade/heartbeat/v1";
     /// Seed of the order in which validators are called to a job.

@@ -3,6 +3,7 @@
 //!
 //! ```text
 //! units digest text           quantities, hashes, and the text form of ids
+//! names                       the names of members, and of the models that they list
 //! codec limits                the canonical encoding, and the size limits of all chains
 //! manifest tensor             models, and what their graphs take
 //! job_files job_secret        the requests and responses of a job, and their hashes
@@ -33,6 +34,7 @@ pub mod job_secret;
 pub mod limits;
 pub mod manifest;
 pub mod merkle;
+pub mod names;
 pub mod statement;
 pub mod tensor;
 pub mod text;

@@ -60,6 +60,12 @@ const _: () = assert!(VALIDATORS_MAX * VALIDATOR_ENTRY_BYTES + 16 <= STATE_VALUE
 pub const MONIKER_BYTES_MAX: usize = 32;
 /// Length of a libp2p peer id in text form; those of secp256k1 keys have 53 characters.
 pub const PEER_ID_BYTES_MAX: usize = 64;
+/// Length of a member's name, and of the name that it gives to a model.
+pub const NAME_BYTES_MAX: usize = 63;
+/// Number of members of a chain.
+pub const MEMBERS_MAX: usize = 1_024;
+/// Number of wallets of a member, besides its account.
+pub const WALLETS_MAX: usize = 32;
 
 /// Number of blocks for which a transaction may be valid; mempools drop it afterwards. With the
 /// network preset these are at least five days, in which a key that is kept offline can sign it.

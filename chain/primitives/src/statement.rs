@@ -9,6 +9,7 @@ use crate::codec::{Canonical, encode};
 use crate::digest::{Address, ChainId, Digest, JobId, ValidatorId};
 use crate::limits::VALIDATORS_MAX;
 use crate::merkle::leaf_hash;
+use crate::names::{ListingName, MemberName};
 use crate::units::{Amount, Fuel, Height, TimeMs};
 
 /// Version of the layout of [`Statement`].
@@ -30,7 +31,11 @@ pub struct Statement {
     pub time_ms: TimeMs,
     pub job: JobId,
     pub client: Address,
+    /// The member whose account or wallet the client was when it submitted the job.
+    pub client_name: Option<MemberName>,
     pub model_root: Digest,
+    /// The listing by which the job named its model.
+    pub listing: Option<Listed>,
     pub input_root: Digest,
     pub limits: JobLimits,
     /// Number of the engine.
@@ -53,6 +58,14 @@ pub struct Statement {
     pub total_power: u64,
 }
 
+/// A name that a member has bound to the job's model.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct Listed {
+    pub name: ListingName,
+    /// Time of the block in which the member did so.
+    pub time_ms: TimeMs,
+}
+
 /// The limits that the client set for the run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct JobLimits {
@@ -73,16 +86,19 @@ pub struct Run {
 }
 
 /// A validator with its voting power when the job started.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct Attester {
     pub validator: ValidatorId,
+    /// The member that runs it.
+    pub name: Option<MemberName>,
     pub power: u64,
 }
 
 impl Canonical for Statement {
     const BYTES_MAX: usize = 32 << 10;
 }
-const _: () = assert!(1_024 + VALIDATORS_MAX * (32 + 8) <= Statement::BYTES_MAX);
+const _: () =
+    assert!(1_024 + VALIDATORS_MAX * (32 + 1 + MemberName::BYTES_MAX + 8) <= Statement::BYTES_MAX);
 
 impl Statement {
     /// Its hash in the tree of its block's statements.

@@ -12,6 +12,7 @@ use crate::digest::{Address, BlockId, Digest, EvidenceId, JobId, TxId, Validator
 use crate::evidence::EvidenceKind;
 use crate::governance::ProposalState;
 use crate::job::DeclineReason;
+use crate::names::{ListingName, MemberName};
 use crate::tx::UnavailableReason;
 use crate::units::{Amount, Height, TimeMs};
 
@@ -31,7 +32,7 @@ pub enum Domain {
     Evidence,
     /// Blocks, and transfers between accounts.
     Chain,
-    /// Proposals, votes, pauses and upgrades.
+    /// Proposals, votes, pauses, upgrades, members and their listings.
     Governance,
 }
 
@@ -238,7 +239,7 @@ events! {
         Declined { job: JobId, validator: ValidatorId, reason: DeclineReason }
         /// The seat stayed silent for too long, or its seal does not match the trace.
         Missed { job: JobId, validator: ValidatorId }
-        /// The seat no longer counts, because its holder attested a wrong result of another job.
+        /// The seat no longer counts, because its holder attested a wrong result of another job, or was removed.
         Dropped { job: JobId, validator: ValidatorId }
         TraceRevealed { job: JobId, validator: ValidatorId, tx: TxId }
     }
@@ -281,6 +282,19 @@ events! {
     Staking {
         /// The account `to` now controls the validator, and owns the stake that `from` had in it.
         OperatorReplaced { validator: ValidatorId, from: Address, to: Address }
+        /// The validator has left the set for ever, because its member was expelled or has lost the right to validate.
+        Removed { validator: ValidatorId }
+    }
+    Governance {
+        Admitted { member: MemberName, account: Address, may_validate: bool }
+        Expelled { member: MemberName }
+        /// The member's right to validate was unused for a voting period, or its validator has exited.
+        RightEnded { member: MemberName }
+        WalletOffered { member: MemberName, wallet: Address }
+        WalletAccepted { member: MemberName, wallet: Address }
+        WalletRemoved { member: MemberName, wallet: Address }
+        /// The name is bound to the model with this root for ever.
+        ModelListed { listing: ListingName, model: Digest }
     }
 }
 

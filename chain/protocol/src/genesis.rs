@@ -5,6 +5,7 @@
 //! chain_name = "palisade-local-1"
 //! time_ms = 1790000000000
 //! features = []
+//! access = "members"           # or "open": who may validate, submit jobs and get weights
 //! protocol = 1                 # version of the rules of the first block
 //! reward_pool = 0              # upal from which blocks are paid
 //! conformance = "…"            # digest of the engine's conformance vectors, in hex
@@ -12,15 +13,18 @@
 //! [params]                     # one key for each field of `Params`
 //! [guardian]                   # addresses = ["pal1…", …], threshold
 //! [[account]]                  # address = "pal1…", balance in upal (1 PAL = 10^6 upal)
+//! [[member]]                   # name account may_validate wallets
 //! [[validator]]                # moniker operator consensus_pk session_pk peer_id self_bond
 //! ```
-//! All keys are required, except `history`, `[guardian]` and `[[account]]`. Unknown keys are
+//! All keys are required, except `history`, `[guardian]`, `[[account]]` and `[[member]]`. Unknown keys are
 //! refused. `features` lists the protocol extensions that a node must support. This
 //! release supports none, so the list must be empty. A successor chain also has a
-//! [`GenesisPool`] for each validator, and a [`GenesisLease`] for each registered model.
+//! [`GenesisPool`] for each validator, a [`GenesisLease`] for each registered model, and its
+//! predecessor's [listings](GenesisListing).
 
 pub mod founding;
 mod inherited;
+mod members;
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -29,15 +33,17 @@ use serde::Deserialize;
 use thiserror::Error;
 
 pub use inherited::{GenesisLease, GenesisPool};
+pub use members::{GenesisListing, GenesisMember};
 
 use crate::digest::{Address, ChainId, Digest, ValidatorId};
 use crate::governance::Guardian;
 use crate::keys::PublicKey;
 use crate::limits::{CHAIN_NAME_BYTES_MAX, MONIKER_BYTES_MAX, PEER_ID_BYTES_MAX, SUPPLY_MAX};
 use crate::merkle::Frontier;
-use crate::params::{Params, ParamsError};
+use crate::params::{Access, Params, ParamsError};
 use crate::units::{Amount, TimeMs};
 use inherited::{RawLease, RawPool};
+use members::{RawListing, RawMember};
 
 /// Name prefixes that mark a chain as local. A local chain allows development keys and the sandbox
 /// test engine (`ENGINE_PROBE`). Its nodes must listen for peers on loopback addresses, and relax
@@ -105,8 +111,9 @@ impl GenesisValidator {
 
     /// Its voting power at height 1.
     #[must_use]
-    pub fn power(&self) -> Amount {
-        self.pool.as_ref().map_or(self.self_bond, |pool| pool.power)
+    pub fn power(&self, params: &Params) -> Amount {
+        let stake = self.pool.as_ref().map_or(self.self_bond, |pool| pool.power);
+        params.eligible_stake(stake, self.self_bond)
     }
 
     /// The bonded stake of its operator, and then that of each delegator.
@@ -149,6 +156,10 @@ pub struct Genesis {
     pub validators: Vec<GenesisValidator>,
     /// Empty unless the chain is a successor.
     pub leases: Vec<GenesisLease>,
+    /// In the order of the file.
+    pub members: Vec<GenesisMember>,
+    /// Empty unless the chain is a successor.
+    pub listings: Vec<GenesisListing>,
 }
 
 #[derive(Deserialize)]
@@ -157,6 +168,7 @@ struct RawGenesis {
     chain_name: String,
     time_ms: u64,
     features: Vec<String>,
+    access: String,
     protocol: u32,
     reward_pool: u64,
     guardian: Option<RawGuardian>,
@@ -169,6 +181,10 @@ struct RawGenesis {
     validator: Vec<RawValidator>,
     #[serde(default)]
     lease: Vec<RawLease>,
+    #[serde(default)]
+    member: Vec<RawMember>,
+    #[serde(default)]
+    listing: Vec<RawListing>,
 }
 
 #[derive(Deserialize)]
@@ -227,10 +243,12 @@ impl Genesis {
             protocol: raw.protocol,
             reward_pool: Amount(raw.reward_pool),
             guardian: raw.guardian.as_ref().map(read_guardian).transpose()?,
-            params: read_params(&raw.params)?,
+            params: Params { access: read_access(&raw.access)?, ..read_params(&raw.params)? },
             accounts: raw.account.iter().map(read_account).collect::<Result<_, _>>()?,
             validators: raw.validator.into_iter().map(read_validator).collect::<Result<_, _>>()?,
             leases: raw.lease.iter().map(GenesisLease::read).collect::<Result<_, _>>()?,
+            members: raw.member.iter().map(GenesisMember::read).collect::<Result<_, _>>()?,
+            listings: raw.listing.iter().map(GenesisListing::read).collect::<Result<_, _>>()?,
         })
     }
 
@@ -267,6 +285,7 @@ impl Genesis {
     fn write_toml(&self, out: &mut String) -> std::fmt::Result {
         writeln!(out, "chain_name = {:?}", self.chain_name)?;
         writeln!(out, "time_ms = {}\nfeatures = []\nprotocol = {}", self.time_ms, self.protocol)?;
+        writeln!(out, "access = {:?}", self.params.access.name())?;
         writeln!(out, "reward_pool = {}", self.reward_pool)?;
         if self.history.size() > 0 {
             writeln!(out, "history = \"{}\"", self.history)?;
@@ -283,6 +302,7 @@ impl Genesis {
             writeln!(out, "\n[[account]]\naddress = \"{}\"", account.address)?;
             writeln!(out, "balance = {}", account.balance)?;
         }
+        self.members.iter().try_for_each(|member| member.write_toml(out))?;
         for validator in &self.validators {
             writeln!(out, "\n[[validator]]\nmoniker = {}", quoted(&validator.moniker))?;
             writeln!(out, "operator = \"{}\"", validator.operator)?;
@@ -294,7 +314,8 @@ impl Genesis {
                 pool.write_toml(out)?;
             }
         }
-        self.leases.iter().try_for_each(|lease| lease.write_toml(out))
+        self.leases.iter().try_for_each(|lease| lease.write_toml(out))?;
+        self.listings.iter().try_for_each(|listing| listing.write_toml(out))
     }
 
     fn check(&self) -> Result<(), GenesisError> {
@@ -311,7 +332,8 @@ impl Genesis {
         let keys = self.validators.iter().flat_map(|v| [v.consensus_pk, v.session_pk]);
         check_unique("key", keys)?;
         check_unique("lease", self.leases.iter().map(|lease| lease.model.model_root()))?;
-        self.check_validators()
+        self.check_validators()?;
+        self.check_members()
     }
 
     fn check_validators(&self) -> Result<(), GenesisError> {
@@ -394,6 +416,13 @@ fn check_unique<T: Ord + Copy + std::fmt::Display>(
         }
     }
     Ok(())
+}
+
+fn read_access(name: &str) -> Result<Access, GenesisError> {
+    Access::ALL.iter().copied().find(|access| access.name() == name).ok_or_else(|| {
+        let reason = format!("{name:?} is neither \"members\" nor \"open\"");
+        GenesisError::Value { key: "access", reason }
+    })
 }
 
 fn read_params(table: &toml::Table) -> Result<Params, GenesisError> {
@@ -482,6 +511,8 @@ mod tests {
             accounts: vec![GenesisAccount { address: public(1).address(), balance: Amount(5) }],
             validators: vec![validator(1), validator(2)],
             leases: Vec::new(),
+            members: Vec::new(),
+            listings: Vec::new(),
         }
     }
 
@@ -545,6 +576,35 @@ mod tests {
             ("commission_bps = 250", "commission_bps = 10001", "commission_bps"),
             ("file_bytes = 11", "file_bytes = 0", "file_bytes"),
             (delegator.as_str(), operator.as_str(), "delegator"),
+        ] {
+            let error = parse(&text.replace(from, to)).unwrap_err().to_string();
+            assert!(error.starts_with(&format!("genesis: {key}")), "{error}");
+        }
+    }
+
+    #[test]
+    fn where_only_members_validate_each_founder_is_one_and_has_equal_power() {
+        let mut closed = genesis();
+        closed.params.access = Access::Members;
+        let member = |name: &str, byte| GenesisMember {
+            name: name.parse().unwrap(),
+            account: public(byte).address(),
+            may_validate: true,
+            wallets: vec![Address([byte; 20])],
+        };
+        closed.members = vec![member("a.example", 1), member("b.example", 2)];
+        let (name, model) = ("gone.example/m".parse().unwrap(), Digest([3; 32]));
+        closed.listings.push(GenesisListing { name, model, time_ms: TimeMs(5) });
+        let text = closed.to_toml();
+        assert_eq!(Genesis { chain_id: ChainId::ZERO, ..parse(&text).unwrap() }, closed);
+        assert_eq!(closed.validators[0].power(&closed.params), closed.params.self_bond_min);
+        let (wallet, account) = (Address([2; 20]).to_string(), public(1).address().to_string());
+        for (from, to, key) in [
+            ("may_validate = true", "may_validate = false", "member"),
+            ("b.example", "a.example", "member a.example appears twice"),
+            ("b.example", "B", "member"),
+            ("access = \"members\"", "access = \"closed\"", "access"),
+            (wallet.as_str(), account.as_str(), "account or wallet"),
         ] {
             let error = parse(&text.replace(from, to)).unwrap_err().to_string();
             assert!(error.starts_with(&format!("genesis: {key}")), "{error}");

@@ -8,6 +8,7 @@ use bincode::{Decode, Encode};
 use crate::codec::byte_enum;
 use crate::digest::{Address, Digest, ValidatorId};
 use crate::limits::{GUARDIANS_MAX, GUARDIANS_MIN};
+use crate::names::MemberName;
 use crate::units::{Amount, Height};
 
 /// What a proposal does if it passes.
@@ -32,20 +33,38 @@ pub enum Action {
     SetPause {
         blocks: u64,
     },
+    /// Admits a member, or changes the right to validate of one that has this account. If a member of this
+    /// name has another account, it is first expelled. That is how a lost or stolen key is replaced.
+    Admit {
+        name: MemberName,
+        account: Address,
+        may_validate: bool,
+    },
+    /// Removes a member with its wallets and its validator, and refunds its queued jobs.
+    Expel {
+        name: MemberName,
+    },
 }
 
 impl Action {
-    /// Whether it changes the rules. Such an action needs more than two thirds of the power, and waits
-    /// for the timelock. The others respond to an incident, and need more than half.
+    /// Whether it changes the rules. Such an action waits for the timelock.
     #[must_use]
     pub const fn has_timelock(&self) -> bool {
         matches!(self, Self::SetParams { .. } | Self::ScheduleUpgrade(_) | Self::SetGuardian { .. })
     }
 
-    /// The least power, out of `total`, that passes it.
+    /// Whether it admits or expels a member.
+    #[must_use]
+    pub const fn changes_members(&self) -> bool {
+        matches!(self, Self::Admit { .. } | Self::Expel { .. })
+    }
+
+    /// The least power, out of `total`, that passes it: more than two thirds to change the rules or the
+    /// members, and more than half to respond to an incident.
     #[must_use]
     pub fn threshold(&self, total: Amount) -> Amount {
-        let too_little = if self.has_timelock() { total.share(2, 3) } else { total.share(1, 2) };
+        let is_major = self.has_timelock() || self.changes_members();
+        let too_little = if is_major { total.share(2, 3) } else { total.share(1, 2) };
         too_little.saturating_add(Amount(1))
     }
 }
@@ -127,5 +146,9 @@ byte_enum! {
         NoUpgrade = 7, "no_upgrade";
         NoHeldSlash = 8, "no_held_slash";
         NotPaused = 9, "not_paused";
+        AlreadyMember = 10, "already_member";
+        UnknownMember = 11, "unknown_member";
+        TooManyMembers = 12, "too_many_members";
+        LastValidator = 13, "last_validator";
     }
 }

@@ -13,6 +13,7 @@ use crate::codec::{Canonical, CodecError, byte_enum, decode_canonical, encode};
 use crate::digest::{Address, ChainId, Digest, JobId, Tag, tagged_hash};
 use crate::limits::OUTPUT_BYTES_MAX;
 use crate::manifest::ManifestRef;
+use crate::names::ListingName;
 use crate::params::Params;
 use crate::statement::JobLimits;
 use crate::tx::TxKind;
@@ -62,10 +63,12 @@ pub struct JobSpec {
     pub priority_fee: Amount,
     /// The last height at which the job may start, or become the next to start in its lane.
     pub expiry: Height,
+    /// A listing of the model, which the job's statement then shows.
+    pub listing: Option<ListingName>,
 }
 
 impl Canonical for JobSpec {
-    const BYTES_MAX: usize = 256;
+    const BYTES_MAX: usize = 256 + ListingName::BYTES_MAX;
 }
 
 /// Proof that a client has the bytes of an input: `TH("palisade/input-proof/v1", client ‖ bundle)`,
@@ -293,6 +296,7 @@ mod tests {
             max_price: Amount(9),
             priority_fee: Amount(1),
             expiry: Height(50),
+            listing: None,
         };
         assert_eq!(spec.bytes()[..4], [0, 0, 0, 5]);
         assert_eq!(JobSpec::from_bytes(&spec.bytes()), Ok(spec.clone()));

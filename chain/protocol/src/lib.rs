@@ -12,6 +12,7 @@
 //! attestation call_order            when a result is final, and who is asked for it
 //! output_grant                      a client's permission to hand out an output
 //! genesis params limits             settings and limits of a chain
+//! names                             the names of members, and of the models that they list
 //! governance                        what a proposal can change
 //! snapshot                          the whole state in chunks, for nodes that join
 //! manifest result engine            descriptions of models and inputs, results, engine numbers
@@ -66,6 +67,6 @@ pub mod validators;
 pub mod vote;
 
 pub use palisade_primitives::{
-    codec, digest, history, job_files, limits, manifest, merkle, statement, tensor, text, tiles,
-    units,
+    codec, digest, history, job_files, limits, manifest, merkle, names, statement, tensor, text,
+    tiles, units,
 };

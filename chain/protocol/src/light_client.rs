@@ -99,7 +99,7 @@ impl TrustedHeader {
         let entry = |validator: &GenesisValidator| ValidatorEntry {
             id: validator.id(&genesis.chain_id),
             consensus_key: validator.consensus_pk,
-            power: validator.power().0,
+            power: validator.power(&genesis.params).0,
         };
         Self {
             chain: genesis.chain_id,

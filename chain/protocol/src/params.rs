@@ -13,7 +13,18 @@ use thiserror::Error;
 pub use prices::{Prices, price_with_fee, priority, priority_fee_for, protocol_fee};
 pub use work::{Lane, counted_bytes};
 
+use crate::codec::byte_enum;
 use crate::units::{Amount, Fuel, TimeMs};
+
+byte_enum! {
+    /// Who may validate, submit jobs and get the weights of models. Anybody may hold money and verify.
+    Access, "not a kind of access" {
+        /// Whoever has the money.
+        Open = 0, "open";
+        /// Only members. Their validators have equal voting power.
+        Members = 1, "members";
+    }
+}
 
 /// The type of a parameter, which a genesis file contains as a number.
 trait ParamValue: Copy {
@@ -75,6 +86,8 @@ macro_rules! params {
         /// All parameters of a chain.
         #[derive(Clone, PartialEq, Eq, Debug)]
         pub struct Params {
+            /// It is not in the table, because it is not a number. The presets are open.
+            pub access: Access,
             $($(#[doc = $doc])* pub $name: $type,)*
         }
 
@@ -88,13 +101,13 @@ macro_rules! params {
             /// The preset of public networks: long windows and high bonds.
             #[must_use]
             pub fn network() -> Self {
-                Self { $($name: <$type>::from($network),)* }
+                Self { access: Access::Open, $($name: <$type>::from($network),)* }
             }
 
             /// The preset of local test networks.
             #[must_use]
             pub fn local() -> Self {
-                Self { $($name: <$type>::from($local),)* }
+                Self { access: Access::Open, $($name: <$type>::from($local),)* }
             }
 
             /// Names and values of all parameters, in the order of the table.
@@ -319,13 +332,17 @@ impl Params {
     }
 
     /// The part of a validator's bonded stake that can have voting power: up to `delegation_ratio_max` times
-    /// its operator's own, and none if that is below the minimum.
+    /// its operator's own, and none if that is below the minimum. Where only members validate, it is exactly
+    /// the minimum.
     #[must_use]
     pub fn eligible_stake(&self, bonded: Amount, self_bond: Amount) -> Amount {
         if self_bond < self.self_bond_min {
             return Amount::ZERO;
         }
-        bonded.min(self_bond.share(self.delegation_ratio_max, 1))
+        match self.access {
+            Access::Open => bonded.min(self_bond.share(self.delegation_ratio_max, 1)),
+            Access::Members => self.self_bond_min,
+        }
     }
 
     /// The smallest change of a bond, except for withdrawing all of it. Each change adds a row to the

@@ -246,6 +246,8 @@ pub const DELEGATION_FEE: Amount = Amount(ACCOUNT_FEE.0 * 3);
 /// It is higher because a validator's rows are about twelve times as long as an account's; the others
 /// add at most as many bytes.
 pub const VALIDATOR_FEE: Amount = Amount(ACCOUNT_FEE.0 * 15);
+/// Storage fee for a listing, burned like [`ACCOUNT_FEE`].
+pub const LISTING_FEE: Amount = Amount(ACCOUNT_FEE.0 * 10);
 
 /// The transaction fee for this many bytes of `Signed<Tx>` and signature checks.
 #[must_use]

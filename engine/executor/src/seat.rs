@@ -93,6 +93,7 @@ pub(crate) mod fixtures {
             max_price: Amount(1),
             priority_fee: Amount::ZERO,
             expiry: Height(99),
+            listing: None,
         };
         RunOrder {
             job: job(number),

@@ -37,6 +37,7 @@ fn ticket(number: u8, lane: Lane) -> Delivery {
         max_price: Amount(1),
         priority_fee: Amount::ZERO,
         expiry: Height(9),
+        listing: None,
     };
     let order = RunOrder {
         job: job(number),

@@ -6,15 +6,17 @@ use std::sync::Arc;
 
 use bincode::{Decode, Encode};
 use palisade_protocol::codec::Canonical;
-use palisade_protocol::digest::ValidatorId;
+use palisade_protocol::digest::{Address, ValidatorId};
 use palisade_protocol::governance::{Action, ActionFailure, Upgrade};
-use palisade_protocol::limits::{UPGRADE_BINARIES_MAX, VALIDATORS_MAX};
-use palisade_protocol::params::Params;
+use palisade_protocol::limits::{MEMBERS_MAX, UPGRADE_BINARIES_MAX, VALIDATORS_MAX};
+use palisade_protocol::names::MemberName;
+use palisade_protocol::params::{Access, Params};
 use palisade_protocol::units::Height;
 
 use super::pause::{GuardianRole, set_pause};
 use crate::context::Context;
 use crate::layout::SingletonKey;
+use crate::members;
 use crate::money::InvariantBroken;
 use crate::staking::cancel_slashes;
 use crate::state::State;
@@ -112,7 +114,61 @@ pub(super) fn check(
                 "jobs are not paused"
             );
         }
+        Action::Admit { name, account, may_validate } => {
+            check_admission(state, name, *account, *may_validate)?;
+        }
+        Action::Expel { name } => {
+            let row = state.members.get(name);
+            let row = row.ok_or_else(|| invalid!(UnknownMember, "{name} is not a member"))?;
+            check_others_stay(state, name, row.validator)?;
+        }
     }
+    Ok(())
+}
+
+fn check_admission(
+    state: &State,
+    name: &MemberName,
+    account: Address,
+    may_validate: bool,
+) -> Result<(), Invalid> {
+    if let Some(other) = state.name_of(&account).filter(|other| *other != name) {
+        return Err(invalid!(AlreadyMember, "{account} belongs to {other}"));
+    }
+    let old = state.members.get(name);
+    require!(
+        old.is_none_or(|old| (old.account, old.may_validate) != (account, may_validate)),
+        AlreadyMember,
+        "{name} is already a member, with this account and this right"
+    );
+    require!(
+        old.is_some() || state.members.len() < MEMBERS_MAX,
+        TooManyMembers,
+        "a chain has at most {MEMBERS_MAX} members"
+    );
+    if may_validate && state.params().access == Access::Members {
+        let others = state.members.iter().filter(|(other, row)| *other != name && row.may_validate);
+        let max = state.params().validators_max;
+        require!(
+            u64::try_from(others.count()).is_ok_and(|others| others < max),
+            SetTooLarge,
+            "{max} members may validate already, which is validators_max"
+        );
+    }
+    check_others_stay(state, name, state.validator_lost_by_admission(name, account, may_validate))
+}
+
+/// Checks that the chain keeps an active validator if this member's leaves.
+fn check_others_stay(
+    state: &State,
+    name: &MemberName,
+    leaving: Option<ValidatorId>,
+) -> Result<(), Invalid> {
+    require!(
+        leaving.is_none() || state.active_validators().iter().any(|(id, _)| Some(*id) != leaving),
+        LastValidator,
+        "without the validator of {name}, the chain would have none"
+    );
     Ok(())
 }
 
@@ -145,11 +201,15 @@ fn check_params(state: &State, changes: &[(String, u64)]) -> Result<(), Invalid>
         .and_then(|()| params.check_supply(state.pools().supply))
         .map_err(|error| invalid!(ParamsConflict, "{error}"))?;
     // Without some of its members, the set could lack a running quorum.
-    let members = u64::try_from(state.active_validators().len()).unwrap_or(u64::MAX);
+    let entitled = match params.access {
+        Access::Open => state.active_validators().len(),
+        Access::Members => state.members.iter().filter(|(_, row)| row.may_validate).count(),
+    };
+    let entitled = u64::try_from(entitled).unwrap_or(u64::MAX);
     require!(
-        members <= params.validators_max,
+        entitled <= params.validators_max,
         SetTooLarge,
-        "validators_max cannot be less than the {members} validators of the set"
+        "validators_max cannot be less than the {entitled} validators of the set"
     );
     Ok(())
 }
@@ -229,6 +289,10 @@ pub(super) fn execute(
             }
         }
         Action::SetPause { blocks } => set_pause(ctx, *blocks),
+        Action::Admit { name, account, may_validate } => {
+            members::admit(ctx, name, *account, *may_validate)?;
+        }
+        Action::Expel { name } => members::expel(ctx, name)?,
     }
     Ok(())
 }

@@ -1,5 +1,13 @@
-//! Proposals and votes. A proposal stores the validator set of its submission, so stake that is bonded later
-//! has no vote. Thresholds refer to all of that power, so a low turnout passes nothing.
+//! Proposals and votes. Thresholds refer to all voting power, so a low turnout passes nothing.
+//!
+//! The yes votes must reach the threshold twice. In the validator set of the submission, so that stake that is
+//! bonded later passes nothing. And in the current set, so that a founder cannot keep an old proposal and
+//! pass it alone after others have joined.
+//!
+//! Where only members validate, money buys no vote, so the voters simply follow the current set. Otherwise a
+//! member could propose its own expulsion to voters who are about to leave, and so block it for a voting period.
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use bincode::{Decode, Encode};
 use palisade_protocol::codec::Canonical;
@@ -8,6 +16,7 @@ use palisade_protocol::events::Event;
 use palisade_protocol::fault_injection::InjectedFault;
 use palisade_protocol::governance::{Action, ActionFailure, ProposalState};
 use palisade_protocol::limits::VALIDATORS_MAX;
+use palisade_protocol::params::Access;
 use palisade_protocol::tx::{ACCOUNT_FEE, Propose, Vote};
 use palisade_protocol::units::{Amount, Height, TimeMs};
 
@@ -23,6 +32,8 @@ use crate::table::Record;
 
 /// With more proposals than this, each new one deletes the oldest that is closed.
 const PROPOSALS_KEPT: usize = 256;
+/// Open proposals of one validator that admit or expel. It has at most one of all other kinds.
+const MEMBER_PROPOSALS_MAX: usize = 8;
 
 /// Its key is its number, from 1.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
@@ -37,7 +48,8 @@ pub struct Proposal {
     pub failure: Option<ActionFailure>,
     /// The end of the voting period or of the timelock; once it is closed, the block that closed it.
     pub due: Deadline,
-    /// The validator set of its submission.
+    /// The validator set of its submission, and then, without power, validators that joined later and have voted.
+    /// Where only members validate, the current set, or that of the block that closed it.
     pub voters: Vec<Voter>,
 }
 
@@ -50,8 +62,8 @@ pub struct Voter {
 }
 
 impl Canonical for Proposal {
-    /// Each validator can be a voter, and be named by the action.
-    const BYTES_MAX: usize = 2_048 + VALIDATORS_MAX * (42 + 32);
+    /// The voters come from two sets, and the action can name each validator of one.
+    const BYTES_MAX: usize = 2_048 + VALIDATORS_MAX * (2 * 42 + 32);
 }
 
 impl Record for Proposal {
@@ -64,12 +76,31 @@ impl Proposal {
     /// The power that votes yes, that votes no, and all power.
     #[must_use]
     pub fn tally(&self) -> (Amount, Amount, Amount) {
-        let [yes, no, silent] = [Some(true), Some(false), None].map(|vote| {
-            let voters = self.voters.iter().filter(|voter| voter.yes == vote);
-            voters.fold(Amount::ZERO, |sum, voter| sum.saturating_add(voter.power))
-        });
-        (yes, no, yes.saturating_add(no).saturating_add(silent))
+        tally(&self.voters)
     }
+
+    /// The votes of another set of validators.
+    fn votes_of(&self, powers: &[(ValidatorId, Amount)]) -> Vec<Voter> {
+        let votes: BTreeMap<_, _> = self.voters.iter().map(|it| (it.validator, it.yes)).collect();
+        let vote = |&(validator, power): &(ValidatorId, Amount)| Voter {
+            validator,
+            power,
+            yes: votes.get(&validator).copied().flatten(),
+        };
+        powers.iter().map(vote).collect()
+    }
+
+    fn voter(&self, id: ValidatorId) -> Option<&Voter> {
+        self.voters.iter().find(|voter| voter.validator == id)
+    }
+}
+
+fn tally(voters: &[Voter]) -> (Amount, Amount, Amount) {
+    let [yes, no, silent] = [Some(true), Some(false), None].map(|vote| {
+        let voters = voters.iter().filter(|voter| voter.yes == vote);
+        voters.fold(Amount::ZERO, |sum, voter| sum.saturating_add(voter.power))
+    });
+    (yes, no, yes.saturating_add(no).saturating_add(silent))
 }
 
 impl State {
@@ -85,9 +116,14 @@ impl State {
     pub fn proposals_awaiting(&self, id: ValidatorId) -> impl Iterator<Item = u64> {
         self.open_proposals()
             .filter(move |(_, row)| {
-                row.voters.iter().any(|voter| voter.validator == id && voter.yes.is_none())
+                self.may_vote(id, row) && row.voter(id).is_none_or(|voter| voter.yes.is_none())
             })
             .map(|(number, _)| number)
+    }
+
+    fn may_vote(&self, id: ValidatorId, proposal: &Proposal) -> bool {
+        self.validators.get(&id).is_some_and(|row| !self.is_excluded(row))
+            && (proposal.voter(id).is_some() || self.scheduled_power(&id) > Amount::ZERO)
     }
 }
 
@@ -97,13 +133,24 @@ pub(crate) fn propose(
     body: &Propose,
     tx: TxId,
 ) -> Result<(), TxError> {
+    let same = ctx.state.open_proposals().find(|(_, row)| row.action == body.action);
+    if let Some(proposal) = same.map(|(number, _)| number) {
+        return vote(ctx, operator, &Vote { proposal, yes: true });
+    }
     let (proposer, row) = operated_validator(ctx, &operator)?;
     let (state, params, submitted) = (&ctx.state, ctx.state.params(), ctx.block.height);
     let set = state
         .validator_set(submitted)
         .filter(|set| set.get(&proposer).is_some() && row.is_active(params.self_bond_min))
         .ok_or(TxError::NotInSet)?;
-    if let Some((proposal, _)) = state.open_proposals().find(|(_, row)| row.proposer == proposer) {
+    let changes_members = body.action.changes_members();
+    let further_allowed = if changes_members { MEMBER_PROPOSALS_MAX - 1 } else { 0 };
+    let blocking = state
+        .open_proposals()
+        .filter(|(_, row)| row.proposer == proposer)
+        .filter(|(_, row)| row.action.changes_members() == changes_members)
+        .nth(further_allowed);
+    if let Some((proposal, _)) = blocking {
         return Err(TxError::ProposalOpen { proposal });
     }
     action::check(ctx, &body.action, submitted, Stage::Submission)
@@ -144,11 +191,26 @@ pub(crate) fn vote(
 ) -> Result<(), TxError> {
     let open = ctx.state.proposals.get(&proposal).filter(|row| row.state.is_open());
     let mut row = open.cloned().ok_or(TxError::ProposalNotOpen { proposal })?;
-    let is_own = |id| ctx.state.validators.get(&id).is_some_and(|row| row.operator == operator);
-    let voter =
-        row.voters.iter_mut().find(|voter| is_own(voter.validator)).ok_or(TxError::NotVoter)?;
-    voter.yes = Some(yes);
-    ctx.emit(Event::Voted { proposal, validator: voter.validator, yes });
+    let state = &ctx.state;
+    let is_own = |id: &_| state.validators.get(id).is_some_and(|row| row.operator == operator);
+    // An account may have exited and registered again, so it votes with each of its validators.
+    let current = operated_validator(ctx, &operator).ok().map(|(id, _)| id);
+    let earlier = row.voters.iter().map(|voter| voter.validator).filter(is_own);
+    let own: BTreeSet<_> = earlier.chain(current).filter(|id| state.may_vote(*id, &row)).collect();
+    if own.is_empty() {
+        return Err(TxError::NotVoter);
+    }
+    // Later voters that have left the set count in neither tally. Dropping them bounds the row.
+    row.voters.retain(|voter| {
+        voter.power > Amount::ZERO || state.scheduled_power(&voter.validator) > Amount::ZERO
+    });
+    for validator in own {
+        match row.voters.iter_mut().find(|voter| voter.validator == validator) {
+            Some(voter) => voter.yes = Some(yes),
+            None => row.voters.push(Voter { validator, power: Amount::ZERO, yes: Some(yes) }),
+        }
+        ctx.emit(Event::Voted { proposal, validator, yes });
+    }
     ctx.state.proposals.put(proposal, row);
     Ok(())
 }
@@ -157,20 +219,31 @@ pub(crate) fn vote(
 pub(super) fn decide_all(ctx: &mut Context) -> Result<(), InvariantBroken> {
     use ProposalState::{Executed, Failed, Rejected, Scheduled, Vetoed, Voting};
     let (before, block) = (ctx.state.clone(), ctx.block);
+    let mut powers = None;
     for (number, row) in before.open_proposals() {
-        let (yes, no, total) = row.tally();
-        let (passes, is_due) = (yes >= row.action.threshold(total), block.has_reached(row.due));
+        let current = row.votes_of(powers.get_or_insert_with(|| ctx.state.current_powers()));
+        let mut row = row.clone();
+        if before.params().access == Access::Members && row.voters != current {
+            row.voters.clone_from(&current);
+            ctx.state.proposals.put(number, row.clone());
+        }
+        let tallies = [row.tally(), tally(&current)];
+        let passes = tallies.iter().all(|(yes, _, total)| *yes >= row.action.threshold(*total));
+        let is_vetoed = tallies.iter().any(|(_, no, total)| *no > total.share(1, 2));
+        let is_due = block.has_reached(row.due);
         let waits = row.action.has_timelock() && !InjectedFault::SkippedTimelock.is_active();
         let mut state = match row.state {
             Voting if passes && waits => Scheduled,
             Voting if passes => Executed,
             Voting if is_due => Rejected,
-            Scheduled if no > total.share(1, 2) => Vetoed,
+            Scheduled if is_vetoed => Vetoed,
             Scheduled if is_due => Executed,
             _ => continue,
         };
         let mut failure = None;
         if state == Executed {
+            // The action may change the set.
+            powers = None;
             match action::check(ctx, &row.action, row.submitted, Stage::Execution) {
                 Ok(()) => action::execute(ctx, &row.action, row.submitted)?,
                 Err(invalid) => (state, failure) = (Failed, Some(invalid.failure)),
@@ -180,7 +253,7 @@ pub(super) fn decide_all(ctx: &mut Context) -> Result<(), InvariantBroken> {
             Scheduled => block.after(before.params().timelock_blocks, before.params().timelock_ms),
             _ => block.after(0, TimeMs::ZERO),
         };
-        ctx.state.proposals.put(number, Proposal { state, failure, due, ..row.clone() });
+        ctx.state.proposals.put(number, Proposal { state, failure, due, ..row });
         ctx.emit(Event::ProposalChanged { proposal: number, state });
     }
     Ok(())

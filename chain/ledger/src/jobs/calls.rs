@@ -65,11 +65,14 @@ impl State {
     }
 
     /// A validator gets no seat from a verdict until its operator releases it from jail. If its engine is
-    /// faulty or its key stolen, another seat would mean another wrong result.
+    /// faulty or its key stolen, another seat would mean another wrong result. One that was removed must not
+    /// see another input.
     fn may_get_seats(&self, id: &ValidatorId) -> bool {
-        let jail = self.validators.get(id).and_then(|row| row.jail);
         self.held_slashes_of(id).next().is_none()
-            && jail.is_none_or(|jail| jail.reason != JailReason::WrongResult)
+            && self.validators.get(id).is_some_and(|row| {
+                !self.is_excluded(row)
+                    && row.jail.is_none_or(|jail| jail.reason != JailReason::WrongResult)
+            })
     }
 
     /// The availability of a member of the set that stays in it, and may get seats.

@@ -165,9 +165,27 @@ fn make_final(
 /// Drops a validator's seats in all running jobs, so that one faulty engine is one offence. Open seats
 /// are dropped too, because their attestations may be on the way.
 fn drop_seats(ctx: &mut Context, validator: ValidatorId) -> Result<(), InvariantBroken> {
+    drop_seats_if(ctx, validator, |_| true)
+}
+
+/// Drops the open seats of a validator that is excluded. Its attestations stay, so that it does not escape the
+/// slash for a wrong one.
+pub(crate) fn drop_open_seats(
+    ctx: &mut Context,
+    validator: ValidatorId,
+) -> Result<(), InvariantBroken> {
+    drop_seats_if(ctx, validator, Seat::is_open)
+}
+
+fn drop_seats_if(
+    ctx: &mut Context,
+    validator: ValidatorId,
+    is_dropped: impl Fn(&Seat) -> bool,
+) -> Result<(), InvariantBroken> {
     let verdict = ctx.block.height;
     let running = ctx.state.pending_seats(&validator);
-    let running = running.filter(|(_, head, _)| head.phase == Phase::Running);
+    let running =
+        running.filter(|(_, head, seat)| head.phase == Phase::Running && is_dropped(seat));
     for job in running.map(|(job, ..)| job).collect::<Vec<_>>() {
         ctx.update_job(job, |head| {
             for seat in head.seats.iter_mut().filter(|seat| seat.validator == validator) {

@@ -7,7 +7,8 @@ use palisade_protocol::engine::{ENGINE_ONNX, ENGINE_PROBE};
 use palisade_protocol::events::Event;
 use palisade_protocol::job::JobSpec;
 use palisade_protocol::limits::{FUEL_STEP, JOB_EXPIRY_BLOCKS_MAX, PADDING_STEP_BYTES};
-use palisade_protocol::params::Params;
+use palisade_protocol::names::MemberName;
+use palisade_protocol::params::{Lane, Params};
 use palisade_protocol::tx::{CancelJob, SubmitJob};
 use palisade_protocol::units::{Amount, Fuel};
 
@@ -16,6 +17,7 @@ use crate::account::check_balance;
 use crate::context::Context;
 use crate::error::TxError;
 use crate::escrow::{self, EscrowAmounts};
+use crate::money::InvariantBroken;
 
 /// Locks the price and queues the job. It can start at the end of this block.
 ///
@@ -27,6 +29,7 @@ pub(crate) fn submit(
     body: &SubmitJob,
     tx: TxId,
 ) -> Result<(), TxError> {
+    ctx.state.check_client(client)?;
     ctx.state.check_not_paused()?;
     let spec = &body.spec;
     check_spec(ctx, spec)?;
@@ -34,6 +37,9 @@ pub(crate) fn submit(
     let job = spec.job_id(&ctx.state.chain_id(), &client, nonce);
     check_balance(ctx, client, spec.max_price)?;
     let model_root = spec.model_root();
+    if let Some(listing) = &spec.listing {
+        ctx.state.check_listing(listing, model_root)?;
+    }
     ctx.state.check_ready(model_root, ctx.block.time_ms)?;
     let params = ctx.state.params();
     let mut head = JobHead {
@@ -58,7 +64,8 @@ pub(crate) fn submit(
         amounts: EscrowAmounts::default(),
         seats: Vec::new(),
     };
-    let request = JobRequest { version: 1, nonce, tx, spec: spec.clone(), prices: params.prices() };
+    let (client_name, prices) = (ctx.state.name_of(&client).cloned(), params.prices());
+    let request = JobRequest { version: 1, nonce, tx, client_name, spec: spec.clone(), prices };
     head.place = queue::enter(ctx, &head)?;
     ctx.state.requests.put(job, request);
     ctx.state.put_job(job, head);
@@ -134,4 +141,19 @@ pub(crate) fn cancel(ctx: &mut Context, client: Address, body: &CancelJob) -> Re
     ctx.emit(Event::Cancelled { job, client });
     settlement::charge_priority_fee(ctx, job)?;
     Ok(settlement::end(ctx, job, Phase::Cancelled)?)
+}
+
+/// Cancels the queued jobs that carry a member's name, and refunds all of their prices.
+pub(crate) fn refund_queued_jobs(
+    ctx: &mut Context,
+    member: &MemberName,
+) -> Result<(), InvariantBroken> {
+    let before = ctx.state.clone();
+    for (_, job) in Lane::ALL.iter().flat_map(|lane| before.queue(*lane)) {
+        if before.requests.get(&job).is_some_and(|row| row.client_name.as_ref() == Some(member)) {
+            ctx.emit(Event::Cancelled { job, client: ctx.job(job)?.client });
+            settlement::end(ctx, job, Phase::Cancelled)?;
+        }
+    }
+    Ok(())
 }

@@ -8,6 +8,7 @@ use palisade_protocol::digest::{Address, TxId, ValidatorId};
 use palisade_protocol::events::Event;
 use palisade_protocol::fault_injection::InjectedFault;
 use palisade_protocol::limits::{SET_DELAY_BLOCKS, UNBONDING_ENTRIES_MAX};
+use palisade_protocol::params::Access;
 use palisade_protocol::tx::{Bond, DELEGATION_FEE, LimitDelegation, Unbond};
 use palisade_protocol::units::{Amount, Height, Shares};
 
@@ -76,6 +77,8 @@ pub(crate) fn bond(
     if row.operator == delegator {
         let height = ctx.block.height;
         ctx.update_validator(validator, |row| row.active_from = row.active_from.max(height))?;
+    } else if ctx.state.params().access == Access::Members {
+        return Err(TxError::DelegationRefused);
     } else if let Some(limit) = row.delegation_limit {
         let accepted = limit.saturating_sub(row.bonded().saturating_sub(row.self_bond()));
         if amount > accepted {
@@ -120,7 +123,8 @@ pub(super) fn buy_shares(
 }
 
 /// Withdraws stake, also from a validator that has exited. A validator whose operator withdraws all of its
-/// own has exited for ever. With less than `self_bond_min` it only becomes inactive.
+/// own has exited for ever. With less than `self_bond_min` it only becomes inactive, which is refused where
+/// only members validate.
 pub(crate) fn unbond(
     ctx: &mut Context,
     delegator: Address,
@@ -134,6 +138,11 @@ pub(crate) fn unbond(
     // The minimum does not apply to withdrawing all stake.
     if shares == Shares::ZERO || shares != bonded {
         check_bond_change(ctx, row.pool.value(shares))?;
+    }
+    let (params, left) = (ctx.state.params(), row.pool.value(bonded.saturating_sub(shares)));
+    // A member could otherwise leave and enter the set at will, without ever losing its right to validate.
+    if params.access == Access::Members && shares != bonded && left < params.self_bond_min {
+        return Err(TxError::BelowMinBond { bonded: left, needed: params.self_bond_min });
     }
     if unbonding.len() >= UNBONDING_ENTRIES_MAX {
         return Err(TxError::TooManyUnbonding { entries: unbonding.len() });

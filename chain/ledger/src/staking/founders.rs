@@ -18,7 +18,7 @@ impl State {
             (&founder.moniker, &founder.peer_id),
             (founder.consensus_pk, founder.session_pk),
         );
-        row.active_stake = founder.power();
+        row.active_stake = founder.power(self.params());
         row.pool.tokens = founder.bonded();
         row.pool.bonded_shares = Shares(row.pool.tokens.0);
         row.pool.own_shares = Shares(founder.self_bond.0);

@@ -22,6 +22,7 @@ use super::registration::operated_validator;
 use crate::context::Context;
 use crate::deadline::Deadline;
 use crate::error::TxError;
+use crate::jobs::drop_open_seats;
 use crate::money::InvariantBroken;
 
 /// Exclusion from consensus and jobs.
@@ -42,6 +43,8 @@ pub enum Exit {
     Gone,
     /// It equivocated, as this evidence proves.
     Tombstoned(EvidenceId),
+    /// Its member was expelled, got another account, or lost the right to validate.
+    Removed,
 }
 
 /// Jails a validator. If it is jailed already, the later end applies.
@@ -69,7 +72,21 @@ pub(crate) fn tombstone(
     id: ValidatorId,
     evidence: EvidenceId,
 ) -> Result<(), InvariantBroken> {
-    ctx.update_validator(id, |row| row.exit = Some(Exit::Tombstoned(evidence)))?;
+    exclude(ctx, id, Exit::Tombstoned(evidence))
+}
+
+/// Takes a member's validator out of the set and out of its running jobs, and starts to unbond its operator's
+/// stake, which can still be slashed. One that has already exited only loses its open seats.
+pub(crate) fn remove_validator(ctx: &mut Context, id: ValidatorId) -> Result<(), InvariantBroken> {
+    if ctx.validator(&id)?.exit.is_none() {
+        ctx.emit(Event::Removed { validator: id });
+        exclude(ctx, id, Exit::Removed)?;
+    }
+    drop_open_seats(ctx, id)
+}
+
+fn exclude(ctx: &mut Context, id: ValidatorId, exit: Exit) -> Result<(), InvariantBroken> {
+    ctx.update_validator(id, |row| row.exit = Some(exit))?;
     let row = ctx.validator(&id)?;
     start_unbonding(ctx, id, row.operator, row.pool.own_shares)
 }

@@ -32,6 +32,7 @@ pub(crate) fn replace_operator(
     }
     let registrant = Registrant { chain: state.chain_id(), operator: from, nonce };
     registrant.check_key(operator).map_err(|_| TxError::BadPossession)?;
+    ctx.state.replace_account(&from, to)?;
     fees::burn_storage_fee(ctx, from, VALIDATOR_FEE, tx)?;
 
     // The row moves with its unclaimed rewards, because the old key may be stolen.

@@ -27,12 +27,14 @@ pub(crate) fn register(
     {
         return Err(TxError::AlreadyOperator { validator });
     }
+    ctx.state.check_right_to_validate(operator)?;
     check_registration(ctx, operator, nonce, body)?;
     let id = ValidatorId::derive(&ctx.state.chain_id(), &operator, nonce);
     let active_from = ctx.block.height.plus(ctx.state.params().activation_blocks);
     let keys = (body.consensus_pk, body.session_pk);
     let row = Validator::new(operator, (&body.moniker, &body.peer_id), keys);
     ctx.state.add_validator(id, Validator { active_from, ..row });
+    ctx.state.name_validator_of(&operator);
     buy_shares(ctx, id, operator, body.self_bond)?;
     let self_bond = body.self_bond;
     ctx.emit(Event::Registered { validator: id, operator, self_bond, active_from });
@@ -98,7 +100,7 @@ pub(crate) fn operated_validator(
 pub(super) const fn check_not_exited(row: &Validator) -> Result<(), TxError> {
     match row.exit {
         Some(Exit::Tombstoned(_)) => Err(TxError::Tombstoned),
-        Some(Exit::Gone) => Err(TxError::Exited),
+        Some(Exit::Gone | Exit::Removed) => Err(TxError::Exited),
         None => Ok(()),
     }
 }

@@ -175,16 +175,25 @@ impl State {
         Some(ValidatorEntry { id, consensus_key, power })
     }
 
-    /// The set of a height that is not fixed yet: the active validators with their keys of that height. If
-    /// no validator is active, the members of the last set stay, because a chain without voters could not
-    /// recover.
-    fn set_from_active(&self, height: Height) -> ValidatorSet {
-        let mut powers = self.active_validators();
-        if powers.is_empty() {
-            let last = self.last_set().map(ValidatorSet::members);
-            let members = last.unwrap_or_default().iter();
-            powers = members.map(|m| (m.id, Amount(m.power))).collect();
+    /// The validators of the next set that will be fixed: the active ones. If no validator is active, those
+    /// of the last set stay, because a chain without voters could not recover. An excluded one stays only
+    /// if all are excluded.
+    pub(crate) fn current_powers(&self) -> Vec<(ValidatorId, Amount)> {
+        let active = self.active_validators();
+        if !active.is_empty() {
+            return active;
         }
+        let last = self.last_set().map(ValidatorSet::members).unwrap_or_default();
+        let (excluded, others): (Vec<_>, Vec<_>) = last
+            .iter()
+            .map(|entry| (entry.id, Amount(entry.power)))
+            .partition(|(id, _)| self.validators.get(id).is_some_and(|row| self.is_excluded(row)));
+        if others.is_empty() { excluded } else { others }
+    }
+
+    /// The set of a height that is not fixed yet: [`Self::current_powers`] with the keys of that height.
+    fn set_from_active(&self, height: Height) -> ValidatorSet {
+        let powers = self.current_powers();
         let entry = |(id, power): (ValidatorId, Amount)| {
             Some(ValidatorEntry {
                 id,

@@ -3,6 +3,7 @@
 
 use palisade_protocol::digest::{Address, Digest, ValidatorId};
 use palisade_protocol::keys::PublicKey;
+use palisade_protocol::names::MemberName;
 use palisade_protocol::params::counted_bytes;
 use palisade_protocol::units::{Amount, Height};
 use palisade_protocol::validators::ValidatorSet;
@@ -11,6 +12,7 @@ use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 use super::State;
 use super::job_index::JobIndex;
 use crate::layout::PeriodKey;
+use crate::members::Member;
 use crate::registry::Lease;
 use crate::staking::{Power, SigningKeys, Validator};
 
@@ -19,6 +21,8 @@ pub(super) struct Index {
     operators: RedBlackTreeMapSync<Address, ValidatorId>,
     /// All consensus and session keys: past, current and scheduled.
     keys: RedBlackTreeMapSync<PublicKey, ValidatorId>,
+    /// The accounts and wallets of all members.
+    names: RedBlackTreeMapSync<Address, MemberName>,
     pub(super) jobs: JobIndex,
     registry_bytes: u64,
     /// Rows of `State::powers` that can be pruned, by the height from which they are not needed.
@@ -34,6 +38,7 @@ impl Default for Index {
         Self {
             operators: RedBlackTreeMapSync::new_sync(),
             keys: RedBlackTreeMapSync::new_sync(),
+            names: RedBlackTreeMapSync::new_sync(),
             jobs: JobIndex::default(),
             registry_bytes: 0,
             superseded: RedBlackTreeSetSync::new_sync(),
@@ -58,6 +63,12 @@ impl Index {
         // An operator's current validator takes precedence over those that have exited.
         if row.exit.is_none() || !self.operators.contains_key(&row.operator) {
             self.operators.insert_mut(row.operator, id);
+        }
+    }
+
+    fn index_member(&mut self, name: &MemberName, row: &Member) {
+        for address in row.addresses() {
+            self.names.insert_mut(address, name.clone());
         }
     }
 
@@ -98,6 +109,25 @@ impl State {
         if let Some((exited, _)) = self.validators.iter().find(|(_, row)| row.operator == from) {
             self.index.operators.insert_mut(from, *exited);
         }
+    }
+
+    /// The member whose account or wallet this is.
+    #[must_use]
+    pub fn name_of(&self, address: &Address) -> Option<&MemberName> {
+        self.index.names.get(address)
+    }
+
+    pub(crate) fn put_member(&mut self, name: &MemberName, row: Member) {
+        self.remove_member(name);
+        self.index.index_member(name, &row);
+        self.members.put(name.clone(), row);
+    }
+
+    pub(crate) fn remove_member(&mut self, name: &MemberName) {
+        for address in self.members.get(name).into_iter().flat_map(Member::addresses) {
+            self.index.names.remove_mut(&address);
+        }
+        self.members.remove(name);
     }
 
     /// Adds a row of voting power. Its height must exceed those of the validator's other rows.
@@ -214,6 +244,9 @@ impl State {
         let mut index = Index::default();
         for (id, row) in self.validators.iter() {
             index.index_validator(*id, row);
+        }
+        for (name, row) in self.members.iter() {
+            index.index_member(name, row);
         }
         let next = self.height().next();
         for (key, row) in self.signing_keys.iter() {

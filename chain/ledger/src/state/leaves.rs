@@ -56,6 +56,8 @@ impl State {
             .chain(self.evidence.leaves())
             .chain(self.leases.leaves())
             .chain(self.loaded_models.leaves())
+            .chain(self.members.leaves())
+            .chain(self.listings.leaves())
     }
 
     /// Loads a state from its leaves, in any order. Leaves carry no proofs: compare [`State::root`]
@@ -121,5 +123,7 @@ impl State {
             .or_else(|| self.evidence.load(key, value))
             .or_else(|| self.leases.load(key, value))
             .or_else(|| self.loaded_models.load(key, value))
+            .or_else(|| self.members.load(key, value))
+            .or_else(|| self.listings.load(key, value))
     }
 }

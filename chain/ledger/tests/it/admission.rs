@@ -55,7 +55,10 @@ fn error_codes_are_unique_and_well_formed() {
     assert_eq!(codes.len(), count, "two reasons share a code");
     for code in codes {
         let (domain, name) = code.split_once('.').unwrap();
-        let domains = ["tx", "staking", "job", "model", "report", "evidence", "gov", "ledger"];
+        let domains = [
+            "tx", "staking", "job", "model", "report", "evidence", "gov", "member", "listing",
+            "ledger",
+        ];
         assert!(domains.contains(&domain), "{code}");
         assert!(name.bytes().all(|b| b.is_ascii_lowercase() || b == b'_'), "{code}");
     }

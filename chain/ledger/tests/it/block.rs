@@ -114,8 +114,8 @@ fn golden_roots() {
     assert_eq!([genesis_root, world.state.root().to_string()], [GENESIS_ROOT, ROOT_AFTER_JOB]);
 }
 
-const GENESIS_ROOT: &str = "59037fe85a0224b3359a8651a3f55e742be3c0b56896da19cd8afb70ac8a679f";
-const ROOT_AFTER_JOB: &str = "af24a39de41f391591b4d8d5f19f7912b37591e57f29e65f1c1175b644444f18";
+const GENESIS_ROOT: &str = "0039fb108dd7e41f7a76f78cbd9f76c377dacf7d6a10ef34afcecde5af0e5e63";
+const ROOT_AFTER_JOB: &str = "44b1be9d2f7991feca059e3745590dc70a8184b1ce67776ed91078dbd2a6424d";
 
 #[test]
 fn a_chain_that_is_ahead_of_the_clock_goes_on_only_by_the_least_step() {

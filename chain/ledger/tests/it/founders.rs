@@ -50,6 +50,8 @@ pub(crate) fn genesis_of(params: Params, stakes: &[(&str, u64)]) -> Genesis {
         conformance: palisade_protocol::digest::Digest::ZERO,
         history: Frontier::new(),
         leases: Vec::new(),
+        members: Vec::new(),
+        listings: Vec::new(),
         protocol: 1,
         reward_pool: Amount::ZERO,
         guardian: None,

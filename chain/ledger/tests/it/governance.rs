@@ -42,7 +42,7 @@ impl World {
         *self.state.proposals.last().unwrap().0
     }
 
-    fn state_of(&self, proposal: u64) -> ProposalState {
+    pub(crate) fn state_of(&self, proposal: u64) -> ProposalState {
         self.state.proposals.get(&proposal).unwrap().state
     }
 
@@ -133,31 +133,28 @@ fn more_than_half_veto_during_the_timelock() {
 }
 
 #[test]
-fn stake_that_is_bonded_after_a_proposal_has_no_vote() {
+fn stake_that_is_bonded_after_a_proposal_cannot_pass_it() {
     let mut world = World::of_equals(3);
     let proposal = world.propose("a", Action::SetPause { blocks: 9 });
     world.back("backer", "a", 4_900);
     world.names.push("new".to_owned());
     world.block(&[registration(&world, "new", "rich", 1_000)]);
     let propose = TxBody::Propose(Propose {
-        action: Action::SetPause { blocks: 9 },
+        action: Action::SetPause { blocks: 8 },
         text_hash: Digest::ZERO,
     });
     assert_eq!(world.refused(world.wallet("rich", propose)), TxError::NotInSet);
     world.blocks(5);
     world.block(&[activate(&world, "new")]);
     world.blocks(2);
-    for account in ["rich", "backer"] {
-        assert_eq!(
-            world.refused(world.wallet(account, TxBody::Vote(Vote { proposal, yes: true }))),
-            TxError::NotVoter
-        );
-    }
+    let yes = TxBody::Vote(Vote { proposal, yes: true });
+    assert_eq!(world.refused(world.wallet("backer", yes.clone())), TxError::NotVoter);
+    world.block(&[world.wallet("rich", yes)]);
     assert_eq!(
         world.refused(world.proposal("a", set("seat_base", 9_000))),
         TxError::ProposalOpen { proposal }
     );
-    // By now it has more than half of the power, and nobody has voted against.
+    // By now the two have more than half of the power, and nobody has voted against.
     world.vote(&["a"], proposal, true);
     assert_eq!((world.outcome(proposal), world.height()), (Rejected, Height(41)));
 }
@@ -186,7 +183,10 @@ fn a_cancellation_covers_neither_later_results_nor_double_signing() {
     let mut world = World { block_ms: 10, ..World::of_equals(5) };
     world.contradict("a");
     let cancel = Action::CancelSlashes { validators: vec![world.validator("a")] };
-    let [first, second] = ["b", "c"].map(|name| world.propose(name, cancel.clone()));
+    world.contradict("e");
+    let both =
+        Action::CancelSlashes { validators: ["a", "e"].map(|name| world.validator(name)).into() };
+    let (first, second) = (world.propose("b", both), world.propose("c", cancel.clone()));
     assert_eq!(world.vote(&["b", "c", "d"], first, true), Executed);
     world.contradict("a");
     assert_eq!(world.vote(&["b", "c", "d"], second, true), Failed);

@@ -17,6 +17,7 @@ use palisade_protocol::tx::{
 use palisade_protocol::units::{Amount, Height, Shares, TimeMs};
 
 use crate::evidence::double_vote;
+use crate::members::{accept, add_wallet, list, remove_wallet};
 use crate::registry::model;
 use crate::rotation::{ALL, rotation};
 use crate::staking::{activate, registration, unjail};
@@ -187,6 +188,24 @@ pub(crate) fn example(kind: TxKind) -> (Payer, (World, Verified<Tx>)) {
         TxKind::RotateKey => {
             let world = world();
             let tx = rotation(&world, "alice", ALL);
+            (Payer::Sender, (world, tx))
+        }
+        TxKind::AddWallet | TxKind::AcceptWallet | TxKind::RemoveWallet => {
+            let mut world = world().named();
+            let offer = world.wallet("client-0", add_wallet("rich"));
+            if kind == TxKind::AddWallet {
+                return (Payer::Sender, (world, offer));
+            }
+            world.block(&[offer]);
+            let tx = match kind {
+                TxKind::AcceptWallet => world.wallet("rich", accept("bank")),
+                _ => world.wallet("client-0", remove_wallet("rich")),
+            };
+            (Payer::Sender, (world, tx))
+        }
+        TxKind::ListModel => {
+            let world = world().named();
+            let tx = world.wallet("client-0", list(&format!("bank.example/{}", "m".repeat(63))));
             (Payer::Sender, (world, tx))
         }
     }

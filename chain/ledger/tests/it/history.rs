@@ -34,7 +34,7 @@ impl World {
         applied.statements.clone()
     }
 
-    fn only_statement(&self) -> Statement {
+    pub(crate) fn only_statement(&self) -> Statement {
         let [statement] = self.statements().try_into().unwrap();
         statement
     }

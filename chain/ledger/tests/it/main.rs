@@ -27,6 +27,7 @@ mod leaves;
 mod legal;
 mod loads;
 mod many_delegators;
+mod members;
 mod operator;
 mod oracle;
 mod pause;

@@ -77,6 +77,8 @@ fn documented_state() -> State {
         conformance: palisade_protocol::digest::Digest::ZERO,
         history: Frontier::new(),
         leases: Vec::new(),
+        members: Vec::new(),
+        listings: Vec::new(),
         protocol: 1,
         reward_pool: Amount::ZERO,
         guardian: None,

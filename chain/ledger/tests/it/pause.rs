@@ -34,7 +34,7 @@ fn a_guardian_pauses_once_and_does_nothing_else() {
     let mut world = World::new().guarded();
     let proposal = world.propose("bob", Action::SetPause { blocks: 9 });
     let propose = TxBody::Propose(Propose {
-        action: Action::SetPause { blocks: 9 },
+        action: Action::SetPause { blocks: 8 },
         text_hash: Digest::ZERO,
     });
     assert_eq!(world.refused(world.wallet("rich", propose)), TxError::NotOperator);

@@ -98,6 +98,7 @@ impl World {
             max_price: Amount::ZERO,
             priority_fee: Amount::ZERO,
             expiry: self.height().plus(200),
+            listing: None,
         })
     }
 

@@ -17,7 +17,7 @@ use crate::world::{World, address};
 const STAKES: [(&str, u64); 4] =
     [("alice", 1_000), ("bob", 1_000), ("carol", 1_000), ("mallory", 1_000)];
 
-fn successor(world: &World, without: &[&str]) -> (Genesis, State) {
+pub(crate) fn successor(world: &World, without: &[&str]) -> (Genesis, State) {
     let without: BTreeSet<_> = without.iter().map(|name| world.validator(name)).collect();
     let text = world.state.successor_genesis(&world.genesis, "next", &without).unwrap();
     let genesis = Genesis::parse(text.as_bytes()).unwrap();
@@ -40,7 +40,7 @@ fn escrow_is_refunded_and_the_stake_of_lost_validators_is_released() {
 
     let (genesis, state) = successor(&world, &["carol", "mallory"]);
     let mut bonds: Vec<_> =
-        genesis.validators.iter().map(|v| (v.moniker.as_str(), v.power())).collect();
+        genesis.validators.iter().map(|v| (v.moniker.as_str(), v.power(&genesis.params))).collect();
     bonds.sort_unstable();
     assert_eq!(bonds, [("alice", Amount::pal(990)), ("bob", Amount::pal(1_000))]);
     let gain = |account| state.balance(&account).saturating_sub(world.state.balance(&account));
@@ -69,7 +69,7 @@ fn a_successor_is_no_way_out_of_a_held_slash() {
     let row = genesis.validators.iter().find(|row| row.moniker == "mallory").unwrap();
     let stakes = [(row.operator, Amount::pal(950)), (address("rich"), Amount::pal(100))];
     assert_eq!(
-        (row.stakes().collect::<Vec<_>>(), row.power()),
+        (row.stakes().collect::<Vec<_>>(), row.power(&genesis.params)),
         (stakes.to_vec(), Amount::pal(1_050))
     );
 }

@@ -14,7 +14,7 @@ use std::fmt;
 
 use thiserror::Error;
 
-use super::{Genesis, GenesisAccount, GenesisError, GenesisValidator};
+use super::{Genesis, GenesisAccount, GenesisError, GenesisMember, GenesisValidator};
 use crate::digest::{Address, ChainId};
 use crate::engine::CONFORMANCE_DIGEST;
 use crate::keys::SecretKey;
@@ -106,6 +106,8 @@ impl fmt::Display for RulesTemplate<'_> {
         writeln!(out, "chain_name = {chain_name:?}")?;
         writeln!(out, "# Start time in milliseconds since 1970. The first block must be later.")?;
         writeln!(out, "time_ms = {time}\nfeatures = []")?;
+        writeln!(out, "# Who may validate, submit jobs and get weights: \"members\" or \"open\".")?;
+        writeln!(out, "access = {:?}", params.access.name())?;
         writeln!(out, "# Version of the rules of the first block.\nprotocol = {protocol}")?;
         writeln!(out, "# The money from which blocks are paid, in upal. Nothing is minted later.")?;
         writeln!(out, "reward_pool = {reward_pool}")?;
@@ -126,7 +128,10 @@ impl fmt::Display for RulesTemplate<'_> {
             out,
             "\n# Optional initial accounts, with balances in upal (1 PAL is 1000000 upal)."
         )?;
-        writeln!(out, "# [[account]]\n# address = \"pal1...\"\n# balance = 1000000")
+        writeln!(out, "# [[account]]\n# address = \"pal1...\"\n# balance = 1000000")?;
+        writeln!(out, "\n# Optional members, besides founders whose monikers look like domains.")?;
+        writeln!(out, "# [[member]]\n# name = \"bank.example\"\n# account = \"pal1...\"")?;
+        writeln!(out, "# may_validate = false")
     }
 }
 
@@ -134,7 +139,7 @@ impl fmt::Display for RulesTemplate<'_> {
 ///
 /// # Errors
 /// [`GenesisError`] if the syntax, the chain name or a parameter is invalid, or the file lists
-/// validators, leases or a history. The other checks follow in [`build_genesis`].
+/// validators, leases, listings or a history. The other checks follow in [`build_genesis`].
 pub fn read_rules(rules: &[u8]) -> Result<Genesis, GenesisError> {
     let genesis = Genesis::parse_unchecked(rules)?;
     super::check_chain_name(&genesis.chain_name)?;
@@ -148,6 +153,10 @@ pub fn read_rules(rules: &[u8]) -> Result<Genesis, GenesisError> {
     if !genesis.leases.is_empty() {
         let reason = "not allowed in a rules file: only a successor inherits leases".to_owned();
         return Err(GenesisError::Value { key: "lease", reason });
+    }
+    if !genesis.listings.is_empty() {
+        let reason = "not allowed in a rules file: only a successor inherits listings".to_owned();
+        return Err(GenesisError::Value { key: "listing", reason });
     }
     if genesis.history.size() > 0 {
         let reason = "not allowed in a rules file: only a successor continues a history".to_owned();
@@ -163,7 +172,8 @@ pub fn founder_balance(params: &Params) -> Amount {
 }
 
 /// Builds a genesis. Its bytes do not depend on the order of the founders. Operators without an account
-/// get one with [`founder_balance`].
+/// get one with [`founder_balance`]. A founder whose moniker is the name of a member becomes that member,
+/// unless the rules give it another name.
 ///
 /// # Errors
 /// [`GenesisError`] if the rules are invalid, or do not fit these founders.
@@ -179,6 +189,11 @@ pub fn build_genesis(
         let has_account = |account: &GenesisAccount| account.address == founder.operator;
         if !genesis.accounts.iter().any(has_account) {
             genesis.accounts.push(GenesisAccount { address: founder.operator, balance });
+        }
+        let account = founder.operator;
+        if let (None, Ok(name)) = (genesis.member_with_account(&account), founder.moniker.parse()) {
+            let wallets = Vec::new();
+            genesis.members.push(GenesisMember { name, account, may_validate: true, wallets });
         }
     }
     // Parsing the text runs the remaining checks and computes the chain id, as on every node.

@@ -11,6 +11,7 @@ use crate::governance::Action;
 use crate::job::JobSpec;
 use crate::keys::{PublicKey, SecretKey, Signature};
 use crate::manifest::ManifestRef;
+use crate::names::{ListingName, MemberName};
 use crate::units::{Amount, Height, Shares, TimeMs};
 
 /// Defines [`TxBody`] and [`TxKind`] from one row for each kind: number on the wire, fields, name.
@@ -109,6 +110,14 @@ transactions! {
     19 LimitDelegation(LimitDelegation) = "limit_delegation";
     /// Gives the sender's validator, with the sender's own stake in it, to another key.
     20 ReplaceOperator(ReplaceOperator) = "replace_operator";
+    /// Offers an account to become a wallet of the sender's member.
+    21 AddWallet(AddWallet) = "add_wallet";
+    /// Accepts a member's offer, as the wallet.
+    22 AcceptWallet(AcceptWallet) = "accept_wallet";
+    /// Removes a wallet or withdraws an offer, as the member or as the wallet itself.
+    23 RemoveWallet(RemoveWallet) = "remove_wallet";
+    /// Binds a name of the sender's member to a model for ever.
+    24 ListModel(ListModel) = "list_model";
 }
 
 impl TxKind {
@@ -210,7 +219,8 @@ pub struct LimitDelegation {
     pub limit: Option<Amount>,
 }
 
-/// Opens a vote. It does not count as the sender's own vote.
+/// Opens a vote. It does not count as the sender's own vote. If a proposal with this action is already open,
+/// it is a yes vote on that one instead.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct Propose {
     pub action: Action,
@@ -335,6 +345,34 @@ pub struct RegisterModel {
     pub until: TimeMs,
     /// The most that the sender pays. The rent rises as the registry fills.
     pub max_rent: Amount,
+}
+
+/// Offers `wallet` to submit jobs under the member's name. Only the member's account can send it.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct AddWallet {
+    pub wallet: Address,
+}
+
+/// The sender's consent to be a wallet of `member`. Without it, a member could put its name on the jobs of
+/// others.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct AcceptWallet {
+    pub member: MemberName,
+}
+
+/// Removes a wallet. Jobs that it has already submitted keep the member's name.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct RemoveWallet {
+    pub wallet: Address,
+}
+
+/// Lists a model, and so vouches for it. Only the account of the member in `name` can send it. The model
+/// need not be registered.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct ListModel {
+    pub name: ListingName,
+    /// The model's root.
+    pub model: Digest,
 }
 
 /// Submits a job and locks its price.

@@ -62,6 +62,7 @@ fn every_body() -> Vec<TxBody> {
         max_price: Amount(9),
         priority_fee: Amount(2),
         expiry: Height(50),
+        listing: None,
     };
     vec![
         TxBody::Transfer(Transfer { to: Address([5; 20]), amount: Amount(3) }),
@@ -117,6 +118,13 @@ fn every_body() -> Vec<TxBody> {
         }),
         TxBody::LimitDelegation(LimitDelegation { limit: Some(Amount(5)) }),
         TxBody::ReplaceOperator(ReplaceOperator { operator: NewKey { key: pk, proof: signature } }),
+        TxBody::AddWallet(AddWallet { wallet: Address([5; 20]) }),
+        TxBody::AcceptWallet(AcceptWallet { member: "bank.example".parse().unwrap() }),
+        TxBody::RemoveWallet(RemoveWallet { wallet: Address([5; 20]) }),
+        TxBody::ListModel(ListModel {
+            name: "bank.example/loan-v7".parse().unwrap(),
+            model: sha256(b"model"),
+        }),
     ]
 }
 
@@ -235,7 +243,7 @@ fn fees_count_bytes_and_signatures() {
     let session = Tx { key_kind: KeyKind::Session, ..transfer() };
     assert_eq!(Signed::sign(session, &key(), &chain()).fee_min(), Amount::ZERO);
     let counts: Vec<_> = every_body().iter().map(TxBody::signature_checks).collect();
-    assert_eq!(counts, [1, 3, 1, 1, 3, 1, 1, 1, 3, 3, 2, 1, 1, 1, 1, 1, 1, 1, 1, 1, 2]);
+    assert_eq!(counts, [1, 3, 1, 1, 3, 1, 1, 1, 3, 3, 2, 1, 1, 1, 1, 1, 1, 1, 1, 1, 2, 1, 1, 1, 1]);
 }
 
 /// Fails on any change of the encoding.
@@ -248,13 +256,13 @@ fn transfer_id_and_bodies_match_golden_hashes() {
 }
 
 const GOLDEN_TRANSFER_ID: &str = "9f6b551c8669490102127684aa96ac3f16059aa61d0ab928ec9070c4294be70c";
-const GOLDEN_BODIES: [&str; 21] = [
+const GOLDEN_BODIES: [&str; 25] = [
     "a23ac23ede6c07787c57b3927292a8eae91d5800c93cef3daee9e8d2c64ae720",
     "4256e753d54d3335997b13e1820fb27ba13b3f56c129387548a4f9a24d72d961",
     "dfc8b408cb70aff8d01382e26241e797cc3da0d81a1e097fbdb973d0c72db5a5",
     "4bb0b0c9997aaedd0c4a519296f60fcfb9aac1a0fbffa0fd1a9f8aa7c896541f",
     "5d63245bc45b2423afe40a99f8e072fcf7a442b108c2570a079d8f17f19edd91",
-    "2729ac4fbb732efb3c44655e7e9a61c33f6d569ec89ee09321c76caf27cad44e",
+    "e299b26f3ce0e98e59b4e762f5da0533db5e0a8bed2fe13d18c8518e9ae3dc57",
     "7f6f3750182503d60efd0cb857a2fe1b026ed2b1fbefca9593fa4819cba26b2a",
     "c72aeb1b52279e3b670447ee9348d864d6e15a4cc802b228a91aab47a5d5cd5c",
     "2868c2b5ddc77a795ca277e5270128f6f0d970be3a2a1f716675a4d02ffee030",
@@ -270,4 +278,8 @@ const GOLDEN_BODIES: [&str; 21] = [
     "34be871738fa27294e3965e0ce1945379f5ca793a23c658cbe68176e5d3de80b",
     "44939788c8afc1aed424a3ee8b2306bf265b157ce62dd3e7dc14f41eab02a46e",
     "f6f0d05091300851bd43a8976adeb9cb29a1d5579a65348803afabf0cd76377e",
+    "dbb5d918906fdaf05ea84055badf78758559e1c2a76ba35eefa8bdc97521c741",
+    "5462273f071e0c7438907b6a4228fa1306fec8dd7208a0c180eda44414a517d0",
+    "e7dc23a3381e34237fd52d3fd0cbd9dd76af52887c49095dc12fe2565f2f2a75",
+    "4581855ffa9a0c4abbabbabd36a037025bc85950552227d064b7e9a5adc51997",
 ];

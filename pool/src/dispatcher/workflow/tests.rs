@@ -33,6 +33,7 @@ fn order(number: u8) -> RunOrder {
         max_price: Amount(1),
         priority_fee: Amount::ZERO,
         expiry: Height(99),
+        listing: None,
     };
     RunOrder {
         job: job(number),
