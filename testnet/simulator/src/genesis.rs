@@ -87,6 +87,8 @@ pub(crate) fn genesis(
         conformance: CONFORMANCE_DIGEST,
         history: Frontier::new(),
         leases: Vec::new(),
+        members: Vec::new(),
+        listings: Vec::new(),
         protocol: palisade_ledger::PROTOCOL_VERSION,
         reward_pool: Amount::ZERO,
         guardian: None,

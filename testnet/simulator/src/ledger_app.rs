@@ -4,6 +4,7 @@
 //!
 //! ```text
 //!   scenario, cluster_state     the random scenario of a seed; state shared by all nodes
+//!   membership                  which runs have named members, and their genesis
 //!   clients/                    clients, operators and reporters of evidence
 //!   workflows                   drives the five workflows and performs their effects
 //!   sandbox, seat_faults        simulated job execution; byzantine behaviour in jobs
@@ -20,6 +21,7 @@ mod cluster_state;
 mod disk;
 mod forgery;
 mod invariants;
+mod membership;
 mod sandbox;
 mod scenario;
 mod seat_faults;

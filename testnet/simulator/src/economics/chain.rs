@@ -128,6 +128,7 @@ impl Chain {
             max_price: Amount::ZERO,
             priority_fee: Amount::ZERO,
             expiry: self.state.height().plus(JOB_EXPIRY_BLOCKS_MAX),
+            listing: None,
         };
         JobSpec { max_price: self.state.price_min(&spec), ..spec }
     }

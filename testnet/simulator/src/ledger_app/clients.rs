@@ -1,4 +1,4 @@
-//! The simulated users of the chain: clients, delegators, validator operators and reporters of evidence.
+//! The simulated users of the chain: clients, delegators, members, validator operators and reporters of evidence.
 //!
 //! They are driven by timers (`timer`). Each action of the `Scenario` has a timer, and a periodic
 //! tick resends transactions and checks whether the run can end. Users read the newest state of any
@@ -7,9 +7,8 @@
 mod evidence;
 mod governance;
 mod jobs;
+mod members;
 mod operators;
-
-use std::sync::Arc;
 
 use palisade_ledger::State;
 use palisade_ledger::staking::Exit;
@@ -122,6 +121,7 @@ pub(super) fn timer(shared: &mut ClusterState, cx: &mut Context<'_>, token: u64)
 /// Submits the jobs whose models have become ready. In some runs, accounts also change the validator set,
 /// delegate and govern at each height.
 pub(super) fn height_committed(shared: &mut ClusterState, cx: &mut Context<'_>) {
+    members::follow_operator_keys(shared, cx);
     jobs::submit_planned(shared, cx);
     let until = shared.facts.gst_ms + SET_CHANGES_MS;
     if cx.plan.sets_change && cx.now.ms() < until {
@@ -140,10 +140,14 @@ fn tick(shared: &mut ClusterState, cx: &mut Context<'_>) {
     jobs::cancel_queued_job(shared, cx);
     let state = shared.newest.clone();
     let clients = &mut shared.clients;
-    let wallets = clients.wallets.iter_mut().chain(&mut clients.operators);
-    let waiting: Vec<Arc<[u8]>> = wallets.flat_map(|wallet| wallet.waiting(&state)).collect();
-    for bytes in waiting {
-        submit(cx, &bytes);
+    for wallet in clients.wallets.iter_mut().chain(&mut clients.operators) {
+        // An expulsion makes transactions invalid for good, and the run would wait until they expire.
+        if shared.facts.membership.is_some() {
+            wallet.give_up_if_refused(&state);
+        }
+        for bytes in wallet.waiting(&state) {
+            submit(cx, &bytes);
+        }
     }
 }
 
@@ -230,6 +234,7 @@ fn perform_action(shared: &mut ClusterState, cx: &mut Context<'_>, action: Actio
         Action::Bond { member, pal } => operators::bond(shared, cx, member, pal),
         Action::Unbond { member, permille } => operators::unbond(shared, cx, member, permille),
         Action::RotateKey { member } => operators::rotate_key(shared, cx, member),
+        Action::MembersAct => members::act(shared, cx),
         Action::ForgedEvidence { member } => evidence::report_forged(shared, cx, member),
         Action::DelayedEvidence { member, wait_blocks } => {
             evidence::schedule_report(shared, cx, member, wait_blocks)

@@ -1,6 +1,6 @@
 //! State that all nodes of a ledger simulation share: the genesis, the set of honest validators,
-//! the simulated clients and the state of the invariant checks. A "member" is a validator of the
-//! genesis, identified by its index.
+//! the simulated clients and the state of the invariant checks. A `member` here is the index of a
+//! validator that has a node. The named members of the chain are in `membership`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,6 +13,7 @@ use palisade_protocol::units::{Amount, Height, TimeMs};
 
 use super::clients::Clients;
 use super::invariants::LedgerChecks;
+use super::membership::Membership;
 use super::scenario::{Scenario, rotations};
 use crate::genesis::{cluster_params, genesis};
 use crate::keys::Keyring;
@@ -45,10 +46,12 @@ pub(super) struct BlockFacts {
 /// Facts about the run that the invariant checks and the simulated hosts use.
 #[derive(Debug)]
 pub(super) struct RunFacts {
-    /// The id of each member of the first validator set.
+    /// The id of each validator that has a node: those of the first set, and the [`Membership::newcomer`].
     pub(super) validators: Vec<ValidatorId>,
+    /// `None` if nobody on the chain has a name.
+    pub(super) membership: Option<Membership>,
     /// The members that `draw_byzantine` has not picked. Every other validator counts as faulty,
-    /// including one that registers during the run.
+    /// including one that registers without a node.
     honest: BTreeSet<ValidatorId>,
     pub(super) scenario: Scenario,
     /// The global stabilisation time (GST), after which the network is reliable.
@@ -165,7 +168,8 @@ fn draw_byzantine(plan: &Plan, rng: &mut Rng) -> Vec<bool> {
 
 impl ClusterState {
     pub(super) fn new(plan: &Plan, keys: &Keyring, rng: &mut Rng) -> Self {
-        let byzantine = draw_byzantine(plan, rng);
+        let mut byzantine = draw_byzantine(plan, rng);
+        let membership = Membership::draw(plan, &mut byzantine);
         // Clients act until six seconds after GST.
         let span_ms = plan.gst.ms() + 6_000;
         let mut scenario = Scenario::draw(&byzantine, span_ms, rng);
@@ -175,12 +179,16 @@ impl ClusterState {
             .collect();
         let mut balances = [BALANCE; Clients::ACCOUNTS];
         balances[Clients::RICH] = Amount(2 * bonds.iter().map(|bond| bond.0).sum::<u64>());
-        let genesis = Genesis {
+        let mut genesis = Genesis {
             reward_pool: Amount::pal(100),
             ..genesis(plan.seed, keys, cluster_params(), &bonds, &balances)
         };
         let ids = genesis.validators.iter();
         let validators: Vec<ValidatorId> = ids.map(|row| row.id(&genesis.chain_id)).collect();
+        if let Some(membership) = membership {
+            membership.add_to(&mut genesis, plan, keys);
+            scenario.actions.extend(Membership::steps(span_ms));
+        }
         let honest = validators
             .iter()
             .zip(&byzantine)
@@ -192,6 +200,7 @@ impl ClusterState {
         let facts = RunFacts {
             honest: honest.collect(),
             validators,
+            membership,
             scenario,
             gst_ms: plan.gst.ms(),
             blocks: BTreeMap::new(),

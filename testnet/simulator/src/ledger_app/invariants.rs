@@ -11,7 +11,8 @@
 //!   queue        length and order of the queues, capacity                          Q1-Q3
 //!   silence      who is silent, and until when                                     S10
 //!   delegations  values of shares, rewards of blocks, claims                       D1-D3
-//!   governance   thresholds, timelocks, the pause                                  G1-G3
+//!   governance   thresholds, timelocks, the pause                                  G1-G4
+//!   members      who may do what, rights, listings, removals, refunds              N1-N5
 //!   history      statements of decided jobs, the history in headers                H1-H3
 //! ```
 //! The last column has the names under which violations are reported; docs/simulator.md describes
@@ -27,6 +28,8 @@ mod governance;
 mod history;
 mod jobs;
 mod loads;
+mod members;
+mod powers;
 mod queue;
 mod registry;
 mod settlement;
@@ -35,13 +38,15 @@ mod stakes;
 
 use std::collections::BTreeMap;
 
-use palisade_ledger::jobs::JobHead;
+use palisade_ledger::jobs::{JobHead, SeatState};
+use palisade_ledger::staking::Exit;
 use palisade_ledger::{AppliedBlock, State};
 use palisade_protocol::block::Block;
 use palisade_protocol::digest::{JobId, ValidatorId};
 use palisade_protocol::events::{Availability, Event};
 use palisade_protocol::genesis::Genesis;
 use palisade_protocol::job::JobSpec;
+use palisade_protocol::params::Access;
 use palisade_protocol::signed::Signed;
 use palisade_protocol::tx::{Report, Tx, TxBody};
 use palisade_protocol::units::Height;
@@ -54,6 +59,7 @@ use governance::Governance;
 use history::History;
 pub(super) use jobs::Jobs;
 use loads::Loads;
+use members::{Losses, Members};
 use registry::Registry;
 use settlement::Settlement;
 use stakes::Stakes;
@@ -98,6 +104,13 @@ impl BlockView<'_> {
             let TxBody::Report(report) = tx.body else { return None };
             Some((self.before.session_holder(&tx.signer)?, report))
         })
+    }
+
+    /// The transactions of the block that the ledger has not refused.
+    fn accepted_txs(&self) -> impl Iterator<Item = Tx> {
+        let txs = self.block.body.0.iter().zip(&self.applied.outcomes);
+        txs.filter(|(_, outcome)| outcome.refused.is_none())
+            .filter_map(|(bytes, _)| Some(Signed::<Tx>::from_bytes(bytes).ok()?.message))
     }
 
     /// The record of a job after the block.
@@ -148,6 +161,7 @@ pub(super) struct LedgerChecks {
     registry: Registry,
     delegations: Delegations,
     governance: Governance,
+    members: Members,
     history: History,
     /// How often each kind of event happened.
     pub(super) tally: BTreeMap<&'static str, u64>,
@@ -164,6 +178,7 @@ impl LedgerChecks {
             registry: Registry::default(),
             delegations: Delegations::default(),
             governance: Governance::default(),
+            members: Members::new(genesis),
             history: History::new(genesis),
             tally: BTreeMap::new(),
         }
@@ -198,13 +213,63 @@ impl LedgerChecks {
         self.stakes.check(view)?;
         self.delegations.check(view)?;
         self.governance.check(view)?;
+        let losses = self.members.check(view)?;
+        self.count_changes_of_members(view, &losses);
         self.registry.check(view)?;
-        self.jobs.check(view)?;
+        self.jobs.check(view, &losses)?;
         self.loads.check(view)?;
-        queue::check(view, &self.loads)?;
-        self.settlement.check(view)?;
+        queue::check(view, &self.loads, &losses)?;
+        self.settlement.check(view, &losses)?;
         silence::check(view)?;
-        self.history.check(view)
+        self.history.check(view, &self.members)
+    }
+
+    /// Counts the cases of the rules for members that no single event shows.
+    fn count_changes_of_members(&mut self, view: &BlockView<'_>, losses: &Losses) {
+        let (before, events) = (view.before, &view.applied.events);
+        let is_open = before.params().access == Access::Open;
+        let newcomer = view.facts.membership.and_then(|it| view.facts.validators.get(it.newcomer?));
+        for event in events {
+            let name = match event {
+                Event::Admitted { member, account, may_validate } => {
+                    match before.members.get(member) {
+                        Some(old) if old.account != *account => "account_replaced",
+                        Some(_) => "right_changed",
+                        None if *may_validate => "admitted_with_right",
+                        None => "admitted_without_right",
+                    }
+                }
+                Event::Expelled { .. } if is_open => "expelled_from_open_chain",
+                Event::Expelled { member } => {
+                    let validator = before.members.get(member).and_then(|row| row.validator);
+                    let is_own_seat = |event: &Event| matches!(event, Event::Dropped { validator: id, .. } if Some(*id) == validator);
+                    if !events.iter().any(is_own_seat) {
+                        continue;
+                    }
+                    "expelled_with_running_job"
+                }
+                Event::RightEnded { member } => match before.members.get(member) {
+                    Some(old) if old.right_ends.is_some() => "right_lapsed",
+                    _ => "right_ended_by_exit",
+                },
+                Event::Activated { validator, .. } if !is_open && Some(validator) == newcomer => {
+                    "newcomer_activated"
+                }
+                _ => continue,
+            };
+            self.count(name, 1);
+        }
+        self.count("refunded_with_member", losses.jobs.len() as u64);
+        for statement in view.applied.statements.iter().filter(|it| it.run.is_some()) {
+            self.count("result_with_listing", statement.listing.is_some().into());
+            let seats = view.after().jobs.get(&statement.job).into_iter().flat_map(|it| &it.seats);
+            let mut dropped = seats.filter(|seat| seat.state == SeatState::Dropped);
+            let was_removed = dropped.any(|seat| {
+                let row = view.after().validators.get(&seat.validator);
+                row.is_some_and(|row| row.exit == Some(Exit::Removed))
+            });
+            self.count("result_after_removal", was_removed.into());
+        }
     }
 
     pub(super) fn count(&mut self, name: &'static str, times: u64) {

@@ -89,6 +89,8 @@ pub(super) enum Action {
     RotateKey {
         member: usize,
     },
+    /// Each account may propose or vote on a member, change wallets or list a model.
+    MembersAct,
     /// A report that accuses `member` of a double vote, with invalid signatures.
     ForgedEvidence {
         member: usize,

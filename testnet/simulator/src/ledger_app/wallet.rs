@@ -3,11 +3,11 @@
 
 use std::sync::Arc;
 
-use palisade_ledger::State;
+use palisade_ledger::{State, TxError};
 use palisade_protocol::digest::Address;
 use palisade_protocol::keys::SecretKey;
 use palisade_protocol::signed::Signed;
-use palisade_protocol::tx::{Tx, TxBody, VALIDATOR_FEE};
+use palisade_protocol::tx::{Registrant, Tx, TxBody, VALIDATOR_FEE};
 use palisade_protocol::units::{Amount, Height};
 
 /// Number of blocks for which a new transaction is valid.
@@ -46,14 +46,9 @@ impl Wallet {
         let next = state.account(&self.address).nonce;
         let oldest = self.pending.iter().find(|tx| tx.nonce >= next)?;
         let (address, nonce, until) = (self.address, oldest.nonce, oldest.valid_until);
-        let chain = state.chain_id();
-        let tx = Signed::<Tx>::from_bytes(&oldest.bytes).ok()?;
-        let (kind, tx) = (tx.message.body.kind(), tx.verify(&chain).ok()?);
-        let admission = match state.admit(&tx) {
-            Ok(_) => "admissible".to_owned(),
-            Err(error) => error.to_string(),
-        };
-        let kind = kind.name();
+        let kind = Signed::<Tx>::from_bytes(&oldest.bytes).ok()?.message.body.kind().name();
+        let admission = refusal(state, &oldest.bytes)
+            .map_or_else(|| "admissible".to_owned(), |error| error.to_string());
         Some(format!(
             "{kind} of {address} (nonce {nonce}, next {next}, valid until {until}): {admission}"
         ))
@@ -75,6 +70,23 @@ impl Wallet {
         self.prune_pending(state);
         let next = state.account(&self.address).nonce;
         self.pending.last().map_or(next, |tx| tx.nonce + 1)
+    }
+
+    /// The signer of proofs of possession for the next transaction.
+    pub(super) fn registrant(&mut self, state: &State) -> Registrant {
+        Registrant {
+            chain: state.chain_id(),
+            operator: self.address,
+            nonce: self.next_nonce(state),
+        }
+    }
+
+    /// Drops all pending transactions if the ledger refuses the oldest.
+    pub(super) fn give_up_if_refused(&mut self, state: &State) {
+        self.prune_pending(state);
+        if self.pending.first().is_some_and(|tx| refusal(state, &tx.bytes).is_some()) {
+            self.pending.clear();
+        }
     }
 
     /// Signs a transaction that pays `extra_fee` above the minimum fee. Returns `None` if too many
@@ -128,6 +140,12 @@ impl Wallet {
         self.prune_pending(state);
         self.pending.iter().map(|tx| tx.bytes.clone()).collect()
     }
+}
+
+/// Why a mempool with this state would refuse a transaction that a wallet has signed.
+pub(super) fn refusal(state: &State, bytes: &[u8]) -> Option<TxError> {
+    let tx = Signed::<Tx>::from_bytes(bytes).ok()?.verify(&state.chain_id()).ok()?;
+    state.admit(&tx).err()
 }
 
 /// Estimates the balance that a transaction needs: its fee, plus the amount that it spends. The

@@ -78,7 +78,8 @@ fn seeds_reach_every_job_outcome_and_every_penalty() {
     ];
     let mut missing: BTreeSet<&str> = EXPECTED.into();
     let mut tally: BTreeMap<&str, u64> = BTreeMap::new();
-    for seed in 0..120 {
+    // Few seeds reach `final_by_fallback`, so one that is known to do so comes first.
+    for seed in std::iter::once(213).chain(0..400) {
         // Two liars in one job take seven validators.
         for (nodes, profile) in [(4, Profile::Byzantine), (7, Profile::Mixed)] {
             let outcome = run_checked(seed, nodes, profile);
@@ -115,6 +116,46 @@ fn consensus_keys_are_replaced_under_faults() {
         let count = tally.get(name).copied().unwrap_or(0);
         assert!(count > 0, "no {name} in {tally:?}");
     }
+}
+
+/// Guards against rules for members that hold only because nobody is admitted or expelled. The names with a
+/// dot are the codes with which the ledger has refused a transaction.
+#[test]
+fn members_are_admitted_and_expelled_under_faults() {
+    let mut missing = BTreeSet::from([
+        "admitted_with_right",
+        "admitted_without_right",
+        "newcomer_activated",
+        "account_replaced",
+        "right_changed",
+        "right_lapsed",
+        "right_ended_by_exit",
+        "expelled_from_open_chain",
+        "expelled_with_running_job",
+        "result_after_removal",
+        "refunded_with_member",
+        "OperatorReplaced",
+        "WalletAccepted",
+        "WalletRemoved",
+        "ModelListed",
+        "result_with_listing",
+        "member.required",
+        "member.may_not_validate",
+        "member.no_delegation",
+        "gov.not_voter",
+        "listing.taken",
+        "listing.not_yours",
+    ]);
+    for seed in 0..120 {
+        let outcome = run_checked(seed, 4, Profile::Mixed);
+        if outcome.drawn != Profile::Calm {
+            missing.retain(|name| outcome.tally.get(name).is_none_or(|count| *count == 0));
+        }
+        if missing.is_empty() {
+            return;
+        }
+    }
+    panic!("never seen: {missing:?}");
 }
 
 #[test]

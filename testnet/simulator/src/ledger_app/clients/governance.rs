@@ -95,7 +95,10 @@ fn of_operator(shared: &ClusterState, rng: &mut Rng, own: ValidatorId) -> Option
     if let Some((proposal, _)) = regretted {
         return Some(TxBody::Vote(Vote { proposal, yes: false }));
     }
-    if let Some(proposal) = state.proposals_awaiting(own).next() {
+    // `members` votes on the others, because an expulsion must not give faulty validators a third.
+    let changes_rules =
+        |number: &u64| state.proposals.get(number).is_some_and(|row| !row.action.changes_members());
+    if let Some(proposal) = state.proposals_awaiting(own).find(changes_rules) {
         return Some(TxBody::Vote(Vote { proposal, yes: rng.chance_permille(900) }));
     }
     Some(match rng.below(12) {

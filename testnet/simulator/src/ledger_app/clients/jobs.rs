@@ -1,10 +1,12 @@
 //! Registration of models, and submission and cancellation of jobs, by the simulated clients.
 
+use palisade_ledger::State;
 use palisade_ledger::jobs::Phase;
 use palisade_protocol::digest::{Digest, sha256};
 use palisade_protocol::engine::ENGINE_ONNX;
 use palisade_protocol::job::{JobParams, JobSpec};
 use palisade_protocol::manifest::ManifestRef;
+use palisade_protocol::names::ListingName;
 use palisade_protocol::tx::{CancelJob, RegisterModel, SubmitJob, TxBody};
 use palisade_protocol::units::{Amount, Fuel, Height, TimeMs};
 
@@ -12,6 +14,7 @@ use super::{SQUATTER, send, send_without_retry};
 use crate::app::Context;
 use crate::ledger_app::cluster_state::ClusterState;
 use crate::ledger_app::scenario::JobKind;
+use crate::rng::Rng;
 
 /// Fuel limit of a short job.
 const FUEL: Fuel = Fuel(200_000_000);
@@ -61,14 +64,26 @@ pub(super) fn squat(shared: &mut ClusterState, cx: &mut Context<'_>, models: u8)
 }
 
 fn register(shared: &mut ClusterState, cx: &mut Context<'_>, client: usize, model: ManifestRef) {
-    let until = shared.newest.head().time_ms.saturating_add(TimeMs(cx.rng.below(20_000)));
-    let body = RegisterModel { model, until, max_rent: Amount::pal(1) };
-    send(shared, cx, client, TxBody::RegisterModel(body));
+    let body = lease(&shared.newest, cx.rng, model);
+    send(shared, cx, client, body);
 }
 
-/// Submits a job with a random price, priority fee and expiry.
+/// The registration of a model for a random time.
+pub(super) fn lease(state: &State, rng: &mut Rng, model: ManifestRef) -> TxBody {
+    let until = state.head().time_ms.saturating_add(TimeMs(rng.below(20_000)));
+    TxBody::RegisterModel(RegisterModel { model, until, max_rent: Amount::pal(1) })
+}
+
 fn submit_job(shared: &mut ClusterState, cx: &mut Context<'_>, client: usize, kind: JobKind) {
-    let state = &shared.newest;
+    let body = submission(&shared.newest, cx.rng, kind);
+    if kind == JobKind::Underpaid {
+        return send_without_retry(shared, cx, client, body);
+    }
+    send(shared, cx, client, body);
+}
+
+/// The submission of a job with a random price, priority fee, expiry and listing.
+pub(super) fn submission(state: &State, rng: &mut Rng, kind: JobKind) -> TxBody {
     let mut spec = JobSpec {
         model: kind.model(),
         engine: ENGINE_ONNX,
@@ -77,18 +92,23 @@ fn submit_job(shared: &mut ClusterState, cx: &mut Context<'_>, client: usize, ki
         params: JobParams::default(),
         fuel_limit: if kind == JobKind::Long { state.params().job_fuel_max } else { FUEL },
         max_price: Amount::ZERO,
-        priority_fee: Amount(if cx.rng.chance_permille(400) { cx.rng.below(2_000) } else { 0 }),
-        expiry: state.height().plus(cx.rng.between(5, 12)),
+        priority_fee: Amount(if rng.chance_permille(400) { rng.below(2_000) } else { 0 }),
+        expiry: state.height().plus(rng.between(5, 12)),
+        listing: draw_listing(state, rng),
     };
     spec.max_price = match kind {
         JobKind::Underpaid => state.price_min(&spec).saturating_sub(Amount(1)),
-        _ => state.price_min(&spec).saturating_add(Amount(cx.rng.below(50_000))),
+        _ => state.price_min(&spec).saturating_add(Amount(rng.below(50_000))),
     };
-    let body = TxBody::SubmitJob(SubmitJob { spec });
-    if kind == JobKind::Underpaid {
-        return send_without_retry(shared, cx, client, body);
+    TxBody::SubmitJob(SubmitJob { spec })
+}
+
+/// Any listing, for three jobs in ten. It may be of another model, or suspended.
+fn draw_listing(state: &State, rng: &mut Rng) -> Option<ListingName> {
+    if state.listings.is_empty() || rng.chance_permille(700) {
+        return None;
     }
-    send(shared, cx, client, body);
+    state.listings.iter().nth(rng.index(state.listings.len())).map(|(name, _)| name.clone())
 }
 
 /// Sometimes cancels a job that is queued. It may start before the cancellation arrives.

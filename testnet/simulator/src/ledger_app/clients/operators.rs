@@ -79,12 +79,7 @@ pub(super) fn rotate_key(shared: &mut ClusterState, cx: &mut Context<'_>, member
     if row.is_none_or(|row| row.exit.is_some()) {
         return;
     }
-    let wallet = &mut shared.clients.operators[member];
-    let registrant = Registrant {
-        chain: state.chain_id(),
-        operator: wallet.address(),
-        nonce: wallet.next_nonce(state),
-    };
+    let registrant = shared.clients.operators[member].registrant(state);
     let serial = key_serial(state, &id) + 1;
     let body = RotateKey {
         serial,
@@ -98,23 +93,31 @@ pub(super) fn rotate_key(shared: &mut ClusterState, cx: &mut Context<'_>, member
 }
 
 /// Index of keys that no node has.
-const NO_NODE: usize = 1_000;
+pub(super) const NO_NODE: usize = 1_000;
 
 /// Registers a validator with more stake than all others have; its node never runs. It sends no
 /// heartbeat, so the ledger must give it no voting power; otherwise the chain would halt.
 pub(super) fn register_without_node(shared: &mut ClusterState, cx: &mut Context<'_>) {
     let state = &shared.newest;
-    let wallet = &mut shared.clients.wallets[super::RICH_CLIENT];
-    let (operator, nonce) = (wallet.address(), wallet.next_nonce(state));
+    let registrant = shared.clients.wallets[super::RICH_CLIENT].registrant(state);
+    let bond = state.balance(&registrant.operator).share(9, 10);
+    let body = registration(cx, &registrant, NO_NODE, bond);
+    super::send(shared, cx, super::RICH_CLIENT, body);
+}
+
+/// The registration of a validator whose consensus and session keys have the index `keys`.
+pub(super) fn registration(
+    cx: &Context<'_>,
+    registrant: &Registrant,
+    keys: usize,
+    bond: Amount,
+) -> TxBody {
     let [consensus, session] =
-        [Purpose::Consensus, Purpose::Session].map(|purpose| cx.keys.secret(purpose, NO_NODE));
+        [Purpose::Consensus, Purpose::Session].map(|purpose| cx.keys.secret(purpose, keys));
     let keys = HostKeys { consensus: &consensus, session: &session };
-    let registrant = Registrant { chain: state.chain_id(), operator, nonce };
-    let bond = state.balance(&operator).share(9, 10);
     // The peer id is a placeholder, because the simulation does not use libp2p.
     let body = registrant.register("newcomer".to_owned(), "16Uiu2HAm".to_owned(), bond, keys);
-    let body = TxBody::RegisterValidator(body);
-    super::send(shared, cx, super::RICH_CLIENT, body);
+    TxBody::RegisterValidator(body)
 }
 
 /// Bonds or unbonds a small amount for two random validators. One unbonding in ten can be as large

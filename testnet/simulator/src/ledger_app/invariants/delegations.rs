@@ -27,7 +27,7 @@ impl Delegations {
         check_pools(view)?;
         let (early, late) = view.applied.events.split_at(reward_position(view));
         self.follow(view, early)?;
-        self.credit(view, check_reward(view)?);
+        self.credit(view, early, check_reward(view)?);
         self.follow(view, late)
     }
 
@@ -51,6 +51,10 @@ impl Delegations {
                     let lost = self.owed.remove(&(validator, delegator)).unwrap_or(0) / PARTS;
                     ensure(lost <= 1, "D3", || format!("{delegator} loses rewards of {lost}"))?;
                 }
+                Event::OperatorReplaced { validator, from, to } => {
+                    let owed = self.owed.remove(&(validator, from)).unwrap_or(0);
+                    self.owed.insert((validator, to), owed);
+                }
                 _ => {}
             }
         }
@@ -58,13 +62,17 @@ impl Delegations {
     }
 
     /// Divides the reward by the shares that the builder's delegators have after the transactions.
-    fn credit(&mut self, view: &BlockView<'_>, shared: u64) {
+    fn credit(&mut self, view: &BlockView<'_>, events: &[Event], shared: u64) {
         let builder = view.block.header.builder;
         let rows = view.before.delegations_to(builder, None);
         let mut shares: BTreeMap<_, _> =
             rows.map(|(owner, row)| (owner, u128::from(row.shares.0))).collect();
-        for event in &view.applied.events {
+        for event in events {
             match *event {
+                Event::OperatorReplaced { validator, from, to } if validator == builder => {
+                    let own = shares.remove(&from).unwrap_or(0);
+                    shares.insert(to, own);
+                }
                 Event::Bonded { validator, delegator, amount, .. } if validator == builder => {
                     *shares.entry(delegator).or_default() += u128::from(amount.0);
                 }
@@ -82,8 +90,8 @@ impl Delegations {
     }
 }
 
-/// Where the reward counts among the events: at the end, unless the builder is slashed for a wrong result.
-/// That pays out its operator's rewards, including those of this block.
+/// Where the reward counts among the events: at the end, unless the builder is removed, or slashed for a wrong
+/// result. That pays out its operator's rewards, including those of this block.
 fn reward_position(view: &BlockView<'_>) -> usize {
     let (events, builder) = (&view.applied.events, view.block.header.builder);
     let slash = events.iter().position(|event| match event {
@@ -97,16 +105,15 @@ fn reward_position(view: &BlockView<'_>) -> usize {
         }
         _ => false,
     };
-    slash
-        .and_then(|slash| slash.checked_sub(1))
-        .filter(|last| is_own_claim(&events[*last]))
-        .unwrap_or(events.len())
+    let removal = events.iter().position(|event| *event == Event::Removed { validator: builder });
+    let claim = slash.and_then(|slash| slash.checked_sub(1));
+    removal.or(claim.filter(|last| is_own_claim(&events[*last]))).unwrap_or(events.len())
 }
 
 fn check_pools(view: &BlockView<'_>) -> CheckResult {
     for (id, row) in view.before.validators.iter() {
-        let (old, new) =
-            (row.pool, view.after().validators.get(id).ok_or_else(|| missing(id))?.pool);
+        let after = view.after().validators.get(id).ok_or_else(|| missing(id))?;
+        let (old, new) = (row.pool, after.pool);
         let is_slashed = view.applied.events.iter().any(|event| match event {
             Event::Slashed { validator, offence, .. } => {
                 validator == id && *offence != Offence::WrongResult
@@ -116,7 +123,7 @@ fn check_pools(view: &BlockView<'_>) -> CheckResult {
         for (_, slash) in view.after().held_slashes_of(id) {
             let escapes = view.applied.events.iter().any(|event| match event {
                 Event::Unbonded { validator, delegator, .. } if validator == id => {
-                    *delegator == row.operator || slash.offence() != Offence::WrongResult
+                    *delegator == after.operator || slash.offence() != Offence::WrongResult
                 }
                 _ => false,
             });
@@ -153,8 +160,11 @@ fn check_reward(view: &BlockView<'_>) -> Result<u64, crate::app::Violation> {
     let earlier = view.before.validators.get(&header.builder).unwrap_or(row).commission;
     let commission_max =
         reward * u64::from(earlier.at(header.height, header.time_ms).rate_bps) / 10_000;
-    let is_right =
-        commission + shared == reward || (row.exit.is_some() && commission + shared == 0);
+    // A removal at the end of this block comes after the reward.
+    let is_removed_now =
+        view.applied.events.contains(&Event::Removed { validator: header.builder });
+    let has_left = row.exit.is_some() && !is_removed_now;
+    let is_right = commission + shared == reward || (has_left && commission + shared == 0);
     ensure(is_right && commission <= commission_max, "D2", || {
         format!(
             "the builder gets {commission} + {shared}; the rules say {reward}, with a commission of {commission_max}"

@@ -1,59 +1,99 @@
 //! Invariants of governance, by their names in docs/simulator.md:
 //!
-//! - G1: a proposal passes only with enough of the power of its submission, and waits for its timelock.
+//! - G1: a proposal passes only with enough of the current power and, on an open chain, of the power of its
+//!   submission, and waits for its timelock.
 //! - G2: parameters, held slashes and the pause change only as proposals and the guardian say.
 //! - G3: no job is accepted or started during a pause.
+//! - G4: only validators vote, and proposing an action that is open is a yes vote for it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use palisade_ledger::governance::Proposal;
+use palisade_ledger::staking::Exit;
 use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::events::Event;
 use palisade_protocol::governance::{Action, ProposalState};
+use palisade_protocol::params::Access;
+use palisade_protocol::tx::TxBody;
 use palisade_protocol::units::{Height, TimeMs};
-use palisade_protocol::validators::ValidatorSet;
 
+use super::powers::{self, Powers};
 use super::{BlockView, CheckResult, ensure, missing};
 
 #[derive(Debug, Default)]
 struct Ballot {
-    set: ValidatorSet,
+    /// The validator set of its submission.
+    set: Powers,
     votes: BTreeMap<ValidatorId, bool>,
     scheduled: Option<(Height, TimeMs)>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Governance {
+    /// Those of the open proposals.
     ballots: BTreeMap<u64, Ballot>,
 }
 
+fn set_at(view: &BlockView<'_>, height: Height) -> Powers {
+    let set = view.before.set_at(height).unwrap_or_default();
+    set.members().iter().map(|it| (it.id, it.power)).collect()
+}
+
 impl Ballot {
+    /// Records a vote. Returns whether the validator may cast it.
+    fn vote(&mut self, view: &BlockView<'_>, validator: ValidatorId, yes: bool) -> bool {
+        let (newest, state) = (set_at(view, view.height().next()), view.before);
+        let is_voter = self.set.contains_key(&validator)
+            || newest.contains_key(&validator)
+            || self.votes.contains_key(&validator);
+        let exit = state.validators.get(&validator).and_then(|row| row.exit);
+        let is_open = state.params().access == Access::Open;
+        if is_open {
+            // A validator that has joined after the submission loses its vote when it leaves again.
+            self.votes.retain(|id, _| self.set.contains_key(id) || newest.contains_key(id));
+        }
+        self.votes.insert(validator, yes);
+        is_voter && exit.is_none_or(|exit| is_open && exit != Exit::Removed)
+    }
+
     /// Whether the rules allow the proposal to enter this state now.
-    fn allows(&mut self, view: &BlockView<'_>, action: &Action, state: ProposalState) -> bool {
-        let power = |vote| {
-            self.set
-                .members()
-                .iter()
-                .filter(|it| self.votes.get(&it.id) == Some(&vote))
-                .map(|it| it.power)
-                .sum::<u64>()
-        };
-        let (yes, no, total) = (power(true), power(false), self.set.total_power());
+    fn allows(
+        &mut self,
+        view: &BlockView<'_>,
+        current: &Powers,
+        action: &Action,
+        state: ProposalState,
+    ) -> bool {
+        let (header, params) = (view.block.header, view.before.params());
+        let sets =
+            std::iter::once(current).chain((params.access == Access::Open).then_some(&self.set));
         let is_urgent = matches!(
             action,
             Action::CancelUpgrade | Action::CancelSlashes { .. } | Action::SetPause { .. }
         );
-        let passes = if is_urgent { 2 * yes > total } else { 3 * yes > 2 * total };
-        let (header, params) = (view.block.header, view.before.params());
+        let (mut passes, mut is_vetoed) = (true, false);
+        for set in sets {
+            let power = |vote| {
+                let voters = set.iter().filter(|(id, _)| self.votes.get(*id) == Some(&vote));
+                voters.map(|(_, power)| power).sum::<u64>()
+            };
+            let (yes, no, total) = (power(true), power(false), set.values().sum::<u64>());
+            passes &= if is_urgent { 2 * yes > total } else { 3 * yes > 2 * total };
+            is_vetoed |= 2 * no > total;
+        }
+        let is_immediate =
+            is_urgent || matches!(action, Action::Admit { .. } | Action::Expel { .. });
         match state {
             ProposalState::Voting => false,
             ProposalState::Rejected => !passes,
             ProposalState::Scheduled => {
-                self.scheduled.replace((header.height, header.time_ms)).is_none() && passes
+                let is_first = self.scheduled.replace((header.height, header.time_ms)).is_none();
+                is_first && passes && !is_immediate
             }
-            ProposalState::Vetoed => 2 * no > total,
-            _ if is_urgent => passes,
+            ProposalState::Vetoed => is_vetoed,
+            _ if is_immediate => passes,
             _ => self.scheduled.is_some_and(|(height, time)| {
-                2 * no <= total
+                !is_vetoed
                     && header.height >= height.plus(params.timelock_blocks)
                     && header.time_ms.0 >= time.0 + params.timelock_ms.0
             }),
@@ -63,16 +103,25 @@ impl Ballot {
 
 impl Governance {
     pub(super) fn check(&mut self, view: &BlockView<'_>) -> CheckResult {
-        let mut executed = Vec::new();
+        let mut current = powers::after_transactions(view);
+        if current.is_empty() {
+            current = set_at(view, view.height().next());
+        }
+        let (mut executed, mut removed) = (Vec::new(), Vec::new());
         for event in &view.applied.events {
             match *event {
                 Event::Proposed { proposal, .. } => {
-                    let set = view.before.set_at(view.height()).unwrap_or_default();
+                    let set = set_at(view, view.height());
                     self.ballots.insert(proposal, Ballot { set, ..Ballot::default() });
                 }
                 Event::Voted { proposal, validator, yes } => {
-                    self.ballots.entry(proposal).or_default().votes.insert(validator, yes);
+                    let ballot = self.ballots.get_mut(&proposal);
+                    ensure(ballot.is_some_and(|it| it.vote(view, validator, yes)), "G4", || {
+                        format!("{validator} may not vote on proposal {proposal}")
+                    })?;
                 }
+                // This event precedes that of the proposal which causes it.
+                Event::Removed { validator } => removed.push(validator),
                 Event::ProposalChanged { proposal, state } => {
                     let action = &view
                         .after()
@@ -81,17 +130,57 @@ impl Governance {
                         .ok_or_else(|| missing(proposal))?
                         .action;
                     let ballot = self.ballots.entry(proposal).or_default();
-                    ensure(ballot.allows(view, action, state), "G1", || {
-                        format!("{action:?} is {} with {ballot:?}", state.name())
+                    ensure(ballot.allows(view, &current, action, state), "G1", || {
+                        format!("{action:?} is {} with {ballot:?} and {current:?}", state.name())
                     })?;
                     executed.extend((state == ProposalState::Executed).then_some(action));
+                    if state != ProposalState::Scheduled {
+                        self.ballots.remove(&proposal);
+                    }
+                    current.retain(|id, _| !removed.contains(id));
                 }
                 _ => {}
             }
         }
+        // Where only members validate, one that returns to the set has to vote again.
+        if view.before.params().access == Access::Members {
+            for ballot in self.ballots.values_mut() {
+                ballot.votes.retain(|id, _| current.contains_key(id));
+            }
+        }
+        check_repeated_actions(view)?;
         check_effects(view, &executed)?;
         check_pause(view)
     }
+}
+
+fn check_repeated_actions(view: &BlockView<'_>) -> CheckResult {
+    // A proposal that has closed in this block has that as its deadline.
+    let is_open = |row: &Proposal| row.state.is_open() || row.due.height == view.height();
+    let open: Vec<_> = view.after().proposals.iter().filter(|(_, row)| is_open(row)).collect();
+    for (place, (number, row)) in open.iter().enumerate() {
+        ensure(open[..place].iter().all(|(_, other)| other.action != row.action), "G4", || {
+            format!("proposal {number} repeats {:?}", row.action)
+        })?;
+    }
+    for tx in view.accepted_txs() {
+        let TxBody::Propose(body) = tx.body else { continue };
+        let same = view.before.open_proposals().find(|(_, row)| row.action == body.action);
+        let Some((number, _)) = same else { continue };
+        let is_own_yes = |event: &Event| match *event {
+            Event::Voted { proposal, validator, yes } => {
+                let mut rows = [view.before, view.after()]
+                    .into_iter()
+                    .filter_map(|it| it.validators.get(&validator));
+                proposal == number && yes && rows.any(|row| row.operator == tx.signer.address())
+            }
+            _ => false,
+        };
+        ensure(view.applied.events.iter().any(is_own_yes), "G4", || {
+            format!("proposing {:?} again is no vote for proposal {number}", body.action)
+        })?;
+    }
+    Ok(())
 }
 
 fn check_effects(view: &BlockView<'_>, executed: &[&Action]) -> CheckResult {

@@ -1,7 +1,7 @@
 //! Invariants of statements and the history, by their names in docs/simulator.md:
 //!
 //! - H1: a job has exactly one statement, in the block that decides it.
-//! - H2: a statement says what happened, and the job never costs more than it states.
+//! - H2: a statement says what happened and under which names, and the job never costs more than it states.
 //! - H3: each header has the root over all earlier blocks and their statements.
 //!
 //! The trees are computed by the definition in RFC 9162, without the code that the ledger uses.
@@ -14,9 +14,10 @@ use palisade_protocol::digest::{Digest, JobId, sha256};
 use palisade_protocol::events::Event;
 use palisade_protocol::genesis::Genesis;
 use palisade_protocol::history::Checkpoint;
-use palisade_protocol::statement::{Attester, JobLimits, Run, Statement};
+use palisade_protocol::statement::{Attester, JobLimits, Listed, Run, Statement};
 use palisade_protocol::units::Amount;
 
+use super::members::Members;
 use super::{BlockView, CheckResult, ensure};
 use crate::app::Violation;
 
@@ -63,7 +64,7 @@ impl History {
         Self { genesis: genesis.clone(), blocks: Tree::default(), stated: BTreeMap::new() }
     }
 
-    pub(super) fn check(&mut self, view: &BlockView<'_>) -> CheckResult {
+    pub(super) fn check(&mut self, view: &BlockView<'_>, members: &Members) -> CheckResult {
         let header = &view.block.header;
         let history = Checkpoint { size: self.blocks.size, root: self.blocks.root() };
         ensure(header.history == history, "H3", || {
@@ -78,7 +79,7 @@ impl History {
         })?;
         let mut results = Tree::default();
         for (statement, decision) in statements.iter().zip(decisions) {
-            let expected = decision.statement(&self.genesis, view)?;
+            let expected = decision.statement(&self.genesis, view, members)?;
             ensure(*statement == expected, "H2", || {
                 format!("{statement:?}, expected {expected:?}")
             })?;
@@ -123,7 +124,12 @@ impl Decision {
         Some(Self { job: event.job()?, outcome, answer })
     }
 
-    fn statement(self, genesis: &Genesis, view: &BlockView<'_>) -> Result<Statement, Violation> {
+    fn statement(
+        self,
+        genesis: &Genesis,
+        view: &BlockView<'_>,
+        members: &Members,
+    ) -> Result<Statement, Violation> {
         let Self { job, outcome, answer } = self;
         let (head, spec) = (view.head(&job)?, view.spec(&job)?);
         let attesters =
@@ -137,7 +143,12 @@ impl Decision {
             time_ms: view.block.header.time_ms,
             job,
             client: head.client,
+            client_name: members.client_names.get(&job).cloned(),
             model_root: spec.model_root(),
+            listing: spec.listing.clone().and_then(|name| {
+                let (_, time_ms) = *members.listings.get(&name)?;
+                Some(Listed { name, time_ms })
+            }),
             input_root: spec.input_root(),
             limits: JobLimits {
                 fuel: spec.fuel_limit,
@@ -157,7 +168,11 @@ impl Decision {
             cost_max: Amount(head.amounts.held.0 + head.amounts.burned.0 + head.amounts.fee.0),
             is_contested: head.is_contested(),
             attesters: attesters
-                .map(|seat| Attester { validator: seat.validator, power: seat.stake.0 })
+                .map(|seat| Attester {
+                    validator: seat.validator,
+                    name: members.validator_names.get(&seat.validator).cloned(),
+                    power: seat.stake.0,
+                })
                 .collect(),
             total_power: head.total_stake.0,
         })

@@ -12,13 +12,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use palisade_ledger::State;
 use palisade_ledger::jobs::{JobHead, Phase, Seat, SeatState};
+use palisade_ledger::staking::Exit;
 use palisade_protocol::attestation::Answer;
 use palisade_protocol::call_order::CallOrder;
 use palisade_protocol::digest::{JobId, ValidatorId};
 use palisade_protocol::events::{Availability, Event, FailCode, JailReason, Offence};
 use palisade_protocol::job::{Blame, DeclineReason};
+use palisade_protocol::params::Access;
 use palisade_protocol::validators::ValidatorSet;
 
+use super::members::Losses;
 use super::{BlockView, CheckResult, ensure};
 use crate::app::Violation;
 use crate::ledger_app::sandbox::correct_result;
@@ -67,12 +70,15 @@ pub(super) fn end_without_result(head: &JobHead) -> (Phase, Option<Blame>) {
 
 /// Whether a validator gets no seat in this block. Slashes are executed after the calls.
 fn is_barred(view: &BlockView<'_>, id: &ValidatorId) -> bool {
-    let jail = view.after().validators.get(id).and_then(|row| row.jail);
+    let row = view.after().validators.get(id);
+    let (jail, exit) = (row.and_then(|row| row.jail), row.and_then(|row| row.exit));
     let is_slash =
         |event: &Event| matches!(event, Event::Slashed { validator, .. } if validator == id);
     view.after().held_slashes_of(id).next().is_some()
         || view.applied.events.iter().any(is_slash)
         || jail.is_some_and(|jail| jail.reason == JailReason::WrongResult)
+        || exit == Some(Exit::Removed)
+        || exit.is_some() && view.after().params().access == Access::Members
 }
 
 impl Jobs {
@@ -96,7 +102,7 @@ impl Jobs {
         })
     }
 
-    pub(super) fn check(&mut self, view: &BlockView<'_>) -> CheckResult {
+    pub(super) fn check(&mut self, view: &BlockView<'_>, losses: &Losses) -> CheckResult {
         let (state, height) = (view.after(), view.height());
         for (job, head) in state.jobs.iter() {
             let before = view.before.jobs.get(job);
@@ -111,7 +117,7 @@ impl Jobs {
             )?;
             for (place, seat) in head.seats.iter().enumerate() {
                 let old = before.and_then(|before| before.seats.get(place));
-                ensure(is_allowed(view, job, old, seat)?, "J3", || {
+                ensure(is_allowed(view, losses, job, old, seat)?, "J3", || {
                     format!("a seat of job {job} goes from {old:?} to {seat:?} at {height}")
                 })?;
             }
@@ -255,6 +261,7 @@ fn availability_of_holder(
 /// Whether a seat may be in this state after the block, if it was in that of `old` before.
 fn is_allowed(
     view: &BlockView<'_>,
+    losses: &Losses,
     job: &JobId,
     old: Option<&Seat>,
     seat: &Seat,
@@ -278,7 +285,11 @@ fn is_allowed(
         let work = params.work(answer.fuel, input_bytes).saturating_add(load);
         seat.called.plus(params.work_blocks(work)) <= height
     };
+    // A removal comes after the block's reports, and before its jobs are judged.
+    let is_removed = losses.validators.contains(&seat.validator);
     Ok(match (old.state, seat.state) {
+        (Open, Open | Missed | Overdue | Released) if is_removed => false,
+        (Open, Dropped) if is_removed => true,
         (Open | Attested(_), Dropped) => {
             is_found_wrong && head.decided.is_none_or(|at| at == height)
         }

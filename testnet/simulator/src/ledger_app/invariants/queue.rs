@@ -6,7 +6,8 @@
 //! - Q3: first calls stay within each validator's capacity and memory for models.
 //! - Q4: a running job begins to wait for capacity only if more than a third of the voting power is overloaded,
 //!   and no job with a later place starts while it has no open seat, except a next job of its priority.
-//! - Q5: the first job that lacks only capacity becomes the next, and stays so until it starts.
+//! - Q5: the first job that lacks only capacity becomes the next, and stays so until it starts or its
+//!   member is expelled.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -18,13 +19,14 @@ use palisade_protocol::limits::LEASE_BYTES_MIN;
 use palisade_protocol::params::Lane;
 
 use super::loads::Loads;
+use super::members::Losses;
 use super::{BlockView, CheckResult, ensure};
 use crate::app::Violation;
 
-pub(super) fn check(view: &BlockView<'_>, loads: &Loads) -> CheckResult {
+pub(super) fn check(view: &BlockView<'_>, loads: &Loads, losses: &Losses) -> CheckResult {
     for &lane in Lane::ALL {
         check_length(view, lane)?;
-        let next = check_next(view, lane)?;
+        let next = check_next(view, lane, losses)?;
         let heads = view.after().jobs.iter().map(|(_, head)| head);
         let heads: Vec<_> = heads.filter(|head| head.lane == lane).collect();
         let place = |head: &JobHead| {
@@ -54,7 +56,11 @@ fn is_next(head: &JobHead) -> bool {
 }
 
 /// Returns the new record of the job that was the next of this lane before the block.
-fn check_next<'a>(view: &'a BlockView<'_>, lane: Lane) -> Result<Option<&'a JobHead>, Violation> {
+fn check_next<'a>(
+    view: &'a BlockView<'_>,
+    lane: Lane,
+    losses: &Losses,
+) -> Result<Option<&'a JobHead>, Violation> {
     let state = view.after();
     let heads = || state.jobs.iter().map(|(_, head)| head).filter(|head| head.lane == lane);
     let is_paused = state.check_not_paused().is_err();
@@ -82,6 +88,7 @@ fn check_next<'a>(view: &'a BlockView<'_>, lane: Lane) -> Result<Option<&'a JobH
             let params = state.params().with_prices(prices);
             is_released || spec.max_price < params.price_min(spec, view.before.first_call_max())
         }
+        Phase::Cancelled => losses.jobs.contains(job),
         _ => false,
     };
     ensure(holds, "Q5", || format!("job {job} has lost its place: {head:?}"))?;

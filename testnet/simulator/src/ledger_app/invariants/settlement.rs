@@ -22,6 +22,7 @@ use palisade_protocol::units::{Height, TimeMs, UPAL_PER_PAL};
 
 use super::jobs::end_without_result;
 use super::loads::LOAD_WORK;
+use super::members::Losses;
 use super::{BlockView, CheckResult, ensure, missing};
 use crate::app::Violation;
 use crate::ledger_app::sandbox::correct_result;
@@ -93,6 +94,8 @@ struct Expected<'a> {
     slashes: Vec<(ValidatorId, Offence, u64)>,
     jailed: Vec<(ValidatorId, Height)>,
     pools: BTreeMap<ValidatorId, Pool>,
+    /// The operators that the events so far have put in place of others.
+    operators: BTreeMap<ValidatorId, Address>,
 }
 
 fn share(amount: u64, part: u64, whole: u64) -> u64 {
@@ -112,7 +115,7 @@ pub(super) fn has_valid_seal(job: &JobId, spec: &JobSpec, seat: &Seat) -> bool {
 }
 
 impl Settlement {
-    pub(super) fn check(&mut self, view: &BlockView<'_>) -> CheckResult {
+    pub(super) fn check(&mut self, view: &BlockView<'_>, losses: &Losses) -> CheckResult {
         let mut expected = Expected::new(view);
         let (mut slashes, mut jailed) = (Vec::new(), Vec::new());
         for event in &view.applied.events {
@@ -138,9 +141,12 @@ impl Settlement {
                     let fee = view.spec(job)?.priority_fee.0;
                     expected.add_flow(Compartment::RewardPool, Reason::PriorityFee, fee);
                 }
-                Event::Displaced { job, .. } => {
-                    let client = Compartment::Balance(view.head(job)?.client);
-                    expected.add_flow(client, Reason::Refund, view.spec(job)?.max_price.0);
+                Event::Displaced { job, .. } => expected.add_full_refund(job)?,
+                Event::Cancelled { job, .. } if losses.jobs.contains(job) => {
+                    expected.add_full_refund(job)?
+                }
+                Event::OperatorReplaced { validator, to, .. } => {
+                    expected.operators.insert(*validator, *to);
                 }
                 Event::Final { job, .. } => self.add_final(&mut expected, job)?,
                 Event::Settled { job, .. } => self.add_settled(&mut expected, job)?,
@@ -325,16 +331,30 @@ impl<'a> Expected<'a> {
                 row.pool.own_shares.0 + unbonding.map(|(_, it)| it.shares.0).sum::<u64>();
             let mut pool =
                 Pool { tokens: row.pool.tokens.0, shares: row.pool.shares().0, own_shares };
-            for bond in view.applied.moves.iter().filter(|it| it.to == Compartment::Stake(*id)) {
-                pool.tokens += bond.amount.0;
-                pool.shares += bond.amount.0;
-                if bond.from == Compartment::Balance(row.operator) {
-                    pool.own_shares += bond.amount.0;
+            let mut operator = row.operator;
+            for event in &view.applied.events {
+                match *event {
+                    Event::OperatorReplaced { validator, to, .. } if validator == *id => {
+                        operator = to
+                    }
+                    Event::Bonded { validator, delegator, amount, .. } if validator == *id => {
+                        pool.tokens += amount.0;
+                        pool.shares += amount.0;
+                        pool.own_shares += if delegator == operator { amount.0 } else { 0 };
+                    }
+                    _ => {}
                 }
             }
             pools.insert(*id, pool);
         }
-        Self { view, flows: Flows::new(), slashes: Vec::new(), jailed: Vec::new(), pools }
+        Self {
+            view,
+            flows: Flows::new(),
+            slashes: Vec::new(),
+            jailed: Vec::new(),
+            pools,
+            operators: BTreeMap::new(),
+        }
     }
 
     fn add_flow(&mut self, to: Compartment, reason: Reason, amount: u64) {
@@ -343,9 +363,15 @@ impl<'a> Expected<'a> {
         }
     }
 
+    fn add_full_refund(&mut self, job: &JobId) -> CheckResult {
+        let client = Compartment::Balance(self.view.head(job)?.client);
+        self.add_flow(client, Reason::Refund, self.view.spec(job)?.max_price.0);
+        Ok(())
+    }
+
     fn operator(&self, id: &ValidatorId) -> Result<Compartment, Violation> {
-        let row = self.view.after().validators.get(id).ok_or_else(|| missing(id))?;
-        Ok(Compartment::Balance(row.operator))
+        let row = self.view.before.validators.get(id).ok_or_else(|| missing(id))?;
+        Ok(Compartment::Balance(*self.operators.get(id).unwrap_or(&row.operator)))
     }
 
     /// The reward of a seat of a final job, and the most that the job can cost.

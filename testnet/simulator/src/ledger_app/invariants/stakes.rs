@@ -109,6 +109,11 @@ impl Stakes {
                     .or_default()
                     .push_back(UnbondingStart { height, time });
             }
+            if let Event::OperatorReplaced { validator, from, to } = *event
+                && let Some(starts) = self.unbonding.remove(&(validator, from))
+            {
+                self.unbonding.insert((validator, to), starts);
+            }
             let Event::Unbonded { validator: id, delegator, .. } = *event else { continue };
             let known = self.unbonding.get_mut(&(id, delegator)).and_then(VecDeque::pop_front);
             let Some(began) = known else {
@@ -142,7 +147,7 @@ impl Stakes {
     }
 }
 
-/// Checks that only genesis validators are active. No other validator has a node.
+/// Checks that only validators with a node are active.
 fn check_active_stake(view: &BlockView<'_>) -> CheckResult {
     for (id, stake) in view.after().active_validators() {
         ensure(view.facts.validators.contains(&id), "S9", || {
