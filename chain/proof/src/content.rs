@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use palisade_primitives::statement::OUTCOME_OK;
+use palisade_primitives::statement::{OUTCOME_OK, Statement};
 use serde::Serialize;
 
 use crate::exchange::Exchange;
@@ -12,9 +12,11 @@ use crate::json::Json;
 use crate::marks::{Mark, Piece, escape};
 use crate::origin::ClaimedOrigin;
 use crate::proof::Proof;
+use crate::provenance::has_independent_listing;
 use crate::report::notices;
 use crate::rows::{Layout, Rows};
-use crate::verify::Expected;
+use crate::tensor::Integer;
+use crate::verify::{Expected, ExpectedModel};
 
 notices! {
     /// A fact that limits what a true proof shows. An honest, complete proof has none.
@@ -23,6 +25,9 @@ notices! {
             "This is a test chain. Its keys are public, so anybody can make such a proof.";
         EarlierCheckpoint = "earlier_checkpoint",
             "One of your checkpoints ends before this job, so only the later ones confirm it.";
+        SendersSource = "senders_source",
+            "The checkpoint came from the sender's own site, which can show any history. Check \
+             the proof at the site of another member.";
         UnconfirmedModel = "unconfirmed_model",
             "You have not said which model you expect. Anybody can give any name to a model that \
              always gives this answer.";
@@ -53,8 +58,8 @@ notices! {
     }
 }
 
-/// What a model was asked and has answered, according to a proof. It says nothing of chain, time or
-/// client, so somebody who runs the model again can show it without a checkpoint.
+/// What a model was asked and has answered, according to a proof. Outside a proven report it says nothing
+/// of chain, time or members, so somebody who runs the model again can show it without a checkpoint.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 #[non_exhaustive]
 pub struct Content {
@@ -62,7 +67,7 @@ pub struct Content {
     /// Whether the response is disclosed, and is not an error.
     #[serde(skip)]
     pub has_answer: bool,
-    /// The headline after its date, such as `the model “x” answered:`.
+    /// The headline after its date, such as `bank.example asked the model “x”, which answered:`.
     #[serde(skip)]
     pub summary: String,
     /// The answer that completes the headline.
@@ -79,12 +84,37 @@ pub struct Content {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct Model {
     pub root: String,
-    /// Whether it is the model that the recipient expects.
+    /// Whether it is the model that the recipient expects, or its listing is confirmed.
     pub confirmed: bool,
+    pub listing: Option<Listing>,
+    /// What the model calls itself.
     pub name: Option<String>,
     /// Whether the expected model has this name too. Otherwise the name is only somebody's word.
     pub name_confirmed: bool,
     pub claimed_origin: Option<ClaimedOrigin>,
+}
+
+/// The name that a member has bound to the model, and by which the job asked for it.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct Listing {
+    /// Such as `audit.example/toxic-bert`.
+    pub name: String,
+    /// When it was listed, in milliseconds since 1970, UTC.
+    pub time_ms: Integer,
+    /// Whether the recipient expects this very name, or the client is another member than the lister.
+    pub confirmed: bool,
+}
+
+impl Listing {
+    fn of(statement: &Statement, expected: &Expected) -> Option<Self> {
+        let listing = statement.listing.as_ref()?;
+        let is_expected = matches!(expected.model, Some(ExpectedModel::Listing(_)));
+        Some(Self {
+            name: listing.name.to_string(),
+            time_ms: listing.time_ms.0.into(),
+            confirmed: is_expected || has_independent_listing(statement),
+        })
+    }
 }
 
 impl Content {
@@ -93,21 +123,33 @@ impl Content {
     /// # Errors
     /// The first difference from what the recipient expects.
     pub fn unverified(proof: &Proof, expected: &Expected) -> Result<Self, Failure> {
+        Self::new(proof, expected, None)
+    }
+
+    /// With `recorded`, the content names the client and the listing, and needs a trusted history.
+    pub(crate) fn new(
+        proof: &Proof,
+        expected: &Expected,
+        recorded: Option<&Statement>,
+    ) -> Result<Self, Failure> {
         let exchange = Exchange::of(proof);
         expected.check(proof, &exchange)?;
         let layout = Layout::of(proof, &exchange, expected)?;
         let root = proof.statement().model_root;
+        let listing = recorded.and_then(|statement| Listing::of(statement, expected));
         let model = Model {
             root: root.to_string(),
-            confirmed: expected.model.is_some(),
+            confirmed: expected.model.is_some() || listing.as_ref().is_some_and(|it| it.confirmed),
+            listing,
             name: proof.model().map(|model| escape(&model.name)),
-            name_confirmed: expected.model.as_ref().is_some_and(|model| model.root() == root),
+            name_confirmed: expected.model.as_ref().and_then(ExpectedModel::root) == Some(root),
             claimed_origin: proof
                 .model()
                 .and_then(|model| ClaimedOrigin::of(model.origin.as_ref()?)),
         };
         let warnings = warnings(proof, &model, &exchange, &layout);
-        let (summary, quote) = headline::summary(&model, &exchange, &warnings);
+        let client = recorded.and_then(|statement| statement.client_name.as_ref());
+        let (summary, quote) = headline::summary(client, &model, &exchange, &warnings);
         let Layout { rows, comparison, .. } = layout;
         let visible = [&rows.question, &rows.answer, &rows.settings].into_iter().flatten();
         let marks =

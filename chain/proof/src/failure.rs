@@ -1,9 +1,11 @@
 //! The three verdicts, and the reasons for which a proof is not proven.
 //!
 //! No message quotes the file. A root or an address from it would lead the recipient to the forger's.
+//! The exception is the listing of a job that the recipient's own chain has recorded.
 
 use std::fmt;
 
+use palisade_primitives::names::ListingName;
 use serde::Serialize;
 use thiserror::Error;
 
@@ -42,7 +44,7 @@ impl fmt::Display for Part {
 }
 
 /// Why a proof is false or undecided.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
+#[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum Failure {
     #[error("the file is not a proof")]
     NotAProof,
@@ -78,6 +80,10 @@ pub enum Failure {
     OtherJob,
     #[error("the proof is for another model than the one you expect")]
     OtherModel,
+    #[error("the job named the listing {0}, not the one you expect")]
+    OtherListing(ListingName),
+    #[error("the job named its model by a root, not by a listing")]
+    NoListing,
     #[error("the proof is for another input than the one you expect")]
     OtherInput,
     #[error("the model did not get exactly your text")]
@@ -94,17 +100,17 @@ pub enum Failure {
 
 impl Failure {
     #[must_use]
-    pub const fn verdict(self) -> Verdict {
+    pub const fn verdict(&self) -> Verdict {
         self.class().0
     }
 
     /// The stable name in JSON.
     #[must_use]
-    pub const fn code(self) -> &'static str {
+    pub const fn code(&self) -> &'static str {
         self.class().1
     }
 
-    const fn class(self) -> (Verdict, &'static str) {
+    const fn class(&self) -> (Verdict, &'static str) {
         match self {
             Self::NotAProof => (Verdict::Undecided, "not_a_proof"),
             Self::WebPage => (Verdict::Undecided, "web_page"),
@@ -123,6 +129,8 @@ impl Failure {
             Self::NotInHistory => (Verdict::False, "not_in_history"),
             Self::OtherJob => (Verdict::False, "other_job"),
             Self::OtherModel => (Verdict::False, "other_model"),
+            Self::OtherListing(_) => (Verdict::Undecided, "other_listing"),
+            Self::NoListing => (Verdict::Undecided, "no_listing"),
             Self::OtherInput => (Verdict::False, "other_input"),
             Self::OtherText => (Verdict::False, "other_text"),
             Self::OtherSpacing => (Verdict::Undecided, "other_spacing"),
@@ -134,7 +142,7 @@ impl Failure {
 
     /// What the recipient can do next.
     #[must_use]
-    pub fn advice(self) -> String {
+    pub fn advice(&self) -> String {
         let advice: &str = match self {
             Self::NotAProof => {
                 "It may be an error message that was saved in its place. Ask the sender for the \
@@ -165,10 +173,10 @@ impl Failure {
                  restarted, or forged."
             ),
             Self::NoPath { size } => &format!(
-                "Get it from any node or mirror of your checkpoint's chain, or ask a source you \
+                "Get it from any node or site of your checkpoint's chain, or ask a source you \
                  trust, not the sender, for the checkpoint of size {size}."
             ),
-            Self::CheckpointsUnlinked => "Get it from any node or mirror of their chain.",
+            Self::CheckpointsUnlinked => "Get it from any node or site of their chain.",
             Self::CheckpointsConflict => {
                 "They are of different chains, or one of their sources is wrong."
             }
@@ -180,6 +188,14 @@ impl Failure {
             Self::NotInHistory => "Do not rely on this file.",
             Self::OtherJob => "Ask the sender for the proof of your request.",
             Self::OtherModel => "Ask the sender which model was used, and why.",
+            Self::OtherListing(_) => {
+                "Do not rely on it, even if the names look alike. To find out whether it is the \
+                 same model, ask the member that listed yours for its root, and expect that."
+            }
+            Self::NoListing => {
+                "It may be the same model. Ask the member that listed yours for its root, and \
+                 expect that."
+            }
             Self::OtherInput => "Verify it without your input to see what the model got.",
             Self::OtherText | Self::TextWithin => {
                 "Verify it without your text to see what the model got."
@@ -198,11 +214,11 @@ impl Failure {
 
     /// The size of the checkpoint that would decide the proof without a path.
     #[must_use]
-    pub const fn needed_size(self) -> Option<u64> {
+    pub const fn needed_size(&self) -> Option<u64> {
         match self {
             Self::NoCheckpoint { size }
             | Self::EarlyCheckpoint { size }
-            | Self::NoPath { size } => Some(size),
+            | Self::NoPath { size } => Some(*size),
             _ => None,
         }
     }

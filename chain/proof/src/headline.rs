@@ -1,7 +1,9 @@
-//! The first sentence of a verdict: date, model and answer.
+//! The first sentence of a verdict: date, client, model and answer.
 //!
 //! The answer comes last and apart, and a model's name only if it is at most three plain words, such as
 //! `bert reranking (f32)`. So neither can pose as the rest of the sentence.
+
+use palisade_primitives::names::MemberName;
 
 use crate::content::{Model, Warning};
 use crate::exchange::Exchange;
@@ -13,20 +15,24 @@ const QUOTE_CHARACTERS_MAX: usize = 200;
 
 /// What the model did, and the answer that completes the sentence.
 pub(crate) fn summary(
+    client: Option<&MemberName>,
     model: &Model,
     exchange: &Exchange<'_>,
     warnings: &[Warning],
 ) -> (String, Vec<Piece>) {
     let mut subject = subject(model);
+    let remarks: Vec<&str> = warnings.iter().copied().filter_map(remark).collect();
+    if exchange.answer.is_present() && !remarks.is_empty() {
+        subject = format!("{subject} ({})", remarks.join(", "));
+    }
+    if let Some(client) = client {
+        subject = format!("{client} asked {subject}, which");
+    }
     if warnings.contains(&Warning::ResponseWithheld) {
         return (subject + " was sent a request whose response is withheld.", Vec::new());
     }
     if !exchange.answer.is_present() {
         return (format!("{subject} gave no answer{}.", cause(exchange.error)), Vec::new());
-    }
-    let remarks: Vec<&str> = warnings.iter().copied().filter_map(remark).collect();
-    if !remarks.is_empty() {
-        subject = format!("{subject} ({})", remarks.join(", "));
     }
     let (event, answer) = event(exchange);
     let answer = answer.string().unwrap_or_default();
@@ -40,6 +46,10 @@ pub(crate) fn summary(
 }
 
 fn subject(model: &Model) -> String {
+    let listing = model.listing.as_ref().filter(|listing| listing.confirmed);
+    if let Some((_, name)) = listing.and_then(|listing| listing.name.split_once('/')) {
+        return format!("the model “{name}”");
+    }
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._/() -".contains(&byte);
     let name = model.name.as_deref().filter(|name| name.split(' ').count() <= 3);
     match name.filter(|name| (1..=64).contains(&name.len()) && name.bytes().all(is_plain)) {

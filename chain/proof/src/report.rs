@@ -3,19 +3,20 @@
 //! No string has a control character, except for line feeds in a [`Piece`]. A 64-bit number is a string in
 //! JSON if a double could not hold it.
 
-use palisade_primitives::history::Checkpoint;
 use palisade_primitives::statement::Statement;
 use serde::{Serialize, Serializer};
 
-pub use crate::content::{Comparison, Content, Model, Warning};
+pub use crate::content::{Comparison, Content, Listing, Model, Warning};
 use crate::failure::{Failure, Verdict};
 use crate::headline::date;
 use crate::marks::escape;
 pub use crate::marks::{Mark, Piece};
 pub use crate::origin::ClaimedOrigin;
 use crate::proof::Proof;
+use crate::provenance;
 pub use crate::rows::{Row, Rows};
 pub use crate::tensor::{Integer, ShownTensor};
+use crate::verify::Trusted;
 
 /// Defines an enum whose variants have a code for programs and a text for people. JSON has both.
 macro_rules! notices {
@@ -62,6 +63,9 @@ pub enum Report {
 pub struct Proven {
     /// The newest of the recipient's checkpoints.
     pub checkpoint: String,
+    /// Sentences that follow the headline and its quote: who listed the model, who ran it, and where the
+    /// checkpoints came from.
+    pub provenance: Vec<String>,
     pub chain: Chain,
     pub job: Job,
     /// `None` if only the statement is proven.
@@ -105,6 +109,8 @@ pub struct Job {
     /// Milliseconds since 1970, UTC.
     pub time_ms: Integer,
     pub client: String,
+    /// The member that the client belonged to when it submitted the job.
+    pub client_name: Option<String>,
     pub engine: u16,
     pub conformance: String,
     pub outcome: String,
@@ -124,18 +130,24 @@ pub struct Job {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct Attester {
     pub validator: String,
+    /// The member that runs it.
+    pub name: Option<String>,
     pub power: Integer,
 }
 
 impl Report {
-    pub(crate) fn proven(proof: &Proof, trusted: &[Checkpoint], mut content: Content) -> Self {
+    pub(crate) fn proven(proof: &Proof, trusted: &[Trusted], mut content: Content) -> Self {
         let statement = proof.statement();
-        let ends_before = trusted.iter().any(|checkpoint| checkpoint.size <= proof.path().index);
+        let checkpoints = || trusted.iter().map(|trusted| trusted.checkpoint);
+        let ends_before = checkpoints().any(|checkpoint| checkpoint.size <= proof.path().index);
+        let is_senders = provenance::has_only_senders_sources(statement, trusted);
+        content.warnings.extend(is_senders.then_some(Warning::SendersSource));
         content.warnings.extend(statement.is_local.then_some(Warning::LocalChain));
         content.warnings.extend(ends_before.then_some(Warning::EarlierCheckpoint));
         content.warnings.sort();
         Self::Proven(Box::new(Proven {
-            checkpoint: trusted.iter().max().map(Checkpoint::to_string).unwrap_or_default(),
+            checkpoint: checkpoints().max().map(|newest| newest.to_string()).unwrap_or_default(),
+            provenance: provenance::sentences(statement, &content.model, trusted),
             chain: Chain {
                 id: statement.chain.to_string(),
                 name: escape(&statement.chain_name),
@@ -188,7 +200,7 @@ impl From<Failure> for Report {
 }
 
 impl Proven {
-    /// Whether the model is the one that the recipient has named, and has answered. Otherwise even a true
+    /// Whether the model is [confirmed](Model::confirmed), and has answered. Otherwise even a true
     /// proof supports no decision.
     #[must_use]
     pub const fn is_conclusive(&self) -> bool {
@@ -207,6 +219,7 @@ impl Job {
     fn of(statement: &Statement) -> Self {
         let attesters = statement.attesters.iter().map(|attester| Attester {
             validator: attester.validator.to_text(),
+            name: attester.name.as_ref().map(ToString::to_string),
             power: attester.power.into(),
         });
         Self {
@@ -214,6 +227,7 @@ impl Job {
             height: statement.height.0.into(),
             time_ms: statement.time_ms.0.into(),
             client: statement.client.to_string(),
+            client_name: statement.client_name.as_ref().map(ToString::to_string),
             engine: statement.engine,
             conformance: statement.conformance.to_string(),
             outcome: escape(&statement.outcome),
@@ -246,7 +260,7 @@ impl Serialize for Report {
         }
         let (proven, failure) = match self {
             Self::Proven(proven) => (Some(&**proven), None),
-            Self::NotProven(failure) => (None, Some(*failure)),
+            Self::NotProven(failure) => (None, Some(failure)),
         };
         let (verdict, headline, reason) =
             (self.verdict(), self.headline(), failure.map(Failure::code));

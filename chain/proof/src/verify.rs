@@ -6,6 +6,7 @@ use palisade_primitives::digest::{Digest, JobId};
 use palisade_primitives::history::{Checkpoint, HistoryPath};
 use palisade_primitives::manifest::ModelManifest;
 use palisade_primitives::merkle::{Frontier, climb};
+use palisade_primitives::names::ListingName;
 use palisade_primitives::tensor::Tensor;
 
 use crate::content::Content;
@@ -14,8 +15,23 @@ use crate::failure::Failure;
 use crate::proof::Proof;
 use crate::report::Report;
 
-/// What the recipient expects a proof to be about. Without it, a proof shows only that *some* model gave
-/// this answer, and anybody can write a model that gives any answer.
+/// A checkpoint that the recipient trusts.
+#[derive(Clone, Debug)]
+pub struct Trusted {
+    pub checkpoint: Checkpoint,
+    /// Whom the verifier has asked for it: the host of an address, in lower case. `None` if the recipient
+    /// gave the checkpoint itself.
+    pub source: Option<String>,
+}
+
+impl From<Checkpoint> for Trusted {
+    fn from(checkpoint: Checkpoint) -> Self {
+        Self { checkpoint, source: None }
+    }
+}
+
+/// What the recipient expects a proof to be about. Anybody can write a model that gives any answer, so a
+/// proof is conclusive only if its model is expected, or was listed by another member than the client.
 #[derive(Clone, Debug, Default)]
 pub struct Expected {
     pub job: Option<JobId>,
@@ -34,25 +50,37 @@ pub enum ExpectedModel {
     Root(Digest),
     /// The recipient's own copy. The job may have run the same file and card under another name.
     Manifest(Box<ModelManifest>),
+    /// The name under which a member has listed it. The job must have named this very listing.
+    Listing(ListingName),
 }
 
 impl ExpectedModel {
-    pub(crate) fn root(&self) -> Digest {
+    /// `None` for a listing, whose root only the proof tells.
+    pub(crate) fn root(&self) -> Option<Digest> {
         match self {
-            Self::Root(root) => *root,
-            Self::Manifest(manifest) => manifest.root(),
+            Self::Root(root) => Some(*root),
+            Self::Manifest(manifest) => Some(manifest.root()),
+            Self::Listing(_) => None,
         }
     }
 
-    fn matches(&self, proof: &Proof) -> bool {
+    fn check(&self, proof: &Proof) -> Result<(), Failure> {
+        let statement = proof.statement();
         let root = match (self, proof.model()) {
+            (Self::Listing(own), _) => {
+                return match &statement.listing {
+                    Some(listing) if listing.name == *own => Ok(()),
+                    Some(listing) => Err(Failure::OtherListing(listing.name.clone())),
+                    None => Err(Failure::NoListing),
+                };
+            }
             (Self::Manifest(own), Some(theirs)) => {
                 let (name, licence) = (theirs.name.clone(), theirs.licence.clone());
-                ModelManifest { name, licence, ..(**own).clone() }.root()
+                Some(ModelManifest { name, licence, ..(**own).clone() }.root())
             }
             _ => self.root(),
         };
-        root == proof.statement().model_root
+        if root == Some(statement.model_root) { Ok(()) } else { Err(Failure::OtherModel) }
     }
 }
 
@@ -68,9 +96,7 @@ impl Expected {
         {
             return Err(Failure::OtherJob);
         }
-        if self.model.as_ref().is_some_and(|model| !model.matches(proof)) {
-            return Err(Failure::OtherModel);
-        }
+        self.model.iter().try_for_each(|model| model.check(proof))?;
         // Only an answer shows that validators have accepted the request, and what was read of it.
         if self.has_input() && !(exchange.request.is_present() && exchange.answer.is_present()) {
             return Err(Failure::NotComparable);
@@ -90,15 +116,19 @@ impl Expected {
 /// is undecided.
 pub fn verify(
     proof: &Proof,
-    trusted: &[Checkpoint],
+    trusted: &[Trusted],
     expected: &Expected,
     find_path: impl FnMut(u64, &Checkpoint) -> Option<HistoryPath>,
 ) -> Report {
-    match (check_history(proof, trusted, find_path), Content::unverified(proof, expected)) {
+    let checkpoints = Vec::from_iter(trusted.iter().map(|trusted| trusted.checkpoint));
+    let content = Content::new(proof, expected, Some(proof.statement()));
+    match (check_history(proof, &checkpoints, find_path), content) {
         (Ok(()), Ok(content)) => Report::proven(proof, trusted, content),
-        (Err(failure @ Failure::NotInHistory), _) | (_, Err(failure)) | (Err(failure), _) => {
-            failure.into()
-        }
+        // `OtherListing` quotes the file, so it is reported only for a job that is in the history.
+        (Err(failure), Err(Failure::OtherListing(_)))
+        | (Err(failure @ Failure::NotInHistory), _)
+        | (_, Err(failure))
+        | (Err(failure), _) => failure.into(),
     }
 }
 

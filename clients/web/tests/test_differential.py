@@ -14,7 +14,7 @@ from mutants import Forgery, mutant
 
 SEED = int(os.environ.get("MUTANT_SEED", "1"))
 COUNT = int(os.environ.get("MUTANTS", "600"))
-# No model is expected, so even a true proof is inconclusive.
+# Unless the proof is conclusive, which takes a listing here, because no model is expected.
 EXIT_CODES = {"proven": 10, "false": 8, "undecided": 10}
 # The parts of a proof, as a headline names them.
 PARTS = ["record of the job", "description of the model", "request or response"]
@@ -24,7 +24,7 @@ return Promise.all(arguments[0].map(async ([file, checkpoint]) => {
   const trusted = [parseCheckpoint(checkpoint)];
   const report = proof instanceof Failure ? proof : await verify(proof, trusted, {}, []);
   // No report may make the layout fail either.
-  showVerdict(report, "");
+  showVerdict(report);
   if (report.verdict === "proven") box("", showProven(report, proof), showDetails(report));
   return toJson(report);
 }));
@@ -49,7 +49,9 @@ def agreed_reports(page, palisade, tmp_path):
         command = [palisade, "--output=json", "verify", path, f"--checkpoint={checkpoint}"]
         done = subprocess.run(command, capture_output=True, check=False)
         report = json.loads(done.stdout)
-        assert done.returncode == EXIT_CODES[report["verdict"]], path
+        assert done.returncode == (0 if report["conclusive"] else EXIT_CODES[report["verdict"]]), (
+            path
+        )
         del report["schema"]
         return path, comparable(report)
 
@@ -76,6 +78,33 @@ def test_both_verifiers_agree_on_mutants(agreed_reports):
     for part in PARTS:
         assert f"False: the {part} in the file does not match its hash." in headlines
     assert sum(report["verdict"] == "proven" for report in reports) > COUNT / 5
+
+
+def test_both_verifiers_accept_the_same_names(agreed_reports):
+    members = [
+        "a.b",
+        "a-1.b.c",
+        "a" * 61 + ".b",
+        "a" * 62 + ".b",
+        "a",
+        "a.",
+        "-a.b",
+        "a-.b",
+        "a_a.b",
+    ]
+    members += ["", "A.b", "a.b\n", "a.b/c"]
+    models = ["m", "m_1.-", "m" * 63, "m" * 64, "", ".m", "M", "m/m", "m\n"]
+    listings = [f"{member}/m" for member in members] + [f"a.b/{model}" for model in models]
+    changes = [{"client_name": name} for name in members]
+    changes += [{"listing": (name, 2**64 - 1)} for name in listings]
+
+    def changed(fields):
+        forgery = Forgery((VECTORS / CASES["listed"]["proof"]).read_bytes())
+        forgery.set_statement(**fields)
+        return forgery.seal()
+
+    reports = agreed_reports([changed(fields) for fields in changes])
+    assert sum(report["conclusive"] for report in reports) == 9
 
 
 def test_both_verifiers_mark_the_same_characters(agreed_reports):

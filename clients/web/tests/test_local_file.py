@@ -24,16 +24,19 @@ return {
   report: toJson(shownReport),
   headline: texts(".banner h2, .banner h2 + p").join(": "),
   green: texts(".green").length > 0,
+  provenance: texts("#provenance"),
   notices: texts(".banner li"),
   quoted: texts("bdi"),
   scores: texts("#answer .scored > b"),
 };
 """
-# The page has a field for one text, beside the verdict. The vectors make texts part of the verdict.
+# For cases that the controls cannot enter. The page has a field for one text, beside the verdict,
+# and its source is the host that serves it.
 VERIFY = """
-const { checkpoints, ...expected } = arguments[0];
-const decided = (proof) => verify(proof, checkpoints.map(parseCheckpoint), expected, []);
-return readProof(chosenFiles[0]).then(decided).then(toJson);
+const { checkpoints, source, ...expected } = arguments[0];
+const trusted = checkpoints.map(parseCheckpoint);
+trusted.at(-1).source = source;
+return readProof(chosenFiles[0]).then((proof) => verify(proof, trusted, expected, [])).then(toJson);
 """
 DROP = """
 const dataTransfer = new DataTransfer();
@@ -85,7 +88,7 @@ def test_each_vector_gets_its_report_whatever_came_before(page):
     # The page is not reloaded, so anything that it kept from an earlier file would show.
     for name, case in sorted(CASES.items()):
         verdict = page.enter(case)
-        if case.get("texts"):
+        if case["texts"] or case["source"]:
             assert json.loads(page.run(VERIFY, case)) == case["report"], name
         else:
             assert verdict == case["report"]["verdict"], name
@@ -94,15 +97,12 @@ def test_each_vector_gets_its_report_whatever_came_before(page):
 
 def check_shown(shown, report):
     assert json.loads(shown["report"]) == report
-    # The banner puts the row of a table between the sentence and the label.
-    headline, row = report["headline"], "age 41 · income 52,000 · housing rent · employer missing"
-    if any(text.startswith(row) for text in shown["quoted"]):
-        headline = re.sub(r"gave its highest score, .*:", "scored this row:", headline)
-    assert shown["headline"].lower() == headline.lower()
+    assert shown["headline"].lower() == report["headline"].lower()
     assert shown["green"] == report["conclusive"]
     if report["verdict"] != "proven":
         assert not shown["quoted"]
         return
+    assert shown["provenance"] == [" ".join(report["provenance"])]
     for line, notice in zip(shown["notices"], report["warnings"] + report["marks"], strict=True):
         assert line.endswith(notice["text"])
     assert shown["scores"] == [row["score"] for row in report["answer"] if "score" in row]
@@ -157,6 +157,7 @@ def check_fits_a_phone(page, case):
 
 def test_nothing_is_wider_than_a_phone(page):
     wide = [CASES[name] for name in ("all-types", "large-numbers", "origin", "origin-hostile")]
+    wide += [CASES[name] for name in ("listed", "listed-for-nameless")]
     for case in [*wide, {**CHAT, "checkpoints": []}]:
         check_fits_a_phone(page, case)
 

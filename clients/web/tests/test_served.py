@@ -83,7 +83,7 @@ def test_a_real_node_decides_proofs(page, testnet, tmp_path):
     report = page.report()
     for name in ["headline", "chain", "job", "model", "question", "warnings"]:
         assert report[name] == wanted[name]
-    assert api.removeprefix("http://") in page.text("#verdict")
+    assert "Checked against 127.0.0.1's copy of the history." in page.text("#verdict")
 
     # Only a path from the node links two checkpoints.
     page.paste("checkpoints", str(ProofFile(file.read_bytes()).checkpoint))

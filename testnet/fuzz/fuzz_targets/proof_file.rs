@@ -24,7 +24,7 @@ static ALLOCATOR: CountingAllocator = CountingAllocator;
 fn check(file: &[u8]) {
     let (proof, peak) = measured(|| {
         let proof = Proof::parse(file).ok()?;
-        verify(&proof, &[proof.checkpoint()], &Expected::default(), |_, _| None);
+        verify(&proof, &[proof.checkpoint().into()], &Expected::default(), |_, _| None);
         Some(proof)
     });
     // The constant covers the marked pieces of a report, whose number is limited.

@@ -4,7 +4,8 @@ use palisade_onnx_fixtures::allocation::{CountingAllocator, measured};
 use palisade_primitives::digest::{BlockId, Digest};
 use palisade_primitives::history::StatementPath;
 use palisade_primitives::manifest::{FileDigest, ModelKind, ModelManifest};
-use palisade_proof::report::{Mark, Proven};
+use palisade_primitives::statement::Listed;
+use palisade_proof::report::{Content, Mark, Proven};
 use palisade_proof::{
     Expected, ExpectedModel, Failure, JobProofs, Part, Proof, Report, Verdict, verify,
 };
@@ -19,7 +20,7 @@ static ALLOCATOR: CountingAllocator = CountingAllocator;
 
 /// The report of a recipient who trusts the proof's own checkpoint.
 fn report(proof: &Proof, expected: &Expected) -> Report {
-    verify(proof, &[proof.checkpoint()], expected, |_, _| None)
+    verify(proof, &[proof.checkpoint().into()], expected, |_, _| None)
 }
 
 fn proven(job: &Job, expected: &Expected) -> Proven {
@@ -27,6 +28,22 @@ fn proven(job: &Job, expected: &Expected) -> Proven {
         Report::Proven(proven) => *proven,
         Report::NotProven(failure) => panic!("{failure}"),
     }
+}
+
+#[test]
+fn names_count_only_in_a_trusted_history() {
+    let forged = prove(&Job {
+        change: |of| {
+            let name = "audit.example/loan".parse().unwrap();
+            of.listing = Some(Listed { name, time_ms: of.time_ms });
+            of.client_name = "bank.example".parse().ok();
+        },
+        ..Job::score()
+    });
+    assert!(report(&forged, &Expected::default()).is_conclusive());
+    let content = Content::unverified(&forged, &Expected::default()).unwrap();
+    assert_eq!((content.model.confirmed, content.model.listing), (false, None));
+    assert!(content.summary.starts_with("an unconfirmed model"), "{}", content.summary);
 }
 
 #[test]
@@ -179,7 +196,8 @@ fn no_changed_byte_changes_what_is_proven() {
         let mut changed = file.clone();
         changed[at] ^= bit;
         if let Ok(changed) = Proof::parse(&changed) {
-            let found = verify(&changed, &[proof.checkpoint()], &Expected::default(), |_, _| None);
+            let found =
+                verify(&changed, &[proof.checkpoint().into()], &Expected::default(), |_, _| None);
             assert!(found.verdict() != Verdict::Proven || found == original, "byte {at}");
         }
     }

@@ -172,7 +172,8 @@ impl Job {
 
     pub(crate) fn statement(&self) -> Statement {
         let (input, output) = self.files();
-        let attester = |seed| Attester { validator: ValidatorId(sha256(&[seed])), power: 250 };
+        let attester =
+            |seed| Attester { validator: ValidatorId(sha256(&[seed])), name: None, power: 250 };
         let mut statement = Statement {
             version: 1,
             chain: ChainId::of_genesis(b"example"),
@@ -182,6 +183,8 @@ impl Job {
             time_ms: TimeMs(1_798_761_600_123),
             job: self.id(),
             client: Address([1; 20]),
+            client_name: None,
+            listing: None,
             model_root: self.model.reference().model_root(),
             input_root: InputManifest::of(&input).root(),
             limits: JobLimits {

@@ -8,12 +8,14 @@ use std::path::Path;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use palisade_primitives::digest::{Digest, JobId};
-use palisade_primitives::history::{Checkpoint, StatementPath};
+use palisade_primitives::history::{Checkpoint, StatementPath, block_leaf};
 use palisade_primitives::manifest::Origin;
-use palisade_primitives::statement::Statement;
+use palisade_primitives::merkle::{leaf_hash, root_of_path};
+use palisade_primitives::statement::{Listed, Statement};
 use palisade_primitives::tensor::Dtype;
+use palisade_primitives::units::TimeMs;
 use palisade_proof::report::{Piece, Proven, Rows};
-use palisade_proof::{Expected, ExpectedModel, Proof, Report, import_command, verify};
+use palisade_proof::{Expected, ExpectedModel, Proof, Report, Trusted, import_command, verify};
 use serde::Serialize;
 
 use crate::chain::{Chain, INDEX, SIZE, prove};
@@ -26,8 +28,12 @@ const FORGED_HISTORY: Option<&str> = Some("forged-history");
 #[derive(Clone, Default)]
 pub(crate) struct Recipient {
     pub(crate) checkpoints: Vec<Checkpoint>,
+    /// The host from which the last checkpoint came.
+    pub(crate) source: Option<&'static str>,
     pub(crate) history: Option<&'static str>,
     pub(crate) model: Option<Digest>,
+    /// In place of `model`.
+    pub(crate) listing: Option<&'static str>,
     pub(crate) job: Option<JobId>,
     pub(crate) index: Option<u32>,
     pub(crate) texts: Vec<String>,
@@ -47,6 +53,7 @@ struct Case<'a> {
     name: &'a str,
     proof: &'a str,
     checkpoints: Vec<String>,
+    source: Option<&'a str>,
     history: Option<&'a str>,
     model: Option<String>,
     job: Option<String>,
@@ -70,17 +77,23 @@ impl Folder {
         recipient: &Recipient,
         verdict: &str,
     ) -> Shown {
-        let Recipient { checkpoints, history, model, job, index, texts } = recipient.clone();
+        let Recipient { checkpoints, source, history, model, listing, job, index, texts } =
+            recipient.clone();
+        let mut trusted = Vec::from_iter(checkpoints.iter().copied().map(Trusted::from));
+        if let Some(last) = trusted.last_mut() {
+            last.source = source.map(String::from);
+        }
+        let listed = listing.map(|name| ExpectedModel::Listing(name.parse().unwrap()));
         let expected = Expected {
             job,
             index,
-            model: model.map(ExpectedModel::Root),
+            model: model.map(ExpectedModel::Root).or(listed),
             inputs: Vec::new(),
             texts: texts.clone(),
         };
         let path = |index, to: &Checkpoint| self.chains[history?].path(index, to.size);
         let report = Proof::parse(&file)
-            .map_or_else(Report::from, |proof| verify(&proof, &checkpoints, &expected, path));
+            .map_or_else(Report::from, |proof| verify(&proof, &trusted, &expected, path));
         let found = match &report {
             Report::NotProven(failure) => vec![failure.code()],
             Report::Proven(proven) => codes(proven),
@@ -92,11 +105,13 @@ impl Folder {
         let proof =
             known.map_or_else(|| format!("proofs/{name}.{suffix}"), |(path, _)| path.clone());
         let checkpoints = checkpoints.iter().map(Checkpoint::to_string).collect();
-        let (model, job) = (model.map(|root| root.to_string()), job.map(|id| id.to_string()));
+        let model = model.map(|root| root.to_string()).or(listing.map(String::from));
+        let job = job.map(|id| id.to_string());
         let case = Case {
             name,
             proof: &proof,
             checkpoints,
+            source,
             history,
             model,
             job,
@@ -139,6 +154,7 @@ impl Shown {
         };
         let text = |pieces: &[Piece]| pieces.iter().map(piece).collect::<String>();
         let mut shown = format!("{} {}\n", report.headline(), text(&proven.content.quote));
+        shown += &(proven.provenance.join(" ") + "\n");
         let Rows { question, answer, settings, .. } = &proven.content.rows;
         for row in [question, answer, settings].into_iter().flatten() {
             let score = row.score.as_ref().map(|score| format!(" {score}")).unwrap_or_default();
@@ -180,6 +196,15 @@ impl File {
         let mut file = self.clone();
         file.0.insert(member.into(), text.into());
         file
+    }
+
+    /// The file with any bytes as its statement, and the checkpoint of a history that has them.
+    fn with_statement(&self, bytes: &[u8], path: &StatementPath) -> (Self, Checkpoint) {
+        let results = root_of_path(leaf_hash(bytes), path.position, path.count, &path.in_block);
+        let leaf = block_leaf(&path.block, &results.unwrap());
+        let root = root_of_path(leaf, path.index, path.size, &path.in_history).unwrap();
+        let checkpoint = Checkpoint { size: path.size, root };
+        (self.with("statement", bytes).with_text("checkpoint", &checkpoint.to_string()), checkpoint)
     }
 
     pub(crate) fn without(&self, members: &[&str]) -> Self {
@@ -303,6 +328,133 @@ fn statements(folder: &mut Folder) {
     ];
     let all_types = Job::tensors(numbers.chain(others).collect(), floats("score", &[0.27]));
     folder.add_job("all-types", &all_types, "proven");
+}
+
+/// Gives a statement names. An empty text stands for none. The listing is from 9 November 2026.
+fn name(statement: &mut Statement, client: &str, listing: &str) {
+    let listed = |name| Listed { name, time_ms: TimeMs(1_794_182_400_000) };
+    (statement.client_name, statement.listing) =
+        (client.parse().ok(), listing.parse().ok().map(listed));
+    for (attester, name) in statement.attesters.iter_mut().zip(["insurer.example", "audit.example"])
+    {
+        attester.name = name.parse().ok();
+    }
+}
+
+const AUDITED: &str = "audit.example/toxic-bert";
+
+fn listings(folder: &mut Folder) {
+    const UNCONFIRMED: &str = "inconclusive unconfirmed_model";
+    // Its card claims the name and the origin of a well-known model.
+    let mut posing = Job::classification("I assume you are right.");
+    posing.model.name = "toxic-bert".into();
+    let prove_with = |change| prove(&Job { change, ..posing.clone() });
+    let audited = prove_with(|of| name(of, "bank.example", AUDITED));
+    let own = prove_with(|of| name(of, "bank.example", "bank.example/toxic-bert"));
+    let nameless = prove_with(|of| name(of, "", AUDITED));
+    let unlisted = prove_with(|of| name(of, "bank.example", ""));
+    let lookalike = prove_with(|of| name(of, "bank.example", "aud1t.example/toxic-bert"));
+    let borrowed = prove_with(|of| name(of, "bank.example", "bank.example/audit.example"));
+    let mut add = |name, proof: &Proof, listing, verdict| {
+        let recipient = Recipient { model: None, listing, ..Recipient::of(proof) };
+        folder.add(name, proof.to_bytes(), &recipient, verdict)
+    };
+    add("listed", &audited, None, "proven").says(
+        "Proven: on 1 January 2027, bank.example asked the model “toxic-bert”, which gave its highest \
+         score, 0.07 %, to the label: toxic\nThe model was listed by audit.example on 9 November 2026. \
+         Run by insurer.example and audit.example. Checked against the checkpoint that you gave.\n",
+    );
+    add("listed-as-expected", &audited, Some(AUDITED), "proven");
+    add("listed-by-sender", &own, None, UNCONFIRMED)
+        .says("bank.example asked an unconfirmed model that calls itself “toxic-bert”")
+        .says("Only the sender, bank.example, vouches for the model, since 9 November 2026.");
+    add("listed-by-sender-as-expected", &own, Some("bank.example/toxic-bert"), "proven")
+        .says("The model was listed by bank.example (the sender) on 9 November 2026.");
+    add("listed-by-sender-not-auditor", &own, Some(AUDITED), "other_listing")
+        .says("the job named the listing bank.example/toxic-bert, not the one you expect");
+    add("listed-as-auditor", &borrowed, None, UNCONFIRMED).hides("“audit.example”");
+    add("listed-for-nameless", &nameless, None, UNCONFIRMED)
+        .says("the sender has no name and could be audit.example itself.");
+    add("listed-for-nameless-as-expected", &nameless, Some(AUDITED), "proven");
+    add("listed-by-lookalike", &lookalike, Some(AUDITED), "other_listing");
+    add("unlisted", &unlisted, None, UNCONFIRMED).hides("listed");
+    add("unlisted-not-as-expected", &unlisted, Some(AUDITED), "no_listing");
+    // Without a checkpoint, the listing is only the file's word.
+    let recipient = Recipient {
+        checkpoints: Vec::new(),
+        model: None,
+        listing: Some(AUDITED),
+        ..Recipient::of(&lookalike)
+    };
+    folder
+        .add("lookalike-without-checkpoint", lookalike.to_bytes(), &recipient, "no_checkpoint")
+        .hides("aud1t");
+
+    // Each name is confirmed only by what covers it: the card's by a root, and the listing's by its member.
+    let renamed = |change| Job { change, ..Job::chat() };
+    let job = renamed(|of| name(of, "bank.example", "bank.example/toxic-bert"));
+    folder.add_job("listed-by-sender-with-root", &job, "proven").says("the model “judge”, which");
+    let proof = prove(&renamed(|of| name(of, "bank.example", "audit.example/chat_v1.5")));
+    let mut add = |name, proof: &Proof, model, verdict| {
+        folder.add(name, proof.to_bytes(), &Recipient { model, ..Recipient::of(proof) }, verdict)
+    };
+    add("listed-under-other-name", &proof, None, "proven").says("“chat_v1.5”").hides("judge");
+    add("listed-not-as-root", &proof, Some(Digest::ZERO), "other_model");
+    add(
+        "listed-without-request",
+        &proof.clone().without_request(),
+        None,
+        "proven request_withheld",
+    )
+    .says("asked the model “chat_v1.5” (request withheld), which answered");
+    add(
+        "listed-without-response",
+        &proof.without_response(),
+        None,
+        "inconclusive response_withheld",
+    );
+
+    // No chain records such names, but a forger's history can.
+    let (file, recipient) = (File::of(&audited), Recipient::of(&audited));
+    for (name, from, to) in [
+        ("client-in-capitals", "bank.", "Bank."),
+        ("listing-with-space", "toxic-bert", "toxic bert"),
+        ("attester-in-cyrillic", "insurer", "\u{456}surer"),
+    ] {
+        let mut bytes = file.get("statement");
+        let at = bytes.windows(from.len()).position(|part| part == from.as_bytes()).unwrap();
+        bytes[at..at + from.len()].copy_from_slice(to.as_bytes());
+        let (file, checkpoint) = file.with_statement(&bytes, audited.path());
+        let recipient = Recipient { checkpoints: vec![checkpoint], ..recipient.clone() };
+        folder.add(name, file.bytes(), &recipient, "altered");
+    }
+}
+
+fn attesters_and_sources(folder: &mut Folder) {
+    let mut add = |name, change| folder.add_job(name, &Job { change, ..Job::score() }, "proven");
+    add("run-by-sender", |of| name(of, "insurer.example", ""))
+        .says("Run by insurer.example (the sender) and audit.example.");
+    add("run-by-nameless", |of| of.attesters[1].name = "audit.example".parse().ok())
+        .says("Run by audit.example and 1 validator without a name.");
+    add("run-by-many", |of| {
+        of.attesters.extend(of.attesters.clone());
+        name(of, "", "");
+    })
+    .says("Run by insurer.example, audit.example and 2 validators without a name.");
+
+    let proof = prove(&Job { change: |of| name(of, "bank.example", AUDITED), ..Job::score() });
+    let mut add = |name, source, count, verdict| {
+        let (source, checkpoints) = (Some(source), vec![proof.checkpoint(); count]);
+        let recipient = Recipient { checkpoints, source, ..Recipient::default() };
+        folder.add(name, proof.to_bytes(), &recipient, verdict)
+    };
+    add("site", "audit.example", 1, "proven")
+        .says("Checked against audit.example's copy of the history.");
+    add("site-of-sender", "bank.example", 1, "proven senders_source");
+    add("site-below-sender", "proofs.bank.example.", 1, "proven senders_source");
+    add("site-with-longer-name", "otherbank.example", 1, "proven");
+    add("site-of-sender-and-checkpoints", "bank.example", 3, "proven")
+        .says("bank.example's copy of the history and the checkpoints that you gave.");
 }
 
 fn origins(folder: &mut Folder) {
@@ -438,7 +590,16 @@ fn syntax(folder: &mut Folder) {
 #[test]
 fn true_false_and_undecided_proofs_get_their_verdicts() {
     let mut folder = Folder::default();
-    for add_cases in [checkpoints, statements, origins, changed_parts, travel, syntax] {
+    for add_cases in [
+        checkpoints,
+        statements,
+        listings,
+        attesters_and_sources,
+        origins,
+        changed_parts,
+        travel,
+        syntax,
+    ] {
         add_cases(&mut folder);
     }
     crate::requests::add_cases(&mut folder);
