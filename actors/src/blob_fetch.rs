@@ -5,8 +5,9 @@
 //! inputs are downloaded in chunks: `workflow` decides which piece to request from which peer, and
 //! `effects` sends the requests to the network and to storage. `job_files` tells storage what to
 //! keep, `registry` compares the leases with it, and `actor` connects all of these.
-//! `saved_inputs` lets small inputs survive a restart.
+//! `saved_inputs` lets small inputs survive a restart, and `access` says who may get a file.
 
+pub(crate) mod access;
 pub(crate) mod actor;
 pub(crate) mod effects;
 pub(crate) mod exchange;
@@ -20,6 +21,7 @@ mod workflow;
 use palisade_protocol::digest::{Digest, JobId};
 use palisade_storage::blobs::BlobClass;
 
+pub use access::may_read_models;
 pub use inputs::{InputError, Inputs};
 
 /// The transfer of an input is too slow only below the expected rate divided by this.

@@ -3,6 +3,8 @@
 pub(crate) mod admission;
 pub(crate) mod admitted;
 pub(crate) mod ban_audit;
+pub(crate) mod genesis_file;
+pub(crate) mod manifests;
 pub mod output_channel;
 pub(crate) mod outputs;
 pub(crate) mod peer_proof;

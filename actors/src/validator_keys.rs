@@ -268,6 +268,8 @@ mod tests {
             conformance: palisade_protocol::engine::CONFORMANCE_DIGEST,
             history: palisade_protocol::merkle::Frontier::new(),
             leases: Vec::new(),
+            members: Vec::new(),
+            listings: Vec::new(),
             protocol: 1,
             reward_pool: Amount::ZERO,
             guardian: None,

@@ -4,8 +4,8 @@
 //! The store has a manifest only together with its file, and only if it describes that correctly.
 //!
 //! ```text
-//!  put_chunk --> chunks of one sender --put_manifest--> models/   public: by root, or by hash
-//!                                                   `-> inputs/   private: only by root
+//!  put_chunk --> chunks of one sender --put_manifest--> models/   read by root, or by hash
+//!                                                   `-> inputs/   read only by root
 //! ```
 //! Invariants:
 //! - A file is made only of chunks that its sender has sent. Knowing a hash therefore gives no
@@ -45,7 +45,7 @@ const MANIFEST_TAGS: [Tag; 2] = [Tag::Model, Tag::Input];
 /// Who may read a file. It follows from the type of its manifest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum BlobClass {
-    /// Public.
+    /// Public, or private to validators if only members may use the chain.
     Model,
     /// Private to the seats of its jobs.
     Input,

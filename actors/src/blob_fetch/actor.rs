@@ -22,7 +22,7 @@ use super::effects::{BlobFetchEffects, holders_of, witnesses};
 use super::exchange::Exchange;
 use super::job_files::JobFiles;
 use super::workflow::{Fetcher, Intent, ModelSpace, Moment, Patience};
-use super::{Artifact, Inputs, registry};
+use super::{Artifact, Inputs, may_read_models, registry};
 use crate::catalogue::{BlobFetchMessage, DomainEvents};
 use crate::mailbox::Receive;
 use crate::snapshot::ChainSnapshot;
@@ -86,6 +86,7 @@ impl BlobFetchActor {
 
     /// Handles a peer's response to a chunk request, or the failure of the request.
     pub(crate) fn received(&mut self, event: ChunkEvent) {
+        self.effects.manifests.received(&event);
         self.step(|fetcher| fetcher.received(event.peer, event.request, event.outcome));
     }
 
@@ -193,14 +194,17 @@ impl BlobFetchActor {
     }
 
     /// A validator fetches the leased models even before it is in the set, so that it can take seats at
-    /// once. A model that storage has lost is missing again at the next block.
+    /// once, unless no peer would send them. A model that storage has lost is missing again at the next block.
     fn follow_leases(&mut self, state: &State) {
         self.offer_models(state);
         let Some(own) = self.keys.validator(state) else {
             return self.workflow.set_leases(&[], ModelSpace::default());
         };
-        let (missing, space) =
+        let (mut missing, space) =
             registry::compare(state, &own, self.effects.storage.blobs(), &self.effects.metrics);
+        if !may_read_models(state, &[own]) {
+            missing.clear();
+        }
         let view = self.effects.routes.net.view();
         self.step_with_peers(|fetcher| {
             fetcher.set_leases(&missing, space);

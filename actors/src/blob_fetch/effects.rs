@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher as _, RandomState};
+use std::sync::Arc;
 use std::time::Duration;
 
 use palisade_ledger::State;
@@ -17,6 +18,7 @@ use crate::blob_fetch::registry::RegistryMetrics;
 use crate::blob_fetch::workflow::{Fetcher, Intent, Witnesses};
 use crate::catalogue::{BlobFetchMessage, JobsMessage};
 use crate::mailbox::Outbox;
+use crate::network::manifests::Manifests;
 use crate::network::routes::Routes;
 use crate::network::sender::NetworkSender;
 use crate::snapshot::ChainSnapshot;
@@ -61,6 +63,8 @@ pub(crate) struct BlobFetchEffects {
     pub(crate) audit: AuditTrail,
     pub(crate) network: NetworkSender,
     pub(crate) storage: StorageHandle,
+    /// Its requests are answered through the same queue as those of this actor.
+    pub(crate) manifests: Arc<Manifests>,
     pub(crate) own: Outbox<BlobFetchMessage>,
     pub(crate) jobs: Outbox<JobsMessage>,
     pub(crate) timers: Timers<TimerKey>,

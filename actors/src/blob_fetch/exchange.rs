@@ -15,8 +15,9 @@ use palisade_protocol::signed::Signed;
 use palisade_protocol::tx::{Tx, TxBody};
 
 use super::Artifact;
+use super::access::{has_open_seat, is_excluded};
 use super::held_inputs::{InputSource, JobStatus};
-use super::inputs::{Inputs, SmallInput, has_open_seat, job_status};
+use super::inputs::{Inputs, SmallInput, job_status};
 use crate::network::routes::Routes;
 use crate::network::sender::NetworkSender;
 use crate::verified_txs::VerifiedTxs;
@@ -232,7 +233,10 @@ impl Exchange {
         push: InputPush,
     ) -> Result<(), Unproven> {
         let status = job_status(state, &push.job, Some(push.validator));
-        if matches!(status, JobStatus::Running { has_seat: false } | JobStatus::Decided) {
+        // The sender may lack the block that has removed the validator.
+        if matches!(status, JobStatus::Running { has_seat: false } | JobStatus::Decided)
+            || is_excluded(state, &push.validator)
+        {
             return Ok(());
         }
         let next = self.routes.towards(&push.validator, &push.job);
@@ -274,8 +278,8 @@ impl Exchange {
         if submit.spec.job_id(&chain, &client, message.nonce) != *job {
             return Err(Unproven::Forged);
         }
-        // Keys without money cost no signature check.
-        if state.balance(&client) < message.fee {
+        // Keys that cannot submit a job cost no signature check.
+        if state.balance(&client) < message.fee || state.check_client(client).is_err() {
             return Err(Unproven::NoJob);
         }
         input.check(&client, &submit.spec).map_err(|_| Unproven::Forged)?;

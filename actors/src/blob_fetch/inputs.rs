@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use palisade_ledger::State;
-use palisade_ledger::jobs::Phase;
+use palisade_ledger::jobs::{Phase, SeatState};
 use palisade_net::Chunk;
 use palisade_protocol::codec::decode_canonical;
 use palisade_protocol::digest::{Address, JobId, ValidatorId};
@@ -73,15 +73,11 @@ pub(crate) fn job_status(state: &State, job: &JobId, own: Option<ValidatorId>) -
     match head.phase {
         Phase::Queued => JobStatus::Queued,
         Phase::Running => {
-            JobStatus::Running { has_seat: own.is_some_and(|own| head.seat(&own).is_some()) }
+            let seat = own.and_then(|own| head.seat(&own));
+            JobStatus::Running { has_seat: seat.is_some_and(|it| it.state != SeatState::Dropped) }
         }
         _ => JobStatus::Decided,
     }
-}
-
-/// Whether a validator may get the input of a job.
-pub(crate) fn has_open_seat(state: &State, job: &JobId, validator: &ValidatorId) -> bool {
-    state.jobs.get(job).and_then(|head| head.seat(validator)).is_some_and(|seat| seat.is_open())
 }
 
 /// The inputs that this node has. Clones share them.

@@ -230,6 +230,7 @@ mod tests {
             priority_fee: Amount::ZERO,
             max_price: Amount(1),
             expiry: Height(9),
+            listing: None,
         };
         let submission = Submission { client, nonce: 0, spec, valid_until: Height(9) };
         for number in 1..=5 {

@@ -43,6 +43,7 @@ fn order(number: u16, lane: Lane, deadline: u64) -> RunOrder {
         max_price: Amount(1),
         priority_fee: Amount::ZERO,
         expiry: Height(99),
+        listing: None,
     };
     RunOrder {
         job: job(number),

@@ -126,14 +126,17 @@ impl TxAdmission {
         self.deferred.take().map(|deferred| self.offer_since(state, deferred)).collect()
     }
 
-    /// Removes jobs whose queue has filled or whose model is no longer ready. Only builders would notice
-    /// that otherwise, and this node would tell the sender that the job is pending until it expires.
+    /// Removes jobs whose queue has filled, whose model is no longer ready, or whose client or lister is no
+    /// longer a member. Only builders would notice that otherwise, and this node would tell the sender that
+    /// the job is pending until it expires.
     fn drop_refused_jobs(&mut self, state: &State) {
         let params = state.params();
         let is_in_doubt = |tx: &Verified<Tx>| match &tx.message().body {
             TxBody::SubmitJob(job) => {
                 state.queue_len(params.lane_of(&job.spec)) >= params.queue_jobs_max
                     || !state.is_ready(&job.spec.model_root())
+                    || state.check_client(tx.message().signer.address()).is_err()
+                    || job.spec.listing.iter().any(|it| !state.members.contains(&it.member()))
             }
             _ => false,
         };
@@ -215,6 +218,7 @@ const fn is_caused_by_others(error: &TxError) -> bool {
             | TxError::ModelNotRegistered { .. }
             | TxError::ModelNotReady { .. }
             | TxError::ModelTooLargeForHosts { .. }
+            | TxError::Suspended { .. }
             | TxError::RegistryFull { .. }
             | TxError::RentTooHigh { .. }
     )

@@ -62,6 +62,8 @@ impl Deferred {
             (
                 _,
                 TxError::NonceGap { .. }
+                | TxError::MembersOnly { .. }
+                | TxError::UnknownListing { .. }
                 | TxError::ModelNotRegistered { .. }
                 | TxError::ModelNotReady { .. },
             ) if message.key_kind == KeyKind::Wallet && new.source == TxSource::Peer => {

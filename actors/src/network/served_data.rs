@@ -7,13 +7,14 @@ use palisade_net::{BlobAccess, BlobRequest, Chunk, DecidedBlock, NodeInterface, 
 use palisade_protocol::digest::{BlockId, Digest, JobId, ValidatorId};
 use palisade_protocol::snapshot::{SnapshotRequest, SnapshotResponse};
 use palisade_protocol::units::{Height, Round};
-use palisade_storage::blobs::FileChunk;
+use palisade_storage::blobs::{BlobClass, FileChunk};
 use palisade_storage::handle::StorageHandle;
 
-use crate::blob_fetch::Inputs;
-use crate::blob_fetch::inputs::has_open_seat;
+use crate::blob_fetch::{Inputs, access};
 use crate::byzantine::{ByzantineProfile, ByzantineSwitch};
 use crate::network::admission::{AdmissionPolicy, ChainViews};
+use crate::network::genesis_file::GenesisFile;
+use crate::network::manifests::Manifests;
 use crate::network::snapshot_offer;
 
 /// No further block is read for a sync request after this many bytes. It is the size limit of a
@@ -26,17 +27,26 @@ pub(crate) struct ServedData {
     views: ChainViews,
     storage: StorageHandle,
     inputs: Inputs,
+    pub(crate) manifests: Arc<Manifests>,
+    genesis: GenesisFile,
     /// Fault injection that makes this node misbehave. Set after the network has started, because
     /// it uses the network.
     pub(crate) byzantine: OnceLock<ByzantineSwitch>,
 }
 
 impl ServedData {
-    pub(crate) fn new(views: &ChainViews, storage: &StorageHandle, inputs: &Inputs) -> Arc<Self> {
+    pub(crate) fn new(
+        views: &ChainViews,
+        storage: &StorageHandle,
+        inputs: &Inputs,
+        genesis: GenesisFile,
+    ) -> Arc<Self> {
         Arc::new(Self {
             views: views.clone(),
             storage: storage.clone(),
             inputs: inputs.clone(),
+            manifests: Manifests::new(),
+            genesis,
             byzantine: OnceLock::new(),
         })
     }
@@ -108,20 +118,22 @@ impl palisade_net::Chain for ServedData {
 
 impl palisade_net::Blobs for ServedData {
     fn chunk(&self, request: BlobRequest, access: BlobAccess) -> Option<Chunk> {
+        if let Some(chunk) = self.genesis.chunk(request) {
+            return Some(chunk);
+        }
         // Chunks of state-sync snapshots are public and always sent whole, so only offset 0 is valid.
         if let Some(bytes) = self.storage.snapshots().chunk(&request.key) {
             let size = u64::try_from(bytes.len()).unwrap_or(u64::MAX);
             return (request.offset == 0).then_some(Chunk { size, bytes });
         }
-        let input = request.input_piece();
-        let is_allowed = match (input, access) {
-            (None, _) => true,
-            (Some((job, _)), BlobAccess::Peer(validators)) => self.has_seat(&job, &validators),
-            (Some(_), BlobAccess::OwnSentry) => true,
+        let is_allowed = match access {
+            BlobAccess::Peer(validators) => self.may_read(request, &validators),
+            BlobAccess::OwnSentry => true,
         };
         if !is_allowed {
             return None;
         }
+        let input = request.input_piece();
         if let Some(byzantine) = self.byzantine() {
             if input.is_some() && !byzantine.serves_large_inputs() {
                 return None;
@@ -129,18 +141,23 @@ impl palisade_net::Blobs for ServedData {
             // Sleeping is allowed here, because `net` calls this on a thread for blocking reads.
             std::thread::sleep(byzantine.file_delay());
         }
+        let snapshot = self.views.snapshots.borrow().clone();
         if let Some((job, piece)) = input {
-            let snapshot = self.views.snapshots.borrow().clone();
             return self.inputs.piece(&self.storage, &snapshot.state, &job, piece);
         }
+        if access::is_for_leased_manifest(&snapshot.state, request) {
+            let stored = self.storage.blobs().manifest(BlobClass::Model, request.key).ok();
+            let bytes =
+                stored.or_else(|| self.manifests.get_for_peer(&snapshot.state, request.key))?;
+            return Some(Chunk { size: bytes.len() as u64, bytes });
+        }
         let FileChunk { size, bytes } =
-            self.storage.blobs().public_chunk(request.key, request.offset).ok()?;
+            self.storage.blobs().model_chunk(request.key, request.offset).ok()?;
         Some(Chunk { size, bytes })
     }
 
-    fn has_seat(&self, job: &JobId, validators: &[ValidatorId]) -> bool {
-        let state = &self.views.snapshots.borrow().state;
-        validators.iter().any(|validator| has_open_seat(state, job, validator))
+    fn may_read(&self, request: BlobRequest, validators: &[ValidatorId]) -> bool {
+        access::may_read(&self.views.snapshots.borrow().state, request, validators)
     }
 
     fn has_input_of_waiting_job(&self, job: &JobId) -> bool {

@@ -5,6 +5,7 @@
 //! wait there.
 
 use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -40,6 +41,7 @@ use crate::jobs::host::Host;
 use crate::mailbox::inbound_queue;
 use crate::mempool::actor::MempoolActor;
 use crate::network::ban_audit::LoggedBans;
+use crate::network::genesis_file::GenesisFile;
 use crate::network::outputs::Outputs;
 use crate::network::peer_proof::ProofSigner;
 use crate::network::routes::{Routes, Topology};
@@ -56,6 +58,8 @@ use crate::verified_txs::VerifiedTxs;
 /// Arguments of [`start`], provided by the binary.
 pub struct NodeParts {
     pub genesis: Genesis,
+    /// The file of that genesis, which newcomers download.
+    pub genesis_file: PathBuf,
     pub keys: NodeKeys,
     /// The open storage. Its observer must be a [`crate::observer::StorageObserver`] with the same
     /// supervisor.
@@ -132,7 +136,8 @@ pub fn start(mut parts: NodeParts) -> Result<NodeHandle, StartError> {
     let proofs = ProofSigner::new(keys.clone(), &parts.net);
     // With the proofs in the first handshake, peers recognise a restarted validator at once.
     proofs.add_to(&mut parts.net, &snapshot);
-    let served = ServedData::new(&views, &storage, &inputs);
+    let genesis = GenesisFile { chain: parts.genesis.chain_id, path: parts.genesis_file };
+    let served = ServedData::new(&views, &storage, &inputs, genesis);
     let logged_bans = LoggedBans::load(parts.peer_store.as_ref())?;
     let interface = served.node_interface(parts.peer_store);
     let uplink_bytes_per_second = parts.net.uplink_bytes_per_second;
@@ -160,6 +165,7 @@ pub fn start(mut parts: NodeParts) -> Result<NodeHandle, StartError> {
         audit: AuditTrail::new(storage.clone(), supervisor.clone(), registry)?,
         feed: EventFeed::new(restored.recent_events, snapshot.height),
         outputs: Outputs::new(&routes, &storage, &keys, &views.snapshots),
+        manifests: served.manifests.clone(),
         inputs,
         routes,
         snapshots: views.snapshots,
@@ -257,6 +263,7 @@ fn start_actors(
     let inbound = vec![answers, of_validators, of_others];
     mailboxes.blob_fetch.start(&arbiters.blob_fetch, blob_fetch, inbound);
     node.net.spawn(node.outputs.clone().serve(queues.output, node.byzantine.clone()));
+    node.net.spawn(node.manifests.clone().run(node.net.clone()));
     let tiles = TileFetch {
         history: node.storage.history().clone(),
         net: node.net.clone(),

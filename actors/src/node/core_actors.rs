@@ -101,6 +101,7 @@ pub(super) fn blob_fetch(node: &Node, startup: &Startup) -> BlobFetchActor {
         audit: node.audit.clone(),
         network: node.network.clone(),
         storage: node.storage.clone(),
+        manifests: node.manifests.clone(),
         own: node.actors.blob_fetch.clone(),
         jobs: node.actors.jobs.clone(),
         timers: startup.timers.clone(),

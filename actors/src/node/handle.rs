@@ -136,6 +136,12 @@ impl NodeHandle {
         self.node.snapshots.clone()
     }
 
+    /// Gets the encoded manifest of a leased model from peers. `None` if there is no lease, or the manifest
+    /// has not arrived within a second; a later call may then have it.
+    pub async fn fetch_manifest(&self, root: Digest) -> Option<Vec<u8>> {
+        self.node.manifests.get_for_client(&self.snapshot().state, root).await
+    }
+
     /// The events of recent heights.
     #[must_use]
     pub fn feed(&self) -> &EventFeed {

@@ -21,6 +21,7 @@ use crate::execution::pool_link::PoolLink;
 use crate::feed::EventFeed;
 use crate::jobs::host::Host;
 use crate::mempool::MutedAccounts;
+use crate::network::manifests::Manifests;
 use crate::network::outputs::Outputs;
 use crate::network::routes::Routes;
 use crate::network::sender::NetworkSender;
@@ -50,6 +51,7 @@ pub(super) struct Node {
     pub(super) network: NetworkSender,
     pub(super) inputs: Inputs,
     pub(super) outputs: Outputs,
+    pub(super) manifests: Arc<Manifests>,
     pub(super) routes: Routes,
     pub(super) backend: BackendChoice,
     pub(super) engine: Arc<dyn Engine>,

@@ -76,6 +76,11 @@ impl StakingEffects {
                 self.metrics.contradicted.inc();
                 tracing::error!(%job, slash_held_until = %until, "attestation_contradicted");
             }
+            Intent::Removed => {
+                let reason = "this validator's member was expelled, got another account, or has lost the right to validate";
+                let hint = "the node stops its jobs and only follows the chain; its stake unbonds; see `palisade member list`";
+                tracing::error!(height = %snapshot.height, reason, hint, "validator_removed");
+            }
             Intent::Audit { action, body } => {
                 let subject =
                     self.own_validator(snapshot).map(|own| own.to_text()).unwrap_or_default();

@@ -97,6 +97,8 @@ fn only_events_of_the_own_validator_are_audited() {
         (Event::Unjailed { validator: me }, Some("validator_unjailed")),
         (Event::Tombstoned { validator: me, evidence }, Some("validator_tombstoned")),
         (Event::Tombstoned { validator: id(b"other"), evidence }, None),
+        (Event::Removed { validator: me }, Some("validator_removed")),
+        (Event::Removed { validator: id(b"other") }, None),
     ];
     let mut staking = Staking::new(Height(0));
     staking.set_validator(Some(me));
@@ -107,6 +109,7 @@ fn only_events_of_the_own_validator_are_audited() {
             _ => None,
         });
         assert_eq!(found, expected, "{event:?}");
+        assert_eq!(intents.contains(&Intent::Removed), event == Event::Removed { validator: me });
     }
 }
 

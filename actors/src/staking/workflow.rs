@@ -50,7 +50,7 @@ pub enum ValidatorState {
         /// First height at which the validator can be unjailed.
         until: Height,
     },
-    /// The validator has unbonded all its stake.
+    /// The validator has unbonded all its stake, or its member has lost the right to validate.
     Gone,
     /// The validator was removed permanently for equivocation.
     Tombstoned { evidence: EvidenceId },
@@ -96,7 +96,7 @@ impl ValidatorStatus {
         let needed = state.params().self_bond_min;
         let validator_state = match (row.exit, row.jail) {
             (Some(Exit::Tombstoned(evidence)), _) => ValidatorState::Tombstoned { evidence },
-            (Some(Exit::Gone), _) => ValidatorState::Gone,
+            (Some(Exit::Gone | Exit::Removed), _) => ValidatorState::Gone,
             (None, Some(jail)) => ValidatorState::Jailed { until: jail.until },
             (None, None) if row.self_bond() < needed => ValidatorState::BelowMinBond { needed },
             (None, None) if !row.is_active(needed) => {
@@ -148,6 +148,8 @@ pub enum Intent {
         /// The first height at which the slash can be executed.
         until: Height,
     },
+    /// Alert the operator: the other members have removed this validator, or its right has ended.
+    Removed,
     /// Store this height as processed by the actor.
     SaveHeight(Height),
 }
@@ -226,6 +228,7 @@ impl Staking {
             | Event::Proposed { validator, .. }
             | Event::Voted { validator, .. }
             | Event::Slashed { validator, .. }
+            | Event::Removed { validator }
             | Event::Tombstoned { validator, .. } => validator,
             _ => return false,
         };
@@ -241,6 +244,9 @@ impl Staking {
         if let (Event::SlashHeld { job: Some(job), until, .. }, true) = (event, own) {
             intents.push(Intent::Contradicted { job: *job, until: *until });
         }
+        if let (Event::Removed { .. }, true) = (event, own) {
+            intents.push(Intent::Removed);
+        }
         let action = match event {
             Event::AvailabilityChanged { .. } => "validator_availability_changed",
             Event::SlashHeld { .. } => "validator_slash_held",
@@ -249,6 +255,7 @@ impl Staking {
             Event::Activated { .. } => "validator_activated",
             Event::Slashed { .. } => "validator_slashed",
             Event::Tombstoned { .. } => "validator_tombstoned",
+            Event::Removed { .. } => "validator_removed",
             Event::KeysRotated { .. } => "validator_keys_rotated",
             Event::PeerChanged { .. } => "validator_peer_changed",
             Event::PayoutChanged { .. } => "validator_payout_changed",

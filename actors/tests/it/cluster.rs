@@ -83,6 +83,8 @@ pub(crate) fn genesis(validators: u8) -> Genesis {
         conformance: palisade_protocol::engine::CONFORMANCE_DIGEST,
         history: Frontier::new(),
         leases: Vec::new(),
+        members: Vec::new(),
+        listings: Vec::new(),
         protocol: 1,
         reward_pool: Amount::ZERO,
         guardian: None,

@@ -73,6 +73,7 @@ impl Job {
             max_price: Amount::pal(2),
             priority_fee: Amount::ZERO,
             expiry,
+            listing: None,
         };
         let id = spec.job_id(&chain, &key.public().address(), nonce);
         let body = TxBody::SubmitJob(SubmitJob { spec });

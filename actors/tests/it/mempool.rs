@@ -131,6 +131,7 @@ impl Chain {
             max_price: Amount::pal(1),
             priority_fee: Amount::ZERO,
             expiry: Height(40),
+            listing: None,
         };
         self.signed(nonce, TxBody::SubmitJob(SubmitJob { spec }))
     }

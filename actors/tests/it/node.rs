@@ -116,6 +116,7 @@ pub(crate) fn start_node(
     configure(index, &mut net);
     let handle = palisade_actors::node::start(NodeParts {
         genesis: genesis.clone(),
+        genesis_file: data.join("genesis.toml"),
         keys,
         storage,
         recovered,

@@ -95,6 +95,7 @@ pub(crate) fn submit_with(cluster: &Cluster, client: u8, tensor: [u8; 4]) -> Amo
         max_price,
         priority_fee: Amount::ZERO,
         expiry: cluster.node(0).snapshot().height.plus(100),
+        listing: None,
     };
     let body = TxBody::SubmitJob(SubmitJob { spec });
     cluster.submit(0, &wallet(client), body);

@@ -56,7 +56,7 @@ impl Blobs for WithoutChain {
         None
     }
 
-    fn has_seat(&self, _: &JobId, _: &[ValidatorId]) -> bool {
+    fn may_read(&self, _: BlobRequest, _: &[ValidatorId]) -> bool {
         false
     }
 
@@ -157,8 +157,9 @@ pub trait Blobs: Send + Sync + 'static {
     /// or a whole manifest.
     /// `None` if this node does not have the blob, or the peer has no access to it.
     fn chunk(&self, request: BlobRequest, access: BlobAccess) -> Option<Chunk>;
-    /// Whether one of these validators has a seat in the job. Must not block.
-    fn has_seat(&self, job: &JobId, validators: &[ValidatorId]) -> bool;
+    /// Whether a peer that belongs to these validators may have this piece, if a sentry has to get it from
+    /// another node. Must not block.
+    fn may_read(&self, request: BlobRequest, validators: &[ValidatorId]) -> bool;
     /// Whether this node has the input of a job that it has not seen start. A validator that asks for
     /// the input is probably some blocks ahead.
     fn has_input_of_waiting_job(&self, _job: &JobId) -> bool {
@@ -169,13 +170,13 @@ pub trait Blobs: Send + Sync + 'static {
     fn has_hash(&self, bytes: &[u8], hash: &Digest) -> bool;
 }
 
-/// Who requests a blob. Any peer may read models and state snapshots.
+/// Who requests a blob. Any peer may read state snapshots.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BlobAccess {
-    /// A peer that has proved to belong to these validators, none if it is an unstaked peer. It may read
-    /// the inputs of the jobs in which they have seats.
+    /// A peer that has proved to belong to these validators, none if it is an unstaked peer.
+    /// [`Blobs::may_read`] says which models and inputs it gets.
     Peer(Vec<ValidatorId>),
-    /// A sentry of this validator, which has checked the seat of the peer that it relays for.
+    /// A sentry of this validator, which has checked the rights of the peer that it relays for.
     OwnSentry,
 }
 

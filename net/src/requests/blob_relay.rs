@@ -3,8 +3,8 @@
 //!
 //! The sentry relays requests for blobs that it lacks. A request from a validator behind the sentry
 //! goes to the other peers, the *outside* peers. A request from an outside peer goes to the
-//! validators behind the sentry, but only if that peer itself belongs to a validator. A request
-//! for an input is relayed only for a validator with a seat in the job, because the next peer sees
+//! validators behind the sentry, but only if that peer itself belongs to a validator. In both
+//! directions the sentry checks that the requester may have the file, because the next peer sees
 //! only the sentry ([`crate::BlobAccess`]). The peers that a request goes to are its *sources*.
 //!
 //! The source of the file's last piece is asked first, and then more and more validators at once.
@@ -239,9 +239,7 @@ impl BlobRelay {
         let private = &self.env.config.private_peers;
         !private.is_empty()
             && (private.contains(peer) || peers.is_validator(peer))
-            && request.input_piece().is_none_or(|(job, _)| {
-                self.env.node.blobs.has_seat(&job, &peers.validators_of(peer))
-            })
+            && self.env.node.blobs.may_read(request, &peers.validators_of(peer))
     }
 
     /// Asks `more` further validators, or the unstaked peers if it is their turn. Ends the request if

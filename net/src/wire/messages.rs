@@ -180,7 +180,7 @@ pub(crate) type SyncResponse = List<DecidedBlock, SYNC_BLOCKS_MAX>;
 /// The bit of [`BlobRequest::offset`] that marks a request for an input.
 const INPUT_BIT: u64 = 1 << 63;
 
-/// Request for a chunk of a public blob, such as a model, or for a [piece of an input](Self::input).
+/// Request for a chunk of a model or snapshot, or for a [piece of an input](Self::input).
 /// On the wire, an optional hash follows it ([`crate::NetHandle::fetch_piece`]).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct BlobRequest {

@@ -119,7 +119,7 @@ impl Catalog {
         chunks.iter().partition(|key| take(key))
     }
 
-    /// Whether the sender need not send the file: it is public, or this sender has sent it before.
+    /// Whether the sender need not send the file: it is a stored model, or this sender has sent it before.
     fn has_file_for(&self, sender: Sender, manifest: &CheckedManifest) -> Result<bool, BlobError> {
         let stored = |class, root| self.manifests.get(&(class, root));
         match manifest.class {

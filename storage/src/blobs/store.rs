@@ -197,12 +197,12 @@ impl BlobStore {
         Ok(FileChunk { size: file.size, bytes })
     }
 
-    /// Reads what anybody may ask for: the manifest of a model by its root, or a chunk of a model
-    /// by the hash of its file.
+    /// Reads the manifest of a model by its root, or a chunk of a model by the hash of its file. It never
+    /// finds an input. The caller decides who may have the model.
     ///
     /// # Errors
     /// As [`Self::chunk`].
-    pub fn public_chunk(&self, key: Digest, offset: u64) -> Result<FileChunk, BlobError> {
+    pub fn model_chunk(&self, key: Digest, offset: u64) -> Result<FileChunk, BlobError> {
         let root = self.catalog().root_of_file(BlobClass::Model, key);
         match (root, offset) {
             (Some(root), _) => self.chunk(BlobClass::Model, root, offset),

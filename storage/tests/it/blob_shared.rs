@@ -28,7 +28,7 @@ fn no_manifest_makes_a_file_of_chunks_that_others_have_sent() {
             // The answer does not even show that the input is stored.
             assert_eq!(store.put_manifest(client(2), &input(file.clone())).unwrap().1, file.chunks);
             for key in [file.sha256, root] {
-                assert!(matches!(store.public_chunk(key, 0), Err(BlobError::Missing { .. })));
+                assert!(matches!(store.model_chunk(key, 0), Err(BlobError::Missing { .. })));
             }
         }
         assert!(store.contains(Input, root) && !store.contains(Model, root));
@@ -43,7 +43,7 @@ fn a_model_is_stored_once_under_all_its_names() {
     upload_model(&store, client(1), &bytes);
     let manifest = model("alias", FileDigest::of(&bytes));
     let (alias, missing) = store.put_manifest(client(2), &manifest).unwrap();
-    assert_eq!((missing, store.public_chunk(alias, 0).unwrap().bytes), (Vec::new(), manifest));
+    assert_eq!((missing, store.model_chunk(alias, 0).unwrap().bytes), (Vec::new(), manifest));
     upload_model(&store, client(3), &bytes);
     assert_eq!((count_files(dir.path(), "models"), count_files(dir.path(), "tmp")), (3, 0));
 }

@@ -73,7 +73,9 @@ fn statement(job: u64, height: u64) -> Statement {
         time_ms: TimeMs(500 * height),
         job: id(job),
         client: CLIENT,
+        client_name: None,
         model_root: hash("model", 0),
+        listing: None,
         input_root: hash("input", job),
         limits: JobLimits { fuel, output_bytes: 1 << 18, memory_bytes: 1 << 30 },
         engine: 1,
@@ -82,7 +84,9 @@ fn statement(job: u64, height: u64) -> Statement {
         run: Some(Run { result_root, output_bytes, fuel }),
         cost_max: Amount(job),
         is_contested: false,
-        attesters: validators(job).map(|validator| Attester { validator, power: 1_000 }).to_vec(),
+        attesters: validators(job)
+            .map(|validator| Attester { validator, name: None, power: 1_000 })
+            .to_vec(),
         total_power: 4_000,
     }
 }

@@ -69,7 +69,7 @@ fn a_full_queue_refuses_at_once() {
     let refused =
         (0..palisade_storage::handle::BLOB_QUEUE + 2).find_map(|_| handle.with_blobs(|_| {}).err());
     assert_eq!(refused, Some(QueueError::Full(StorageThread::Blobs)));
-    let read = handle.blobs().public_chunk(digest("none"), 0);
+    let read = handle.blobs().model_chunk(digest("none"), 0);
     assert!(matches!(read, Err(BlobError::Missing { .. })), "a read does not wait for the thread");
     release.send(()).unwrap();
     storage.close().unwrap();

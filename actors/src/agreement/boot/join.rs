@@ -4,6 +4,7 @@
 //! it runs a temporary network instance, which serves no blocks. The pure `snapshot_fetch` module
 //! chooses the requests and checks the responses; this module does the I/O.
 
+mod block_fallback;
 mod offer;
 mod root_check;
 mod snapshot_fetch;
@@ -19,11 +20,11 @@ use palisade_net::{
     Offence, PeerId, PeerStore, Role, SnapshotEvent, ValidatorIdentity,
 };
 use palisade_protocol::block::Header;
-use palisade_protocol::codec::decode_canonical;
+use palisade_protocol::codec::{decode_canonical, encode};
 use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::genesis::{Genesis, GenesisValidator};
 use palisade_protocol::history::Checkpoint;
-use palisade_protocol::snapshot::{SnapshotManifest, SnapshotRequest};
+use palisade_protocol::snapshot::{SnapshotManifest, SnapshotRequest, SnapshotResponse};
 use palisade_protocol::units::{Height, TimeMs};
 use palisade_storage::handle::StorageHandle;
 use palisade_storage::snapshots::{SnapshotDownload, SnapshotStoreError};
@@ -32,6 +33,7 @@ use tokio::time::{Interval, MissedTickBehavior, interval, timeout};
 
 use super::storage_error;
 use crate::supervisor::{Fatal, HaltReason};
+use block_fallback::BlockFallback;
 use offer::Trust;
 use root_check::RootCheck;
 use snapshot_fetch::{Action, Download, Received, SnapshotFetch, TICK};
@@ -74,20 +76,25 @@ impl JoinSettings<'_> {
 }
 
 /// Fetches a snapshot from peers, and stores it once its root was verified. Waits until a peer has one.
+/// Returns `None` if none has, and this node can get the blocks since the genesis instead.
 pub(super) fn fetch_snapshot(
     genesis: &Genesis,
     storage: &StorageHandle,
     settings: &JoinSettings<'_>,
-) -> Result<SnapshotManifest, Fatal> {
+) -> Result<Option<SnapshotManifest>, Fatal> {
     let runtime = Builder::new_current_thread().enable_time().build().map_err(join_error)?;
     let mut downloader = Downloader::start(genesis, storage, settings)?;
-    let Download { manifest, .. } = runtime.block_on(downloader.run())?;
+    let download = runtime.block_on(downloader.run())?;
     runtime.block_on(downloader.stop_network());
+    let Some(Download { manifest, .. }) = download else {
+        tracing::info!("joining_by_blocks");
+        return Ok(None);
+    };
     // Record that the block log starts at this height before the snapshot is marked complete,
     // so that a node that is interrupted here does not request earlier blocks.
     storage.blocks().keep_from(manifest.height).map_err(storage_error)?;
     downloader.files.finish(manifest.clone()).map_err(storage_error)?;
-    Ok(manifest)
+    Ok(Some(manifest))
 }
 
 /// Connects [`SnapshotFetch`] to the network and to storage.
@@ -96,6 +103,9 @@ struct Downloader {
     queues: EventQueues,
     files: SnapshotDownload,
     fetch: SnapshotFetch,
+    fallback: BlockFallback,
+    /// Whether this node's block log can begin with the first block.
+    can_use_blocks: bool,
     /// The nodes that genesis names. Unlike a peer's proof, they outlast a rotation of the session key.
     founders: HashMap<PeerId, ValidatorId>,
 }
@@ -162,8 +172,10 @@ impl Downloader {
             snapshot_min: own_snapshot.unwrap_or_default(),
         };
         let sentries = settings.net.sentries.iter().copied().collect();
+        let fallback = BlockFallback::new(trust.height());
+        let can_use_blocks = storage.blocks().first() <= Height(1);
         let fetch = SnapshotFetch::new(trust, sentries, stored);
-        Ok(Self { net, queues, files, fetch, founders })
+        Ok(Self { net, queues, files, fetch, fallback, can_use_blocks, founders })
     }
 
     /// Ends the network, so that the node can start its own with the same identity.
@@ -175,12 +187,16 @@ impl Downloader {
         }
     }
 
-    /// Runs until the stored chunks of a download have its certified state root.
-    async fn run(&mut self) -> Result<Download, Fatal> {
+    /// Runs until the stored chunks of a download have its certified state root, or until it is clear
+    /// that there are only blocks.
+    async fn run(&mut self) -> Result<Option<Download>, Fatal> {
         let (mut fetch_ticks, mut logs) = (ticks(TICK), ticks(LOG_INTERVAL));
         let mut ended = self.net.ended();
         let mut check: Option<RootCheck> = None;
         loop {
+            if self.can_use_blocks && self.fallback.is_due() && !self.fetch.has_had_offer() {
+                return Ok(None);
+            }
             self.perform_actions()?;
             // One check runs at a time, because each can take 64 MiB.
             let due = self.fetch.download_to_check();
@@ -201,7 +217,7 @@ impl Downloader {
                     if let Err(detail) = outcome? {
                         self.fetch.reject(id).into_iter().for_each(|peer| self.report(peer, &detail));
                     } else if let Some(download) = self.fetch.accept(id) {
-                        return Ok(download);
+                        return Ok(Some(download));
                     }
                 }
                 _ = fetch_ticks.tick() => self.fetch.tick(),
@@ -256,16 +272,24 @@ impl Downloader {
 
     fn on_peer_event(&mut self, event: &ConsensusEvent) {
         match event {
-            ConsensusEvent::PeerUp { peer, validator, .. } => {
+            ConsensusEvent::PeerUp { peer, validator, tip, .. } => {
+                self.fallback.tip_received(*peer, tip);
                 self.fetch.add_peer(*peer, validator.or_else(|| self.founders.get(peer).copied()));
             }
-            ConsensusEvent::PeerDown { peer } => self.fetch.remove_peer(peer),
+            ConsensusEvent::PeerStatus { peer, tip } => self.fallback.tip_received(*peer, tip),
+            ConsensusEvent::PeerDown { peer } => {
+                self.fallback.remove_peer(peer);
+                self.fetch.remove_peer(peer);
+            }
             _ => {}
         }
     }
 
     fn on_offer(&mut self, event: &SnapshotEvent) -> Result<(), Fatal> {
         let SnapshotEvent { peer, id, response } = event;
+        if *response == Some(encode(&SnapshotResponse::Unavailable)) {
+            self.fallback.refusal_received(peer);
+        }
         let chunks_max = self.files.chunks_max().map_err(storage_error)?;
         let received =
             self.fetch.offer_received(*peer, Height(*id), response.as_deref(), chunks_max);

@@ -25,7 +25,7 @@ pub(super) enum StateDatabase {
 }
 
 /// Rebuilds the state from the first snapshot that is intact and fits the block log, or from genesis. If
-/// neither is followed by the necessary blocks, fetches a snapshot from peers.
+/// neither is followed by the necessary blocks, fetches a snapshot from peers, if they have one.
 pub(super) fn rebuild(
     genesis: &Genesis,
     storage: &StorageHandle,
@@ -60,13 +60,14 @@ pub(super) fn rebuild(
             }
         }
     }
-    if first <= Height::ZERO.next() && leads_to_checkpoint(Height::ZERO) {
+    let has_all_blocks = first <= Height::ZERO.next() && leads_to_checkpoint(Height::ZERO);
+    let fetched = if has_all_blocks { None } else { fetch_snapshot(genesis, storage, join)? };
+    let Some(manifest) = fetched else {
         set_old_state_aside(storage, database)?;
         return replay_blocks(storage, store_genesis(genesis, storage)?);
-    }
+    };
     // The fetched snapshot is certified. If it cannot be loaded or does not fit this node's blocks,
     // a snapshot from another peer would fail as well, so there is no second attempt.
-    let manifest = fetch_snapshot(genesis, storage, join)?;
     let state = load_snapshot(genesis, storage, &manifest)?;
     restore_state(storage, state, &mut database)
 }

@@ -234,6 +234,11 @@ impl SnapshotFetch {
         self.peers.len()
     }
 
+    /// Whether any peer has proved that there is a snapshot that fits the disk.
+    pub(super) const fn has_had_offer(&self) -> bool {
+        self.first_offer_at.is_some()
+    }
+
     /// Number of chunks that the most advanced download lacks; `None` if there is no offer.
     pub(super) fn chunks_left(&self) -> Option<usize> {
         let downloads = self.downloads.values();

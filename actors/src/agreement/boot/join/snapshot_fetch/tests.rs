@@ -105,6 +105,8 @@ fn genesis() -> Genesis {
         guardian: None,
         history: leaves(0).collect(),
         leases: Vec::new(),
+        members: Vec::new(),
+        listings: Vec::new(),
         params: Params::local(),
         accounts: Vec::new(),
         validators: Vec::new(),
