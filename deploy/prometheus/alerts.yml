@@ -192,12 +192,12 @@ groups:
           impact: "It may be decided without us."
           runbook_url: docs/operations/runbooks.md#proposal-awaits-vote
       - alert: PalisadeVotingPowerHigh
-        expr: palisade_validator_power_ratio >= 1 / 3
+        expr: palisade_staking_largest_power_ratio > 1 / 3
         for: 5m
         labels: { incident_level: INC-3, severity: ticket }
         annotations:
-          summary: "Our validator has a third of the voting power or more"
-          impact: "The chain stops whenever it is offline, and double signing costs all its stake."
+          summary: "One validator has more than a third of the voting power"
+          impact: "It can stop the chain, and the guarantees for blocks and results depend on its honesty."
           runbook_url: docs/operations/runbooks.md#voting-power-high
       - alert: PalisadePeerSlashHeld
         expr: palisade_slashing_held > 0 unless palisade_validator_held_slash_upal > 0

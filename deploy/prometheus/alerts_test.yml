@@ -341,16 +341,16 @@ tests:
   - name: VotingPowerHigh
     interval: 1m
     input_series:
-      - { series: 'palisade_validator_power_ratio{job="palisade",instance="alice"}', values: '0.34x10' }
-      - { series: 'palisade_validator_power_ratio{job="palisade",instance="bob"}', values: '0.33x10' }
+      - { series: 'palisade_staking_largest_power_ratio{job="palisade",instance="above"}', values: '0.34x10' }
+      - { series: 'palisade_staking_largest_power_ratio{job="palisade",instance="three-equal"}', values: '0.3333333333333333x10' }
     alert_rule_test:
       - eval_time: 8m
         alertname: PalisadeVotingPowerHigh
         exp_alerts:
-          - exp_labels: {"incident_level": "INC-3", "severity": "ticket", "job": "palisade", "instance": "alice"}
+          - exp_labels: {"incident_level": "INC-3", "severity": "ticket", "job": "palisade", "instance": "above"}
             exp_annotations:
-              summary: "Our validator has a third of the voting power or more"
-              impact: "The chain stops whenever it is offline, and double signing costs all its stake."
+              summary: "One validator has more than a third of the voting power"
+              impact: "It can stop the chain, and the guarantees for blocks and results depend on its honesty."
               runbook_url: "docs/operations/runbooks.md#voting-power-high"
   - name: PeerSlashHeld
     interval: 1m

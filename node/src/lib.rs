@@ -13,6 +13,7 @@
 //! chain, `consensus` the BFT agreement, and `actors` the work of a running validator.
 #![forbid(unsafe_code)]
 
+pub mod bootstrap;
 pub mod certificates;
 pub mod config;
 pub mod doctor;

@@ -111,8 +111,13 @@ impl<'a> StoppedChain<'a> {
         Err(Problem::new(ErrorCode::CheckSync, text).hint(hint).into())
     }
 
-    /// The validator with this id, or the only one with this moniker.
+    /// The validator with this id, or that of the member with this name, or the only one with this moniker.
     pub fn find_validator(&self, name: &str) -> Result<ValidatorId> {
+        let member = name.parse().ok().and_then(|name| self.state.members.get(&name));
+        if let Some(member) = member {
+            let unknown = || Problem::new(ErrorCode::ValidatorUnknown, format!("{name} has none"));
+            return Ok(member.validator.ok_or_else(unknown)?);
+        }
         let rows = self.state.validators.iter();
         let mut found = rows.filter(|(id, row)| id.to_text() == name || row.moniker == name);
         match (found.next(), found.next()) {

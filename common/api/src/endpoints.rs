@@ -19,6 +19,7 @@ use crate::history::{
     StateProof,
 };
 use crate::jobs::{Job, JobEvents, JobList, JobPrice, PriceRequest};
+use crate::members::{ListingList, MemberList};
 use crate::models::{ManifestResult, ModelDetails, ModelList};
 use crate::network::{Network, PeerList};
 use crate::openapi::operation::{Operation, Tag};
@@ -127,6 +128,7 @@ const TX_REFUSED: &[ErrorCode] = &[
     JobNotYours,
     JobNotQueued,
     JobPaused,
+    MemberRequired,
 ];
 
 endpoints! {
@@ -286,6 +288,15 @@ endpoints! {
     /// Protocol version, coming upgrade, pause and guardian.
     GetGovernance = GET "/v1/governance" -> Governance in Governance;
 
+    /// The members of the chain, and whether others may use it.
+    ListMembers = GET "/v1/members" -> MemberList in Governance;
+
+    /// The names that members have given to models.
+    ListListings = GET "/v1/listings" -> ListingList in Files
+        .parameter(limit())
+        .parameter(from_listing())
+        .errors(&[ApiBadRequest, ListingUnknown]);
+
     /// Proposals, newest first.
     ListProposals = GET "/v1/proposals" -> ProposalList in Governance;
 
@@ -438,18 +449,19 @@ endpoints! {
         .status(201, "Stored.")
         .errors(UNAUTHORIZED)
         .errors(&[ApiBadRequest, AuthRole, BlobDigest, BlobQuota, StorageFailed, Internal])
-        .errors(&[BlobNoRoom, BlobMissing, ModelNotRegistered]);
+        .errors(&[BlobNoRoom, BlobMissing, ModelNotRegistered, MemberRequired]);
 
     /// Download a chunk of a model.
     ///
     /// `GET /v1/models/{root}` has the size and SHA-256 of a model. No other file is served by its
-    /// hash, not even to the account that has uploaded it.
+    /// hash, not even to the account that has uploaded it. If only members may use the chain, every
+    /// request is refused, whoever has signed it.
     GetChunk = GET "/v1/blobs/{sha256}" in Files
         .parameter(in_path::<wire::Hash>("sha256"))
         .parameter(chunk_offset())
         .bytes()
         .status(200, "At most 256 KiB.")
-        .errors(&[ApiBadRequest, BlobMissing]);
+        .errors(&[ApiBadRequest, ModelPrivate, BlobMissing]);
 
     /// Upload a manifest, and assemble its file from the uploaded chunks.
     ///
@@ -465,7 +477,7 @@ endpoints! {
         .errors(UNAUTHORIZED)
         .errors(&[AuthRole, BlobMissing, ApiBodyTooLarge, ModelRefused, BlobQuota, StorageFailed])
         .errors(&[Internal, BlobNoRoom, ApiOverloaded, BlobAssembling, ApiBadRequest])
-        .errors(&[ModelNotRegistered]);
+        .errors(&[ModelNotRegistered, MemberRequired]);
 
     /// Models that this node stores.
     ListModels = GET "/v1/models" -> ModelList in Files

@@ -10,6 +10,7 @@ use palisade_protocol::digest::{Address, BlockId, Digest, EvidenceId, JobId, TxI
 use palisade_protocol::events::{self as ledger, Domain, JailReason};
 use palisade_protocol::governance::ProposalState;
 use palisade_protocol::job::DeclineReason;
+use palisade_protocol::names::{ListingName, MemberName};
 use palisade_protocol::units::{Amount, Height, TimeMs};
 use serde::{Deserialize, Serialize};
 use utoipa::openapi::schema::{AnyOf, ArrayBuilder, ObjectBuilder, Type};
@@ -175,6 +176,7 @@ events! {
         PayoutChanged { validator: ValidatorId, to: Address } = PayoutChanged { validator, to };
         OperatorReplaced { validator: ValidatorId, from: Address, to: Address }
             = OperatorReplaced { validator, from, to };
+        Removed { validator: ValidatorId } = Removed { validator };
     }
     Escrow(EscrowEvent) {
         Locked { job: JobId, payer: Address, amount: Amount } = Locked { job, payer, amount };
@@ -224,6 +226,14 @@ events! {
         Paused { until: Height } = Paused { until };
         Resumed {} = Resumed {};
         Upgraded { protocol: u32 } = Upgraded { protocol };
+        Admitted { member: MemberName, account: Address, may_validate: bool }
+            = Admitted { member, account, may_validate };
+        Expelled { member: MemberName } = Expelled { member };
+        RightEnded { member: MemberName } = RightEnded { member };
+        WalletOffered { member: MemberName, wallet: Address } = WalletOffered { member, wallet };
+        WalletAccepted { member: MemberName, wallet: Address } = WalletAccepted { member, wallet };
+        WalletRemoved { member: MemberName, wallet: Address } = WalletRemoved { member, wallet };
+        ModelListed { listing: ListingName, model: Digest } = ModelListed { listing, model };
     }
     Chain(ChainEvent) {
         // The height of the block is that of the `Event`.
@@ -292,6 +302,8 @@ members! {
         wire::Hash: BlockId, Digest, EvidenceId, JobId, TxId;
         wire::Address: Address;
         wire::Amount: Amount;
+        wire::ListingName: ListingName;
+        wire::MemberName: MemberName;
         wire::ValidatorId: ValidatorId;
         named::DeclineReason: DeclineReason;
         named::Domain: Domain;

@@ -4,10 +4,13 @@ use std::fmt;
 
 use palisade_protocol::digest::{Address, Digest, ValidatorId};
 use palisade_protocol::governance::{self, ActionFailure, ProposalState};
+use palisade_protocol::names::MemberName;
+use palisade_protocol::params::Params;
 use palisade_protocol::units::{Amount, Height, TimeMs};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::duration::format_duration;
 use crate::wire::{self, schema_tag};
 use crate::{named, printable};
 
@@ -125,6 +128,23 @@ pub enum Action {
     /// Zero blocks end a pause.
     #[schema(title = "SetPause")]
     SetPause { blocks: u64 },
+    /// If a member has this name and another account, that one loses its wallets and its validator.
+    #[schema(title = "Admit")]
+    Admit {
+        #[serde(with = "wire")]
+        #[schema(value_type = wire::MemberName)]
+        name: MemberName,
+        #[serde(with = "wire")]
+        #[schema(value_type = wire::Address)]
+        account: Address,
+        may_validate: bool,
+    },
+    #[schema(title = "Expel")]
+    Expel {
+        #[serde(with = "wire")]
+        #[schema(value_type = wire::MemberName)]
+        name: MemberName,
+    },
 }
 
 /// The new value of a parameter.
@@ -150,36 +170,48 @@ impl From<governance::Action> for Action {
             Signed::CancelUpgrade => Self::CancelUpgrade,
             Signed::CancelSlashes { validators } => Self::CancelSlashes { validators },
             Signed::SetPause { blocks } => Self::SetPause { blocks },
+            Signed::Admit { name, account, may_validate } => {
+                Self::Admit { name, account, may_validate }
+            }
+            Signed::Expel { name } => Self::Expel { name },
         }
     }
 }
 
-/// All that the action does, in words that are safe to print.
-impl fmt::Display for Action {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+impl Action {
+    /// All that the action does, in words that are safe to print. Without the chain's parameters, a period
+    /// can be given only in blocks.
+    #[must_use]
+    pub fn in_words(&self, params: Option<&Params>) -> String {
+        let period = |blocks: u64| match params {
+            Some(params) => format_duration(params.span_of(blocks).0),
+            None => format!("{blocks} blocks"),
+        };
         match self {
             Self::SetParams { changes } => {
                 let changes =
                     changes.iter().map(|it| format!("{} to {}", printable(&it.name), it.value));
-                write!(f, "set {}", joined(changes, ", "))
+                format!("set {}", joined(changes, ", "))
             }
             Self::ScheduleUpgrade { upgrade } => {
-                write!(f, "upgrade to {upgrade}, conformance digest {}", upgrade.conformance)
+                format!("upgrade to {upgrade}, conformance digest {}", upgrade.conformance)
             }
             Self::SetGuardian { addresses, threshold, blocks } => {
-                write!(
-                    f,
-                    "make {threshold} of {} the guardian for {blocks} blocks",
-                    joined(addresses, ", ")
-                )
+                let addresses = joined(addresses, ", ");
+                format!("make {threshold} of {addresses} the guardian for {}", period(*blocks))
             }
-            Self::CancelUpgrade => f.write_str("cancel the pending upgrade"),
+            Self::CancelUpgrade => "cancel the pending upgrade".to_owned(),
             Self::CancelSlashes { validators } => {
                 let ids = joined(validators.iter().map(|id| id.to_text()), ", ");
-                write!(f, "cancel the held slashes for wrong results of {ids}")
+                format!("cancel the held slashes for wrong results of {ids}")
             }
-            Self::SetPause { blocks: 0 } => f.write_str("end the pause"),
-            Self::SetPause { blocks } => write!(f, "pause new jobs for {blocks} blocks"),
+            Self::SetPause { blocks: 0 } => "end the pause".to_owned(),
+            Self::SetPause { blocks } => format!("pause new jobs for {}", period(*blocks)),
+            Self::Admit { name, account, may_validate } => {
+                let right = if *may_validate { "with" } else { "without" };
+                format!("admit {name} with the account {account}, {right} the right to validate")
+            }
+            Self::Expel { name } => format!("expel {name}"),
         }
     }
 }
@@ -188,7 +220,8 @@ fn joined(items: impl IntoIterator<Item: ToString>, separator: &str) -> String {
     items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(separator)
 }
 
-/// A proposal with its tally. Power is that of the height of its submission, in upal.
+/// A proposal with its tally, in upal of voting power. On an open chain that is the power at its submission, and
+/// the yes votes must also reach the threshold in the current set. Where only members validate, it is the current power.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Proposal {
     pub id: u64,
@@ -237,13 +270,19 @@ impl Proposal {
                 "another proposal changed a parameter, so the step became too large"
             }
             ActionFailure::ParamsConflict => "the new values contradict other parameters",
-            ActionFailure::SetTooLarge => "the set had more members than the new validators_max",
+            ActionFailure::SetTooLarge => {
+                "there would have been more validators than validators_max"
+            }
             ActionFailure::UpgradePending => "another upgrade was pending",
             ActionFailure::HeightPassed => "the height of the upgrade had passed",
             ActionFailure::ProtocolNotNewer => "the chain already had this protocol or a newer one",
             ActionFailure::NoUpgrade => "no upgrade was pending",
             ActionFailure::NoHeldSlash => "none of the slashes was still held",
             ActionFailure::NotPaused => "jobs were not paused",
+            ActionFailure::AlreadyMember => "the account already belonged to a member",
+            ActionFailure::UnknownMember => "no member had this name",
+            ActionFailure::TooManyMembers => "the chain had the most members that it can have",
+            ActionFailure::LastValidator => "the chain would have been left without a validator",
         })
     }
 
@@ -284,7 +323,7 @@ pub struct ProposalDetails {
     pub voters: Vec<Voter>,
 }
 
-/// A member of the validator set at a proposal's submission.
+/// A validator that can vote on a proposal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Voter {
     #[serde(with = "wire")]

@@ -37,6 +37,8 @@ macro_rules! by_name {
 }
 
 by_name! {
+    /// Who may validate, submit jobs and get the weights of models.
+    Access = palisade_protocol::params::Access;
     /// How the run ended, on all hosts alike.
     Outcome = palisade_protocol::job::Outcome;
     /// Why a host declined its seat.

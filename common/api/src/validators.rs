@@ -3,6 +3,7 @@
 use palisade_protocol::digest::{Address, JobId, ValidatorId};
 use palisade_protocol::events::{self, JailReason};
 use palisade_protocol::keys::PublicKey;
+use palisade_protocol::names::MemberName;
 use palisade_protocol::tx::UnavailableReason;
 use palisade_protocol::units::{Amount, Fuel, Height, TimeMs};
 use serde::{Deserialize, Serialize};
@@ -11,8 +12,8 @@ use utoipa::ToSchema;
 use crate::evidence::Offence;
 use crate::governance::Deadline;
 use crate::jobs::SeatState;
-use crate::named;
 use crate::wire::{self, names, schema_tag};
+use crate::{named, printable};
 
 /// A registered validator.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -20,8 +21,12 @@ pub struct Validator {
     #[serde(with = "wire")]
     #[schema(value_type = wire::ValidatorId)]
     pub id: ValidatorId,
-    /// Display name.
+    /// A name that its operator has chosen. It is neither unique nor verified.
     pub moniker: String,
+    /// The member that runs it, or did. A vote or the genesis has confirmed this name.
+    #[serde(with = "wire")]
+    #[schema(required, value_type = Option<wire::MemberName>)]
+    pub member: Option<MemberName>,
     #[serde(with = "wire")]
     #[schema(value_type = wire::Address)]
     pub operator: Address,
@@ -107,6 +112,22 @@ pub struct Validator {
     #[serde(with = "wire")]
     #[schema(required, value_type = Option<u64>)]
     pub last_vote: Option<Height>,
+}
+
+impl Validator {
+    /// Its name for people, which is safe to print: that of its member, or else its moniker.
+    ///
+    /// A member's name has a dot, and many characters look like one. So a moniker that is more than a
+    /// plain word is marked, at its start, which remains if the text is cut.
+    #[must_use]
+    pub fn label(&self) -> String {
+        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
+        match &self.member {
+            Some(member) => member.to_string(),
+            None if self.moniker.bytes().all(is_plain) => self.moniker.clone(),
+            None => format!("moniker \"{}\"", printable(&self.moniker)),
+        }
+    }
 }
 
 /// A higher commission that does not apply yet.

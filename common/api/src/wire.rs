@@ -13,6 +13,7 @@
 //! | `TxBody`, `Statement`, `StatementPath`, `LightBlock`, `CheckpointBlock` | canonical encoding in hexadecimal | [`Hex`] |
 //! | `Checkpoint` | `SIZE:ROOT` | [`Checkpoint`] |
 //! | `Height`, `Round`, `Fuel`, `TimeMs`, `ByteLen` | number | `u64`, `u32` |
+//! | `MemberName`, `ListingName` | the name | [`MemberName`], [`ListingName`] |
 //! | `TxKind` | its name | `String` |
 //! | `Option` and `Vec` of these | `null`, array | `Option`, `Vec` |
 //!
@@ -69,6 +70,7 @@ macro_rules! as_text {
 }
 as_text!(Digest, ChainId, BlockId, TxId, JobId, EvidenceId);
 as_text!(digest::Address, keys::PublicKey, history::Checkpoint);
+as_text!(palisade_protocol::names::MemberName, palisade_protocol::names::ListingName);
 
 macro_rules! as_encoding {
     ($($type:ty),*) => {$(
@@ -226,6 +228,10 @@ text_schemas! {
     Address = "^pal1[0-9a-z]{40}$";
     /// Id of a validator, in bech32m.
     ValidatorId = "^palval1[0-9a-z]{59}$";
+    /// Name of a member, which looks like a domain.
+    MemberName = "^[a-z0-9][a-z0-9.-]{2,62}$";
+    /// Name of a listed model: its member, a slash, and the name that the member gave it.
+    ListingName = "^[a-z0-9][a-z0-9.-]{2,62}/[a-z0-9][a-z0-9._-]{0,62}$";
     /// Compressed secp256k1 key in hexadecimal.
     PublicKey = "^0[23][0-9a-f]{64}$";
     /// ECDSA signature, 64 bytes in hexadecimal.

@@ -68,14 +68,15 @@ pub struct NodeSection {
     /// `validator`, `sentry`, `full`, `client` or `seed`.
     pub role: NodeRole,
     /// A recent checkpoint, as `SIZE:ROOT`. A node whose state and stored blocks do not reach it
-    /// fetches a snapshot from its peers instead of applying all blocks from genesis on.
+    /// fetches a snapshot from its peers instead of applying all blocks from genesis on, unless the chain
+    /// has no snapshot yet.
     pub checkpoint: Option<String>,
     /// Runs the doppelganger check on a local chain too. On all other chains it always runs.
     pub local_doppelganger_check: bool,
 }
 
 impl NodeSection {
-    pub(crate) fn parsed_checkpoint(&self) -> Result<Option<Checkpoint>, BadCheckpoint> {
+    pub fn parsed_checkpoint(&self) -> Result<Option<Checkpoint>, BadCheckpoint> {
         self.checkpoint.as_deref().map(str::parse).transpose()
     }
 }

@@ -93,6 +93,10 @@ const KEYS_NEEDED_AND_REMEDY: (&str, &str) = (
     "palisade keys list; palisade keys new --role ROLE; chmod 600",
 );
 
+const MOVE_OPERATOR_KEY: &str = "palisade keys export main --role operator --to operator.json; on the \
+    offline machine, palisade keys import --role operator --keystore operator.json; then shred that file and \
+    keys/operator-main.json here (docs/operations/joining.md)";
+
 fn keys(home: &Home, chain: &Chain, is_validator: bool) -> CheckRow {
     let files = match file::list(&home.keys_dir()) {
         Ok(files) => files,
@@ -119,8 +123,8 @@ fn keys(home: &Home, chain: &Chain, is_validator: bool) -> CheckRow {
     } else if has_dev_key && !chain.genesis.is_local() {
         (Verdict::Fail, "a development key".to_owned())
     } else if count(KeyRole::Operator) > 0 {
-        let text = "the operator's key is on this host".to_owned();
-        (Verdict::Degraded, text)
+        let (text, needed) = ("the operator's key is on this host", KEYS_NEEDED_AND_REMEDY.0);
+        return CheckRow::new("D2 keys", Verdict::Degraded, text, (needed, MOVE_OPERATOR_KEY));
     } else {
         let text = format!("{} keys, all different", files.len());
         (Verdict::Pass, text)

@@ -5,18 +5,23 @@ use palisade_api::accounts::{Account, AccountTransactionList};
 use palisade_api::txs::Transaction;
 
 use super::format::{Format as _, FullId, State, Text};
+use super::names::Names;
 use super::table::{cell, fields, next_page_link, pruning_note, table, tile, tiles};
 
 /// Renders an account with one page of its transactions, or with the reason why the node cannot
 /// list them yet.
-pub(crate) fn account(account: &Account, txs: Result<&AccountTransactionList, &str>) -> Markup {
+pub(crate) fn account(
+    account: &Account,
+    txs: Result<&AccountTransactionList, &str>,
+    names: &Names,
+) -> Markup {
     let rows = txs.iter().flat_map(|list| &list.txs).map(|tx| {
         [
             cell("height", tx.height),
             cell("transaction", tx.id),
             cell("kind", tx.kind.name()),
-            cell("from", tx.from),
-            cell("to", tx.to),
+            cell("from", tx.from.map(|address| names.account(address))),
+            cell("to", tx.to.map(|address| names.account(address))),
             cell("amount", tx.amount),
             cell("error", tx.error.as_ref().map(Text)),
         ]
@@ -28,6 +33,7 @@ pub(crate) fn account(account: &Account, txs: Result<&AccountTransactionList, &s
         (tiles(&[
             tile("balance", "Balance", account.balance, ""),
             tile("nonce", "Nonce", account.nonce, next_nonce),
+            tile("member", "Member", names.member(account.address), "its jobs carry this name"),
         ]))
         section {
             h2 { "Transactions" }
@@ -87,7 +93,7 @@ mod tests {
                 after,
                 covers: crate::pages::samples::COVERS,
             };
-            account(&owner, Ok(&list)).into_string()
+            account(&owner, Ok(&list), &Names::default()).into_string()
         };
         let listed = page(vec![row], Some(TxId::ZERO));
         for part in
@@ -97,7 +103,8 @@ mod tests {
         }
         let empty = page(Vec::new(), None);
         assert!(empty.contains("None in the blocks") && !empty.contains("?after"));
-        let unavailable = account(&owner, Err("the index is being built")).into_string();
+        let unavailable =
+            account(&owner, Err("the index is being built"), &Names::default()).into_string();
         assert!(unavailable.contains("the index is being built"));
         assert!(!unavailable.contains("None in the blocks"));
     }

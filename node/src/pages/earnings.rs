@@ -56,7 +56,7 @@ fn row(validator: &Validator, scale: Scale) -> Markup {
             (bar(class, ends[0], ends[1]))
         }
     };
-    let name = validator_link(validator.id, Some(&validator.moniker));
+    let name = validator_link(validator);
     lane(&name, &bars, &total(earned).format())
 }
 

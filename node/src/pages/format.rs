@@ -5,6 +5,7 @@ use std::fmt::Display;
 
 use maud::{Markup, html};
 use palisade_api::amount::format_pal;
+use palisade_api::duration::format_duration;
 use palisade_api::id_prefix::PREFIX_DIGITS_MIN;
 use palisade_api::printable;
 use palisade_protocol::digest::{Address, EvidenceId, JobId, TxId};
@@ -188,21 +189,9 @@ fn size(ByteLen(bytes): ByteLen) -> String {
 fn time(ms: u64, now_ms: u64) -> Markup {
     html! {
         time title=(rfc3339(ms / 1_000)) {
-            @if ms > now_ms { "in " (duration(ms - now_ms)) } @else { (duration(now_ms - ms)) " ago" }
+            @let distance = format_duration(ms.abs_diff(now_ms));
+            @if ms > now_ms { "in " (distance) } @else { (distance) " ago" }
         }
-    }
-}
-
-/// Formats a duration in the largest unit that fits into it at least twice.
-pub(super) fn duration(ms: u64) -> String {
-    // Length in seconds and symbol of each unit, largest first.
-    const UNITS: [(u64, &str); 3] = [(86_400, "d"), (3_600, "h"), (60, "min")];
-    let seconds = ms / 1_000;
-    let unit = UNITS.iter().find(|(length, _)| seconds / length >= 2);
-    match unit {
-        Some((length, name)) => format!("{} {name}", seconds / length),
-        None if seconds < 10 => format!("{seconds}.{} s", ms % 1_000 / 100),
-        None => format!("{seconds} s"),
     }
 }
 
@@ -211,20 +200,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn durations_have_one_unit() {
-        for (ms, expected) in [
-            (0, "0.0 s"),
-            (560, "0.5 s"),
-            (9_999, "9.9 s"),
-            (10_000, "10 s"),
-            (119_999, "119 s"),
-            (120_000, "2 min"),
-            (7_199_000, "119 min"),
-            (7_200_000, "2 h"),
-            (172_800_000, "2 d"),
-        ] {
-            assert_eq!(duration(ms), expected, "{ms}");
-        }
+    fn times_are_relative_to_now() {
         let shown = |ms| time(ms, 100_000).into_string();
         let expected = "<time title=\"1970-01-01T00:01:30Z\">10 s ago</time>";
         assert_eq!(shown(90_000), expected);

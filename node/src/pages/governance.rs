@@ -1,12 +1,13 @@
 //! Explorer pages for proposals: what they change, who has voted, and when they are decided.
 
 use maud::{Markup, html};
-use palisade_api::chain::ChainParams;
 use palisade_api::governance::{Action, Deadline, Governance, Proposal, ProposalDetails};
+use palisade_api::members::MemberList;
+use palisade_protocol::params::Params;
 
 use super::chart::Meter;
 use super::format::{Format, Link, State, Text};
-use super::names::{Names, validator_link};
+use super::names::Names;
 use super::scale::Fraction;
 use super::table::{cell, fields, table};
 
@@ -16,7 +17,7 @@ impl Format for Deadline {
     }
 }
 
-pub(crate) fn list(governance: &Governance, proposals: &[Proposal]) -> Markup {
+pub(crate) fn list(governance: &Governance, proposals: &[Proposal], params: &Params) -> Markup {
     let rows = proposals.iter().map(|proposal| {
         [
             cell("proposal", Link("/proposals/", proposal.id)),
@@ -25,7 +26,7 @@ pub(crate) fn list(governance: &Governance, proposals: &[Proposal]) -> Markup {
             cell("yes", proposal.yes),
             cell("needed", proposal.needed),
             cell("decided", &proposal.due),
-            cell("action", Text(&proposal.action)),
+            cell("action", proposal.action.in_words(Some(params))),
         ]
     });
     let guardian = governance.guardian.as_ref().map(|guardian| {
@@ -59,12 +60,13 @@ fn approval(proposal: &Proposal) -> Meter {
 
 pub(crate) fn show(
     ProposalDetails { proposal, voters, .. }: &ProposalDetails,
-    current: &ChainParams,
+    params: &Params,
+    members: &MemberList,
     names: &Names,
 ) -> Markup {
     let votes = voters.iter().map(|voter| {
         [
-            cell("validator", validator_link(voter.validator, Some(&voter.moniker))),
+            cell("validator", names.validator(voter.validator)),
             cell("vote", voter.vote()),
             cell("power", voter.power),
         ]
@@ -74,9 +76,11 @@ pub(crate) fn show(
             (State(proposal.state.name()).format()) " " (proposal.outlook()) " " (proposal.due.format())
             @if let Some(reason) = proposal.failure_text() { ": " (reason) }
         }
+        @let warning = members.warning_about(&proposal.action).filter(|_| proposal.state.is_open());
+        p #warning { @if let Some(warning) = warning { strong { "Warning: " } (warning) "." } }
         section #proposal {
             (fields(&[
-                cell("action", Text(&proposal.action)),
+                cell("action", proposal.action.in_words(Some(params))),
                 cell("proposer", names.validator(proposal.proposer)),
                 cell("submitted", proposal.submitted),
                 cell("text hash", html! { code { (proposal.text_hash) } }),
@@ -90,7 +94,7 @@ pub(crate) fn show(
         @if let Action::SetParams { changes } = &proposal.action {
             @let rows = changes.iter().map(|change| [
                 cell("parameter", &change.name),
-                cell("now", current.params.get(&change.name)),
+                cell("now", params.get(&change.name)),
                 cell("proposed", change.value),
             ]);
             section { h2 { "Changes" } (table("changes", rows, "None.")) }

@@ -58,7 +58,7 @@ pub(crate) fn show(status: &Status, requested: Option<&Result<Checkpoint, Proble
                         }
                     }
                 }
-                pre { "palisade chain mirror DIR" }
+                pre { "palisade site DIR --origin NAME" }
             }
         }
     }

@@ -10,7 +10,7 @@ use palisade_protocol::units::ByteLen;
 
 use super::chart::Meter;
 use super::format::{Format as _, FullId, Id, State};
-use super::names::{Names, validator_link};
+use super::names::Names;
 use super::scale::Fraction;
 use super::table::{Cell, cell, fields, next_page_link, pruning_note, table, tile, tiles};
 use super::timeline::{self, is_final_without_half, seat_state, tally, threshold};
@@ -23,7 +23,7 @@ pub(crate) fn list(list: &JobList, names: &Names) -> Markup {
             cell("model", names.model(job.model_root)),
             cell("state", State(job.state.name())),
             cell("attested stake", attested_share(job)),
-            cell("client", job.client),
+            cell("client", names.account(job.client)),
             cell("cost", job.cost),
             cell("included", job.inclusion_height),
             cell("ended", job.end_height),
@@ -70,16 +70,16 @@ pub(crate) fn show(job: &Job, events: &[Event], names: &Names) -> Markup {
                 } @else if job.seats.is_empty() {
                     p { "No validator was called." }
                 } @else {
-                    (timeline::show(job, events))
+                    (timeline::show(job, events, names))
                 }
             }
         }
-        section { h2 { "Seats" } (seats(job, events)) }
+        section { h2 { "Seats" } (seats(job, events, names)) }
         div #dispute {
             @if job.contested { section { h2 { "Dispute" } (answers(job)) } }
         }
         div.columns {
-            section #result { h2 { "Request and result" } (request_and_result(job)) }
+            section #result { h2 { "Request and result" } (request_and_result(job, names)) }
             section #escrow {
                 h2 { "Escrow" }
                 (fields(&[
@@ -137,9 +137,9 @@ fn summary(job: &Job, names: &Names) -> Markup {
     ])
 }
 
-fn request_and_result(job: &Job) -> Markup {
+fn request_and_result(job: &Job, names: &Names) -> Markup {
     fields(&[
-        cell("client", job.client),
+        cell("client", names.account(job.client)),
         cell("input", Id(job.input)),
         cell("outcome", job.answer.map(|answer| answer.outcome.name())),
         cell("result root", job.answer.map(|answer| Id(answer.result_root))),
@@ -173,14 +173,14 @@ fn support(job: &Job) -> Markup {
     }
 }
 
-fn seats(job: &Job, events: &[Event]) -> Markup {
+fn seats(job: &Job, events: &[Event], names: &Names) -> Markup {
     let rows = job.seats.iter().map(|seat| {
         let result = match seat.declined {
             Some(reason) => reason.name().format(),
             None => seat.answer.map(|answer| Id(answer.result_root)).format(),
         };
         [
-            cell("validator", validator_link(seat.validator, seat.moniker.as_deref())),
+            cell("validator", names.validator(seat.validator)),
             cell("stake", seat.stake),
             cell("call", if seat.first_call { "first" } else { "later" }),
             cell("called", seat.called_height),
@@ -249,6 +249,7 @@ fn event_row(event: &Event, names: &Names) -> [Cell; 5] {
 #[cfg(test)]
 mod tests {
     use palisade_api::jobs::{JobListSchema, Seat, SeatState};
+    use palisade_api::validators::Validator;
     use palisade_protocol::job::DeclineReason;
     use palisade_protocol::units::{Amount, Height};
 
@@ -269,7 +270,9 @@ mod tests {
     }
 
     fn assert_shows(job: &Job, parts: &[&str]) {
-        let page = show(job, &[], &Names::new(&[], &[samples::model(0, "<i>")])).into_string();
+        let validator = Validator { moniker: "<b>".to_owned(), ..samples::validator(1) };
+        let names = Names::new(&[validator], &[samples::model(0, "<i>")]);
+        let page = show(job, &[], &names).into_string();
         for part in parts {
             assert!(page.contains(part), "{part}: {page}");
         }
@@ -277,7 +280,7 @@ mod tests {
 
     #[test]
     fn seats_have_lanes_from_call_to_attestation() {
-        let paid = Seat { moniker: Some("<b>".to_owned()), paid: Amount(10_000), ..attested(1, 1) };
+        let paid = Seat { paid: Amount(10_000), ..attested(1, 1) };
         let declined = Seat {
             first_call: false,
             called_height: Height(13),

@@ -25,6 +25,7 @@ mod format;
 pub(crate) mod governance;
 pub(crate) mod history;
 pub(crate) mod jobs;
+pub(crate) mod members;
 pub(crate) mod models;
 mod names;
 pub(crate) mod network;
@@ -51,10 +52,11 @@ pub(crate) use names::Names;
 pub(crate) use overview::Overview;
 
 /// Path and label of each navigation link, and how the JSON sources of its pages begin.
-const NAVIGATION: [(&str, &str, &str); 13] = [
+const NAVIGATION: [(&str, &str, &str); 14] = [
     ("/", "Overview", "/v1/status"),
     ("/jobs", "Jobs", "/v1/jobs"),
     ("/models", "Models", "/v1/models"),
+    ("/members", "Members", "/v1/members"),
     ("/validators", "Validators", "/v1/validators"),
     ("/blocks", "Blocks", "/v1/blocks"),
     ("/history", "History", "/v1/history"),
@@ -114,8 +116,8 @@ fn header(source: &str, status: Option<&Status>) -> Markup {
                 }
             }
             form #search action="/search" role="search" {
-                input type="search" name="q" aria-label="Height, id, address or moniker"
-                    placeholder="Height, id, address or moniker";
+                input type="search" name="q" aria-label="Height, id, address or name"
+                    placeholder="Height, id, address or name";
                 button { "Search" }
             }
             nav {

@@ -7,7 +7,7 @@ use palisade_protocol::units::ByteLen;
 
 use super::chart::Meter;
 use super::format::{Format as _, FullId, Id, State, Text};
-use super::names::{Names, model_link, validator_link};
+use super::names::{Names, model_link};
 use super::scale::Fraction;
 use super::table::{cell, fields, next_page_link, table, tile, tiles};
 
@@ -60,13 +60,10 @@ fn held_share(lease: &Lease) -> Meter {
     Meter { value, threshold: Some(Fraction::of(1, 2)) }
 }
 
-/// Renders a model's lease and holders, and its `details` if this node stores its file.
-pub(crate) fn show(lease: &Lease, details: Option<&ModelDetails>) -> Markup {
+/// Renders a model's lease and holders, and its `details` if this node has its manifest.
+pub(crate) fn show(lease: &Lease, details: Option<&ModelDetails>, names: &Names) -> Markup {
     let holders = lease.holders.iter().map(|holder| {
-        [
-            cell("validator", validator_link(holder.validator, Some(&holder.moniker))),
-            cell("voting power", holder.power),
-        ]
+        [cell("validator", names.validator(holder.validator)), cell("voting power", holder.power)]
     });
     let meaning = match lease.state {
         LeaseState::Ready => "jobs can use it",
@@ -94,7 +91,7 @@ pub(crate) fn show(lease: &Lease, details: Option<&ModelDetails>) -> Markup {
                 @if let Some(details) = details {
                     (file(details))
                 } @else {
-                    p { "This node does not store the file, so it cannot show its name, inputs or outputs." }
+                    p { "This node does not store the file, and no peer has sent its manifest yet. So it cannot show its name, inputs or outputs." }
                 }
             }
         }

@@ -1,38 +1,62 @@
-//! Links to validators and models by their names.
+//! Links to validators, accounts and models by their names.
 //!
 //! A moniker is chosen by its validator, and a model's name by its uploader. Neither is unique or
-//! verified, so a name never appears in a link without the shortened id.
+//! verified, so a name never appears in a link without the shortened id. Only the name of a member has
+//! been confirmed, and only it gets the class `member`.
 
 use std::collections::BTreeMap;
 
 use maud::{Markup, html};
+use palisade_api::members::MemberList;
 use palisade_api::models::Model;
 use palisade_api::validators::Validator;
-use palisade_protocol::digest::{Digest, ValidatorId};
+use palisade_protocol::digest::{Address, Digest, ValidatorId};
+use palisade_protocol::names::MemberName;
 
-use super::format::{Format as _, shortened};
+use super::format::{Format, shortened};
 
 /// The names that a page can show beside ids.
 #[derive(Debug, Default)]
 pub(crate) struct Names {
-    monikers: BTreeMap<ValidatorId, String>,
+    validators: BTreeMap<ValidatorId, Validator>,
     models: BTreeMap<Digest, String>,
+    accounts: BTreeMap<Address, MemberName>,
 }
 
 impl Names {
     pub(crate) fn new(validators: &[Validator], models: &[Model]) -> Self {
         Self {
-            monikers: validators.iter().map(|row| (row.id, row.moniker.clone())).collect(),
+            validators: validators.iter().map(|row| (row.id, row.clone())).collect(),
             models: models.iter().map(|model| (model.root, model.name.clone())).collect(),
+            accounts: BTreeMap::new(),
         }
     }
 
-    pub(super) fn moniker(&self, id: ValidatorId) -> Option<&str> {
-        self.monikers.get(&id).map(String::as_str)
+    /// Adds the names of the members' accounts and wallets.
+    pub(crate) fn with_members(mut self, list: &MemberList) -> Self {
+        for member in &list.members {
+            let addresses = member.wallets.iter().chain([&member.account]);
+            self.accounts.extend(addresses.map(|address| (*address, member.name.clone())));
+        }
+        self
+    }
+
+    pub(super) fn label(&self, id: ValidatorId) -> Option<String> {
+        self.validators.get(&id).map(Validator::label)
     }
 
     pub(super) fn validator(&self, id: ValidatorId) -> Markup {
-        validator_link(id, self.moniker(id))
+        let unnamed = || link("/validators/", &id.to_text(), None);
+        self.validators.get(&id).map_or_else(unnamed, validator_link)
+    }
+
+    /// The member to which an account belongs now.
+    pub(super) fn member(&self, address: Address) -> Option<&MemberName> {
+        self.accounts.get(&address)
+    }
+
+    pub(super) fn account(&self, address: Address) -> Markup {
+        link("/accounts/", &address.to_string(), self.member(address).map(Format::format))
     }
 
     /// A model has a name only if this node stores it.
@@ -41,19 +65,30 @@ impl Names {
     }
 }
 
-pub(super) fn validator_link(id: ValidatorId, moniker: Option<&str>) -> Markup {
-    link("/validators/", &id.to_text(), moniker)
+impl Format for MemberName {
+    fn format(&self) -> Markup {
+        html! { bdi.member title="a member of this chain" { (self.as_str()) } }
+    }
+}
+
+pub(super) fn validator_link(validator: &Validator) -> Markup {
+    let member = validator.member.as_ref().map(Format::format);
+    link("/validators/", &validator.id.to_text(), member.or_else(|| claimed(&validator.label())))
 }
 
 pub(super) fn model_link(root: Digest, name: Option<&str>) -> Markup {
-    link("/models/", &root.to_string(), name)
+    link("/models/", &root.to_string(), name.and_then(claimed))
 }
 
-fn link(path: &str, id: &str, name: Option<&str>) -> Markup {
+/// A name that nobody has confirmed. `bdi` keeps one in a right-to-left script from reordering the id.
+fn claimed(name: &str) -> Option<Markup> {
+    (!name.is_empty()).then(|| html! { bdi { (name.format()) } })
+}
+
+fn link(path: &str, id: &str, name: Option<Markup>) -> Markup {
     html! {
         a.named href={ (path) (id) } title=(id) {
-            // `bdi` keeps a name in a right-to-left script from reordering the id.
-            @if let Some(name) = name.filter(|name| !name.is_empty()) { bdi { (name.format()) } " " }
+            @if let Some(name) = name { (name) " " }
             code { (shortened(id)) }
         }
     }
@@ -72,7 +107,7 @@ mod tests {
         for number in [1, 2] {
             let id = samples::validator_id(number);
             let text = id.to_text();
-            let shown = format!("<bdi>&lt;b&gt;</bdi> <code>palval1…{}<", &text[text.len() - 6..]);
+            let shown = format!("&lt;b&gt;&quot;</bdi> <code>palval1…{}<", &text[text.len() - 6..]);
             let link = names.validator(id).into_string();
             assert!(link.contains(&shown) && link.contains(&format!("/{text}\"")), "{link}");
 
@@ -80,6 +115,23 @@ mod tests {
             let link = names.model(Digest([number; 32])).into_string();
             let shown = format!("<bdi>&lt;i&gt;\\u{{202e}}</bdi> <code>{digits}…<");
             assert!(link.contains(&shown), "{link}");
+        }
+    }
+
+    #[test]
+    fn a_moniker_cannot_pose_as_a_member() {
+        let member = "audit.example".parse().ok();
+        let real = Validator { member, moniker: "other".to_owned(), ..samples::validator(1) };
+        let link = validator_link(&real).into_string();
+        assert!(link.contains("class=\"member\"") && link.contains(">audit.example<"), "{link}");
+        // The second has a character that looks like a dot.
+        for moniker in ["audit.example", "audit\u{2024}example"] {
+            let impostor = Validator { moniker: moniker.to_owned(), ..samples::validator(2) };
+            let link = validator_link(&impostor).into_string();
+            assert!(
+                link.contains("<bdi>moniker &quot;audit") && !link.contains("member"),
+                "{link}"
+            );
         }
     }
 

@@ -74,9 +74,9 @@ fn graph(peers: &[Peer], names: &Names) -> Markup {
                     line x1="50%" y1="50%" x2=(x) y2=(y) {}
                     circle cx=(x) cy=(y) r="6" {}
                     @if count <= LABELLED_MAX {
-                        @let moniker = peer.validator.and_then(|id| names.moniker(id));
+                        @let label = peer.validator.and_then(|id| names.label(id));
                         text.x x=(x) y=(y) dy=(if cos > 0.0 { -12 } else { 20 }) {
-                            @if let Some(moniker) = moniker { (moniker) } @else { (shortened(&peer.peer_id)) }
+                            @if let Some(label) = label { (label) } @else { (shortened(&peer.peer_id)) }
                         }
                     }
                 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use maud::{Markup, html};
 use palisade_api::blocks::Block;
+use palisade_api::duration::format_duration;
 use palisade_api::evidence::Slash;
 use palisade_api::jobs::Job;
 use palisade_api::status::Status;
@@ -11,7 +12,7 @@ use palisade_api::validators::Validator;
 use palisade_protocol::units::{Amount, Height};
 
 use super::chart::per_block;
-use super::format::{Format as _, Id, State, duration};
+use super::format::{Format as _, Id, State};
 use super::names::Names;
 use super::table::{cell, fields, table, tile, tiles};
 use super::{earnings, history, jobs};
@@ -74,7 +75,7 @@ impl Overview<'_> {
     /// soon as it is committed.
     fn summary(&self, intervals: &[(Height, u64)]) -> Markup {
         let Self { validators, jobs, .. } = *self;
-        let finality = median(intervals).map_or_else(|| "no block yet".to_owned(), duration);
+        let finality = median(intervals).map_or_else(|| "no block yet".to_owned(), format_duration);
         let states = count_states(validators.iter().map(|row| row.state.name()));
         let sum = |stake: fn(&Validator) -> Amount| {
             validators.iter().map(stake).fold(Amount::ZERO, Amount::saturating_add)

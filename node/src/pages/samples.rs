@@ -25,6 +25,7 @@ pub(super) fn validator(number: u8) -> Validator {
     Validator {
         id: validator_id(number),
         moniker: String::new(),
+        member: None,
         operator: key.address(),
         state: ValidatorState::Active,
         detail: ValidatorStateDetail::Active,

@@ -31,7 +31,7 @@ pub(crate) fn results(
     });
     html! {
         @if query.is_empty() {
-            p { "Search for a height, an id or its first eight digits, an address, or a moniker." }
+            p { "Search for a height, an id or its first eight digits, an address, or the name of a member or validator." }
         } @else {
             p { "Results for " b { (query) } }
             section { (table("results", rows, "No matching id or name.")) (pruning_note(covers)) }

@@ -20,7 +20,7 @@ use palisade_protocol::units::{Amount, Height};
 
 use super::chart::{bar, lane, lane_axis, legend, value_axis};
 use super::format::{Format as _, State};
-use super::names::validator_link;
+use super::names::Names;
 use super::scale::{Fraction, Scale};
 
 /// Maximum number of seats that get a lane, which bounds the size of the page.
@@ -62,7 +62,7 @@ pub(super) fn seat_state(seat: &Seat, events: &[Event]) -> &'static str {
 }
 
 /// Draws the timeline of a job that has seats.
-pub(super) fn show(job: &Job, events: &[Event]) -> Markup {
+pub(super) fn show(job: &Job, events: &[Event], names: &Names) -> Markup {
     let timeline = Timeline::new(job, events);
     let main = if job.answer.is_some() { "final" } else { "leading" };
     let main_label = format!("stake behind the {main} answer");
@@ -74,7 +74,7 @@ pub(super) fn show(job: &Job, events: &[Event]) -> Markup {
             div.lanes {
                 (lane_axis(timeline.scale, |blocks| blocks.to_string()))
                 (timeline.stake())
-                @for seat in job.seats.iter().take(LANES_MAX) { (timeline.seat(seat)) }
+                @for seat in job.seats.iter().take(LANES_MAX) { (timeline.seat(seat, names)) }
             }
             p.axis-title {
                 "blocks since the job's inclusion at height " (job.inclusion_height.0)
@@ -152,7 +152,7 @@ impl<'a> Timeline<'a> {
         format!("{path}H{}", self.x(end).0)
     }
 
-    fn seat(&self, seat: &Seat) -> Markup {
+    fn seat(&self, seat: &Seat, names: &Names) -> Markup {
         let state = seat_state(seat, self.events);
         let (from, to) =
             (self.x(seat.called_height), self.x(seat_end(self.job, seat, self.events)));
@@ -166,8 +166,7 @@ impl<'a> Timeline<'a> {
                 }
             }
         };
-        let name = validator_link(seat.validator, seat.moniker.as_deref());
-        lane(&name, &shapes, &State(state).format())
+        lane(&names.validator(seat.validator), &shapes, &State(state).format())
     }
 }
 
@@ -209,7 +208,7 @@ mod tests {
     }
 
     fn assert_shows(job: &Job, parts: &[&str]) {
-        let chart = show(job, &[]).into_string();
+        let chart = show(job, &[], &Names::default()).into_string();
         for part in parts {
             assert!(chart.contains(part), "{part}: {chart}");
         }
@@ -261,6 +260,9 @@ mod tests {
         let seats = (1..=40).map(|validator| attested(validator, 1, 19)).collect();
         let job = Job { total_stake: Amount::pal(100), ..job(seats) };
         assert_shows(&job, &["H9000V6000", "first 16 of 40 seats"]);
-        assert_eq!(show(&job, &[]).0.matches("class=\"lane\"").count(), LANES_MAX);
+        assert_eq!(
+            show(&job, &[], &Names::default()).0.matches("class=\"lane\"").count(),
+            LANES_MAX
+        );
     }
 }

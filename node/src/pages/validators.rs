@@ -30,7 +30,7 @@ pub(crate) fn list(validators: &[Validator]) -> Markup {
         let held = validator.held_slashes.iter().map(|slash| slash.amount);
         let share = Fraction::of(validator.power.0, total.0);
         [
-            cell("validator", validator_link(validator.id, Some(&validator.moniker))),
+            cell("validator", validator_link(validator)),
             cell("state", state(validator)),
             cell("stake", validator.stake),
             cell("share of voting power", Meter { value: share, threshold: None }),
@@ -178,6 +178,7 @@ fn properties(validator: &Validator) -> Markup {
             section {
                 h2 { "Identity" }
                 (fields(&[
+                    cell("member", &validator.member),
                     cell("moniker", &validator.moniker),
                     cell("operator", validator.operator),
                     cell("peer id", Id(&validator.peer_id)),

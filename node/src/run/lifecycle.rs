@@ -179,6 +179,7 @@ fn start(
     })?;
     let node = palisade_actors::node::start(NodeParts {
         genesis: chain.genesis.clone(),
+        genesis_file: home.genesis_file(),
         net: net_config(config, chain, &keys.peer)?,
         keys: keys.validator,
         storage,

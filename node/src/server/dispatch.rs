@@ -5,7 +5,7 @@
 //! 2. the request target, the `Host` header and the route;
 //! 3. the role that an admin connection proves, and CSRF;
 //! 4. the form of the signature headers, and the length of the body;
-//! 5. the signature, and the roles of the caller.
+//! 5. the signature, the membership of a client, and the roles of the caller.
 //!
 //! The body is read last, and only if the caller is authorized. The signature covers a digest of
 //! the body, which is compared afterwards.
@@ -24,9 +24,9 @@ use palisade_http::header::{ACCEPT, ALLOW, HOST, HeaderMap, HeaderName};
 use palisade_http::{ConnectionHandle, Request, RequestBody, Response, StatusCode, Uri};
 
 use super::access::authorization::{
-    authorize, check_scope, record_change, role_of_connection, signing,
+    authorize, check_member, check_scope, record_change, role_of_connection, signing,
 };
-use super::access::roles::Caller;
+use super::access::roles::{Caller, Role};
 use super::access::signature::{self, RequestSignature, header};
 use super::access::{browser, client_address};
 use super::api_state::ApiState;
@@ -330,7 +330,8 @@ fn check_rate_limit(
     })
 }
 
-/// Verifies the signature and takes a token from the rate limit of the signer's account.
+/// Verifies the signature and takes a token from the rate limit of the signer's account. On a route for
+/// clients, that account must be one that may use the chain.
 fn authenticate(
     signature: &RequestSignature<'_>,
     route: &Route,
@@ -342,6 +343,9 @@ fn authenticate(
     if let Some(account) = signer.account() {
         let taken = shared.rate_limits.take_account(route.class, &account);
         taken.map_err(Rejection::rate_limited)?;
+        if route.roles.contains(&Role::Client) {
+            check_member(account, shared)?;
+        }
     }
     Ok(signer)
 }

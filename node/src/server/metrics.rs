@@ -72,7 +72,8 @@ pub(crate) struct ApiMetrics {
     held_slashes: IntGauge,
     reward_pool: Gauge,
     missed_turns: IntGauge,
-    own_power: Gauge,
+    largest_power: Gauge,
+    members: IntGauge,
     peers_wanted: IntGauge,
     certificate_expiry: GaugeVec,
 }
@@ -263,10 +264,11 @@ impl ApiMetrics {
                 "palisade_economy_reward_pool_upal",
                 "The money from which blocks are paid",
             )?,
-            own_power: registry.float_gauge(
-                "palisade_validator_power_ratio",
-                "Share of the voting power that this node's validator has",
+            largest_power: registry.float_gauge(
+                "palisade_staking_largest_power_ratio",
+                "Share of the voting power that the largest validator has",
             )?,
+            members: registry.gauge("palisade_governance_members", "Members of the chain")?,
             peers_wanted: registry.gauge(
                 "palisade_p2p_peers_wanted",
                 "Fewest peers that this node has when all is well: its sentries, or up to three others",
@@ -375,6 +377,7 @@ impl ApiMetrics {
     fn update_governance_gauges(&self, state: &State, status: &GovernanceStatus) {
         self.protocol.set(status.protocol.into());
         self.paused.set(status.paused_until.is_some().into());
+        self.members.set(count(state.members.len()));
         self.proposals_open.set(count(state.open_proposals().count()));
         self.proposals_to_vote.set(count(status.proposals_to_vote.len()));
         self.upgrade_height.set(to_float(status.upgrade.as_ref().map_or(0, |it| it.height.0)));
@@ -407,10 +410,6 @@ impl ApiMetrics {
             let gauge = self.availability.with_label_values(&[value.name()]);
             gauge.set(i64::from(current == Some(*value)));
         }
-        let set = state.validator_set(state.height().next());
-        let share =
-            set.and_then(|set| Some(to_float(set.get(own)?.power) / to_float(set.total_power())));
-        self.own_power.set(share.unwrap_or(0.0));
         self.missed_turns.set(row.map_or(0, |row| row.turns.missed.count_ones()).into());
         let held = state.held_slashes_of(own).map(|(_, slash)| slash.amount.0);
         self.held_slash.set(to_float(held.fold(0, u64::saturating_add)));
@@ -431,6 +430,8 @@ impl ApiMetrics {
         let callable = set.members().iter().filter(|member| state.is_callable(&member.id));
         let power = callable.map(|member| member.power).fold(0, u64::saturating_add);
         self.available_stake.set(to_float(power) / to_float(set.total_power().max(1)));
+        let largest = set.members().iter().map(|member| member.power).max().unwrap_or(0);
+        self.largest_power.set(to_float(largest) / to_float(set.total_power().max(1)));
         self.job_records.set(i64::try_from(state.jobs.len()).unwrap_or(i64::MAX));
         let held = state.live_jobs().filter_map(|id| Some(state.jobs.get(&id)?.amounts.held.0));
         self.escrow.set(to_float(held.fold(0, u64::saturating_add)));

@@ -13,8 +13,8 @@ use super::access::roles::{Role, Scope};
 use super::api_state::ApiState;
 use super::handlers::{
     accounts, admin, audit, blobs, blocks, chain, delegations, earnings, events, evidence, faucet,
-    governance, health, history, job_output, job_price, jobs, models, network, pages, registry,
-    sandbox, search, stake_preview, txs, validators,
+    governance, health, history, job_output, job_price, jobs, members, models, network, pages,
+    registry, sandbox, search, stake_preview, txs, validators,
 };
 use super::limits::rate_limits::CostClass;
 use super::request::ApiRequest;
@@ -143,6 +143,8 @@ routes! {
     GET "/v1/accounts/{}/delegations" Public [Anyone] All Heavy 0 => sync delegations::of_account as ListDelegations;
     POST "/v1/stake/preview" Public [Anyone] All Heavy 4 * KIB => async stake_preview::preview as PreviewStake;
     GET "/v1/governance" Public [Anyone] All Read 0 => sync governance::show as GetGovernance;
+    GET "/v1/members" Public [Anyone] All Heavy 0 => sync members::list as ListMembers;
+    GET "/v1/listings" Public [Anyone] All Read 0 => sync members::listings as ListListings;
     GET "/v1/proposals" Public [Anyone] All Heavy 0 => sync governance::proposals as ListProposals;
     GET "/v1/proposals/{}" Public [Anyone] All Read 0 => sync governance::proposal as GetProposal;
     GET "/v1/accounts/{}" Public [Anyone] All Read 0 => async accounts::account as GetAccount;
@@ -181,6 +183,7 @@ routes! {
     POST "/v1/faucet" Public [Anyone] Local Tx 4 * KIB => async faucet::pay as RequestFaucet;
     GET "/openapi.json" Public [Anyone] All Read 0 => sync pages::openapi as GetOpenApi;
     GET "/" Public [Anyone] All Heavy 0 => page pages::overview;
+    GET "/members" Public [Anyone] All Heavy 0 => page pages::member_list;
     GET "/validators" Public [Anyone] All Heavy 0 => page pages::validator_list;
     GET "/validators/{}" Public [Anyone] All Heavy 0 => page pages::validator;
     GET "/proposals" Public [Anyone] All Heavy 0 => page pages::proposal_list;

@@ -83,6 +83,12 @@ pub(crate) fn after_delegator() -> ParameterBuilder {
     query("after", Ref::from_schema_name(wire::Address::name()), "`after` of the previous page.")
 }
 
+pub(crate) fn from_listing() -> ParameterBuilder {
+    let description =
+        "Only listings from this name on: `next` of the previous page, or a name to look up.";
+    query("from", Ref::from_schema_name(wire::ListingName::name()), description)
+}
+
 pub(crate) fn validator_id() -> ParameterBuilder {
     path("id", matching("^(palval1[0-9a-z]{59}|[0-9A-Fa-f]{64})$"))
         .description(Some("`palval1…`, or 64 hexadecimal digits."))

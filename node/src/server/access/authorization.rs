@@ -6,7 +6,7 @@
 use palisade_api::endpoints::Method;
 use palisade_api::{ErrorCode, Problem};
 use palisade_http::Request;
-use palisade_protocol::digest::sha256;
+use palisade_protocol::digest::{Address, sha256};
 use palisade_protocol::keys::PublicKey;
 
 use super::roles::{Caller, Role, Scope};
@@ -102,6 +102,12 @@ pub(crate) fn roles_of(key: &PublicKey, listener: ListenerKind, shared: &ApiStat
     ];
     let proved = roles.into_iter().filter(|(_, is_proved)| *is_proved);
     proved.map(|(role, _)| role).collect()
+}
+
+/// Rejects an account that may not submit jobs, and so has no reason to store files on this node.
+pub(crate) fn check_member(account: Address, shared: &ApiState) -> Result<(), Problem> {
+    let checked = shared.snapshot().state.check_client(account);
+    checked.map_err(|error| Problem::new(ErrorCode::MemberRequired, error))
 }
 
 /// Returns the caller if one of its roles may use the route. If the connection proves a role and

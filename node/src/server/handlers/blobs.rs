@@ -8,6 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use palisade_actors::blob_fetch::may_read_models;
 use palisade_api::models::{MISSING_CHUNKS_MAX, ManifestResult, ManifestResultSchema};
 use palisade_api::{ErrorCode, Problem};
 use palisade_protocol::digest::Digest;
@@ -72,7 +73,13 @@ pub(crate) async fn put(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult
 pub(crate) async fn get(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let key: Digest = request.parse_param(0, ErrorCode::BlobMissing)?;
     let offset = request.query_number("offset", 0)?;
-    let chunk = run_blocking(move || shared.node.storage().blobs().public_chunk(key, offset)).await;
+    if !may_read_models(&shared.snapshot().state, &[]) {
+        return Err(Problem::new(
+            ErrorCode::ModelPrivate,
+            format!("no node sends {key} to a client"),
+        ));
+    }
+    let chunk = run_blocking(move || shared.node.storage().blobs().model_chunk(key, offset)).await;
     let missing = |_| Problem::new(ErrorCode::BlobMissing, format!("{key} at {offset}"));
     chunk.map(|chunk| ApiResponse::Bytes(chunk.bytes)).map_err(missing)
 }

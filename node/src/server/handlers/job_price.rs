@@ -63,6 +63,7 @@ fn spec_of(body: &PriceRequest, params: &Params) -> Result<JobSpec, Problem> {
         max_price: Amount::ZERO,
         priority_fee: Amount::ZERO,
         expiry: Height::ZERO,
+        listing: None,
     })
 }
 

@@ -17,6 +17,7 @@ pub(super) mod history;
 pub(super) mod job_output;
 pub(super) mod job_price;
 pub(super) mod jobs;
+pub(super) mod members;
 pub(super) mod models;
 pub(super) mod network;
 pub(super) mod pages;

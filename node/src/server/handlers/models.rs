@@ -89,13 +89,33 @@ pub(super) async fn summaries(shared: Arc<ApiState>, roots: BTreeSet<Digest>) ->
     .await
 }
 
-/// `GET /v1/models/{root}`: name, licence, inputs and outputs of a model.
+/// `GET /v1/models/{root}`: name, licence, inputs and outputs of a model that this node stores, or that has a
+/// lease.
 pub(crate) async fn show(
     shared: Arc<ApiState>,
     request: ApiRequest,
 ) -> Result<ModelDetails, Problem> {
     let root: Digest = request.parse_param(0, ErrorCode::ModelUnknown)?;
-    let found = run_blocking(move || manifest(shared.node.storage().blobs(), root)).await;
-    let model = found.ok_or_else(|| Problem::new(ErrorCode::ModelUnknown, root))?;
-    Ok(ModelDetails::from(&model))
+    let storage = shared.node.storage().clone();
+    let found = match run_blocking(move || manifest(storage.blobs(), root)).await {
+        Some(stored) => Some(stored),
+        None => match shared.node.fetch_manifest(root).await {
+            Some(bytes) => run_blocking(move || decode_canonical(&bytes).ok()).await,
+            None => None,
+        },
+    };
+    Ok(ModelDetails::from(&found.ok_or_else(|| no_manifest(&shared, root))?))
+}
+
+fn no_manifest(shared: &ApiState, root: Digest) -> Problem {
+    let state = &shared.snapshot().state;
+    if state.leases.get(&root).is_none() {
+        return Problem::new(ErrorCode::ModelUnknown, root);
+    }
+    let hint = match state.is_ready(&root) {
+        true => "Try again, or use a validator's node: palisade --api URL.",
+        false => "Wait until its upload has ended: palisade model show ROOT shows its state.",
+    };
+    let text = format!("{root} has a lease, but no peer has sent its manifest to this node yet");
+    Problem::new(ErrorCode::ModelUnknown, text).hint(hint)
 }

@@ -12,8 +12,8 @@ use palisade_api::{ErrorCode, Problem};
 use palisade_protocol::keys::PublicKey;
 
 use super::{
-    accounts, audit, blocks, chain, delegations, evidence, governance, jobs, models, network,
-    registry, sandbox, search, txs, validators,
+    accounts, audit, blocks, chain, delegations, evidence, governance, jobs, members, models,
+    network, registry, sandbox, search, txs, validators,
 };
 use crate::history::index_problem;
 use crate::pages::{self, Asset, Names, Overview, shortened};
@@ -40,8 +40,8 @@ fn page(shared: &Arc<ApiState>, request: &ApiRequest, title: &str, body: &Markup
     page_with_source(shared, request, title, &source, body)
 }
 
-/// The monikers of all validators.
-fn monikers(shared: &Arc<ApiState>, request: &ApiRequest) -> Result<Names, Problem> {
+/// The names of all validators.
+fn validator_names(shared: &Arc<ApiState>, request: &ApiRequest) -> Result<Names, Problem> {
     Ok(Names::new(&validators::list(shared, request)?.validators, &[]))
 }
 
@@ -69,6 +69,14 @@ pub(crate) async fn overview(shared: Arc<ApiState>, request: ApiRequest) -> ApiR
     Ok(ApiResponse::Page(pages::page("Overview", "/v1/status", Some(&status), &body)))
 }
 
+/// `GET /members`: all members, and the page of listings that begins at `?from`.
+pub(crate) async fn member_list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+    let (list, listings) =
+        (members::list(&shared, &request)?, members::listings(&shared, &request)?);
+    let body = pages::members::list(&list, &listings, &validator_names(&shared, &request)?);
+    page_with_source(&shared, &request, "Members", "/v1/members", &body)
+}
+
 pub(crate) async fn validator_list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let list = validators::list(&shared, &request)?;
     page(&shared, &request, "Validators", &pages::validators::list(&list.validators))
@@ -83,25 +91,27 @@ pub(crate) async fn validator(shared: Arc<ApiState>, request: ApiRequest) -> Api
     let slashes = evidence::slashes(&shared, &request)?.slashes;
     let delegations = delegations::to_validator(&shared, &request)?;
     let body = pages::validators::show(&details, &delegations, &signed, &evidence, &slashes);
-    page(&shared, &request, &format!("Validator {}", details.validator.moniker), &body)
+    page(&shared, &request, &format!("Validator {}", details.validator.label()), &body)
 }
 
 pub(crate) async fn proposal_list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let list = governance::proposals(&shared, &request)?;
-    let body = pages::governance::list(&governance::show(&shared, &request)?, &list.proposals);
+    let (decided, snapshot) = (governance::show(&shared, &request)?, shared.snapshot());
+    let body = pages::governance::list(&decided, &list.proposals, snapshot.state.params());
     page(&shared, &request, "Proposals", &body)
 }
 
 pub(crate) async fn proposal(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let details = governance::proposal(&shared, &request)?;
-    let names = monikers(&shared, &request)?;
-    let body = pages::governance::show(&details, &chain::params(&shared, &request)?, &names);
+    let names = validator_names(&shared, &request)?;
+    let (members, snapshot) = (members::list(&shared, &request)?, shared.snapshot());
+    let body = pages::governance::show(&details, snapshot.state.params(), &members, &names);
     page(&shared, &request, &format!("Proposal {}", details.proposal.id), &body)
 }
 
 pub(crate) async fn block_list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let list = blocks::list(shared.clone(), request.clone()).await?;
-    let names = monikers(&shared, &request)?;
+    let names = validator_names(&shared, &request)?;
     page(&shared, &request, "Blocks", &pages::blocks::list(&list.blocks, &names))
 }
 
@@ -115,7 +125,8 @@ pub(crate) async fn block(shared: Arc<ApiState>, request: ApiRequest) -> ApiResu
     let members: Vec<_> =
         set.unwrap_or_default().members().iter().map(|member| member.id).collect();
     let checkpoint = shared.history.checkpoint(block.history.size.saturating_add(1)).await.ok();
-    let body = pages::blocks::show(&block, checkpoint, &members, &monikers(&shared, &request)?);
+    let body =
+        pages::blocks::show(&block, checkpoint, &members, &validator_names(&shared, &request)?);
     page(&shared, &request, &format!("Block {}", block.height), &body)
 }
 
@@ -141,6 +152,7 @@ pub(crate) async fn verifier(_: Arc<ApiState>, _: ApiRequest) -> ApiResult {
 pub(crate) async fn job_list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let list = jobs::list(shared.clone(), request.clone()).await?;
     let names = Names::new(&[], &models_of(&shared, &list.jobs).await);
+    let names = names.with_members(&members::list(&shared, &request)?);
     page(&shared, &request, "Jobs", &pages::jobs::list(&list, &names))
 }
 
@@ -151,6 +163,7 @@ pub(crate) async fn job(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult
     let events = events.map(|list| list.events).unwrap_or_default();
     let models = models_of(&shared, std::slice::from_ref(&job)).await;
     let names = Names::new(&validators::list(&shared, &request)?.validators, &models);
+    let names = names.with_members(&members::list(&shared, &request)?);
     let title = format!("Job {}", shortened(&job.id.to_string()));
     page(&shared, &request, &title, &pages::jobs::show(&job, &events, &names))
 }
@@ -158,7 +171,7 @@ pub(crate) async fn job(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult
 pub(crate) async fn evidence_list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let evidence = evidence::list(&shared, &request)?.evidence;
     let slashes = evidence::slashes(&shared, &request)?.slashes;
-    let names = monikers(&shared, &request)?;
+    let names = validator_names(&shared, &request)?;
     page(&shared, &request, "Evidence", &pages::evidence::list(&evidence, &slashes, &names))
 }
 
@@ -166,14 +179,15 @@ pub(crate) async fn evidence_item(shared: Arc<ApiState>, request: ApiRequest) ->
     let evidence = evidence::show(&shared, &request)?.evidence;
     // The block that contains the two conflicting messages may have been pruned.
     let messages = evidence::raw(shared.clone(), request.clone()).await.ok();
-    let body = pages::evidence::show(&evidence, messages.as_ref(), &monikers(&shared, &request)?);
+    let body =
+        pages::evidence::show(&evidence, messages.as_ref(), &validator_names(&shared, &request)?);
     page(&shared, &request, "Evidence", &body)
 }
 
 pub(crate) async fn peers(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let network = network::network(&shared, &request)?;
     let peers = network::peers(&shared, &request)?;
-    let names = monikers(&shared, &request)?;
+    let names = validator_names(&shared, &request)?;
     page(&shared, &request, "Network", &pages::network::show(&network, &peers, &names))
 }
 
@@ -208,16 +222,17 @@ pub(crate) async fn model_list(shared: Arc<ApiState>, request: ApiRequest) -> Ap
 }
 
 pub(crate) async fn model(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
-    let lease = registry::show(&shared, &request)?;
+    let (lease, names) = (registry::show(&shared, &request)?, validator_names(&shared, &request)?);
     match models::show(shared.clone(), request.clone()).await {
         Ok(details) => {
             let title = format!("Model {}", details.model.name);
-            page(&shared, &request, &title, &pages::models::show(&lease, Some(&details)))
+            page(&shared, &request, &title, &pages::models::show(&lease, Some(&details), &names))
         }
         Err(_) if lease.until_ms.is_some() => {
             let title = format!("Model {}", shortened(&lease.root.to_string()));
             let source = format!("/v1/models/{}/lease", lease.root);
-            page_with_source(&shared, &request, &title, &source, &pages::models::show(&lease, None))
+            let body = pages::models::show(&lease, None, &names);
+            page_with_source(&shared, &request, &title, &source, &body)
         }
         Err(problem) => Err(problem),
     }
@@ -225,16 +240,18 @@ pub(crate) async fn model(shared: Arc<ApiState>, request: ApiRequest) -> ApiResu
 
 pub(crate) async fn account(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let account = accounts::account(shared.clone(), request.clone()).await?;
+    let names =
+        validator_names(&shared, &request)?.with_members(&members::list(&shared, &request)?);
     let body = match accounts::txs(shared.clone(), request.clone()).await {
-        Ok(txs) => pages::accounts::account(&account, Ok(&txs)),
+        Ok(txs) => pages::accounts::account(&account, Ok(&txs), &names),
         // Transactions cannot be listed yet. The balance is still shown.
         Err(problem) if problem.code == ErrorCode::CheckSync => {
-            pages::accounts::account(&account, Err(&problem.detail))
+            pages::accounts::account(&account, Err(&problem.detail), &names)
         }
         Err(problem) => return Err(problem),
     };
     let delegations = delegations::of_account(&shared, &request)?;
-    let delegations = pages::validators::delegations(&delegations, &monikers(&shared, &request)?);
+    let delegations = pages::validators::delegations(&delegations, &names);
     page(&shared, &request, "Account", &maud::html! { (body) (delegations) })
 }
 
@@ -256,7 +273,7 @@ pub(crate) async fn search_results(shared: Arc<ApiState>, mut request: ApiReques
     if let [only] = found.as_slice() {
         return Ok(ApiResponse::SeeOther(pages::search::page_of(only).to_owned()));
     }
-    let (names, covers) = (monikers(&shared, &request)?, shared.history.covers()?);
+    let (names, covers) = (validator_names(&shared, &request)?, shared.history.covers()?);
     page(&shared, &request, "Search", &pages::search::results(&text, &found, covers, &names))
 }
 

@@ -15,7 +15,8 @@ use crate::server::api_state::ApiState;
 use crate::server::request::ApiRequest;
 
 /// `GET /v1/search?q=TEXT`: finds blocks by height; blocks, transactions, jobs, evidence and models
-/// by id or id prefix; accounts by address; validators by id, peer id or a part of their moniker.
+/// by id or id prefix; accounts by address or by the name of their member; validators by id, peer id
+/// or a part of their moniker.
 /// Returns at most [`LISTED_MAX`] matches of each kind, and does not say whether there are more.
 pub(crate) async fn search(
     shared: Arc<ApiState>,
@@ -39,7 +40,7 @@ pub(crate) async fn search(
     Ok(SearchResults { schema: SearchResultsSchema, results, covers })
 }
 
-/// Finds a block by height, an account by address, and validators by id, peer id or moniker.
+/// Finds a block by height, an account by address or member, and validators by id, peer id or moniker.
 fn find_by_name(shared: &ApiState, text: &str) -> Vec<SearchResult> {
     let snapshot = shared.snapshot();
     let mut found: Vec<SearchResult> = Vec::new();
@@ -50,6 +51,8 @@ fn find_by_name(shared: &ApiState, text: &str) -> Vec<SearchResult> {
     let account = account.filter(|address| snapshot.state.accounts.contains(address));
     found.extend(account.map(|address| SearchResult::new(SearchKind::Account, address)));
     let lowercase = text.to_lowercase();
+    let member = lowercase.parse().ok().and_then(|name| snapshot.state.members.get(&name));
+    found.extend(member.map(|member| SearchResult::new(SearchKind::Account, member.account)));
     // A validator id may be written as `palval1…` (`to_text`) or in hexadecimal (`to_string`).
     let validators = snapshot.state.validators.iter().filter(|(id, row)| {
         id.to_text() == lowercase

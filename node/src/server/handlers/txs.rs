@@ -20,6 +20,7 @@ use palisade_storage::chain_index::IndexedTx;
 
 use crate::history::index_problem;
 use crate::panic::run_blocking;
+use crate::server::access::authorization::check_member;
 use crate::server::api_state::ApiState;
 use crate::server::request::ApiRequest;
 use crate::server::response::Reply;
@@ -43,10 +44,11 @@ pub(crate) async fn submit(
     request: ApiRequest,
 ) -> Result<Reply<TransactionId>, Problem> {
     let signed = decode_tx(&request.body)?;
-    if let TxBody::SubmitJob(submit) = &signed.message.body
-        && is_new_and_valid(&shared, &signed).await?
-    {
-        check_input_stored(&shared, submit.spec.input_root())?;
+    if let TxBody::SubmitJob(submit) = &signed.message.body {
+        check_member(signed.message.signer.address(), &shared)?;
+        if is_new_and_valid(&shared, &signed).await? {
+            check_input_stored(&shared, submit.spec.input_root())?;
+        }
     }
     submit_to_mempool(&shared, signed).await
 }
@@ -59,6 +61,7 @@ pub(crate) async fn submit_job(
     let JobSubmission { tx, manifest, input } = request.json()?;
     let signed = decode_tx(&tx)?;
     let (id, account) = (signed.tx_id(&shared.chain.id), signed.message.signer.address());
+    check_member(account, &shared)?;
     let result = shared.node.submit_job(signed, manifest, input).await.map_err(job_problem)?;
     admission_reply(&shared, id, account, result).await
 }

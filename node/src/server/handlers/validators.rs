@@ -95,6 +95,7 @@ fn describe(
     Validator {
         id: *id,
         moniker: validator.moniker.clone(),
+        member: validator.member.clone(),
         operator: validator.operator,
         payout: state.payout_of(id).unwrap_or(validator.operator),
         state: detail.into(),

@@ -22,7 +22,8 @@ use palisade_api::ErrorCode;
 use palisade_api::amount::format_pal;
 use palisade_api::status::{self, CheckScope};
 use palisade_executor::{Backend, Capacity, Offer};
-use palisade_ledger::staking::Validator;
+use palisade_ledger::State;
+use palisade_ledger::staking::{Exit, Validator};
 use palisade_net::PeerInfo;
 use palisade_pool::status::PoolStatus;
 use palisade_protocol::digest::ValidatorId;
@@ -253,8 +254,13 @@ impl HealthReport {
         use CheckScope::Votes;
         let min_bond = snapshot.state.params().self_bond_min;
         let state_name = snapshot.state.state_name(id, validator);
-        let code = stake_error_code(state_name, ErrorCode::CheckStake);
-        let (is_enough, detail) = if state_name == "waiting" {
+        let removal = removal(&snapshot.state, validator);
+        let code_or =
+            |usual| removal.as_ref().map_or(stake_error_code(state_name, usual), |it| it.0);
+        let code = code_or(ErrorCode::CheckStake);
+        let (is_enough, detail) = if let Some((_, detail)) = &removal {
+            (false, detail.clone())
+        } else if state_name == "waiting" {
             let least = snapshot.next_validator_set().members().iter().map(|it| it.power).min();
             let least = format_pal(least.unwrap_or(0));
             (false, format!("waiting: the set is full, and its smallest member has {least}"))
@@ -270,7 +276,7 @@ impl HealthReport {
         self.add(
             Votes,
             "active",
-            stake_error_code(state_name, ErrorCode::CheckActive),
+            code_or(ErrorCode::CheckActive),
             validator.active_stake >= min_bond,
             activation_detail(
                 validator,
@@ -456,6 +462,18 @@ impl HealthReport {
 pub(crate) fn chain_time_ahead_ms(snapshot: &ChainSnapshot) -> u64 {
     let ahead_ms = snapshot.state.head().time_ms.0.saturating_sub(palisade_clock::wall().0);
     if snapshot.height == Height::ZERO { 0 } else { ahead_ms }
+}
+
+/// The error code and the description for a validator that has left the set because of its membership.
+fn removal(state: &State, validator: &Validator) -> Option<(ErrorCode, String)> {
+    let name = validator.member.as_ref().filter(|_| validator.exit == Some(Exit::Removed))?;
+    Some(match state.members.get(name) {
+        None => (ErrorCode::CheckExpelled, format!("{name} is no longer a member")),
+        Some(member) if member.account != validator.operator => {
+            (ErrorCode::CheckRightEnded, format!("{name} has another account now"))
+        }
+        Some(_) => (ErrorCode::CheckRightEnded, format!("the validator of {name} was removed")),
+    })
 }
 
 /// The error code of a failed stake check: normally `code`. A validator that has left for good

@@ -65,7 +65,10 @@ impl SyncReport {
         let peers = &network.peers;
         let (set, own) = (snapshot.next_validator_set(), shared.validator(snapshot));
         let height = snapshot.height;
-        let highest = peer_heights::credible_tip(peers, &set).max(height);
+        // Blocks that end before the operator's checkpoint may be those of a fork, whatever peers say.
+        let trusted = shared.config.node.parsed_checkpoint().ok().flatten().map_or(0, |it| it.size);
+        let trusted = Height(trusted.saturating_sub(shared.chain.genesis.history.size()));
+        let highest = peer_heights::credible_tip(peers, &set).max(height).max(trusted);
         let commit_age_ms = shared.history.commit_age().map(millis);
         let genesis = &shared.chain.genesis;
         let block_ms = genesis.params.idle_block_interval_ms.0;

@@ -1,0 +1,121 @@
+//! The members of a chain, and the models that they have listed.
+
+use palisade_protocol::digest::{Address, Digest, ValidatorId};
+use palisade_protocol::names::{ListingName, MemberName};
+use palisade_protocol::params::Access;
+use palisade_protocol::units::TimeMs;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::governance::{Action, Deadline};
+use crate::named;
+use crate::wire::{self, schema_tag};
+
+schema_tag!(MemberListSchema = "palisade.members/1");
+schema_tag!(ListingListSchema = "palisade.listings/1");
+
+/// All members, and what only they may do.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct MemberList {
+    #[schema(inline)]
+    pub schema: MemberListSchema,
+    #[serde(with = "wire")]
+    #[schema(value_type = named::Access)]
+    pub access: Access,
+    /// In the order of their names.
+    pub members: Vec<Member>,
+}
+
+/// An organisation that the chain knows by name.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Member {
+    #[serde(with = "wire")]
+    #[schema(value_type = wire::MemberName)]
+    pub name: MemberName,
+    /// It operates the member's validator, adds wallets and lists models.
+    #[serde(with = "wire")]
+    #[schema(value_type = wire::Address)]
+    pub account: Address,
+    /// Only a chain whose access is `members` asks for this right.
+    pub may_validate: bool,
+    /// When that right ends, unless the member's validator becomes active first.
+    #[serde(deserialize_with = "Option::deserialize")]
+    #[schema(required)]
+    pub right_ends: Option<Deadline>,
+    #[serde(with = "wire")]
+    #[schema(required, value_type = Option<wire::ValidatorId>)]
+    pub validator: Option<ValidatorId>,
+    /// Further accounts that submit jobs under its name.
+    #[serde(with = "wire")]
+    #[schema(value_type = Vec<wire::Address>)]
+    pub wallets: Vec<Address>,
+    /// Accounts that become wallets once they accept.
+    #[serde(with = "wire")]
+    #[schema(value_type = Vec<wire::Address>)]
+    pub offered_wallets: Vec<Address>,
+}
+
+impl MemberList {
+    #[must_use]
+    pub fn named(&self, name: &MemberName) -> Option<&Member> {
+        self.members.iter().find(|member| member.name == *name)
+    }
+
+    /// The warning for an admission that takes something from a present member. Anybody can apply under
+    /// any name, so whoever votes on it has to see this.
+    #[must_use]
+    pub fn warning_about(&self, action: &Action) -> Option<String> {
+        let Action::Admit { name, account, may_validate } = action else {
+            return None;
+        };
+        let old = self.named(name)?;
+        if old.account != *account {
+            return Some(format!(
+                "{name} is ALREADY A MEMBER, with the account {}. This REPLACES that account: its \
+                 wallets and its validator are removed, its listings are suspended, and its earlier proofs \
+                 keep the name",
+                old.account
+            ));
+        }
+        (self.access == Access::Members && old.may_validate && !may_validate)
+            .then(|| format!("{name} LOSES the right to validate, and its validator is removed"))
+    }
+
+    /// The member whose account or wallet this is.
+    #[must_use]
+    pub fn owner_of(&self, address: &Address) -> Option<&Member> {
+        self.members.iter().find(|it| it.account == *address || it.wallets.contains(address))
+    }
+}
+
+/// One page of listings.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ListingList {
+    #[schema(inline)]
+    pub schema: ListingListSchema,
+    /// In the order of their names.
+    pub listings: Vec<Listing>,
+    /// The value of `from` for the next page.
+    #[serde(with = "wire")]
+    #[schema(required, value_type = Option<wire::ListingName>)]
+    pub next: Option<ListingName>,
+}
+
+/// A name that a member has bound to a model for ever.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Listing {
+    #[serde(with = "wire")]
+    #[schema(value_type = wire::ListingName)]
+    pub name: ListingName,
+    /// The model's root.
+    #[serde(with = "wire")]
+    #[schema(value_type = wire::Hash)]
+    pub model: Digest,
+    /// The block time at which it was listed.
+    #[serde(with = "wire")]
+    #[schema(value_type = u64)]
+    pub time_ms: TimeMs,
+    /// Whether no job can name it, because its member was expelled, or has got a new account by a vote and
+    /// has not listed it again.
+    pub suspended: bool,
+}
