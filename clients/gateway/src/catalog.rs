@@ -4,14 +4,18 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use palisade_api::{ErrorCode, Problem};
-use palisade_models::{Entry, Store};
-use palisade_protocol::digest::Digest;
+use palisade_models::Store;
+use palisade_protocol::digest::{Digest, sha256};
 use palisade_protocol::manifest::ModelManifest;
+use palisade_protocol::names::ListingName;
 use palisade_requests::{Card, Task};
 use palisade_sdk::{Model, Transport};
 
 use crate::error::{Code, Refusal, Result};
 use crate::lock;
+
+/// The most listed models that stay open, and that are shown, unless `--model` names them.
+const LISTINGS_MAX: usize = 256;
 
 /// An open model.
 pub(crate) struct Served {
@@ -23,6 +27,19 @@ pub(crate) struct Served {
 }
 
 impl Served {
+    fn new(model: Model) -> Arc<Self> {
+        let card = model.card();
+        Arc::new(Self { has_trials: card.is_none() && !model.file.is_empty(), model, card })
+    }
+
+    fn entry(&self, name: &str) -> Entry {
+        Entry {
+            name: name.to_owned(),
+            root: self.model.root(),
+            listing: self.model.listing.clone(),
+        }
+    }
+
     pub(crate) fn task(&self) -> Task {
         self.card.as_ref().map_or(Task::Tensors, |card| card.task)
     }
@@ -47,73 +64,124 @@ impl Served {
     }
 }
 
+/// A name by which callers choose a model.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct Entry {
+    pub(crate) name: String,
+    pub(crate) root: Digest,
+    /// The listing that its jobs name.
+    pub(crate) listing: Option<ListingName>,
+}
+
+/// What the requests of one job must have in common: the model, and the listing by which they name it.
+pub(crate) fn job_key(model: &Model) -> Digest {
+    let root = model.root();
+    model
+        .listing
+        .as_ref()
+        .map_or(root, |name| sha256(&[&root.0, name.as_str().as_bytes()].concat()))
+}
+
 pub(crate) struct Catalog {
     store: Store,
-    /// `None` allows whatever is imported, now or later.
+    transport: Transport,
+    /// `None` allows whatever is imported or listed, now or later.
     allowed: Option<Vec<Entry>>,
     imported: Mutex<BTreeMap<Digest, Arc<Served>>>,
     /// The models that are used without being imported. Only the gateway's owner adds to them.
     added: Mutex<BTreeMap<Digest, Arc<Served>>>,
+    listed: Mutex<BTreeMap<ListingName, Arc<Served>>>,
 }
 
 impl Catalog {
     /// Opens the models of `--model`, whose names keep their roots from now on. Without any, all imported
-    /// models are allowed.
+    /// and listed models are allowed.
     pub(crate) fn open(models: &[String], transport: &Transport) -> Result<Self, Problem> {
-        let (imported, added) = Default::default();
-        let mut catalog = Self { store: Store::of_user(), allowed: None, imported, added };
+        let (store, transport) = (Store::of_user(), transport.clone());
+        let (allowed, imported, added, listed) = Default::default();
+        let mut catalog = Self { store, transport, allowed, imported, added, listed };
         for model in models {
             let (name, source) = match model.split_once('=') {
                 Some((name, source)) => Store::check_name(name).map(|()| (name, source))?,
                 None => (model.as_str(), model.as_str()),
             };
-            let root = catalog.store.root_of(source)?;
+            let entry = catalog.open_source(source)?.entry(name);
             let allowed = catalog.allowed.get_or_insert_default();
-            if allowed.iter().any(|other| other.name == name && other.root != root) {
+            if allowed.iter().any(|other| other.name == name && *other != entry) {
                 let text = format!("--model gives the name {name} to two models");
                 return Err(Problem::new(ErrorCode::Usage, text).hint("Rename one of them."));
             }
-            allowed.push(Entry { name: name.to_owned(), root });
-            if !catalog.store.contains(&root) {
-                catalog.add(Model::registered(transport, &root)?);
-            }
-            catalog.load(&root)?;
+            allowed.push(entry);
         }
         Ok(catalog)
     }
 
-    pub(crate) fn list(&self) -> Vec<Entry> {
-        self.allowed.clone().unwrap_or_else(|| self.store.list())
+    fn open_source(&self, source: &str) -> Result<Arc<Served>, Problem> {
+        if let Ok(listing) = source.parse() {
+            return self.load_listed(&listing);
+        }
+        let root = self.store.root_of(source)?;
+        if !self.store.contains(&root) {
+            self.add(Model::registered(&self.transport, &root)?);
+        }
+        self.load(&root)
     }
 
-    /// The allowed model with this name or root.
+    /// The names that the gateway's owner has chosen, with `--model` or by importing.
+    pub(crate) fn list(&self) -> Vec<Entry> {
+        let entry = |palisade_models::Entry { name, root }| Entry { name, root, listing: None };
+        self.allowed.clone().unwrap_or_else(|| self.store.list().into_iter().map(entry).collect())
+    }
+
+    /// The listings that are served besides [`Self::list`]. There are none while no node answers.
+    pub(crate) fn listings(&self) -> Vec<Entry> {
+        let all = self.allowed.is_none().then(|| self.transport.listings().ok()).flatten();
+        let usable = all.into_iter().flatten().filter(|listing| !listing.suspended);
+        let entry = |name: ListingName| Some(self.load_listed(&name).ok()?.entry(name.as_str()));
+        usable.take(LISTINGS_MAX).filter_map(|listing| entry(listing.name)).collect()
+    }
+
+    /// The allowed model with this name, listing or root.
     pub(crate) fn find(&self, name: &str) -> Result<Entry> {
+        let listing = name.parse::<ListingName>().ok();
+        if let (None, Some(listing)) = (&self.allowed, &listing) {
+            return Ok(self.load_listed(listing).map_err(not_served)?.entry(name));
+        }
         let (entries, root) = (self.list(), name.parse::<Digest>().ok());
-        let found = entries.iter().find(|entry| entry.name == name || Some(entry.root) == root);
-        found.cloned().ok_or_else(|| {
+        let matching = entries.iter().filter(|entry| {
+            entry.name == name
+                || Some(entry.root) == root
+                || (listing.is_some() && entry.listing == listing)
+        });
+        // A root stands for a listing only if the model is served under no other name.
+        matching.min_by_key(|entry| entry.listing.is_some()).cloned().ok_or_else(|| {
             let names: Vec<&str> = entries.iter().map(|entry| entry.name.as_str()).collect();
-            let remedy = if self.allowed.is_some() { ", and --model allows it" } else { "" };
-            let text = format!(
-                "no model \"{name:.200}\" among {names:?}; palisade model import SOURCE imports \
-                 one{remedy}"
-            );
+            let remedy = match (&listing, &self.allowed) {
+                (Some(_), _) => "--model allows a listing",
+                (None, Some(_)) => {
+                    "palisade model import SOURCE imports one, and --model allows it"
+                }
+                (None, None) => "palisade model import SOURCE imports one",
+            };
+            let text = format!("no model \"{name:.200}\" among {names:?}; {remedy}");
             Refusal::new(Code::ModelNotFound, text).of_param("model")
         })
     }
 
     pub(crate) fn manifest(&self, name: &str) -> Result<ModelManifest> {
-        Ok(self.manifest_of(&self.find(name)?.root)?)
+        Ok(self.manifest_of(&self.find(name)?)?)
     }
 
-    fn manifest_of(&self, root: &Digest) -> Result<ModelManifest, Problem> {
-        self.added(root)
-            .map_or_else(|| self.store.manifest(root), |it| Ok(it.model.manifest.clone()))
+    fn manifest_of(&self, entry: &Entry) -> Result<ModelManifest, Problem> {
+        let listed = entry.listing.as_ref().map(|name| self.load_listed(name)).transpose()?;
+        let open = listed.or_else(|| self.added(&entry.root));
+        open.map_or_else(|| self.store.manifest(&entry.root), |it| Ok(it.model.manifest.clone()))
     }
 
     pub(crate) fn get(&self, name: &str) -> Result<Arc<Served>> {
         match name.parse().ok().and_then(|root| self.added(&root)) {
             Some(served) => Ok(served),
-            None => Ok(self.load(&self.find(name)?.root)?),
+            None => Ok(self.load_entry(&self.find(name)?)?),
         }
     }
 
@@ -134,28 +202,60 @@ impl Catalog {
         if let Some(name) = name {
             return self.get(name);
         }
-        let card = |root| Card::from_bytes(&self.manifest_of(&root).ok()?.card);
+        let card = |entry: &Entry| Card::from_bytes(&self.manifest_of(entry).ok()?.card);
         let mut entries = self.list();
-        entries.retain(|entry| card(entry.root).is_some_and(|card| card.task == task));
+        entries.retain(|entry| card(entry).is_some_and(|card| card.task == task));
         let Some(first) = entries.first() else {
             let text = format!("no model for {task} is served; run palisade model import SOURCE");
             return Err(Refusal::new(Code::ModelNotFound, text).of_param("model"));
         };
-        if entries.iter().any(|other| other.root != first.root) {
+        if entries.iter().any(|other| (other.root, &other.listing) != (first.root, &first.listing))
+        {
             let names: Vec<&str> = entries.iter().map(|entry| entry.name.as_str()).collect();
             return Err(Refusal::invalid("model", format!("is missing; name one of {names:?}")));
         }
-        Ok(self.load(&first.root)?)
+        Ok(self.load_entry(first)?)
+    }
+
+    fn load_entry(&self, entry: &Entry) -> Result<Arc<Served>, Problem> {
+        entry.listing.as_ref().map_or_else(|| self.load(&entry.root), |name| self.load_listed(name))
+    }
+
+    /// A listing never changes, so a node is asked again only if its model has been imported since.
+    fn load_listed(&self, name: &ListingName) -> Result<Arc<Served>, Problem> {
+        let is_current = |served: &Arc<Served>| {
+            !served.model.file.is_empty() || !self.store.contains(&served.model.root())
+        };
+        let known = lock(&self.listed).get(name).cloned();
+        if let Some(served) = known.filter(is_current) {
+            return Ok(served);
+        }
+        let served = Served::new(self.store.load_listed(&self.transport, name)?);
+        let mut listed = lock(&self.listed);
+        if self.allowed.is_none() && listed.len() >= LISTINGS_MAX {
+            listed.pop_last();
+        }
+        listed.insert(name.clone(), served.clone());
+        Ok(served)
     }
 
     fn load(&self, root: &Digest) -> Result<Arc<Served>, Problem> {
         if let Some(served) = self.added(root).or_else(|| lock(&self.imported).get(root).cloned()) {
             return Ok(served);
         }
-        let model = self.store.load(root)?;
-        let card = model.card();
-        let served = Arc::new(Served { has_trials: card.is_none(), model, card });
+        let served = Served::new(self.store.load(root)?);
         lock(&self.imported).insert(*root, served.clone());
         Ok(served)
+    }
+}
+
+/// The refusal for a listing that could not be opened.
+fn not_served(problem: Problem) -> Refusal {
+    match problem.code {
+        ErrorCode::ListingUnknown | ErrorCode::ListingSuspended | ErrorCode::ModelUnknown => {
+            let refusal = Refusal::new(Code::ModelNotFound, &problem).of_param("model");
+            Refusal { hint: Some(problem.hint), ..refusal }
+        }
+        _ => problem.into(),
     }
 }

@@ -201,7 +201,10 @@ impl Refusal {
             ErrorCode::ModelNotReady,
         ];
         match self.code {
-            Code::Sdk { code: ErrorCode::AuthRole, .. } => true,
+            Code::Sdk {
+                code: ErrorCode::AuthRole | ErrorCode::MemberRequired | ErrorCode::ListingSuspended,
+                ..
+            } => true,
             Code::Sdk { code, status: 429 | 502 | 503 } => !waits.contains(&code),
             _ => false,
         }
@@ -217,6 +220,8 @@ impl From<Problem> for Refusal {
             | ErrorCode::JobPriceLimit
             | ErrorCode::AuthRole
             | ErrorCode::ModelRentTooHigh => 402,
+            ErrorCode::MemberRequired => 403,
+            ErrorCode::ListingSuspended => 404,
             ErrorCode::JobQueueFull => 429,
             ErrorCode::JobNotPaid => 422,
             ErrorCode::Internal | ErrorCode::StorageFailed | ErrorCode::StorageDenied => 500,

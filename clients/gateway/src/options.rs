@@ -57,11 +57,12 @@ pub struct Options {
     /// default.
     #[arg(long, global = true, value_name = "DIR")]
     state_dir: Option<PathBuf>,
-    /// A model to serve; repeat for each. NAME is an imported model, and ROOT or NAME=ROOT a registered
-    /// one, which is not downloaded. On a local chain, all imported models by default.
+    /// A model to serve; repeat for each. NAME is an imported model, MEMBER/MODEL a listed one, and ROOT a
+    /// registered one. Neither of the last two is downloaded, and NAME=… renames them. On a local chain,
+    /// all imported and listed models by default.
     #[arg(long, value_name = "MODEL")]
     model: Vec<String>,
-    /// Serve every model that is imported, now or later.
+    /// Serve every model that is imported or listed, now or later.
     #[arg(long, conflicts_with = "model")]
     all_models: bool,
     /// The most that one request may lock, including rent, such as 0.5PAL.

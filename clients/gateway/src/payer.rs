@@ -196,6 +196,15 @@ impl Payer {
             ErrorCode::ModelRentTooHigh => {
                 "; palisade model push NAME --max-rent AMOUNT pays it".to_owned()
             }
+            ErrorCode::MemberRequired => {
+                format!(
+                    "; a member can add the gateway's account: palisade member wallet add {}",
+                    self.account()
+                )
+            }
+            ErrorCode::ListingTaken => {
+                "; a node has named another model, so start the gateway with other nodes".to_owned()
+            }
             ErrorCode::ChainOther => "; after a new testnet, start the gateway again".to_owned(),
             _ => String::new(),
         };

@@ -3,8 +3,7 @@
 use palisade_api::amount::format_pal;
 use palisade_api::printable;
 use palisade_proof::Proof;
-use palisade_protocol::digest::ValidatorId;
-use palisade_protocol::genesis::Genesis;
+use palisade_protocol::statement;
 use palisade_protocol::units::Amount;
 use palisade_requests::Response;
 use serde::Serialize;
@@ -40,6 +39,10 @@ pub(crate) struct Receipt {
     pub(crate) earlier_cost: u64,
     /// What this request has paid to register the model, by a node's figures.
     pub(crate) rent: u64,
+    /// The member that has asked, if the account belongs to one.
+    pub(crate) client_name: Option<String>,
+    /// The listing by which the job has named its model.
+    pub(crate) listing: Option<String>,
     pub(crate) validators: Vec<Attester>,
     /// Whether a validator has attested another result.
     pub(crate) is_contested: bool,
@@ -52,7 +55,7 @@ pub(crate) struct Receipt {
 #[derive(Clone, Debug, Serialize, ToSchema)]
 pub(crate) struct Attester {
     pub(crate) id: String,
-    /// Empty unless the validator is in the genesis.
+    /// The member that runs it; empty if none does.
     pub(crate) name: String,
 }
 
@@ -62,12 +65,7 @@ impl Finished {
     }
 
     /// The response, unless it is an error. `at` is the position of the request in its call.
-    pub(crate) fn answer(
-        &self,
-        at: usize,
-        fields: Fields<'_>,
-        genesis: &Genesis,
-    ) -> Result<Response> {
+    pub(crate) fn answer(&self, at: usize, fields: Fields<'_>) -> Result<Response> {
         let id = RequestId::of(&self.proof);
         let response = self.proof.response().and_then(|bytes| Response::from_bytes(bytes).ok());
         let error = match response.ok_or_else(|| Refusal::unexpected(id))? {
@@ -75,18 +73,17 @@ impl Finished {
             answer => return Ok(answer),
         };
         let refusal = fields.refuse(at, &error, &printable(&error.to_string()));
-        let receipt = self.clone().receipt(genesis);
+        let receipt = self.clone().receipt();
         let message = format!("{}. Its job has cost {}", refusal.message, format_pal(receipt.cost));
         Err(Refusal { message, id: Some(id), receipt: Some(Box::new(receipt)), ..refusal })
     }
 
-    pub(crate) fn receipt(self, genesis: &Genesis) -> Receipt {
+    pub(crate) fn receipt(self) -> Receipt {
         let proof = self.proof.without_request();
         let statement = proof.statement();
-        let attester = |id: ValidatorId| {
-            let known = genesis.validators.iter().find(|it| it.id(&genesis.chain_id) == id);
-            let name = known.map(|it| printable(&it.moniker)).unwrap_or_default();
-            Attester { id: id.to_text(), name }
+        let attester = |one: &statement::Attester| Attester {
+            id: one.validator.to_text(),
+            name: one.name.as_ref().map(ToString::to_string).unwrap_or_default(),
         };
         Receipt {
             job: statement.job.to_string(),
@@ -96,7 +93,9 @@ impl Finished {
             cost: statement.cost_max.saturating_add(self.fee).0,
             earlier_cost: self.earlier_cost.0,
             rent: self.rent.0,
-            validators: statement.attesters.iter().map(|it| attester(it.validator)).collect(),
+            client_name: statement.client_name.as_ref().map(ToString::to_string),
+            listing: statement.listing.as_ref().map(|listed| listed.name.to_string()),
+            validators: statement.attesters.iter().map(attester).collect(),
             is_contested: statement.is_contested,
             checkpoint: proof.checkpoint().to_string(),
             proof: String::from_utf8(proof.to_bytes()).expect("a proof file is JSON"),

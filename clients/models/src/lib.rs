@@ -8,7 +8,7 @@
 //! Invariants: the root of a model from safetensors follows from its origin. That of an ONNX
 //! file depends only on the contents of its source and, for a text model, on the fuel that the engine
 //! charges. Weights are streamed. A name is an alias for a root on this machine, and never comes from a
-//! node.
+//! node. It never has the form of a member's listing, so neither can pose as the other.
 //!
 //! An import never runs a graph, a tokenizer or a template itself, but only through its caller's [`Engine`].
 #![forbid(unsafe_code)]

@@ -17,7 +17,8 @@ use palisade_keystore::file::{read_user_file, xdg_dir};
 use palisade_protocol::codec::{decode_canonical, encode};
 use palisade_protocol::digest::Digest;
 use palisade_protocol::manifest::{MANIFEST_BYTES_MAX, ModelManifest};
-use palisade_sdk::{Model, ModelFile, Result};
+use palisade_protocol::names::ListingName;
+use palisade_sdk::{Model, ModelFile, Result, Transport};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use tempfile::NamedTempFile;
 
@@ -53,17 +54,29 @@ impl Store {
         Self { dir: dir.into() }
     }
 
-    /// Rejects a name that could be taken for a root or a file, or that a URL cannot carry.
-    pub fn check_name(name: &str) -> Result<()> {
+    /// Whether a URL can carry this name, and it cannot be taken for a root or a file.
+    pub(crate) fn is_well_formed(name: &str) -> bool {
         let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
         let is_part = |part: &str| {
             part.starts_with(|c: char| c.is_ascii_alphanumeric()) && part.chars().all(is_allowed)
         };
-        let is_valid = name.len() <= NAME_BYTES_MAX
+        name.len() <= NAME_BYTES_MAX
             && name.splitn(2, '/').all(is_part)
             && !name.ends_with(".onnx")
-            && name.parse::<Digest>().is_err();
-        if !is_valid {
+            && name.parse::<Digest>().is_err()
+    }
+
+    /// Rejects a name that could be taken for a root, a file or a listing, or that a URL cannot carry.
+    pub fn check_name(name: &str) -> Result<()> {
+        if let Ok(listing) = name.parse::<ListingName>() {
+            let text =
+                format!("{name} has the form of a listing, which only its member can create");
+            return Err(Problem::new(ErrorCode::Usage, text).hint(format!(
+                "Choose another name, such as {}. palisade model publish lists a model.",
+                listing.model()
+            )));
+        }
+        if !Self::is_well_formed(name) {
             let text = format!(
                 "{name:?} is no name for a model: NAME or OWNER/NAME, of letters, digits and -_."
             );
@@ -179,7 +192,15 @@ impl Store {
     pub fn load(&self, root: &Digest) -> Result<Model> {
         let (manifest, path) = (self.manifest(root)?, self.file_of(root));
         let file = ModelFile::open(&path).ok().filter(|file| file.len() == manifest.file.size);
-        Ok(Model { manifest, file: file.ok_or_else(|| damaged(&path))? })
+        Ok(Model { manifest, file: file.ok_or_else(|| damaged(&path))?, listing: None })
+    }
+
+    /// Opens the model that a member has listed: this user's import of it, or else only its manifest.
+    ///
+    /// # Errors
+    /// As [`Model::listed`].
+    pub fn load_listed(&self, transport: &Transport, name: &ListingName) -> Result<Model> {
+        Model::listed_or_own(transport, name, |root| self.contains(root).then(|| self.load(root)))
     }
 
     fn name_file(&self, name: &str) -> PathBuf {
@@ -208,8 +229,8 @@ fn unknown(name: &str) -> Problem {
     Problem::new(ErrorCode::ModelUnknown, format!("no model {name:?} is imported on this machine"))
         .hint(
             "palisade model import SOURCE imports one, and palisade model names lists those that \
-             are. A model on a node is selected by its whole root, because anybody can upload \
-             under any name.",
+             are. A model on a node is selected by its whole root or by a member's listing (palisade \
+             model listings), because anybody can upload under any name.",
         )
 }
 
@@ -268,11 +289,12 @@ mod tests {
     }
 
     #[test]
-    fn names_cannot_be_paths_files_or_roots() {
+    fn names_cannot_be_paths_files_roots_or_listings() {
         let root = Digest::ZERO.to_string();
         for name in ["", ".", "..", "../a", "/a", "a/", "a/b/c", "a b", "a.onnx", "ä", &root] {
             assert!(Store::check_name(name).is_err(), "{name}");
         }
+        assert!(Store::check_name("audit.example/toxic-bert").is_err());
         assert!(Store::check_name("Xenova/all-MiniLM-L6-v2").is_ok());
     }
 }

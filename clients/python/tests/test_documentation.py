@@ -14,7 +14,7 @@ from PIL import Image
 from palisade import Client, verify
 from support import DIGITS, ECHO, EXAMPLES, IMAGES, LABELS, PACKAGE, REPOSITORY, Net
 
-QUICKSTART = r"\[4\] \(\w+(, \w+)+\) 0\.02\d* PAL\n"
+QUICKSTART = r"\[4\] \(\w+\.example(, \w+\.example)+\) 0\.02\d* PAL\n"
 
 
 def snippets(page: Path) -> list[str]:

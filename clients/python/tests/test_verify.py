@@ -20,6 +20,8 @@ from support import DIGITS, ECHO, IMAGES, REPOSITORY, Net
 
 VECTORS = REPOSITORY / "chain/proof/tests/vectors"
 CASES = [json.loads(line) for line in (VECTORS / "cases.jsonl").read_bytes().splitlines()]
+# The others get their checkpoint from a named host.
+CASES = [case for case in CASES if case["source"] is None]
 ERRORS = {"false": FalseProofError, "undecided": UndecidedProofError}
 
 

@@ -12,6 +12,7 @@ use palisade_protocol::genesis::Genesis;
 use palisade_protocol::units::Height;
 
 use crate::jobs::{Certified, Notices, Preparations};
+use crate::members::KnownMembers;
 use crate::params::KnownParams;
 use crate::payments::{SentDir, file_suffix};
 use crate::registry::ReadyModels;
@@ -42,6 +43,7 @@ pub struct Client {
     pub(crate) ready_models: Arc<ReadyModels>,
     pub(crate) certified: Arc<Certified>,
     pub(crate) params: Arc<KnownParams>,
+    pub(crate) members: Arc<KnownMembers>,
 }
 
 impl Client {
@@ -59,6 +61,7 @@ impl Client {
             ready_models: Arc::default(),
             certified: Arc::default(),
             params: Arc::default(),
+            members: Arc::default(),
         }
     }
 

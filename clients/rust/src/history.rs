@@ -1,8 +1,8 @@
 //! Checkpoints and copies of the history, derived from the client's trusted header through any node.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use palisade_api::{ErrorCode, Problem};
@@ -19,7 +19,7 @@ use crate::{Client, Result, Transport};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
-/// What [`Client::mirror`] has done.
+/// What [`Mirror::update`] has done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Mirrored {
     /// The checkpoint that the folder now reaches.
@@ -40,27 +40,69 @@ impl Client {
             Some(size) => self.with_next_header(|node| Ok(self.trusted_path(node, size - 1)?.1)),
         }
     }
+}
 
-    /// Brings a folder of tiles up to the newest checkpoint. Every tile is verified, and only missing
-    /// or damaged ones are replaced. A web server can serve the folder meanwhile.
+/// A folder with a verified copy of the history, which a web server can serve while it is updated.
+#[derive(Debug)]
+pub struct Mirror {
+    dir: PathBuf,
+    /// The checkpoint that the next one must extend, whatever has happened to the folder.
+    published: Option<Checkpoint>,
+    /// The size up to which this value has checked the folder's tiles.
+    checked_size: u64,
+}
+
+impl Mirror {
+    /// `published` is the newest checkpoint that the caller has given out before, from any folder.
+    #[must_use]
+    pub fn new(dir: &Path, published: Option<Checkpoint>) -> Self {
+        Self { dir: dir.to_owned(), published, checked_size: 0 }
+    }
+
+    /// Brings the folder up to the newest checkpoint. The first call checks every tile, and replaces missing
+    /// or damaged ones. Once the tiles are on disk, `seal` gives the text of the file `checkpoint`: a signed
+    /// [note](crate::proof::note), or the line `SIZE:ROOT`.
     ///
     /// # Errors
-    /// As [`Self::checkpoint`], `chain.other` if the folder has another history, and `storage.failed`.
-    pub fn mirror(&self, dir: &Path) -> Result<Mirrored> {
-        let folder = Files::Folder(dir.to_owned());
-        let old = folder.checkpoint(CHECKPOINT_FILE)?;
-        let found = self.checkpoint(old.map(|old| old.size))?;
-        if let Some(old) = old.filter(|old| *old != found) {
-            let detail = format!("{} has the checkpoint {old}, the chain {found}", dir.display());
-            return Err(Problem::new(ErrorCode::ChainOther, detail).hint(
-                "Use another folder, and keep this one: it is of another chain, or shows that the \
-                 history was rewritten.",
-            ));
+    /// As [`Client::checkpoint`] and `seal`; `chain.other` if the chain's history does not extend what was
+    /// published or what the folder has; and `storage.failed`.
+    pub fn update(
+        &mut self,
+        client: &Client,
+        seal: impl FnOnce(Checkpoint) -> Result<String>,
+    ) -> Result<Mirrored> {
+        let checkpoint = client.checkpoint(None)?;
+        let in_folder = Files::Folder(self.dir.clone()).checkpoint(CHECKPOINT_FILE)?;
+        if in_folder.is_none_or(|old| old.size != self.checked_size) {
+            // Somebody has deleted or restored the folder.
+            self.checked_size = 0;
         }
-        let checkpoint = self.trusted()?.history();
-        let mut verified = self.transport.on_any_node(|node| partial_tiles(node, checkpoint))?;
+        for old in BTreeSet::from_iter([self.published, in_folder].into_iter().flatten()) {
+            check_extends(&client.transport, old, checkpoint)?;
+        }
+        let tiles_written = self.write_tiles(client, checkpoint)?;
+        self.published = Some(checkpoint);
+        write(&self.dir.join(CHECKPOINT_FILE), seal(checkpoint)?.as_bytes())?;
+        // A reader may hold any earlier checkpoint. C2SP lets it fall back to a full tile, but not to a wider
+        // partial one, so partial tiles stay until their tile is full. One that stays longer does no harm.
+        for tile in Tile::all(checkpoint.size).filter(|it| it.is_full() && !self.has_checked(*it)) {
+            drop(fs::remove_dir_all(self.dir.join(format!("{tile}.p"))));
+        }
+        self.checked_size = checkpoint.size;
+        Ok(Mirrored { checkpoint, tiles_written })
+    }
+
+    fn has_checked(&self, tile: Tile) -> bool {
+        Tile::at(tile.level, tile.index, self.checked_size) == Some(tile)
+    }
+
+    /// Returns how many tiles were missing or damaged.
+    fn write_tiles(&self, client: &Client, checkpoint: Checkpoint) -> Result<u64> {
+        let (dir, transport) = (&self.dir, &client.transport);
+        let folder = Files::Folder(dir.clone());
+        let mut verified = transport.on_any_node(|node| partial_tiles(node, checkpoint))?;
         let (mut tiles_written, mut report_at) = (0, Deadline::after(PROGRESS_INTERVAL));
-        for tile in Tile::all(checkpoint.size) {
+        for tile in Tile::all(checkpoint.size).filter(|it| it.level > 0 || !self.has_checked(*it)) {
             let stored = folder.read(&tile.to_string())?;
             let is_true = |bytes: &Vec<u8>| {
                 let matches = |subtree| {
@@ -70,7 +112,7 @@ impl Client {
             };
             let bytes = match verified.get(&tile).or(stored.as_ref()).filter(|it| is_true(it)) {
                 Some(bytes) => bytes.clone(),
-                None => self.transport.on_any_node(|node| {
+                None => transport.on_any_node(|node| {
                     Some(node.tile(tile)?).filter(is_true).ok_or_else(|| false_tiles(node))
                 })?,
             };
@@ -83,19 +125,36 @@ impl Client {
                 verified.insert(tile, bytes);
             }
             if report_at.passed() {
-                self.transport.progress(&format!("{tiles_written} tiles written, now at {tile}"));
+                transport.progress(&format!("{tiles_written} tiles written, now at {tile}"));
                 report_at = Deadline::after(PROGRESS_INTERVAL);
             }
         }
-        write(&dir.join(CHECKPOINT_FILE), format!("{checkpoint}\n").as_bytes())?;
-        let is_replaced = |tile: &Tile| !tile.is_full() && !verified.contains_key(tile);
-        for tile in Tile::all(old.map_or(0, |old| old.size)).filter(is_replaced) {
-            // A tile that stays is still true. Its folder goes only if it is empty.
-            let path = dir.join(tile.to_string());
-            drop(fs::remove_file(&path).and_then(|()| fs::remove_dir(parent_dir(&path))));
-        }
-        Ok(Mirrored { checkpoint, tiles_written })
+        Ok(tiles_written)
     }
+}
+
+/// Checks that the history of `new` begins with that of `old`.
+fn check_extends(transport: &Transport, old: Checkpoint, new: Checkpoint) -> Result<()> {
+    let hint = "If this is the right chain and its node is in sync, the history was rewritten: keep the \
+                folder as evidence. For another chain, use another folder and key.";
+    if old.size > new.size {
+        let detail = format!("{} blocks were published, and the chain has {}", old.size, new.size);
+        return Err(Problem::new(ErrorCode::HistoryUnknown, detail).hint(hint));
+    }
+    let found = match old.size.checked_sub(1) {
+        None => Checkpoint::of(&Frontier::new()),
+        Some(_) if old.size == new.size => new,
+        Some(last) => transport.on_any_node(|node| {
+            let prefix = node.history_path(last, new.size)?.prefix_of(&new);
+            let prefix = prefix.filter(|prefix| prefix.size == old.size);
+            prefix.ok_or_else(|| false_proof("the node's path in the history is false"))
+        })?,
+    };
+    if found != old {
+        let detail = format!("the checkpoint {old} was published, and the chain has {found}");
+        return Err(Problem::new(ErrorCode::ChainOther, detail).hint(hint));
+    }
+    Ok(())
 }
 
 type Tiles = BTreeMap<Tile, Vec<u8>>;

@@ -177,11 +177,12 @@ impl Client {
     }
 
     /// Pays for a job, and waits until a block includes it. A model that is not registered is first
-    /// published as by [`Self::push_model`]. The nodes that are asked and the validators that are
+    /// uploaded as by [`Self::push_model`]. The nodes that are asked and the validators that are
     /// called can read the input.
     ///
     /// # Errors
-    /// `job.queue_full`, or as [`Self::quote`], [`Self::push_model`] and [`Self::wait_until_ready`].
+    /// `job.queue_full`, or as [`Self::check_access`], [`Self::quote`], [`Self::push_model`] and
+    /// [`Self::wait_until_ready`].
     pub fn submit(&self, wallet: &Wallet, order: &JobOrder<'_>) -> Result<SubmittedJob> {
         OpenOrder::new(self, wallet, *order)?.submit()
     }

@@ -6,6 +6,7 @@ pub mod admin_socket;
 mod client;
 mod history;
 mod jobs;
+mod members;
 mod models;
 mod params;
 mod payments;
@@ -28,7 +29,7 @@ pub use palisade_protocol as protocol;
 pub use palisade_requests::{self as requests, Request, Response};
 
 pub use self::client::{Client, forget_chain, user_state_dir};
-pub use self::history::Mirrored;
+pub use self::history::{Mirror, Mirrored};
 pub use self::jobs::{
     Answer, Charge, Conclusion, EXPIRY_BLOCKS, EndedJob, IN_FLIGHT_MAX, JobOrder, JobResult,
     OrderResult, PriorityFee, ProvenJob, Quote, SentJob, SignedJob, SubmittedJob, TrialRun,

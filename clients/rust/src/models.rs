@@ -7,8 +7,11 @@
 use std::fmt;
 use std::io::{self, Write as _};
 use std::path::Path;
+use std::time::Duration;
 
+use palisade_api::registry::LeaseState;
 use palisade_api::{ErrorCode, Problem, printable, refuse};
+use palisade_clock::Deadline;
 use palisade_keystore::file::read_user_file;
 use palisade_model_files::{ModelFile, describe, external, npy};
 use palisade_protocol::codec::{decode_canonical, encode};
@@ -19,6 +22,7 @@ use palisade_protocol::limits::{INPUT_BYTES_MAX, SMALL_INPUT_BYTES_MAX};
 use palisade_protocol::manifest::{
     CHUNK_BYTES, FileDigest, InputManifest, InputSpec, ModelManifest,
 };
+use palisade_protocol::names::ListingName;
 use palisade_protocol::params::Params;
 use palisade_protocol::statement::JobLimits;
 use palisade_requests::{Card, OUTPUTS_MAX, Request, RequestBody, Tensor};
@@ -31,6 +35,9 @@ use crate::{Result, Transport};
 pub const LICENCE_UNKNOWN: &str = "NOASSERTION";
 /// Maximum size of an input file: the elements and a header.
 const NPY_BYTES_MAX: u64 = INPUT_BYTES_MAX + (64 << 10);
+/// How long a node may take to get the manifest of a ready model, and the interval at which it is asked.
+const MANIFEST_WAIT: Duration = Duration::from_secs(10);
+const MANIFEST_POLL: Duration = Duration::from_millis(500);
 
 /// A model with its file, which stays on the disk.
 #[derive(Clone, Debug)]
@@ -38,6 +45,8 @@ pub struct Model {
     pub manifest: ModelManifest,
     /// The ONNX file, with its external data inlined. Empty after [`Self::registered`].
     pub file: ModelFile,
+    /// The listing that its jobs name, and their proofs show. See [`Self::listed`].
+    pub listing: Option<ListingName>,
 }
 
 /// The requests of one job with their limits, and a job secret that keeps others from guessing them.
@@ -105,7 +114,7 @@ impl Model {
                     .hint("In Python, palisade.import_model writes such a file.")
             })?;
         }
-        Ok(Self { manifest, file })
+        Ok(Self { manifest, file, listing: None })
     }
 
     /// The same model with an encoded [`Card`], which names its task. The card is part of the root.
@@ -174,8 +183,8 @@ impl Model {
             .map_err(|error| refused(error.to_string()))
     }
 
-    /// Downloads the manifest of a stored model, and verifies it against the root. There is no search
-    /// by name, because anybody can upload a model under any name.
+    /// Downloads the manifest of a stored or leased model, and verifies it against the root. There is no search
+    /// by the name in a manifest, because anybody can upload a model under any name.
     pub fn find(transport: &Transport, root: &Digest) -> Result<ModelManifest> {
         let manifest: ModelManifest =
             decode_canonical(&transport.model(root)?.manifest).map_err(|error| {
@@ -189,11 +198,37 @@ impl Model {
 
     /// A model that the network holds, without its file. That is all that jobs need.
     pub fn registered(transport: &Transport, root: &Digest) -> Result<Self> {
-        let manifest = transport.on_any_node(|node| Self::find(node, root))?;
-        Ok(Self { manifest, file: Vec::new().into() })
+        // A node that does not store a ready model is asking its peers for the manifest.
+        let is_on_its_way = |problem: &Problem| {
+            problem.code == ErrorCode::ModelUnknown
+                && transport.lease(root).is_ok_and(|lease| lease.state == LeaseState::Ready)
+        };
+        let deadline = Deadline::after(MANIFEST_WAIT.min(transport.timeouts().retry));
+        let mut is_reported = false;
+        let manifest = loop {
+            match transport.on_any_node(|node| Self::find(node, root)) {
+                Err(problem) if !deadline.passed() && is_on_its_way(&problem) => {
+                    if !std::mem::replace(&mut is_reported, true) {
+                        transport.progress("waiting for the node to fetch the model's manifest");
+                    }
+                    std::thread::sleep(MANIFEST_POLL);
+                }
+                found => break found?,
+            }
+        };
+        Ok(Self { manifest, file: Vec::new().into(), listing: None })
     }
 
-    /// Downloads a stored model to a temporary file, and verifies it against the root.
+    /// Whether the known nodes have only the manifest. Otherwise this selects a node with the file, for
+    /// [`Self::download`].
+    #[must_use]
+    pub fn is_file_missing_at(&self, transport: &Transport) -> bool {
+        let start = transport.on_any_node(|node| node.blob(&self.manifest.file.sha256, 0));
+        start.is_err_and(|problem| problem.code == ErrorCode::BlobMissing)
+    }
+
+    /// Downloads a stored model to a temporary file, and verifies it against the root. If only members may
+    /// use the chain, nodes refuse that with `model.private`.
     pub fn download(transport: &Transport, root: &Digest) -> Result<Self> {
         let manifest = Self::find(transport, root)?;
         manifest.check().map_err(|error| Problem::new(ErrorCode::ModelRefused, error))?;
@@ -222,7 +257,7 @@ impl Model {
         if file.digest(drop).map_err(not_written)? != manifest.file {
             return Err(wrong());
         }
-        Ok(Self { manifest, file })
+        Ok(Self { manifest, file, listing: None })
     }
 
     /// The hash that identifies the model.
@@ -272,7 +307,7 @@ impl Model {
         Some(describe::list_output_sizes(sizes)).filter(|list| !list.is_empty())
     }
 
-    /// The upload of this model. Anybody can download it afterwards.
+    /// The upload of this model. On an open chain, anybody can download it afterwards.
     pub(crate) fn upload(&self) -> Upload<'_> {
         Upload::new(self.root(), encode(&self.manifest), &self.manifest.file, self.file.clone())
     }

@@ -21,6 +21,7 @@ use palisade_protocol::tx::{RegisterModel, TxBody};
 use palisade_protocol::units::{Amount, TimeMs};
 
 use crate::jobs::Record;
+use crate::members::ask_to_register;
 use crate::payments::{Payment, Slot};
 use crate::transport::POLL_INTERVAL;
 use crate::{Charge, Client, Model, Result, SignedTx, Transport, Wallet, lock};
@@ -130,10 +131,10 @@ fn ms_left(lease: &Lease) -> u64 {
 }
 
 impl Client {
-    /// Uploads a model, which publishes it, and pays for its lease. Jobs do this by themselves, so it
-    /// is needed only to prepare ahead of time, for a longer lease, or to pay the rent for others.
-    /// It is safe to repeat, because only added time is charged, and an interrupted upload resumes.
-    /// Before it adds days to a pending lease, it waits until the model is ready.
+    /// Uploads a model, which publishes it on an open chain, and pays for its lease. Jobs do this by
+    /// themselves, so it is needed only to prepare ahead of time, for a longer lease, or to pay the rent
+    /// for others. It is safe to repeat, because only added time is charged, and an interrupted upload
+    /// resumes. Before it adds days to a pending lease, it waits until the model is ready.
     ///
     /// # Errors
     /// `model.rent_too_high`, `model.registry_full`, `model.lease_too_long`, or as [`Self::transact`].
@@ -143,6 +144,12 @@ impl Client {
         model: &Model,
         order: LeaseOrder,
     ) -> Result<Registration> {
+        if let Some(name) = self.unproven_listing(model) {
+            let text = format!("only a node says that {name} is the model {}", model.root());
+            return Err(Problem::new(ErrorCode::Usage, text)
+                .hint("To pay its rent, import the model, or name it by its root."));
+        }
+        self.check_access(wallet.address())?;
         let params = self.params()?;
         model.check_size(&params)?;
         let (span, max) = (order.span(&params).0, LEASE_MS_MAX);
@@ -193,11 +200,29 @@ impl Client {
         self.transport.on_any_ready_node(|node| {
             let lease = node.lease(&model.root())?;
             self.note_lease(&lease, &params);
-            match order.rent(&lease, model.manifest.file.size, &params) {
+            match self.rent(model, order, &lease, &params) {
                 Err(_) if lease.state == LeaseState::Ready => Ok(Rent::default()),
                 rent => rent.map(Option::unwrap_or_default),
             }
         })
+    }
+
+    /// As [`LeaseOrder::rent`]. None is paid for a model that a node may have chosen.
+    fn rent(
+        &self,
+        model: &Model,
+        order: LeaseOrder,
+        lease: &Lease,
+        params: &Params,
+    ) -> Result<Option<Rent>> {
+        match self.unproven_listing(model) {
+            None => order.rent(lease, model.manifest.file.size, params),
+            Some(name) if lease.state == LeaseState::Unregistered => {
+                let text = format!("model {} has no lease", lease.root);
+                Err(Problem::new(ErrorCode::ModelNotRegistered, text).hint(ask_to_register(name)))
+            }
+            Some(_) => Ok(None),
+        }
     }
 
     /// Does all that a model needs before a job can name it. The rent is paid at most once.
@@ -340,7 +365,7 @@ impl Client {
         self.height_in(&node.check_ready()?)?;
         let lease = node.lease(&model.root())?;
         check_loadable(&lease, model)?;
-        let rent = order.rent(&lease, model.manifest.file.size, params)?;
+        let rent = self.rent(model, order, &lease, params)?;
         if let Some(rent) = rent {
             let account = wallet.address();
             let needed = rent.expected.saturating_add(job_price);

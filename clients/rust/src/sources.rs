@@ -13,6 +13,7 @@ use palisade_api::status::Status;
 use palisade_api::{ErrorCode, Problem, printable, refuse};
 use palisade_clock::Deadline;
 use palisade_keystore::file::read_user_file;
+use palisade_proof::note;
 use palisade_protocol::history::{Checkpoint, HistoryPath};
 use palisade_protocol::tiles::{CHECKPOINT_FILE, TILE_BYTES_MAX, Tile};
 use ureq::http::Uri;
@@ -24,7 +25,7 @@ const FILE_BYTES_MAX: u64 = TILE_BYTES_MAX as u64;
 /// Time for all requests to one source that a checkpoint or a path takes.
 const SOURCE_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A checkpoint that the user trusts (`SIZE:ROOT`), or the URL of a node or mirror that the user trusts
+/// A checkpoint that the user trusts (`SIZE:ROOT`), or the URL of a node or site that the user trusts
 /// for the newest one. A false checkpoint proves anything, so the URL must use HTTPS or loopback.
 #[derive(Clone, Debug)]
 pub struct CheckpointSource(Source);
@@ -110,6 +111,18 @@ impl CheckpointSource {
         if let Source::Literal(checkpoint) = self.0 { Some(checkpoint) } else { None }
     }
 
+    /// Whom a verdict names as the source: the host of its URL. `None` for a checkpoint that was given as
+    /// a line.
+    pub(crate) fn host(&self) -> Option<String> {
+        match &self.0 {
+            Source::Literal(_) => None,
+            Source::Servers(servers) => {
+                Some(servers.first()?.location.parse::<Uri>().ok()?.host()?.to_ascii_lowercase())
+            }
+            Source::AdminSocket(_) => Some(self.to_string()),
+        }
+    }
+
     /// The servers of this source, which supply paths too.
     pub(crate) fn servers(&self) -> &[HistorySource] {
         if let Source::Servers(servers) = &self.0 { servers } else { &[] }
@@ -145,7 +158,7 @@ fn is_authentic(url: &str) -> bool {
     !has_user && (url.starts_with("https://") || (url.starts_with("http://") && is_loopback))
 }
 
-/// A copy of the history: the URL of a node or mirror, or a folder of tiles. What it supplies is
+/// A copy of the history: the URL of a node or site, or a folder of tiles. What it supplies is
 /// verified, so it may belong to anybody.
 #[derive(Clone, Debug)]
 pub struct HistorySource {
@@ -215,7 +228,7 @@ impl HistorySource {
         path.or_else(|| files.path_from_tiles(index, size).filter(is_true)).ok_or_else(|| {
             let detail = format!("{self} has no path to your checkpoint of size {size}");
             Problem::new(ErrorCode::HistoryMissing, detail)
-                .hint("Use another node, mirror or folder of tiles: --history URL|DIR.")
+                .hint("Use another node, site or folder of tiles: --history URL|DIR.")
         })
     }
 }
@@ -241,7 +254,7 @@ impl Files {
     }
 
     pub(crate) fn checkpoint(&self, name: &str) -> Result<Option<Checkpoint>> {
-        Ok(self.read(name)?.and_then(|line| str::from_utf8(&line).ok()?.trim().parse().ok()))
+        Ok(self.read(name)?.and_then(|file| note::parse(str::from_utf8(&file).ok()?)))
     }
 
     fn path_from_tiles(&self, index: u64, size: u64) -> Option<HistoryPath> {

@@ -9,7 +9,7 @@ use palisade_api::{ErrorCode, Problem};
 use palisade_clock::Deadline;
 use palisade_keystore::file::read_user_file;
 use palisade_proof::report::Proven;
-use palisade_proof::{Expected, Failure, PROOF_BYTES_MAX, Proof, Report, Verdict};
+use palisade_proof::{Expected, Failure, PROOF_BYTES_MAX, Proof, Report, Trusted, Verdict};
 use palisade_protocol::history::{Checkpoint, HistoryPath};
 
 use crate::transport::POLL_INTERVAL;
@@ -45,7 +45,7 @@ pub struct Verification {
 }
 
 impl Verification {
-    /// What the proof shows, if it is true, its model is the expected one, and it has an answer.
+    /// What the proof shows, if it is true, its model is confirmed, and it has an answer.
     ///
     /// # Errors
     /// `proof.false`, `proof.undecided` or `proof.inconclusive`.
@@ -61,7 +61,7 @@ impl Verification {
     pub fn proven(self) -> Result<Box<Proven>> {
         match self.report {
             Report::Proven(proven) => Ok(proven),
-            Report::NotProven(failure) => Err(with_causes(failure, &self.source_errors)),
+            Report::NotProven(failure) => Err(with_causes(&failure, &self.source_errors)),
         }
     }
 }
@@ -86,11 +86,14 @@ impl Verifier {
         let (size, mut errors) = (proof.checkpoint().size, Vec::new());
         let path = self.find_path(proof.path().index, &newest, &mut errors);
         path.and_then(|path| proof.updated(path))
-            .ok_or_else(|| with_causes(Failure::NoPath { size }, &errors))
+            .ok_or_else(|| with_causes(&Failure::NoPath { size }, &errors))
     }
 
     fn verify_to_newest(&self, proof: &Proof) -> (Verification, Option<Checkpoint>) {
-        let fetched = self.checkpoints.iter().map(|source| self.fetch(source, proof.path().index));
+        let fetched = self.checkpoints.iter().map(|source| {
+            let checkpoint = self.fetch(source, proof.path().index)?;
+            Ok::<_, Problem>(Trusted { checkpoint, source: source.host() })
+        });
         // Skipping a source would let an attacker silence the one that contradicts the others.
         let (trusted, mut source_errors) = match fetched.collect() {
             Ok(trusted) => (trusted, Vec::new()),
@@ -101,15 +104,15 @@ impl Verifier {
                 self.find_path(index, checkpoint, &mut source_errors)
             });
         // The true history with a forged block appended is consistent with every honest source.
-        let early = self.checkpoints.iter().zip(&trusted).find(|(source, checkpoint)| {
-            source.literal().is_none() && checkpoint.size <= proof.path().index
+        let early = self.checkpoints.iter().zip(&trusted).find(|(source, trusted)| {
+            source.literal().is_none() && trusted.checkpoint.size <= proof.path().index
         });
-        if let (Report::Proven(_), Some((source, checkpoint))) = (&report, early) {
+        if let (Report::Proven(_), Some((source, Trusted { checkpoint, .. }))) = (&report, early) {
             let detail = format!("{source} has only {} blocks", checkpoint.size);
             source_errors.push(Problem::new(ErrorCode::HistoryUnknown, detail));
             report = Failure::EarlyCheckpoint { size: proof.checkpoint().size }.into();
         }
-        (Verification { report, source_errors }, trusted.into_iter().max())
+        (Verification { report, source_errors }, trusted.iter().map(|it| it.checkpoint).max())
     }
 
     /// The checkpoint of a source. A fresh proof may come from a node that is a little ahead of it.
@@ -163,7 +166,7 @@ pub fn read_proof_file(path: &Path) -> Result<Result<Proof, Failure>> {
 /// The error `proof.false` or `proof.undecided`.
 #[must_use]
 pub fn not_proven(failure: Failure) -> Problem {
-    with_causes(failure, &[])
+    with_causes(&failure, &[])
 }
 
 /// The error `proof.inconclusive`; `None` for a conclusive proof.
@@ -174,7 +177,7 @@ pub fn inconclusive(proven: &Proven) -> Option<Problem> {
             ErrorCode::ProofInconclusive,
             "the proof is true, but its model is unconfirmed",
         )
-        .hint("Name the model that you expect: palisade verify FILE --model NAME|FILE|ROOT")
+        .hint("Name the model that you expect: palisade verify FILE --model LISTING|NAME|FILE|ROOT")
     } else {
         Problem::new(ErrorCode::ProofInconclusive, "the proof is true, but it shows no answer")
             .hint("Ask the sender for a proof with an answer, then: palisade verify FILE")
@@ -182,7 +185,7 @@ pub fn inconclusive(proven: &Proven) -> Option<Problem> {
     (!proven.is_conclusive()).then_some(problem)
 }
 
-fn with_causes(failure: Failure, causes: &[Problem]) -> Problem {
+fn with_causes(failure: &Failure, causes: &[Problem]) -> Problem {
     let detail = causes.iter().fold(failure.to_string(), |text, cause| text + "; " + &cause.detail);
     match failure.verdict() {
         Verdict::False => Problem::new(ErrorCode::ProofFalse, detail),

@@ -69,7 +69,7 @@ enum Step {
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct JobRequest<'a> {
-    /// The root of an opened model.
+    /// The root of an opened model, or its listing.
     model: String,
     /// One text, for whatever the model's task is. Give one of this, `request` and `requests`.
     text: Option<String>,
@@ -184,12 +184,12 @@ pub(crate) fn submit_or_run(
         _ if is_list => {
             let all = call.prove(&requests)?;
             let cost = call.cost(&all).0;
-            Ok(answers(gateway, all, cost, fields))
+            Ok(answers(all, cost, fields))
         }
         _ => {
             let finished = call.prove(&requests)?.remove(0);
-            finished.answer(0, fields, gateway.payer.client().genesis())?;
-            Ok(answer(gateway, finished))
+            finished.answer(0, fields)?;
+            Ok(answer(finished))
         }
     }
 }
@@ -270,7 +270,7 @@ pub(crate) fn fetch_result(
     let job = wait_for_end(client, &id.job)?;
     if !job.has_outputs() {
         let refusal = Refusal::of_outcome(id.job, &job.statement().outcome, job.cost());
-        let receipt = Finished::of(job.proof().clone()).receipt(client.genesis());
+        let receipt = Finished::of(job.proof().clone()).receipt();
         return Err(refusal.with_receipt(&job, receipt));
     }
     http.reserve(TENSOR_COPIES * job.statement().run.map_or(0, |run| run.output_bytes as usize))?;
@@ -280,8 +280,8 @@ pub(crate) fn fetch_result(
         return Err(Refusal::invalid("job", why));
     };
     let finished = Finished::of(found.proof()?);
-    finished.answer(0, FIELDS, client.genesis())?;
-    Ok(answer(gateway, finished))
+    finished.answer(0, FIELDS)?;
+    Ok(answer(finished))
 }
 
 fn wait_for_end(client: &Client, id: &JobId) -> Result<ProvenJob, Problem> {
@@ -304,11 +304,11 @@ fn submitted(SentJob { id, rent, max_price, is_fuel_guessed }: SentJob) -> HttpR
     HttpResponse::json(&body).with_status(202).of_job(id)
 }
 
-fn answer(gateway: &Gateway, finished: Finished) -> HttpResponse {
+fn answer(finished: Finished) -> HttpResponse {
     let proof = &finished.proof;
     let (id, response) = (RequestId::of(proof), proof.response().unwrap_or_default().to_vec());
     let with_request = proof.request().map(|_| proof.to_bytes()).unwrap_or_default();
-    let receipt = finished.receipt(gateway.payer.client().genesis());
+    let receipt = finished.receipt();
     let line = HttpResponse::json(&JobResponse {
         receipt,
         index: id.index,
@@ -319,19 +319,18 @@ fn answer(gateway: &Gateway, finished: Finished) -> HttpResponse {
     HttpResponse::new("application/octet-stream", body).of_requests([id])
 }
 
-fn answers(gateway: &Gateway, all: Vec<Finished>, cost: u64, fields: Fields<'_>) -> HttpResponse {
-    let (genesis, ids) =
-        (gateway.payer.client().genesis(), all.iter().map(|it| RequestId::of(&it.proof)));
+fn answers(all: Vec<Finished>, cost: u64, fields: Fields<'_>) -> HttpResponse {
+    let ids = all.iter().map(|it| RequestId::of(&it.proof));
     let (ids, mut jobs, mut parts) = (Vec::from_iter(ids), Vec::new(), Vec::new());
     let mut line =
         JobResponses { receipts: Vec::new(), cost, answers: Vec::new(), errors: BTreeMap::new() };
     for (at, (finished, id)) in all.into_iter().zip(&ids).enumerate() {
-        if let Err(refusal) = finished.answer(at, fields, genesis) {
+        if let Err(refusal) = finished.answer(at, fields) {
             line.errors.insert(at, refusal.message);
         }
         let receipt = jobs.iter().position(|job| *job == id.job).unwrap_or_else(|| {
             let proof = finished.proof.job_part();
-            line.receipts.push(Receipt { proof, ..finished.clone().receipt(genesis) });
+            line.receipts.push(Receipt { proof, ..finished.clone().receipt() });
             jobs.push(id.job);
             jobs.len() - 1
         });

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use palisade_api::ErrorCode;
 use palisade_protocol::manifest::{DimSpec, InputSpec};
+use palisade_protocol::names::ListingName;
 use palisade_protocol::units::Amount;
 use palisade_requests::Card;
 use palisade_sdk::{LeaseOrder, Model, Registration};
@@ -25,7 +26,8 @@ use crate::response::HttpResponse;
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ModelSource {
-    /// The name or root of a served model. A private gateway also takes the root of any registered model.
+    /// The name, listing or root of a served model. A private gateway also takes the root of any
+    /// registered model.
     name: Option<String>,
     /// An ONNX file on the machine of a private gateway.
     path: Option<String>,
@@ -35,6 +37,8 @@ pub(crate) struct ModelSource {
 struct OpenedModel<'a> {
     name: &'a str,
     root: String,
+    /// The listing that it was opened by, which jobs then name in place of its root.
+    listing: Option<&'a str>,
     task: String,
     /// Null for a model that takes only tensors.
     #[schema(value_type = Option<Object>)]
@@ -56,7 +60,7 @@ struct ModelInput<'a> {
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct LeaseRequest {
-    /// The root of an opened model.
+    /// The root or listing of an opened model.
     model: String,
     /// From now; the chain's shortest lease by default.
     days: Option<u32>,
@@ -90,6 +94,7 @@ pub(crate) fn open_model(
     Ok(HttpResponse::json(&OpenedModel {
         name: &manifest.name,
         root: manifest.root().to_string(),
+        listing: served.model.listing.as_ref().map(ListingName::as_str),
         task: served.task().to_string(),
         card: served.card.as_ref(),
         inputs: manifest.inputs.iter().map(describe).collect(),

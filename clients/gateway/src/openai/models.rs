@@ -1,16 +1,16 @@
 //! `/v1/models`: the models that the gateway serves.
 
-use palisade_models::Entry;
 use palisade_requests::Card;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::Gateway;
+use crate::catalog::Entry;
 use crate::error::Result;
 use crate::request::HttpRequest;
 use crate::response::HttpResponse;
 
-/// OpenAI's model object, with three fields of our own.
+/// OpenAI's model object, with four fields of our own.
 #[derive(Serialize, ToSchema)]
 struct ModelObject {
     id: String,
@@ -18,6 +18,8 @@ struct ModelObject {
     created: u64,
     owned_by: &'static str,
     root: String,
+    /// The member's listing that the proofs of its jobs show, if any.
+    listing: Option<String>,
     /// Null for a model that takes only tensors.
     task: Option<String>,
     /// Null for a model that was imported from an ONNX file.
@@ -34,7 +36,8 @@ struct ModelList {
 #[utoipa::path(get, path = "/v1/models", tag = "OpenAI",
     responses((status = 200, description = "All models that are served", body = ModelList)))]
 pub(crate) fn models(gateway: &Gateway, _: &HttpRequest) -> Result<HttpResponse> {
-    let data = gateway.catalog.list().into_iter().map(|model| describe(gateway, model)).collect();
+    let models = gateway.catalog.list().into_iter().chain(gateway.catalog.listings());
+    let data = models.map(|model| describe(gateway, model)).collect();
     Ok(HttpResponse::json(&ModelList { object: "list", data }))
 }
 
@@ -54,6 +57,7 @@ fn describe(gateway: &Gateway, model: Entry) -> ModelObject {
         created: 0,
         owned_by: "palisade",
         root: model.root.to_string(),
+        listing: model.listing.map(|name| name.to_string()),
         task: card.map(|card| card.task.to_string()),
         precision: manifest.and_then(|manifest| manifest.origin).map(|origin| origin.precision),
     }

@@ -80,7 +80,7 @@ impl<'a> Call<'a> {
         let requests = with_header_reference(http, requests)?;
         let (orders, memory) = self.prepare(&requests)?;
         let read = |at, finished: Finished| {
-            let response = finished.answer(at, fields, payer.client.genesis())?;
+            let response = finished.answer(at, fields)?;
             Ok(Answer { id: RequestId::of(&finished.proof), response })
         };
         let fate = match &orders[..] {

@@ -11,9 +11,10 @@ use serde::{Deserialize, Serialize};
 
 use super::identity::Identity;
 use super::{Retention, Salt, journal};
+use crate::catalog::job_key;
 
-/// Names an order of a call by its model and requests. So a retry never gets the responses to other
-/// requests, even if the model was imported again or the call is now split differently.
+/// Names an order of a call by its model, listing and requests. So a retry never gets the responses to
+/// other requests, even if the model was imported again or the call is now split differently.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Part(pub(super) [u8; 32]);
 
@@ -85,7 +86,7 @@ pub(super) struct Record {
 
 impl Part {
     pub(super) fn of(order: &JobOrder<'_>, secret: &JobSecret) -> Self {
-        let mut hashes = vec![order.model.root().0, secret.0];
+        let mut hashes = vec![job_key(order.model).0, secret.0];
         hashes.extend(order.requests.iter().map(|request| sha256(&request.to_bytes()).0));
         Self(sha256(hashes.as_flattened()).0)
     }

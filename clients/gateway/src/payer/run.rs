@@ -159,8 +159,7 @@ impl<'a> Run<'a> {
         })?;
         let last = result.last_job();
         if !last.has_outputs() {
-            let receipt =
-                self.finished(job, result.rent())(last.proof().clone()).receipt(client.genesis());
+            let receipt = self.finished(job, result.rent())(last.proof().clone()).receipt();
             let refusal = Refusal::of_outcome(last.job(), &receipt.outcome, Amount(receipt.cost));
             if refusal.is_temporary() && self.reservation.is_some() {
                 self.attempt.give_up(job.part)?;

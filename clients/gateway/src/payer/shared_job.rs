@@ -32,7 +32,7 @@ use super::record::{Origin, Part, Share};
 use super::requests::AGE_MAX;
 use super::run::{Planned, Run};
 use super::{Attempt, Payer, Retention};
-use crate::catalog::Served;
+use crate::catalog::{Served, job_key};
 use crate::error::{Code, Refusal, Result};
 use crate::lock;
 use crate::options::Mode;
@@ -210,7 +210,7 @@ impl Payer {
         let (name, count, id) = (attempt.name().clone(), requests.len(), random()?);
         let member = Member { name, origin, part, count, requests: requests.to_vec() };
         let run = |members: &[Member]| (id, self.start(id, model, members));
-        match self.shared.gathering.join(model.root(), (member, size), fuel_max, run) {
+        match self.shared.gathering.join(job_key(model), (member, size), fuel_max, run) {
             Company::Alone(running) => {
                 Ok(Fate::Alone { superseded: Vec::new(), _running: Some(running) })
             }

@@ -13,7 +13,7 @@ import pytest
 from formats.proofs import ProofFile
 from harness import account, texts, wait_for, warnings
 from paid import REQUESTS, ROW, UNDERESTIMATED, job_of, jobs_held, listed, rows
-from tiny import LOAN
+from tiny import EMBEDDER, LOAN
 from together import Call, SharedJob
 
 pytestmark = pytest.mark.usefixtures("tiny")
@@ -83,6 +83,21 @@ def test_a_proof_from_the_largest_job_is_small_and_shows_no_other_row(share, rec
         assert len(proof) <= 4_000 and re.findall(r"765\d{4}|case-\d+", content) == [str(7_654_000 + at), f"case-{at:04}"]
         report = recipient.report(proof, tiny[LOAN]["root"], "--job", ids[at])
         assert f"case-{at:04}" in "".join(texts(report["settings"])) and warnings(report) == []
+
+
+def test_calls_share_a_job_only_with_those_that_name_the_same_listing(start, node, tmp_path, palisade, recipient):
+    listing = palisade.json("--key", "client-1", "model", "publish", EMBEDDER, "embedder", "--yes")["listing"]
+    gateway = start("--api", node.url)
+    assert listing in [model.id for model in gateway.openai.models.list()]
+    shared = SharedJob(gateway, node, tmp_path / "state", embed("0").but(model=listing), [asked.but(model=listing) for asked in TEXTS])
+    job = job_shared_by(shared.answers())
+    assert recipient.report(gateway.proof(job), listing)["model"]["listing"]["name"] == listing
+
+    # Behind this many jobs, calls wait for each other.
+    shared.hold(embed("0"), 12)
+    shared.calls = [Call(gateway, asked.but(model=model)) for asked in TEXTS for model in (EMBEDDER, listing)]
+    jobs = [palisade.json("job", "show", job_of(answer)[:64]) for answer in shared.answers()]
+    assert [job["listing"] for job in jobs] == [None, listing] * len(TEXTS)
 
 
 def test_an_unstored_call_shares_no_job(start, node, on_disk):

@@ -103,7 +103,7 @@ impl Listed {
 
 /// Whether a text has the form `OWNER/NAME`.
 pub(super) fn is_repository(text: &str) -> bool {
-    text.contains('/') && Store::check_name(text).is_ok()
+    text.contains('/') && Store::is_well_formed(text)
 }
 
 fn is_hexadecimal(text: &str) -> bool {

@@ -215,8 +215,9 @@ class Client:
         """Opens a model, so that later calls need not read and hash its file again.
 
         `source` is the path or bytes of an ONNX file, an `onnx.ModelProto`, the name of a model
-        from `palisade model import`, or the root of any registered model. A file that validators
-        cannot run is refused with the code `model.refused`.
+        from `palisade model import`, the root of any registered model, or a member's listing such
+        as `audit.example/toxic-bert`, which the proofs then show. A file that validators cannot run
+        is refused with the code `model.refused`.
         """
         return open_model(self._jobs().gateway, source, Deadline(timeout))
 
@@ -235,14 +236,14 @@ class Client:
         the higher of 5 PAL and 16 times the rent in an empty registry.
         """
         deadline, gateway = Deadline(timeout), self._jobs().gateway
-        root = open_model(gateway, model, deadline).root
+        model = open_model(gateway, model, deadline)
         body = {
-            "model": root,
+            "model": model._selector,
             "days": None if days is None else count("days", days),
             "max_rent": None if max_rent is None else upal("max_rent", max_rent),
         }
         lease = gateway.call("leases", body, deadline, "the validators to fetch the model")
-        return Registration(root, Amount(lease["rent"]), lease["until_ms"])
+        return Registration(model.root, Amount(lease["rent"]), lease["until_ms"])
 
     def job(self, identifier: str) -> Job:
         """Returns a job that any program has submitted with this wallet, by its id of 64 digits.

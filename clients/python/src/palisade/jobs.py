@@ -101,7 +101,7 @@ class Terms:
         return self._options if reference is None else {**self._options, "reference": reference}
 
     def _body(self, model: Model, members: str) -> bytes:
-        return f"{json.dumps({**self._fields, 'model': model.root})[:-1]},{members}}}".encode()
+        return f"{json.dumps({**self._fields, 'model': model._selector})[:-1]},{members}}}".encode()
 
 
 _ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))

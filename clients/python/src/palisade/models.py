@@ -89,6 +89,13 @@ class Model:
     _card: dict[str, Any] = field(compare=False)
     _source: ModelSource = field(compare=False)
     _opened_by: UUID = field(compare=False)
+    listing: str | None = None
+    """The member's listing that its jobs name, such as `audit.example/toxic-bert`."""
+
+    @property
+    def _selector(self) -> str:
+        """How a request to the gateway names it."""
+        return self.listing or self.root
 
     @property
     def task(self) -> str:
@@ -112,7 +119,7 @@ def open_model(gateway: Gateway, source: ModelSource, deadline: Deadline) -> Mod
         if source._opened_by == gateway.id:
             return source
         model = open_model(gateway, source._source, deadline)
-        if model.root != source.root:
+        if (model.root, model.listing) != (source.root, source.listing):
             detail = f"{source.name} has changed since it was opened"
             raise PalisadeError("model.refused", detail, "Open it again with client.model.")
         return model
@@ -125,12 +132,13 @@ def open_model(gateway: Gateway, source: ModelSource, deadline: Deadline) -> Mod
     )
     source = place if isinstance(source, str | os.PathLike) else source
     outputs, card = tuple(found["outputs"]), found["card"] or {}
-    return Model(found["name"], found["root"], inputs, outputs, card, source, gateway.id)
+    name, root, listing = found["name"], found["root"], found["listing"]
+    return Model(name, root, inputs, outputs, card, source, gateway.id, listing)
 
 
 @contextmanager
 def name_or_path(source: ModelSource) -> Iterator[str | Path]:
-    """Yields the name or root of a model, or the absolute path of its file.
+    """Yields the name, listing or root of a model, or the absolute path of its file.
 
     The text alone decides what a string is, so that no file can pose as an imported model.
     """

@@ -29,7 +29,7 @@ _PROOF_ERRORS = {"proof.false": FalseProofError, "proof.undecided": UndecidedPro
 class Verified(Answer):
     """What a true proof shows. `print` gives the verdict with its warnings.
 
-    It is truthy only if the model is the one that you expect, and has answered. What the sender
+    It is truthy only if the model is confirmed, and has answered. What the sender
     withholds is empty. Only the strings in `report` are escaped for printing. Strings in arrays may
     lack NUL characters at their end, which only `report` then shows.
     """
@@ -51,7 +51,7 @@ class Verified(Answer):
 
     def __str__(self) -> str:
         warnings = (f"- {warning['text']}" for warning in self.report["warnings"])
-        return "\n".join([self._headline(), *warnings])
+        return "\n".join([self._headline(), *self.report["provenance"], *warnings])
 
     def _headline(self) -> str:
         quote = "".join(piece["text"] for piece in self.report["quote"])
@@ -76,11 +76,11 @@ def verify(
     """Verifies a proof file, given by its path or bytes. It returns only if the proof is true.
 
     `checkpoint` is `SIZE:ROOT` from somebody you trust, never from the sender, or the https://
-    address of such a source. Several must be consistent. `history` is any node, mirror or folder of
+    address of such a source. Several must be consistent. `history` is any node, site or folder of
     tiles; it is needed if `checkpoint` is neither an address nor the one that the proof names.
 
     `model` (as for `Client.run`), `job`, `text` and `inputs` say what you expect. Without `model`,
-    a proof shows only that *some* model gave this answer, so the result is not truthy. Each `text`
+    the result is truthy only if another member than the sender has listed the model. Each `text`
     must be in the request exactly, and `report["comparison"]` says whether the model got more.
     `inputs` are NumPy arrays, and are compared bit for bit. `ca` is a PEM file with the authorities
     to trust for HTTPS.

@@ -18,10 +18,11 @@ from palisade.tensors import Array
 
 @dataclass(frozen=True)
 class Validator:
-    """A validator that attested a result. Names are not unique, ids are."""
+    """A validator that attested a result."""
 
     id: str
     name: str
+    """The member that runs it, as the proof says. It is empty if no member does."""
 
     def __repr__(self) -> str:
         return self.name or f"{self.id[:14]}…"
@@ -40,6 +41,10 @@ class JobProof:
     fuel: int
     cost: Amount
     """The most that this job costs. After `Client.job`, that lacks the fee of its transaction."""
+    client_name: str | None
+    """The member that asked, if the account belongs to one."""
+    listing: str | None
+    """The listing by which the job named its model."""
     validators: tuple[Validator, ...]
     """Who attested the result."""
     is_contested: bool
@@ -204,6 +209,8 @@ def _read_proof(receipt: dict[str, Any], file_with_input: bytes, index: int = 0)
         outcome=receipt["outcome"],
         fuel=receipt["fuel"],
         cost=Amount(receipt["cost"]),
+        client_name=receipt["client_name"],
+        listing=receipt["listing"],
         validators=tuple(Validator(each["id"], each["name"]) for each in receipt["validators"]),
         is_contested=receipt["is_contested"],
         checkpoint=receipt["checkpoint"],

@@ -157,6 +157,7 @@ impl<'a> OpenOrder<'a> {
     /// Counts the cost of the current job, downloads its responses, and learns from them.
     pub(super) fn collect(&mut self, job: &ProvenJob, input: Arc<Input>) -> Result<()> {
         let job = job.with_model(&self.order.model.manifest)?.after(self.attempts);
+        self.client.confirm_listing(self.order.model, job.statement())?;
         let download = || self.client.result(&job, self.wallet)?.with_input(input);
         let output = job
             .has_outputs()

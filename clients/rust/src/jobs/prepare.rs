@@ -80,8 +80,8 @@ impl<'a> PreparedJob<'a> {
             let TxBody::SubmitJob(SubmitJob { spec, .. }) = earlier.tx.body()? else {
                 return None;
             };
-            let is_alike = (&spec.model, &spec.params, spec.input.file_bytes)
-                == (&own.model, &own.params, own.input.file_bytes)
+            let is_alike = (&spec.model, &spec.listing, &spec.params, spec.input.file_bytes)
+                == (&own.model, &own.listing, &own.params, own.input.file_bytes)
                 && (spec.fuel_limit == own.fuel_limit || !self.is_fuel_limit_given);
             let input = is_alike.then(|| self.batch.input(&secret, spec.limits()).ok())?;
             let input = Arc::new(input.filter(|input| input.root() == spec.input_root())?);
@@ -111,6 +111,7 @@ impl<'a> OpenOrder<'a> {
     pub(super) fn prepare(&mut self, record: Record<'_>) -> Result<PreparedJob<'a>> {
         let (client, account, batch) =
             (self.client, self.wallet.address(), Arc::clone(&self.batch));
+        client.check_access(account)?;
         let quote = self.quote()?;
         self.make_ready(quote.price, record)?;
         let spec = spec_of(&batch, quote.fuel_limit, &client.params()?);

@@ -208,6 +208,7 @@ pub(super) fn spec_of(batch: &Batch<'_>, fuel_limit: Fuel, params: &Params) -> J
         max_price: Amount::ZERO,
         priority_fee: Amount::ZERO,
         expiry: Height::ZERO,
+        listing: batch.model.listing.clone(),
     }
 }
 

@@ -323,8 +323,8 @@ impl<'a> OpenOrder<'a> {
         };
         self.select(&job.positions)?;
         let files = self.files(spec.limits())?;
-        if (tx.signer.address(), spec.model_root(), spec.input_root())
-            != (account, files.model.root(), files.input.root())
+        if (tx.signer.address(), spec.model_root(), &spec.listing, spec.input_root())
+            != (account, files.model.root(), &files.model.listing, files.input.root())
         {
             return Err(other_order());
         }

@@ -18,15 +18,16 @@ use palisade_api::endpoints::{
     GetHistoryPath, GetJob, GetLease, GetLightBlock, GetModel, GetNetwork, GetOutput, GetProposal,
     GetSandbox, GetStatement, GetStatus, GetTransaction, GetValidator, GetValidatorProof,
     ListAccountTransactions, ListAuditAnchors, ListBlocks, ListDelegations, ListDelegators,
-    ListEarnings, ListEvidence, ListJobEvents, ListJobs, ListLeases, ListModels, ListPeers,
-    ListProposals, ListSlashes, ListValidators, PreviewStake, PutChunk, PutManifest, RequestFaucet,
-    Search, SimulateTransaction, SubmitJob, SubmitTransaction,
+    ListEarnings, ListEvidence, ListJobEvents, ListJobs, ListLeases, ListListings, ListMembers,
+    ListModels, ListPeers, ListProposals, ListSlashes, ListValidators, PreviewStake, PutChunk,
+    PutManifest, RequestFaucet, Search, SimulateTransaction, SubmitJob, SubmitTransaction,
 };
 use palisade_api::evidence::{Evidence, EvidenceItem, EvidenceList, SlashList};
 use palisade_api::governance::{Governance, ProposalDetails, ProposalList};
 use palisade_api::history::StateProof;
 use palisade_api::id_prefix::IdRange;
 use palisade_api::jobs::{Job, JobEvents, JobList, JobPrice, PriceRequest};
+use palisade_api::members::{Listing, MemberList};
 use palisade_api::models::{ManifestResult, Model, ModelDetails};
 use palisade_api::network::{Network, PeerList};
 use palisade_api::registry::{Lease, LeaseList};
@@ -42,6 +43,7 @@ use palisade_protocol::digest::{Address, ChainId, Digest, JobId, TxId, Validator
 use palisade_protocol::evidence::{EvidenceKind, evidence_id};
 use palisade_protocol::history::HistoryPath;
 use palisade_protocol::light_client::{CheckpointBlock, LightBlock};
+use palisade_protocol::names::{ListingName, MemberName};
 use palisade_protocol::output_grant::OutputGrant;
 use palisade_protocol::signed::Signed;
 use palisade_protocol::tiles::Tile;
@@ -244,6 +246,39 @@ impl Transport {
     /// `GET /v1/proposals`.
     pub fn proposals(&self) -> Result<ProposalList> {
         self.read::<ListProposals>("", "")
+    }
+
+    /// `GET /v1/members`.
+    pub fn members(&self) -> Result<MemberList> {
+        self.read::<ListMembers>("", "")
+    }
+
+    /// `GET /v1/listings`: the one with this name. A false answer cannot make a job run another model
+    /// under that name, because the chain refuses such a job.
+    pub fn listing(&self, name: &ListingName) -> Result<Option<Listing>> {
+        let page = self.read::<ListListings>("", &format!("?limit=1&from={name}"))?;
+        Ok(page.listings.into_iter().find(|listing| listing.name == *name))
+    }
+
+    /// `GET /v1/listings`: all pages.
+    pub fn listings(&self) -> Result<Vec<Listing>> {
+        let mut list = self.read::<ListListings>("", "?limit=100")?;
+        for _ in 0..PAGES_MAX {
+            let Some(next) = list.next else {
+                return Ok(list.listings);
+            };
+            let page = self.read::<ListListings>("", &format!("?limit=100&from={next}"))?;
+            list.listings.extend(page.listings);
+            list.next = page.next;
+        }
+        refuse!(ErrorCode::ApiBadRequest, "the list of listings has more than {PAGES_MAX} pages")
+    }
+
+    /// `GET /v1/listings`: the first ones under a member's name, at most `limit`.
+    pub fn listings_of(&self, member: &MemberName, limit: usize) -> Result<Vec<Listing>> {
+        // No model's name sorts before `0`.
+        let page = self.read::<ListListings>("", &format!("?limit={limit}&from={member}/0"))?;
+        Ok(page.listings.into_iter().filter(|listing| listing.name.member() == *member).collect())
     }
 
     /// `GET /v1/proposals/{id}`.

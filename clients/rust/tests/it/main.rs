@@ -4,6 +4,7 @@ mod endless_responses;
 mod fuel;
 mod jobs;
 mod lying_node;
+mod members;
 mod paying_once;
 mod payments;
 mod queue;

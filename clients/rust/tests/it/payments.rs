@@ -25,8 +25,11 @@ pub(crate) struct Net {
 
 impl Net {
     pub(crate) fn start() -> Self {
+        Self::on(SharedChain::default())
+    }
+
+    pub(crate) fn on(chain: SharedChain) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let chain = SharedChain::default();
         let nodes = [(); 2].map(|()| FakeNode::start(&chain));
         Self { dir, chain, nodes }
     }

@@ -45,6 +45,7 @@ fn computed_vectors() -> Vec<(&'static str, String)> {
         max_price: Amount(60_000),
         priority_fee: Amount(500),
         expiry: Height(600),
+        listing: None,
     };
     let job = spec.job_id(&chain, &client, 7);
     let grant = OutputGrant::sign(&chain, job, TimeMs(1_790_000_000_000), &key);

@@ -19,7 +19,7 @@ fn large_model() -> Model {
     let Model { mut manifest, .. } = example_model("demo/echo");
     manifest.file.size = (CHUNKS * CHUNK_BYTES) as u64;
     manifest.file.chunks = vec![sha256(&vec![0; CHUNK_BYTES]); CHUNKS];
-    Model { manifest, file: vec![0; CHUNKS * CHUNK_BYTES].into() }
+    Model { manifest, file: vec![0; CHUNKS * CHUNK_BYTES].into(), listing: None }
 }
 
 fn error(code: ErrorCode) -> Response {

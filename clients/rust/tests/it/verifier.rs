@@ -7,8 +7,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use palisade_api::ErrorCode;
 use palisade_protocol::history::Checkpoint;
-use palisade_sdk::proof::{Proof, Report};
-use palisade_sdk::{CheckpointSource, Verifier};
+use palisade_protocol::tiles::Tile;
+use palisade_sdk::proof::{Proof, Report, note};
+use palisade_sdk::{CheckpointSource, Mirror, Verifier};
 use palisade_sdk_fixtures::chain::Chain;
 use palisade_sdk_fixtures::example::{self, agreed, contested};
 use palisade_sdk_fixtures::fake_node::{FakeNode, SharedChain, problem};
@@ -145,10 +146,44 @@ fn a_redirect_or_an_endless_response_is_not_a_checkpoint() {
 }
 
 #[test]
+fn a_mirror_publishes_only_what_extends_the_past_and_has_its_tiles() {
+    let (net, dir) = (Net::start(), tempfile::tempdir().unwrap());
+    let (client, folder) = (net.client(&[&net.nodes[0]]), dir.path().join("site"));
+    let seal = |checkpoint: Checkpoint| {
+        assert!(Tile::all(checkpoint.size).all(|tile| folder.join(tile.to_string()).is_file()));
+        Ok(note::text("audit.example", checkpoint) + "\n— audit.example AAAA\n")
+    };
+    let mut mirror = Mirror::new(&folder, None);
+    let first = mirror.update(&client, seal).unwrap().checkpoint;
+    net.chain.lock().idle(3);
+    mirror.update(&client, seal).unwrap();
+    // Somebody may still hold the first checkpoint.
+    assert!(folder.join(format!("tile/0/000.p/{}", first.size)).exists());
+    net.chain.lock().idle(300);
+    mirror.update(&client, seal).unwrap();
+    fs::remove_dir_all(&folder).unwrap();
+    let last = mirror.update(&client, seal).unwrap().checkpoint;
+    let by_folder = verifier(&[&first.to_string(), &last.to_string()], &[folder.to_str().unwrap()]);
+    assert_eq!(verdict(&by_folder, agreed().proof()), "proven");
+
+    let empty = dir.path().join("empty");
+    for (published, code) in [
+        (Checkpoint { root: last.root, ..first }, ErrorCode::ChainOther),
+        (Checkpoint { root: first.root, ..last }, ErrorCode::ChainOther),
+        (Checkpoint { size: last.size + 1, ..last }, ErrorCode::HistoryUnknown),
+    ] {
+        let refused = Mirror::new(&empty, Some(published)).update(&client, seal);
+        assert_eq!((refused.unwrap_err().code, empty.exists()), (code, false));
+    }
+}
+
+#[test]
 fn a_mirror_is_verified_incremental_and_enough_to_prove_a_job() {
     let (net, dir) = (Net::start(), tempfile::tempdir().unwrap());
     let [liar, honest] = &net.nodes;
-    let mirror = |nodes: &[&FakeNode]| net.client(nodes).mirror(dir.path());
+    let line = |checkpoint: Checkpoint| Ok(checkpoint.to_string());
+    let mirror =
+        |nodes: &[&FakeNode]| Mirror::new(dir.path(), None).update(&net.client(nodes), line);
     let by_folder = |checkpoint: Checkpoint| {
         let verifier = verifier(&[&checkpoint.to_string()], &[dir.path().to_str().unwrap()]);
         verdict(&verifier, agreed().proof())

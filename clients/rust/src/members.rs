@@ -1,0 +1,130 @@
+//! Members and their listings, as a client of jobs meets them.
+//!
+//! What a node says about either is not proven, so a lie must be cheap. A job that names a listing also
+//! names the model's root, and the chain refuses it unless the two belong together. So a false root gives no
+//! answer. It must not cost rent either: a client pays for the lease of a model that it knows only from a
+//! node's listing once one of its own jobs has proven that listing.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Mutex;
+
+use palisade_api::registry::LeaseState;
+use palisade_api::{ErrorCode, refuse};
+use palisade_ledger::TxError;
+use palisade_protocol::digest::{Address, Digest};
+use palisade_protocol::names::ListingName;
+use palisade_protocol::params::Access;
+use palisade_protocol::statement::Statement;
+
+use crate::{Client, Model, Result, Transport, lock};
+
+/// What a client has learnt about members.
+#[derive(Debug, Default)]
+pub(crate) struct KnownMembers {
+    /// The client's own accounts that belong to a member, as a node has said.
+    accounts: Mutex<BTreeSet<Address>>,
+    /// The listings that the statements of its jobs have shown.
+    listings: Mutex<BTreeMap<ListingName, Digest>>,
+}
+
+impl Model {
+    /// The root that a member has listed under this name, as a node says.
+    ///
+    /// # Errors
+    /// `listing.unknown` or `listing.suspended`, unless another known node disagrees.
+    pub fn root_of_listing(transport: &Transport, name: &ListingName) -> Result<Digest> {
+        transport.on_any_ready_node(|node| {
+            let listing = name.clone();
+            match node.listing(name)? {
+                Some(found) if found.suspended => {
+                    refuse!(ErrorCode::ListingSuspended, "{}", TxError::Suspended { listing })
+                }
+                Some(found) => Ok(found.model),
+                None => {
+                    refuse!(ErrorCode::ListingUnknown, "{}", TxError::UnknownListing { listing })
+                }
+            }
+        })
+    }
+
+    /// As [`Self::registered`], for the model that a member has listed. Its jobs name that listing.
+    ///
+    /// # Errors
+    /// As [`Self::root_of_listing`], and `model.unknown` if no node has the model's manifest.
+    pub fn listed(transport: &Transport, name: &ListingName) -> Result<Self> {
+        Self::listed_or_own(transport, name, |_| None)
+    }
+
+    /// As [`Self::listed`], for a program that has the files of some models. `own` opens the one with a
+    /// root, if it has that. Jobs can then upload and register the model.
+    pub fn listed_or_own(
+        transport: &Transport,
+        name: &ListingName,
+        own: impl FnOnce(&Digest) -> Option<Result<Self>>,
+    ) -> Result<Self> {
+        let root = Self::root_of_listing(transport, name)?;
+        let registered = || {
+            let has_no_lease =
+                || transport.lease(&root).is_ok_and(|it| it.state == LeaseState::Unregistered);
+            Self::registered(transport, &root).map_err(|problem| match problem.code {
+                ErrorCode::ModelUnknown if has_no_lease() => problem.hint(ask_to_register(name)),
+                _ => problem,
+            })
+        };
+        Ok(own(&root).unwrap_or_else(registered)?.with_listing(name.clone()))
+    }
+
+    /// The same model, whose jobs name this listing. The chain refuses them if it is that of another model.
+    #[must_use]
+    pub fn with_listing(self, name: ListingName) -> Self {
+        Self { listing: Some(name), ..self }
+    }
+}
+
+/// The hint for a listed model that validators do not hold.
+pub(crate) fn ask_to_register(name: &ListingName) -> String {
+    format!(
+        "{name} is listed, but not registered. Ask {} to run palisade model push, or import the \
+         model yourself.",
+        name.member()
+    )
+}
+
+impl Client {
+    /// Checks that an account may submit jobs and register models. Both do this by themselves, before they
+    /// upload or sign anything.
+    ///
+    /// # Errors
+    /// `member.required` if only members may use the chain, and no known node counts the account as one.
+    pub fn check_access(&self, address: Address) -> Result<()> {
+        let is_open = self.genesis.params.access == Access::Open;
+        if is_open || lock(&self.members.accounts).contains(&address) {
+            return Ok(());
+        }
+        self.transport.on_any_ready_node(|node| {
+            self.height_in(&node.check_ready()?)?;
+            if node.members()?.owner_of(&address).is_none() {
+                refuse!(ErrorCode::MemberRequired, "{}", TxError::MembersOnly { address });
+            }
+            Ok(())
+        })?;
+        lock(&self.members.accounts).insert(address);
+        Ok(())
+    }
+
+    /// The model's listing, if only a node says that it has this root and the user does not have the file.
+    pub(crate) fn unproven_listing<'a>(&self, model: &'a Model) -> Option<&'a ListingName> {
+        let is_proven = |name| lock(&self.members.listings).get(name) == Some(&model.root());
+        model.listing.as_ref().filter(|name| model.file.is_empty() && !is_proven(*name))
+    }
+
+    /// Checks that a proven job has the listing that its order has asked for, and no other.
+    pub(crate) fn confirm_listing(&self, model: &Model, proven: &Statement) -> Result<()> {
+        let listing = proven.listing.as_ref().map(|listed| &listed.name);
+        if listing != model.listing.as_ref() {
+            refuse!(ErrorCode::ProofFalse, "job {} has another listing than its order", proven.job);
+        }
+        lock(&self.members.listings).extend(listing.map(|name| (name.clone(), proven.model_root)));
+        Ok(())
+    }
+}
