@@ -32,6 +32,8 @@ pub(crate) enum Command {
     Stake(WithCheckpoint<cmd::stake::StakeCommand>),
     /// Propose changes to the chain, vote on them, or pause jobs.
     Gov(WithCheckpoint<cmd::gov::GovCommand>),
+    /// Admit and expel members, list them, and manage their wallets.
+    Member(WithCheckpoint<cmd::member::MemberCommand>),
     /// Pay validators to run a model, and follow your jobs.
     Job(WithCheckpoint<cmd::job::JobCommand>),
     /// Import models, try them on this machine, and publish them.
@@ -58,6 +60,11 @@ pub(crate) enum Command {
     Proof(cmd::proof::ProofCommand),
     /// Verify a proof, and show which model gave which answer.
     Verify(Box<cmd::verify::VerifyArgs>),
+    /// Write the static web site at which recipients check proofs.
+    ///
+    /// The folder gets the verifier page, the verified hashes of the history, and a signed checkpoint. It has
+    /// no data of clients. It also keeps proofs verifiable when no node is left: see `verify --history`.
+    Site(cmd::site::SiteArgs),
     /// Inspect blocks, validators, parameters and checkpoints.
     Chain(WithCheckpoint<cmd::chain::ChainCommand>),
     #[cfg(node)]
@@ -104,7 +111,7 @@ pub(crate) fn print_version() {
 #[cfg(test)]
 mod tests {
     /// Codes whose remedy is not a `palisade` command.
-    const NO_COMMAND: [&str; 31] = [
+    const NO_COMMAND: [&str; 32] = [
         "api.content_type",
         "api.cross_site",
         "api.head_too_large",
@@ -133,6 +140,7 @@ mod tests {
         "key.password_missing",
         "mempool.full",
         "mempool.superseded",
+        "model.private",
         "model.refused",
         "testnet.left_out",
         "tx.too_long",

@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, Once, PoisonError};
 
 use anyhow::Result;
+use palisade_api::members::MemberList;
 use palisade_api::status::Status;
 use palisade_api::{ErrorCode, Problem, printable, refuse};
 use palisade_home::{Chain, Home};
@@ -141,6 +142,15 @@ impl NodeClient {
             _ => KeyRole::Wallet,
         };
         self.signer(chain, role)
+    }
+
+    /// The key of a member's account. That of a validator is its operator key, even if the home has a wallet.
+    pub(crate) fn member_key(&self, chain: &Chain, list: &MemberList) -> Result<Wallet> {
+        let operator = self.find_key(KeyRole::Operator)?.and_then(|file| file.public().ok());
+        if operator.is_some_and(|key| list.members.iter().any(|it| it.account == key.address())) {
+            return self.signer(chain, KeyRole::Operator);
+        }
+        self.account_key(chain)
     }
 
     /// The home's only key of a role, or the one that `--key` names. On local chains, development

@@ -1,18 +1,18 @@
 //! `palisade chain …`: prints chain state, parameters, blocks and validators. Other commands also
 //! use [`key_value_lines`] and [`list_lines`] to print API responses as text.
 
-use std::path::{Path, PathBuf};
-
 use anyhow::Result;
 use clap::Subcommand;
 use palisade_api::amount::format_pal;
 use palisade_api::blocks::Block;
 use palisade_api::chain::ChainParams;
+use palisade_api::duration::{format_blocks, format_duration};
 use palisade_api::validators::{Validator, ValidatorState};
 use palisade_api::{ErrorCode, Exit, printable, refuse};
 use palisade_home::Chain;
 use palisade_protocol::digest::ChainId;
 use palisade_protocol::history::Checkpoint;
+use palisade_protocol::params::Params;
 use palisade_protocol::units::Height;
 use serde::Serialize;
 use serde_json::Value;
@@ -25,7 +25,7 @@ use crate::output::from_error;
 pub(crate) enum ChainCommand {
     /// Show height, state root and the distribution of the money supply.
     Show,
-    /// Show the chain's current parameters.
+    /// Show who has access to the chain, and its current parameters.
     Params,
     /// Show a block, by default the latest.
     Block {
@@ -38,11 +38,6 @@ pub(crate) enum ChainCommand {
         /// Number of blocks that it covers; by default all that the newest header covers.
         #[arg(long, value_name = "N")]
         size: Option<u64>,
-    },
-    /// Copy the verified hashes of the history to a folder, for `verify --history` or any web server.
-    Mirror {
-        /// Folder of tiles. Run the command again to add those of newer blocks.
-        dir: PathBuf,
     },
     /// List all validators with state and stake.
     Validators,
@@ -57,14 +52,7 @@ pub(crate) fn run(context: &Context, command: &ChainCommand) -> Result<Exit> {
             local_chain(&node, chain.chain_id)?;
             output.document(&chain, || chain_lines(&chain));
         }
-        ChainCommand::Params => {
-            let mut found = ChainParams { proof: None, ..node.transport.params()? };
-            if let Some(chain) = local_chain(&node, node.status()?.chain_id)? {
-                let verified = node.client(&chain).params()?.entries().into_iter();
-                found.params = verified.map(|(name, value)| (name.to_owned(), value)).collect();
-            }
-            output.document(&found, || key_value_lines(&found.params));
-        }
+        ChainCommand::Params => print_params(context, &node)?,
         ChainCommand::Block { block } => {
             let block = checked_block(context, &node, block.as_deref())?;
             output.document(&block, || key_value_lines(&block));
@@ -72,13 +60,49 @@ pub(crate) fn run(context: &Context, command: &ChainCommand) -> Result<Exit> {
         ChainCommand::Checkpoint { size } => {
             print_checkpoint(context, &node.client(&node.chain()?).checkpoint(*size)?);
         }
-        ChainCommand::Mirror { dir } => mirror(context, &node, dir)?,
         ChainCommand::Validators => {
             let list = node.transport.validators()?;
             output.document(&list, || list_lines(&list.validators, validator_line));
         }
     }
     Ok(Exit::Ok)
+}
+
+/// The output of `chain params`.
+#[derive(Serialize)]
+struct ParamsDocument {
+    access: &'static str,
+    #[serde(flatten)]
+    values: ChainParams,
+}
+
+fn print_params(context: &Context, node: &NodeClient) -> Result<()> {
+    let mut values = ChainParams { proof: None, ..node.transport.params()? };
+    let access = match local_chain(node, node.status()?.chain_id)? {
+        Some(chain) => {
+            let verified = node.client(&chain).params()?.entries().into_iter();
+            values.params = verified.map(|(name, value)| (name.to_owned(), value)).collect();
+            chain.genesis.params.access
+        }
+        None => node.transport.members()?.access,
+    };
+    // A node of another release may have other parameters.
+    let known = Params::from_entries(values.params.iter().map(|(name, value)| (&**name, *value)));
+    let lines = values.params.iter().map(|(name, &value)| {
+        let period = match &known {
+            Ok(params) if name.ends_with("_blocks") || name.ends_with("_blocks_max") => {
+                format!(" ({} on an idle chain)", format_blocks(value, params))
+            }
+            _ if name.ends_with("_ms") || name.ends_with("_ms_min") => {
+                format!(" ({})", format_duration(value))
+            }
+            _ => String::new(),
+        };
+        format!("\n{:<24} {value}{period}", printable(name))
+    });
+    let text = format!("{:<24} {}{}", "access", access.name(), lines.collect::<String>());
+    context.output.document(&ParamsDocument { access: access.name(), values }, || text);
+    Ok(())
 }
 
 /// The output of `chain checkpoint`.
@@ -92,26 +116,6 @@ pub(super) fn print_checkpoint(context: &Context, checkpoint: &Checkpoint) {
     let checkpoint = checkpoint.to_string();
     let document = CheckpointDocument { schema: "palisade.chain-checkpoint/1", checkpoint };
     context.output.document(&document, || document.checkpoint.clone());
-}
-
-/// The output of `chain mirror`.
-#[derive(Serialize)]
-struct MirrorDocument {
-    schema: &'static str,
-    checkpoint: String,
-    tiles_written: u64,
-}
-
-fn mirror(context: &Context, node: &NodeClient, dir: &Path) -> Result<()> {
-    let mirrored = node.client(&node.chain()?).mirror(dir)?;
-    let (checkpoint, tiles_written) = (mirrored.checkpoint.to_string(), mirrored.tiles_written);
-    let text = format!(
-        "tiles written: {tiles_written}\nnext: palisade verify FILE --history {} --checkpoint {checkpoint}",
-        dir.display()
-    );
-    let document = MirrorDocument { schema: "palisade.chain-mirror/1", checkpoint, tiles_written };
-    context.output.document(&document, || text);
-    Ok(())
 }
 
 /// The chain of the home or the testnet, which must be the one that the node says it is on. `None`
@@ -205,7 +209,7 @@ pub(crate) fn labelled_lines(lines: &[(&str, String)]) -> String {
 }
 
 fn validator_line(row: &Validator) -> String {
-    let (moniker, stake) = (printable(&row.moniker), format_pal(row.stake.0));
+    let (name, stake) = (row.label(), format_pal(row.stake.0));
     let calls = match (row.state, row.held_slashes.is_empty()) {
         (ValidatorState::Active, true) => row.availability.state.name(),
         (_, true) => "",
@@ -214,6 +218,6 @@ fn validator_line(row: &Validator) -> String {
     let (state, id) = (row.state, row.id.to_text());
     let vote =
         row.last_vote.map_or_else(|| "no recent vote".to_owned(), |at| format!("voted at {at}"));
-    let line = format!("{moniker:<12} {state:<11} {calls:<14} {stake:>14} {id} {vote}");
+    let line = format!("{name:<16} {state:<11} {calls:<14} {stake:>14} {id} {vote}");
     if row.power < row.stake { format!("{line}; {} voting", format_pal(row.power.0)) } else { line }
 }

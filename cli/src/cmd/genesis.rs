@@ -10,6 +10,7 @@
 mod entry;
 mod successor;
 mod summary;
+mod takeover;
 
 use std::path::{Path, PathBuf};
 
@@ -20,8 +21,8 @@ use palisade_api::{ErrorCode, Exit, Problem, refuse};
 use palisade_home::Chain;
 use palisade_keystore::file::read_genesis_file;
 use palisade_protocol::digest::ChainId;
-use palisade_protocol::genesis::{GenesisAccount, GenesisValidator, founding};
-use palisade_protocol::params::Params;
+use palisade_protocol::genesis::{Genesis, GenesisAccount, GenesisValidator, founding};
+use palisade_protocol::params::{Access, Params};
 use palisade_protocol::units::Amount;
 use serde::Serialize;
 
@@ -39,6 +40,15 @@ pub(crate) enum Preset {
     Local,
 }
 
+/// Who may validate, submit jobs and get the weights of models.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(crate) enum AccessArg {
+    /// Only the organisations that the validators have admitted. All validators have equal power.
+    Members,
+    /// Anybody who has the money. Voting power follows stake.
+    Open,
+}
+
 #[derive(Subcommand, Debug)]
 pub(crate) enum GenesisCommand {
     /// Write a commented file of rules on which the founders have to agree.
@@ -49,6 +59,9 @@ pub(crate) enum GenesisCommand {
         /// Parameters to start from.
         #[arg(long, value_enum, default_value = "network")]
         preset: Preset,
+        /// Who may use the chain, for its whole life; by default members, or open with the preset local.
+        #[arg(long, value_enum)]
+        access: Option<AccessArg>,
         /// Initial balance of an account, such as pal1...=5000PAL; can be repeated.
         #[arg(long, value_name = "ADDRESS=AMOUNT", value_parser = parse_account)]
         fund: Vec<GenesisAccount>,
@@ -71,6 +84,9 @@ pub(crate) enum GenesisCommand {
         /// File to write the genesis to.
         #[arg(long, value_name = "FILE", default_value = "genesis.toml")]
         to: PathBuf,
+        /// Build an open chain even if one account has the money to bond a third of the voting power.
+        #[arg(long)]
+        force: bool,
     },
     /// Summarise a genesis, and show whether this home's validator is one of its founders.
     Check {
@@ -84,7 +100,7 @@ pub(crate) enum GenesisCommand {
     },
     /// Write the genesis of a successor to this home's chain, which has stopped for good.
     ///
-    /// Balances carry over, and open jobs are refunded. The node must be stopped. All nodes at the same
+    /// Balances, members and listings carry over, and open jobs are refunded. The node must be stopped. All nodes at the same
     /// height write the same file.
     Export(successor::ExportArgs),
     /// Check the genesis of a successor against this node's own state, and move the home to it.
@@ -114,11 +130,23 @@ struct RulesWritten<'a> {
 
 pub(crate) fn run(context: &Context, command: &GenesisCommand) -> Result<Exit> {
     match command {
-        GenesisCommand::New { name, preset, fund, reward_pool, to } => {
-            write_rules(context, name, *preset, fund, reward_pool.map(Amount), to)
-        }
+        GenesisCommand::New { name, preset, access, fund, reward_pool, to } => write_rules(
+            context,
+            name,
+            &params_of(*preset, *access),
+            fund,
+            reward_pool.map(Amount),
+            to,
+        ),
         GenesisCommand::Entry(args) => entry::run(context, args),
-        GenesisCommand::Build { rules, entries, to } => build(context, rules, entries, to),
+        GenesisCommand::Build { rules, entries, to, force } => {
+            let genesis = build(rules, entries)?;
+            if !force {
+                takeover::check(&genesis)?;
+            }
+            write_new(to, genesis.to_toml().as_bytes())?;
+            print_summary(context, &genesis, to, &summary::init_step(&genesis, to, entries))
+        }
         GenesisCommand::Check { file } => {
             let chain = Chain::from_user_file(file)?;
             print_summary(
@@ -148,24 +176,32 @@ fn parse_account(text: &str) -> Result<GenesisAccount> {
     Ok(GenesisAccount { address: address.parse()?, balance })
 }
 
+fn params_of(preset: Preset, access: Option<AccessArg>) -> Params {
+    let (params, default) = match preset {
+        Preset::Network => (Params::network(), AccessArg::Members),
+        Preset::Local => (Params::local(), AccessArg::Open),
+    };
+    let access = match access.unwrap_or(default) {
+        AccessArg::Members => Access::Members,
+        AccessArg::Open => Access::Open,
+    };
+    Params { access, ..params }
+}
+
 fn write_rules(
     context: &Context,
     name: &str,
-    preset: Preset,
+    params: &Params,
     accounts: &[GenesisAccount],
     reward_pool: Option<Amount>,
     to: &Path,
 ) -> Result<Exit> {
-    let params = match preset {
-        Preset::Network => Params::network(),
-        Preset::Local => Params::local(),
-    };
     let mut text = founding::RulesTemplate {
         chain_name: name,
         time: palisade_clock::wall(),
         protocol: palisade_ledger::PROTOCOL_VERSION,
         reward_pool: reward_pool.unwrap_or(params.self_bond_min.share(10, 1)),
-        params: &params,
+        params,
     }
     .to_string();
     for GenesisAccount { address, balance } in accounts {
@@ -179,13 +215,13 @@ fn write_rules(
     context.output.document(&document, || {
         format!(
             "{to} holds the rules of {name}: edit them as the founders agree, and send the file to all of them\n\
-             next: each founder runs palisade genesis entry {to} --self-bond AMOUNT"
+             next: each founder runs palisade genesis entry {to} --moniker NAME --self-bond AMOUNT"
         )
     });
     Ok(Exit::Ok)
 }
 
-fn build(context: &Context, rules: &Path, entries: &[PathBuf], to: &Path) -> Result<Exit> {
+fn build(rules: &Path, entries: &[PathBuf]) -> Result<Genesis> {
     let text = read_genesis_file(rules)?;
     let name =
         founding::read_rules(&text).map_err(|error| invalid_rules(rules, &error))?.chain_name;
@@ -204,10 +240,7 @@ fn build(context: &Context, rules: &Path, entries: &[PathBuf], to: &Path) -> Res
         }
         founders.push(founder);
     }
-    let genesis =
-        founding::build_genesis(&text, founders).map_err(|error| invalid_rules(rules, &error))?;
-    write_new(to, genesis.to_toml().as_bytes())?;
-    print_summary(context, &genesis, to, &summary::init_step(&genesis, to, entries))
+    Ok(founding::build_genesis(&text, founders).map_err(|error| invalid_rules(rules, &error))?)
 }
 
 fn invalid_rules(path: &Path, error: &dyn std::fmt::Display) -> Problem {

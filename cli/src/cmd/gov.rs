@@ -6,7 +6,9 @@ use anyhow::Result;
 use clap::Subcommand;
 use palisade_api::amount::format_pal;
 use palisade_api::governance::{Action, Deadline, Governance, Proposal, ProposalDetails};
-use palisade_api::{ErrorCode, Exit, printable, refuse};
+use palisade_api::members::MemberList;
+use palisade_api::validators::Validator;
+use palisade_api::{ErrorCode, Exit, refuse};
 use palisade_clock::timestamp::rfc3339;
 use palisade_keystore::KeyRole;
 use palisade_protocol::tx::{Pause, TxBody, Vote};
@@ -14,6 +16,7 @@ use palisade_protocol::units::Amount;
 
 use super::Context;
 use super::chain::{labelled_lines, list_lines};
+use super::member::warnings;
 use super::sender::{Sender, SenderArgs};
 use crate::client::node_client::NodeClient;
 
@@ -22,6 +25,8 @@ const SCHEMA: &str = "palisade.gov-tx/1";
 #[derive(Subcommand, Debug)]
 pub(crate) enum GovCommand {
     /// Open a vote of the validators. Signed with the operator's key.
+    ///
+    /// If the same action is already proposed, this is a yes vote on that proposal.
     #[command(subcommand)]
     Propose(propose::ProposeCommand),
     /// Cast or change the vote of this home's validator. Signed with the operator's key.
@@ -31,6 +36,9 @@ pub(crate) enum GovCommand {
         /// More than half of the power voting no vetoes a proposal in its timelock.
         #[arg(value_parser = ["yes", "no"])]
         choice: String,
+        /// Do not ask for confirmation, which a vote for an admission with a warning needs.
+        #[arg(long)]
+        yes: bool,
         #[command(flatten)]
         sender: SenderArgs,
     },
@@ -53,12 +61,17 @@ pub(crate) fn run(context: &Context, command: &GovCommand) -> Result<Exit> {
     let (node, output) = (&context.node_client()?, context.output);
     match command {
         GovCommand::Propose(command) => return propose::run(context, node, command),
-        GovCommand::Vote { id, choice, sender } => {
+        GovCommand::Vote { id, choice, yes, sender } => {
             let proposal = node.transport.proposal(*id)?.proposal;
             if !proposal.state.is_open() {
                 refuse!(ErrorCode::GovNotOpen, "proposal {id} is {}", proposal.state.name());
             }
-            output.progress(&format!("proposal {id}: {}", proposal.action));
+            output.progress(&format!("proposal {id}: {}", in_words(node, &proposal.action)));
+            let warnings = warnings_about(node, &proposal)?;
+            warnings.iter().for_each(|text| output.notice(&format!("warning: {text}")));
+            if choice == "yes" && !warnings.is_empty() {
+                context.confirm(*yes)?;
+            }
             let body = TxBody::Vote(Vote { proposal: *id, yes: choice == "yes" });
             Sender::with_role(context, node, sender, KeyRole::Operator)?.send_one(SCHEMA, &body)?;
         }
@@ -68,8 +81,9 @@ pub(crate) fn run(context: &Context, command: &GovCommand) -> Result<Exit> {
             output.document(&details, || text);
         }
         GovCommand::List => {
-            let list = node.transport.proposals()?;
-            output.document(&list, || list_lines(&list.proposals, proposal_line));
+            let (list, members) = (node.transport.proposals()?, node.transport.members()?);
+            let line = |row: &Proposal| proposal_line(node, &members, row);
+            output.document(&list, || list_lines(&list.proposals, line));
         }
         GovCommand::Status => {
             let governance = node.transport.governance()?;
@@ -96,13 +110,23 @@ fn percent(part: Amount, proposal: &Proposal) -> String {
     format!("{}.{} %", per_mille / 10, per_mille % 10)
 }
 
-fn proposal_line(row: &Proposal) -> String {
+fn in_words(node: &NodeClient, action: &Action) -> String {
+    action.in_words(node.chain().ok().as_ref().map(|chain| &chain.genesis.params))
+}
+
+fn warnings_about(node: &NodeClient, proposal: &Proposal) -> Result<Vec<String>> {
+    if proposal.state.is_open() { warnings::about(node, &proposal.action) } else { Ok(Vec::new()) }
+}
+
+fn proposal_line(node: &NodeClient, members: &MemberList, row: &Proposal) -> String {
+    let warning = members.warning_about(&row.action).filter(|_| row.state.is_open());
+    let warning = warning.map(|text| format!("\n      warning: {text}")).unwrap_or_default();
     format!(
-        "{:>4}  {:<9} {:>7} yes  {}",
+        "{:>4}  {:<9} {:>7} yes  {}{warning}",
         row.id,
         row.state.name(),
         percent(row.yes, row),
-        row.action
+        in_words(node, &row.action)
     )
 }
 
@@ -111,7 +135,8 @@ fn proposal_lines(
     ProposalDetails { proposal, voters, .. }: &ProposalDetails,
 ) -> Result<String> {
     let mut lines =
-        vec![("proposal", proposal.id.to_string()), ("action", proposal.action.to_string())];
+        vec![("proposal", proposal.id.to_string()), ("action", in_words(node, &proposal.action))];
+    lines.extend(warnings_about(node, proposal)?.into_iter().map(|warning| ("warning", warning)));
     if let (Action::SetParams { changes }, true) = (&proposal.action, proposal.state.is_open()) {
         let params = node.transport.params()?.params;
         lines.extend(
@@ -137,9 +162,12 @@ fn proposal_lines(
         ("text hash", proposal.text_hash.to_string()),
     ]);
     lines.extend(proposal.failure_text().map(|reason| ("failure", reason.to_owned())));
+    let validators = node.transport.validators()?.validators;
     lines.extend(voters.iter().map(|voter| {
-        let (moniker, power) = (printable(&voter.moniker), format_pal(voter.power.0));
-        (voter.vote(), format!("{moniker:<12} {power:>14} {}", voter.validator.to_text()))
+        let row = validators.iter().find(|row| row.id == voter.validator);
+        let (name, power) =
+            (row.map(Validator::label).unwrap_or_default(), format_pal(voter.power.0));
+        (voter.vote(), format!("{name:<16} {power:>14} {}", voter.validator.to_text()))
     }));
     Ok(labelled_lines(&lines))
 }

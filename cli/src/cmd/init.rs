@@ -8,10 +8,11 @@ mod node;
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
-use palisade_api::{ErrorCode, Exit, Problem, refuse};
+use palisade_api::{ErrorCode, Exit, Problem, printable, refuse};
 use palisade_home::Chain;
 use palisade_keystore::file;
 use palisade_protocol::digest::ChainId;
+use palisade_protocol::genesis::Genesis;
 use palisade_protocol::history::Checkpoint;
 use palisade_sdk::CheckpointSource;
 use serde::Serialize;
@@ -19,17 +20,23 @@ use serde::Serialize;
 #[cfg(not(node))]
 use self::client::{RoleArgs, configure};
 #[cfg(node)]
+pub(super) use self::node::download_genesis;
+#[cfg(node)]
 use self::node::{RoleArgs, configure};
 use super::Context;
+use crate::client::node_client::NodeClient;
+use crate::global_options::Global;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct InitArgs {
-    /// Genesis file of the chain.
-    #[arg(long, value_name = "GENESIS")]
+    /// Genesis file of the chain, or where to get it: a node's HOST:PORT for peers, the URL of its API, or a
+    /// line from `palisade invite`, which also has the hash, a checkpoint and peers.
+    #[arg(long, value_name = "FILE|ADDRESS|INVITATION")]
     chain: PathBuf,
-    /// Expected hash of the genesis file, from somebody you trust.
+    /// Expected hash of the genesis file, from somebody you trust. The node that sends the file need not be
+    /// trusted.
     #[arg(long, value_name = "HEX")]
-    genesis_hash: ChainId,
+    genesis_hash: Option<ChainId>,
     /// Recent checkpoint to start from, or the URL of a node that you trust to give one. By default,
     /// the node applies all blocks since genesis.
     #[arg(long, value_name = "SIZE:ROOT|URL")]
@@ -46,15 +53,23 @@ struct NewHome<'a> {
     chain_name: &'a str,
 }
 
+/// What `--chain` leads to.
+struct Start {
+    chain: Chain,
+    checkpoint: Option<Checkpoint>,
+    /// Multiaddresses with peer ids.
+    peers: Vec<String>,
+}
+
 /// Checks the genesis hash and writes `genesis.toml` and `node.toml`. Fails if either file exists.
 pub(crate) fn run(context: &Context, args: &InitArgs) -> Result<Exit> {
-    let chain = read_genesis(&args.chain, &args.genesis_hash)?;
+    let Start { chain, checkpoint, peers } = find_start(context, args)?;
     let home = &context.home;
     if home.genesis_file().exists() || home.config_file().exists() {
         refuse!(ErrorCode::HomeExists, "{}", home.root().display());
     }
-    let checkpoint = fetch_checkpoint(context, args.checkpoint.as_ref())?;
-    let (config, next) = configure(context, &args.role, &chain, checkpoint)?;
+    let checkpoint = fetch_checkpoint(context, args.checkpoint.as_ref())?.or(checkpoint);
+    let (config, next) = configure(context, &args.role, &chain, checkpoint, peers)?;
     home.create(&chain.bytes)?;
     file::write_private(&home.config_file(), config.as_bytes())?;
     let document = NewHome {
@@ -69,9 +84,49 @@ pub(crate) fn run(context: &Context, args: &InitArgs) -> Result<Exit> {
     Ok(Exit::Ok)
 }
 
+fn find_start(context: &Context, args: &InitArgs) -> Result<Start> {
+    let address = args.chain.to_str().filter(|_| !args.chain.exists());
+    #[cfg(node)]
+    if let Some(text) = address
+        && let Some(start) = node::start_from_peer(context, text, args.genesis_hash)?
+    {
+        return Ok(start);
+    }
+    let hash = required_hash(args.genesis_hash)?;
+    let chain = match address.filter(|text| text.contains("://")) {
+        Some(url) => {
+            let global = Global { api: Some(url.to_owned()), ..context.global.clone() };
+            let node = NodeClient::new(&global, &context.home)?;
+            let download = || node.transport.get_bytes("/v1/genesis");
+            let bytes = context.output.while_busy("downloading the genesis", download)?;
+            check_hash(parse_genesis(bytes)?, &hash)?
+        }
+        None => read_genesis(&args.chain, &hash)?,
+    };
+    Ok(Start { chain, checkpoint: None, peers: Vec::new() })
+}
+
+/// Anybody can run a node with a genesis of their own, so the hash never comes from a node.
+fn required_hash(hash: Option<ChainId>) -> Result<ChainId, Problem> {
+    hash.ok_or_else(|| {
+        Problem::new(ErrorCode::Usage, "--genesis-hash is missing").hint(
+            "Ask an operator that you trust for it: palisade chain show prints the chain's id.",
+        )
+    })
+}
+
+fn parse_genesis(bytes: Vec<u8>) -> Result<Chain, Problem> {
+    let genesis = Genesis::parse(&bytes)
+        .map_err(|error| Problem::new(ErrorCode::ConfigChain, printable(&error.to_string())))?;
+    Ok(Chain { id: genesis.chain_id, genesis, bytes })
+}
+
 /// Reads a genesis file, which must have this hash.
 pub(super) fn read_genesis(file: &Path, hash: &ChainId) -> Result<Chain> {
-    let chain = Chain::from_user_file(file)?;
+    check_hash(Chain::from_user_file(file)?, hash)
+}
+
+fn check_hash(chain: Chain, hash: &ChainId) -> Result<Chain> {
     if chain.id != *hash {
         let text = format!("--genesis-hash {hash} but the file has {}", chain.id);
         let hint =

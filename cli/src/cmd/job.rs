@@ -19,14 +19,16 @@ use palisade_api::events::Event;
 use palisade_api::jobs::{Job, JobState};
 use palisade_api::{ErrorCode, Exit, Problem};
 use palisade_protocol::digest::{JobId, ValidatorId};
+use palisade_protocol::statement::Statement;
 use palisade_protocol::tx::{CancelJob, TxBody};
 use palisade_sdk::{Conclusion, Transport};
 use serde::Serialize;
 
 pub(crate) use self::submit::SubmitArgs;
-use self::text::{false_seals, format_job};
+use self::text::{Names, false_seals, format_job};
 use super::Context;
 use super::account::IncludedTx;
+use super::model::listings::suggest_listing;
 use super::proof::files;
 use crate::client::node_client::NodeClient;
 
@@ -34,7 +36,8 @@ use crate::client::node_client::NodeClient;
 pub(crate) enum JobCommand {
     /// Print the fuel limit and the price of a job, and the rent that its model needs.
     Estimate(Box<SubmitArgs>),
-    /// Submit a job. The model becomes public; only nodes that handle the job see requests and answers.
+    /// Submit a job. Only nodes that handle it see requests and answers. On an open chain, the model becomes
+    /// public.
     Submit {
         #[command(flatten)]
         args: Box<SubmitArgs>,
@@ -153,7 +156,11 @@ fn submit(
     let submission = submit::Submission::read(context, node, &chain, args)?;
     let (client, wallet, order) = (node.client(&chain), node.wallet(&chain)?, submission.order());
     watch.map(|save| save.check_count(order.requests.len())).transpose()?;
+    client.check_access(wallet.address())?;
     submission.quote(&client)?;
+    if order.model.listing.is_none() {
+        suggest_listing(context, &node.transport, &order.model.root());
+    }
     let mut job = client.submit(&wallet, &order)?;
     loop {
         let (id, document) = (job.id, submission.document(&job));
@@ -200,17 +207,24 @@ struct ShownJob {
     job: Job,
     /// Whether its statement proves its state, answer, attesters and cost.
     verified: bool,
+    /// Absent unless it is verified.
+    #[serde(flatten)]
+    names: Option<Names>,
+    #[serde(skip)]
+    statement: Option<Statement>,
 }
 
 impl ShownJob {
     /// Fetches a job, and its statement if there is one yet. Fails if they contradict each other.
     fn fetch(node: &NodeClient, job: &JobArg) -> Result<Self> {
         let job = node.transport.job(&job.job)?;
-        let verified = match node.chain() {
-            Ok(chain) => node.client(&chain).confirm(&job)?.is_some(),
-            Err(_) => false,
+        let ended = match node.chain() {
+            Ok(chain) => node.client(&chain).confirm(&job)?,
+            Err(_) => None,
         };
-        Ok(Self { job, verified })
+        let statement = ended.map(|ended| ended.proven().statement().clone());
+        let names = statement.as_ref().map(Names::of);
+        Ok(Self { job, verified: statement.is_some(), names, statement })
     }
 
     /// Without the job's events, which a node may lack, such a seat is only shown as not paid.
@@ -223,10 +237,10 @@ impl ShownJob {
     }
 
     fn to_text(&self, false_seals: &[ValidatorId]) -> String {
-        let job = format_job(&self.job, false_seals);
+        let job = format_job(&self.job, self.statement.as_ref(), false_seals);
         if self.verified {
             format!(
-                "{job}\nverified by its proof, except for the names, reasons and pay of the seats"
+                "{job}\nverified by its proof, except for the monikers, reasons and pay of the seats"
             )
         } else {
             format!("{job}\nnot verified: this is only what the node says")

@@ -15,17 +15,26 @@ pub(crate) mod doctor;
 mod entry_file;
 pub(crate) mod evidence;
 pub(crate) mod explain;
+#[cfg(node)]
+pub(crate) mod found;
 pub(crate) mod gateway;
 #[cfg(node)]
 pub(crate) mod genesis;
 pub(crate) mod gov;
 pub(crate) mod init;
+#[cfg(node)]
+pub(crate) mod invite;
 pub(crate) mod job;
+#[cfg(node)]
+pub(crate) mod join;
 pub(crate) mod keys;
 pub(crate) mod man;
+pub(crate) mod member;
 pub(crate) mod model;
 #[cfg(node)]
 pub(crate) mod net;
+#[cfg(node)]
+mod net_address;
 #[cfg(node)]
 pub(crate) mod node;
 #[cfg(node)]
@@ -33,7 +42,6 @@ pub(crate) mod operator;
 #[cfg(node)]
 pub(crate) mod pool;
 pub(crate) mod proof;
-#[cfg(node)]
 mod quorum;
 #[cfg(node)]
 mod registration;
@@ -41,9 +49,12 @@ mod registration;
 pub(crate) mod sandbox;
 mod sender;
 #[cfg(node)]
+mod setup;
+#[cfg(node)]
 pub(crate) mod sign_state;
 #[cfg(node)]
 pub(crate) mod signer;
+pub(crate) mod site;
 pub(crate) mod stake;
 mod stake_preview;
 #[cfg(node)]
@@ -134,6 +145,7 @@ pub(crate) fn run(command: Command, context: &Context) -> Result<Exit> {
         Command::Keys(command) => keys::run(context, &command),
         Command::Stake(group) => run_group(context, &group, stake::run),
         Command::Gov(group) => run_group(context, &group, gov::run),
+        Command::Member(group) => run_group(context, &group, member::run),
         Command::Job(group) => run_group(context, &group, job::run),
         Command::Model(group) => run_group(context, &group, model::run),
         Command::Gateway(args) => gateway::run(context, &args),
@@ -144,6 +156,7 @@ pub(crate) fn run(command: Command, context: &Context) -> Result<Exit> {
         Command::Slash(command) => evidence::slashes(context, &command),
         Command::Proof(command) => proof::run(context, &command),
         Command::Verify(args) => verify::run(context, &args),
+        Command::Site(args) => site::run(context, &args),
         Command::Chain(group) => run_group(context, &group, chain::run),
         #[cfg(node)]
         Command::Operator(command) => operator::run(command, context),

@@ -1,7 +1,8 @@
-//! `palisade model …`: imports models, runs them locally, registers them and shows their leases.
+//! `palisade model …`: imports models, runs them locally, registers and lists them, and shows their leases.
 
 mod card;
 mod import;
+pub(super) mod listings;
 mod registry;
 mod run;
 
@@ -30,14 +31,19 @@ pub(crate) enum ModelCommand {
     },
     /// Run a model on this machine as a validator would, without a node or a chain.
     Run(Box<run::RunArgs>),
-    /// Publish a model, pay for its lease, and wait until validators hold it. A job does this by itself
+    /// Upload a model, pay for its lease, and wait until validators hold it. A job does this by itself
     /// if its model is not registered.
     Push(registry::PushArgs),
+    /// Bind a name of your member to a model for ever, and so vouch for it. Jobs and proofs can then name
+    /// it. This uploads nothing.
+    Publish(listings::PublishArgs),
+    /// Show the models that members have listed, as the node reports them.
+    Listings,
     /// List the models that are registered or that the node stores, with their leases.
     List,
     /// Show task, inputs, outputs, licence, origin, lease and holders of a model.
     Show {
-        /// Name of an imported model, or the root of one that the node stores.
+        /// Name of an imported model, a member's listing, or the root of a model that the node stores.
         model: String,
     },
 }
@@ -62,6 +68,8 @@ pub(crate) fn run(context: &Context, command: &ModelCommand) -> Result<Exit> {
         ModelCommand::Import(args) => return import::import(context, args),
         ModelCommand::Names => return Ok(import::names(context)),
         ModelCommand::Remove { name } => return import::remove(context, name),
+        ModelCommand::Publish(args) => return listings::publish(context, args),
+        ModelCommand::Listings => listings::list(context)?,
         ModelCommand::Push(args) => registry::push(context, args)?,
         ModelCommand::List => registry::list(context)?,
         ModelCommand::Show { model } => show(context, model)?,
@@ -91,7 +99,14 @@ pub(super) fn imported(name: &str) -> Option<palisade_sdk::Result<Model>> {
 
 fn show(context: &Context, name: &str) -> Result<()> {
     let (store, node) = (Store::of_user(), context.node_client());
-    let root = store.root_of(name)?;
+    let root = match name.parse() {
+        Ok(listing) => {
+            let root = Model::root_of_listing(&context.node_client()?.transport, &listing)?;
+            context.output.progress(&format!("the node says that {listing} is this model:"));
+            root
+        }
+        Err(_) => store.root_of(name)?,
+    };
     // An imported model is shown without a node too.
     let lease = node.as_ref().ok().and_then(|node| node.transport.lease(&root).ok());
     let manifest = if store.contains(&root) {
@@ -103,7 +118,8 @@ fn show(context: &Context, name: &str) -> Result<()> {
     };
     let details = manifest.as_ref().map(ModelDetails::from);
     let described = details.as_ref().map(format_model).transpose()?;
-    let mut text = described.unwrap_or_else(|| format!("this node does not store {root}"));
+    let mut text =
+        described.unwrap_or_else(|| format!("this node has not got the manifest of {root} yet"));
     let card = manifest.as_ref().map(CardDocument::of);
     for (key, value) in card.iter().flat_map(CardDocument::rows) {
         text += &format!("\n{key:<16} {}", printable(&value));

@@ -19,8 +19,8 @@ use palisade_protocol::history::Checkpoint;
 use palisade_protocol::keys::PublicKey;
 use palisade_sdk::CheckpointSource;
 use palisade_storage::maintenance::{self, StoppedData};
-use palisade_storage::paths::{HISTORY, SIGN_STATE, SNAPSHOTS};
-use palisade_storage::{HomeLock, history, snapshots};
+use palisade_storage::paths::{HISTORY, SIGN_STATE};
+use palisade_storage::{HomeLock, history};
 use serde::Serialize;
 
 use super::Context;
@@ -224,13 +224,11 @@ pub(super) fn progress(context: &Context) -> impl FnMut(u64) {
 }
 
 fn print_checkpoint(context: &Context) -> Result<Exit> {
-    let data = context.home.data_dir();
-    if snapshots::list(&data.join(SNAPSHOTS), &context.home.chain()?.id).is_empty() {
-        let problem = Problem::new(ErrorCode::BlockUnknown, "this home has no snapshot");
-        return Err(problem.hint("A chain that is too short for one needs no checkpoint.").into());
-    }
-    let checkpoint = history::checkpoint_in(&data.join(HISTORY)).ok_or_else(|| {
-        Problem::new(ErrorCode::HistoryMissing, "the tiles in this home have gaps")
+    // This fails for a directory that is no home.
+    context.home.chain()?;
+    let tiles = context.home.data_dir().join(HISTORY);
+    let checkpoint = history::checkpoint_in(&tiles).ok_or_else(|| {
+        Problem::new(ErrorCode::HistoryMissing, "this home has no tiles, or they have gaps")
             .hint("Ask the running node: palisade status.")
     })?;
     super::chain::print_checkpoint(context, &checkpoint);

@@ -7,13 +7,25 @@ use palisade_node::config::load::LoadedConfig;
 use palisade_node::home::NodeHome as _;
 
 use super::{
-    Context, audit, certs, config, doctor, genesis, net, node, pool, run_group, sandbox,
-    sign_state, signer, status, testnet, upgrade, validator, worker,
+    Context, audit, certs, config, doctor, found, genesis, invite, join, net, node, pool,
+    run_group, sandbox, sign_state, signer, status, testnet, upgrade, validator, worker,
 };
 use crate::client::checkpoint::WithCheckpoint;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum OperatorCommand {
+    /// Start a new chain, with this host as its first validator.
+    ///
+    /// Creates the keys and the genesis, starts the node, and prints an invitation. It can be interrupted and
+    /// repeated.
+    Found(found::FoundArgs),
+    /// Print the line with which a newcomer joins this node's chain.
+    Invite(invite::InviteArgs),
+    /// Make this host a validator of the chain to which you are invited.
+    ///
+    /// Creates the keys, starts the node, and prints your application. It bonds the stake once the members
+    /// have voted and the money is there. It can be interrupted and repeated.
+    Join(join::JoinArgs),
     /// Create the genesis of a new chain, or of the successor to a stopped one.
     #[command(subcommand)]
     Genesis(genesis::GenesisCommand),
@@ -71,6 +83,9 @@ pub(crate) enum OperatorCommand {
 
 pub(super) fn run(command: OperatorCommand, context: &Context) -> Result<Exit> {
     match command {
+        OperatorCommand::Found(args) => found::run(context, &args),
+        OperatorCommand::Invite(args) => invite::run(context, &args),
+        OperatorCommand::Join(args) => join::run(context, &args),
         OperatorCommand::Genesis(command) => genesis::run(context, &command),
         OperatorCommand::Node(command) => node::run(context, &command),
         OperatorCommand::Worker(args) => worker::run(context, args),

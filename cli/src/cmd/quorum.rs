@@ -7,12 +7,15 @@ use std::time::Duration;
 
 use anyhow::Result;
 use palisade_api::status::{Status, SyncStatus};
-use palisade_api::validators::{AvailabilityState, Validator, ValidatorList};
+#[cfg(node)]
+use palisade_api::validators::AvailabilityState;
+use palisade_api::validators::{Validator, ValidatorList};
 use palisade_api::{ErrorCode, printable, refuse};
 use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::units::{Amount, Height};
 
 use super::Context;
+#[cfg(node)]
 use crate::admin;
 use crate::client::node_client::NodeClient;
 
@@ -51,6 +54,7 @@ impl Share {
 
 /// Fails if the chain would stop without the node that is administered, because others are off. If it
 /// cannot do without that validator anyway, there is only a warning. A node that is not in sync may stop.
+#[cfg(node)]
 pub(super) fn check_stop(context: &Context) -> Result<()> {
     let fetch = || -> Result<(Status, ValidatorList)> {
         Ok((admin::get(context, "/v1/admin/status")?, admin::get(context, "/v1/admin/validators")?))
@@ -76,11 +80,23 @@ pub(super) fn check_stop(context: &Context) -> Result<()> {
 }
 
 /// Fails if the chain would stop without the votes of this validator.
+#[cfg(node)]
 pub(super) fn check_without(context: &Context, node: &NodeClient, id: ValidatorId) -> Result<()> {
     let fetch = || Ok((node.status()?, node.transport.validators()?));
     observe(context, fetch, |row| row.id != id)
 }
 
+/// Fails if the chain would stop once this validator has left the set, so that its power no longer counts.
+pub(super) fn check_removal(context: &Context, node: &NodeClient, id: ValidatorId) -> Result<()> {
+    let fetch = || {
+        let (status, mut list) = (node.status()?, node.transport.validators()?);
+        list.validators.retain(|row| row.id != id);
+        Ok((status, list))
+    };
+    observe(context, fetch, |_| true)
+}
+
+#[cfg(node)]
 fn has_quorum_with(rows: &[Validator], runs: impl Fn(&Validator) -> bool) -> bool {
     let all_online: Vec<Validator> =
         rows.iter().map(|row| Validator { last_vote: Some(Height::ZERO), ..row.clone() }).collect();

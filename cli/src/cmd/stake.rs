@@ -4,9 +4,10 @@ use anyhow::Result;
 use clap::Subcommand;
 use palisade_api::amount::{format_pal, format_rate, parse_amount};
 use palisade_api::delegations::Delegation;
+use palisade_api::duration::format_duration;
 use palisade_api::governance::Deadline;
 use palisade_api::validators::{Unbonding, Validator, ValidatorState};
-use palisade_api::{ErrorCode, Exit, Problem, printable};
+use palisade_api::{ErrorCode, Exit, Problem};
 use palisade_keystore::KeyRole;
 use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::tx::{Bond, ClaimRewards, TxBody, Unbond};
@@ -88,8 +89,8 @@ pub(crate) fn run(context: &Context, command: &StakeCommand) -> Result<Exit> {
             context.output.progress(&offer_lines(&row));
             let params = node.chain()?.genesis.params;
             context.output.progress(&format!(
-                "a slash for double signing reaches this stake too; unbonding takes {} blocks",
-                params.unbonding_blocks
+                "a slash for double signing reaches this stake too; unbonding takes at least {}",
+                format_duration(params.unbonding_ms.0)
             ));
             let sender = delegator(sender)?;
             let body = TxBody::Bond(Bond { validator: row.id, amount: Amount(*amount) });
@@ -177,7 +178,7 @@ fn heading(row: &Validator) -> String {
     });
     format!(
         "{} {}\n  the validator is {}{}; commission {}",
-        printable(&row.moniker),
+        row.label(),
         row.id.to_text(),
         row.state,
         held.collect::<String>(),

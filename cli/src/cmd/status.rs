@@ -7,6 +7,7 @@ use palisade_api::pool::WorkerPool;
 use palisade_api::status::{Check, GovernanceStatus, Liveness, Readiness, Status, StatusSchema};
 use palisade_api::validators::AvailabilityState;
 use palisade_api::{ErrorCode, Exit, Problem, printable, refuse};
+use palisade_keystore::KeyRole;
 use palisade_node::certificates::{self, Expiry};
 use palisade_node::config::NodeRole;
 use palisade_node::doctor::{self, Verdict};
@@ -16,8 +17,9 @@ use palisade_sdk::{faulty_node, parse_response};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::Context;
 use super::gov::describe_deadline;
+use super::join::obstacle::{self, Obstacle};
+use super::{Context, setup};
 use crate::admin;
 use crate::client::node_client::NodeClient;
 
@@ -100,9 +102,9 @@ pub(crate) fn run(context: &Context, args: &StatusArgs) -> Result<Exit> {
         return watch(context, &node, args);
     }
     if let Some(goal) = args.until {
-        return wait_until(context, &node, goal, args.why);
+        return Ok(print_reached(context, wait_until(context, &node, goal)?, args.why));
     }
-    let status = fetch(context, &node)?;
+    let status = fetch_explained(context, &node)?;
     // The home of a client has no node, and may show that of this host.
     if args.check || !is_home_of_client(context) {
         check_has_started(context)?;
@@ -161,31 +163,93 @@ pub(super) fn fetch(context: &Context, node: &NodeClient) -> Result<Status> {
     }
 }
 
-fn wait_until(context: &Context, node: &NodeClient, goal: Goal, why: bool) -> Result<Exit> {
+/// As [`fetch`], and says what keeps the node from being registered. The node cannot know that, because it does
+/// not know its next operator. This home does, if it has the operator's key.
+fn fetch_explained(context: &Context, node: &NodeClient) -> Result<Status> {
+    let mut status = fetch(context, node)?;
+    if context.global.api.is_some() {
+        return Ok(status);
+    }
+    let account =
+        || Some(setup::find_key(context, KeyRole::Operator).ok()??.public().ok()?.address());
+    let reason = status.reason;
+    let problem = if reason == Some(ErrorCode::CheckRegistered)
+        && let Some(account) = account()
+    {
+        let bond = obstacle::minimum_bond(node)?;
+        Obstacle::find(node, &status, account, bond)?.map(|it| it.problem())
+    } else if reason == Some(ErrorCode::CheckRightEnded) {
+        Some(obstacle::after_removal(&node.transport.members()?, account()))
+    } else {
+        None
+    };
+    if let Some(problem) = problem {
+        status.reason = Some(problem.code);
+        for check in status.checks.iter_mut().filter(|check| check.code == reason) {
+            (check.code, check.fix) = (Some(problem.code), Some(problem.hint.clone()));
+            check.detail.clone_from(&problem.detail);
+        }
+    }
+    Ok(status)
+}
+
+fn needs_person(check: &Check) -> bool {
+    !check.ok && check.code.is_none_or(|code| !PASSING_BY_THEMSELVES.contains(&code))
+}
+
+/// Fails if the node could not earn even if it were registered, until somebody repairs it.
+pub(super) fn check_fit_to_register(status: &Status) -> Result<(), Problem> {
+    check_role(status)?;
+    let mut checks = status.checks.iter();
+    let broken = checks.find(|it| needs_person(it) && it.code != Some(ErrorCode::CheckRegistered));
+    broken.map_or(Ok(()), |check| Err(first_failing_check(check.code, &status.checks)))
+}
+
+fn check_role(status: &Status) -> Result<(), Problem> {
+    if is_validator(status) {
+        return Ok(());
+    }
+    let text = format!("a node with the role {} earns nothing", printable(&status.role));
+    Err(Problem::new(ErrorCode::Usage, text).hint(
+        "Set role = \"validator\" in node.toml, or wait with palisade status --until synced.",
+    ))
+}
+
+/// See [`wait_until`].
+pub(super) fn wait_until_earning(context: &Context, node: &NodeClient) -> Result<Option<Status>> {
+    wait_until(context, node, Goal::Earning)
+}
+
+pub(super) fn print_when_earning(context: &Context, node: &NodeClient) -> Result<Exit> {
+    Ok(print_reached(context, wait_until_earning(context, node)?, false))
+}
+
+fn print_reached(context: &Context, status: Option<Status>, why: bool) -> Exit {
+    let Some(status) = status else { return Exit::Unavailable };
+    context.output.document(&status, || format_status(&status, why));
+    Exit::Ok
+}
+
+/// Returns the first status that meets the goal. If the node halts, prints why and returns `None`.
+fn wait_until(context: &Context, node: &NodeClient, goal: Goal) -> Result<Option<Status>> {
     let mut reported = None;
     loop {
-        if let Some(exit) = print_halt(context) {
-            return Ok(exit);
+        if print_halt(context).is_some() {
+            return Ok(None);
         }
-        let status = fetch(context, node)?;
+        let status = fetch_explained(context, node)?;
         check_has_started(context)?;
-        if matches!(goal, Goal::Earning) && !is_validator(&status) {
-            let text = format!("a node with the role {} earns nothing", printable(&status.role));
-            return Err(Problem::new(ErrorCode::Usage, text)
-                .hint("Use --until synced, or set role = \"validator\" in node.toml.")
-                .into());
+        if matches!(goal, Goal::Earning) {
+            check_role(&status)?;
         }
         let failing: Vec<&Check> = status.checks.iter().filter(|check| !check.ok).collect();
-        let needs_person =
-            |check: &Check| check.code.is_none_or(|code| !PASSING_BY_THEMSELVES.contains(&code));
         // What a node says of its validator means little until it has the newest state.
         let obstacle = failing.iter().find(|check| check.check == "sync").or(match goal {
             Goal::Synced => None,
             Goal::Earning => failing.iter().find(|check| needs_person(check)).or(failing.first()),
         });
         let Some(obstacle) = obstacle else {
-            context.output.document(&status, || format_status(&status, why));
-            return Ok(Exit::Ok);
+            return Ok(Some(status));
         };
         if needs_person(obstacle) {
             return Err(first_failing_check(obstacle.code, &status.checks).into());
@@ -227,7 +291,9 @@ fn first_failing_check(reason: Option<ErrorCode>, checks: &[Check]) -> Problem {
         Some(code) => Problem::new(code, failing.map_or("", |check| &check.detail)),
         None => faulty_node("the node cannot earn, and names no reason"),
     };
-    problem.exit(Exit::CheckFailed)
+    let hint = failing.and_then(|check| check.fix.as_deref()).map(printable);
+    let hint = hint.unwrap_or_else(|| problem.hint.clone());
+    problem.hint(hint).exit(Exit::CheckFailed)
 }
 
 #[derive(Serialize)]
@@ -304,7 +370,22 @@ fn format_status(status: &Status, with_checks: bool) -> String {
         lines.push(format!("- {}: {}", check.check, check.detail));
         lines.extend(check.fix.iter().map(|fix| format!("  fix: {fix}")));
     }
+    lines.push(format!("next: {}", next_step(status)));
     lines.iter().map(|line| printable(line)).collect::<Vec<_>>().join("\n")
+}
+
+/// The remedy for the first failing check, or what a healthy node is good for.
+fn next_step(status: &Status) -> &str {
+    let failing = status.checks.iter().find(|check| !check.ok && check.code == status.reason);
+    match failing.and_then(|check| check.fix.as_deref()) {
+        Some(fix) => fix,
+        None if !is_healthy(status) => "palisade status --why",
+        None if !status.governance.proposals_to_vote.is_empty() => "vote: palisade gov list",
+        None if status.can_earn => {
+            "keep the node running; palisade validator status shows its earnings"
+        }
+        None => "keep the node running; palisade net peers shows its connections",
+    }
 }
 
 fn pool_lines(pool: &WorkerPool) -> Vec<String> {
@@ -349,7 +430,7 @@ fn watch(context: &Context, node: &NodeClient, args: &StatusArgs) -> Result<Exit
     }
     let mut last_height = None;
     loop {
-        let status = fetch(context, node)?;
+        let status = fetch_explained(context, node)?;
 
         if last_height != Some(status.height) {
             context.output.event(&status, &format_status(&status, args.why));

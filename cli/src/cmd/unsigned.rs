@@ -16,6 +16,7 @@ use palisade_protocol::digest::{Address, ChainId, ValidatorId};
 use palisade_protocol::genesis::founding;
 use palisade_protocol::keys::SecretKey;
 use palisade_protocol::limits::SIGNED_TX_BYTES_MAX;
+use palisade_protocol::params::Params;
 use palisade_protocol::signed::Signed;
 use palisade_protocol::tx::{Registrant, ReplaceOperator, Tx, TxBody, Unbond};
 use palisade_protocol::units::Height;
@@ -129,7 +130,9 @@ pub(super) fn sign(context: &Context, args: &SignArgs) -> Result<Exit> {
     let from: Address = unsigned.from.parse().map_err(|e| malformed(&e))?;
     let name = &unsigned.chain_name;
     let is_entry = chain == founding::registrant(name, from).chain;
-    if !is_entry && context.home.genesis_file().exists() && context.home.chain()?.id != chain {
+    let has_genesis = !is_entry && context.home.genesis_file().exists();
+    let genesis = has_genesis.then(|| context.home.chain()).transpose()?.map(|own| own.genesis);
+    if genesis.as_ref().is_some_and(|genesis| genesis.chain_id != chain) {
         refuse!(ErrorCode::ChainOther, "the file is for chain {chain}, and this home for another");
     }
     if let Some(new_operator) = &unsigned.new_operator {
@@ -158,7 +161,7 @@ pub(super) fn sign(context: &Context, args: &SignArgs) -> Result<Exit> {
             let consent = registrant.check_key(&body.operator);
             consent.map_err(|_| malformed(&"the new operator key has not signed this"))?;
         }
-        let words = in_words(&tx.body, &registrant)
+        let words = in_words(&tx.body, &registrant, genesis.as_ref().map(|it| &it.params))
             .ok_or_else(|| malformed(&"this kind is not signed offline"))?;
         let cost = format!(" (nonce {}, fee {})", tx.nonce, format_pal(tx.fee.0));
         lines.push(format!("  {words}{}", if is_entry { "" } else { &cost }));
@@ -223,7 +226,7 @@ fn signed_lines(txs: Vec<Tx>, key: &SecretKey, chain: &ChainId) -> String {
 }
 
 /// All that a transaction does; `None` for the kinds that no command writes unsigned.
-fn in_words(body: &TxBody, signer: &Registrant) -> Option<String> {
+fn in_words(body: &TxBody, signer: &Registrant, params: Option<&Params>) -> Option<String> {
     let key_line = |role: &str, key: &dyn std::fmt::Display| format!("\n    {role:<9} {key}");
     // Without a network, only the id shows whose a validator is, and it does not follow a replaced key.
     let named = |id: ValidatorId| match has_registered(id, signer) {
@@ -251,14 +254,24 @@ fn in_words(body: &TxBody, signer: &Registrant) -> Option<String> {
             None => "remove the validator's delegation limit".to_owned(),
         },
         TxBody::Propose(body) => format!(
-            "propose to {}; text hash {}",
-            Action::from(body.action.clone()),
+            "propose to {}, or vote yes if that is already proposed; text hash {}",
+            Action::from(body.action.clone()).in_words(params),
             body.text_hash
         ),
         TxBody::Vote(body) => {
             format!("vote {} on proposal {}", if body.yes { "yes" } else { "no" }, body.proposal)
         }
+        TxBody::ListModel(body) => {
+            format!("vouch for the model {}, and name it {} for ever", body.model, body.name)
+        }
         TxBody::Pause(_) => "ask for a pause of new jobs, as the guardian".to_owned(),
+        TxBody::AddWallet(body) => {
+            format!("let {} submit jobs under the name of this key's member", body.wallet)
+        }
+        TxBody::AcceptWallet(body) => {
+            format!("become a wallet of {}, whose name this account's jobs then carry", body.member)
+        }
+        TxBody::RemoveWallet(body) => format!("remove the wallet {} from its member", body.wallet),
         TxBody::Unjail(_) => "release the validator from jail".to_owned(),
         TxBody::SetPayout(body) => {
             format!("pay all future earnings of the validator to {}", body.to)

@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::Subcommand;
 use palisade_api::amount::{format_pal, parse_amount};
+use palisade_api::duration::{format_blocks, format_duration};
 use palisade_api::status::{Status, SyncStatus};
 use palisade_api::validators::{
     AvailabilityState, Unbonding, Validator, ValidatorState, ValidatorStateDetail,
@@ -20,6 +21,7 @@ use palisade_node::keys::rotation;
 use palisade_protocol::digest::{Address, ValidatorId};
 use palisade_protocol::events::JailReason;
 use palisade_protocol::limits::COMMISSION_BPS_MAX;
+use palisade_protocol::params::Params;
 use palisade_protocol::tx::{
     Bond, ChangePeer, LimitDelegation, Registrant, SetCommission, SetPayout, TxBody,
 };
@@ -330,16 +332,16 @@ fn join(context: &Context, node: &NodeClient, args: &JoinArgs) -> Result<Exit> {
     })
 }
 
-fn describe_risks(chain: &Chain, self_bond: u64) -> String {
+pub(super) fn describe_risks(chain: &Chain, self_bond: u64) -> String {
     let params = &chain.genesis.params;
     format!(
         "bond {}; double signing costs at least 5 % of the stake and bans the validator for good; a wrong \
-         result costs 5 % of your own stake, at least {}, and jails the validator after a hold of {} \
-         blocks; unbonding takes {} blocks",
+         result costs 5 % of your own stake, at least {}, and jails the validator after a hold of {}; \
+         unbonding takes at least {}",
         format_pal(self_bond),
         format_pal(params.wrong_slash_min.0),
-        params.slash_hold_blocks,
-        params.unbonding_blocks
+        format_duration(params.slash_hold_ms.0),
+        format_duration(params.unbonding_ms.0)
     )
 }
 
@@ -363,11 +365,12 @@ fn status(context: &Context, node: &NodeClient, id: Option<&str>) -> Result<Exit
         return Err(Problem::new(ErrorCode::CheckRegistered, text).exit(Exit::NotFound).into());
     };
     let details = node.transport.validator(&id)?;
+    let params = node.chain().ok().map(|chain| chain.genesis.params);
     let document = ValidatorStatus {
         schema: "palisade.validator-status/1",
         validator: &details.validator,
         unbonding: &details.unbonding,
-        next: next_step(&details.validator, status.height),
+        next: next_step(&details.validator, status.height, params.as_ref()),
     };
     context.output.document(&document, || status_lines(&document));
     Ok(Exit::Ok)
@@ -380,6 +383,7 @@ fn status_lines(
     let height = |at: Height| format!("height {at}");
     let mut lines = vec![
         ("id", row.id.to_text()),
+        ("member", row.member.as_ref().map_or_else(|| "none".to_owned(), ToString::to_string)),
         ("moniker", row.moniker.clone()),
         ("state", row.state.to_string()),
         ("stake", format!("{}, of which {} votes", pal(row.stake), pal(row.power))),
@@ -447,7 +451,7 @@ pub(super) fn own_id(
 ///
 /// Bonded stake gets voting power only after the node has sent a heartbeat for a block of
 /// height `active_from` or later, which it does automatically.
-fn next_step(validator: &Validator, height: Height) -> String {
+fn next_step(validator: &Validator, height: Height, params: Option<&Params>) -> String {
     use ValidatorState::{Active, Candidate, Jailed, Tombstoned, Waiting};
     let Validator { eligible_stake: stake, active_stake, active_from, .. } = *validator;
     let new_stake = format_pal(stake.0.saturating_sub(active_stake.0));
@@ -458,7 +462,9 @@ fn next_step(validator: &Validator, height: Height) -> String {
             "keep the node running: it ends the jail for downtime after its term".to_owned()
         }
         (Jailed, Some(until), _) => {
-            format!("can unjail at height {until} (in {} blocks)", until.0 - height.0)
+            let wait = params.map(|params| format_blocks(until.0 - height.0, params));
+            let wait = wait.map(|wait| format!(", within about {wait}")).unwrap_or_default();
+            format!("can unjail at height {until}{wait}")
         }
         (Jailed, None, _) => "palisade validator unjail".to_owned(),
         _ if validator.detail == ValidatorStateDetail::BelowMinBond => {
@@ -516,6 +522,7 @@ mod tests {
         Validator {
             id: ValidatorId(Digest([operator; 32])),
             moniker: "a".to_owned(),
+            member: None,
             operator: Address([operator; 20]),
             state: detail.into(),
             detail,
@@ -551,7 +558,9 @@ mod tests {
 
     #[test]
     fn the_next_step_depends_on_state_and_stake() {
-        let step = |validator: &Validator, height| next_step(validator, Height(height));
+        let params = Params::network();
+        let step =
+            |validator: &Validator, height| next_step(validator, Height(height), Some(&params));
         let candidate = row(1, Activating, 100_000_000, 0);
         assert!(step(&candidate, 5).contains("activates 100 PAL at height 9"));
         assert!(step(&candidate, 9).contains("heartbeat activates 100 PAL"));
@@ -564,7 +573,7 @@ mod tests {
         fully_active.next_keys_from = Some(Height(27));
         assert!(step(&fully_active, 20).contains("they sign from height 27"));
         let jailed = Validator { jailed_until: Some(Height(23)), ..row(1, Jailed, 5, 5) };
-        assert_eq!(step(&jailed, 20), "can unjail at height 23 (in 3 blocks)");
+        assert_eq!(step(&jailed, 20), "can unjail at height 23, within about 6.0 s");
         assert_eq!(step(&jailed, 23), "palisade validator unjail");
     }
 
@@ -572,7 +581,7 @@ mod tests {
     fn a_validator_that_is_not_called_is_told_why() {
         let mut validator = row(1, Active, 5, 5);
         validator.availability = Availability { state: AvailabilityState::Silent };
-        assert!(next_step(&validator, Height(20)).contains("its next report"));
+        assert!(next_step(&validator, Height(20), None).contains("its next report"));
         let held = HeldSlash {
             offence: palisade_api::evidence::Offence::WrongResult,
             job: Some(JobId::ZERO),
@@ -580,7 +589,7 @@ mod tests {
             until: Height(90),
         };
         validator.held_slashes.push(held);
-        let step = next_step(&validator, Height(20));
+        let step = next_step(&validator, Height(20), None);
         assert!(step.starts_with("a slash of 5 PAL is held until height 90"), "{step}");
     }
 

@@ -36,16 +36,18 @@ use crate::output::{Format, Output};
 
 #[derive(clap::Args, Debug)]
 #[command(
-    after_help = "Exit code: 0 if it is proven that your --model gave the answer, 8 if false, and 10 if \
-                  undecided, without --model, or without an answer. A folder gets its worst verdict."
+    after_help = "Exit code: 0 if it is proven that a confirmed model gave the answer, 8 if false, and 10 \
+                  otherwise. A model is confirmed by your --model, or if another member than the sender \
+                  has listed it. A folder gets its worst verdict."
 )]
 pub(crate) struct VerifyArgs {
     /// Proof file, or a folder whose .json files are all proofs.
     file: PathBuf,
     #[command(flatten)]
     sources: SourceArgs,
-    /// Model that the job must have run: a name that you have imported, your own .onnx file, or a root.
-    #[arg(long, value_name = "NAME|FILE|ROOT")]
+    /// Model that the job must have run: a listing such as audit.example/toxic-bert, a name that you have
+    /// imported, your own .onnx file, or a root.
+    #[arg(long, value_name = "LISTING|NAME|FILE|ROOT")]
     model: Option<String>,
     /// Id of the job or request that the proof must be for.
     #[arg(long, value_name = "JOB[-INDEX]", value_parser = parse_id)]
@@ -72,11 +74,11 @@ pub(crate) struct VerifyArgs {
 
 #[derive(clap::Args, Debug)]
 pub(super) struct SourceArgs {
-    /// Checkpoint from a source you trust, never from the sender, or the address of that source (HTTPS,
-    /// or loopback). If you repeat the option, all checkpoints must be consistent.
+    /// Checkpoint from a source you trust, never from the sender, or the address of its site or node
+    /// (HTTPS, or loopback). If you repeat the option, all checkpoints must be consistent.
     #[arg(long, value_name = "SIZE:ROOT|URL")]
     checkpoint: Vec<String>,
-    /// Any node, mirror or folder of tiles that has the path from the job to your checkpoint. You need
+    /// Any node, site or folder of tiles that has the path from the job to your checkpoint. You need
     /// not trust it. Can be repeated.
     #[arg(long, value_name = "URL|DIR")]
     history: Vec<String>,
@@ -252,7 +254,7 @@ impl Findings {
         let (verdict, detail, hint) = match (self.not_reproduced(), &self.report) {
             (Some(cause), _) => (cause.verdict(), cause.to_string(), cause.next_step().to_owned()),
             (None, Report::NotProven(failure)) => {
-                (failure.verdict(), failure.to_string(), text::next_step(*failure))
+                (failure.verdict(), failure.to_string(), text::next_step(failure))
             }
             (None, Report::Proven(proven)) => return inconclusive(proven),
         };

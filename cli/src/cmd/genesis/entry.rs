@@ -17,13 +17,16 @@ use palisade_node::config::check::{parse_moniker, parse_peer};
 use palisade_node::config::values::parse_multiaddr;
 use palisade_protocol::digest::Address;
 use palisade_protocol::genesis::{GenesisValidator, founding};
-use palisade_protocol::limits::SIGNED_TX_BYTES_MAX;
+use palisade_protocol::limits::{MONIKER_BYTES_MAX, SIGNED_TX_BYTES_MAX};
+use palisade_protocol::names::{MemberName, NameError};
+use palisade_protocol::params::Access;
 use palisade_protocol::tx::TxBody;
 use palisade_protocol::units::Height;
 use serde::Serialize;
 
 use super::{Context, invalid_rules, write_new};
 use crate::cmd::entry_file::{EntryFile, SCHEMA, entry_text};
+use crate::cmd::net_address;
 use crate::cmd::registration::{ValidatorKeys, check_self_bond, open_key};
 use crate::cmd::unsigned::UnsignedFile;
 
@@ -37,11 +40,12 @@ pub(crate) struct EntryArgs {
     /// Initial stake of this validator, such as 1000PAL.
     #[arg(long, value_parser = parse_amount)]
     self_bond: u64,
-    /// Display name of this validator.
+    /// Name of this validator. One like audit.example makes the founder a member of that name, which a chain
+    /// for members requires.
     #[arg(long, default_value = "palisade", value_parser = parse_moniker)]
     moniker: String,
-    /// Public address of this validator's node, such as /ip4/203.0.113.7/udp/8640/quic-v1.
-    #[arg(long, value_name = "MULTIADDR")]
+    /// Public address of this validator's node, such as 203.0.113.7:8640, or a multiaddress.
+    #[arg(long, value_name = "HOST:PORT")]
     address: Vec<String>,
     /// File to write the entry to.
     #[arg(long, value_name = "FILE", default_value = "entry.json")]
@@ -113,11 +117,21 @@ pub(super) fn run(context: &Context, args: &EntryArgs) -> Result<Exit> {
         args.unsigned.is_none().then(|| open_key(context, KeyRole::Operator)).transpose()?;
     let address = operator.as_ref().map(|key| key.public().address()).or(args.from);
     let registrant = founding::registrant(name, address.context("no operator")?);
+    let is_named = rules.member_with_account(&registrant.operator).is_some()
+        || args.moniker.parse::<MemberName>().is_ok();
+    if rules.params.access == Access::Members && !is_named {
+        let detail = format!("only members may validate on {name}, and {}", NameError::Member);
+        let hint = format!(
+            "Give your organisation's domain: {command} --moniker NAME. One of more than \
+             {MONIKER_BYTES_MAX} characters needs a [[member]] in the rules instead."
+        );
+        return Err(Problem::new(ErrorCode::Usage, detail).hint(hint).into());
+    }
     let keys = ValidatorKeys::open(context, registrant.chain)?;
     let mut peers = Vec::new();
-    for address in &args.address {
+    for address in args.address.iter().map(|it| net_address::to_multiaddr(it)) {
         let peer = format!("{address}/p2p/{}", keys.peer_id);
-        let socket = parse_multiaddr(address).map(|(socket, _)| socket);
+        let socket = parse_multiaddr(&address).map(|(socket, _)| socket);
         match parse_peer(&peer) {
             Ok(_) if socket.is_some_and(|socket| socket.ip().is_unspecified()) => {
                 refuse!(

@@ -11,10 +11,11 @@ use palisade_clock::timestamp::rfc3339;
 use palisade_keystore::{KeyRole, file};
 use palisade_protocol::digest::Address;
 use palisade_protocol::genesis::{Genesis, GenesisAccount, founding};
+use palisade_protocol::params::Access;
 use palisade_protocol::units::Amount;
 use serde::Serialize;
 
-use super::Context;
+use super::{Context, takeover};
 use crate::output::as_text;
 
 /// Maximum number of accounts in the text output.
@@ -29,25 +30,47 @@ struct Summary<'a> {
     chain_id: String,
     chain_name: &'a str,
     time: String,
+    access: &'static str,
     founders: Vec<FounderRow<'a>>,
+    members: Vec<MemberRow<'a>>,
+    /// The number of listings, which only a successor has.
+    listings: usize,
     accounts: Vec<AccountRow>,
     #[serde(serialize_with = "as_text")]
     supply: Amount,
     block_interval_ms: u64,
+    warnings: Vec<String>,
 }
 
 #[derive(Serialize)]
 struct FounderRow<'a> {
     moniker: &'a str,
+    member: Option<&'a str>,
     #[serde(serialize_with = "as_text")]
     operator: Address,
     #[serde(serialize_with = "as_text")]
     stake: Amount,
     peer_id: &'a str,
+    /// Its share of the voting power, which is not that of the stake where only members validate.
     percent: u128,
     can_stop_blocks: bool,
     /// Whether this home has the founder's consensus key.
     here: bool,
+}
+
+impl FounderRow<'_> {
+    fn name(&self) -> String {
+        printable(self.member.unwrap_or(self.moniker))
+    }
+}
+
+#[derive(Serialize)]
+struct MemberRow<'a> {
+    name: &'a str,
+    #[serde(serialize_with = "as_text")]
+    account: Address,
+    may_validate: bool,
+    wallets: Vec<String>,
 }
 
 #[derive(Serialize)]
@@ -65,8 +88,8 @@ pub(super) fn print_summary(
     path: &Path,
     next: &str,
 ) -> Result<Exit> {
-    let supply = genesis.supply()?;
-    let total_power: u64 = genesis.validators.iter().map(|founder| founder.power().0).sum();
+    let (supply, params) = (genesis.supply()?, &genesis.params);
+    let total_power: u64 = genesis.validators.iter().map(|founder| founder.power(params).0).sum();
     let own_keys: Vec<String> = file::list(&context.home.keys_dir())?
         .into_iter()
         .filter(|key| key.label.role == KeyRole::Consensus)
@@ -77,12 +100,13 @@ pub(super) fn print_summary(
         .iter()
         .map(|founder| FounderRow {
             moniker: &founder.moniker,
+            member: genesis.member_with_account(&founder.operator).map(|it| it.name.as_str()),
             operator: founder.operator,
             stake: founder.bonded(),
             peer_id: &founder.peer_id,
-            percent: u128::from(founder.power().0) * 100 / u128::from(total_power.max(1)),
+            percent: u128::from(founder.power(params).0) * 100 / u128::from(total_power.max(1)),
             // Blocks need votes with more than two thirds of the power.
-            can_stop_blocks: u128::from(founder.power().0) * 3 >= u128::from(total_power),
+            can_stop_blocks: u128::from(founder.power(params).0) * 3 >= u128::from(total_power),
             here: own_keys.contains(&founder.consensus_pk.to_string()),
         })
         .collect();
@@ -95,16 +119,30 @@ pub(super) fn print_summary(
         .map(|account| AccountRow { address: account.address, balance: account.balance })
         .collect();
     accounts.sort_by_key(|account| Reverse(account.balance));
+    let members = genesis.members.iter().map(|member| MemberRow {
+        name: member.name.as_str(),
+        account: member.account,
+        may_validate: member.may_validate,
+        wallets: member.wallets.iter().map(Address::to_string).collect(),
+    });
+    let mut warnings = Vec::from_iter(takeover::risk(genesis));
+    if genesis.time_ms.0.saturating_sub(palisade_clock::wall().0) > CLOCK_TOLERANCE_MS {
+        warnings.push("the start is in the future, and no block comes before it".to_owned());
+    }
     let document = Summary {
         schema: "palisade.genesis/1",
         file: path.display().to_string(),
         chain_id: genesis.chain_id.to_string(),
         chain_name: &genesis.chain_name,
         time: rfc3339(genesis.time_ms.0 / 1_000),
+        access: params.access.name(),
         founders,
+        members: members.collect(),
+        listings: genesis.listings.len(),
         accounts,
         supply,
-        block_interval_ms: genesis.params.block_interval_ms.0,
+        block_interval_ms: params.block_interval_ms.0,
+        warnings,
     };
     context.output.document(&document, || format!("{}\nnext: {next}", to_text(genesis, &document)));
     Ok(Exit::Ok)
@@ -125,13 +163,22 @@ fn to_text(genesis: &Genesis, summary: &Summary<'_>) -> String {
             format_pal(summary.supply.0),
         ),
     ];
+    lines.push(match genesis.params.access {
+        Access::Members => {
+            "access: only members, whose validators have equal voting power".to_owned()
+        }
+        Access::Open => "access: open to anybody with money; voting power follows stake".to_owned(),
+    });
     lines.extend(founder_lines(&summary.founders));
-    lines.extend(account_lines(&summary.accounts));
-    let ahead_ms = genesis.time_ms.0.saturating_sub(palisade_clock::wall().0);
-    if ahead_ms > CLOCK_TOLERANCE_MS {
-        let warning = "warning: the start is in the future, and no block comes before it";
-        lines.push(warning.to_owned());
+    if !summary.members.is_empty() {
+        lines.push(format!("{} members, {} listings", summary.members.len(), summary.listings));
+        lines.extend(summary.members.iter().map(member_line));
     }
+    if !summary.accounts.is_empty() {
+        lines.push("money that is not bonded".to_owned());
+        lines.extend(account_lines(&summary.accounts));
+    }
+    lines.extend(summary.warnings.iter().map(|warning| format!("warning: {warning}")));
     lines.join("\n")
 }
 
@@ -144,7 +191,7 @@ pub(super) fn init_step(genesis: &Genesis, path: &Path, entries: &[PathBuf]) -> 
     // A node listens on loopback by default, which is all that local chains allow.
     let listen = match genesis.is_local() {
         true => "",
-        false => " --listen /ip4/0.0.0.0/udp/8640/quic-v1",
+        false => " --listen 0.0.0.0:8640",
     };
     format!(
         "compare the hash with the other founders; then each runs on its own host\n  palisade init --chain {} \
@@ -157,13 +204,13 @@ pub(super) fn init_step(genesis: &Genesis, path: &Path, entries: &[PathBuf]) -> 
 /// Lines with the voting power of each founder, and whether it alone can stop the chain.
 fn founder_lines(rows: &[FounderRow<'_>]) -> Vec<String> {
     let line = |row: &FounderRow<'_>| {
-        let (moniker, stake) = (printable(row.moniker), format_pal(row.stake.0));
+        let (name, stake) = (row.name(), format_pal(row.stake.0));
         let here = if row.here { "  (this home)" } else { "" };
-        format!("  {moniker:<16} {stake:>14} {} %  {}{here}", row.percent, row.operator)
+        format!("  {name:<16} {stake:>14}, {} % of the power  {}{here}", row.percent, row.operator)
     };
     let mut lines: Vec<String> = rows.iter().map(line).collect();
     let names: Vec<String> =
-        rows.iter().filter(|row| row.can_stop_blocks).map(|row| printable(row.moniker)).collect();
+        rows.iter().filter(|row| row.can_stop_blocks).map(FounderRow::name).collect();
     if !names.is_empty() {
         let names = names.join(", ");
         lines
@@ -172,10 +219,17 @@ fn founder_lines(rows: &[FounderRow<'_>]) -> Vec<String> {
     lines
 }
 
+fn member_line(row: &MemberRow<'_>) -> String {
+    let role = if row.may_validate { "may validate" } else { "client" };
+    let wallets =
+        row.wallets.iter().map(|wallet| format!("\n  {:<16} {:>14}  {wallet}", "", "wallet"));
+    format!("  {:<16} {role:>14}  {}{}", row.name, row.account, wallets.collect::<String>())
+}
+
 fn account_lines(rows: &[AccountRow]) -> Vec<String> {
     let line = |row: &AccountRow| {
         let (balance, address) = (format_pal(row.balance.0), row.address);
-        format!("  {:<16} {balance:>14}        {address}", "account")
+        format!("  {:<16} {balance:>14}  {address}", "account")
     };
     let mut lines: Vec<String> = rows.iter().take(SHOWN_ACCOUNTS_MAX).map(line).collect();
     if rows.len() > SHOWN_ACCOUNTS_MAX {

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, Result};
 use clap::Subcommand;
+use palisade_api::governance::Proposal;
 use palisade_api::{ErrorCode, Exit};
 use palisade_keystore::KeyRole;
 use palisade_keystore::file::read_user_file;
@@ -159,15 +160,23 @@ pub(super) fn run(context: &Context, node: &NodeClient, command: &ProposeCommand
     let text =
         args.text.as_ref().map(|file| read_user_file(file, TEXT_BYTES_MAX, ErrorCode::Usage));
     let text_hash = text.transpose()?.map_or(Digest::ZERO, |text| sha256(&text));
-    let words = palisade_api::governance::Action::from(action.clone());
+    let proposed = palisade_api::governance::Action::from(action.clone());
     let body = TxBody::Propose(Propose { action, text_hash });
-    Sender::with_role(context, node, &args.sender, KeyRole::Operator)?.send(&[&|_| Ok(body.clone())], |tx, included| {
+    let sender = Sender::with_role(context, node, &args.sender, KeyRole::Operator)?;
+    sender.send(&[&|_| Ok(body.clone())], |tx, included| {
         let mut rows = node.transport.proposals().into_iter().flat_map(|list| list.proposals);
-        let proposal = rows.find(|row| (row.submitted, &row.action, row.text_hash) == (included.height, &words, text_hash)).map(|row| row.id);
-        let tx = IncludedTx::new(super::SCHEMA, tx, included);
-        context.output.document(&Proposed { tx, proposal }, || match proposal {
-            Some(id) => format!("proposal {id}: {words}\nnext: each operator, this one too, runs palisade gov vote {id} yes"),
+        let row = rows.find(|row| row.action == proposed && row.submitted <= included.height);
+        let words = proposed.in_words(Some(&params));
+        let text = match &row {
+            Some(Proposal { id, submitted, .. }) if *submitted < included.height => format!(
+                "proposal {id}: {words}\nit was already open, so this was a yes vote\nnext: palisade gov show {id}"
+            ),
+            Some(Proposal { id, .. }) => format!(
+                "proposal {id}: {words}\nnext: each operator, this one too, runs palisade gov vote {id} yes"
+            ),
             None => format!("proposed at height {}\nnext: palisade gov list", included.height),
-        });
+        };
+        let tx = IncludedTx::new(super::SCHEMA, tx, included);
+        context.output.document(&Proposed { tx, proposal: row.map(|row| row.id) }, || text);
     })
 }

@@ -19,6 +19,7 @@ pub(super) fn configure(
     args: &RoleArgs,
     _: &Chain,
     checkpoint: Option<Checkpoint>,
+    _peers: Vec<String>,
 ) -> Result<(String, &'static str)> {
     let mut text = format!("[node]\nrole = \"{}\"\n", args.role);
     text.extend(checkpoint.map(|checkpoint| format!("checkpoint = \"{checkpoint}\"\n")));

@@ -5,12 +5,16 @@ use std::path::PathBuf;
 use anyhow::Result;
 use palisade_api::Problem;
 use palisade_home::Chain;
+use palisade_node::bootstrap::Contact;
 use palisade_node::config::check::{parse_moniker, parse_peer};
 use palisade_node::config::{Config, NodeRole};
+use palisade_protocol::digest::ChainId;
 use palisade_protocol::history::Checkpoint;
 
-use crate::cmd::Context;
+use super::{Start, check_hash, parse_genesis, required_hash};
 use crate::cmd::genesis::Founder;
+use crate::cmd::invite::{self, Invitation};
+use crate::cmd::{Context, net_address};
 
 #[derive(clap::Args, Debug)]
 pub(super) struct RoleArgs {
@@ -20,11 +24,11 @@ pub(super) struct RoleArgs {
     /// Display name of the node in logs and status.
     #[arg(long, default_value = "palisade", value_parser = parse_moniker)]
     moniker: String,
-    /// Address to listen on for peers, such as /ip4/0.0.0.0/udp/8640/quic-v1; loopback by default.
-    #[arg(long, value_name = "MULTIADDR")]
+    /// Address to listen on for peers, such as 0.0.0.0:8640, or a multiaddress; loopback by default.
+    #[arg(long, value_name = "IP:PORT")]
     listen: Vec<String>,
-    /// Peers to stay connected to, each ending in /p2p/<peer id>.
-    #[arg(long, value_name = "MULTIADDR", value_parser = parse_peer)]
+    /// Peer to stay connected to, or its multiaddress. Without its id, it is asked for that now.
+    #[arg(long, value_name = "[ID@]HOST:PORT", value_parser = parse_peer_argument)]
     peer: Vec<String>,
     /// Entry files from `palisade genesis entry`; their addresses are added as with --peer.
     #[arg(long, value_name = "ENTRY", num_args = 1..)]
@@ -37,14 +41,19 @@ pub(super) fn configure(
     args: &RoleArgs,
     chain: &Chain,
     checkpoint: Option<Checkpoint>,
+    mut known_peers: Vec<String>,
 ) -> Result<(String, &'static str)> {
     let mut config = Config::default();
     config.node.moniker.clone_from(&args.moniker);
     config.node.role = args.role;
     config.node.checkpoint = checkpoint.map(|checkpoint| checkpoint.to_string());
-    config.net.persistent = peers(context, args, &chain.genesis.chain_name)?;
+    // A seed dials nobody, and the home of a client seldom has a node.
+    if matches!(args.role, NodeRole::Seed | NodeRole::Client) {
+        known_peers.clear();
+    }
+    config.net.persistent = peers(context, args, chain, known_peers)?;
     if !args.listen.is_empty() {
-        config.net.listen.clone_from(&args.listen);
+        config.net.listen = args.listen.iter().map(|it| net_address::to_multiaddr(it)).collect();
     }
     config.check(Some(&chain.genesis.chain_name)).map_err(Problem::from)?;
     for warning in config.warnings(Some(&chain.genesis)) {
@@ -67,11 +76,69 @@ pub(super) fn configure(
     Ok((toml::to_string(&config)?, next))
 }
 
-/// All peers from `--peer` and the entry files, except this home's own node.
-fn peers(context: &Context, args: &RoleArgs, chain_name: &str) -> Result<Vec<String>> {
-    let mut peers = args.peer.clone();
+fn parse_peer_argument(text: &str) -> Result<String, String> {
+    match net_address::of_host_and_port(text) {
+        Some(without_id) if !text.contains('@') => Ok(without_id),
+        _ => parse_peer(&net_address::to_multiaddr(text))
+            .map_err(|error| format!("{error}, or HOST:PORT")),
+    }
+}
+
+/// Gets the genesis from a node's port for peers. `None` if `text` is no invitation and no such address.
+pub(super) fn start_from_peer(
+    context: &Context,
+    text: &str,
+    hash: Option<ChainId>,
+) -> Result<Option<Start>> {
+    if text.trim_start().starts_with(invite::PREFIX) {
+        let invitation: Invitation = text.parse()?;
+        let chain =
+            check_hash(invitation.fetch_chain(context)?, &hash.unwrap_or(invitation.chain))?;
+        let Invitation { checkpoint, peers, .. } = invitation;
+        return Ok(Some(Start { chain, checkpoint: Some(checkpoint), peers }));
+    }
+    let Ok(address) = parse_peer_argument(text) else { return Ok(None) };
+    let addresses = std::slice::from_ref(&address);
+    let (contact, chain) = download_genesis(context, required_hash(hash)?, addresses)?;
+    Ok(Some(Start { chain, checkpoint: None, peers: vec![with_peer_id(address, &contact)] }))
+}
+
+pub(crate) fn download_genesis(
+    context: &Context,
+    chain: ChainId,
+    addresses: &[String],
+) -> Result<(Contact, Chain)> {
+    let mut contact = connect(context, chain, addresses)?;
+    let bytes = context.output.while_busy("downloading the genesis", || contact.genesis())?;
+    Ok((contact, parse_genesis(bytes)?))
+}
+
+fn connect(context: &Context, chain: ChainId, addresses: &[String]) -> Result<Contact> {
+    context.output.while_busy("connecting to a node", || Contact::open(chain, addresses))
+}
+
+/// The id that has answered is kept, so that later nobody else can pose as that peer.
+fn with_peer_id(address: String, contact: &Contact) -> String {
+    if address.contains("/p2p/") { address } else { format!("{address}/p2p/{}", contact.peer_id()) }
+}
+
+/// Adds the peers from `--peer` and the entry files, except this home's own node.
+fn peers(
+    context: &Context,
+    args: &RoleArgs,
+    chain: &Chain,
+    mut peers: Vec<String>,
+) -> Result<Vec<String>> {
+    for address in args.peer.iter().cloned() {
+        peers.push(if address.contains("/p2p/") {
+            address
+        } else {
+            let contact = connect(context, chain.id, std::slice::from_ref(&address))?;
+            with_peer_id(address, &contact)
+        });
+    }
     for path in &args.entries {
-        peers.extend(Founder::read(path, chain_name)?.peers);
+        peers.extend(Founder::read(path, &chain.genesis.chain_name)?.peers);
     }
     if let Some(own_id) = context.home.peer_id()? {
         peers.retain(|peer| !peer.ends_with(&format!("/p2p/{own_id}")));

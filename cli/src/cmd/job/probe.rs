@@ -25,5 +25,5 @@ pub(super) fn model(attack: &str) -> Model {
             rank: Some(0),
         }],
     };
-    Model { manifest, file: file.into() }
+    Model { manifest, file: file.into(), listing: None }
 }

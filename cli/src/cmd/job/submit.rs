@@ -12,7 +12,7 @@ use palisade_api::{ErrorCode, Exit, Problem, printable, refuse};
 use palisade_home::Chain;
 use palisade_models::Store;
 use palisade_protocol::engine::{ENGINE_ONNX, ENGINE_PROBE};
-use palisade_protocol::params::Params;
+use palisade_protocol::params::{Access, Params};
 use palisade_protocol::units::{Amount, Fuel};
 use palisade_sdk::requests::{Task, Tensor};
 use palisade_sdk::{
@@ -35,8 +35,8 @@ const HELP: &str = "palisade job submit --help";
 /// Arguments of `job estimate` and `job submit`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct SubmitArgs {
-    /// An .onnx file or the name of an imported model, which `submit` publishes; or the root of a
-    /// registered model.
+    /// An .onnx file or the name of an imported model, which `submit` uploads; the root of a registered
+    /// model; or a member's listing such as audit.example/toxic-bert, which the proof then shows.
     #[arg(long, required_unless_present = "probe_attack")]
     model: Option<String>,
     #[command(flatten)]
@@ -76,6 +76,8 @@ pub(super) struct Submission<'a> {
     engine: u16,
     model: Model,
     requests: Vec<Request>,
+    /// Whether the job is first run on this machine, which needs the model's file or a node that sends it.
+    has_trial: bool,
     /// The run on this machine, if there was one.
     estimate: OnceLock<Estimate>,
 }
@@ -85,6 +87,7 @@ pub(super) struct Submission<'a> {
 struct EstimateDocument {
     schema: &'static str,
     model: String,
+    listing: Option<String>,
     engine: u16,
     fuel_limit: u64,
     lane: &'static str,
@@ -146,17 +149,24 @@ impl<'a> Submission<'a> {
             (ENGINE_ONNX, model, requests)
         };
         let transport = node.transport.clone();
-        Ok(Self { context, args, transport, engine, model, requests, estimate: OnceLock::new() })
+        let has_tensors = requests.iter().any(|it: &Request| it.body.task() == Task::Tensors);
+        let can_download =
+            || chain.genesis.params.access == Access::Open && !model.is_file_missing_at(&transport);
+        let has_trial = engine == ENGINE_ONNX
+            && has_tensors
+            && !args.no_estimate
+            && (!model.file.is_empty() || can_download());
+        let estimate = OnceLock::new();
+        Ok(Self { context, args, transport, engine, model, requests, has_trial, estimate })
     }
 
     pub(super) fn order(&self) -> JobOrder<'_> {
         let args = self.args;
-        let has_tensors = self.requests.iter().any(|request| request.body.task() == Task::Tensors);
         JobOrder {
             model: &self.model,
             requests: &self.requests,
             fuel_limit: args.fuel_limit.map(Fuel),
-            trial: (self.engine == ENGINE_ONNX && !args.no_estimate && has_tensors).then_some(self),
+            trial: self.has_trial.then_some(self),
             max_price: args.max_price.map(Amount),
             priority_fee: args.priority_fee.unwrap_or_default(),
             expiry_blocks: args.expiry,
@@ -187,6 +197,7 @@ impl<'a> Submission<'a> {
         EstimateDocument {
             schema: "palisade.job-estimate/1",
             model: self.model.root().to_string(),
+            listing: self.model.listing.as_ref().map(ToString::to_string),
             engine: self.engine,
             fuel_limit: quote.fuel_limit.0,
             lane: quote.lane.name(),
@@ -257,6 +268,9 @@ fn read_model(context: &Context, node: &NodeClient, args: &SubmitArgs) -> Result
     let name_or_file = args.model.as_deref().unwrap_or_default();
     if name_or_file.ends_with(".onnx") {
         return model::read_file(context, name_or_file, None, LICENCE_UNKNOWN);
+    }
+    if let Ok(listing) = name_or_file.parse() {
+        return Store::of_user().load_listed(&node.transport, &listing);
     }
     let registered =
         || Model::registered(&node.transport, &Store::of_user().root_of(name_or_file)?);

@@ -6,7 +6,38 @@ use palisade_api::jobs::{Answer, Job, JobState, Seat, SeatState};
 use palisade_api::printable;
 use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::job::Outcome;
+use palisade_protocol::statement::{Attester, Statement};
 use palisade_protocol::units::Amount;
+use serde::Serialize;
+
+/// The names of members in a proven statement, for documents.
+#[derive(Serialize)]
+pub(super) struct Names {
+    client_name: Option<String>,
+    listing: Option<String>,
+    /// In the order of the statement; null for a validator that no member runs.
+    attester_names: Vec<Option<String>>,
+}
+
+impl Names {
+    pub(super) fn of(proven: &Statement) -> Self {
+        let name = |attester: &Attester| attester.name.as_ref().map(ToString::to_string);
+        Self {
+            client_name: proven.client_name.as_ref().map(ToString::to_string),
+            listing: proven.listing.as_ref().map(|listed| listed.name.to_string()),
+            attester_names: proven.attesters.iter().map(name).collect(),
+        }
+    }
+}
+
+/// Who has asked which listed model, if the statement names either.
+pub(super) fn asked_line(proven: &Statement) -> Option<String> {
+    match (&proven.client_name, &proven.listing) {
+        (Some(client), Some(listed)) => Some(format!("{client} asked {}", listed.name)),
+        (Some(client), None) => Some(format!("asked by {client}")),
+        (None, listed) => listed.as_ref().map(|listed| format!("answered by {}", listed.name)),
+    }
+}
 
 /// The moniker that the node gives for the holder of a seat, or else the start of its id.
 pub(super) fn name_of(job: &Job, validator: &ValidatorId) -> String {
@@ -17,8 +48,11 @@ pub(super) fn name_of(job: &Job, validator: &ValidatorId) -> String {
 
 /// Joins the names of validators as in a sentence.
 pub(super) fn names_of(job: &Job, validators: impl IntoIterator<Item = ValidatorId>) -> String {
-    let names: Vec<String> = validators.into_iter().map(|id| name_of(job, &id)).collect();
-    match &names[..] {
+    join(&validators.into_iter().map(|id| name_of(job, &id)).collect::<Vec<_>>())
+}
+
+fn join(names: &[String]) -> String {
+    match names {
         [] => "nobody".to_owned(),
         [only] => only.clone(),
         [others @ .., last] => format!("{} and {last}", others.join(", ")),
@@ -83,10 +117,18 @@ pub(super) fn explain_failure(code: &str) -> String {
     format!("{words} ({code})")
 }
 
-/// Who stands behind the final answer, and who has contradicted it.
-pub(super) fn attesters_line(job: &Job) -> Option<String> {
+/// Who stands behind the final answer, and who has contradicted it. `proven` are the attesters of the job's
+/// statement. Anybody can choose a moniker that looks like a member's name, so one is marked among them.
+pub(super) fn attesters_line(job: &Job, proven: Option<&[Attester]>) -> Option<String> {
     let answer = job.answer?;
-    let attesters = holders(job, |seat| seat.answer == Some(answer));
+    let name = |attester: &Attester| match &attester.name {
+        Some(name) => name.to_string(),
+        None => format!("{:?} (not a member)", name_of(job, &attester.validator)),
+    };
+    let attesters = match proven {
+        Some(attesters) => join(&attesters.iter().map(name).collect::<Vec<_>>()),
+        None => holders(job, |seat| seat.answer == Some(answer)),
+    };
     let mut line = format!("attested by {attesters}, with {}", attested_share(job));
     if job.seats.iter().any(|seat| seat.wrong) {
         line.push_str(&format!("; {} attested a wrong result", holders(job, |seat| seat.wrong)));
@@ -126,7 +168,11 @@ pub(super) fn false_seals(job: &Job, events: &[Event]) -> Vec<ValidatorId> {
 }
 
 /// Formats a job as lines of `key value`, followed by a line for each seat.
-pub(super) fn format_job(job: &Job, false_seals: &[ValidatorId]) -> String {
+pub(super) fn format_job(
+    job: &Job,
+    proven: Option<&Statement>,
+    false_seals: &[ValidatorId],
+) -> String {
     let fuel = match job.answer {
         Some(answer) => format!(
             "{} of at most {}; a tenth of the unused fuel is charged",
@@ -149,10 +195,12 @@ pub(super) fn format_job(job: &Job, false_seals: &[ValidatorId]) -> String {
         ("job", Some(job.id.to_string())),
         ("state", Some(state_line(job))),
         ("client", Some(job.client.to_string())),
+        ("member", proven.and_then(|it| it.client_name.as_ref()).map(ToString::to_string)),
         ("model", Some(job.model_root.to_string())),
+        ("listing", proven.and_then(|it| it.listing.as_ref()).map(|it| it.name.to_string())),
         ("input", Some(job.input.to_string())),
         ("result", job.answer.map(|answer| answer.result_root.to_string())),
-        ("", attesters_line(job)),
+        ("", attesters_line(job, proven.map(|it| &it.attesters[..]))),
         ("fuel", Some(fuel)),
         ("load", (load.0 > 0).then(|| format!("{load} fuel, as the model had no recent job"))),
         ("lane", Some(job.lane.name().to_owned())),
@@ -267,7 +315,7 @@ pub(super) mod tests {
             "running on alice and bob; 16.6 % of the voting power has attested, and it takes at least two validators with more than a third"
         );
         assert_eq!(cost_line(&job), "at most 0.03 PAL, which is locked");
-        assert!(!format_job(&job, &[]).contains("null"));
+        assert!(!format_job(&job, None, &[]).contains("null"));
     }
 
     #[test]
@@ -276,11 +324,23 @@ pub(super) mod tests {
         job.attested_stake = Amount(3);
         (job.seats[0].answer, job.seats[1].wrong) = (Some(ANSWER), true);
         assert_eq!(
-            attesters_line(&job).unwrap(),
+            attesters_line(&job, None).unwrap(),
             "attested by alice, with 50 % of the voting power; bob attested a wrong result"
         );
         job.answer = Some(Answer { outcome: Outcome::FuelExhausted, ..ANSWER });
         assert_eq!(state_line(&job), "final, but the run ended as fuel_exhausted");
+    }
+
+    #[test]
+    fn a_moniker_cannot_pose_as_the_name_of_a_member() {
+        let mut job = Job { answer: Some(ANSWER), attested_stake: Amount(3), ..running_job() };
+        job.seats[1].moniker = Some("audit.example".to_owned());
+        let attesters = [(0, "bank.example".parse().ok()), (1, None)]
+            .map(|(seat, name)| Attester { validator: job.seats[seat].validator, name, power: 1 });
+        assert_eq!(
+            attesters_line(&job, Some(&attesters)).unwrap(),
+            "attested by bank.example and \"audit.example\" (not a member), with 50 % of the voting power"
+        );
     }
 
     #[test]
@@ -296,7 +356,7 @@ pub(super) mod tests {
         });
         let false_seals = false_seals(&job, &events);
         assert_eq!(false_seals, [job.seats[1].validator]);
-        let text = format_job(&job, &false_seals);
+        let text = format_job(&job, None, &false_seals);
         assert!(text.contains("alice        first call, attested, not paid"), "{text}");
         assert!(text.contains("bob          first call, attested with a false seal"), "{text}");
     }
@@ -313,7 +373,7 @@ pub(super) mod tests {
         assert!(state_line(&blamed).ends_with("the input (input_missing)"));
         assert_eq!(cost_line(&blamed), "0.02 PAL, burned because the job is to blame");
         assert!(cost_line(&blameless).starts_with("nothing but"));
-        assert_eq!(attesters_line(&blamed), None);
+        assert_eq!(attesters_line(&blamed, None), None);
         let with_fee = |cost| cost_line(&Job { priority_fee: Amount(700), ..failed("", cost) });
         assert_eq!(with_fee(700), "0.0007 PAL, the priority fee; the rest was refunded");
         assert!(with_fee(20_700).starts_with("0.02 PAL, burned"));

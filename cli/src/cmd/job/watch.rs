@@ -20,7 +20,7 @@ use signal_hook::low_level::emulate_default_handler;
 
 use super::SaveArgs;
 use super::answer::{self, AnswerDocument, Position};
-use super::text::{attesters_line, cost_line, state_line};
+use super::text::{Names, asked_line, attesters_line, cost_line, state_line};
 use crate::client::node_client::NodeClient;
 use crate::cmd::Context;
 use crate::cmd::proof::{files, public_proof};
@@ -35,6 +35,8 @@ struct WatchDocument<'a> {
     job: String,
     job_id: String,
     attesters: Vec<String>,
+    #[serde(flatten)]
+    names: Names,
     /// What this command has paid for the model's lease.
     rent: String,
     /// `cost`, `rent`, and the cost of this command's earlier jobs, which ran out of fuel.
@@ -184,6 +186,7 @@ impl<'a> Summary<'a> {
                 .saturating_add(self.earlier)
                 .to_string(),
             attesters: attesters.map(|attester| attester.validator.to_text()).collect(),
+            names: Names::of(proven.statement()),
             results,
             proof: path(0).filter(|_| saved.len() == 1),
         };
@@ -235,7 +238,8 @@ impl<'a> Summary<'a> {
         } else if results.is_empty() {
             lines.push(format!("no outputs: only the job's client {} gets them", report.client));
         }
-        lines.extend(attesters_line(report));
+        lines.extend(asked_line(proven.statement()));
+        lines.extend(attesters_line(report, Some(&proven.statement().attesters)));
         let extras = [(self.earlier, "for earlier attempts"), (self.rent, "of rent for the model")];
         let extras = extras.iter().filter(|(amount, _)| amount.0 > 0);
         let extras: Vec<_> =

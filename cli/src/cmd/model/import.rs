@@ -152,7 +152,8 @@ impl ImportDocument<'_> {
                 card.task,
                 tokens.unwrap_or_default()
             ),
-            "made from these files, and public once it is pushed or used in a job:".to_owned(),
+            "made from these files, which others can read once it is pushed or used in a job:"
+                .to_owned(),
         ];
         let file =
             |file: &EmbeddedDocument| format!("{:>12} B  {}", file.bytes, printable(&file.name));

@@ -88,11 +88,13 @@ pub(in crate::cmd) fn describe(proof: &Proof, path: &Path) -> String {
 
 /// The command that verifies a proof offline. Only for one whose checkpoint this client has verified.
 pub(in crate::cmd) fn verify_command(proof: &Proof, path: &Path) -> String {
+    let statement = proof.statement();
+    let listing = statement.listing.as_ref().map(|listed| listed.name.to_string());
     format!(
         "palisade verify {} --checkpoint {} --model {}",
         printable(&path.to_string_lossy()),
         proof.checkpoint(),
-        proof.statement().model_root
+        listing.unwrap_or_else(|| statement.model_root.to_string())
     )
 }
 

@@ -111,6 +111,7 @@ impl Folder {
             page.paragraph("", &findings.headline());
             if let Some(proven) = proven(findings) {
                 text::quote(&mut page, &proven.content);
+                text::provenance(&mut page, proven);
                 text::notices(&mut page, &proven.content);
             }
             if let Some(problem) = findings.problem() {

@@ -7,21 +7,26 @@ use palisade_api::{ErrorCode, Problem};
 use palisade_models::{Store, read_runnable};
 use palisade_protocol::digest::Digest;
 use palisade_protocol::manifest::ModelManifest;
+use palisade_protocol::names::ListingName;
 use palisade_sdk::proof::ExpectedModel;
 use palisade_sdk::{LICENCE_UNKNOWN, Model};
 
 pub(super) enum OwnModel {
     Root(Digest),
+    Listing(ListingName),
     Imported(ModelManifest),
     File(Model),
 }
 
 impl OwnModel {
     /// The text alone decides what it is. Otherwise a sender's file in the working directory could
-    /// pose as a root or as an import.
+    /// pose as a root, a listing or an import.
     pub(super) fn find(text: &str) -> Result<Self, Problem> {
         if let Ok(root) = text.parse() {
             return Ok(Self::Root(root));
+        }
+        if let Ok(listing) = text.parse() {
+            return Ok(Self::Listing(listing));
         }
         if Store::check_name(text).is_err() {
             return read_runnable(Path::new(text), None, LICENCE_UNKNOWN).map(Self::File);
@@ -33,6 +38,7 @@ impl OwnModel {
     pub(super) fn expected(&self) -> ExpectedModel {
         match self {
             Self::Root(root) => ExpectedModel::Root(*root),
+            Self::Listing(name) => ExpectedModel::Listing(name.clone()),
             Self::Imported(manifest) | Self::File(Model { manifest, .. }) => {
                 ExpectedModel::Manifest(Box::new(manifest.clone()))
             }
@@ -41,17 +47,17 @@ impl OwnModel {
 
     /// The model with its file. It is never downloaded.
     pub(super) fn load(&self) -> Result<Cow<'_, Model>, Problem> {
-        match self {
-            Self::File(model) => Ok(Cow::Borrowed(model)),
-            _ => Ok(Cow::Owned(store()?.load(&self.root())?)),
-        }
-    }
-
-    fn root(&self) -> Digest {
-        match self {
+        let root = match self {
+            Self::File(model) => return Ok(Cow::Borrowed(model)),
             Self::Root(root) => *root,
-            Self::Imported(manifest) | Self::File(Model { manifest, .. }) => manifest.root(),
-        }
+            Self::Imported(manifest) => manifest.root(),
+            Self::Listing(_) => {
+                let detail = "--rerun needs your own copy of the model, not a listing";
+                return Err(Problem::new(ErrorCode::Usage, detail)
+                    .hint("palisade verify FILE --rerun --model NAME|./FILE"));
+            }
+        };
+        Ok(Cow::Owned(store()?.load(&root)?))
     }
 }
 

@@ -33,6 +33,7 @@ pub(super) fn describe(
         (report @ Report::Proven(proven), rerun) => {
             page.line(&report.headline());
             quote(&mut page, &proven.content);
+            provenance(&mut page, proven);
             if rerun.is_some() {
                 page.line(REPRODUCED);
             }
@@ -49,14 +50,14 @@ pub(super) fn describe(
 }
 
 /// What to do about a file that is not proven. `FILE` stands for its name, which the sender chose.
-pub(super) fn next_step(failure: Failure) -> String {
+pub(super) fn next_step(failure: &Failure) -> String {
     let command: &str = match failure {
         Failure::NoCheckpoint { size } | Failure::EarlyCheckpoint { size } => &format!(
-            "palisade verify FILE --checkpoint URL asks a node. Offline: --checkpoint {size}:ROOT, \
+            "palisade verify FILE --checkpoint URL asks a member's site or a node. Offline: --checkpoint {size}:ROOT, \
              which your source gets from palisade chain checkpoint --size {size}"
         ),
         Failure::NoPath { .. } | Failure::CheckpointsUnlinked => {
-            "To name a node or mirror: palisade verify FILE --checkpoint SIZE:ROOT --history URL|DIR"
+            "To name a node or site: palisade verify FILE --checkpoint SIZE:ROOT --history URL|DIR"
         }
         Failure::CheckpointsConflict | Failure::OtherHistory | Failure::NotInHistory => {
             "To derive a checkpoint yourself: palisade chain checkpoint"
@@ -65,6 +66,7 @@ pub(super) fn next_step(failure: Failure) -> String {
             "A root also covers the model's name; --model FILE.onnx accepts any name. For a text \
              model, --model needs the name of your import: palisade model names"
         }
+        Failure::OtherListing(_) | Failure::NoListing => "Then: palisade verify FILE --model ROOT",
         _ => "Then: palisade verify FILE",
     };
     format!("{} {command}", failure.advice())
@@ -74,6 +76,13 @@ pub(super) fn next_step(failure: Failure) -> String {
 pub(super) fn quote(page: &mut Page, content: &Content) {
     if !content.quote.is_empty() {
         page.pieces("  ", &content.quote);
+    }
+}
+
+/// Who listed the model, who ran it, and where the checkpoints came from.
+pub(super) fn provenance(page: &mut Page, proven: &Proven) {
+    for sentence in &proven.provenance {
+        page.paragraph("", sentence);
     }
 }
 
@@ -144,10 +153,14 @@ fn tensor(page: &mut Page, ShownTensor { dtype, shape, count, values }: &ShownTe
 }
 
 fn model(page: &mut Page, model: &Model) {
-    page.heading(match model.confirmed {
-        true => "Model, confirmed by your --model",
-        false => "Model, not confirmed: add --model NAME|FILE|ROOT",
+    page.heading(match &model.listing {
+        Some(listing) if listing.confirmed => "Model, confirmed by its listing",
+        _ if model.confirmed => "Model, confirmed by your --model",
+        _ => "Model, not confirmed: add --model LISTING|NAME|FILE|ROOT",
     });
+    if let Some(listing) = &model.listing {
+        page.quoted_field("listing", &listing.name);
+    }
     page.field("root", &model.root);
     if let Some(name) = &model.name {
         page.quoted_field("name", name);
@@ -156,12 +169,13 @@ fn model(page: &mut Page, model: &Model) {
         }
     }
     if let Some(claimed) = &model.claimed_origin {
+        let claimant = if model.listing.is_some() { "lister" } else { "author" };
+        page.heading(&format!("Origin of the model, as its {claimant} claims"));
         origin(page, claimed);
     }
 }
 
 fn origin(page: &mut Page, origin: &ClaimedOrigin) {
-    page.heading("Origin of the model, as its author claims");
     page.quoted_field("repository", &origin.repository);
     page.quoted_field("precision", &origin.precision);
     page.field("to check", "this command must print the model's root:");
@@ -185,7 +199,7 @@ fn job(page: &mut Page, Proven { job, request, .. }: &Proven) {
     }
     let time = rfc3339(unsigned(job.time_ms) / 1_000).replace('T', " ").replace('Z', " UTC");
     page.field("time", format!("{time}, in block {}", job.height));
-    page.field("client", &job.client);
+    page.field("client", with_name(&job.client, job.client_name.as_deref()));
     page.field("cost", format!("at most {}", format_pal(unsigned(job.cost_max_upal))));
     if job.outcome != OUTCOME_OK {
         page.quoted_field("outcome", &job.outcome);
@@ -211,11 +225,16 @@ fn job(page: &mut Page, Proven { job, request, .. }: &Proven) {
         );
     }
     for attester in &job.attesters {
-        page.field("", &attester.validator);
+        page.field("", with_name(&attester.validator, attester.name.as_deref()));
     }
     if job.contested {
         page.field("contested", "validators attested different results");
     }
+}
+
+/// An account or validator, and the member that it belongs to.
+fn with_name(id: &str, member: Option<&str>) -> String {
+    member.map_or_else(|| id.to_owned(), |member| format!("{id} ({member})"))
 }
 
 fn chain(page: &mut Page, proven: &Proven, sources: &[CheckpointSource]) {

@@ -1,0 +1,285 @@
+//! `palisade join`: makes this host a validator of the chain of an invitation.
+//!
+//! ```text
+//! genesis -> keys -> node runs -> in sync -> application -> vote -> money -> registration -> earning
+//! ```
+//! Only the port for peers is used: the genesis comes through it, and the node passes the registration on.
+//! The stake is bonded last, when the node no longer depends on this command. A validator that vanished with a
+//! closed terminal would stop a chain of fewer than four.
+
+pub(super) mod obstacle;
+
+use std::time::Duration;
+
+use anyhow::Result;
+use palisade_api::amount::{format_pal, parse_amount};
+use palisade_api::governance::Action;
+use palisade_api::members::MemberList;
+use palisade_api::status::SyncStatus;
+use palisade_api::{ErrorCode, Exit, Problem, printable, refuse};
+use palisade_home::Chain;
+use palisade_keystore::file;
+use palisade_node::home::NodeHome as _;
+use palisade_protocol::digest::Address;
+use palisade_protocol::keys::SecretKey;
+use palisade_protocol::names::MemberName;
+use palisade_protocol::params::Access;
+use palisade_protocol::tx::{RegisterValidator, Registrant, TxBody};
+use palisade_protocol::units::Amount;
+use palisade_sdk::Wallet;
+use serde::Serialize;
+
+use self::obstacle::Obstacle;
+use super::invite::Invitation;
+use super::member::application::Application;
+use super::member::warnings;
+use super::setup::{self, HostArgs, Service, Setup};
+use super::{Context, node, registration, status, validator};
+use crate::client::node_client::NodeClient;
+use crate::output::from_error;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct JoinArgs {
+    /// The line that `palisade invite` has printed, from a member that you trust.
+    invitation: String,
+    #[command(flatten)]
+    host: HostArgs,
+    /// Initial stake, such as 20000PAL; the chain's minimum by default.
+    #[arg(long, value_name = "AMOUNT", value_parser = parse_amount)]
+    self_bond: Option<u64>,
+}
+
+#[derive(Serialize)]
+struct Applied {
+    schema: &'static str,
+    application: String,
+    fingerprint: String,
+}
+
+pub(crate) fn run(context: &Context, args: &JoinArgs) -> Result<Exit> {
+    let (invitation, service) = (args.invitation.parse::<Invitation>()?, Service::find(context)?);
+    let chain = own_chain(context, &invitation)?;
+    let genesis = &chain.genesis;
+    context.output.progress(&format!("{}, hash {}", genesis.chain_name, chain.id));
+    let name = match genesis.params.access {
+        Access::Members => Some(args.host.name(context)?),
+        Access::Open => args.host.name.clone(),
+    };
+    name.iter().try_for_each(|name| check_same_name(context, name))?;
+    let mut config = args.host.config(&genesis.chain_name, args.host.address);
+    config.node.moniker = name.as_ref().map_or(config.node.moniker, setup::moniker);
+    config.node.checkpoint = Some(invitation.checkpoint.to_string());
+    config.net.persistent.clone_from(&invitation.peers);
+    config.net.allow_private |= invitation.is_private();
+    args.host.check(context, &config, &genesis.chain_name)?;
+
+    let setup = Setup::with_keys(context, service)?;
+    renew_checkpoint(context, service, &invitation)?;
+    setup.start_node(&chain, &config)?;
+
+    let node = context.node_client()?;
+    let newcomer = Newcomer { context, node: &node, chain: &chain, name, bond: args.self_bond };
+    newcomer.register_when_possible(setup.operator)?;
+    status::print_when_earning(context, &node)
+}
+
+/// The chain of the home, which gets its genesis now if it has none.
+fn own_chain(context: &Context, invitation: &Invitation) -> Result<Chain> {
+    let home = &context.home;
+    if !home.genesis_file().exists() {
+        let chain = invitation.fetch_chain(context)?;
+        home.create(&chain.bytes)?;
+        return Ok(chain);
+    }
+    let chain = home.chain()?;
+    if chain.id != invitation.chain {
+        let home = home.root().display();
+        refuse!(
+            ErrorCode::HomeExists,
+            "{home} belongs to another chain, {}",
+            chain.genesis.chain_name
+        );
+    }
+    Ok(chain)
+}
+
+/// Refuses another name than that of an earlier run. The node would keep showing the old one, and a later run
+/// without `--name` would apply under it.
+fn check_same_name(context: &Context, name: &MemberName) -> Result<(), Problem> {
+    let Some(earlier) = setup::earlier_name(context).filter(|earlier| earlier != name) else {
+        return Ok(());
+    };
+    let text = format!("this home was set up as {earlier}, not {name}");
+    Err(Problem::new(ErrorCode::Usage, text).hint(format!(
+        "To keep that name, leave out --name. To correct it before the vote, set moniker = \"{}\" in {}, stop \
+         the node, and repeat this command.",
+        setup::moniker(name),
+        context.home.config_file().display()
+    )))
+}
+
+/// Gives the checkpoint of a newer invitation to a node that has not come up with the earlier one.
+fn renew_checkpoint(context: &Context, service: Service, invitation: &Invitation) -> Result<()> {
+    let (home, loaded) = (&context.home, context.checked_config()?);
+    let earlier = loaded.config.node.parsed_checkpoint().ok().flatten();
+    if earlier.is_none_or(|it| it.size >= invitation.checkpoint.size) || Service::is_running(home) {
+        return Ok(());
+    }
+    service.stop()?;
+    let _lock = home.lock()?;
+    let (path, text) = node::edit_config(&loaded, Some(&invitation.checkpoint))?;
+    Ok(file::write_private(path, text.as_bytes())?)
+}
+
+struct Newcomer<'a> {
+    context: &'a Context,
+    node: &'a NodeClient,
+    chain: &'a Chain,
+    name: Option<MemberName>,
+    /// `None` for the minimum.
+    bond: Option<u64>,
+}
+
+impl Newcomer<'_> {
+    /// Waits for the node, the vote and the money, and registers the validator unless it is registered.
+    fn register_when_possible(&self, operator: Option<SecretKey>) -> Result<()> {
+        let (output, transport) = (self.context.output, &self.node.transport);
+        let mut operator = operator;
+        let (mut reported, mut has_shown_members) = (String::new(), false);
+        loop {
+            let status = self.node.status()?;
+            if status.validator.is_some() {
+                return Ok(());
+            }
+            status::check_fit_to_register(&status)?;
+            let key = operator.as_ref().ok_or_else(no_operator_key)?;
+            let waiting = if matches!(status.sync, SyncStatus::Synced { .. }) {
+                if !std::mem::replace(&mut has_shown_members, true) {
+                    output.progress(&describe_members(&transport.members()?));
+                }
+                self.check_name(key.public().address())?;
+                let bond = self.bond()?;
+                match Obstacle::find(self.node, &status, key.public().address(), bond)? {
+                    None => {
+                        break self.register(operator.take().ok_or_else(no_operator_key)?, bond);
+                    }
+                    Some(Obstacle::OtherHost) => return Err(Obstacle::OtherHost.problem().into()),
+                    Some(obstacle) => {
+                        let text = format!("waiting: {}", obstacle.problem().detail);
+                        if text != reported && obstacle.needs_vote() {
+                            self.apply(key)?;
+                        }
+                        text
+                    }
+                }
+            } else {
+                let sync = status.checks.iter().find(|check| check.check == "sync");
+                format!("waiting for blocks: {}", sync.map_or("", |check| &check.detail))
+            };
+            if waiting != reported {
+                output.progress(&printable(&waiting));
+                reported = waiting;
+            }
+            std::thread::sleep(POLL_INTERVAL);
+        }
+    }
+
+    fn bond(&self) -> Result<Amount> {
+        let mut params = self.chain.genesis.params.clone();
+        params.self_bond_min = obstacle::minimum_bond(self.node)?;
+        let bond = self.bond.unwrap_or(params.self_bond_min.0);
+        registration::check_self_bond(bond, &params, "palisade join INVITATION")?;
+        Ok(Amount(bond))
+    }
+
+    /// Fails if the account is a member under another name than the one that the user has given.
+    fn check_name(&self, account: Address) -> Result<()> {
+        let members = self.node.transport.members()?.members;
+        let admitted = members.into_iter().find(|it| it.account == account).map(|it| it.name);
+        match (admitted, &self.name) {
+            (Some(admitted), Some(name)) if admitted != *name => {
+                let text = format!("the account of this home is the member {admitted}, not {name}");
+                let hint = format!(
+                    "Set moniker = \"{}\" in node.toml, and repeat the command with --name {admitted}. \
+                     Another name needs a new home.",
+                    setup::moniker(&admitted)
+                );
+                Err(Problem::new(ErrorCode::Usage, text).hint(hint).into())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn apply(&self, operator: &SecretKey) -> Result<()> {
+        let Some(name) = self.name.clone() else { return Ok(()) };
+        let (account, may_validate) = (operator.public().address(), true);
+        let admission = Action::Admit { name: name.clone(), account, may_validate };
+        for text in warnings::about(self.node, &admission)? {
+            self.context.output.notice(&format!("warning: {text}"));
+        }
+        let application = Application::sign(&self.chain.id, name, may_validate, operator);
+        let (line, fingerprint) = (application.to_string(), application.fingerprint());
+        self.context.output.progress(&format!(
+            "\nSend this application to the members, who run palisade member admit LINE. They will ask you for \
+             its fingerprint over another channel: {fingerprint}\n"
+        ));
+        let document =
+            Applied { schema: "palisade.application/1", application: line.clone(), fingerprint };
+        self.context.output.event(&document, &line);
+        self.context.output.progress(
+            "\nYou can interrupt this command and repeat it later. It bonds your stake only while it runs.",
+        );
+        Ok(())
+    }
+
+    fn register(&self, operator: SecretKey, self_bond: Amount) -> Result<()> {
+        let (context, wallet) = (self.context, Wallet::new(operator));
+        context.output.progress(&validator::describe_risks(self.chain, self_bond.0));
+        let sent = self.node.client(self.chain).transact(&wallet, |nonce| {
+            let registrant = Registrant { chain: self.chain.id, operator: wallet.address(), nonce };
+            let body = registration::fetch(context, Some(&wallet), &registrant)
+                .map_err(|error| from_error(&error))?;
+            let moniker = self.name.as_ref().map_or_else(|| body.moniker.clone(), setup::moniker);
+            Ok(TxBody::RegisterValidator(RegisterValidator { moniker, self_bond, ..body }))
+        });
+        match sent {
+            Ok((_, included)) => {
+                context.output.progress(&format!(
+                    "bonded {} at height {}; from here on the node needs no command",
+                    format_pal(self_bond.0),
+                    included.height
+                ));
+                Ok(())
+            }
+            // The registration of an interrupted run has come first. The ledger refuses a second one.
+            Err(_) if self.node.status()?.validator.is_some() => Ok(()),
+            Err(problem) => Err(problem.into()),
+        }
+    }
+}
+
+fn no_operator_key() -> Problem {
+    Problem::new(ErrorCode::KeyUnknown, "the node runs, but this home has no operator key").hint(
+        "If the key is offline, register with palisade validator join --unsigned FILE \
+         (docs/operations/manual-setup.md). Otherwise run palisade keys new --role operator, and repeat this \
+         command.",
+    )
+}
+
+fn describe_members(list: &MemberList) -> String {
+    let heading = match list.access {
+        Access::Members => "only members validate and submit jobs on this chain:",
+        Access::Open => "anybody with the money may validate and submit jobs on this chain",
+    };
+    let rows = list.members.iter().map(|member| {
+        let role = match (member.validator, member.may_validate) {
+            (Some(_), _) => "validates",
+            (None, true) => "may validate",
+            (None, false) => "submits jobs",
+        };
+        format!("\n  {:<32} {role}", member.name.as_str())
+    });
+    std::iter::once(heading.to_owned()).chain(rows).collect()
+}

@@ -1,0 +1,187 @@
+//! `palisade member …`: admits and expels members, and manages their wallets.
+
+pub(crate) mod application;
+mod funding;
+mod vote;
+pub(super) mod warnings;
+
+use anyhow::Result;
+use clap::Subcommand;
+use palisade_api::Exit;
+use palisade_api::members::{Member, MemberList};
+use palisade_keystore::KeyRole;
+use palisade_protocol::digest::Address;
+use palisade_protocol::names::MemberName;
+use palisade_protocol::params::Access;
+use palisade_protocol::tx::{AcceptWallet, AddWallet, RemoveWallet, TxBody};
+use serde::Serialize;
+
+use self::application::Application;
+use super::Context;
+use super::account::{IncludedTx, address_of};
+use super::chain::list_lines;
+use super::gov::describe_deadline;
+use super::sender::{Sender, SenderArgs};
+use crate::client::node_client::NodeClient;
+use crate::output::as_text;
+
+#[derive(Subcommand, Debug)]
+pub(crate) enum MemberCommand {
+    /// Vote to admit an applicant. Signed with the operator's key.
+    ///
+    /// It shows who applies, proposes the admission unless somebody has, and votes yes. The applicant is a
+    /// member once more than two thirds of the voting power have done so. Repeating it is harmless.
+    Admit(vote::AdmitArgs),
+    /// Vote to expel a member, with its wallets and its validator. Signed with the operator's key.
+    ///
+    /// It proposes the expulsion unless somebody has, and votes yes. More than two thirds of the voting
+    /// power must do so.
+    Expel(vote::ExpelArgs),
+    /// List the members with their accounts, validators and wallets.
+    List,
+    /// Print an application for membership, signed with a key of this home. It needs no node.
+    ///
+    /// Use it for a member without a node, or to give a member a new account after its key was lost or stolen.
+    /// `palisade join` prints the application of a new validator.
+    Apply {
+        /// The member's name, such as audit.example.
+        name: MemberName,
+        /// Also apply for the right to validate. The operator's key then signs.
+        #[arg(long)]
+        validator: bool,
+    },
+    /// Let further accounts submit jobs under a member's name.
+    #[command(subcommand)]
+    Wallet(WalletCommand),
+}
+
+#[derive(Subcommand, Debug)]
+pub(crate) enum WalletCommand {
+    /// Offer an account to become a wallet. Signed with the member's account.
+    Add {
+        /// Address of the wallet.
+        address: String,
+        #[command(flatten)]
+        sender: SenderArgs,
+    },
+    /// Accept a member's offer. Signed with the wallet's key.
+    Accept {
+        /// The member that has added this wallet.
+        member: MemberName,
+        #[command(flatten)]
+        sender: SenderArgs,
+    },
+    /// Remove a wallet or withdraw an offer. Signed with the member's account, or by the wallet that leaves.
+    Remove {
+        /// Address of the wallet.
+        address: String,
+        #[command(flatten)]
+        sender: SenderArgs,
+    },
+}
+
+pub(crate) fn run(context: &Context, command: &MemberCommand) -> Result<Exit> {
+    let node = &context.node_client()?;
+    match command {
+        MemberCommand::Admit(args) => vote::admit(context, node, args),
+        MemberCommand::Expel(args) => vote::expel(context, node, args),
+        MemberCommand::List => {
+            let list = node.transport.members()?;
+            context.output.document(&list, || list_text(&list));
+            Ok(Exit::Ok)
+        }
+        MemberCommand::Apply { name, validator } => {
+            let chain = node.chain()?;
+            let wallet = match validator {
+                true => node.signer(&chain, KeyRole::Operator)?,
+                false => node.account_key(&chain)?,
+            };
+            let application = Application::sign(&chain.id, name.clone(), *validator, &wallet.key);
+            print_application(context, &application);
+            Ok(Exit::Ok)
+        }
+        MemberCommand::Wallet(command) => change_wallet(context, node, command),
+    }
+}
+
+fn list_text(list: &MemberList) -> String {
+    let access = match list.access {
+        Access::Members => "only members may validate and submit jobs",
+        Access::Open => "the chain is open: anybody may validate and submit jobs",
+    };
+    format!("{access}\n{}", list_lines(&list.members, member_lines))
+}
+
+fn member_lines(member: &Member) -> String {
+    let role = match (member.validator, member.may_validate) {
+        (Some(id), _) => format!("validator {}", id.to_text()),
+        (None, true) => "may validate".to_owned(),
+        (None, false) => "client".to_owned(),
+    };
+    let mut lines = vec![format!("{:<24} {}  {role}", member.name, member.account)];
+    lines.extend(member.right_ends.iter().map(|end| {
+        format!("  loses the right to validate unless it is active by {}", describe_deadline(end))
+    }));
+    for (label, wallets) in
+        [("wallet", &member.wallets), ("not accepted yet", &member.offered_wallets)]
+    {
+        lines.extend(wallets.iter().map(|wallet| format!("  {label:<22} {wallet}")));
+    }
+    lines.join("\n")
+}
+
+#[derive(Serialize)]
+struct Applied<'a> {
+    schema: &'static str,
+    #[serde(serialize_with = "as_text")]
+    application: &'a Application,
+    #[serde(serialize_with = "as_text")]
+    account: Address,
+    fingerprint: String,
+}
+
+/// The text on stdout is the line alone, so that a script can pass it on.
+fn print_application(context: &Context, application: &Application) {
+    let (account, fingerprint) = (application.key.address(), application.fingerprint());
+    let document =
+        Applied { schema: "palisade.member-application/1", application, account, fingerprint };
+    context.output.document(&document, || application.to_string());
+    context.output.progress(&format!(
+        "{} applies with the account {account}\nfingerprint: {}\n\
+         next: send the line to the members that validate; each runs palisade member admit LINE, \
+         and asks you for the fingerprint",
+        application.name, document.fingerprint
+    ));
+}
+
+fn change_wallet(context: &Context, node: &NodeClient, command: &WalletCommand) -> Result<Exit> {
+    let members = node.transport.members()?;
+    let as_member =
+        |args| Sender::new(context, node, args, |chain| node.member_key(chain, &members));
+    let (sender, body, text) = match command {
+        WalletCommand::Add { address, sender } => {
+            let (wallet, sender) = (address_of(node, Some(address))?, as_member(sender)?);
+            let name = members.owner_of(&sender.address()).map_or("MEMBER", |it| it.name.as_str());
+            let text = format!(
+                "{wallet} can now become a wallet; it needs money for fees (palisade account transfer)\n\
+                 next, where its key is: palisade member wallet accept {name}"
+            );
+            (sender, TxBody::AddWallet(AddWallet { wallet }), text)
+        }
+        WalletCommand::Accept { member, sender } => {
+            let sender = Sender::with_role(context, node, sender, KeyRole::Wallet)?;
+            let text = format!("{} is a wallet of {member}", sender.address());
+            (sender, TxBody::AcceptWallet(AcceptWallet { member: member.clone() }), text)
+        }
+        WalletCommand::Remove { address, sender } => {
+            let wallet = address_of(node, Some(address))?;
+            let text = format!("{wallet} is no longer a wallet; its money remains its own");
+            (as_member(sender)?, TxBody::RemoveWallet(RemoveWallet { wallet }), text)
+        }
+    };
+    sender.send(&[&|_| Ok(body.clone())], |tx, included| {
+        context
+            .output
+            .document(&IncludedTx::new("palisade.member-wallet/1", tx, included), || text);
+    })
+}

@@ -1,0 +1,84 @@
+//! The addresses of nodes as people write them, `HOST:PORT`, and the multiaddresses that they stand for.
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
+
+/// The port for peers.
+pub(super) const PORT: u16 = 8640;
+
+/// The multiaddress for QUIC at this address.
+pub(super) fn of_socket(socket: SocketAddr) -> String {
+    let family = if socket.is_ipv4() { "ip4" } else { "ip6" };
+    format!("/{family}/{}/udp/{}/quic-v1", socket.ip(), socket.port())
+}
+
+/// The multiaddress for QUIC at `HOST:PORT` or `PEER_ID@HOST:PORT`; `None` for any other text.
+pub(super) fn of_host_and_port(text: &str) -> Option<String> {
+    if let Some((id, address)) = text.split_once('@') {
+        let address = of_host_and_port(address).filter(|_| !address.contains('@'))?;
+        return Some(format!("{address}/p2p/{id}"));
+    }
+    if let Ok(socket) = text.parse() {
+        return Some(of_socket(socket));
+    }
+    let (name, port) = text.split_once(':')?;
+    let is_name = name.contains(|c: char| c.is_ascii_alphabetic())
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || ".-".contains(c));
+    let port = port.parse::<u16>().ok().filter(|_| is_name)?;
+    Some(format!("/dns/{name}/udp/{port}/quic-v1"))
+}
+
+/// As [`of_host_and_port`], but returns any other text as it is, for the caller to check as a multiaddress.
+pub(super) fn to_multiaddr(text: &str) -> String {
+    of_host_and_port(text).unwrap_or_else(|| text.to_owned())
+}
+
+/// Parses `IP` or `IP:PORT`.
+pub(super) fn parse_socket(text: &str) -> Result<SocketAddr, String> {
+    let with_default_port = |_| text.parse().map(|ip: IpAddr| SocketAddr::new(ip, PORT));
+    let socket = text.parse().or_else(with_default_port);
+    socket.map_err(|_| format!("{text:?}: write an IP address, such as 203.0.113.7:{PORT}"))
+}
+
+/// Whether hosts of other networks cannot reach this address.
+pub(super) const fn is_private(ip: IpAddr) -> bool {
+    match ip {
+        // 100.64.0.0/10 is used behind a provider's NAT, and by some VPNs.
+        IpAddr::V4(ip) => {
+            ip.is_loopback() || ip.is_private() || matches!(ip.octets(), [100, 64..=127, ..])
+        }
+        IpAddr::V6(ip) => ip.is_loopback() || ip.is_unique_local(),
+    }
+}
+
+/// The address of this host's default route, or else its first one that is not loopback.
+pub(super) fn own_ip() -> Option<IpAddr> {
+    // Connecting a UDP socket chooses a route, and sends nothing.
+    let routed = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).and_then(|socket| {
+        socket.connect((Ipv4Addr::new(192, 0, 2, 1), PORT))?;
+        socket.local_addr()
+    });
+    routed.ok().map(|socket| socket.ip()).or_else(|| {
+        let interfaces = nix::ifaddrs::getifaddrs().ok()?;
+        let mut ips = interfaces.filter_map(|it| Some(it.address?.as_sockaddr_in()?.ip()));
+        ips.find(|ip| !ip.is_loopback()).map(IpAddr::V4)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn host_and_port_stand_for_quic() {
+        for (text, multiaddr) in [
+            ("203.0.113.7:8640", "/ip4/203.0.113.7/udp/8640/quic-v1"),
+            ("[2001:db8::1]:1", "/ip6/2001:db8::1/udp/1/quic-v1"),
+            ("ID@node.example:9", "/dns/node.example/udp/9/quic-v1/p2p/ID"),
+        ] {
+            assert_eq!(to_multiaddr(text), multiaddr);
+        }
+        for other in ["genesis.toml", "/ip6/::1/tcp/1", "1.2.3:4", "a:65536", "a/b:1", "a@b@c:1"] {
+            assert_eq!(of_host_and_port(other), None, "{other}");
+        }
+    }
+}
