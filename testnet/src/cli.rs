@@ -12,6 +12,7 @@ use crate::cmd;
 pub use crate::demo::DemoCommand;
 #[cfg(not(feature = "byzantine"))]
 pub use crate::demo_unavailable::DemoCommand;
+use crate::manifest::Access;
 use crate::terminal::print_progress;
 
 /// How results are printed. stdout carries data only.
@@ -186,6 +187,9 @@ pub struct UpArgs {
     /// Time between blocks, such as `500ms`; by default 100 ms under load and 1 s when idle.
     #[arg(long, value_name = "TIME", conflicts_with = "file")]
     pub block_time: Option<String>,
+    /// Who may validate, submit jobs and get weights; open by default.
+    #[arg(long, value_enum, conflicts_with = "file")]
+    pub access: Option<Access>,
     /// Remove an existing testnet of this name and start a new one.
     #[arg(long)]
     pub fresh: bool,
@@ -243,6 +247,9 @@ pub struct InitArgs {
     /// Name of the chain in its genesis.
     #[arg(long, default_value = "palisade-local-1")]
     pub chain_name: String,
+    /// Who may validate, submit jobs and get weights.
+    #[arg(long, value_enum, default_value_t = Access::Open)]
+    pub access: Access,
     /// With random keys: also create a funded client home, `clients/NAME`.
     #[arg(long, value_name = "NAME")]
     pub client: Option<String>,

@@ -37,6 +37,7 @@ pub mod home;
 mod lock;
 mod log_line;
 pub mod manifest;
+mod members;
 pub mod models;
 mod monitoring;
 pub mod net;

@@ -21,7 +21,7 @@ use thiserror::Error;
 use crate::plan::Isolation;
 use crate::quantity::{amount, duration_ms};
 
-pub use self::params::Preset;
+pub use self::params::{Access, Preset};
 
 /// Default names of the first nodes, in this order.
 const NODE_NAMES: [&str; 16] = [
@@ -76,6 +76,9 @@ pub struct Manifest {
     /// Seed from which the keys of the nodes are derived.
     #[serde(default = "default_seed")]
     pub seed: u64,
+    /// Who may validate, submit jobs and get weights.
+    #[serde(default)]
+    pub access: Access,
     /// Whether the nodes get network namespaces, which link faults and zones need.
     #[serde(default)]
     pub mode: Isolation,
@@ -166,6 +169,7 @@ impl Manifest {
         Self {
             chain_name: chain_name.to_owned(),
             seed: default_seed(),
+            access: Access::default(),
             mode: Isolation::default(),
             allow_unsafe: false,
             doppelganger_check: false,
@@ -239,10 +243,10 @@ impl Manifest {
             ));
         }
         self.link_delays()?;
-        self.check_faulty_stake()
+        self.check_faulty_stake(&params)
     }
 
-    /// Checks the number of nodes and their names, which are also names of folders.
+    /// Checks the number of nodes and their names, which are also names of folders and members.
     ///
     /// # Errors
     /// [`ManifestError`] with the first invalid name.
@@ -254,9 +258,9 @@ impl Manifest {
         }
         for name in self.order.iter().chain(self.node.keys()) {
             let is_allowed = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-';
-            let has_valid_start = name.bytes().next().is_some_and(|b| b != b'-');
-            if !has_valid_start || !name.bytes().all(is_allowed) || !moniker_is_valid(name) {
-                let reason = "use 1 to 32 characters of a-z, 0-9 and -, not beginning with -";
+            let has_valid_ends = !name.is_empty() && name.trim_matches('-') == name;
+            if !has_valid_ends || !name.bytes().all(is_allowed) || !moniker_is_valid(name) {
+                let reason = "use 1 to 32 characters of a-z, 0-9 and -, with no - at either end";
                 return Err(invalid_value(format!("node.{name:?}"), reason));
             }
         }
@@ -311,10 +315,11 @@ impl Manifest {
 
     /// Checks that byzantine and late nodes together have less than a third of the
     /// stake. Otherwise the nodes could commit different blocks, or none.
-    fn check_faulty_stake(&self) -> Result<(), ManifestError> {
+    fn check_faulty_stake(&self, params: &Params) -> Result<(), ManifestError> {
         let (mut faulty, mut total) = (0_u128, 0_u128);
         for (name, node) in &self.node {
-            let stake = u128::from(self.stake(name)?.0);
+            let bond = self.stake(name)?;
+            let stake = u128::from(params.eligible_stake(bond, bond).0);
             faulty += if node.start_at.is_some() || !node.byzantine.is_empty() { stake } else { 0 };
             total += stake;
         }
@@ -366,6 +371,15 @@ mod tests {
     }
 
     #[test]
+    fn members_have_equal_power_whatever_their_stakes() {
+        let text = "chain_name = \"palisade-local-1\"\n[node.alice]\nstake = \"9000 PAL\"\n\
+                    [node.bob]\nstart_at = 9";
+        assert!(Manifest::parse(text).is_ok());
+        let error = Manifest::parse(&format!("access = \"members\"\n{text}")).unwrap_err();
+        assert!(error.to_string().contains("a third of the stake"), "{error}");
+    }
+
+    #[test]
     fn the_network_preset_changes_only_long_terms() {
         let text =
             "chain_name = \"palisade-local-1\"\n[genesis]\npreset = \"network\"\n[node.alice]";
@@ -397,7 +411,7 @@ mod tests {
                 .contains("genesis.fund.client-0: `x` is not an amount")
         );
         assert!(error_for("client-0 =", "client-O =").contains("did you mean `client-0`"));
-        for name in ["Bob", "b/b", "-bob", &"b".repeat(33)] {
+        for name in ["Bob", "b/b", "-bob", "bob-", &"b".repeat(33)] {
             let error = error_for("[node.bob]", &format!("[node.{name:?}]"));
             assert!(error.contains("1 to 32 characters of a-z"), "{error}");
         }

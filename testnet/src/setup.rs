@@ -6,7 +6,9 @@ use palisade_keystore::dev::{self, FAUCET_INDEX};
 use palisade_keystore::{KeyRole, mnemonic};
 use palisade_pool::access::BrokerSettings;
 use palisade_protocol::digest::ChainId;
-use palisade_protocol::genesis::{Genesis, GenesisAccount, GenesisValidator, is_local_name};
+use palisade_protocol::genesis::{
+    Genesis, GenesisAccount, GenesisMember, GenesisValidator, is_local_name,
+};
 use palisade_protocol::keys::SecretKey;
 use palisade_protocol::merkle::Frontier;
 use palisade_protocol::units::{Amount, TimeMs};
@@ -16,6 +18,7 @@ use crate::error;
 use crate::files::{Account, Accounts, NetDir, write_atomically};
 use crate::home::{HomeSpec, KeySource, NodeKeys, write_client, write_error, write_home};
 use crate::manifest::Manifest;
+use crate::members::{AUDITOR, BANK, genesis_members};
 use crate::net_namespace::NetNamespace;
 use crate::plan::{Isolation, Plan, PlannedNode, PlannedPool};
 use crate::pool::{BROKER_PORT, find_broker, write_pool};
@@ -286,6 +289,8 @@ impl<'a> Setup<'a> {
             params: self.manifest.params()?,
             accounts: funded,
             leases: Vec::new(),
+            members: members(nodes, accounts, client)?,
+            listings: Vec::new(),
             validators: nodes.iter().map(validator).collect(),
         })
     }
@@ -383,6 +388,21 @@ impl<'a> Setup<'a> {
             nodes: nodes.iter().map(planned).collect(),
         })
     }
+}
+
+fn members(
+    nodes: &[NodeSetup],
+    accounts: &Accounts,
+    client: Option<&Client<'_>>,
+) -> Result<Vec<GenesisMember>> {
+    let operators = nodes.iter().map(|node| (&*node.name, node.keys.operator.public().address()));
+    let mut clients = Vec::new();
+    for account in accounts.accounts.iter().filter(|account| account.name.starts_with("client-")) {
+        let member = if account.name == "client-1" { AUDITOR } else { BANK };
+        clients.push((member, account.address.parse()?));
+    }
+    clients.extend(client.map(|client| (BANK, client.key.public().address())));
+    Ok(genesis_members(&operators.collect::<Vec<_>>(), &clients)?)
 }
 
 /// The IP address of the node at position `index` in an address slot.

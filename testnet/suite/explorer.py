@@ -25,6 +25,7 @@ from selenium.webdriver.support.wait import WebDriverWait
 # The ids on each page. A path that ends in a slash is followed by the id of something on the testnet.
 PAGES = {
     "/": "height health search finality validators jobs slash-banner charts job-rows earnings checkpoint",
+    "/members": "access member-rows listing-rows",
     "/validators": "validator-rows earnings",
     "/validators/": "state earned uptime delegation-rows held-slashes",
     "/proposals": "proposal-rows",
@@ -286,8 +287,8 @@ def test_the_timeline_shows_the_stake_above_the_threshold(browser, api, links):
     attested, needed = ((chart["bottom"] - shape["top"]) / chart["height"] for shape in [stake, threshold])
     assert attested == pytest.approx(int(job["attested_stake"]) / int(job["total_stake"]), abs=0.02)
     assert needed == pytest.approx(1 / 3, abs=0.02)
-    monikers = [name.text for name in browser.find_elements(By.CSS_SELECTOR, "#timeline bdi")]
-    assert monikers == [seat["moniker"] for seat in job["seats"]]
+    names = [name.text for name in browser.find_elements(By.CSS_SELECTOR, "#timeline bdi.member")]
+    assert names == [seat["moniker"] + ".example" for seat in job["seats"]]
 
 
 def test_search_finds_a_validator(browser, api):

@@ -39,7 +39,7 @@ enter() {
         palisade --home $1 --password-file password keys new --role $role > $1-$role.txt
     done
     palisade --home $1 --password-file password genesis entry rules.toml \
-        --moniker $1 --self-bond 10000PAL --to $1.json
+        --moniker $1.example --self-bond 10000PAL --to $1.json
 }
 for founder in "$@"; do enter $founder & done
 palisade --home boot --password-file password keys new --role peer > boot-peer.txt

@@ -54,3 +54,28 @@ fn an_operator_joins_and_leaves_from_another_host() {
     let has_left = || run_as_operator(&["validator", "status"]).document["state"] == "unbonding";
     net.wait_until("the new validator has left", has_left);
 }
+
+/// Goal: a node needs only a peer's address, the hash and the checkpoint of `status`, although the chain
+/// has no snapshot yet.
+#[test]
+fn a_node_joins_a_young_chain_by_an_address() {
+    let net = Cluster::up("young");
+    let status = || net.ask("alice", &["status"]);
+    net.wait_until("a block", || status()["height"] != 0);
+    let script = format!(
+        r#"
+        set -eu
+        (umask 077 && echo secret > password)
+        IFS=/ read -r _ _ ip _ port _ <<< "$3"
+        palisade --home host init --chain $ip:$port --genesis-hash $2 --role full \
+            --listen 127.0.0.1:0 --checkpoint {}
+        cmp host/genesis.toml $1
+        grep -q "${{3##*/}}" host/node.toml
+        palisade --home host --password-file password keys new --role peer
+        "#,
+        text(&status()["checkpoint"])
+    );
+    let _node = ExtraNode::start(&net, &script);
+    let log = std::fs::read_to_string(net.cli.path("host.log")).unwrap();
+    assert!(log.contains("joining_by_blocks"), "{log}");
+}

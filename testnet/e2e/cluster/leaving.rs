@@ -31,7 +31,7 @@ fn status_suggests_the_next_command_after_unbonding() {
     assert!(wait_for_hint("check.stake").contains("palisade validator bond"));
     transact(&["validator", "bond", "60PAL"]);
     transact(&["validator", "unbond", "110PAL"]);
-    assert!(wait_for_hint("check.left").contains("palisade --home NEW init"));
+    assert!(wait_for_hint("check.left").contains("palisade --home NEW join"));
 
     // Joining again with the old keys fails with the reason and a hint.
     let operator = net.validators("alice")[LEAVER].operator.to_string();

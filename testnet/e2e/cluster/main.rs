@@ -34,6 +34,7 @@ mod joining;
 mod leaving;
 mod leftovers;
 mod link_faults;
+mod member_commands;
 mod missed_turns;
 mod model_distribution;
 mod operator_key;

@@ -39,7 +39,7 @@ fn a_delegator_cannot_stop_the_chain_unwarned() {
     let bonded = net.try_ask("alice", &["stake", "bond", "alice", "500PAL"]);
     assert_contains(&bonded.stderr, "warning: alice would hold 80 % of the power");
     wait_for_power(&net, "alice", 800);
-    let share = || metric(&net.endpoint("alice").metrics, "validator_power_ratio", &[]);
+    let share = || metric(&net.endpoint("bob").metrics, "staking_largest_power_ratio", &[]);
     net.wait_until("the metric of the alert", || (share() - 0.8).abs() < 1e-9);
     net.testnet("fault", &["kill", "bob"]);
 

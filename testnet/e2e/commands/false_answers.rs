@@ -168,6 +168,10 @@ fn text_from_a_node_cannot_control_the_terminal() {
     ] {
         let url = proxy(&node, path, move |answer| {
             *answer.pointer_mut(pointer).unwrap() = value.clone();
+            // A moniker is shown only in place of a member's name.
+            if let Some(member) = answer.pointer_mut("/validators/0/member") {
+                *member = Value::Null;
+            }
         });
         let text = stdout(&run_line(node.dir.path(), &format!("--api {url} {line}")));
         assert!(text.contains("\\u{1b}[2J\\nok") && !text.contains('\x1b'), "{line}: {text}");

@@ -22,7 +22,7 @@ fn write_entry(dir: &Path, seed: u8) -> String {
     let [operator, consensus, session] =
         [0, 50, 100].map(|offset| SecretKey::from_bytes(&[seed + offset; 32]).unwrap());
     let keys = HostKeys { consensus: &consensus, session: &session };
-    let (moniker, peer) = (format!("founder-{seed}"), "16Uiu2HAm".to_owned());
+    let (moniker, peer) = (format!("founder-{seed}.example"), "16Uiu2HAm".to_owned());
     let bond = Amount::pal(10_000);
     let body =
         registrant(CHAIN_NAME, operator.public().address()).register(moniker, peer, bond, keys);
@@ -65,7 +65,9 @@ fn all_founders_build_the_same_genesis() {
 
     let built = build(dir, &entries, "genesis.toml");
     assert_eq!(built.status.code(), Some(0), "{built:?}");
-    assert!(stdout(&built).contains("founder-4"));
+    for part in ["access: only members", "4 members", "founder-4.example", "25 % of the power"] {
+        assert_contains(&stdout(&built), part);
+    }
 
     // The summary also lists the balances of accounts that the rules fund.
     let treasury = SecretKey::from_bytes(&[1; 32]).unwrap().public().address().to_string();
@@ -89,6 +91,43 @@ fn all_founders_build_the_same_genesis() {
 }
 
 #[test]
+fn an_open_chain_that_one_account_could_take_over_is_refused() {
+    let [founder, client] =
+        [1, 9].map(|seed| SecretKey::from_bytes(&[seed; 32]).unwrap().public().address());
+    // Each founder has bonded 10,000 PAL.
+    for (founders, flags, percent) in [
+        (3, format!("--access open --fund {client}=100000PAL"), Some(76)),
+        (3, format!("--fund {client}=100000PAL"), None),
+        (4, format!("--access open --fund {client}=20000PAL"), Some(33)),
+        (4, format!("--access open --fund {client}=19999PAL"), None),
+        (4, format!("--access open --fund {founder}=5000PAL"), Some(33)),
+        (4, format!("--access open --fund {founder}=4999PAL"), None),
+        // Less than the minimum bond buys no vote, and a founder's money for fees does not count.
+        (1, format!("--access open --fund {client}=9999PAL"), None),
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        let dir = dir.path();
+        assert!(
+            run_line(dir, &format!("genesis new --name {CHAIN_NAME} {flags}")).status.success()
+        );
+        let entries: Vec<String> = (1..=founders).map(|seed| write_entry(dir, seed)).collect();
+        let built = build(dir, &entries, "genesis.toml");
+        let Some(percent) = percent else {
+            assert!(built.status.success() && !stdout(&built).contains("warning"), "{built:?}");
+            continue;
+        };
+        let risk = format!("could hold {percent} % of the voting power");
+        assert_contains(&assert_fails(&built, "config.invalid", 78).detail, &risk);
+        assert!(!dir.join("genesis.toml").exists());
+        let forced =
+            run_line(dir, &format!("genesis build rules.toml {} --force", entries.join(" ")));
+        assert!(forced.status.success(), "{forced:?}");
+        // The other founders are told too.
+        assert_contains(&stdout(&run_line(dir, "genesis check genesis.toml")), &risk);
+    }
+}
+
+#[test]
 fn invalid_entries_and_rules_are_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
@@ -99,6 +138,10 @@ fn invalid_entries_and_rules_are_rejected() {
     let low_bond = run_line(dir, "genesis entry rules.toml --self-bond 1000PAL");
     let problem = assert_fails(&low_bond, "tx.inapplicable", 5);
     assert_contains(&problem.hint, "rules.toml --self-bond 10000PAL");
+    let address = SecretKey::from_bytes(&[1; 32]).unwrap().public().address();
+    let offline = format!("--self-bond 10000PAL --unsigned entry.unsigned --from {address}");
+    let nameless = run_line(dir, &format!("genesis entry rules.toml --moniker ada {offline}"));
+    assert_contains(&assert_fails(&nameless, "usage", 2).hint, "--moniker NAME");
     let keyless = run_line(dir, "genesis entry rules.toml --self-bond 10000PAL");
     let problem = assert_fails(&keyless, "key.unknown", 3);
     assert_contains(&problem.hint, "--unsigned FILE --from ADDRESS");
@@ -150,7 +193,7 @@ fn summary_names_the_start_and_the_next_command() {
     // This chain starts in 2058.
     let genesis = public_genesis().replacen("time_ms = 17", "time_ms = 27", 1);
     let public = summary(&genesis);
-    let listen = "--role validator --listen /ip4/0.0.0.0/udp/8640/quic-v1 --entries";
+    let listen = "--role validator --listen 0.0.0.0:8640 --entries";
     assert!(public.contains(listen), "{public}");
     assert!(public.contains("no block comes before it"), "{public}");
 }

@@ -211,11 +211,11 @@ fn saving_a_proof_never_loses_an_input() {
 }
 
 #[test]
-fn a_mirror_proves_and_updates_a_proof_after_the_node_is_gone() {
+fn a_site_proves_and_updates_a_proof_after_the_node_is_gone() {
     let (dir, (node, proof)) = (tempfile::tempdir().unwrap(), node_with_proof());
     let (dir, own) = (dir.path(), proof.checkpoint());
     fs::write(dir.join("proof.json"), proof.to_bytes()).unwrap();
-    let mirror = format!("chain mirror {}", dir.join("tiles").display());
+    let mirror = format!("site {0}/tiles --origin a.example --key-file {0}/key", dir.display());
     let earlier = client(&node, &mirror);
     client(&node, &format!("{SUBMIT} --watch --no-proof --checkpoint {own}"));
     let later = client(&node, &mirror);

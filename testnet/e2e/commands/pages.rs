@@ -29,8 +29,9 @@ const ESCAPED: &str = "&lt;img src=x onerror=alert(1)&gt;";
 const PEER_ID: &str = "16Uiu2HAm";
 
 /// Ids of elements that each page without parameters has. Scripts and browser tests rely on them.
-const ELEMENT_IDS: [(&str, &str); 16] = [
+const ELEMENT_IDS: [(&str, &str); 17] = [
     ("/", "height finality validators jobs slash-banner health charts job-rows earnings"),
+    ("/members", "access member-rows listing-rows"),
     ("/validators", "validator-rows earnings"),
     ("/proposals", "proposal-rows"),
     ("/blocks", "block-rows"),
@@ -127,14 +128,14 @@ fn upload_model(signer: &Signer) -> String {
 /// Registers a validator with a hostile moniker and waits until the chain has it. It never votes,
 /// because it has no node.
 fn register_validator(node: &Node) {
-    let (operator, chain) = node.account("client-1");
+    let (operator, chain) = node.account("faucet");
     let keys = NodeKeys::make(KeySource::Dev(7), "hostile", operator).unwrap();
     let signer = keys.operator.public();
     let host = HostKeys { consensus: &keys.consensus, session: &keys.session };
     let registrant = Registrant { chain, operator: signer.address(), nonce: 0 };
     let peer_id = PEER_ID.to_owned();
     let body = registrant.register(HOSTILE.to_owned(), peer_id, Amount::pal(200), host);
-    send(node, "client-1", TxBody::RegisterValidator(body));
+    send(node, "faucet", TxBody::RegisterValidator(body));
 }
 
 /// Sends the first transaction of an account, and waits until the chain has applied it.
@@ -167,7 +168,7 @@ fn untrusted_names_are_escaped() {
     for text in [list, model, overview] {
         assert!(text.contains(ESCAPED) && !text.contains("<img"), "{text}");
     }
-    let operator = node.account("client-1").0.public().address();
+    let operator = node.account("faucet").0.public().address();
     let account = checked_page(node, &format!("/accounts/{operator}"), 200, "transactions");
     assert!(account.contains("register_validator"), "{account}");
     let no_results = checked_page(node, "/search?q=%22%3E%3Cb%3E", 200, "results");

@@ -22,6 +22,7 @@ struct Case {
     name: String,
     proof: String,
     checkpoints: Vec<String>,
+    source: Option<String>,
     history: Option<String>,
     model: Option<String>,
     job: Option<String>,
@@ -34,9 +35,11 @@ fn vector(name: &str) -> String {
     format!("{VECTORS}/{name}")
 }
 
+/// Without those whose checkpoint comes from a named host.
 fn cases() -> Vec<Case> {
     let lines = fs::read_to_string(vector("cases.jsonl")).unwrap();
-    lines.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+    let all = lines.lines().map(|line| serde_json::from_str::<Case>(line).unwrap());
+    all.filter(|case| case.source.is_none()).collect()
 }
 
 fn case(name: &str) -> Case {
@@ -127,11 +130,13 @@ fn the_text_has_the_headline_first_all_warnings_and_nothing_unproven() {
         }
         assert!(!text.contains(['\x1b', '\r', '\t', '\u{202e}']), "{text:?}");
         // The hostile names and texts have these words.
-        let own_words: String = rest.lines().filter_map(|line| line.split('|').next()).collect();
+        let own_words = rest.lines().filter_map(|line| line.split('|').next());
+        let own_words = Vec::from_iter(own_words).join("\n");
         assert!(!own_words.contains("Proven") && !own_words.contains("<img"), "{text}");
         let unwrapped = own_words.split_whitespace().collect::<Vec<_>>().join(" ");
         let warnings =
             case.report["warnings"].as_array().unwrap().iter().map(|warning| &warning["text"]);
+        let warnings = warnings.chain(case.report["provenance"].as_array().unwrap());
         let facts = "/checkpoint /chain/id /model/root /job/id /job/client /job/conformance";
         for part in facts.split(' ').map(|fact| case.report.pointer(fact).unwrap()).chain(warnings)
         {
@@ -160,6 +165,8 @@ fn the_text_shows_answers_scores_and_marks() {
         ("shortened-input", "| I assume ⟦truncated: you are right.⟧\n"),
         ("own-text", "Compared: Your input is exactly what the model got.\n"),
         ("all-types", "after 1024 of 1025 values; --extract DIR writes all"),
+        ("listed", "Model, confirmed by its listing\n  listing     | audit.example/toxic-bert\n"),
+        ("listed-by-sender", "Origin of the model, as its lister claims"),
         ("unconfirmed-model", "only the word of whoever published it"),
     ] {
         assert_contains(&case(name).text(), part);

@@ -25,7 +25,8 @@ const TIME_MS_MAX: u64 = 253_402_300_799_999;
 pub(crate) fn run(args: &InitArgs, context: &Context) -> Result<()> {
     let names = node_names(args)?;
     check(args, names.len())?;
-    let manifest = manifest_of(&names, &args.chain_name, args.workers)?;
+    let mut manifest = manifest_of(&names, &args.chain_name, args.workers)?;
+    manifest.access = args.access;
     let dir = NetDir::at(&args.dir);
     if args.if_missing
         && let Some(plan) = dir.read::<Plan>("plan.json")?

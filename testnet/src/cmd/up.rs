@@ -116,7 +116,10 @@ fn resume(args: &UpArgs, dir: &NetDir, context: &Context) -> Result<Net> {
     let mut net = Net::open(dir.clone())?;
     // An explicit `--nodes 4` looks the same as the default, so it does not count as a change.
     let changes_nodes = args.nodes != DEFAULT_NODES && args.nodes != net.plan.nodes.len();
-    let changes_genesis = args.file.is_some() || args.block_time.is_some() || !args.fund.is_empty();
+    let changes_genesis = args.file.is_some()
+        || args.block_time.is_some()
+        || args.access.is_some()
+        || !args.fund.is_empty();
     let changes_workers = args.workers.is_some_and(|count| {
         let mut pools = net.plan.nodes.iter().map(|node| node.pool.as_ref());
         pools.any(|pool| pool.is_none_or(|pool| pool.workers.len() != usize::from(count)))
@@ -140,12 +143,13 @@ fn resume(args: &UpArgs, dir: &NetDir, context: &Context) -> Result<Net> {
     Ok(net)
 }
 
-/// Reads the manifest from `--file`, or builds one from `--nodes`, `--workers` and `--block-time`.
+/// Reads the manifest from `--file`, or builds one from the other options.
 fn manifest(args: &UpArgs) -> Result<Manifest> {
     if let Some(path) = &args.file {
         return read_manifest(path);
     }
     let mut manifest = manifest_of(&default_names(args.nodes)?, "palisade-local-1", args.workers)?;
+    manifest.access = args.access.unwrap_or_default();
     if let Some(time) = &args.block_time {
         let time = toml::Value::String(time.clone());
         manifest.genesis.params.insert("block_time".to_owned(), time);

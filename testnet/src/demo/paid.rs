@@ -1,23 +1,33 @@
 //! Check 2 of `palisade demo`: a job is executed and paid, and its proof verifies against a checkpoint.
 //!
-//! Validators with more than a third of the stake must attest the same answer, and the amount locked
-//! in escrow must equal the sum of payment, refund and fee.
+//! One member lists the model, and another asks it by that name. So the verdict has names, and its recipient
+//! need not know the model's root. Validators with more than a third of the stake must attest the same
+//! answer, and the amount locked in escrow must equal the sum of payment, refund and fee.
 
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use palisade_api::jobs::JobState;
+use palisade_protocol::digest::JobId;
 use palisade_protocol::history::Checkpoint;
 use palisade_protocol::units::Height;
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
 use super::demo_net::{DemoNet, unexpected_end};
 use super::{CheckResult, VALIDATORS, holds};
+use crate::models::Model;
+
+const LISTING: &str = "audit.example/digits";
 
 #[derive(Serialize)]
-struct Data<'a> {
+struct Data {
     job: String,
-    attesters: Vec<&'a str>,
+    client: String,
+    listing: &'static str,
+    attesters: Vec<String>,
+    /// The first sentences of `palisade verify`.
+    verdict: Vec<String>,
     result_root: String,
     checkpoint: String,
     locked: u64,
@@ -27,34 +37,38 @@ struct Data<'a> {
 }
 
 pub(super) fn check(demo: &DemoNet) -> CheckResult {
-    let id = demo.submit("demo/digits", &[])?;
+    let id = ask_listed_model(demo)?;
     let job = demo.job_end(&id, Duration::from_secs(30))?;
     ensure!(job.state == JobState::Settled, unexpected_end(&job));
     let root = job.answer.as_ref().context("the job has no result")?.result_root;
     ensure!(!job.contested, "the attestations differ: {:?}", job.seats);
-    let attested = job.seats.iter().filter(|seat| seat.answer == job.answer);
-    let attesters: Vec<&str> = attested.filter_map(|seat| seat.moniker.as_deref()).collect();
-    // All validators have the same stake.
-    ensure!(attesters.len() * 3 > VALIDATORS.len(), "only {attesters:?} have attested");
     let (locked, paid, refunded, fee) = (job.locked.0, job.paid.0, job.refunded.0, job.fee.0);
     ensure!(
         paid > 0 && locked == paid + refunded + fee,
         "{locked} locked, but {paid} paid, {refunded} refunded and {fee} charged as fee"
     );
     let id = id.to_string();
-    let checkpoint = verify_proof(demo, &id, &job.model_root.to_string())?.to_string();
+    let (checkpoint, report) = verify_proof(demo, &id)?;
+    let client = report.job.client_name.context("the proof does not name the client")?;
+    let attesters = report.job.attesters.into_iter().map(|attester| attester.name);
+    let attesters: Vec<String> =
+        attesters.collect::<Option<_>>().context("the proof does not name an attester")?;
+    // All validators have the same stake.
+    ensure!(attesters.len() * 3 > VALIDATORS.len(), "only {attesters:?} have attested");
     let detail = format!(
-        "job {}: attested by {}, {paid} upal paid, {refunded} refunded; proven offline by a checkpoint",
-        &id[..12],
+        "proven offline: {client} asked {LISTING}, run by {}; {paid} upal paid, {refunded} refunded",
         attesters.join(" and ")
     );
     holds(
         detail,
         Data {
             job: id,
+            client,
+            listing: LISTING,
             attesters,
+            verdict: [vec![report.headline], report.provenance].concat(),
             result_root: root.to_string(),
-            checkpoint,
+            checkpoint: checkpoint.to_string(),
             locked,
             paid,
             refunded,
@@ -63,16 +77,46 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
     )
 }
 
+/// audit.example lists and registers the model. The client, bank.example, never has its file.
+fn ask_listed_model(demo: &DemoNet) -> anyhow::Result<JobId> {
+    let model = Model::by_name("demo/digits").context("no such model")?;
+    let (file, inputs) = model.write(&demo.net.dir.file("models"))?;
+    let file = file.display().to_string();
+    for command in [&["publish", &file, LISTING, "--yes"][..], &["push", &file]] {
+        demo.client.json::<IgnoredAny>(&[&["--key", "client-1", "model"], command].concat())?;
+    }
+    let watch = false;
+    Ok(demo.client.submit_with(LISTING.as_ref(), &inputs, watch, &["--no-estimate"])?.id)
+}
+
 /// The parts of the report of `palisade verify` that the check needs.
 #[derive(Deserialize)]
 struct Verification {
     verdict: String,
     headline: String,
+    /// The members below are absent from the report of a proof that is not proven.
+    #[serde(default)]
+    conclusive: bool,
+    #[serde(default)]
+    provenance: Vec<String>,
+    #[serde(default)]
+    job: ProvenJob,
+}
+
+#[derive(Default, Deserialize)]
+struct ProvenJob {
+    client_name: Option<String>,
+    attesters: Vec<Attester>,
+}
+
+#[derive(Deserialize)]
+struct Attester {
+    name: Option<String>,
 }
 
 /// Fetches the proof from one node, and verifies the file as its recipient would: offline, with only a
-/// checkpoint from another node. Returns that checkpoint.
-fn verify_proof(demo: &DemoNet, id: &str, model: &str) -> anyhow::Result<Checkpoint> {
+/// checkpoint from another node. Returns that checkpoint and the report.
+fn verify_proof(demo: &DemoNet, id: &str) -> anyhow::Result<(Checkpoint, Verification)> {
     let file = demo.net.dir.file("proof.json");
     let path = file.display().to_string();
     let fetched = demo.wait("the proof", Duration::from_secs(10), || {
@@ -91,11 +135,9 @@ fn verify_proof(demo: &DemoNet, id: &str, model: &str) -> anyhow::Result<Checkpo
         &path,
         "--job",
         id,
-        "--model",
-        model,
         "--checkpoint",
         &checkpoint.to_string(),
     ])?;
-    ensure!(report.verdict == "proven", report.headline);
-    Ok(checkpoint)
+    ensure!(report.verdict == "proven" && report.conclusive, report.headline);
+    Ok((checkpoint, report))
 }

@@ -1,8 +1,9 @@
 //! Builds the chain parameters of a testnet: a [`Preset`], overridden by the keys of the manifest's
 //! section `[genesis]`.
 
+use clap::ValueEnum;
 use palisade_protocol::genesis::is_local_name;
-use palisade_protocol::params::Params;
+use palisade_protocol::params::{self, Params};
 use palisade_protocol::units::{Amount, TimeMs};
 use serde::{Deserialize, Serialize};
 
@@ -13,6 +14,17 @@ const NODES_AT_PRESET_PACE: usize = 16;
 /// Time of a block in a larger testnet, divided by the square of the number of nodes. Each node
 /// verifies the votes of all others, and they all share one machine.
 const BLOCK_MS_PER_PAIR: u64 = 2;
+
+/// Who may validate, submit jobs and get weights on a testnet.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
+#[serde(rename_all = "kebab-case")]
+pub enum Access {
+    /// Anybody who has the money.
+    #[default]
+    Open,
+    /// Only members. The operators and the development clients belong to members; the faucet does not.
+    Members,
+}
 
 /// The rules from which those of a testnet start.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,7 +79,11 @@ impl Manifest {
     /// # Errors
     /// [`ManifestError`] with the name of the invalid parameter.
     pub(crate) fn params(&self) -> Result<Params, ManifestError> {
-        let mut params = self.paced_preset();
+        let access = match self.access {
+            Access::Open => params::Access::Open,
+            Access::Members => params::Access::Members,
+        };
+        let mut params = Params { access, ..self.paced_preset() };
         if self.node.len() > NODES_AT_PRESET_PACE {
             self.adapt_to_many_nodes(&mut params);
         }

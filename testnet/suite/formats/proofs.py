@@ -39,7 +39,10 @@ class Statement(Record):
     time_ms: U64
     job: Hash
     client: Address
+    client_name: str | None
     model_root: Hash
+    # Its name, and when it was listed.
+    listing: tuple[str, U64] | None
     input_root: Hash
     fuel_limit: U64
     output_bytes_limit: U64
@@ -50,7 +53,7 @@ class Statement(Record):
     run: Run | None
     cost_max: U64
     is_contested: U8
-    attesters: list[tuple[Hash, U64]]
+    attesters: list[tuple[Hash, str | None, U64]]
     total_power: U64
 
 

@@ -17,6 +17,8 @@ PAGES = ROOT / "docs/operations"
 DIGITS = ROOT / "examples/digits"
 FOUNDERS = ["ada", "bob", "cyd", "dan"]
 PAL = 1_000_000
+# The exit code of `genesis build` for a chain that one account could take over.
+REFUSED = 78
 
 # The preset `network`, with its long terms shortened.
 TERMS = {
@@ -52,9 +54,10 @@ def read_blocks():
 
 BLOCKS = read_blocks()
 FOLLOWED = set()
-# The pages of `governance.py` and `custody.py`. All others are those of `drills.py`.
+# The pages of `governance.py`, `custody.py` and `joining.py`. All others are those of `drills.py`.
 OF_GOVERNANCE = {"delegating", "engine-fault", "governing", "upgrades"}
 OF_CUSTODY = {"signer"}
+OF_JOINING = {"founding", "joining"}
 
 
 def assert_followed(is_own_page):
@@ -236,48 +239,65 @@ class Operator:
         return other
 
     def join_at(self, other):
-        """Starts a new node from a checkpoint of another operator, whose node is its first peer."""
-        peer = f"/ip4/{other.host.address}/udp/8640/quic-v1/p2p/{status(other.host)['peer_id']}"
-        trusted = {"HASH": other.variables["HASH"], "CHECKPOINT": other.checkpoint(), "PEER": peer}
-        self.follow("joining", "1. Run the node", **trusted)
+        """Starts a new node with an invitation of another operator, whose node is its first peer."""
+        self.follow("manual-setup", "1. Run the node", INVITATION=other.host.must("palisade invite"))
 
     def checkpoint(self):
         return self.follow("backup", "Reset", 0).strip()
 
 
 def found(site, binary, retention, rules=(), accounts=(), guardian=None, make_signer=None):
-    """Founds a chain of four. `rules` change parameters, and `accounts` are further balances.
+    """Founds an open chain of four. `rules` change parameters, and `accounts` are further balances.
 
     The account `guardian` shares that role with the first founder's client. `make_signer` gives the last
     founder a remote signer.
     """
     founders = each(FOUNDERS, lambda name: Operator(site, name, binary, retention))
     first, last = founders[0], founders[-1]
-    client = address_in(first.follow("founding", "1. Agree on the rules", 0))
-    first.variables["CLIENT"] = client
-    first.follow("founding", "1. Agree on the rules", 1)
-    text = (first.media / "rules.toml").read_text()
-    for name, value in (TERMS | dict(rules)).items():
-        text, count = re.subn(f"(?m)^{name} = .*", f"{name} = {value}", text)
-        assert count == 1, name
-    for address, amount in (dict(accounts) | {first.address: 100_000 * PAL}).items():
+    text = write_rules(first, TERMS | dict(rules) | {"access": '"open"'})
+    client = first.variables["CLIENT"]
+    # The drills need rich accounts instead of those of the page, and no member.
+    text = text[: text.index("\n[[account]]")]
+    for address, amount in (dict(accounts) | dict.fromkeys([client, first.address], 100_000 * PAL)).items():
         text += f'\n[[account]]\naddress = "{address}"\nbalance = {amount}\n'
     if guardian:
         text += f'\n[guardian]\naddresses = ["{client}", "{guardian}"]\nthreshold = 2\n'
-    for founder in founders:
-        (founder.media / "rules.toml").write_text(text)
     if make_signer:
         last.signer = make_signer(last)
         last.signer.connect()
-    each(founders, lambda founder: founder.follow("founding", "2. Enter"))
+    enter(founders, text)
+    assert "--force" in first.follow("ceremony", "3. Build the genesis", code=REFUSED)
+    build = "palisade genesis build rules.toml entry-*.json --force"
+    start(founders, [founder.host.must(build) for founder in founders])
+    return founders
+
+
+def write_rules(first, changes):
+    """Returns the rules that the first founder of a ceremony writes, with other values for some keys."""
+    first.variables["CLIENT"] = address_in(first.follow("ceremony", "1. Agree on the rules", 0))
+    first.follow("ceremony", "1. Agree on the rules", 1)
+    text = (first.media / "rules.toml").read_text()
+    for name, value in changes.items():
+        text, count = re.subn(f"(?m)^{name} = .*", f"{name} = {value}", text)
+        assert count == 1, name
+    return text
+
+
+def enter(founders, rules):
+    for founder in founders:
+        (founder.media / "rules.toml").write_text(rules)
+    each(founders, lambda founder: founder.follow("ceremony", "2. Enter"))
     for founder in founders:
         founder.send_file(f"entry-{founder}.json", founders)
-    (chain,) = {hash_in(it.follow("founding", "3. Build the genesis")) for it in founders}
+
+
+def start(founders, summaries):
+    """Ends a ceremony. `summaries` are what `genesis build` has shown to the founders."""
+    (chain,) = set(map(hash_in, summaries))
     for founder in founders:
         founder.variables["HASH"] = chain
         assert not list(founder.host.home.glob("keys/operator*"))
-    if make_signer:
-        last.signer.follow("4. Name the chain", HEIGHT=0)
-    each(founders, lambda founder: founder.follow("founding", "4. Start"))
-    say(f"four operators have founded the chain {chain[:12]}")
-    return founders
+        if founder.signer:
+            founder.signer.follow("4. Name the chain", HEIGHT=0)
+    each(founders, lambda founder: founder.follow("ceremony", "4. Start"))
+    say(f"the chain {chain[:12]} is founded by {founders}")

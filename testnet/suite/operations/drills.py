@@ -5,7 +5,7 @@
 
 NEXT is the build with the feature `rehearsal`. If you name drills, only these run; most need `first_job`.
 Otherwise it fails unless every block of commands in `docs/operations` that names its machine was run,
-here, by `governance.py` or by `custody.py`.
+here, or by `governance.py`, `custody.py` or `joining.py`.
 """
 
 import json
@@ -29,7 +29,7 @@ JOB = "job submit --model digits.onnx --input digit-00.npy"
 def first_job(ada, *_):
     for name in ["digits.onnx", "samples/digit-00.npy"]:
         shutil.copy(book.DIGITS / name, ada.media)
-    shown = ada.follow("founding", "5. Pay for a job")
+    shown = ada.follow("ceremony", "5. Pay for a job")
     assert "label i64 [1] = 4" in shown, shown
     book.assert_proven(ada.host, "proof.json", ada.host)
     ada.variables["OLD_TX"] = re.search(r"transaction (\w{64})", shown)[1]
@@ -200,14 +200,14 @@ def backup_and_restore(*founders):
     ada.follow("backup", "Restore", BACKUP="backup")
 
 
-def mirror_and_refill(ada, *others):
+def site_and_refill(ada, *others):
     """The node loses its tiles, and has no peer to ask."""
-    ada.follow("history", "Publish a mirror", MIRROR="mirror")
+    ada.follow("history", "Publish a site", SITE="site", ORIGIN="ada.example/proofs")
     ada.host.cut_off([it.host for it in others])
     first = fetch(ada.host, "/v1/history/checkpoint?size=1")
     ada.host.must("systemctl stop palisade; rm -r $PALISADE_HOME/data/history")
     ada.host.must("systemctl start palisade")
-    ada.follow("history", "Refill from a folder", MIRROR="mirror")
+    ada.follow("history", "Refill from a folder", SITE="site")
     wait("all tiles", lambda: status(ada.host).get("missing_tiles") == 0)
     assert first and fetch(ada.host, "/v1/history/checkpoint?size=1") == first
     ada.host.cut_off([])
@@ -243,7 +243,7 @@ def host_died(ada, bob, _, dan):
     blocks_pass(bob.host, 1)
     assert "drained too" in bob.host.type("palisade drain && palisade drain --off")
     lost.power_off()
-    assert "not voting: dan" in bob.follow("joining", "3. Leave", 0, code=5)
+    assert "not voting: dan" in bob.follow("manual-setup", "3. Leave", 0, code=5)
     bob.sign("validator unbond 10000PAL")
     assert "not voting: dan" in bob.host.type("palisade tx send tx.signed", code=5)
     wrong_host = f"palisade validator takeover --from {dan.address} --unsigned never"
@@ -290,8 +290,8 @@ def a_newcomer_joins_and_leaves(ada, *others):
     eve = ada.invite("eve", BINARY)
     ada.host.type(f"palisade --home wallet account transfer {eve.address} 10001PAL")
     pay_during_an_outage(ada, eve, [it.host for it in (ada, *others)])
-    eve.follow("joining", "2. Register")
-    eve.follow("joining", "3. Leave")
+    eve.follow("manual-setup", "2. Register")
+    eve.follow("manual-setup", "3. Leave")
     blocks_pass(ada.host, 3)
     assert validators(ada.host)["eve"]["state"] == "unbonding"
     eve.host.power_off()
@@ -375,7 +375,7 @@ DRILLS = [
     behind_sentries,
     two_crashes_do_not_pause_the_chain,
     backup_and_restore,
-    mirror_and_refill,
+    site_and_refill,
     wrong_release,
     host_died,
     wiped_data_and_pruned_peers,
@@ -396,7 +396,7 @@ def main(site):
         book.assert_nobody_is_punished(founders[0].host)
         say(f"ok: {drill.__name__}")
     if not SELECTED:
-        book.assert_followed(lambda page: page not in book.OF_GOVERNANCE | book.OF_CUSTODY)
+        book.assert_followed(lambda page: page not in book.OF_GOVERNANCE | book.OF_CUSTODY | book.OF_JOINING)
     print(f"drills: {len(drills)} passed, 0 failed")
 
 

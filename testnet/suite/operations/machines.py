@@ -22,7 +22,7 @@ from concurrent.futures import ThreadPoolExecutor
 HERE = pathlib.Path(__file__).resolve().parent
 ROOT = HERE.parents[2]
 PASSWORD = "correct horse"
-PATIENCE_SECONDS = 240
+PATIENCE_SECONDS = 300
 DISK_BYTES = 8 << 30
 PATH = "/usr/local/bin:/usr/bin:/usr/sbin"
 STARTED = time.monotonic()
@@ -204,8 +204,11 @@ class Machine:
         assert ran.returncode == 0, f"{self}: {script}: exit {ran.returncode}\n{ran.stderr}"
         return ran.stdout.strip()
 
-    def type(self, script, variables=(), code=0):
-        """Runs `script` on a terminal, answers its prompts, and returns what the terminal shows."""
+    def type(self, script, variables=(), code=0, watch=lambda shown: None):
+        """Runs `script` on a terminal, answers its prompts, and returns what the terminal shows.
+
+        `watch` gets that text whenever it grows. With `code=None`, any exit code is accepted.
+        """
         ours, theirs = os.openpty()
         command = ["setsid", "--wait", "--ctty", *self.command(script, variables)]
         process = subprocess.Popen(command, stdin=theirs, stdout=theirs, stderr=theirs)
@@ -220,10 +223,11 @@ class Machine:
                     if re.search(prompt, shown[answered:]):
                         os.write(ours, f"{answer}\n".encode())
                         answered = len(shown)
+                watch(shown)
             process.send_signal(signal.SIGKILL)
         found = process.wait()
         os.close(ours)
-        assert found == code, f"{self}: exit {found}, not {code}:\n{script}\n{shown}"
+        assert code in (None, found), f"{self}: exit {found}, not {code}:\n{script}\n{shown}"
         return shown
 
     def ask(self, arguments):
@@ -237,8 +241,9 @@ class Machine:
         self.must(f"systemctl kill --kill-who=main --signal={name} {unit}")
 
     def log(self):
-        path = self.root / "node.log"
-        return path.read_text(errors="replace") if path.exists() else ""
+        """The log of the service, or of a node that `palisade join` has started without it."""
+        paths = [self.root / "node.log", self.root / "root/.local/share/palisade/node.log"]
+        return "".join(path.read_text(errors="replace") for path in paths if path.exists())
 
     def set_clock(self, offset_seconds):
         """Steps the clock that the node reads."""

@@ -1,5 +1,6 @@
 """An x86 testnet, with proofs for other builds to check. The stages `arm` and `client` set the variables."""
 
+import base64
 import os
 import pathlib
 import sys
@@ -47,8 +48,9 @@ def prove(net, work):
             }
             for model, answer in answers.items():
                 (work / f"{model}.json").write_bytes(gateway.proof(answer.raise_for_status().headers["x-palisade-jobs"]))
-        net.palisade("chain", "mirror", work / "history")
-        checkpoint = (work / "history/checkpoint").read_text().strip()
+        net.palisade("site", work / "history", "--origin", "test.example", "--key-file", work / "site.key")
+        _, size, root, *_ = (work / "history/checkpoint").read_text().splitlines()
+        checkpoint = f"{size}:{base64.b64decode(root).hex()}"
         return [f"verify {model}.json --model {model} --rerun --checkpoint {checkpoint} --history history" for model in answers]
 
     return prove

@@ -24,7 +24,7 @@ use palisade_net_fixtures::raw::{Raw, frame, protocol_name, record};
 use palisade_net_fixtures::support::{Node, Transport, chain, next, unstaked};
 use palisade_net_fixtures::world::{World, lock};
 use palisade_protocol::codec::decode_canonical;
-use palisade_protocol::digest::{Digest, JobId, ValidatorId, sha256};
+use palisade_protocol::digest::{Digest, ValidatorId, sha256};
 use palisade_protocol::keys::SecretKey;
 use palisade_protocol::snapshot::{
     SNAPSHOT_CHUNK_BYTES_MAX, SnapshotOffer, SnapshotRequest, SnapshotResponse,
@@ -107,7 +107,7 @@ impl Blobs for SlowChunks {
         Some(Chunk { size: bytes.len() as u64, bytes })
     }
 
-    fn has_seat(&self, _: &JobId, _: &[ValidatorId]) -> bool {
+    fn may_read(&self, _: BlobRequest, _: &[ValidatorId]) -> bool {
         false
     }
 

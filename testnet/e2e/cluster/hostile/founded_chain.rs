@@ -45,7 +45,7 @@ echo secret > password
 at() { palisade --home nodes/$1 --password-file password "${@:2}"; }
 address() { echo /ip4/127.$SLOT.$1.1/udp/8640/quic-v1; }
 
-palisade genesis new --name aurora-1 "${@/#/--fund=}"
+palisade genesis new --name aurora-1 --access open "${@/#/--fund=}"
 host=0
 for node in $FOUNDERS; do
     host=$((host + 1))
@@ -55,7 +55,7 @@ for node in $FOUNDERS; do
         --address $(address $host) --to $node.entry
 done
 at full keys new --role peer
-palisade genesis build rules.toml *.entry
+palisade genesis build rules.toml *.entry --force
 
 host=0
 init() {

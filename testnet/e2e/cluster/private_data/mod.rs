@@ -6,6 +6,7 @@
 //! for them. The search must find them where they belong, which shows that it works.
 
 mod guessing;
+mod members;
 mod network;
 mod requests;
 mod search;
@@ -21,6 +22,7 @@ use palisade_fixtures::client::{Client, DIGITS_FUEL, JobFiles, get};
 use palisade_fixtures::cluster::{Cluster, WAIT_TIMEOUT, poll};
 use palisade_fixtures::paths::example;
 use palisade_fixtures::route_table;
+use palisade_fixtures::signing::key;
 use palisade_protocol::digest::{Digest, JobId};
 use palisade_protocol::job::JobSecret;
 use palisade_protocol::output_grant::OutputGrant;
@@ -28,9 +30,20 @@ use palisade_protocol::tensor::Dtype;
 use palisade_sdk::npy;
 use serde_json::Value;
 
-use self::network::{AUDITOR, FULL, HIDDEN, VALIDATORS, nodes};
+use self::network::{FULL, Topology};
 use self::requests::{Caller, fetch, grant, grant_header};
 use self::search::Search;
+
+const TOPOLOGY: Topology = Topology {
+    access: "open",
+    genesis: "",
+    public: &["alice", "bob", "carol", "dave", "erin", "frank"],
+    hidden: &[HIDDEN],
+};
+/// The validator behind the sentry.
+const HIDDEN: &str = "hidden";
+/// The account whose key all nodes accept as that of an auditor.
+const AUDITOR: &str = "client-3";
 
 const ECHO: &str = "demo/echo.onnx";
 const SMALL_BYTES: usize = 256;
@@ -147,12 +160,16 @@ impl MarkedJob {
 #[test]
 #[ignore = "long: searches the disks and all routes of nine nodes"]
 fn long_marked_data_is_only_where_it_is_allowed_and_nowhere_after_its_retention() {
-    let (mut net, clock) = (network::start(), Stopwatch::start());
+    let mut net = TOPOLOGY.start(|net, _, config| {
+        config.api.auditors = vec![key(&net.account(AUDITOR).private_key).public().to_string()];
+        config.log.filter = config.log.filter.replacen("info", "debug", 1);
+    });
+    let clock = Stopwatch::start();
     let step = |name: &str| println!("{:5.1} s  {name}", clock.seconds());
     step(&format!("the testnet took {:.1?} to start", net.started_in));
     let client = Client::at(&net, "client-0", FULL);
     net.ask(FULL, &["model", "push", arg(&example(ECHO))]);
-    set_profile(&net, "silent-seat");
+    TOPOLOGY.set_profile(&net, "silent-seat");
     let mut jobs = Vec::new();
     for bytes in [SMALL_BYTES, UPLOADED_BYTES] {
         // Until an input of this kind has passed the sentry.
@@ -174,9 +191,9 @@ fn long_marked_data_is_only_where_it_is_allowed_and_nowhere_after_its_retention(
     search_responses(&net, &jobs, &search);
     step("searched the API");
 
-    set_profile(&net, "off");
+    TOPOLOGY.set_profile(&net, "off");
     net.wait_until_settled(&jobs.iter().map(|job| job.id.to_string()).collect::<Vec<_>>());
-    for (node, job) in nodes().flat_map(|node| jobs.iter().map(move |job| (node, job))) {
+    for (node, job) in TOPOLOGY.nodes().flat_map(|node| jobs.iter().map(move |job| (node, job))) {
         net.wait_until("the output arrives", || {
             let (status, response) = fetch_output(&net, node, job);
             let expected = OF_OUTPUT.map(|kind| (job.id, kind)).into();
@@ -194,9 +211,8 @@ fn long_marked_data_is_only_where_it_is_allowed_and_nowhere_after_its_retention(
 
     // Set only now, so that no step above races against the retention.
     net.testnet("down", &[]);
-    network::configure(&net, |_, config| {
-        config.storage.output_retention.0 = Duration::from_secs(1)
-    });
+    TOPOLOGY
+        .configure(&net, |_, config| config.storage.output_retention.0 = Duration::from_secs(1));
     net.start_again(&[]);
     wait_for_disks(&net, &search, &outputs, Findings::is_empty);
     assert_eq!(fetch_output(&net, FULL, &jobs[0]).0, 404);
@@ -204,15 +220,9 @@ fn long_marked_data_is_only_where_it_is_allowed_and_nowhere_after_its_retention(
     step("the outputs are deleted, and all deletions audited");
 }
 
-fn set_profile(net: &Cluster, profile: &str) {
-    for node in VALIDATORS {
-        net.testnet("byzantine", &[node, profile]);
-    }
-}
-
 fn fetch_output(net: &Cluster, node: &str, job: &MarkedJob) -> (u16, Vec<u8>) {
     let path = format!("/v1/jobs/{}/output", job.id);
-    fetch(net, node, Caller::Stranger, &path, &grant_header(&job.grant))
+    fetch(net, node, Caller::Anonymous, &path, &grant_header(&job.grant))
 }
 
 /// Searches the whole testnet, with the homes and logs of all nodes, until `is_done`. Each search must
@@ -246,7 +256,7 @@ fn search_responses(net: &Cluster, jobs: &[MarkedJob], search: &Search<Label>) {
     let [other, auditor] = ["client-1", AUDITOR].map(|account| Client::new(net, account));
     let accounts = [&other, &auditor].map(Caller::Account);
     let rows = route_table::rows();
-    for caller in [Caller::Stranger, Caller::Operator, Caller::Monitor].into_iter().chain(accounts)
+    for caller in [Caller::Anonymous, Caller::Operator, Caller::Monitor].into_iter().chain(accounts)
     {
         let rows =
             rows.iter().filter(|row| row.method == "GET" && row.listener == caller.listener());
@@ -314,7 +324,7 @@ fn search_chain(net: &Cluster, jobs: &[MarkedJob], search: &Search<Label>) {
     let ids = jobs.iter().map(|job| (job.id, job.id.as_bytes().to_vec()));
     let (public, auditor) = (Search::new(manifests.chain(ids)), Client::new(net, AUDITOR));
     let mut sources = vec![requests::blocks(net, "alice")];
-    for (node, caller) in [(FULL, Caller::Stranger), (HIDDEN, Caller::Account(&auditor))] {
+    for (node, caller) in [(FULL, Caller::Anonymous), (HIDDEN, Caller::Account(&auditor))] {
         sources.push(requests::events(net, node, caller, jobs.len()));
     }
     for bytes in sources {

@@ -1,9 +1,8 @@
-//! A testnet of seven validators, a sentry in front of one of them, and a full node.
+//! Testnets with public validators, a sentry in front of further ones, and a full node.
 
 use palisade_fixtures::cli::list;
 use palisade_fixtures::client::get;
 use palisade_fixtures::cluster::Cluster;
-use palisade_fixtures::signing::key;
 use palisade_home::Home;
 use palisade_keystore::KeyRole;
 use palisade_node::config::{Config, NodeRole};
@@ -15,69 +14,92 @@ use palisade_testnet::plan::{Plan, PlannedNode};
 use palisade_testnet::setup::Setup;
 
 const NET_NAME: &str = "private";
-pub(super) const VALIDATORS: [&str; 7] = ["alice", "bob", "carol", "dave", "erin", "frank", HIDDEN];
-/// The validator behind the sentry.
-pub(super) const HIDDEN: &str = "hidden";
-const SENTRY: &str = "sentry";
+pub(super) const SENTRY: &str = "sentry";
 pub(super) const FULL: &str = "full";
-/// The account whose key all nodes accept as that of an auditor.
-pub(super) const AUDITOR: &str = "client-3";
-/// Seats have much time, because the test keeps their jobs open.
+/// Seats have much time, because the tests keep their jobs open.
 const GENESIS: &str = "block_time = \"500ms\"\nseat_slack_blocks = 2_000\nfile_wait_blocks = 200\n";
 
-pub(super) fn nodes() -> impl Iterator<Item = &'static str> {
-    VALIDATORS.into_iter().chain([SENTRY, FULL])
+pub(super) struct Topology {
+    /// The value of `access` in the manifest.
+    pub access: &'static str,
+    /// Further lines of its section `[genesis]`.
+    pub genesis: &'static str,
+    pub public: &'static [&'static str],
+    /// The validators behind the sentry.
+    pub hidden: &'static [&'static str],
 }
 
-pub(super) fn start() -> Cluster {
-    let mut net = Cluster::planned(NET_NAME);
-    let sections = VALIDATORS.map(|name| format!("[node.{name}]\n")).concat();
-    let manifest = format!("chain_name = \"palisade-local-1\"\n[genesis]\n{GENESIS}{sections}");
-    let (dir, manifest) = (NetDir::at(net.file("")), Manifest::parse(&manifest).unwrap());
-    let mut plan = Setup::local(NET_NAME, &dir, &manifest, *SLOTS.start()).write().unwrap();
-    for name in [SENTRY, FULL] {
-        add_node(&dir, &mut plan, name);
+impl Topology {
+    pub(super) fn validators(&self) -> impl Iterator<Item = &'static str> + use<> {
+        self.public.iter().chain(self.hidden).copied()
     }
-    dir.write("plan.json", &plan).unwrap();
-    let auditor = key(&net.account(AUDITOR).private_key);
-    configure(&net, |name, config| {
-        let planned = |name: &str| plan.node(name).unwrap().clone();
-        let public = nodes().filter(|other| ![name, HIDDEN].contains(other));
-        config.net.persistent = public.map(|other| planned(other).p2p).collect();
-        config.net.listen = vec![planned(name).p2p.split("/p2p/").next().unwrap().to_owned()];
-        match name {
-            HIDDEN => {
-                config.net.persistent.clear();
-                config.net.sentries = vec![planned(SENTRY).p2p];
-            }
-            SENTRY => {
-                config.node.role = NodeRole::Sentry;
-                config.net.private_peer_ids = vec![planned(HIDDEN).peer_id];
-            }
-            FULL => config.node.role = NodeRole::Full,
-            _ => {}
-        }
-        config.node.moniker = name.to_owned();
-        config.api.auditors = vec![auditor.public().to_string()];
-        config.log.filter = config.log.filter.replacen("info", "debug", 1);
-    });
-    net.start_again(&[]);
-    net.wait_until("the full node knows a peer of each validator", || {
-        let peers = get(&net.api(FULL), "/v1/peers").body;
-        let of_validators =
-            list(&peers["peers"]).iter().filter(|peer| !peer["validator"].is_null());
-        of_validators.count() == VALIDATORS.len()
-    });
-    net
-}
 
-/// Changes the configuration of each node, for its next start.
-pub(super) fn configure(net: &Cluster, change: impl Fn(&str, &mut Config)) {
-    for name in nodes() {
-        let file = net.file(&format!("nodes/{name}/node.toml"));
-        let mut config = toml::from_str(&std::fs::read_to_string(&file).unwrap()).unwrap();
-        change(name, &mut config);
-        std::fs::write(file, toml::to_string(&config).unwrap()).unwrap();
+    pub(super) fn nodes(&self) -> impl Iterator<Item = &'static str> + use<> {
+        self.validators().chain([SENTRY, FULL])
+    }
+
+    /// Starts the nodes, after `change` has had the configuration of each.
+    pub(super) fn start(&self, change: impl Fn(&Cluster, &str, &mut Config)) -> Cluster {
+        let mut net = Cluster::planned(NET_NAME);
+        let sections: Vec<_> = self.validators().map(|name| format!("[node.{name}]\n")).collect();
+        let (access, genesis, sections) = (self.access, self.genesis, sections.concat());
+        let manifest = format!(
+            "chain_name = \"palisade-local-1\"\naccess = {access:?}\n\
+             [genesis]\n{GENESIS}{genesis}{sections}"
+        );
+        let (dir, manifest) = (NetDir::at(net.file("")), Manifest::parse(&manifest).unwrap());
+        let mut plan = Setup::local(NET_NAME, &dir, &manifest, *SLOTS.start()).write().unwrap();
+        for name in [SENTRY, FULL] {
+            add_node(&dir, &mut plan, name);
+        }
+        dir.write("plan.json", &plan).unwrap();
+        self.configure(&net, |name, config| {
+            let planned = |name: &str| plan.node(name).unwrap().clone();
+            let public =
+                self.nodes().filter(|other| *other != name && !self.hidden.contains(other));
+            config.net.persistent = public.map(|other| planned(other).p2p).collect();
+            config.net.listen = vec![planned(name).p2p.split("/p2p/").next().unwrap().to_owned()];
+            match name {
+                SENTRY => {
+                    config.node.role = NodeRole::Sentry;
+                    config.net.private_peer_ids =
+                        self.hidden.iter().map(|hidden| planned(hidden).peer_id).collect();
+                }
+                FULL => config.node.role = NodeRole::Full,
+                _ if self.hidden.contains(&name) => {
+                    config.net.persistent.clear();
+                    config.net.sentries = vec![planned(SENTRY).p2p];
+                }
+                _ => {}
+            }
+            config.node.moniker = name.to_owned();
+            change(&net, name, config);
+        });
+        net.start_again(&[]);
+        net.wait_until("the full node knows the public validators and the sentry", || {
+            let peers = get(&net.api(FULL), "/v1/peers").body;
+            let of_validators =
+                list(&peers["peers"]).iter().filter(|peer| !peer["validator"].is_null());
+            of_validators.count() == self.public.len() + 1
+        });
+        net
+    }
+
+    /// Changes the configuration of each node, for its next start.
+    pub(super) fn configure(&self, net: &Cluster, change: impl Fn(&str, &mut Config)) {
+        for name in self.nodes() {
+            let file = net.file(&format!("nodes/{name}/node.toml"));
+            let mut config = toml::from_str(&std::fs::read_to_string(&file).unwrap()).unwrap();
+            change(name, &mut config);
+            std::fs::write(file, toml::to_string(&config).unwrap()).unwrap();
+        }
+    }
+
+    /// Gives all validators a byzantine profile, or takes it away with `off`.
+    pub(super) fn set_profile(&self, net: &Cluster, profile: &str) {
+        for node in self.validators() {
+            net.testnet("byzantine", &[node, profile]);
+        }
     }
 }
 

@@ -14,7 +14,7 @@ use palisade_protocol::output_grant::OutputGrant;
 
 #[derive(Clone, Copy)]
 pub(super) enum Caller<'a> {
-    Stranger,
+    Anonymous,
     /// Signs its requests.
     Account(&'a Client),
     /// Uses the admin socket.
@@ -27,7 +27,7 @@ impl Caller<'_> {
     /// The name of its listener in the route table.
     pub(super) const fn listener(self) -> &'static str {
         match self {
-            Self::Stranger | Self::Account(_) => "Public",
+            Self::Anonymous | Self::Account(_) => "Public",
             Self::Operator => "Admin",
             Self::Monitor => "Metrics",
         }
@@ -111,7 +111,7 @@ pub(super) fn blocks(net: &Cluster, node: &str) -> Vec<u8> {
     let block = |height: u64| {
         let (path, accept) =
             (format!("/v1/blocks/{height}"), "Accept: application/octet-stream\r\n");
-        let (status, response) = fetch(net, node, Caller::Stranger, &path, accept);
+        let (status, response) = fetch(net, node, Caller::Anonymous, &path, accept);
         assert_eq!(status, 200, "{path}");
         response
     };

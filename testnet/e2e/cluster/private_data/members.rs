@@ -1,0 +1,389 @@
+//! Goal: where only members may use the chain, money gives no access, weights reach only validators, and a
+//! validator that is expelled gets nothing more.
+//!
+//! Method: peers that the test controls ask real nodes. Each refusal has a control, in which a peer with
+//! the right to the same piece gets it from the same node.
+
+use std::collections::BTreeSet;
+
+use palisade_api::ErrorCode;
+use palisade_api::chain::Chain;
+use palisade_api::jobs::{Job, SeatState};
+use palisade_api::registry::LeaseState;
+use palisade_fixtures::cli::{arg, list, parse, text};
+use palisade_fixtures::client::{ApiResponse, Client, DIGITS_FUEL, JobFiles, digit_batch, get};
+use palisade_fixtures::cluster::{Cluster, seat_of};
+use palisade_fixtures::paths::example;
+use palisade_fixtures::route_table;
+use palisade_net::{BlobRequest, Clock, Config, FetchFailure, PeerProof, Role};
+use palisade_net_fixtures::support::{
+    Node, Transport, chain, consensus_key, next, node_key, session_key, set_chain, unstaked,
+};
+use palisade_protocol::codec::encode;
+use palisade_protocol::digest::{Digest, JobId};
+use palisade_protocol::governance::Action;
+use palisade_protocol::keys::SecretKey;
+use palisade_protocol::tx::{Bond, HostKeys, ListModel, Propose, Registrant, TxBody, Vote};
+use palisade_protocol::units::Amount;
+use palisade_sdk::Model;
+use palisade_testnet::home::{KeySource, NodeKeys};
+
+use super::network::{FULL, SENTRY, Topology};
+use super::requests::{Caller, fetch};
+use super::search::Search;
+use crate::evidence::SEED;
+use crate::extra_node::ExtraNode;
+use crate::joining::MAKE_HOMES;
+
+/// No vote, and no right to validate, expires on a busy machine.
+const LONG_VOTES: &str =
+    "voting_ms = 600_000\nslash_hold_ms = 1_200_000\nunbonding_ms = 3_600_000\n";
+/// The account with nine tenths of all money. It belongs to no member.
+const OUTSIDER: &str = "faucet";
+/// A node of each role that outsiders can reach.
+const REACHABLE: [&str; 3] = ["alice", SENTRY, FULL];
+
+/// A peer that sends requests for blobs.
+struct Requester<'a> {
+    net: &'a Cluster,
+    node: Node,
+}
+
+impl<'a> Requester<'a> {
+    /// Connects to `hosts` as a sentry. With `proof`, it claims to be that of the named validator, by a
+    /// signature of the key.
+    fn connect(
+        net: &'a Cluster,
+        seed: u8,
+        hosts: &[&str],
+        proof: Option<(&str, &SecretKey)>,
+    ) -> Self {
+        set_chain(net.endpoints().chain_id.parse().unwrap());
+        let (peer, now) = (node_key(seed).peer_id(), Clock::system().unix_ms());
+        let sign = |(name, key): (&str, &SecretKey)| {
+            let validator = net.validators("alice")[name].id;
+            PeerProof::sign(key, &chain(), Role::Sentry, validator, peer, now)
+        };
+        let mut node = Node::start(Config {
+            role: Role::Sentry,
+            proof: proof.map(sign),
+            listen: vec![format!("/ip4/127.186.{seed}.1/udp/0/quic-v1").parse().unwrap()],
+            static_peers: hosts.iter().map(|it| net.endpoint(it).p2p.parse().unwrap()).collect(),
+            ..unstaked(seed, Transport::Quic)
+        });
+        node.ignore_deliveries();
+        node.wait_for_peers(hosts.len());
+        Self { net, node }
+    }
+
+    fn ask(&mut self, host: &str, request: BlobRequest) -> Result<Vec<u8>, FetchFailure> {
+        let peer = self.net.endpoint(host).p2p.rsplit('/').next().unwrap().parse().unwrap();
+        self.node.handle.fetch_chunk(peer, request).unwrap();
+        next(&mut self.node.events.bulk, "a response", Some).outcome.map(|chunk| chunk.bytes)
+    }
+
+    /// Whether `host` is connected to this peer, and counts it as that of no validator.
+    fn is_unproven_at(&self, host: &str) -> bool {
+        let (peers, id) = (get(&self.net.api(host), "/v1/peers").body, self.node.handle.peer_id());
+        let mut rows = list(&peers["peers"]).iter();
+        rows.any(|row| row["peer_id"] == id.to_string() && row["validator"].is_null())
+    }
+
+    fn assert_gets(&mut self, host: &str, request: BlobRequest, expected: &[u8]) {
+        let net = self.net;
+        net.wait_until(&format!("{host} sends {request:?}"), || {
+            self.ask(host, request).is_ok_and(|bytes| bytes == expected)
+        });
+    }
+
+    /// A request that meets a limit shows nothing, and is sent again.
+    fn assert_refused(&mut self, host: &str, request: BlobRequest) {
+        let net = self.net;
+        net.wait_until(&format!("{host} refuses {request:?}"), || {
+            let outcome = self.ask(host, request);
+            assert!(outcome.is_err(), "{host} has sent {request:?}");
+            outcome == Err(FetchFailure::NotHeld)
+        });
+    }
+}
+
+/// The first session key of a validator, which follows from the seed of the testnet.
+fn session_key_of(name: &str) -> SecretKey {
+    NodeKeys::make(KeySource::Dev(SEED), name, session_key(0)).unwrap().session
+}
+
+/// The model `digits` with a random mark as its `doc_string` (field 6). Its file is one chunk.
+fn marked_digits() -> (JobFiles, Vec<u8>) {
+    let digits = JobFiles::read("digits/digits.onnx", digit_batch(1));
+    let mark = hex::encode(palisade_keystore::format::random::<16>().unwrap()).into_bytes();
+    (digits.with_model_file([&digits.file[..], &[6 << 3 | 2, 32], &mark].concat()), mark)
+}
+
+const fn weights(files: &JobFiles) -> BlobRequest {
+    BlobRequest { key: files.model.file.sha256, offset: 0 }
+}
+
+/// Uploads and registers a model at one node, and waits until all validators hold it.
+fn push(net: &Cluster, account: &str, node: &str, files: &JobFiles) {
+    let client = Client::at(net, account, node);
+    assert_eq!(client.put("model", &encode(&files.model), &files.file).status, 200);
+    assert_eq!(client.register(files.model.reference()).status, 202);
+    net.wait_for_holders(&files.model.root());
+}
+
+fn send(client: &Client, body: TxBody) -> ApiResponse {
+    client.send(&client.sign(client.tx(body)))
+}
+
+/// Makes the chain's first proposal, and lets these validators vote for it.
+fn pass(net: &Cluster, action: Action, voters: &[&str]) {
+    let operators: Vec<_> =
+        voters.iter().map(|name| Client::new(net, &format!("operator-{name}"))).collect();
+    let proposed =
+        send(&operators[0], TxBody::Propose(Propose { action, text_hash: Digest::ZERO }));
+    assert_eq!(proposed.status, 202, "{proposed:?}");
+    net.wait_until("the proposal", || operators[0].get("/v1/proposals/1").status == 200);
+    for operator in &operators {
+        let voted = send(operator, TxBody::Vote(Vote { proposal: 1, yes: true }));
+        assert_eq!(voted.status, 202, "{voted:?}");
+    }
+}
+
+#[test]
+fn a_non_member_with_nine_tenths_of_all_money_gets_no_vote_no_job_and_no_weights() {
+    let (public, hidden) = (&["alice", "bob"], &["carol"]);
+    let net =
+        Topology { access: "members", genesis: LONG_VOTES, public, hidden }.start(|_, _, _| ());
+    let supply = parse::<Chain>(&net.ask("alice", &["chain", "show"])).genesis_supply;
+    assert!(net.balance("alice", &net.account(OUTSIDER).address) > supply.share(9, 10).0);
+
+    // The sentry stores the second model, and must relay the first.
+    let ((files, mark), (stored, other_mark)) = (marked_digits(), marked_digits());
+    push(&net, "client-0", FULL, &files);
+    push(&net, "client-1", SENTRY, &stored);
+    let (unused, _) = marked_digits();
+    push(&net, "client-0", "alice", &unused);
+    let (root, input) = (files.model.root(), example("digits/samples/digit-00.npy"));
+
+    // Each of the two nodes takes a job for the model that it does not store.
+    let (member, listing) = (Client::new(&net, "operator-alice"), "alice.example/digits");
+    let listed = ListModel { name: listing.parse().unwrap(), model: stored.model.root() };
+    assert_eq!(send(&member, TxBody::ListModel(listed)).status, 202);
+    net.wait_until("both nodes know the listing", || {
+        let knows = |node| get(&net.api(node), "/v1/listings").body.to_string().contains(listing);
+        knows(FULL) && knows(SENTRY)
+    });
+    let jobs = [(FULL, listing), (SENTRY, &root.to_string())].map(|(node, model)| {
+        let submit = ["job", "submit", "--model", model, "--input", arg(&input)];
+        text(&net.ask(node, &submit)["job"]).to_owned()
+    });
+
+    let search = Search::new([((), mark), ((), other_mark)]);
+    assert!(!search.in_bytes(&files.file).is_empty());
+    for (node, held) in [("alice", &files), (SENTRY, &stored), (FULL, &files)] {
+        assert_outsider_is_refused(&net, node, held);
+        assert_no_route_has_weights(&net, node, held, &search);
+    }
+    for (node, absent) in [(SENTRY, &files), (FULL, &stored)] {
+        assert_no_route_has_weights(&net, node, absent, &search);
+        let models = get(&net.api(node), "/v1/models").body.to_string();
+        assert!(!models.contains(&absent.model.root().to_string()), "{node}: {models}");
+    }
+    let download = Model::download(net.sdk().transport(), &root);
+    assert_eq!(download.err().map(|problem| problem.code), Some(ErrorCode::ModelPrivate));
+    net.wait_until_settled(&jobs);
+
+    let pieces = [("alice", &files), (SENTRY, &files), (SENTRY, &stored), (FULL, &files)];
+    for (seed, proof) in [(51, None), (52, Some(("bob", &session_key(52))))] {
+        let mut outsider = Requester::connect(&net, seed, &REACHABLE, proof);
+        for host in REACHABLE {
+            // No client has asked for the third, so the sentry and the full node fetch it for this peer.
+            for model in [&files.model, &stored.model, &unused.model] {
+                let request = BlobRequest { key: model.root(), offset: 0 };
+                outsider.assert_gets(host, request, &encode(model));
+            }
+        }
+        for (host, files) in pieces {
+            outsider.assert_refused(host, weights(files));
+            for key in [files.model.file.sha256, files.model.root()] {
+                outsider.assert_refused(host, BlobRequest::input(JobId(key), 1));
+            }
+        }
+    }
+
+    // The control. It is a thief from the moment at which bob has replaced the key.
+    let mut sentry =
+        Requester::connect(&net, 53, &REACHABLE, Some(("bob", &session_key_of("bob"))));
+    for (host, files) in pieces {
+        sentry.assert_gets(host, weights(files), &files.file);
+    }
+    let home = net.file("nodes/bob");
+    net.cli.json(&["--home", arg(&home), "--api", &net.api("bob"), "validator", "rotate"]);
+    for (host, files) in pieces {
+        net.wait_until("the old key is no longer accepted", || sentry.is_unproven_at(host));
+        sentry.assert_refused(host, weights(files));
+    }
+}
+
+fn assert_outsider_is_refused(net: &Cluster, node: &str, files: &JobFiles) {
+    let mut client = Client::at(net, OUTSIDER, node);
+    let (operator, amount) = (client.key.public().address(), Amount::pal(900_000));
+    let keys = HostKeys { consensus: &consensus_key(50), session: &session_key(50) };
+    let registrant = Registrant { chain: client.chain, operator, nonce: client.nonce() };
+    let peer = node_key(50).peer_id().to_string();
+    let registration = registrant.register("alice.example".to_owned(), peer, amount, keys);
+    let validator = net.validators("alice")["alice"].id;
+    let name = "outsider.example".parse().unwrap();
+    let action = Action::Admit { name, account: operator, may_validate: true };
+    for (body, code) in [
+        (TxBody::RegisterValidator(registration), "member.may_not_validate"),
+        (TxBody::Bond(Bond { validator, amount }), "member.no_delegation"),
+        (TxBody::Propose(Propose { action, text_hash: Digest::ZERO }), "staking.not_operator"),
+    ] {
+        assert_eq!(send(&client, body).body["code"], code, "{node}");
+    }
+    let (spec, root) = (client.spec_of(files, DIGITS_FUEL), files.model.root());
+    let mut responses = vec![
+        client.register(files.model.reference()),
+        client.submit_job(&spec).unwrap_err(),
+        client.post_job(&spec, files).unwrap_err(),
+        client.upload(&files.bundle),
+        client.upload_under_lease(&root, &files.file),
+        client.post("/v1/blobs/manifests", &encode(&files.input)),
+        client.post(&format!("/v1/blobs/manifests?lease={root}"), &encode(&files.model)),
+    ];
+    // On an open chain, this key may upload without an account.
+    client.key = session_key_of("alice");
+    responses.push(client.upload(&files.bundle));
+    for response in responses {
+        assert_eq!(response.body["code"], "member.required", "{node}: {response:?}");
+    }
+}
+
+/// Requests every route and page that can be read, with each hash of a model.
+fn assert_no_route_has_weights(net: &Cluster, node: &str, files: &JobFiles, search: &Search<()>) {
+    let (root, hash) = (files.model.root(), files.model.file.sha256);
+    let request = |caller, path: &str| {
+        let (status, response) = fetch(net, node, caller, path, "");
+        assert!(search.in_bytes(&response).is_empty(), "{node} {path}");
+        (status, String::from_utf8_lossy(&response).into_owned())
+    };
+    let rows = route_table::rows();
+    for caller in [Caller::Anonymous, Caller::Operator, Caller::Monitor] {
+        let rows = rows.iter().filter(|row| {
+            row.method == "GET" && row.listener == caller.listener() && row.path != "/v1/events"
+        });
+        let paths = rows.flat_map(|row| {
+            let query = if row.path.ends_with("search") { "?q={}" } else { "" };
+            [root, hash].map(|key| format!("{}{query}", row.path).replace("{}", &key.to_string()))
+        });
+        for path in paths.collect::<BTreeSet<_>>() {
+            request(caller, &path);
+        }
+    }
+    let accounts = [OUTSIDER, "client-0", "operator-alice"].map(|it| Client::at(net, it, node));
+    for caller in accounts.iter().map(Caller::Account).chain([Caller::Anonymous]) {
+        let (status, response) = request(caller, &format!("/v1/blobs/{hash}"));
+        assert!(status == 403 && response.contains("model.private"), "{node}: {response}");
+        let (status, response) = request(caller, &format!("/v1/models/{root}"));
+        assert!(status == 200 && response.contains(&hex::encode(encode(&files.model))), "{node}");
+    }
+}
+
+/// Method: mallory shares its sentry with carol, so the sentry stays entitled to all models. Two peers have
+/// proofs from mallory: one behind the sentry, and one outside. All seats withhold their reports during the
+/// vote, so that the job is still running.
+#[test]
+fn an_expelled_validator_gets_nothing_more_and_its_job_finishes_elsewhere() {
+    const INSIDE: u8 = 54;
+    let (public, hidden) = (&["alice", "bob"], &["carol", "mallory"]);
+    let topology = Topology { access: "members", genesis: LONG_VOTES, public, hidden };
+    let net = topology.start(|_, name, config| {
+        let inside = node_key(INSIDE).peer_id().to_string();
+        config.net.private_peer_ids.extend((name == SENTRY).then_some(inside));
+    });
+    let (model, _) = marked_digits();
+    push(&net, "client-0", "alice", &model);
+    let client = Client::new(&net, "client-0");
+    let submit = || {
+        let files = model.clone().with_new_secret();
+        (net.wait_for_start(&client.submit_with_input(&files, DIGITS_FUEL)), files.bundle)
+    };
+    let state_of_mallory = |job: &Job| seat_of(job, "mallory").map(|seat| seat.state);
+
+    let attested = std::iter::repeat_with(|| net.wait_for_job(&submit().0.id.to_string()))
+        .find(|job| state_of_mallory(job) == Some(SeatState::Attested));
+    let attested = attested.unwrap().id.to_string();
+    let save_proof = ["proof", "fetch", &attested, "--to", "before.json"];
+    net.wait_until("a proof", || net.try_ask("alice", &save_proof).code == 0);
+
+    topology.set_profile(&net, "silent-seat");
+    let (job, bundle) =
+        std::iter::repeat_with(&submit).find(|(job, _)| state_of_mallory(job).is_some()).unwrap();
+    let key = session_key_of("mallory");
+    let mut inside = Requester::connect(&net, INSIDE, &[SENTRY], Some(("mallory", &key)));
+    let mut outside = Requester::connect(&net, 55, &["alice", SENTRY], Some(("mallory", &key)));
+    let input = BlobRequest::input(job.id, 1);
+    for (request, bytes) in [(weights(&model), &model.file), (input, &bundle)] {
+        inside.assert_gets(SENTRY, request, bytes);
+        outside.assert_gets(SENTRY, request, bytes);
+        outside.assert_gets("alice", request, bytes);
+    }
+
+    let name = "mallory.example".parse().unwrap();
+    pass(&net, Action::Expel { name }, &["alice", "bob", "carol"]);
+    for node in ["alice", SENTRY] {
+        net.wait_until(&format!("{node} has dropped the seat"), || {
+            let job = parse(&get(&net.api(node), &format!("/v1/jobs/{}", job.id)).body);
+            state_of_mallory(&job) == Some(SeatState::Dropped)
+        });
+    }
+    let (later, _) = submit();
+    for request in [weights(&model), input, BlobRequest::input(later.id, 1)] {
+        inside.assert_refused(SENTRY, request);
+        outside.assert_refused(SENTRY, request);
+        outside.assert_refused("alice", request);
+    }
+    net.wait_until("mallory's peers have no privileges", || outside.is_unproven_at("alice"));
+    net.wait_until("mallory's node tells its operator", || {
+        let log = std::fs::read_to_string(net.file("nodes/mallory/log.jsonl")).unwrap();
+        log.contains("validator_removed")
+    });
+
+    topology.set_profile(&net, "off");
+    let jobs = net.wait_until_settled(&[job.id, later.id].map(|id| id.to_string()));
+    assert_eq!([&jobs[0], &jobs[1]].map(state_of_mallory), [Some(SeatState::Dropped), None]);
+    let root = model.model.root().to_string();
+    net.cli.json(&["verify", "before.json", "--model", &root, "--checkpoint", &net.api("alice")]);
+}
+
+#[test]
+fn a_validator_that_is_admitted_later_gets_the_models() {
+    let manifest = format!(
+        "chain_name = \"palisade-local-1\"\naccess = \"members\"\n\
+         [genesis]\nblock_time = \"500ms\"\n{LONG_VOTES}[node.alice]\n"
+    );
+    let net = Cluster::of_manifest("admitted-later", &manifest);
+    let (files, _) = marked_digits();
+    push(&net, "client-0", "alice", &files);
+    let _node = ExtraNode::start(&net, MAKE_HOMES);
+    let as_operator = |args: &[&str]| {
+        net.cli.json(&[&["--home", "desk", "--password-file", "password"], args].concat())
+    };
+    let account = text(&as_operator(&["keys", "show", "main"])["address"]).to_owned();
+    let (name, may_validate) = ("eve.example".parse().unwrap(), true);
+    pass(&net, Action::Admit { name, account: account.parse().unwrap(), may_validate }, &["alice"]);
+    let client = Client::new(&net, "client-0");
+    net.wait_until("the admission", || {
+        client.get("/v1/members").body.to_string().contains("eve.example")
+    });
+    net.ask("alice", &["account", "transfer", &account, "200PAL"]);
+    net.wait_until("the new node knows of the transfer", || {
+        as_operator(&["account", "show", &account])["balance"] == "200000000"
+    });
+    as_operator(&["validator", "join", "--self-bond", "100PAL", "--yes"]);
+    net.wait_until("both validators hold the model", || {
+        let lease = client.lease(&files.model.root());
+        lease.state == LeaseState::Ready && lease.holders.len() == 2
+    });
+}

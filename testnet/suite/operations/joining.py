@@ -1,0 +1,236 @@
+#!/usr/bin/env python3
+"""Founds a network and lets newcomers join it, each on a host of its own, by the pages of the book.
+
+    python3 joining.py PALISADE [young] [pruned]
+
+Three newcomers join each chain, with one command each, and must earn within five minutes. The command of a
+fourth is killed at every step. Between hosts, only the UDP port for peers is open.
+"""
+
+import pathlib
+import re
+import shutil
+import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import book
+from book import BLOCKS, FOLLOWED, PAL, height, validators
+from machines import ROOT, Machine, each, isolated, say, wait
+
+BINARY = pathlib.Path(sys.argv[1]).resolve()
+SELECTED = sys.argv[2:]
+SECONDS_MAX = 300
+((_, JOIN),) = BLOCKS["joining", "Become a validator"]
+APPLICATION = r"(palisade-apply:\S+)\n"
+# The test itself has the first address.
+FIREWALL = "iifname eth0 ip saddr != 11.0.0.1 meta l4proto tcp drop"
+# Nodes keep the blocks of these terms, which is weeks with the preset. Their lengths in time stay.
+FEW_BLOCKS = {name: value for name, value in book.TERMS.items() if name.endswith("_blocks")}
+del FEW_BLOCKS["activation_blocks"]
+
+
+class Member(book.Operator):
+    """An organisation that has installed Palisade, and has done nothing else."""
+
+    def __init__(self, site, name):
+        self.site, self.name, self.offline = site, f"{name}.example", None
+        self.media = site.folder / f"{name}-media"
+        shutil.copytree(ROOT / "deploy/systemd", self.media)
+        shutil.copy(BINARY, self.media / "palisade")
+        self.host = Machine(site, name, self.media)
+        self.variables = {"NAME": self.name, "IP": self.host.address}
+        close_tcp(self.host)
+        self.install()
+
+    def install(self):
+        self.follow("systemd", "Install")
+
+    def vote(self, application):
+        self.follow("founding", "3. Admit", 1, APPLICATION=application)
+
+    def join(self, invitation, watch, *, code=0, prefix=""):
+        FOLLOWED.add(JOIN)
+        script = JOIN.replace("palisade", f"{prefix}palisade")
+        return self.host.type(script, self.variables | {"INVITATION": invitation}, code, watch)
+
+    def join_until(self, invitation, text, prefix=""):
+        """Kills `join` as soon as it shows this text, unless `prefix` does that earlier."""
+
+        def watch(shown):
+            if re.search(text, shown):
+                self.host.run("pkill -KILL --full '^palisade join'")
+
+        return self.join(invitation, watch, code=None, prefix=prefix)
+
+
+class MemberWithoutService(Member):
+    def install(self):
+        self.host.install(BINARY)
+        self.variables["PALISADE__SANDBOX__ALLOW_DEGRADED"] = '["cgroup"]'
+
+
+def close_tcp(host):
+    host.must(f"nft 'table ip only {{ chain in {{ type filter hook input priority 0; {FIREWALL}; }}; }}'")
+
+
+def invitation_of(member):
+    return re.search(r"palisade-invite:\S+", member.follow("founding", "2. Invite"))[0]
+
+
+def admit(application, members):
+    """All vote at the same time, and the first pays."""
+    first = members[0]
+    if isinstance(first, Member):
+        pay = lambda: first.follow("founding", "3. Admit", 0, APPLICATION=application)
+        each(members, lambda it: pay() if it is first else it.vote(application))
+        return
+
+    # The key of a ceremony's founder is offline.
+    def send(command):
+        first.sign(command)
+        first.host.must("palisade tx send tx.signed --wait")
+
+    send(f"member admit {application} --yes")
+    each(members[1:], lambda it: it.vote(application))
+    name = application.split(":")[1]
+    accounts = lambda: {it["name"]: it["account"] for it in book.get(first.host, "/v1/members")["members"]}
+    send(f"account transfer {wait('the vote', lambda: accounts().get(name))} 10100PAL")
+
+
+def wait_for_earnings(newcomer, founder):
+    row = lambda: validators(founder.host).get(newcomer.name, {})
+    wait(f"earnings of {newcomer}", lambda: int(row().get("earnings", {}).get("shared", 0)))
+    assert int(row()["self_bond"]) == int(row()["power"]) == 10_000 * PAL, row()
+
+
+def join(newcomer, members):
+    """The newest member invites. The time includes the vote, and ends with the first reward."""
+    invitation, started, screen = invitation_of(members[-1]), time.monotonic(), [""]
+    with ThreadPoolExecutor(1) as pool:
+        joined = pool.submit(newcomer.join, invitation, screen.append)
+        application = lambda: re.search(APPLICATION, screen[-1]) or (joined.done() and joined.result())
+        line = wait("the application", application)[1]
+        assert all(member.name in screen[-1] for member in members), screen[-1]
+        admit(line, members)
+        assert "\ncan earn" in joined.result()
+    wait_for_earnings(newcomer, members[0])
+    seconds = time.monotonic() - started
+    say(f"{newcomer} earns after {seconds:.0f} s")
+    assert seconds < SECONDS_MAX
+    members.append(newcomer)
+
+
+def join_with_interruptions(newcomer, members):
+    invitation, host, shown = invitation_of(members[-1]), newcomer.host, ""
+    # Each file appears by a rename. Each run but the first completes one, and dies just before the next.
+    for writes in range(20):
+        kill = f"strace -o /dev/null -e inject=/^rename:signal=KILL:when={2 if writes else 1} "
+        shown += newcomer.join_until(invitation, "starting the (service|node)", kill)
+        if "starting the" in shown:
+            break
+    assert 6 < writes < 19, shown
+
+    line = re.search(APPLICATION, newcomer.join_until(invitation, APPLICATION))[1]
+    assert line in newcomer.join_until(invitation, "waiting: "), "the application has changed"
+    assert "cannot earn: check.not_admitted" in host.must("palisade status")
+    admit(line, members)
+    wait("the money", lambda: "next: palisade join" in host.must("palisade status") and is_funded(host))
+    assert newcomer.name not in validators(members[0].host)
+    newcomer.join_until(invitation, "double signing costs")
+    newcomer.join_until(invitation, "bonded 10|waiting for (active|signing|doppelganger|available)|can earn")
+    # No command runs now.
+    wait_for_earnings(newcomer, members[0])
+    assert "\ncan earn" in newcomer.join(invitation, lambda shown: None)
+    row = validators(members[0].host)[newcomer.name]
+    assert int(row["stake"]) == 10_000 * PAL and f"backup of the account {row['operator']}" in shown
+    assert len(host.ask("keys list")["keys"]) == 4
+    say(f"{newcomer} earns, after {writes + 5} kills")
+
+
+def is_funded(host):
+    (check,) = (it for it in host.ask("status")["checks"] if it["check"] == "registered")
+    return check["code"] == "check.registered" and "needs" not in check["detail"]
+
+
+def pay_for_a_job(founder):
+    wallet = book.address_in(founder.follow("founding", "4. Pay for a job", 0))
+    assert "label i64 [1] = 4" in founder.follow("founding", "4. Pay for a job", 1, WALLET=wallet)
+
+
+def move_the_key_offline(member):
+    remedy = "palisade keys export main --role operator"
+    assert remedy in member.host.run("palisade doctor").stdout
+    # The password that the service has does not open the key.
+    stored = "systemd-creds decrypt /etc/credstore.encrypted/keystore-password"
+    member.host.must(f"umask 077; {stored} > stored")
+    assert "key.password" in member.host.run("palisade --password-file stored validator claim").stderr
+    member.offline = Machine(member.site, f"{member.host}-offline", member.media, networked=False)
+    member.offline.install(BINARY)
+    member.follow("joining", "Move the operator key offline")
+    assert remedy not in member.host.run("palisade doctor").stdout
+    member.sign("validator claim")
+    member.host.must("palisade tx send tx.signed --wait")
+
+
+def copy_digits(operator):
+    for name in ["digits.onnx", "samples/digit-00.npy"]:
+        shutil.copy(book.DIGITS / name, operator.media)
+
+
+def young(site):
+    """The preset `network` and the node's defaults, so there is no snapshot."""
+    ada, started = Member(site, "ada"), time.monotonic()
+    ada.variables["HASH"] = book.hash_in(ada.follow("founding", "1. Found"))
+    say(f"{ada} has founded a chain in {time.monotonic() - started:.0f} s")
+    assert book.hash_in(ada.follow("founding", "1. Found")) == ada.variables["HASH"]
+    members = [ada]
+    for name in ["bob", "cyd", "dan"]:
+        join(Member(site, name), members)
+        assert "joining_by_blocks" in members[-1].host.log()
+    assert height(ada.host) < 1_000 and ":" in ada.host.must("palisade node checkpoint")
+    copy_digits(ada)
+    pay_for_a_job(ada)
+
+    eve = Member(site, "eve")
+    join_with_interruptions(eve, members)
+    each(members, lambda it: it.host.type(f"palisade member expel {eve}"))
+    wait("the expulsion", lambda: "cannot earn: check.expelled" in eve.host.must("palisade status"))
+    members[-1].follow("joining", "Leave")
+    wait("the exit", lambda: "cannot earn: check.left" in members[-1].host.must("palisade status"))
+    move_the_key_offline(members[1])
+    book.assert_nobody_is_punished(ada.host)
+
+
+def pruned(site):
+    """The ceremony founds this chain, because `found` cannot shorten the terms for which blocks are kept."""
+    fay = book.Operator(site, "fay.example", BINARY, "1s")
+    close_tcp(fay.host)
+    book.enter([fay], book.write_rules(fay, FEW_BLOCKS))
+    book.start([fay], [fay.follow("ceremony", "3. Build the genesis")])
+    old_invitation = invitation_of(fay)
+    copy_digits(fay)
+    assert "label i64 [1] = 4" in fay.follow("ceremony", "5. Pay for a job")
+    block = max(1, int(old_invitation.split(":")[3]))
+    is_pruned = lambda: "block.pruned" in fay.host.run(f"palisade chain block {block}").stderr
+    wait("pruning", is_pruned, 900)
+
+    members, gus = [fay], Member(site, "gus")
+    assert "the invitation is too old" in gus.join(old_invitation, lambda shown: None, code=2)
+    for newcomer in [gus, Member(site, "hal"), Member(site, "ida")]:
+        join(newcomer, members)
+        assert "snapshot_found" in newcomer.host.log()
+    join_with_interruptions(MemberWithoutService(site, "jon"), members)
+    book.assert_nobody_is_punished(fay.host)
+
+
+def main(site):
+    chains = [it for it in (young, pruned) if it.__name__ in SELECTED or not SELECTED]
+    assert chains, __doc__
+    each(chains, lambda chain: chain(site) or say(f"ok: {chain.__name__}"))
+    if not SELECTED:
+        book.assert_followed(lambda page: page in book.OF_JOINING)
+    print(f"joining: {len(chains)} passed, 0 failed")
+
+
+isolated(main)
