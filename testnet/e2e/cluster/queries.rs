@@ -112,15 +112,17 @@ fn api_reports_network_state(net: &Cluster) {
     let price = client.post("/v1/jobs/estimate", br#"{"fuel_limit": 1000000}"#);
     assert_eq!(price.body["schema"], "palisade.job-price/1", "{price:?}");
 
-    let mut proposers = 0;
     for name in NAMES {
         let id = net.validator_id(name);
-        let duties = get(net, &format!("/v1/validators/{id}/duties"));
+        // The chain moves on between two requests, so each validator is asked until its turn is near.
+        let duties = poll(WAIT_TIMEOUT, || {
+            let duties = get(net, &format!("/v1/validators/{id}/duties"));
+            (!list(&duties["proposes"]).is_empty()).then_some(duties)
+        });
+        let duties = duties.unwrap_or_else(|| panic!("{name} never proposes"));
         assert_eq!((&duties["validator"], &duties["votes"]), (&id.into(), &true.into()));
         assert_eq!(list(&duties["seats"]).len(), 0, "nobody submitted a job");
-        proposers += list(&duties["proposes"]).len();
     }
-    assert!(proposers > 0, "somebody proposes one of the next heights");
     let unknown = get(net, "/v1/validators/palval1x/duties");
     assert_eq!(unknown["code"], "validator.unknown");
 }
