@@ -113,7 +113,7 @@ impl Service {
         }
         // A full disk may have left no space for the halt file.
         let is_stopping = || {
-            let status = context.node_client().and_then(|node| Ok(node.status()?));
+            let status = context.node_client().and_then(|node| node.status());
             status.is_err_and(|error| from_error(&error).code == ErrorCode::NodeStopping)
         };
         if HaltFile::read(home).is_some() || is_stopping() {
