@@ -134,7 +134,7 @@ impl Manifests {
         self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the manifest of a leased model, if it is here or arrives soon. Otherwise the search goes on.
+    /// Returns the manifest of a leased model, if it is here or arrives soon. Otherwise the search continues.
     pub(crate) async fn get_for_client(&self, state: &State, root: Digest) -> Option<Vec<u8>> {
         state.leases.get(&root)?;
         if let Some(bytes) = self.get_or_search(state, root) {
