@@ -124,7 +124,9 @@ impl Jobs {
         if view.height > self.chain.height {
             self.reports.count = 0;
         }
-        let seats = mem::take(&mut view.seats);
+        let mut seats = mem::take(&mut view.seats);
+        // A pool starts runs in the order in which it gets them.
+        seats.sort_by_key(|seat| seat.order.deadline);
         self.chain = view;
         let mut previous = mem::take(&mut self.assignments);
         for seat in seats {
@@ -348,6 +350,8 @@ impl Jobs {
             model_bytes_max: host.models.bytes_max,
             hosts: host.hosts,
             entries,
+            // The actor adds them, because the workflow has no clock.
+            times: Vec::new(),
         }));
         let count = number.saturating_add(1);
         self.reports = Reports { has_news: false, count, seen, host, ..self.reports };

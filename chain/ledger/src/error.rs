@@ -128,7 +128,7 @@ tx_errors! {
     RegistryFull { bytes: u64, free: u64 } = "model.registry_full", "the model counts {bytes} bytes, and the registry has only {free} left";
     RentTooHigh { rent: Amount, max: Amount } = "model.rent_too_high", "the rent is {rent} upal, above the limit of {max}";
 
-    BadReport = "report.malformed", "the report has too many entries or models, a number of hosts outside 1 to 256, or entries that are not in ascending order of their jobs";
+    BadReport = "report.malformed", "the report has too many entries, times or models, a number of hosts outside 1 to 256, or entries that are not in ascending order of their jobs";
     ReportAhead { seen: Height, height: Height } = "report.ahead", "a report that has seen block {seen} cannot be in block {height}";
     StaleReport = "report.stale", "the report has no effect, or a newer one was included";
     SecondReport = "report.second", "the block already has a report of this validator";

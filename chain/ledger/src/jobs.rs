@@ -36,7 +36,7 @@ use palisade_protocol::job::JobSpec;
 use palisade_protocol::limits::VALIDATORS_MAX;
 use palisade_protocol::names::MemberName;
 use palisade_protocol::params::{Lane, Prices};
-use palisade_protocol::units::{Amount, Fuel, Height};
+use palisade_protocol::units::{Amount, Fuel, Height, TimeMs};
 
 pub(crate) use lifecycle::{drop_open_seats, end_block};
 pub(crate) use loads::LoadedModels;
@@ -78,7 +78,7 @@ impl Phase {
         !matches!(self, Self::Queued | Self::Running)
     }
 
-    /// The name in the API and on the command line.
+    /// For a job that ends without an answer, this is the outcome in its statement.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -86,7 +86,7 @@ impl Phase {
             Self::Running => "running",
             Self::Final => "final",
             Self::Settled => "settled",
-            Self::Failed(_) => "failed",
+            Self::Failed(code) => code.name(),
             Self::Cancelled => "cancelled",
             Self::Expired => "expired",
             Self::Displaced => "displaced",
@@ -114,9 +114,13 @@ pub struct JobHead {
     pub load: Fuel,
     pub priority_fee: Amount,
     pub submitted: Height,
+    /// The time of that block. Like the other times of a job it is only displayed.
+    pub submitted_ms: TimeMs,
     pub place: QueuePlace,
     /// The height at which the job became final, or ended without a result.
     pub decided: Option<Height>,
+    /// The time of that block.
+    pub decided_ms: Option<TimeMs>,
     /// The height at whose end the ledger next acts on the job: its expiry, a seat's lateness or
     /// deadline, the end of the wait for trace and overdue seats, or the deletion of the record.
     pub due: Height,
@@ -142,6 +146,12 @@ impl Record for JobHead {
 }
 
 impl JobHead {
+    /// The outcome in the job's statement. Until the job is decided, it is `queued` or `running`.
+    #[must_use]
+    pub fn outcome(&self) -> &'static str {
+        self.answer.map_or(self.phase.name(), |answer| answer.outcome.name())
+    }
+
     /// The height at which the job started.
     #[must_use]
     pub fn started(&self) -> Option<Height> {

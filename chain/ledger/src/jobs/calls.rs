@@ -11,6 +11,7 @@ use palisade_protocol::digest::{Digest, JobId, ValidatorId};
 use palisade_protocol::events::{Availability, Event, JailReason};
 use palisade_protocol::job::JobSpec;
 use palisade_protocol::limits::JOB_EXPIRY_BLOCKS_MAX;
+use palisade_protocol::tx::SeatTimes;
 use palisade_protocol::units::{Amount, Height};
 use palisade_protocol::validators::ValidatorSet;
 
@@ -324,11 +325,11 @@ fn give_seats(ctx: &mut Context, job: JobId, head: &mut JobHead, call: Call, hos
     if call.is_empty() {
         return;
     }
-    let called = ctx.block.height;
+    let (called, called_ms) = (ctx.block.height, ctx.block.time_ms);
     for &(validator, stake) in &call {
         let deadline = called.plus(ctx.state.seat_blocks(&validator, head, hosts));
-        let (state, paid) = (SeatState::Open, Amount::ZERO);
-        head.seats.push(Seat { validator, stake, called, deadline, state, paid });
+        let (state, paid, times) = (SeatState::Open, Amount::ZERO, SeatTimes::default());
+        head.seats.push(Seat { validator, stake, called, called_ms, deadline, state, paid, times });
     }
     ctx.emit(Event::Called { job, validators: call.into_iter().map(|(id, _)| id).collect() });
 }

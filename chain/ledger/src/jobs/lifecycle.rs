@@ -145,6 +145,7 @@ fn make_final(
         seat.state = if is_late { SeatState::Overdue } else { SeatState::Released };
     }
     (head.phase, head.answer, head.decided) = (Phase::Final, Some(answer), Some(height));
+    head.decided_ms = Some(ctx.block.time_ms);
     head.waits_for_capacity = false;
     // A job without a trace is free, so the wait must outlast proposers with adjacent turns that omit it.
     let turns = ctx.state.starting_set().map_or(0, ValidatorSet::len);

@@ -11,7 +11,7 @@ use palisade_protocol::job::JobSpec;
 use palisade_protocol::limits::{
     FUEL_STEP, HOSTS_MAX, PADDING_STEP_BYTES, REPORT_ENTRIES_MAX, REPORT_MODELS_MAX,
 };
-use palisade_protocol::tx::{Report, ReportEntry, Statement};
+use palisade_protocol::tx::{Report, ReportEntry, SeatTimes, Statement};
 
 use super::{Attestation, Phase, SeatState, settlement};
 use crate::context::Context;
@@ -48,6 +48,7 @@ pub(crate) fn report(
 ) -> Result<(), TxError> {
     let entries = &report.entries;
     if entries.len() > REPORT_ENTRIES_MAX
+        || report.times.len() > report.times_max()
         || report.models_held.len() > REPORT_MODELS_MAX
         || report.hosts.is_some_and(|hosts| !(1..=HOSTS_MAX).contains(&hosts))
         || !entries.is_sorted_by(|a, b| a.job < b.job)
@@ -66,8 +67,9 @@ pub(crate) fn report(
         return Err(TxError::SecondReport);
     }
     let mut has_effect = false;
-    for entry in entries {
-        has_effect |= apply_entry(ctx, validator, entry, tx)?;
+    for (index, entry) in entries.iter().enumerate() {
+        let times = report.times.get(index).copied().unwrap_or_default();
+        has_effect |= apply_entry(ctx, validator, entry, times, tx)?;
     }
     // A validator can change its models and availability at will, so they must not carry many entries for free.
     if has_effect || entries.len() <= STALE_ENTRIES_USUAL {
@@ -97,6 +99,7 @@ fn apply_entry(
     ctx: &mut Context,
     validator: ValidatorId,
     &ReportEntry { job, statement }: &ReportEntry,
+    times: SeatTimes,
     tx: TxId,
 ) -> Result<bool, InvariantBroken> {
     let head = ctx.state.jobs.get(&job);
@@ -135,7 +138,7 @@ fn apply_entry(
     }
     ctx.update_job(job, |head| {
         for seat in head.seats.iter_mut().filter(|seat| seat.validator == validator) {
-            seat.state = state;
+            (seat.state, seat.times) = (state, times);
         }
         if is_first_contradiction {
             head.threshold = Threshold::Half;

@@ -12,7 +12,8 @@ use bincode::{Decode, Encode};
 use palisade_protocol::attestation::Answer;
 use palisade_protocol::digest::{Digest, ValidatorId};
 use palisade_protocol::job::{Blame, DeclineReason};
-use palisade_protocol::units::{Amount, Height};
+use palisade_protocol::tx::SeatTimes;
+use palisade_protocol::units::{Amount, Height, TimeMs};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct Seat {
@@ -21,11 +22,15 @@ pub struct Seat {
     pub stake: Amount,
     /// The height at whose end the seat was given.
     pub called: Height,
+    /// The time of that block.
+    pub called_ms: TimeMs,
     /// The last height that can include its attestation.
     pub deadline: Height,
     pub state: SeatState,
     /// What it was paid from the job's escrow.
     pub paid: Amount,
+    /// What its holder has reported when it attested or declined.
+    pub times: SeatTimes,
 }
 
 /// See the diagram of this module.
@@ -54,7 +59,7 @@ pub struct Attestation {
 
 impl Seat {
     /// Length of the encoding of an attested seat, which is the longest.
-    pub(super) const BYTES_MAX: usize = 32 + 4 * 8 + (4 + Answer::LEN + 32 + 8);
+    pub(super) const BYTES_MAX: usize = 32 + 5 * 8 + (4 + Answer::LEN + 32 + 8) + SeatTimes::LEN;
 
     #[must_use]
     pub const fn is_open(&self) -> bool {

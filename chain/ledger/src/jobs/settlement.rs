@@ -158,6 +158,7 @@ pub(super) fn end(ctx: &mut Context, job: JobId, phase: Phase) -> Result<(), Inv
     }
     let mut head = ctx.job(job)?;
     (head.phase, head.decided) = (phase, head.decided.or(Some(ctx.block.height)));
+    head.decided_ms.get_or_insert(ctx.block.time_ms);
     head.waits_for_capacity = false;
     head.due = next_visit(ctx.state.params(), &head);
     ctx.state.put_job(job, head);

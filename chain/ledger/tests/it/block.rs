@@ -115,7 +115,7 @@ fn golden_roots() {
 }
 
 const GENESIS_ROOT: &str = "0039fb108dd7e41f7a76f78cbd9f76c377dacf7d6a10ef34afcecde5af0e5e63";
-const ROOT_AFTER_JOB: &str = "44b1be9d2f7991feca059e3745590dc70a8184b1ce67776ed91078dbd2a6424d";
+const ROOT_AFTER_JOB: &str = "b78fca873199a37a976c8805bfdcbee949d4307b01c90d98921a960895bfdafa";
 
 #[test]
 fn a_chain_that_is_ahead_of_the_clock_goes_on_only_by_the_least_step() {

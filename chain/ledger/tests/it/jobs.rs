@@ -9,7 +9,7 @@ use palisade_protocol::job::{DeclineReason, JobSpec};
 use palisade_protocol::limits::REPORT_ENTRIES_MAX;
 use palisade_protocol::params::Params;
 use palisade_protocol::tx::{
-    CancelJob, HostStatus, Report, ReportEntry, Statement, TxBody, UnavailableReason,
+    CancelJob, HostStatus, Report, ReportEntry, SeatTimes, Statement, TxBody, UnavailableReason,
 };
 use palisade_protocol::units::{Amount, Fuel, Height};
 
@@ -162,6 +162,29 @@ fn statements_without_an_effect_are_refused() {
         let reveal = world.say(name, job, Statement::RevealTrace(trace(job, number)));
         assert_eq!(world.refused(reveal), TxError::StaleReport);
     }
+}
+
+#[test]
+fn reported_times_are_recorded_and_change_neither_result_nor_pay() {
+    let end_with = |times: SeatTimes| {
+        let mut world = World::new();
+        let job = world.submit_to(&["alice"]);
+        let entries = vec![ReportEntry { job, statement: attest(&world, "alice", job) }];
+        let report = Report { seen: world.height(), entries, ..Report::default() };
+        let [valid, padded] = [1, 2].map(|count| {
+            let report = Report { times: vec![times; count], ..report.clone() };
+            world.session("alice", TxBody::Report(report))
+        });
+        assert_eq!(world.refused(padded), TxError::BadReport);
+        world.try_block(&[valid]).unwrap();
+        world.run(job);
+        assert_eq!((world.phase(job), world.seat(job, "alice").times), (Phase::Settled, times));
+        let mut head = world.head(job).clone();
+        head.seats.iter_mut().for_each(|seat| seat.times = SeatTimes::default());
+        head
+    };
+    let absurd = SeatTimes { download: 1, queue: 2, load: u16::MAX, run: u16::MAX };
+    assert_eq!(end_with(absurd), end_with(SeatTimes::default()));
 }
 
 #[test]

@@ -34,6 +34,9 @@ pub struct Report {
     /// A change of the number of hosts that run the validator's seats, from 1 to
     /// [`HOSTS_MAX`](crate::limits::HOSTS_MAX). It multiplies the validator's capacity.
     pub hosts: Option<u16>,
+    /// How the seats of the first entries have spent their time, in the same order. At most
+    /// [`Self::times_max`]; the other entries count as having taken no time.
+    pub times: Vec<SeatTimes>,
 }
 
 impl Report {
@@ -42,6 +45,35 @@ impl Report {
     pub const fn sequence(&self) -> (Height, u8) {
         (self.seen, self.number)
     }
+
+    /// How many entries can have their times. Times get only the space of unused entries, so that they
+    /// never keep an attestation out of a report.
+    #[must_use]
+    pub fn times_max(&self) -> usize {
+        let unused = REPORT_ENTRIES_MAX.saturating_sub(self.entries.len());
+        unused.saturating_mul(TIMES_PER_ENTRY).min(self.entries.len())
+    }
+}
+
+/// How long a validator says that each step of its seat took, in units of [`Self::UNIT_MS`].
+///
+/// Nobody can check this, so it is only displayed. No rule and no proof may depend on it (ADR 125).
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Encode, Decode)]
+pub struct SeatTimes {
+    /// Fetching the input, and the model if the node lacked it.
+    pub download: u16,
+    /// Waiting for a worker, a sandbox slot or memory.
+    pub queue: u16,
+    /// Loading the model into memory.
+    pub load: u16,
+    pub run: u16,
+}
+
+impl SeatTimes {
+    /// Length of the encoding.
+    pub const LEN: usize = 8;
+    /// The times are public, and the exact duration of a run could reveal something about its input.
+    pub const UNIT_MS: u64 = 100;
 }
 
 /// A statement about one job in which the validator has a seat.
@@ -53,6 +85,7 @@ pub struct ReportEntry {
 
 /// Length of the longest entry: job, kind, answer and seal.
 const ENTRY_BYTES_MAX: usize = 32 + 4 + Answer::LEN + 32;
+const TIMES_PER_ENTRY: usize = ENTRY_BYTES_MAX / SeatTimes::LEN;
 const _: () = assert!(
     REPORT_ENTRIES_MAX * ENTRY_BYTES_MAX + (REPORT_MODELS_MAX + 2) * 32 + 256
         <= SIGNED_TX_BYTES_MAX

@@ -89,6 +89,7 @@ fn every_body() -> Vec<TxBody> {
             model_lost: Some(sha256(b"lost")),
             model_bytes_max: Some(3 << 30),
             hosts: Some(12),
+            times: vec![SeatTimes { download: 1, queue: 2, load: 3, run: 4 }],
         }),
         TxBody::SubmitEvidence(SubmitEvidence {
             kind: EvidenceKind::DoubleVote,
@@ -264,7 +265,7 @@ const GOLDEN_BODIES: [&str; 25] = [
     "5d63245bc45b2423afe40a99f8e072fcf7a442b108c2570a079d8f17f19edd91",
     "e299b26f3ce0e98e59b4e762f5da0533db5e0a8bed2fe13d18c8518e9ae3dc57",
     "7f6f3750182503d60efd0cb857a2fe1b026ed2b1fbefca9593fa4819cba26b2a",
-    "c72aeb1b52279e3b670447ee9348d864d6e15a4cc802b228a91aab47a5d5cd5c",
+    "dfb63d603aaf3c6d0fb51497b19a34abf782e86049c6f30469d3ce3be357b719",
     "2868c2b5ddc77a795ca277e5270128f6f0d970be3a2a1f716675a4d02ffee030",
     "47f332daa93a525c188260f212f5e686eeec176d88037cabe0cd8a7eca30786c",
     "d83efdc24e0c8b4175040f930adc579754e73b523137789b9e85edd9a4f787da",
