@@ -10,6 +10,7 @@ pub(crate) mod fetches;
 pub(crate) mod host;
 mod interface;
 pub(crate) mod metrics;
+pub mod timing;
 pub mod view;
 pub mod workflow;
 

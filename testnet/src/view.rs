@@ -13,7 +13,7 @@ use std::rc::Rc;
 use palisade_api::blocks::Block;
 use palisade_api::chain::Chain;
 use palisade_api::evidence::{Slash, SlashList};
-use palisade_api::jobs::JobState;
+use palisade_api::jobs::JobStatus;
 use palisade_api::status::{Status, SyncStatus};
 use palisade_api::validators::{AvailabilityState, Validator, ValidatorState};
 use palisade_api::{Exit, Problem};
@@ -205,20 +205,15 @@ impl<'a> LiveView<'a> {
         u64::try_from(list.evidence.iter().filter(|item| item.kind.name() == offence).count()).ok()
     }
 
-    /// Number of jobs that ended as `paid`, `refunded` or `failed`. Jobs whose blocks the node has
-    /// pruned are not counted.
-    fn jobs(&self, outcome: &str) -> Option<u64> {
-        let states: &[JobState] = match outcome {
-            "paid" => &[JobState::Settled],
-            "refunded" => &[JobState::Cancelled, JobState::Expired, JobState::Displaced],
-            _ => &[JobState::Failed],
-        };
+    /// Number of jobs with this status. Jobs whose blocks the node has pruned are not counted.
+    fn jobs(&self, status: &str) -> Option<u64> {
+        let status = JobStatus::from_name(status)?;
         let mut count = 0;
         let mut after = None;
         loop {
             let page =
-                self.ask_any(&format!("jobs after {after:?}"), |api| api.jobs(100, after))?;
-            count += page.jobs.iter().filter(|job| states.contains(&job.state)).count();
+                self.ask_any(&format!("jobs after {after:?}"), |api| api.jobs(100, after, None))?;
+            count += page.jobs.iter().filter(|job| job.status == status).count();
             match page.after {
                 None => return u64::try_from(count).ok(),
                 last => after = last,
@@ -486,7 +481,9 @@ mod tests {
             id: JobId::ZERO,
             height: Height(9),
             client: Address([1; 20]),
-            state: JobState::Settled,
+            status: JobStatus::Succeeded,
+            waiting_for: None,
+            payment: palisade_api::jobs::PaymentState::Settled,
             reason: None,
             answer: None,
             contested: false,
@@ -506,6 +503,8 @@ mod tests {
             fee: Amount(0),
             burned: Amount(0),
             inclusion_height: Height(1),
+            inclusion_time_ms: palisade_protocol::units::TimeMs::ZERO,
+            phases: None,
             expiry: Height(9),
             end_height: Some(Height(5)),
             seats: Vec::new(),
@@ -522,7 +521,7 @@ mod tests {
             serde_json::to_string(&page).unwrap()
         });
         let nodes = [("alice", url.as_str(), NodeState::Running)];
-        let text = "jobs(paid) == 2 && jobs(failed) == 0";
+        let text = "jobs(succeeded) == 2 && jobs(failed) == 0";
         assert_eq!(evaluate_on(&nodes, text), Truth::True);
     }
 

@@ -16,7 +16,7 @@ use crate::blob_fetch::Artifact;
 use crate::catalogue::{DomainEvents, JobsMessage};
 use crate::jobs::effects::JobsEffects;
 use crate::jobs::host::Host;
-use crate::jobs::view::ChainView;
+use crate::jobs::view::{ChainView, seat_outcome, urgent_seats};
 use crate::jobs::workflow::{Input, Jobs};
 use crate::mailbox::Receive;
 use crate::snapshot::ChainSnapshot;
@@ -47,17 +47,19 @@ impl JobsActor {
         let state = &snapshot.state;
         let stored = self.effects.submitter.storage.blobs().held_models();
         let length = |root: &Digest| Some((*root, state.leases.get(root)?.model.file_bytes));
+        let own = self.effects.submitter.keys.serving_validator(state);
         self.host.backend.require(Requirements {
             conformance: state.governance().conformance,
             models: stored.iter().filter_map(length).collect(),
+            urgent: own.map(|own| urgent_seats(state, &own)).unwrap_or_default(),
         });
-        let own = self.effects.submitter.keys.serving_validator(state);
         let view = own.map(|own| self.view(state, own, &stored));
         let starts = view.iter().flat_map(|view| &view.seats).map(|seat| seat.started);
         let oldest_open = starts.min().unwrap_or(snapshot.height.next());
         self.effects.submitter.storage.keep_attestations_from(oldest_open);
         self.effects.set_snapshot(snapshot);
         if let Some(view) = view {
+            self.effects.clocks.follow(&view.seats);
             self.read_host();
             self.step(Input::Committed(Box::new(view)));
         }
@@ -106,6 +108,10 @@ impl JobsActor {
         let submitter = &self.effects.submitter;
         let own = submitter.keys.validator(&committed.snapshot.state);
         self.effects.metrics.count_events(&committed, own);
+        let outcome = |event| seat_outcome(&committed.snapshot.state, &own?, event);
+        for (job, outcome) in committed.events.iter().filter_map(outcome) {
+            self.host.backend.recorded(job, outcome);
+        }
         // The seats of an outdated state are not worth a fetch or a run.
         let is_newest = submitter.snapshots.borrow().height == committed.height;
         if is_newest && !self.effects.is_far_behind(&committed.snapshot) {
@@ -129,7 +135,10 @@ impl Receive for JobsActor {
                 return self.model_stored(root);
             }
             JobsMessage::Fetched { artifact, held } => Input::Fetched { artifact, held },
-            JobsMessage::RunStarted(job) => Input::RunStarted(job),
+            JobsMessage::RunStarted(job) => {
+                self.effects.clocks.run_started(job);
+                Input::RunStarted(job)
+            }
             JobsMessage::RunEnded { job, end } => Input::RunEnded { job, end },
             JobsMessage::Stored { job, attested } => Input::Stored { job, attested },
             JobsMessage::ReportDue => Input::ReportDue,

@@ -17,6 +17,7 @@ use crate::blob_fetch::{Artifact, Inputs};
 use crate::catalogue::JobsMessage;
 use crate::jobs::fetches::FetchRequests;
 use crate::jobs::metrics::JobsMetrics;
+use crate::jobs::timing::SeatClocks;
 use crate::jobs::workflow::{Input, Intent};
 use crate::mailbox::Outbox;
 use crate::snapshot::ChainSnapshot;
@@ -37,6 +38,7 @@ pub(crate) struct JobsEffects {
     pub(crate) timers: Timers<TimerKey>,
     pub(crate) net: NetHandle,
     pub(crate) metrics: JobsMetrics,
+    pub(crate) clocks: SeatClocks,
     /// The newest state that the workflow has seen.
     pub(crate) snapshot: Arc<ChainSnapshot>,
 }
@@ -73,10 +75,15 @@ impl JobsEffects {
             }
             Intent::Fetch(artifact) => self.fetches.fetch(artifact),
             Intent::CancelFetch(artifact) => self.fetches.cancel(artifact),
-            Intent::Run(order) => self.backend.run(order),
+            Intent::Run(order) => {
+                self.clocks.downloaded(order.job);
+                self.backend.run(order);
+            }
             Intent::Stop(job) => self.backend.stop(job),
             Intent::Store { job, client, started, result } => {
-                let SeatResult { answer, trace, output } = self.falsified(&job, *result);
+                let SeatResult { answer, trace, output, times } = self.falsified(&job, *result);
+                self.clocks.run_ended(job, times);
+                self.metrics.count_requests(&output);
                 let attestation = Attestation { job, started, client, answer, trace };
                 return self.ask_storage(job, |reply| {
                     storage.store_attestation(attestation, output, reply)
@@ -121,14 +128,14 @@ impl JobsEffects {
     }
 
     /// Submits a report unless the node is far behind. The workflow repeats it.
-    fn submit(&self, report: Report) {
+    fn submit(&mut self, report: Report) {
         let snapshot = &self.snapshot;
         let report = match self.submitter.byzantine.at(snapshot.height.next()) {
             Some((profile, context)) => profile.report(report, &snapshot.state, context),
             None => Some(report),
         };
-        if let Some(report) = report.filter(|_| !self.is_far_behind(snapshot)) {
-            self.metrics.reports.inc();
+        if let Some(mut report) = report.filter(|_| !self.is_far_behind(snapshot)) {
+            self.clocks.add_to(&mut report);
             self.submitter.submit(TxBody::Report(report), snapshot.height);
         }
     }

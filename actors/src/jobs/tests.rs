@@ -5,7 +5,7 @@ mod availability;
 mod reports;
 mod seats;
 
-use palisade_executor::{RunOrder, SeatResult};
+use palisade_executor::{RunOrder, RunTimes, SeatResult};
 use palisade_protocol::attestation::{Answer, Trace};
 use palisade_protocol::digest::{Address, Digest, JobId, ValidatorId, sha256};
 use palisade_protocol::engine::ENGINE_ONNX;
@@ -83,7 +83,7 @@ fn result(output: &[u8]) -> SeatResult {
         fuel: Fuel(1),
         trace_hash: trace.hash(),
     };
-    SeatResult { answer, trace, output: output.to_vec() }
+    SeatResult { answer, trace, output: output.to_vec(), times: RunTimes::default() }
 }
 
 fn stored(number: u16, output: &[u8]) -> Input {

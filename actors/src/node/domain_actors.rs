@@ -24,6 +24,7 @@ use crate::feed::{EventFeed, HeightEvents};
 use crate::jobs::actor::JobsActor;
 use crate::jobs::effects::JobsEffects;
 use crate::jobs::fetches::FetchRequests;
+use crate::jobs::timing::SeatClocks;
 use crate::jobs::workflow::Jobs;
 use crate::staking::actor::StakingActor;
 use crate::staking::effects::StakingEffects;
@@ -88,6 +89,7 @@ pub(super) fn jobs(node: &Node, startup: &Startup) -> JobsActor {
             timers: startup.timers.clone(),
             net: node.net.clone(),
             metrics: startup.metrics.jobs.clone(),
+            clocks: SeatClocks::default(),
             snapshot: startup.snapshot.clone(),
         },
         host: node.host.clone(),
@@ -117,7 +119,6 @@ pub(super) fn evidence(node: &Node, startup: &Startup) -> EvidenceActor {
             own: node.actors.evidence.clone(),
             audit: node.audit.clone(),
             supervisor: node.supervisor.clone(),
-            metrics: startup.metrics.evidence.clone(),
             height: startup.snapshot.height,
             stored: BTreeSet::new(),
         },

@@ -4,7 +4,7 @@
 use std::io::Read;
 use std::sync::{Arc, Condvar, Mutex};
 
-use palisade_executor::{Capacity, Engine, RunEnd, RunSlot, SeatResult, SeatWork};
+use palisade_executor::{Capacity, Engine, RunEnd, RunSlot, RunTimes, SeatResult, SeatWork};
 use palisade_protocol::attestation::{Answer, TraceHasher};
 use palisade_protocol::job::{DeclineReason, JobSecret, Outcome};
 use palisade_protocol::job_files::{ResponseRecord, encode_output, root_of_output};
@@ -101,10 +101,9 @@ impl RunSlot for FakeSlot {
             trace_hash: trace.hash(),
         };
         RunEnd {
-            result: Ok(SeatResult { answer, trace, output }),
+            result: Ok(SeatResult { answer, trace, output, times: RunTimes::default() }),
             outcome: "exited",
             tier: "fake".to_owned(),
-            wall_seconds: 0.001,
             setup_seconds: 0.001,
             peak_memory_bytes: 1,
         }

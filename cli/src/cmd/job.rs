@@ -14,9 +14,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use clap::Subcommand;
-use palisade_api::amount::format_pal;
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use palisade_api::events::Event;
-use palisade_api::jobs::{Job, JobState};
+use palisade_api::jobs::{Job, JobStatus, PaymentState};
 use palisade_api::{ErrorCode, Exit, Problem};
 use palisade_protocol::digest::{JobId, ValidatorId};
 use palisade_protocol::statement::Statement;
@@ -58,18 +58,29 @@ pub(crate) enum JobCommand {
         #[command(flatten)]
         save: SaveArgs,
     },
-    /// Show state, seats and payments of a job, and whether they are proven.
+    /// Show status, seats and payments of a job, and whether they are proven.
     Show(JobArg),
     /// List jobs, newest first, as the node reports them.
     List {
         /// Maximum number of jobs, up to 100.
         #[arg(long, default_value_t = 20)]
         limit: u8,
+        /// Only jobs with this status. One call searches 500 jobs.
+        #[arg(long, value_parser = status_parser())]
+        status: Option<JobStatus>,
+        /// Only jobs that are older than this one, given by its full id.
+        #[arg(long, value_name = "JOB")]
+        after: Option<JobId>,
     },
     /// Show a job's timeline: who ran it, their answers and payments, and what it waits for.
     Explain(JobArg),
     /// Cancel a queued job, unless it is the next to start.
     Cancel(JobArg),
+}
+
+fn status_parser() -> impl TypedValueParser<Value = JobStatus> {
+    PossibleValuesParser::new(JobStatus::ALL.iter().map(|status| status.name()))
+        .try_map(|name| JobStatus::from_name(&name).ok_or("unknown status"))
 }
 
 /// Argument of commands about one job.
@@ -137,7 +148,18 @@ pub(crate) fn run(context: &Context, command: &JobCommand) -> Result<Exit> {
             context.output.document(&job, || job.to_text(&job.fetch_false_seals(&node)));
             Ok(Exit::Ok)
         }
-        JobCommand::List { limit } => list(context, &node, *limit),
+        JobCommand::List { limit, status, after } => {
+            let list = node.transport.jobs(*limit, *after, *status)?;
+            context.note_pruning(list.covers);
+            context.output.document(&list, || text::format_list(&list.jobs));
+            if let Some(last) = list.after {
+                let filter = status.map(|status| format!(" --status {status}")).unwrap_or_default();
+                context
+                    .output
+                    .progress(&format!("older: palisade job list{filter} --after {last}"));
+            }
+            Ok(Exit::Ok)
+        }
         JobCommand::Explain(job) => explain(context, &node, job),
         JobCommand::Cancel(job) => cancel(context, &node, job),
     }
@@ -205,7 +227,7 @@ impl JobArg {
 struct ShownJob {
     #[serde(flatten)]
     job: Job,
-    /// Whether its statement proves its state, answer, attesters and cost.
+    /// Whether its statement proves its status, answer, attesters and cost.
     verified: bool,
     /// Absent unless it is verified.
     #[serde(flatten)]
@@ -230,7 +252,8 @@ impl ShownJob {
     /// Without the job's events, which a node may lack, such a seat is only shown as not paid.
     fn fetch_false_seals(&self, node: &NodeClient) -> Vec<ValidatorId> {
         let job = &self.job;
-        let is_unpaid = job.state == JobState::Settled
+        let is_unpaid = job.payment == PaymentState::Settled
+            && job.answer.is_some()
             && job.seats.iter().any(|seat| seat.answer == job.answer && seat.paid.0 == 0);
         let events = is_unpaid.then(|| node.transport.job_events(&job.id).ok()).flatten();
         events.map_or_else(Vec::new, |list| false_seals(job, &list.events))
@@ -248,21 +271,6 @@ impl ShownJob {
     }
 }
 
-fn list(context: &Context, node: &NodeClient, limit: u8) -> Result<Exit> {
-    let list = node.transport.jobs(limit, None)?;
-    context.note_pruning(list.covers);
-    let line = |job: &Job| {
-        let outcome = job.answer.map_or("", |answer| answer.outcome.name());
-        let cost = job.cost.map(|cost| format_pal(cost.0)).unwrap_or_default();
-        format!("{}  {:<10} {outcome:<16} {cost}", job.id, job.state).trim_end().to_owned()
-    };
-    let lines: Vec<String> = list.jobs.iter().map(line).collect();
-    context
-        .output
-        .document(&list, || if lines.is_empty() { "none".to_owned() } else { lines.join("\n") });
-    Ok(Exit::Ok)
-}
-
 /// The output of `job explain`. The events are never verified.
 #[derive(Serialize)]
 struct ExplainDocument {
@@ -278,7 +286,8 @@ fn explain(context: &Context, node: &NodeClient, job: &JobArg) -> Result<Exit> {
     context.output.document(&document, || {
         let story = story::tell(&document.job.job, &document.events);
         let job = document.job.to_text(&false_seals(&document.job.job, &document.events));
-        format!("{job}\n\n  height  what happened, as the node says\n{story}")
+        let time = document.job.job.phases.map(story::time).unwrap_or_default();
+        format!("{job}\n\n  height  what happened, as the node says\n{story}{time}")
     });
     Ok(Exit::Ok)
 }

@@ -11,6 +11,7 @@ use palisade_protocol::statement::Statement;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::phases::Phases;
 use crate::wire::{self, schema_tag};
 
 schema_tag!(CertifiedStatementSchema = "palisade.statement/1");
@@ -31,6 +32,10 @@ pub struct CertifiedStatement {
     #[serde(with = "wire")]
     #[schema(value_type = wire::Hex)]
     pub light_block: LightBlock,
+    /// Not covered by the proof. Null once the job's record has left the chain's state.
+    #[serde(deserialize_with = "Option::deserialize")]
+    #[schema(required)]
+    pub phases: Option<Phases>,
 }
 
 schema_tag!(LightBlockSchema = "palisade.light-block/1");

@@ -1,15 +1,19 @@
-//! Jobs: their state, seats, payments and events, and the estimate of their price.
+//! Jobs: their status, seats, payments and events, and the estimate of their price.
+
+mod status;
 
 use palisade_protocol::attestation;
 use palisade_protocol::digest::{Address, Digest, JobId, ValidatorId};
 use palisade_protocol::job::{DeclineReason, Outcome};
 use palisade_protocol::params::Lane;
-use palisade_protocol::units::{Amount, Fuel, Height};
+use palisade_protocol::units::{Amount, Fuel, Height, TimeMs};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+pub use self::status::{FailureReason, JobStatus, PaymentState};
 use crate::events::Event;
 use crate::named;
+use crate::phases::Phases;
 use crate::txs::Heights;
 use crate::wire::{self, names, schema_tag};
 
@@ -17,34 +21,6 @@ schema_tag!(JobSchema = "palisade.job/1");
 schema_tag!(JobListSchema = "palisade.jobs/1");
 schema_tag!(JobEventsSchema = "palisade.job-events/1");
 schema_tag!(JobPriceSchema = "palisade.job-price/1");
-
-names! {
-    /// `final`: the job has its result, and its seats wait for their pay. `settled` follows it. Only these two have a result.
-    pub enum JobState {
-        Queued = "queued",
-        Running = "running",
-        Final = "final",
-        Settled = "settled",
-        Failed = "failed",
-        Cancelled = "cancelled",
-        Expired = "expired",
-        Displaced = "displaced",
-    }
-}
-
-impl JobState {
-    /// Whether the job has its result or will never get one. It can be proven a block later.
-    #[must_use]
-    pub const fn is_decided(self) -> bool {
-        !matches!(self, Self::Queued | Self::Running)
-    }
-
-    /// Whether the job has a final answer.
-    #[must_use]
-    pub const fn has_result(self) -> bool {
-        matches!(self, Self::Final | Self::Settled)
-    }
-}
 
 names! {
     /// `missed`: silent for too long, or its seal was false. `dropped`: its holder attested a wrong result of another job. `overdue`: late when the job became final, and silent since. `released`: no longer needed.
@@ -69,7 +45,7 @@ pub struct Answer {
     #[serde(with = "wire")]
     #[schema(value_type = wire::Hash)]
     pub result_root: Digest,
-    /// Length of the output, padded to a multiple of 256; 0 unless the outcome is `ok`.
+    /// Length of the output, padded to a multiple of 256; 0 if there is none.
     pub output_bytes: u32,
     /// Fuel that the run used, rounded up to a multiple of 100000.
     #[serde(with = "wire")]
@@ -103,12 +79,16 @@ pub struct Job {
     #[serde(with = "wire")]
     #[schema(value_type = wire::Address)]
     pub client: Address,
-    pub state: JobState,
-    /// What the job waits for, or why it ended without a result. For `failed` jobs a code:
-    /// `input_missing`, `run_aborted`, `not_attested` or `upgrade`.
+    pub status: JobStatus,
+    /// Null unless the job has failed.
     #[serde(deserialize_with = "Option::deserialize")]
     #[schema(required)]
-    pub reason: Option<String>,
+    pub reason: Option<FailureReason>,
+    /// Why a queued or running job has not finished yet, in words.
+    #[serde(deserialize_with = "Option::deserialize")]
+    #[schema(required)]
+    pub waiting_for: Option<String>,
+    pub payment: PaymentState,
     /// The final answer.
     #[serde(deserialize_with = "Option::deserialize")]
     #[schema(required)]
@@ -173,14 +153,22 @@ pub struct Job {
     #[serde(with = "wire")]
     #[schema(value_type = u64)]
     pub inclusion_height: Height,
+    /// The time of that block, in milliseconds since 1970.
+    #[serde(with = "wire")]
+    #[schema(value_type = u64)]
+    pub inclusion_time_ms: TimeMs,
     /// The last height at which the job may start, or become the next to start in its lane.
     #[serde(with = "wire")]
     #[schema(value_type = u64)]
     pub expiry: Height,
-    /// Height at which the job became final, or ended without a result.
+    /// Height at which the job succeeded or failed.
     #[serde(with = "wire")]
     #[schema(required, value_type = Option<u64>)]
     pub end_height: Option<Height>,
+    /// Null while the job is queued or running.
+    #[serde(deserialize_with = "Option::deserialize")]
+    #[schema(required)]
+    pub phases: Option<Phases>,
     /// In the order of their calls.
     pub seats: Vec<Seat>,
 }

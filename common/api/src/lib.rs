@@ -35,6 +35,7 @@ pub mod models;
 mod named;
 pub mod network;
 pub mod openapi;
+pub mod phases;
 pub mod pool;
 mod printable;
 mod problem;

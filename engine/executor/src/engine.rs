@@ -13,7 +13,7 @@ use palisade_protocol::units::Fuel;
 use palisade_sandbox::{CancelToken, SharedFile};
 
 use crate::capacity::{Allowance, Capacity};
-use crate::seat::{Attempt, RunOrder, SeatResult};
+use crate::seat::{Attempt, RunOrder, RunTimes, SeatResult};
 
 /// A [`RunOrder`] with its model and input. The files match the hashes in their manifests.
 #[derive(Clone)]
@@ -44,7 +44,6 @@ pub struct RunEnd {
     pub outcome: &'static str,
     /// Name of the sandbox tier (level of isolation); empty if no process was started.
     pub tier: String,
-    pub wall_seconds: f64,
     /// Time from the request to the sandbox until the sandboxed program starts.
     pub setup_seconds: f64,
     pub peak_memory_bytes: u64,
@@ -65,7 +64,7 @@ impl RunEnd {
             fuel: Fuel(0),
             trace_hash: trace.hash(),
         };
-        let result = SeatResult { answer, trace, output: Vec::new() };
+        let result = SeatResult { answer, trace, output: Vec::new(), times: RunTimes::default() };
         // Labelled "exited" like a normal run, because the alert on killed runs counts all other labels.
         Self::without_run(Ok(result), "exited")
     }
@@ -78,14 +77,7 @@ impl RunEnd {
     }
 
     const fn without_run(result: Result<SeatResult, DeclineReason>, outcome: &'static str) -> Self {
-        Self {
-            result,
-            outcome,
-            tier: String::new(),
-            wall_seconds: 0.0,
-            setup_seconds: 0.0,
-            peak_memory_bytes: 0,
-        }
+        Self { result, outcome, tier: String::new(), setup_seconds: 0.0, peak_memory_bytes: 0 }
     }
 }
 

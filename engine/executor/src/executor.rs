@@ -4,6 +4,7 @@
 mod metrics;
 mod reservations;
 mod slots;
+mod timing;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,10 +18,11 @@ pub use self::metrics::ExecutorMetrics;
 use self::reservations::Reservations;
 use self::slots::Slots;
 pub use self::slots::{SlotFiles, TaskEnd};
+use self::timing::Timing;
 use crate::capacity::{Allowance, Capacity};
 use crate::engine::{Engine, RunEnd};
 use crate::run_limits;
-use crate::seat::{Attempt, ModelKey, RunOrder, SeatResult};
+use crate::seat::{Attempt, ModelKey, ModelUse, RunOrder, SeatResult};
 use crate::workflow::{Input, Intent, Scheduler};
 
 /// How the sandboxes of a host divide the memory that its loaded models leave.
@@ -56,6 +58,7 @@ pub struct Executor {
     runs: BTreeMap<JobId, (Box<RunOrder>, Attempt)>,
     /// Only with [`MemoryPolicy::Reserve`].
     reservations: Option<Reservations<Task>>,
+    timing: Timing,
     metrics: ExecutorMetrics,
 }
 
@@ -87,22 +90,31 @@ impl Executor {
             models: BTreeMap::new(),
             runs: BTreeMap::new(),
             reservations: (policy == MemoryPolicy::Reserve).then(|| Reservations::new(shares)),
+            timing: Timing::default(),
             metrics,
         })
     }
 
     /// Queues a run, whose model and input the [`SlotFiles`] have.
     pub fn run(&mut self, order: Box<RunOrder>) -> Vec<Progress> {
+        self.timing.queued(&order);
         self.step(Input::Run(order))
     }
 
     /// Like [`Self::run`], but the job gets only a trial.
     pub fn try_briefly(&mut self, order: Box<RunOrder>) -> Vec<Progress> {
+        self.timing.queued(&order);
         self.step(Input::Try(order))
+    }
+
+    /// Loads a model that the [`SlotFiles`] have, unless a loader is busy or it would push out another one.
+    pub fn preload(&mut self, usage: ModelUse) {
+        self.step(Input::Preload(usage));
     }
 
     /// Stops a run. Its end is not reported.
     pub fn stop(&mut self, job: JobId) -> Vec<Progress> {
+        self.timing.remove(&job);
         self.step(Input::Stop(job))
     }
 
@@ -122,6 +134,7 @@ impl Executor {
         }
         let input = match end {
             TaskEnd::Load { model, end } => {
+                self.timing.load_ended(model);
                 Input::LoadEnded { model, end: self.load_ended(model, end) }
             }
             TaskEnd::Run { job, end } => {
@@ -179,7 +192,11 @@ impl Executor {
                         killed_while_waiting = Some(job);
                     }
                 }
-                Intent::Report { job, end } => progress.push(Progress::Ended { job, end }),
+                Intent::Report { job, end } => {
+                    let times = self.timing.remove(&job);
+                    let end = end.map(|result| Box::new(SeatResult { times, ..*result }));
+                    progress.push(Progress::Ended { job, end });
+                }
             }
         }
         if let Some(job) = killed_while_waiting {
@@ -215,6 +232,7 @@ impl Executor {
     }
 
     fn start_task(&mut self, task: Task, reserved_bytes: u64) {
+        self.timing.started(task);
         match task {
             Task::Load(model) => {
                 let free_bytes =
@@ -297,6 +315,7 @@ mod tests {
     use palisade_protocol::units::Fuel;
 
     use super::*;
+    use crate::seat::RunTimes;
 
     #[test]
     fn only_abnormal_ends_are_audited() {
@@ -317,7 +336,8 @@ mod tests {
             fuel: Fuel(0),
             trace_hash: trace.hash(),
         };
-        run.result = Ok(SeatResult { answer, trace, output: Vec::new() });
+        run.result =
+            Ok(SeatResult { answer, trace, output: Vec::new(), times: RunTimes::default() });
         assert_eq!(abnormal_end(&run), None);
     }
 }

@@ -32,7 +32,9 @@ mod sandboxed;
 mod seat;
 pub mod workflow;
 
-pub use backend::{Backend, NodeLink, Offer, POOL_TIER, Pool, Requirements, StoredFile};
+pub use backend::{
+    Backend, NodeLink, Offer, POOL_TIER, Pool, Requirements, SeatOutcome, StoredFile,
+};
 pub use capacity::{Allowance, Capacity};
 pub use engine::{
     ClosedEngine, DigestFault, Engine, EngineStatus, RunEnd, RunSlot, SeatWork, VectorResults,
@@ -41,9 +43,10 @@ pub use engine::{
 pub use executor::{
     Executor, ExecutorMetrics, MemoryPolicy, Progress, SlotFiles, TaskEnd, abnormal_end,
 };
+pub use palisade_runner::{RequestError, request_errors};
 pub use run_limits::{Speed, fuel_limit_for, load_limits};
 pub use sandboxed::{
     EXIT_HOST_FAILED, LOADER_MODE, RUNNER_MODE, Resources, Runner, SLOTS_MIN, SandboxEngine,
     sandboxes,
 };
-pub use seat::{Attempt, ModelKey, RunOrder, SeatResult};
+pub use seat::{Attempt, ModelKey, ModelUse, RunOrder, RunTimes, SeatResult};

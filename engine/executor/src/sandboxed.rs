@@ -315,7 +315,6 @@ impl RunSlot for SandboxSlot {
             result,
             outcome: outcome.label(),
             tier: run.tier.to_string(),
-            wall_seconds: run.usage.wall.as_secs_f64(),
             setup_seconds: run.setup.as_secs_f64(),
             peak_memory_bytes: run.usage.peak_memory_bytes,
         }

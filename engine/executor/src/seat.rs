@@ -26,7 +26,7 @@ pub struct RunOrder {
 }
 
 /// A model as one engine loads it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, bincode::Encode, bincode::Decode)]
 pub struct ModelKey {
     pub engine: u16,
     pub root: Digest,
@@ -40,6 +40,25 @@ impl ModelKey {
     }
 }
 
+/// How a job has used a model: what a host needs to know to load it ahead of the next one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, bincode::Encode, bincode::Decode)]
+pub struct ModelUse {
+    pub model: ModelKey,
+    pub file_bytes: u64,
+    pub lane: Lane,
+    /// See [`RunOrder::model_memory`].
+    pub model_memory: u64,
+}
+
+impl ModelUse {
+    /// The model and the lane of an order.
+    #[must_use]
+    pub fn of(order: &RunOrder) -> Self {
+        let (model, file_bytes) = (ModelKey::of(&order.spec), order.spec.model.file_bytes);
+        Self { model, file_bytes, lane: order.lane, model_memory: order.model_memory }
+    }
+}
+
 /// How much processor time a run gets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Attempt {
@@ -49,14 +68,25 @@ pub enum Attempt {
     Full,
 }
 
+/// How long a host has worked on a job. For the rest of its time there, the job was queued.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, bincode::Encode, bincode::Decode)]
+pub struct RunTimes {
+    /// For how long the job waited while its model was being loaded.
+    pub load_ms: u32,
+    /// Of the attempt that gave the result.
+    pub run_ms: u32,
+}
+
 /// Result of running a seat's model.
 #[derive(Clone, PartialEq, Eq)]
 pub struct SeatResult {
     pub answer: Answer,
     /// Secret until the job is final.
     pub trace: Trace,
-    /// The output blob, which only the client may read. Empty unless the outcome is `Ok`.
+    /// The output blob, which only the client may read. Empty if the outcome has none.
     pub output: Vec<u8>,
+    /// The [`Executor`](crate::Executor) measures them, so an engine leaves them at zero.
+    pub times: RunTimes,
 }
 
 impl fmt::Debug for SeatResult {

@@ -6,7 +6,9 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use palisade_actors::jobs::timing::phases_of;
 use palisade_api::history::{CertifiedStatement, CertifiedStatementSchema};
+use palisade_api::phases::Phases;
 use palisade_api::{ErrorCode, Problem};
 use palisade_protocol::digest::JobId;
 use palisade_protocol::history::StatementPath;
@@ -31,7 +33,7 @@ struct CertifiedResults {
 }
 
 impl CertifiedResults {
-    fn of_job(&self, job: JobId) -> Option<CertifiedStatement> {
+    fn of_job(&self, job: JobId, phases: Option<Phases>) -> Option<CertifiedStatement> {
         let BlockResults { block, before, statements, .. } = &self.results;
         let position = statements.binary_search_by_key(&job, |statement| statement.job).ok()?;
         Some(CertifiedStatement {
@@ -39,6 +41,7 @@ impl CertifiedResults {
             statement: statements.get(position)?.clone(),
             path: StatementPath::new(&self.tree, u64::try_from(position).ok()?, *block, before)?,
             light_block: self.light_block.clone(),
+            phases,
         })
     }
 }
@@ -76,7 +79,8 @@ impl History {
         let not_decided = || Problem::new(ErrorCode::JobNotDecided, job);
         let decided = self.decided_at(job).await?.ok_or_else(not_decided)?;
         self.wait_for_block(|snapshot| snapshot.height > decided).await.ok_or_else(not_decided)?;
-        self.certified_results(decided).await?.of_job(job).ok_or_else(|| {
+        let phases = self.snapshot().state.jobs.get(&job).and_then(phases_of);
+        self.certified_results(decided).await?.of_job(job, phases).ok_or_else(|| {
             Problem::new(ErrorCode::Internal, format!("block {decided} has no statement of {job}"))
         })
     }

@@ -5,36 +5,59 @@ use maud::{Markup, html};
 use palisade_api::events::{
     EscrowEvent, Event, EventFields, ExecutionEvent, JobEvent, StakingEvent,
 };
-use palisade_api::jobs::{Job, JobList, JobState};
+use palisade_api::jobs::{Job, JobList, JobStatus};
+use palisade_api::phases::format_seconds;
 use palisade_protocol::units::ByteLen;
 
 use super::chart::Meter;
-use super::format::{Format as _, FullId, Id, State};
+use super::format::{Elapsed, Format as _, FullId, Id, State};
 use super::names::Names;
 use super::scale::Fraction;
 use super::table::{Cell, cell, fields, next_page_link, pruning_note, table, tile, tiles};
 use super::timeline::{self, is_final_without_half, seat_state, tally, threshold};
 
-/// Renders one page of the job list.
-pub(crate) fn list(list: &JobList, names: &Names) -> Markup {
+/// Renders one page of the job list, which has only jobs with the status `filter` if there is one.
+pub(crate) fn list(list: &JobList, filter: Option<JobStatus>, names: &Names) -> Markup {
     let rows = list.jobs.iter().map(|job| {
         [
             cell("job", job.id),
+            cell("status", status(job)),
             cell("model", names.model(job.model_root)),
-            cell("state", State(job.state.name())),
-            cell("attested stake", attested_share(job)),
             cell("client", names.account(job.client)),
+            cell("submitted", job.inclusion_time_ms),
+            cell("duration", job.phases.as_ref().map(|phases| Elapsed(phases.total_ms()))),
             cell("cost", job.cost),
-            cell("included", job.inclusion_height),
-            cell("ended", job.end_height),
         ]
     });
+    let empty = match (filter, list.after) {
+        (None, _) => none_yet(),
+        (Some(status), None) => html! { "No " (status) " job." },
+        (Some(status), Some(_)) => {
+            html! { "No " (status) " job so far. “More” searches older ones." }
+        }
+    };
+    let query = filter.map(|status| format!("&status={status}")).unwrap_or_default();
+    let current = |status| (status == filter).then_some("true");
     html! {
         section {
-            (table("job-rows", rows, none_yet()))
-            (next_page_link(list.after))
+            nav #filter aria-label="Status" {
+                a href="/jobs" aria-current=[current(None)] { "all" }
+                @for &status in JobStatus::ALL {
+                    a href={ "/jobs?status=" (status) } aria-current=[current(Some(status))] { (status) }
+                }
+            }
+            (table("job-rows", rows, empty))
+            (next_page_link(list.after.map(|id| format!("{id}{query}"))))
             (pruning_note(list.covers))
         }
+    }
+}
+
+/// The status of a job, with the reason if it has failed.
+pub(super) fn status(job: &Job) -> Markup {
+    html! {
+        (State(job.status.name()).format())
+        @if let Some(reason) = job.reason { " " small title=(reason.meaning()) { (reason) } }
     }
 }
 
@@ -50,24 +73,17 @@ pub(super) fn none_yet() -> Markup {
     }
 }
 
-/// The attested stake against the threshold; `None` before the job starts.
-pub(super) fn attested_share(job: &Job) -> Option<Meter> {
-    let value = Fraction::of(job.attested_stake.0, job.total_stake.0);
-    (!job.seats.is_empty()).then(|| Meter { value, threshold: Some(threshold(job)) })
-}
-
 /// Renders one job with its events.
 pub(crate) fn show(job: &Job, events: &[Event], names: &Names) -> Markup {
     html! {
         (FullId(job.id).format())
         (summary(job, names))
+        section #time { h2 { "Time" } (time(job)) }
         section {
             h2 { "Timeline" }
             p #support { (support(job)) }
             div #timeline {
-                @if job.state == JobState::Displaced {
-                    p { "A job that ranked higher took its place in the full queue. Its escrow was refunded." }
-                } @else if job.seats.is_empty() {
+                @if job.seats.is_empty() {
                     p { "No validator was called." }
                 } @else {
                     (timeline::show(job, events, names))
@@ -83,6 +99,7 @@ pub(crate) fn show(job: &Job, events: &[Event], names: &Names) -> Markup {
             section #escrow {
                 h2 { "Escrow" }
                 (fields(&[
+                    cell("payment", job.payment.name()),
                     cell("locked", job.locked),
                     cell("of it, priority fee", job.priority_fee),
                     cell("paid", job.paid),
@@ -101,10 +118,28 @@ pub(crate) fn show(job: &Job, events: &[Event], names: &Names) -> Markup {
     }
 }
 
+/// How long the job took, and in which phases.
+fn time(job: &Job) -> Markup {
+    let Some(phases) = job.phases else {
+        return html! { p { "The phases are shown when the job has ended." } };
+    };
+    let rows = phases.each().into_iter().map(|(name, ms)| {
+        let share = Meter { value: Fraction::of(ms, phases.total_ms()), threshold: None };
+        [cell("phase", name), cell("time", format_seconds(ms)), cell("share", share)]
+    });
+    html! {
+        p {
+            "The job took " (format_seconds(phases.total_ms())) " from its inclusion to its end. "
+            "By its validators' figures, the longest phase was " b #longest { (phases.longest()) } "."
+        }
+        (table("phases", rows, "None."))
+    }
+}
+
 /// How to get and check the job's proof.
 fn proof(job: &Job) -> Markup {
     html! {
-        @if job.state.is_decided() {
+        @if job.status.is_finished() {
             p {
                 "This page is only the word of this node. Anybody can fetch a proof of how the job "
                 "ended. Requests and responses are not on the chain, so ask the client for their proofs."
@@ -123,14 +158,16 @@ fn proof(job: &Job) -> Markup {
 
 fn summary(job: &Job, names: &Names) -> Markup {
     let progress = html! {
-        @if let Some(reason) = &job.reason { (reason) ", " }
+        @if let Some(reason) = job.reason { (reason.meaning()) "; " }
+        @if let Some(text) = &job.waiting_for { (text) "; " }
         "included at " (job.inclusion_height.format())
         @if let Some(end) = job.end_height { ", ended at " (end.format()) }
     };
-    let share = attested_share(job).map(|meter| meter.value.text());
+    let share = (!job.seats.is_empty())
+        .then(|| Fraction::of(job.attested_stake.0, job.total_stake.0).text());
     let needed = html! { "threshold " (threshold(job).text()) };
     tiles(&[
-        tile("state", "State", State(job.state.name()), progress),
+        tile("status", "Status", status(job), progress),
         tile("model", "Model", names.model(job.model_root), "a name is its uploader's claim"),
         tile("attested", "Attested stake", share, needed),
         tile("cost", "Cost", job.cost, html! { "of " (job.locked.format()) " locked" }),
@@ -141,7 +178,6 @@ fn request_and_result(job: &Job, names: &Names) -> Markup {
     fields(&[
         cell("client", names.account(job.client)),
         cell("input", Id(job.input)),
-        cell("outcome", job.answer.map(|answer| answer.outcome.name())),
         cell("result root", job.answer.map(|answer| Id(answer.result_root))),
         cell("output", job.answer.map(|answer| ByteLen(answer.output_bytes.into()))),
         cell("fuel", job.answer.map(|answer| answer.fuel)),
@@ -248,7 +284,7 @@ fn event_row(event: &Event, names: &Names) -> [Cell; 5] {
 
 #[cfg(test)]
 mod tests {
-    use palisade_api::jobs::{JobListSchema, Seat, SeatState};
+    use palisade_api::jobs::{FailureReason, JobListSchema, Seat, SeatState};
     use palisade_api::validators::Validator;
     use palisade_protocol::job::DeclineReason;
     use palisade_protocol::units::{Amount, Height};
@@ -265,7 +301,7 @@ mod tests {
             after: None,
             covers: samples::COVERS,
         };
-        let page = list(&jobs, &Names::default());
+        let page = list(&jobs, None, &Names::default());
         assert!(page.0.contains("No recent job"), "{page:?}");
     }
 
@@ -315,10 +351,14 @@ mod tests {
     }
 
     #[test]
-    fn a_displaced_job_shows_its_priority_fee_and_refund() {
-        let job =
-            Job { state: JobState::Displaced, priority_fee: Amount::pal(7), ..samples::job() };
-        assert_shows(&job, &[">displaced<", "priority fee</dt><dd>7 PAL<", "was refunded"]);
+    fn a_displaced_job_shows_its_priority_fee_and_reason() {
+        let job = Job {
+            status: JobStatus::Failed,
+            reason: Some(FailureReason::Displaced),
+            priority_fee: Amount::pal(7),
+            ..samples::job()
+        };
+        assert_shows(&job, &[">displaced<", "priority fee</dt><dd>7 PAL<", "took its place"]);
     }
 
     #[test]

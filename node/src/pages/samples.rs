@@ -2,7 +2,7 @@
 
 use palisade_api::blocks::{Block, BlockSchema};
 use palisade_api::evidence::{Evidence, EvidenceKind};
-use palisade_api::jobs::{Answer, Job, JobSchema, JobState, Seat, SeatState};
+use palisade_api::jobs::{Answer, Job, JobSchema, JobStatus, PaymentState, Seat, SeatState};
 use palisade_api::models::{Model, ModelKind};
 use palisade_api::status::{Check, CheckScope, SandboxStatus, Status, StatusSchema, SyncStatus};
 use palisade_api::txs::Heights;
@@ -94,7 +94,9 @@ pub(super) fn job() -> Job {
         id: JobId::ZERO,
         height: Height::ZERO,
         client: Address::default(),
-        state: JobState::Settled,
+        status: JobStatus::Succeeded,
+        waiting_for: None,
+        payment: PaymentState::Settled,
         reason: None,
         answer: None,
         contested: false,
@@ -114,6 +116,8 @@ pub(super) fn job() -> Job {
         fee: Amount::ZERO,
         burned: Amount::ZERO,
         inclusion_height: Height::ZERO,
+        inclusion_time_ms: TimeMs::ZERO,
+        phases: None,
         expiry: Height::ZERO,
         end_height: None,
         seats: Vec::new(),

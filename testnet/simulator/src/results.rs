@@ -1,6 +1,6 @@
 //! Results of simulated jobs. No model runs: output and trace are hashes of the job's id.
 
-use palisade_executor::SeatResult;
+use palisade_executor::{RunTimes, SeatResult};
 use palisade_protocol::attestation::{Answer, Trace, TraceHasher};
 use palisade_protocol::digest::{JobId, sha256};
 use palisade_protocol::job::{JobSecret, JobSpec, Outcome};
@@ -37,5 +37,5 @@ fn result(job: &JobId, spec: &JobSpec, variant: &[u8]) -> SeatResult {
         fuel: fuel(spec),
         trace_hash: trace.hash(),
     };
-    SeatResult { answer, trace, output }
+    SeatResult { answer, trace, output, times: RunTimes::default() }
 }

@@ -30,7 +30,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("net", "protocol fs clock metrics"),
     ("storage", "protocol fs clock"),
     ("runner", "protocol onnx model-files requests text constraint"),
-    ("executor", "protocol metrics sandbox runner"),
+    ("executor", "protocol clock metrics sandbox runner"),
     (
         "actors",
         "protocol ledger consensus net storage sandbox executor clock metrics api signer-link",

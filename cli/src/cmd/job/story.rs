@@ -4,17 +4,23 @@ use palisade_api::amount::format_pal;
 use palisade_api::events::{
     EscrowEvent, Event, EventFields, ExecutionEvent, JobEvent, StakingEvent,
 };
-use palisade_api::jobs::{Answer, Job};
+use palisade_api::jobs::{Answer, FailureReason, Job, JobStatus};
+use palisade_api::phases::{Phases, format_seconds};
 use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::job::Outcome;
 
-use super::text::{explain_failure, name_of, names_of};
+use super::text::{name_of, names_of};
 
 /// One line for each event, with its height.
 pub(super) fn tell(job: &Job, events: &[Event]) -> String {
     let mut story = Story { job, open: Vec::new(), has_started: false, needs_more: false };
     let line = |event: &Event| format!("{:>8}  {}", event.height.0, story.sentence(&event.fields));
     events.iter().map(line).collect::<Vec<_>>().join("\n")
+}
+
+/// The closing paragraph, which says where the time went.
+pub(super) fn time(phases: Phases) -> String {
+    format!("\n\nIt took {}: {phases}", format_seconds(phases.total_ms()))
 }
 
 /// What the events so far have shown. The ledger emits nothing when a seat becomes late, so that is
@@ -70,18 +76,19 @@ impl Story<'_> {
             JobEvent::Called { validators, .. } => self.call(validators),
             JobEvent::Contested { .. } => {
                 self.needs_more = true;
-                "dispute: answers differ, so one needs more than half of the voting power".to_owned()
+                "dispute: answers differ, so one needs more than half of the voting power"
+                    .to_owned()
             }
-            JobEvent::Final { answer, .. } => format!("final: {}", describe(answer)),
-            JobEvent::Settled { .. } => "settled".to_owned(),
-            JobEvent::Failed { code, .. } => format!("failed: {}", explain_failure(code.name())),
-            JobEvent::Displaced { .. } => "displaced from a full queue by a job that ranks higher".to_owned(),
-            JobEvent::ModelRegistered { .. } | JobEvent::ModelHeld { .. } | JobEvent::ModelLost { .. } | JobEvent::LeaseEnded { .. } => "the registry of models changed".to_owned(),
-            JobEvent::Cancelled { .. } => "cancelled by its client".to_owned(),
-            JobEvent::Expired { .. } => {
-                "expired: it could not start in time, or the validator set changed so that its price \
-                 no longer covers a first call".to_owned()
-            }
+            JobEvent::Final { answer, .. } => JobStatus::describe(answer.outcome.name()),
+            JobEvent::Settled { .. } => "the payment is settled".to_owned(),
+            JobEvent::Failed { code, .. } => JobStatus::describe(code.name()),
+            JobEvent::Displaced { .. } => JobStatus::describe(FailureReason::Displaced.name()),
+            JobEvent::ModelRegistered { .. }
+            | JobEvent::ModelHeld { .. }
+            | JobEvent::ModelLost { .. }
+            | JobEvent::LeaseEnded { .. } => "the registry of models changed".to_owned(),
+            JobEvent::Cancelled { .. } => JobStatus::describe(FailureReason::Cancelled.name()),
+            JobEvent::Expired { .. } => JobStatus::describe(FailureReason::Expired.name()),
         }
     }
 

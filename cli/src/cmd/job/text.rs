@@ -1,11 +1,12 @@
-//! Describes a job as text: its state, its seats and its cost.
+//! Describes a job as text: its status, its seats and its cost.
 
 use palisade_api::amount::format_pal;
+use palisade_api::duration::format_duration;
 use palisade_api::events::{Event, EventFields, ExecutionEvent};
-use palisade_api::jobs::{Answer, Job, JobState, Seat, SeatState};
+use palisade_api::jobs::{Job, JobStatus, PaymentState, Seat, SeatState};
+use palisade_api::phases::format_seconds;
 use palisade_api::printable;
 use palisade_protocol::digest::ValidatorId;
-use palisade_protocol::job::Outcome;
 use palisade_protocol::statement::{Attester, Statement};
 use palisade_protocol::units::Amount;
 use serde::Serialize;
@@ -78,10 +79,9 @@ pub(super) fn stake_share(part: Amount, total: Amount) -> String {
 }
 
 /// What the job waits for, or how it has ended.
-pub(super) fn state_line(job: &Job) -> String {
-    let reason = job.reason.as_deref().map(printable);
-    match (job.state, job.answer, reason) {
-        (JobState::Running, ..) => {
+pub(super) fn status_line(job: &Job) -> String {
+    match (job.status, job.reason, &job.waiting_for) {
+        (JobStatus::Running, ..) => {
             let open = holders(job, |seat| seat.state == SeatState::Open);
             let needed = if job.contested { "half, as answers differ" } else { "a third" };
             match job.attested_stake.0 {
@@ -92,29 +92,30 @@ pub(super) fn state_line(job: &Job) -> String {
                 ),
             }
         }
-        (state, Some(Answer { outcome: Outcome::Ok, .. }), _) => state.to_string(),
-        (state, Some(answer), _) => {
-            format!("{state}, but the run ended as {}", answer.outcome.name())
-        }
-        (JobState::Failed, _, Some(code)) => format!("failed: {}", explain_failure(&code)),
-        (JobState::Displaced, ..) => {
-            "displaced from a full queue by a job that ranks higher".to_owned()
-        }
-        (state, _, Some(reason)) => format!("{state}: {reason}"),
-        (state, _, None) => state.to_string(),
+        (JobStatus::Queued, _, Some(text)) => format!("queued: {}", printable(text)),
+        (JobStatus::Failed, Some(reason), _) => JobStatus::describe(reason.name()),
+        (status, ..) => status.to_string(),
     }
 }
 
-/// Says in words what the code of a failed job means.
-pub(super) fn explain_failure(code: &str) -> String {
-    let words = match code {
-        "input_missing" => "more than a third of the voting power did not get the input",
-        "run_aborted" => "the sandboxes of more than a third of the voting power stopped the model",
-        "not_attested" => "too few validators attested a result",
-        "upgrade" => "it still ran when the chain was upgraded; submit it again",
-        _ => return code.to_owned(),
+/// One line for each job, with its status, age, duration and cost.
+pub(super) fn format_list(jobs: &[Job]) -> String {
+    let now = palisade_clock::wall();
+    let line = |job: &Job| {
+        let reason = job.reason.map_or("", |reason| reason.name());
+        let age = format_duration(now.saturating_sub(job.inclusion_time_ms).0);
+        let took = job.phases.as_ref().map(|it| format!("took {}", format_seconds(it.total_ms())));
+        let cost = job.cost.map(|cost| format_pal(cost.0)).unwrap_or_default();
+        let (id, status, took) = (job.id, job.status, took.unwrap_or_default());
+        format!("{id}  {status:<9} {reason:<15} {age:>8} ago  {took:<12} {cost}")
+            .trim_end()
+            .to_owned()
     };
-    format!("{words} ({code})")
+    if jobs.is_empty() {
+        "none".to_owned()
+    } else {
+        Vec::from_iter(jobs.iter().map(line)).join("\n")
+    }
 }
 
 /// Who stands behind the final answer, and who has contradicted it. `proven` are the attesters of the job's
@@ -180,9 +181,9 @@ pub(super) fn format_job(
         ),
         None => format!("at most {}", job.fuel_limit),
     };
-    let heights = match (job.end_height, job.state) {
+    let heights = match (job.end_height, job.status) {
         (Some(end), _) => format!("submitted at {}, decided at {end}", job.inclusion_height),
-        (None, JobState::Queued) if job.height < job.expiry => {
+        (None, JobStatus::Queued) if job.height < job.expiry => {
             format!(
                 "submitted at {}, expires after {} unless it is next",
                 job.inclusion_height, job.expiry
@@ -193,7 +194,7 @@ pub(super) fn format_job(
     let (load, fee) = (job.load_fuel, job.priority_fee.0);
     let members = [
         ("job", Some(job.id.to_string())),
-        ("state", Some(state_line(job))),
+        ("status", Some(status_line(job))),
         ("client", Some(job.client.to_string())),
         ("member", proven.and_then(|it| it.client_name.as_ref()).map(ToString::to_string)),
         ("model", Some(job.model_root.to_string())),
@@ -206,6 +207,7 @@ pub(super) fn format_job(
         ("lane", Some(job.lane.name().to_owned())),
         ("priority", (fee > 0).then(|| format!("{}, refunded only if displaced", format_pal(fee)))),
         ("cost", Some(cost_line(job))),
+        ("payment", Some(job.payment.to_string())),
         ("heights", Some(heights)),
     ];
     let members = members.into_iter().filter_map(|(key, value)| Some((key, value?)));
@@ -229,7 +231,9 @@ fn seat_status(job: &Job, seat: &Seat, has_false_seal: bool) -> String {
         SeatState::Attested if seat.paid.0 > 0 => {
             format!("attested, paid {}", format_pal(seat.paid.0))
         }
-        SeatState::Attested if job.state == JobState::Settled => "attested, not paid".to_owned(),
+        SeatState::Attested if job.payment == PaymentState::Settled => {
+            "attested, not paid".to_owned()
+        }
         SeatState::Attested => "attested".to_owned(),
         SeatState::Declined => {
             format!("declined: {}", seat.declined.map_or("no reason", |reason| reason.name()))
@@ -244,8 +248,9 @@ fn seat_status(job: &Job, seat: &Seat, has_false_seal: bool) -> String {
 #[cfg(test)]
 pub(super) mod tests {
     use palisade_api::events::EventSchema;
-    use palisade_api::jobs::JobSchema;
+    use palisade_api::jobs::{Answer, FailureReason, JobSchema};
     use palisade_protocol::digest::{Address, Digest, JobId};
+    use palisade_protocol::job::Outcome;
     use palisade_protocol::units::{Fuel, Height};
 
     use super::*;
@@ -279,7 +284,9 @@ pub(super) mod tests {
             id: JobId::ZERO,
             height: Height(5),
             client: Address([7; 20]),
-            state: JobState::Running,
+            status: JobStatus::Running,
+            waiting_for: None,
+            payment: PaymentState::Locked,
             reason: None,
             answer: None,
             contested: false,
@@ -299,6 +306,8 @@ pub(super) mod tests {
             fee: Amount::ZERO,
             burned: Amount::ZERO,
             inclusion_height: Height(5),
+            inclusion_time_ms: palisade_protocol::units::TimeMs::ZERO,
+            phases: None,
             expiry: Height(500),
             end_height: None,
             seats: (0..).zip(["alice", "bob", "\x1bcarol"]).map(seat).collect(),
@@ -308,10 +317,10 @@ pub(super) mod tests {
     #[test]
     fn a_running_job_says_whom_it_waits_for() {
         let mut job = running_job();
-        assert_eq!(state_line(&job), "running on alice, bob and \\u{1b}carol");
+        assert_eq!(status_line(&job), "running on alice, bob and \\u{1b}carol");
         (job.seats[2].state, job.attested_stake) = (SeatState::Attested, Amount(1));
         assert_eq!(
-            state_line(&job),
+            status_line(&job),
             "running on alice and bob; 16.6 % of the voting power has attested, and it takes at least two validators with more than a third"
         );
         assert_eq!(cost_line(&job), "at most 0.03 PAL, which is locked");
@@ -320,15 +329,14 @@ pub(super) mod tests {
 
     #[test]
     fn a_final_job_names_its_attesters_and_those_who_were_wrong() {
-        let mut job = Job { state: JobState::Final, answer: Some(ANSWER), ..running_job() };
+        let mut job = Job { status: JobStatus::Succeeded, answer: Some(ANSWER), ..running_job() };
         job.attested_stake = Amount(3);
         (job.seats[0].answer, job.seats[1].wrong) = (Some(ANSWER), true);
         assert_eq!(
             attesters_line(&job, None).unwrap(),
             "attested by alice, with 50 % of the voting power; bob attested a wrong result"
         );
-        job.answer = Some(Answer { outcome: Outcome::FuelExhausted, ..ANSWER });
-        assert_eq!(state_line(&job), "final, but the run ended as fuel_exhausted");
+        assert_eq!(status_line(&job), "succeeded");
     }
 
     #[test]
@@ -345,7 +353,7 @@ pub(super) mod tests {
 
     #[test]
     fn a_false_seal_is_told_from_an_unpaid_seat_and_from_silence() {
-        let mut job = Job { state: JobState::Settled, answer: Some(ANSWER), ..running_job() };
+        let mut job = Job { payment: PaymentState::Settled, answer: Some(ANSWER), ..running_job() };
         let states = [SeatState::Attested, SeatState::Attested, SeatState::Missed];
         job.seats.iter_mut().zip(states).for_each(|(seat, state)| seat.state = state);
         let events = [1, 2].map(|seat| {
@@ -364,13 +372,13 @@ pub(super) mod tests {
     #[test]
     fn a_failed_job_says_why_and_who_paid() {
         let failed = |code: &str, cost| Job {
-            state: JobState::Failed,
-            reason: Some(code.to_owned()),
+            status: JobStatus::Failed,
+            reason: FailureReason::from_name(code),
             cost: Some(Amount(cost)),
             ..running_job()
         };
         let (blamed, blameless) = (failed("input_missing", 20_000), failed("not_attested", 0));
-        assert!(state_line(&blamed).ends_with("the input (input_missing)"));
+        assert!(status_line(&blamed).ends_with("the input (input_missing)"));
         assert_eq!(cost_line(&blamed), "0.02 PAL, burned because the job is to blame");
         assert!(cost_line(&blameless).starts_with("nothing but"));
         assert_eq!(attesters_line(&blamed, None), None);

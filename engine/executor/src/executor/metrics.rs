@@ -24,7 +24,6 @@ const OUTCOMES: [&str; 12] = [
 #[derive(Clone, Debug)]
 pub struct ExecutorMetrics {
     executions: IntCounterVec,
-    seconds: Histogram,
     setup: Histogram,
     memory: Histogram,
     pub(super) running: IntGauge,
@@ -45,11 +44,6 @@ impl ExecutorMetrics {
                 "palisade_sandbox_executions_total",
                 "Model runs by outcome",
                 &[("outcome", &OUTCOMES)],
-            )?,
-            seconds: registry.histogram(
-                "palisade_sandbox_execution_seconds",
-                "Elapsed time of a run",
-                &[0.01, 0.05, 0.1, 0.5, 1.0, 5.0, 10.0, 30.0, 100.0],
             )?,
             setup: registry.histogram(
                 "palisade_sandbox_setup_seconds",
@@ -89,7 +83,6 @@ impl ExecutorMetrics {
     /// lower the quantiles of the histograms.
     pub(super) fn ended(&self, end: &RunEnd) {
         self.executions.with_label_values(&[end.outcome]).inc();
-        self.seconds.observe(end.wall_seconds);
         self.setup.observe(end.setup_seconds);
         // Converted to KiB first, because `f64::from` does not take a `u64`.
         if let Ok(kib) = u32::try_from(end.peak_memory_bytes >> 10) {

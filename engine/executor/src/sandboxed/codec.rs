@@ -7,7 +7,7 @@ use palisade_protocol::units::Fuel;
 use palisade_runner::{RunRequest, RunnerReport, RunnerResult, RunnerTask};
 
 use crate::engine::{SeatWork, VectorResults, VectorsFailed};
-use crate::seat::SeatResult;
+use crate::seat::{RunTimes, SeatResult};
 
 /// The remark of a declined run, unless it is the text of a panic, which can quote the input.
 fn loggable(reason: DeclineReason, remark: &str) -> Option<&str> {
@@ -56,7 +56,7 @@ pub(super) fn run_report(engine: u16, stdout: &[u8]) -> Result<SeatResult, Decli
         RunnerResult::Completed { blob, .. } => blob,
         _ => Vec::new(),
     };
-    Ok(SeatResult { answer, trace, output })
+    Ok(SeatResult { answer, trace, output, times: RunTimes::default() })
 }
 
 /// Decodes the fuel of the run on which a host measures its speed; `None` if it has failed.

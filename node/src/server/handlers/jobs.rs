@@ -6,10 +6,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use palisade_actors::jobs::timing::phases_of;
 use palisade_api::history::CertifiedStatement;
 use palisade_api::id_prefix::{IdRange, LISTED_MAX, unique_match};
 use palisade_api::jobs::{
-    self as document, Job, JobEvents, JobEventsSchema, JobList, JobListSchema, JobSchema, JobState,
+    self as document, Job, JobEvents, JobEventsSchema, JobList, JobListSchema, JobSchema,
+    JobStatus, PaymentState,
 };
 use palisade_api::validators::{Availability, AvailabilityState};
 use palisade_api::{ErrorCode, Problem};
@@ -25,6 +27,25 @@ use crate::panic::run_blocking;
 use crate::server::api_state::ApiState;
 use crate::server::request::ApiRequest;
 
+/// How many jobs one page of a filtered list searches. The index has no status, so this bounds the
+/// reads that an unauthenticated request causes.
+const SEARCHED_JOBS_MAX: usize = 500;
+
+/// The parameter `?status` of the list.
+pub(super) fn status_filter(request: &ApiRequest) -> Result<Option<JobStatus>, Problem> {
+    let unknown = || {
+        Problem::new(
+            ErrorCode::ApiBadRequest,
+            "?status must be queued, running, succeeded or failed",
+        )
+    };
+    request
+        .query
+        .get("status")
+        .map(|name| JobStatus::from_name(name).ok_or_else(unknown))
+        .transpose()
+}
+
 /// `GET /v1/jobs`: jobs, newest first. A job that [`show`] cannot return, such as one whose block is
 /// damaged, is left out. A page can therefore be short or empty and still have a next one.
 pub(crate) async fn list(shared: Arc<ApiState>, request: ApiRequest) -> Result<JobList, Problem> {
@@ -32,17 +53,30 @@ pub(crate) async fn list(shared: Arc<ApiState>, request: ApiRequest) -> Result<J
     let after = after
         .transpose()
         .map_err(|_| Problem::new(ErrorCode::ApiBadRequest, "?after is not a job id"))?;
-    let limit = request.page_limit()?;
+    let (limit, wanted) = (request.page_limit()?, status_filter(&request)?);
+    let searched = if wanted.is_some() { SEARCHED_JOBS_MAX } else { limit };
     run_blocking(move || {
         let index = shared.history.index();
-        let query = |_| index.jobs(after.as_ref(), limit.saturating_add(1)).map_err(index_problem);
-        let (mut ids, covers) = shared.history.covered(query)?;
-        let has_more = ids.len() > limit;
-        ids.truncate(limit);
+        let query =
+            |_| index.jobs(after.as_ref(), searched.saturating_add(1)).map_err(index_problem);
+        let (ids, covers) = shared.history.covered(query)?;
         let state = &shared.snapshot().state;
-        let read = |id: &JobId| job_in_state(state, id).or_else(|| past_job(&shared, id).ok());
-        let (jobs, after) = (ids.iter().filter_map(read).collect(), ids.last().copied());
-        Ok(JobList { schema: JobListSchema, jobs, after: after.filter(|_| has_more), covers })
+        let status = |id: &JobId| {
+            let in_state = state.jobs.get(id).map(|head| head.outcome());
+            Some(JobStatus::of_outcome(in_state.or_else(|| shared.history.job_outcome(id))?).0)
+        };
+        let (mut jobs, mut last) = (Vec::new(), None);
+        for id in ids.iter().take(searched) {
+            last = Some(id);
+            if wanted.is_none() || status(id) == wanted {
+                jobs.extend(job_in_state(state, id).or_else(|| past_job(&shared, id).ok()));
+            }
+            if jobs.len() == limit {
+                break;
+            }
+        }
+        let after = last.filter(|_| last != ids.last()).copied();
+        Ok(JobList { schema: JobListSchema, jobs, after, covers })
     })
     .await
 }
@@ -62,7 +96,7 @@ async fn find_job_id(shared: &Arc<ApiState>, text: &str) -> Result<JobId, Proble
         .ok_or_else(|| shared.history.not_indexed(ErrorCode::JobUnknown, text))
 }
 
-/// `GET /v1/jobs/{id}`: one job with its state, seats and payments.
+/// `GET /v1/jobs/{id}`: one job with its status, seats and payments.
 pub(crate) async fn show(shared: Arc<ApiState>, request: ApiRequest) -> Result<Job, Problem> {
     let id = find_job_id(&shared, request.path_param(0)).await?;
     match job_in_state(&shared.snapshot().state, &id) {
@@ -93,13 +127,16 @@ fn api_job(state: &State, id: &JobId, head: &JobHead, spec: &JobSpec) -> Job {
         None => head.leading().map(|(_, support)| support).unwrap_or_default(),
     };
     let amounts = &head.amounts;
+    let (status, reason) = JobStatus::of_outcome(head.outcome());
     Job {
         schema: JobSchema,
         id: *id,
         height: state.height(),
         client: head.client,
-        state: job_state(head.phase),
-        reason: reason(state, head, spec),
+        status,
+        reason,
+        waiting_for: waiting_for(state, head, spec),
+        payment: if head.phase.is_end() { PaymentState::Settled } else { PaymentState::Locked },
         answer: head.answer.map(Into::into),
         contested: head.is_contested(),
         attested_stake: support.stake,
@@ -118,27 +155,16 @@ fn api_job(state: &State, id: &JobId, head: &JobHead, spec: &JobSpec) -> Job {
         fee: amounts.fee,
         burned: amounts.burned,
         inclusion_height: head.submitted,
+        inclusion_time_ms: head.submitted_ms,
         expiry: spec.expiry,
         end_height: head.decided,
+        phases: phases_of(head),
         seats: head.seats.iter().map(|seat| api_seat(state, head, seat)).collect(),
     }
 }
 
-const fn job_state(phase: Phase) -> JobState {
-    match phase {
-        Phase::Queued => JobState::Queued,
-        Phase::Running => JobState::Running,
-        Phase::Final => JobState::Final,
-        Phase::Settled => JobState::Settled,
-        Phase::Failed(_) => JobState::Failed,
-        Phase::Cancelled => JobState::Cancelled,
-        Phase::Expired => JobState::Expired,
-        Phase::Displaced => JobState::Displaced,
-    }
-}
-
-/// Explains what a job is waiting for, or why it ended without a result.
-fn reason(state: &State, head: &JobHead, spec: &JobSpec) -> Option<String> {
+/// Explains why a job has not finished yet.
+fn waiting_for(state: &State, head: &JobHead, spec: &JobSpec) -> Option<String> {
     let text = match head.phase {
         Phase::Queued if head.place.lacks_holders => {
             let set = state.validator_set(state.height().next());
@@ -165,13 +191,7 @@ fn reason(state: &State, head: &JobHead, spec: &JobSpec) -> Option<String> {
             "attestations differ, so further validators are called"
         }
         Phase::Running => "the seats run the model",
-        Phase::Failed(code) => code.name(),
-        Phase::Expired => {
-            "the job could not start before its expiry, or the validator set changed so that its \
-             price no longer covers a first call"
-        }
-        Phase::Displaced => "the queue was full, and a job that ranks higher took its place",
-        Phase::Final | Phase::Settled | Phase::Cancelled => return None,
+        _ => return None,
     };
     Some(text.to_owned())
 }

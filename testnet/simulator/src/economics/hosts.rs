@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use palisade_actors::jobs::view::{ChainView, SeatTask, SeatView};
-use palisade_executor::SeatResult;
+use palisade_executor::{RunTimes, SeatResult};
 use palisade_ledger::State;
 use palisade_ledger::jobs::{JobHead, Seat, SeatState};
 use palisade_protocol::attestation::Answer;
@@ -268,7 +268,12 @@ impl Hosts {
             Behaviour::ComputePart => head.leading().map_or(Action::Wait, |(answer, _)| {
                 let mut output = results::correct(&job, spec).output;
                 output[1..].fill(0);
-                Action::Attest(SeatResult { answer, trace: results::trace(&job, &output), output })
+                Action::Attest(SeatResult {
+                    answer,
+                    trace: results::trace(&job, &output),
+                    output,
+                    times: RunTimes::default(),
+                })
             }),
             Behaviour::FalseHolder => decline(DeclineReason::ModelMissing),
             Behaviour::ShareRuns if self.members.iter().any(has_run) => {
