@@ -47,6 +47,7 @@ mod routes;
 mod server;
 mod tables;
 mod texts;
+mod timing;
 mod trial;
 
 use std::io::IsTerminal as _;
@@ -59,6 +60,7 @@ pub use crate::access::Role;
 use crate::catalog::Catalog;
 use crate::checks::Checks;
 use crate::metrics::Metrics;
+pub use crate::metrics::metric_families;
 use crate::options::Mode;
 pub use crate::options::Options;
 use crate::payer::Payer;

@@ -1,18 +1,117 @@
 //! What `GET /metrics` reports.
 
-use palisade_metrics::{Error, HistogramVec, IntCounter, IntCounterVec, IntGauge, Registry};
-use prometheus::{TextEncoder, exponential_buckets};
+use palisade_api::jobs::JobStatus;
+use std::time::Instant;
+
+use palisade_api::ErrorCode;
+use palisade_api::phases::BUCKETS_SECONDS;
+use palisade_metrics::{
+    Error, Family, Gauge, HistogramVec, IntCounter, IntCounterVec, IntGauge, Registry,
+};
+use palisade_requests::{RequestError, Response};
+use palisade_sdk::OrderResult;
 
 use crate::Gateway;
-use crate::error::Result;
+use crate::error::{Code, Refusal, Result};
 use crate::request::HttpRequest;
 use crate::response::HttpResponse;
+use crate::timing::Timing;
+
+/// One bound is the threshold of the alert `PalisadeGatewaySlow`, a minute.
+const DURATION_BUCKETS: [f64; 12] =
+    [0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0, 120.0, 300.0, 900.0];
+
+/// How a request can end. Error codes are grouped by what the operator does about them, because a node
+/// can invent codes, and because each series must exist before its first event.
+const OUTCOMES: [&str; 11] = [
+    "succeeded",
+    "abandoned",
+    "invalid",
+    "unauthorized",
+    "daily_limit",
+    "price_limit",
+    "no_funds",
+    "job_failed",
+    "overloaded",
+    "internal",
+    "unavailable",
+];
+
+fn outcome_of(refusal: &Refusal) -> &'static str {
+    match (refusal.code, refusal.status()) {
+        (Code::InvalidApiKey | Code::WrongRole, _) => "unauthorized",
+        (Code::DailyLimit, _) => "daily_limit",
+        (Code::Sdk { code: ErrorCode::TxInsufficientBalance | ErrorCode::AuthRole, .. }, _) => {
+            "no_funds"
+        }
+        (_, 402) => "price_limit",
+        _ if refusal.is_paid_failure() => "job_failed",
+        (_, 429) => "overloaded",
+        (_, 500) => "internal",
+        (Code::Sdk { .. }, 403 | 404) | (_, 501..) => "unavailable",
+        _ => "invalid",
+    }
+}
+
+/// Probes and scrapes would hide the callers' requests among their own.
+fn is_measured(route: &str) -> bool {
+    !matches!(route, "health" | "metrics")
+}
+
+/// A request that is being answered. It is counted when this is dropped, because the server drops the
+/// future of a request whose caller hangs up.
+pub(crate) struct OpenRequest<'a> {
+    metrics: &'a Metrics,
+    route: &'static str,
+    started: Instant,
+    outcome: &'static str,
+    _in_flight: Counted<'a>,
+}
+
+impl<'a> OpenRequest<'a> {
+    /// `None` for a route that is not measured.
+    pub(crate) fn new(metrics: &'a Metrics, route: &'static str, started: Instant) -> Option<Self> {
+        is_measured(route).then(|| {
+            let _in_flight = Counted::new(&metrics.in_flight);
+            Self { metrics, route, started, outcome: "abandoned", _in_flight }
+        })
+    }
+
+    pub(crate) fn finish(mut self, refusal: Option<&Refusal>) {
+        self.outcome = refusal.map_or("succeeded", outcome_of);
+    }
+}
+
+impl Drop for OpenRequest<'_> {
+    fn drop(&mut self) {
+        self.metrics.requests.with_label_values(&[self.route, self.outcome]).inc();
+        // Anybody could otherwise make a slow gateway look fast.
+        if !matches!(self.outcome, "unauthorized" | "invalid") {
+            let seconds = self.started.elapsed().as_secs_f64();
+            self.metrics.request_seconds.with_label_values(&[self.route]).observe(seconds);
+        }
+    }
+}
+
+/// Describes the metrics that only a gateway has, in the order of their names.
+///
+/// # Errors
+/// If a metric has an invalid name, or two have the same name.
+pub fn metric_families() -> Result<Vec<Family>, Error> {
+    let mut families = Metrics::new()?.registry.families();
+    families.retain(|family| family.name.contains("_gateway_"));
+    Ok(families)
+}
 
 #[derive(Clone, Debug)]
 pub(crate) struct Metrics {
     registry: Registry,
-    pub(crate) requests: IntCounterVec,
-    pub(crate) request_seconds: HistogramVec,
+    requests: IntCounterVec,
+    request_seconds: HistogramVec,
+    in_flight: IntGauge,
+    pub(crate) balance: Gauge,
+    job_requests: IntCounterVec,
+    pub(crate) phase_seconds: HistogramVec,
     pub(crate) signed: IntCounter,
     pub(crate) joined: IntCounter,
     pub(crate) gathered: IntCounter,
@@ -26,17 +125,41 @@ pub(crate) struct Metrics {
 impl Metrics {
     pub(crate) fn new() -> Result<Self, Error> {
         let registry = Registry::new();
+        registry.add_program_metrics("gateway")?;
+        let routes = crate::routes::all().into_iter().map(|route| route.name);
+        let routes: Vec<&str> = routes.filter(|name| is_measured(name)).collect();
+        let balance = registry.float_gauge(
+            "palisade_gateway_balance_upal",
+            "Balance of the paying account as a node reports it, or NaN until one has.",
+        )?;
+        balance.set(f64::NAN);
+        let job_requests = registry.counters(
+            "palisade_gateway_job_requests_total",
+            "Rows, texts and other requests inside jobs, with the error code of those that failed.",
+            &[("status", &[]), ("reason", &[])],
+        )?;
+        for error in RequestError::CODES.map(Some).into_iter().chain([None]) {
+            job_requests.with_label_values(&JobStatus::labels(error));
+        }
         Ok(Self {
             requests: registry.counters(
                 "palisade_gateway_requests_total",
-                "Requests that were answered.",
-                &[("route", &[]), ("status", &[])],
+                "Requests that were answered, or abandoned by their caller.",
+                &[("route", &routes), ("outcome", &OUTCOMES)],
             )?,
             request_seconds: registry.histograms(
-                "palisade_gateway_request_seconds",
-                "Time until a request's answer.",
-                &exponential_buckets(0.05, 2.0, 14)?,
-                &[("route", &[])],
+                "palisade_gateway_request_duration_seconds",
+                "How long the caller of a valid request waited, until the answer or until it gave up.",
+                &DURATION_BUCKETS,
+                &[("route", &routes)],
+            )?,
+            in_flight: registry.gauge("palisade_gateway_requests_in_flight", "Requests whose callers are waiting.")?,
+            balance,
+            phase_seconds: registry.histograms(
+                "palisade_gateway_phase_seconds",
+                "Time that a request with a job spent in each phase.",
+                &BUCKETS_SECONDS,
+                &[("phase", &Timing::names())],
             )?,
             signed: registry.counter(
                 "palisade_gateway_jobs_signed_total",
@@ -67,8 +190,20 @@ impl Metrics {
                 "palisade_gateway_memory_reserved_bytes",
                 "What open requests hold of the memory budget.",
             )?,
+            job_requests,
             registry,
         })
+    }
+
+    /// A request that was resubmitted with higher limits counts once, with its last response.
+    pub(crate) fn count_responses(&self, result: &OrderResult) {
+        for answer in result.answers() {
+            let error = match answer.response() {
+                error @ Response::Error(_) => RequestError::code_of(&error.to_bytes()),
+                _ => None,
+            };
+            self.job_requests.with_label_values(&JobStatus::labels(error)).inc();
+        }
     }
 }
 
@@ -76,9 +211,12 @@ impl Metrics {
 #[utoipa::path(get, path = "/metrics", tag = "Gateway",
     responses((status = 200, description = "Prometheus' text format", body = String)))]
 pub(crate) fn metrics(gateway: &Gateway, _: &HttpRequest) -> Result<HttpResponse> {
+    Ok(HttpResponse::new(palisade_http::metrics::CONTENT_TYPE, text(gateway).into_bytes()))
+}
+
+pub(crate) fn text(gateway: &Gateway) -> String {
     gateway.payer.update_metrics();
-    let text = TextEncoder::new().encode_to_string(&gateway.metrics.registry.gather());
-    Ok(HttpResponse::new(prometheus::TEXT_FORMAT, text.unwrap_or_default().into_bytes()))
+    gateway.metrics.registry.text()
 }
 
 /// Adds one to a gauge until it is dropped.

@@ -15,6 +15,7 @@ use crate::protocol::{
 use crate::request::HttpRequest;
 use crate::response::{HttpResponse, JOBS, REQUEST_ID};
 use crate::routes::{self, Route};
+use crate::timing::SERVER_TIMING;
 
 #[derive(OpenApi)]
 #[openapi(paths(
@@ -116,7 +117,11 @@ fn complete(operation: &mut Operation, route: &Route) {
         ParameterBuilder::new().name(REFERENCE_HEADER).parameter_in(ParameterIn::Header);
     add(reference.description(Some("Your own label for the requests, in place of metadata")));
     if let Some(RefOr::T(answer)) = operation.responses.responses.get_mut("200") {
-        for (name, text) in [(REQUEST_ID, "The first request"), (JOBS, "All jobs, if at most 48")] {
+        for (name, text) in [
+            (REQUEST_ID, "The first request"),
+            (JOBS, "All jobs, if at most 48"),
+            (SERVER_TIMING, "The milliseconds of each phase"),
+        ] {
             answer.headers.insert(
                 name.to_owned(),
                 HeaderBuilder::new().description(Some(text)).build().into(),

@@ -9,6 +9,7 @@ use crate::access::Role;
 use crate::error::{Refusal, Result};
 use crate::memory::Reservation;
 use crate::payer::{Attempt, Delivery};
+use crate::timing::Timing;
 
 pub(crate) struct HttpRequest {
     pub(crate) role: Role,
@@ -52,6 +53,11 @@ impl HttpRequest {
     /// What lets the payer recognise a retry.
     pub(crate) fn attempt(&self) -> &Attempt {
         self.attempt.as_ref().expect("only POST routes pay")
+    }
+
+    /// `None` unless the request has signed a job or waited for one.
+    pub(crate) fn timing(&self) -> Option<Timing> {
+        self.attempt.as_ref()?.timing()
     }
 
     /// Takes memory from the budget until the handler returns. This may wait for other requests.

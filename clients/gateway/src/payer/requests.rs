@@ -23,6 +23,7 @@ use super::{DAY_SECONDS, MEMORY_AGE_MAX, Retention, Salt, journal};
 use crate::error::{Code, Refusal, Result};
 use crate::lock;
 use crate::options::Mode;
+use crate::timing::Timing;
 
 /// How long an `Idempotency-Key`, or a request whose answer nobody has fetched, is remembered.
 pub(super) const AGE_MAX: Duration = Duration::from_secs(DAY_SECONDS);
@@ -53,6 +54,7 @@ pub(crate) struct Attempt {
     /// Set by [`Self::begin`].
     origin: OnceLock<Origin>,
     stays_open: AtomicBool,
+    timing: Mutex<Option<Timing>>,
     _turn: OwnedMutexGuard<()>,
 }
 
@@ -75,6 +77,7 @@ impl Requests {
             arrived,
             origin: OnceLock::new(),
             stays_open: false.into(),
+            timing: Mutex::default(),
             _turn,
         }
     }
@@ -284,6 +287,15 @@ impl Attempt {
     /// Keeps the request from ending with this attempt, whose answer does not have the outputs yet.
     pub(super) fn leave_open(&self) {
         self.stays_open.store(true, Ordering::Relaxed);
+    }
+
+    /// The orders of a call run at once, so the caller has waited for the one that ends last.
+    pub(super) fn set_timing(&self, timing: Option<Timing>) {
+        *lock(&self.timing) = timing;
+    }
+
+    pub(crate) fn timing(&self) -> Option<Timing> {
+        lock(&self.timing).clone()
     }
 
     /// Ends the turn. `refusal` is the handler's error, which may be about the outputs of a paid job.

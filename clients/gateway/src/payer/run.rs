@@ -3,12 +3,13 @@
 use std::sync::{Mutex, OnceLock};
 
 use palisade_api::amount::format_pal;
+use palisade_api::phases::seconds;
 use palisade_api::{ErrorCode, Problem};
 use palisade_proof::Proof;
 use palisade_protocol::job::JobSecret;
 use palisade_protocol::tx::fee_for;
 use palisade_protocol::units::Amount;
-use palisade_sdk::{Charge, JobOrder, OrderResult, SentJob, SignedJob};
+use palisade_sdk::{Charge, JobOrder, OrderResult, ProvenJob, SentJob, SignedJob};
 
 use super::output_memory::OutputMemory;
 use super::record::{Earlier, Line, Origin, Part};
@@ -17,6 +18,7 @@ use super::{Attempt, Payer};
 use crate::error::{Code, Refusal, Result};
 use crate::lock;
 use crate::receipt::Finished;
+use crate::timing::OrderClock;
 
 /// The most jobs of one call that run at once.
 const CALL_JOBS_MAX: usize = 8;
@@ -160,13 +162,20 @@ impl<'a> Run<'a> {
         let last = result.last_job();
         if !last.has_outputs() {
             let receipt = self.finished(job, result.rent())(last.proof().clone()).receipt();
-            let refusal = Refusal::of_outcome(last.job(), &receipt.outcome, Amount(receipt.cost));
+            let refusal = Refusal::of_outcome(
+                last.job(),
+                &last.statement().outcome,
+                Amount(receipt.cost.saturating_add(receipt.earlier_cost)),
+            );
             if refusal.is_temporary() && self.reservation.is_some() {
                 self.attempt.give_up(job.part)?;
             }
             return Err(refusal.with_receipt(last, receipt));
         }
         proofs.add(&result, job.order.requests, self.origin.retention)?;
+        if self.reservation.is_some() {
+            self.payer.metrics.count_responses(&result);
+        }
         Ok(result)
     }
 
@@ -221,8 +230,10 @@ impl<'a> Run<'a> {
     ) -> Result<T> {
         let Self { payer, attempt, .. } = self;
         let (earlier, mut refused, mut costs) = (attempt.earlier(job.part), None, Vec::new());
+        let mut clock = OrderClock::start();
         // The SDK continues after a refused renewal, so only the last refusal can be its error.
         let mut on_charge = |charge: Charge<'_>| {
+            clock.note(&charge);
             refused = self.count(job.part, &charge, &mut costs).err();
             refused
                 .as_ref()
@@ -230,6 +241,7 @@ impl<'a> Run<'a> {
         };
         let earlier = earlier.as_ref().map(|earlier| &earlier.order[..]);
         let paid = call(earlier, &mut on_charge);
+        attempt.set_timing(clock.stop());
         paid.map_err(|problem| refused.unwrap_or_else(|| payer.explain(problem)))
     }
 
@@ -242,7 +254,7 @@ impl<'a> Run<'a> {
                 self.payer.metrics.rent.inc_by(cost_max.0);
                 self.rent_fee.get_or_init(|| tx.fee);
             }
-            Charge::Job(SignedJob { id, tx, cost_max, record }) => {
+            Charge::Job(SignedJob { id, tx, cost_max, record, .. }) => {
                 self.reservation()?.hold(tx.nonce, cost_max)?;
                 self.payer.metrics.signed.inc();
                 let job = Earlier {
@@ -257,7 +269,7 @@ impl<'a> Run<'a> {
                 let cost = job.cost().saturating_add(tx.fee);
                 self.payer.spending.settle(tx.nonce, cost);
                 costs.push(cost.0);
-                tracing::info!(job = %job.job(), cost_with_fee = format_pal(cost.0), "verified");
+                log_finished(job, cost);
                 self.reserve_memory(
                     job.statement().run.map_or(0, |run| run.output_bytes as usize),
                 )?;
@@ -265,4 +277,19 @@ impl<'a> Run<'a> {
         }
         Ok(())
     }
+}
+
+/// Logs only what is public on the chain, and so nothing of the job's requests or responses.
+fn log_finished(job: &ProvenJob, cost_with_fee: Amount) {
+    let (status, reason) = job.status();
+    tracing::info!(
+        job = %job.job(),
+        model = %job.statement().model_root,
+        status = status.name(),
+        reason = reason.map(|reason| reason.name()),
+        seconds = job.phases().map(|phases| seconds(phases.total_ms())),
+        phases = job.phases().map(|phases| phases.to_string()),
+        cost_with_fee = format_pal(cost_with_fee.0),
+        "job_finished"
+    );
 }

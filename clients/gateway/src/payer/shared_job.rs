@@ -38,6 +38,7 @@ use crate::lock;
 use crate::options::Mode;
 use crate::receipt::Finished;
 use crate::request_id::RequestId;
+use crate::timing::Timing;
 
 /// By then the kernel has written the records of the members to disk.
 const ENDED_AGE_MAX: Duration = Duration::from_secs(600);
@@ -69,8 +70,8 @@ pub(super) struct Member {
     requests: Vec<Request>,
 }
 
-/// The id of a shared job, and how it has ended.
-type Ended = ([u8; 32], Result<Ending>);
+/// The id of a shared job, how it has ended, and how long it took.
+type Ended = ([u8; 32], Result<Ending>, Option<Timing>);
 
 pub(super) enum Ending {
     Answered(Vec<Finished>),
@@ -209,13 +210,15 @@ impl Payer {
         }
         let (name, count, id) = (attempt.name().clone(), requests.len(), random()?);
         let member = Member { name, origin, part, count, requests: requests.to_vec() };
-        let run = |members: &[Member]| (id, self.start(id, model, members));
+        let run =
+            |members: &[Member]| (id, self.start(attempt, id, model, members), attempt.timing());
         match self.shared.gathering.join(job_key(model), (member, size), fuel_max, run) {
             Company::Alone(running) => {
                 Ok(Fate::Alone { superseded: Vec::new(), _running: Some(running) })
             }
             Company::Shared { ending, first } => {
-                let (id, ending) = &*ending;
+                let (id, ending, timing) = &*ending;
+                attempt.set_timing(timing.clone());
                 attempt.note_share(origin, Share { part, id: *id, first });
                 self.metrics.gathered.inc_by(matches!(ending, Ok(Ending::Answered(_))).into());
                 match ending {
@@ -253,7 +256,14 @@ impl Payer {
         Ok(size.is_small(Fuel(fuel_max)).then_some((size, Fuel(fuel_max))))
     }
 
-    fn start(&self, id: [u8; 32], model: &Model, members: &[Member]) -> Result<Ending> {
+    /// `leader` is the member that runs the job for all, and gets its timing.
+    fn start(
+        &self,
+        leader: &Attempt,
+        id: [u8; 32],
+        model: &Model,
+        members: &[Member],
+    ) -> Result<Ending> {
         let requests = Vec::from_iter(members.iter().flat_map(|one| &one.requests).cloned());
         let fuel_limit = match self.client.quote(&JobOrder::new(model, &requests)) {
             Ok(quote) => quote.fuel_limit,
@@ -262,7 +272,10 @@ impl Payer {
         let list = Members { fuel_limit: fuel_limit.0, calls: members.into() };
         self.shared.write(id, &list, &requests)?;
         let (attempt, origin) = self.own_attempt(id)?;
-        self.finish(id, (&attempt, origin), JobOrder::new(model, &requests), fuel_limit)
+        let ending =
+            self.finish(id, (&attempt, origin), JobOrder::new(model, &requests), fuel_limit);
+        leader.set_timing(attempt.timing());
+        ending
     }
 
     /// `None` if that job will never answer the call.

@@ -17,11 +17,13 @@ use crate::access::{Role, Tokens};
 use crate::error::{Code, Refusal, Result};
 use crate::health::{self, Readiness};
 use crate::memory::{Memory, Reservation};
+use crate::metrics::{self, OpenRequest};
 use crate::payer::{Delivery, Identity};
 use crate::protocol::Protocol;
 use crate::request::HttpRequest;
 use crate::response::HttpResponse;
 use crate::routes::{self, Blocking, Handler, Route};
+use crate::timing::SERVER_TIMING;
 
 /// The most requests that are handled at once. Each may have a thread.
 const REQUESTS_MAX: usize = 1_536;
@@ -40,6 +42,7 @@ pub(super) struct Shared {
 struct Unsent {
     delivery: Delivery,
     memory: Option<Reservation>,
+    server_timing: Option<String>,
 }
 
 /// Logs a refusal if it concerns the operator, and puts it in the form of a protocol.
@@ -96,16 +99,31 @@ impl Shared {
             None => ("none", Protocol::OpenAi),
         };
         let mut unsent = Unsent::default();
+        let open = OpenRequest::new(&self.gateway.metrics, name, started);
         let answer = self.answer(&http, body, &target, &mut unsent).await;
+        if let Some(open) = open {
+            open.finish(answer.as_ref().err());
+        }
         let response = answer.unwrap_or_else(|refusal| refuse(refusal, protocol, &target.routes));
+        let response = match unsent.server_timing {
+            Some(phases) => response.with_header(SERVER_TIMING, phases),
+            None => response,
+        };
         let response = response.into_http(Box::new(move || {
             unsent.delivery.confirm();
             drop(unsent.memory);
         }));
-        let metrics = &self.gateway.metrics;
-        metrics.requests.with_label_values(&[name, response.status().as_str()]).inc();
-        metrics.request_seconds.with_label_values(&[name]).observe(started.elapsed().as_secs_f64());
-        response
+        if name == "metrics" { palisade_http::metrics::compress(&http, response) } else { response }
+    }
+
+    /// What the listener of `--metrics` serves.
+    pub(super) fn scrape(&self) -> String {
+        self.measure_memory();
+        metrics::text(&self.gateway)
+    }
+
+    fn measure_memory(&self) {
+        self.gateway.metrics.reserved.set(self.memory.reserved().try_into().unwrap_or(i64::MAX));
     }
 
     async fn answer(
@@ -163,7 +181,8 @@ impl Shared {
             return Err(Refusal::unsupported("Content-Encoding", "compression is not supported"));
         }
         let (gateway, memory) = (self.gateway.clone(), self.memory.reservation());
-        gateway.metrics.reserved.set(self.memory.reserved().try_into().unwrap_or(i64::MAX));
+        self.measure_memory();
+        let arrived = palisade_clock::now();
         let body = body::read(body, body_bytes_max, &memory).await?;
         let place = self.places.clone().try_acquire_owned();
         let place =
@@ -179,13 +198,15 @@ impl Shared {
         let handled = tokio::task::spawn_blocking(move || {
             let _place = place;
             let result = handler(&gateway, &request, body);
+            let histogram = &gateway.metrics.phase_seconds;
+            let server_timing = request.timing().map(|it| it.report(arrived.elapsed(), histogram));
             let (delivery, memory) = request.finish(result.as_ref().err());
             memory.set(result.as_ref().map_or(0, |response| response.body.len()));
-            (result, delivery, memory)
+            (result, Unsent { delivery, memory: Some(memory), server_timing })
         });
         let panicked = |_| Refusal::new(Code::Internal, "the gateway's log has the cause");
-        let (result, delivery, memory) = handled.await.map_err(panicked)?;
-        *unsent = Unsent { delivery, memory: Some(memory) };
+        let (result, left) = handled.await.map_err(panicked)?;
+        *unsent = left;
         result
     }
 }

@@ -44,9 +44,9 @@ class Palisade:
 
 
 class Gateway:
-    def __init__(self, palisade, *options):
+    def __init__(self, palisade, *options, log=None):
         command = [palisade.program, "gateway", "--listen", "127.0.0.1:0", "--output", "json", *options]
-        self.process = subprocess.Popen(command, cwd=palisade.folder, env=os.environ | palisade.env, stdout=subprocess.PIPE)
+        self.process = subprocess.Popen(command, cwd=palisade.folder, env=os.environ | palisade.env, stdout=subprocess.PIPE, stderr=log)
         started = json.loads(self.process.stdout.readline())
         self.url, self.account = started["url"], started["account"]
         self.token = pathlib.Path(started["token_file"]).read_text().strip()

@@ -63,6 +63,7 @@ def test_a_response_is_the_same_alone_and_among_others(share, requests):
     shared = share(requests)
     gateway, answers = shared.gateway, shared.answers()
     job_shared_by(answers)
+    assert all("consensus;dur=" in answer.headers["server-timing"] for answer in answers)
     assert shared.paid() == 1 and gateway.metric("requests_gathered_total") >= len(requests)
     assert [proven(answer) for answer in answers] == [proven(asked.send(gateway)) for asked in requests]
     assert shared.paid() == 1 + len(requests)

@@ -2,6 +2,7 @@
 //! admit, and resubmits requests that did not fit their limits. All of that shares one price limit.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use palisade_api::amount::format_pal;
 use palisade_api::{ErrorCode, Exit, Problem};
@@ -65,13 +66,25 @@ pub(super) struct OpenOrder<'a> {
     pub(super) responses: Responses,
     /// The jobs before the current one, as the caller stores them.
     pub(super) ended: Vec<RecordedJob>,
+    /// The time spent on making the model ready since the last job was signed.
+    pub(super) distribution: Duration,
 }
 
 impl<'a> OpenOrder<'a> {
     pub(super) fn new(client: &'a Client, wallet: &'a Wallet, order: JobOrder<'a>) -> Result<Self> {
         let (batch, (attempts, responses, ended)) =
             (Arc::new(Batch::first(&order)?), Default::default());
-        Ok(Self { client, wallet, order, secret: None, batch, attempts, responses, ended })
+        Ok(Self {
+            client,
+            wallet,
+            order,
+            secret: None,
+            distribution: Duration::ZERO,
+            batch,
+            attempts,
+            responses,
+            ended,
+        })
     }
 
     /// Continues with the requests of a job that was signed earlier. The first job has all of them.
@@ -90,7 +103,9 @@ impl<'a> OpenOrder<'a> {
     pub(super) fn make_ready(&mut self, job_price: Amount, record: Record<'_>) -> Result<()> {
         let order = self.attempts.lease_order(&self.order, job_price);
         let tenancy = Tenancy { wallet: self.wallet, model: self.order.model, order, job_price };
+        let started = palisade_clock::now();
         let (paid, rent) = (self.client.make_ready(tenancy, record)?, &mut self.attempts.rent);
+        self.distribution += started.elapsed();
         rent.expected = rent.expected.saturating_add(paid.expected);
         rent.max = rent.max.saturating_add(paid.max);
         Ok(())

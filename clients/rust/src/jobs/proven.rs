@@ -4,8 +4,9 @@ use std::collections::VecDeque;
 use std::sync::Mutex;
 
 use palisade_api::amount::format_pal;
-use palisade_api::jobs::{Job, JobState};
-use palisade_api::{ErrorCode, Problem, printable, refuse};
+use palisade_api::jobs::{FailureReason, Job, JobStatus, PaymentState};
+use palisade_api::phases::Phases;
+use palisade_api::{ErrorCode, Problem, refuse};
 use palisade_proof::Proof;
 use palisade_protocol::digest::JobId;
 use palisade_protocol::history::Checkpoint;
@@ -29,7 +30,8 @@ pub(crate) type Certified = Mutex<VecDeque<Checkpoint>>;
 impl Client {
     /// Downloads the statement of a job from one node, and verifies it.
     pub(super) fn proven_at(&self, node: &Transport, id: &JobId) -> Result<ProvenJob> {
-        let EncodedStatement { statement, path, light_block } = node.job_statement(id)?;
+        let EncodedStatement { statement, path, light_block, phases } = node.job_statement(id)?;
+        let accept = |proof| ProvenJob { phases, ..ProvenJob::new(proof) };
         let proof = Proof::new(decode_hex(&statement)?, decode_hex(&path)?).map_err(false_proof)?;
         let Statement { job, chain, .. } = proof.statement();
         if (job, chain) != (id, &self.genesis.chain_id) {
@@ -41,7 +43,7 @@ impl Client {
         // The lock is held, so that threads with the same new header wait for the first.
         let mut certified = lock(&self.certified);
         if certified.contains(&proof.checkpoint()) {
-            return Ok(ProvenJob::new(proof));
+            return Ok(accept(proof));
         }
         let block = decode_hex(&light_block)?;
         if self.step(|trusted| trusted.follow(&block)).is_ok() {
@@ -53,7 +55,7 @@ impl Client {
             }
             certified.truncate(CERTIFIED_KEPT - 1);
             certified.push_front(block.header.history);
-            return Ok(ProvenJob::new(proof));
+            return Ok(accept(proof));
         }
         drop(certified);
         // Other validators have signed it: later or earlier ones, or a forger with retired keys.
@@ -62,7 +64,7 @@ impl Client {
             Err(problem) if problem.code == ErrorCode::HistoryUnknown => None,
             found => Some(found?.0),
         };
-        let proven = path.and_then(|path| proof.updated(path)).map(ProvenJob::new);
+        let proven = path.and_then(|path| proof.updated(path)).map(accept);
         proven.ok_or_else(|| false_proof("the node's statement is not in the chain's history"))
     }
 }
@@ -78,11 +80,12 @@ impl Client {
 pub struct ProvenJob {
     proof: Proof,
     attempts: Attempts,
+    phases: Option<Phases>,
 }
 
 impl ProvenJob {
     fn new(proof: Proof) -> Self {
-        Self { proof, attempts: Attempts::default() }
+        Self { proof, attempts: Attempts::default(), phases: None }
     }
 
     pub(super) fn after(self, attempts: Attempts) -> Self {
@@ -101,10 +104,23 @@ impl ProvenJob {
         &self.proof
     }
 
+    /// Where the job's time went, if the node that sent the statement still knew. This is not proven.
+    #[must_use]
+    pub const fn phases(&self) -> Option<Phases> {
+        self.phases
+    }
+
     /// The id of the job.
     #[must_use]
     pub const fn job(&self) -> JobId {
         self.statement().job
+    }
+
+    /// Whether the job has succeeded or failed, and why. A job that has succeeded may still have errors
+    /// among its responses.
+    #[must_use]
+    pub fn status(&self) -> (JobStatus, Option<FailureReason>) {
+        JobStatus::of_outcome(&self.statement().outcome)
     }
 
     /// The most that the job costs its client, without the fee of the transaction that submitted it.
@@ -135,16 +151,16 @@ impl ProvenJob {
         self.statement().output_root().is_some()
     }
 
-    /// Fails with `job.not_paid`, which says what was charged and what to do, unless there are outputs.
+    /// Fails with `job.failed`, which says what was charged and what to do, unless there are outputs.
     pub fn require_outputs(&self) -> Result<()> {
         if self.has_outputs() {
             return Ok(());
         }
-        let (job, outcome) = (self.job(), printable(&self.statement().outcome));
+        let (job, outcome) = (self.job(), &self.statement().outcome);
         let cost = format_pal(self.total_cost().0);
-        let text = format!("job {job} has no outputs: outcome {outcome}; {cost} was charged");
-        let hint = format!("{}palisade job explain {job}", advice(&outcome));
-        Err(Problem::new(ErrorCode::JobNotPaid, text).hint(hint))
+        let text = format!("job {job} {}; {cost} was charged", JobStatus::describe(outcome));
+        let hint = format!("{}palisade job explain {job}", advice(outcome));
+        Err(Problem::new(ErrorCode::JobFailed, text).hint(hint))
     }
 
     /// Adds the name and the origin of the job's model to the proof.
@@ -153,13 +169,13 @@ impl ProvenJob {
     /// `proof.false` if the job ran another model.
     pub fn with_model(&self, model: &ModelManifest) -> Result<Self> {
         let proof = self.proof.clone().with_model(model.summary()).map_err(not_proven)?;
-        Ok(Self { proof, attempts: self.attempts })
+        Ok(Self { proof, ..*self })
     }
 
     /// Verifies that `blob` is the output of this job, and decodes it.
     ///
     /// # Errors
-    /// `job.not_paid` if the job has no outputs, and `proof.false` if `blob` is not its output.
+    /// `job.failed` if the job has no outputs, and `proof.false` if `blob` is not its output.
     pub fn with_output(&self, blob: Vec<u8>) -> Result<JobResult> {
         self.require_outputs()?;
         JobResult::new(self, blob)
@@ -174,22 +190,19 @@ impl ProvenJob {
             output_bytes: answer.output_bytes,
             fuel: answer.fuel,
         });
-        let outcome = match job.state {
-            JobState::Final | JobState::Settled => job.answer.map(|answer| answer.outcome.name()),
-            JobState::Failed => job.reason.as_deref(),
-            state => Some(state.name()),
-        };
+        let is_outcome = job.answer.is_none_or(|answer| answer.outcome.name() == proven.outcome);
         let attesters = job.seats.iter().filter(|seat| run.is_some() && seat.answer == job.answer);
         let attesters = attesters.map(|seat| (seat.validator, seat.stake.0));
-        let is_cost = job.cost.is_some_and(|cost| match job.state {
-            JobState::Settled => cost <= proven.cost_max,
+        let is_cost = job.cost.is_some_and(|cost| match job.payment {
+            PaymentState::Settled if run.is_some() => cost <= proven.cost_max,
             _ => cost == proven.cost_max,
         });
         let members = [
             ("id", job.id == proven.job),
             ("client", job.client == proven.client),
-            ("answer", run == proven.run),
-            ("state", outcome == Some(&proven.outcome)),
+            ("answer", run == proven.run && is_outcome),
+            ("status", job.status == self.status().0),
+            ("reason", job.reason == self.status().1),
             ("contested", job.contested == proven.is_contested),
             ("attested_stake", run.is_none() || job.attested_stake.0 == proven.attested_power()),
             ("total_stake", job.total_stake.0 == proven.total_power),

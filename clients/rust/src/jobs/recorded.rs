@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
+use std::time::Duration;
 
 use palisade_api::txs::TransactionStatus;
 use palisade_api::{ErrorCode, refuse};
@@ -28,6 +29,8 @@ pub struct SignedJob<'a> {
     /// What a call that repeats the order needs: this transaction and those of the order's earlier jobs,
     /// with the positions of their requests. It contains neither the requests nor the secret.
     pub record: &'a [u8],
+    /// How long the job has waited for its model to be uploaded, registered and fetched by validators.
+    pub distribution: Duration,
 }
 
 /// An entry of [`SignedJob::record`], which is a list in JSON.
@@ -243,7 +246,8 @@ impl<'a> OpenOrder<'a> {
             let cost_max = prepared.quote.price.saturating_add(payment.tx.fee);
             let jobs = [&self.ended[..], &[self.entry(&payment.tx)]].concat();
             let bytes = serde_json::to_vec(&jobs).expect("it has only strings and numbers");
-            record(Charge::Job(SignedJob { id, tx: &payment.tx, cost_max, record: &bytes }))?;
+            let (tx, distribution) = (&payment.tx, std::mem::take(&mut self.distribution));
+            record(Charge::Job(SignedJob { id, tx, cost_max, record: &bytes, distribution }))?;
             signed = Some((before(id, &payment), payment.clone()));
             Ok(payment)
         });

@@ -26,10 +26,11 @@ use palisade_api::evidence::{Evidence, EvidenceItem, EvidenceList, SlashList};
 use palisade_api::governance::{Governance, ProposalDetails, ProposalList};
 use palisade_api::history::StateProof;
 use palisade_api::id_prefix::IdRange;
-use palisade_api::jobs::{Job, JobEvents, JobList, JobPrice, PriceRequest};
+use palisade_api::jobs::{Job, JobEvents, JobList, JobPrice, JobStatus, PriceRequest};
 use palisade_api::members::{Listing, MemberList};
 use palisade_api::models::{ManifestResult, Model, ModelDetails};
 use palisade_api::network::{Network, PeerList};
+use palisade_api::phases::Phases;
 use palisade_api::registry::{Lease, LeaseList};
 use palisade_api::sandbox::Sandbox;
 use palisade_api::search::SearchResults;
@@ -48,7 +49,7 @@ use palisade_protocol::output_grant::OutputGrant;
 use palisade_protocol::signed::Signed;
 use palisade_protocol::tiles::Tile;
 use palisade_protocol::tx::Tx;
-use palisade_protocol::units::Height;
+use palisade_protocol::units::{Height, TimeMs};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
@@ -66,6 +67,7 @@ pub(crate) struct EncodedStatement {
     pub(crate) statement: String,
     pub(crate) path: String,
     pub(crate) light_block: String,
+    pub(crate) phases: Option<Phases>,
 }
 
 fn lease_query(lease: Option<Digest>) -> String {
@@ -197,9 +199,16 @@ impl Transport {
         self.read::<GetValidatorProof>(id.to_text(), "")
     }
 
-    /// `GET /v1/accounts/{address}/earnings`: the page that begins at the height `from`.
-    pub fn earnings(&self, account: &Address, from: Height) -> Result<EarningList> {
-        self.read::<ListEarnings>(account, &format!("?from={from}"))
+    /// `GET /v1/accounts/{address}/earnings`: the page that begins on the day of `from`. `after` is that of the
+    /// previous page.
+    pub fn earnings(
+        &self,
+        account: &Address,
+        from: TimeMs,
+        after: Option<Digest>,
+    ) -> Result<EarningList> {
+        let after = after.map(|id| format!("&after={id}")).unwrap_or_default();
+        self.read::<ListEarnings>(account, &format!("?from_ms={}{after}", from.0))
     }
 
     /// `GET /v1/validators`.
@@ -362,10 +371,17 @@ impl Transport {
         Ok(simulation)
     }
 
-    /// `GET /v1/jobs`: the newest jobs, or the page that follows the job `after`.
-    pub fn jobs(&self, limit: u8, after: Option<JobId>) -> Result<JobList> {
+    /// `GET /v1/jobs`: the newest jobs, or the page that follows the job `after`. With `status`, a
+    /// page has only such jobs, and can be empty without being the last.
+    pub fn jobs(
+        &self,
+        limit: u8,
+        after: Option<JobId>,
+        status: Option<JobStatus>,
+    ) -> Result<JobList> {
         let after = after.map(|id| format!("&after={id}")).unwrap_or_default();
-        self.read::<ListJobs>("", &format!("?limit={limit}{after}"))
+        let status = status.map(|status| format!("&status={status}")).unwrap_or_default();
+        self.read::<ListJobs>("", &format!("?limit={limit}{after}{status}"))
     }
 
     /// `GET /v1/jobs/{id}`, by the id or a prefix of it.

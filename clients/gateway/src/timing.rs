@@ -1,0 +1,91 @@
+//! [`Timing`]: where the time of a request went, for the header `Server-Timing` and the metrics.
+//!
+//! To the phases of a job it adds three that only the gateway sees (docs/run/gateway.md).
+
+use std::time::{Duration, Instant};
+
+use palisade_api::phases::{Phases, seconds};
+use palisade_metrics::HistogramVec;
+use palisade_sdk::Charge;
+
+/// The header of <https://www.w3.org/TR/server-timing/>.
+pub(crate) const SERVER_TIMING: &str = "server-timing";
+
+/// The time that the jobs of one order took, which run one after the other.
+#[derive(Clone, Default)]
+pub(crate) struct Timing {
+    distribution_ms: u64,
+    submit_ms: u64,
+    jobs: Vec<Phases>,
+}
+
+/// Measures a [`Timing`] from what the SDK reports about an order.
+pub(crate) struct OrderClock {
+    timing: Timing,
+    /// When the current job was signed, or when this request began to wait for an earlier one.
+    since: Instant,
+    is_job_open: bool,
+}
+
+fn in_ms(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}
+
+impl OrderClock {
+    pub(crate) fn start() -> Self {
+        Self { timing: Timing::default(), since: palisade_clock::now(), is_job_open: false }
+    }
+
+    pub(crate) fn note(&mut self, charge: &Charge<'_>) {
+        match charge {
+            Charge::Rent { .. } => return,
+            Charge::Job(job) => self.timing.distribution_ms += in_ms(job.distribution),
+            Charge::Ended { job, .. } => self.job_ended(job.phases().unwrap_or_default()),
+        }
+        (self.since, self.is_job_open) = (palisade_clock::now(), matches!(charge, Charge::Job(_)));
+    }
+
+    /// The node's figures may be false, or cover time before this request arrived.
+    fn job_ended(&mut self, claimed: Phases) {
+        let waited_ms = in_ms(self.since.elapsed());
+        let phases = claimed.within(waited_ms);
+        self.timing.submit_ms += waited_ms - phases.total_ms();
+        self.timing.jobs.push(phases);
+    }
+
+    /// `None` if no job was signed or has ended.
+    pub(crate) fn stop(mut self) -> Option<Timing> {
+        if self.is_job_open {
+            self.job_ended(Phases::default());
+        }
+        (!self.timing.jobs.is_empty()).then_some(self.timing)
+    }
+}
+
+impl Timing {
+    /// The values of the label `phase`.
+    pub(crate) fn names() -> Vec<&'static str> {
+        Self::default().phases(0).into_iter().map(|(name, _)| name).collect()
+    }
+
+    /// Counts the phases of a request that took `total`, and returns the value of its header.
+    pub(crate) fn report(&self, total: Duration, histogram: &HistogramVec) -> String {
+        let mut entries = Vec::new();
+        for (name, ms) in self.phases(in_ms(total)) {
+            histogram.with_label_values(&[name]).observe(seconds(ms));
+            entries.push(format!("{name};dur={ms}"));
+        }
+        entries.join(", ")
+    }
+
+    fn phases(&self, total_ms: u64) -> Vec<(&'static str, u64)> {
+        let mut of_jobs = Phases::default().each();
+        for job in &self.jobs {
+            of_jobs.iter_mut().zip(job.each()).for_each(|((_, sum), (_, ms))| *sum += ms);
+        }
+        let mut all = vec![("distribution", self.distribution_ms), ("submit", self.submit_ms)];
+        all.extend(of_jobs);
+        all.push(("gateway", total_ms.saturating_sub(all.iter().map(|(_, ms)| ms).sum())));
+        all
+    }
+}
