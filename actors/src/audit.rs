@@ -92,7 +92,6 @@ pub struct AuditTrail {
     storage: StorageHandle,
     supervisor: Supervisor,
     records: IntCounterVec,
-    failures: IntCounter,
     deleted: IntCounter,
 }
 
@@ -106,29 +105,25 @@ impl AuditTrail {
         supervisor: Supervisor,
         registry: &Registry,
     ) -> Result<Self, palisade_metrics::Error> {
-        let (records, failures, deleted) = Self::register_metrics(registry)?;
+        let (records, deleted) = Self::register_metrics(registry)?;
         let (queue, deletions) = (Arc::default(), Arc::default());
-        Ok(Self { queue, deletions, storage, supervisor, records, failures, deleted })
+        Ok(Self { queue, deletions, storage, supervisor, records, deleted })
     }
 
     /// The counters of written records, failed writes and deleted inputs.
     pub(crate) fn register_metrics(
         registry: &Registry,
-    ) -> Result<(IntCounterVec, IntCounter, IntCounter), palisade_metrics::Error> {
+    ) -> Result<(IntCounterVec, IntCounter), palisade_metrics::Error> {
         let records = registry.counters(
             "palisade_audit_records_total",
             "Audit records written",
             &[("kind", &[])],
         )?;
-        let failures = registry.counter(
-            "palisade_audit_write_failures_total",
-            "Audit records that could not be written",
-        )?;
         let deleted = registry.counter(
             "palisade_audit_deleted_inputs_total",
             "Inputs and files of disputed inputs that were deleted from the disk",
         )?;
-        Ok((records, failures, deleted))
+        Ok((records, deleted))
     }
 
     /// Records that `actor` did `action` to `subject`; `actor` names a part of the node or a
@@ -220,7 +215,6 @@ impl AuditTrail {
     }
 
     fn failed(&self, error: &dyn std::fmt::Display) {
-        self.failures.inc();
         let detail = format!("audit record: {error}");
         self.supervisor.raise(Fatal::new(HaltReason::Durability, detail));
     }

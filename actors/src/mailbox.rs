@@ -22,7 +22,6 @@ mod queue;
 
 use std::fmt;
 use std::sync::Arc;
-use std::time::Instant;
 
 use actix::dev::channel::{AddressReceiver, channel};
 use actix::{Actor, Addr, ArbiterHandle, AsyncContext as _, Context, Handler, Message};
@@ -98,7 +97,6 @@ pub(crate) struct MailboxState {
     vital_permits: Arc<Semaphore>,
     other_permits: Arc<Semaphore>,
     depth: IntGauge,
-    wait_seconds: Histogram,
     handle_seconds: Histogram,
     shed: IntCounterVec,
     supervisor: Supervisor,
@@ -128,7 +126,6 @@ enum Content<M> {
 struct Envelope<M: ActorMessage> {
     content: Option<Content<M>>,
     state: Arc<MailboxState>,
-    sent: Instant,
     /// Held until the envelope is opened.
     _permit: Option<OwnedSemaphorePermit>,
 }
@@ -144,12 +141,7 @@ impl<M: ActorMessage> Envelope<M> {
         permit: Option<OwnedSemaphorePermit>,
     ) -> Self {
         state.depth.inc();
-        Self {
-            content: Some(content),
-            state: state.clone(),
-            sent: palisade_clock::now(),
-            _permit: permit,
-        }
+        Self { content: Some(content), state: state.clone(), _permit: permit }
     }
 }
 
@@ -189,8 +181,6 @@ impl<A: Receive> Handler<Envelope<A::Message>> for Shell<A> {
         let Some(content) = envelope.content.take() else {
             return;
         };
-        let waited = envelope.sent.elapsed();
-        self.state.wait_seconds.observe(waited.as_secs_f64());
         drop(envelope);
         if self.state.supervisor.is_closed() {
             return;
@@ -374,7 +364,6 @@ impl MailboxFactory {
             vital_permits: Arc::new(Semaphore::new(vital_messages)),
             other_permits: Arc::new(Semaphore::new(other_messages)),
             depth: metrics.depth.with_label_values(label),
-            wait_seconds: metrics.wait.with_label_values(label),
             handle_seconds: metrics.handle.with_label_values(label),
             shed: metrics.shed.clone(),
             supervisor: self.supervisor.clone(),

@@ -81,7 +81,6 @@ pub struct Metrics {
     pub(crate) queue_dropped: IntCounterVec,
     pub(crate) queue_depth: IntGaugeVec,
     pub(crate) requests: IntCounterVec,
-    pub(crate) request_seconds: HistogramVec,
     pub(crate) validator_disconnects: IntCounterVec,
     pub(crate) validator_penalties: IntCounterVec,
     pub(crate) gossip_copies: IntCounter,
@@ -170,12 +169,6 @@ impl Metrics {
                 "Requests made and served.",
                 &[("protocol", &protocols), ("outcome", &REQUEST_OUTCOMES)],
             )?,
-            request_seconds: registry.histograms(
-                "palisade_p2p_request_seconds",
-                "Time from sending a request to its response or failure.",
-                &BUCKETS,
-                &[("protocol", &protocols)],
-            )?,
             validator_disconnects: registry.counters(
                 "palisade_p2p_validator_disconnects_total",
                 "Times that the last connection to a validator or sentry ended: within its first minute \
@@ -242,7 +235,7 @@ mod tests {
         let registry = Registry::new();
         assert!(Metrics::new(&registry).is_ok());
         let families = registry.gather();
-        assert_eq!(families.len(), 21);
+        assert_eq!(families.len(), 20);
         let rows = families.iter().flat_map(|f| f.get_metric()).count();
         assert!(rows > 150, "{rows}");
         assert!(Metrics::new(&registry).is_err(), "names are already registered");

@@ -112,7 +112,7 @@ impl ConsensusActor {
             self.parts.journal.storage.set_sole_signer();
         }
         self.parts.window.send_replace(Arc::new(window));
-        self.parts.metrics.set_round(self.machine.height(), self.machine.round());
+        self.parts.metrics.set_height(self.machine.height());
     }
 
     fn perform(&mut self, effects: Vec<Effect>, queue: &mut VecDeque<Input>) {

@@ -6,7 +6,7 @@ use palisade_ledger::AppliedBlock;
 use palisade_metrics::{Gauge, Histogram, IntCounter, IntGauge, Registry};
 use palisade_protocol::block::Header;
 use palisade_protocol::digest::ValidatorId;
-use palisade_protocol::units::{Height, Round, TimeMs};
+use palisade_protocol::units::{Height, TimeMs};
 use palisade_protocol::validators::ValidatorSet;
 use palisade_protocol::vote::CommitCertificate;
 
@@ -22,7 +22,6 @@ const ONLINE_WINDOW_BLOCKS: u64 = 200;
 #[derive(Clone, Debug)]
 pub(crate) struct ConsensusMetrics {
     height: IntGauge,
-    round: IntGauge,
     interval: Histogram,
     rounds_failed: IntCounter,
     online_stake: Gauge,
@@ -51,7 +50,6 @@ impl ConsensusMetrics {
     pub(crate) fn new(registry: &Registry) -> Result<Self, palisade_metrics::Error> {
         Ok(Self {
             height: registry.gauge("palisade_consensus_height", "Current consensus height")?,
-            round: registry.gauge("palisade_consensus_round", "Current consensus round")?,
             interval: registry.histogram(
                 "palisade_consensus_commit_interval_seconds",
                 "Time between consecutive blocks, by their header timestamps",
@@ -74,9 +72,8 @@ impl ConsensusMetrics {
         })
     }
 
-    pub(crate) fn set_round(&self, height: Height, round: Round) {
+    pub(crate) fn set_height(&self, height: Height) {
         self.height.set(to_i64(height.0));
-        self.round.set(to_i64(u64::from(round.0)));
     }
 
     /// Updates the metrics for a newly committed block. `own` is this node's validator.

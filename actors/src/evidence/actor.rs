@@ -33,7 +33,6 @@ impl EvidenceActor {
         for intent in intents {
             self.effects.perform(intent);
         }
-        self.effects.set_pending(self.workflow.pending());
     }
 
     fn committed(&mut self, committed: DomainEvents) {

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeSet;
 
-use palisade_metrics::{IntCounterVec, IntGauge, Registry};
 use palisade_protocol::digest::{Digest, EvidenceId};
 use palisade_protocol::signed::Signed;
 use palisade_protocol::units::Height;
@@ -18,30 +17,6 @@ use crate::network::sender::NetworkSender;
 use crate::submitter::Submitter;
 use crate::supervisor::{Fatal, HaltReason, Supervisor};
 
-#[derive(Clone, Debug)]
-pub(crate) struct EvidenceMetrics {
-    /// The outcome `submitted` counts attempts: one at each height until a block includes the pair.
-    evidence: IntCounterVec,
-    open: IntGauge,
-}
-
-impl EvidenceMetrics {
-    pub(crate) fn new(registry: &Registry) -> Result<Self, palisade_metrics::Error> {
-        Ok(Self {
-            evidence: registry.counters(
-                "palisade_slashing_evidence_total",
-                "Evidence of equivocation that this node stored or submitted",
-                &[
-                    ("offence", &["double_vote", "double_proposal"]),
-                    ("outcome", &["kept", "submitted"]),
-                ],
-            )?,
-            open: registry
-                .gauge("palisade_evidence_open", "Evidence not yet included in a block")?,
-        })
-    }
-}
-
 #[derive(Debug)]
 pub(crate) struct EvidenceEffects {
     pub(crate) submitter: Submitter,
@@ -49,7 +24,6 @@ pub(crate) struct EvidenceEffects {
     pub(crate) own: Outbox<EvidenceMessage>,
     pub(crate) audit: AuditTrail,
     pub(crate) supervisor: Supervisor,
-    pub(crate) metrics: EvidenceMetrics,
     /// The last committed height that the actor has received.
     pub(crate) height: Height,
     /// Pairs that storage has accepted for writing.
@@ -61,17 +35,12 @@ impl EvidenceEffects {
         self.height = height;
     }
 
-    pub(crate) fn set_pending(&self, count: usize) {
-        self.metrics.open.set(i64::try_from(count).unwrap_or(i64::MAX));
-    }
-
     /// Stores a pair. If the queue of storage is full, the workflow repeats the intent at the next height.
     fn store_pair(&mut self, id: EvidenceId, proof: &EquivocationProof) {
         if self.stored.contains(&id) {
             return;
         }
         let bytes = pairs::to_disk(&proof.pair);
-        let kind = proof.pair.kind();
         let own = self.own.clone();
         let supervisor = self.supervisor.clone();
         let reply = Box::new(move |outcome: Result<(), _>| match outcome {
@@ -86,7 +55,6 @@ impl EvidenceEffects {
             return;
         }
         self.stored.insert(id);
-        self.metrics.evidence.with_label_values(&[kind.name(), "kept"]).inc();
     }
 
     /// Relays a pair, signed with the session key. A node without one gossips no evidence.
@@ -102,7 +70,6 @@ impl EvidenceEffects {
     }
 
     fn submit(&self, proof: &EquivocationProof) {
-        self.metrics.evidence.with_label_values(&[proof.pair.kind().name(), "submitted"]).inc();
         self.submitter.submit(pairs::report(&proof.pair), self.height);
     }
 

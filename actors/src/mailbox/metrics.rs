@@ -8,7 +8,6 @@ pub(crate) struct MailboxMetrics {
     pub(super) depth: IntGaugeVec,
     pub(super) capacity: IntGaugeVec,
     pub(super) shed: IntCounterVec,
-    pub(super) wait: HistogramVec,
     pub(super) handle: HistogramVec,
 }
 
@@ -27,12 +26,6 @@ impl MailboxMetrics {
                 "palisade_actor_shed_total",
                 "Messages dropped by a full mailbox",
                 &[("actor", &[]), ("message", &[])],
-            )?,
-            wait: registry.histograms(
-                "palisade_actor_wait_seconds",
-                "Time from sending to handling",
-                seconds,
-                actor,
             )?,
             handle: registry.histograms(
                 "palisade_actor_handle_seconds",

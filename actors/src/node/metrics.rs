@@ -8,7 +8,6 @@ use crate::anchors::Anchoring;
 use crate::audit::AuditTrail;
 use crate::blob_fetch::registry::RegistryMetrics;
 use crate::escrow::EscrowMetrics;
-use crate::evidence::effects::EvidenceMetrics;
 use crate::jobs::metrics::JobsMetrics;
 use crate::mailbox::MailboxMetrics;
 use crate::mempool::actor::MempoolMetrics;
@@ -24,7 +23,6 @@ pub(super) struct Metrics {
     pub(super) escrow: EscrowMetrics,
     pub(super) jobs: JobsMetrics,
     pub(super) execution: ExecutorMetrics,
-    pub(super) evidence: EvidenceMetrics,
     pub(super) registry: RegistryMetrics,
     pub(super) audit_gaps: IntGauge,
     pub(super) missing_tiles: IntGauge,
@@ -40,7 +38,6 @@ impl Metrics {
             escrow: EscrowMetrics::new(registry)?,
             jobs: JobsMetrics::new(registry)?,
             execution: ExecutorMetrics::new(registry)?,
-            evidence: EvidenceMetrics::new(registry)?,
             registry: RegistryMetrics::new(registry)?,
             audit_gaps: Anchoring::register_gauge(registry)?,
             missing_tiles: TileFetch::register_gauge(registry)?,

@@ -1,7 +1,7 @@
 //! Effects of the staking actor: publishes the validator's state, updates the admitted validators,
 //! writes audit records and sends heartbeats.
 
-use palisade_metrics::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Registry};
+use palisade_metrics::{IntCounter, IntCounterVec, IntGaugeVec, Registry};
 use palisade_net::{NetHandle, ValidatorIdentity};
 use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::tx::TxBody;
@@ -16,10 +16,8 @@ use crate::submitter::Submitter;
 #[derive(Clone, Debug)]
 pub(crate) struct StakingMetrics {
     state: IntGaugeVec,
-    stake: IntGauge,
     contradicted: IntCounter,
     slashes: IntCounterVec,
-    slashed: IntCounterVec,
 }
 
 impl StakingMetrics {
@@ -31,8 +29,6 @@ impl StakingMetrics {
                 "1 for the current state of this node's validator",
                 &[("state", &[])],
             )?,
-            stake: registry
-                .gauge("palisade_validator_stake_upal", "Bonded stake of this node's validator")?,
             contradicted: registry.counter(
                 "palisade_seats_contradicted_total",
                 "Slashes held against this validator, because a final answer differs from its attestation",
@@ -41,11 +37,6 @@ impl StakingMetrics {
                 "palisade_slashing_slashes_total",
                 "Slashes of any validator in committed blocks",
                 &[("offence", &offences), ("self", &["true", "false"])],
-            )?,
-            slashed: registry.counters(
-                "palisade_slashing_slashed_upal_total",
-                "Stake slashed from any validator in committed blocks",
-                &[("offence", &offences)],
             )?,
         })
     }
@@ -86,10 +77,9 @@ impl StakingEffects {
                     self.own_validator(snapshot).map(|own| own.to_text()).unwrap_or_default();
                 self.audit.record("staking", action, subject, body);
             }
-            Intent::Slashed { offence, amount, own } => {
+            Intent::Slashed { offence, own } => {
                 let own = if own { "true" } else { "false" };
                 self.metrics.slashes.with_label_values(&[offence.name(), own]).inc();
-                self.metrics.slashed.with_label_values(&[offence.name()]).inc_by(amount.0);
             }
             Intent::SaveHeight(height) => {
                 self.audit.save_processed_height(actor_id::STAKING, height)
@@ -127,7 +117,6 @@ impl StakingEffects {
     fn publish(&self, status: ValidatorStatus) {
         self.metrics.state.reset();
         self.metrics.state.with_label_values(&[status.state.name()]).set(1);
-        self.metrics.stake.set(i64::try_from(status.bonded.0).unwrap_or(i64::MAX));
         self.status_sender.send_replace(status);
     }
 }

@@ -121,7 +121,7 @@ fn slashes_of_all_validators_are_counted() {
     staking.step(&committed(1, vec![], active()));
     let intents = staking.step(&committed(2, vec![slashed(id(b"other")), slashed(me)], active()));
     let offence = Offence::DoubleVote;
-    let slash = |own| Intent::Slashed { offence, amount: Amount(3), own };
+    let slash = |own| Intent::Slashed { offence, own };
     assert_eq!(intents[0], slash(false));
     assert_eq!(intents[1], slash(true));
     assert!(matches!(intents[2], Intent::Audit { action: "validator_slashed", .. }));

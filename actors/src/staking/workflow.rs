@@ -138,7 +138,6 @@ pub enum Intent {
     /// Count a slash of any validator in the metrics.
     Slashed {
         offence: palisade_protocol::events::Offence,
-        amount: Amount,
         /// Whether this node's validator was slashed.
         own: bool,
     },
@@ -238,8 +237,8 @@ impl Staking {
     fn event_intents(&self, event: &Event) -> Vec<Intent> {
         let own = self.is_own(event);
         let mut intents = Vec::new();
-        if let Event::Slashed { offence, amount, .. } = event {
-            intents.push(Intent::Slashed { offence: *offence, amount: *amount, own });
+        if let Event::Slashed { offence, .. } = event {
+            intents.push(Intent::Slashed { offence: *offence, own });
         }
         if let (Event::SlashHeld { job: Some(job), until, .. }, true) = (event, own) {
             intents.push(Intent::Contradicted { job: *job, until: *until });

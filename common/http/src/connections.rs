@@ -92,11 +92,6 @@ impl Connections {
         open.close(stalled);
     }
 
-    /// Number of open event streams.
-    pub fn streams(&self) -> usize {
-        self.lock().table.streams()
-    }
-
     /// Runs forever and closes the connections that have timed out, once a second.
     pub(crate) async fn reap(self) {
         loop {

@@ -3,7 +3,6 @@
 use std::collections::{HashMap, VecDeque};
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
 use libp2p::PeerId;
 use libp2p::request_response::{OutboundFailure, OutboundRequestId};
@@ -78,7 +77,6 @@ impl RequestKind {
 struct InFlight {
     peer: PeerId,
     kind: RequestKind,
-    sent_at: Duration,
 }
 
 /// A request that waits for a free stream or the rate limit.
@@ -296,8 +294,7 @@ impl OutboundRequests {
         let requests = connections.behaviour_mut().requests(protocol);
         let id = requests.send_request(&peer, Request::Bytes(bytes));
         self.has_sent = true;
-        let sent_at = self.env.now();
-        let in_flight = InFlight { peer, kind, sent_at };
+        let in_flight = InFlight { peer, kind };
         self.in_flight.insert((protocol, id), in_flight);
     }
 
@@ -359,8 +356,6 @@ impl OutboundRequests {
         id: OutboundRequestId,
     ) -> Option<(PeerId, RequestKind)> {
         let in_flight = self.in_flight.remove(&(protocol, id))?;
-        let seconds = self.env.now().saturating_sub(in_flight.sent_at).as_secs_f64();
-        self.env.metrics.request_seconds.with_label_values(&[protocol.name()]).observe(seconds);
         Some((in_flight.peer, in_flight.kind))
     }
 

@@ -162,14 +162,6 @@ impl History {
         signed
     }
 
-    /// Counts the blocks among the last [`SIGNERS_KEPT`] that lack a signature by a key that
-    /// matches `is_signer`.
-    pub(crate) fn missed_recently(&self, is_signer: impl Fn(&PublicKey) -> bool) -> u64 {
-        let signed = self.signed_blocks(is_signer);
-        let missed = signed.iter().filter(|signed| !**signed).count();
-        u64::try_from(missed).unwrap_or(0)
-    }
-
     /// Reads a block from the block log; `None` if it is missing or cannot be read or decoded.
     pub(crate) fn block(&self, height: Height) -> Option<StoredBlock> {
         let stored = self.storage.blocks().block(height).ok()??;
@@ -270,6 +262,11 @@ impl History {
             return Err(self.not_indexed(ErrorCode::JobUnknown, id));
         }
         Ok(job)
+    }
+
+    /// The outcome of a job that has ended, without reading a block.
+    pub(crate) fn job_outcome(&self, id: &JobId) -> Option<&'static str> {
+        Some(last_record(&self.job(id).ok()?).ok()??.outcome())
     }
 
     /// The last record and the spec of a job, also after they have left the state; `None` if the job

@@ -1,4 +1,4 @@
-//! Prometheus metrics of the API, of the health checks, and of stake and escrow in the ledger.
+//! Prometheus metrics of the API, of the health checks, and of the ledger.
 //!
 //! Counters are incremented as requests are handled. Gauges are computed from a snapshot of the
 //! chain just before each scrape ([`ApiMetrics::update`]).
@@ -16,15 +16,11 @@ use palisade_metrics::{
     IntGaugeVec, Registry,
 };
 use palisade_protocol::digest::ValidatorId;
-use palisade_protocol::events;
-use palisade_protocol::keys::PublicKey;
 use palisade_protocol::params::Lane;
-use palisade_protocol::units::Fuel;
 use palisade_storage::disk;
 
-use super::access::roles::Role;
 use super::api_state::ApiState;
-use super::health::checks::{HealthReport, chain_time_ahead_ms};
+use super::health::checks::HealthReport;
 use super::routes::ROUTES;
 use crate::certificates::{self, Expiry};
 
@@ -32,58 +28,37 @@ use crate::certificates::{self, Expiry};
 pub(crate) struct ApiMetrics {
     requests: IntCounterVec,
     request_seconds: HistogramVec,
-    streams: IntGauge,
     pub(crate) throttled: IntCounterVec,
     pub(crate) panics: IntCounter,
-    auth_requests: IntCounterVec,
     signature_failures: IntCounterVec,
     checks: IntGaugeVec,
-    sync: IntGaugeVec,
     lag: IntGauge,
     commit_age: Gauge,
-    chain_time_ahead: Gauge,
     halted: IntGaugeVec,
     chain: IntGaugeVec,
     block_time: Gauge,
-    validators: IntGaugeVec,
-    stake: GaugeVec,
-    escrow: Gauge,
     supply_ok: IntGauge,
     disk_free: Gauge,
     disk_size: Gauge,
-    missed_blocks: IntGauge,
     availability: IntGaugeVec,
     held_slash: Gauge,
     available_stake: Gauge,
     job_records: IntGauge,
-    silent_validators: IntGauge,
     queued: IntGaugeVec,
     queued_max: Gauge,
-    suggested_fee: GaugeVec,
     leased_bytes: Gauge,
     registry_capacity: Gauge,
-    models: IntGaugeVec,
-    protocol: IntGauge,
     paused: IntGauge,
-    proposals_open: IntGauge,
     proposals_to_vote: IntGauge,
-    upgrade_height: Gauge,
     upgrade_unprepared: IntGauge,
     held_slashes: IntGauge,
-    reward_pool: Gauge,
-    missed_turns: IntGauge,
     largest_power: Gauge,
-    members: IntGauge,
     peers_wanted: IntGauge,
     certificate_expiry: GaugeVec,
 }
 
 /// Reasons for rejecting a signature: error codes without `auth.`.
 const SIGNATURE_FAILURES: [&str; 5] = ["bad_signature", "expired", "form", "node", "replay"];
-const SYNC_STATES: [&str; 3] = ["synced", "syncing", "stalled"];
-/// The values of `State::state_name`.
-const VALIDATOR_STATES: [&str; 7] =
-    ["active", "waiting", "jailed", "tombstoned", "gone", "activating", "below_min_bond"];
 
 /// Describes every metric of a node, in the order of their names.
 ///
@@ -99,19 +74,11 @@ pub fn metric_families() -> Result<Vec<Family>, palisade_metrics::Error> {
     Ok(registry.families())
 }
 
-/// Registers the version and the resource usage of this process.
-pub(super) fn add_program_metrics(registry: &Registry) -> Result<(), palisade_metrics::Error> {
-    registry.add_process_metrics()?;
-    let build = registry.gauges("palisade_build_info", "Build info", &[("version", &[])])?;
-    build.with_label_values(&[env!("CARGO_PKG_VERSION")]).set(1);
-    Ok(())
-}
-
 impl ApiMetrics {
     /// Registers the metrics. The series of known routes and reasons start at zero, because
     /// Prometheus computes no increase for the first sample of a series.
     pub(crate) fn new(registry: &Registry) -> Result<Self, palisade_metrics::Error> {
-        add_program_metrics(registry)?;
+        registry.add_program_metrics("node")?;
         let metrics = Self {
             requests: registry.counters(
                 "palisade_http_requests_total",
@@ -119,23 +86,17 @@ impl ApiMetrics {
                 &[("method", &[]), ("route", &[]), ("status_class", &[])],
             )?,
             request_seconds: registry.histograms(
-                "palisade_http_request_seconds",
+                "palisade_http_request_duration_seconds",
                 "Time to answer a request",
                 DEFAULT_BUCKETS,
                 &[("route", &[])],
             )?,
-            streams: registry.gauge("palisade_http_sse_clients", "Event streams open")?,
             throttled: registry.counters(
                 "palisade_http_throttled_total",
                 "Requests rejected by the rate limit of their IP address",
                 &[("route", &[])],
             )?,
             panics: registry.counter("palisade_http_panics_total", "Handlers that panicked")?,
-            auth_requests: registry.counters(
-                "palisade_auth_requests_total",
-                "Requests by the highest role of the caller",
-                &[("role", &[]), ("outcome", &[])],
-            )?,
             signature_failures: registry.counters(
                 "palisade_auth_signature_failures_total",
                 "Requests whose signature was rejected",
@@ -146,19 +107,10 @@ impl ApiMetrics {
                 "1 if this check of `palisade status` passes",
                 &[("scope", &[]), ("check", &[])],
             )?,
-            sync: registry.gauges(
-                "palisade_sync_state",
-                "1 for the current sync state of this node",
-                &[("state", &[])],
-            )?,
             lag: registry.gauge("palisade_consensus_height_lag", "Blocks behind the peers")?,
             commit_age: registry.float_gauge(
                 "palisade_consensus_commit_age_seconds",
                 "Time since this node committed its last block, by the monotonic clock",
-            )?,
-            chain_time_ahead: registry.float_gauge(
-                "palisade_chain_time_ahead_seconds",
-                "How far the time of the last block is ahead of this node's clock",
             )?,
             halted: registry.gauges(
                 "palisade_halted",
@@ -174,27 +126,12 @@ impl ApiMetrics {
                 "palisade_chain_block_time_seconds",
                 "Block interval of the chain while it is idle",
             )?,
-            validators: registry.gauges(
-                "palisade_staking_validators",
-                "Validators by state",
-                &[("state", &[])],
-            )?,
-            stake: registry.float_gauges(
-                "palisade_staking_stake_upal",
-                "Bonded stake by state",
-                &[("state", &[])],
-            )?,
-            escrow: registry.float_gauge("palisade_escrow_locked_upal", "Money held in escrow")?,
             supply_ok: registry
                 .gauge("palisade_economy_supply_invariant_ok", "1 if all money is accounted for")?,
             disk_free: registry
                 .float_gauge("palisade_storage_disk_free_bytes", "Free space of the data volume")?,
             disk_size: registry
                 .float_gauge("palisade_storage_disk_size_bytes", "Size of the data volume")?,
-            missed_blocks: registry.gauge(
-                "palisade_validator_missed_recent",
-                "Recent blocks without this node's signature",
-            )?,
             availability: registry.gauges(
                 "palisade_validator_availability",
                 "1 for the availability of this node's validator on the chain",
@@ -212,10 +149,6 @@ impl ApiMetrics {
                 "palisade_jobs_records",
                 "Jobs in the state: those that are open, and those that have ended recently",
             )?,
-            silent_validators: registry.gauge(
-                "palisade_jobs_silent_validators",
-                "Validators of the set that have missed a seat and have not reported since",
-            )?,
             queued: registry.gauges(
                 "palisade_jobs_queued",
                 "Jobs in the chain's queue of a lane",
@@ -225,34 +158,16 @@ impl ApiMetrics {
                 "palisade_jobs_queued_max",
                 "Jobs that the queue of a lane can hold",
             )?,
-            suggested_fee: registry.float_gauges(
-                "palisade_jobs_suggested_priority_fee_upal",
-                "Priority fee that puts a job first in its lane, per billion fuel of work",
-                &[("lane", &[])],
-            )?,
             leased_bytes: registry
                 .float_gauge("palisade_registry_leased_bytes", "Size of all leases of models")?,
             registry_capacity: registry.float_gauge(
                 "palisade_registry_capacity_bytes",
                 "Limit for the size of all leases",
             )?,
-            models: registry.gauges(
-                "palisade_registry_models",
-                "Registered models, ready or pending",
-                &[("state", &[])],
-            )?,
-            protocol: registry
-                .gauge("palisade_chain_protocol", "The chain's version of the protocol")?,
             paused: registry.gauge("palisade_governance_paused", "1 while new jobs are paused")?,
-            proposals_open: registry
-                .gauge("palisade_governance_proposals_open", "Proposals that accept votes")?,
             proposals_to_vote: registry.gauge(
                 "palisade_governance_proposals_to_vote",
                 "Open proposals on which this node's validator can vote and has not",
-            )?,
-            upgrade_height: registry.float_gauge(
-                "palisade_upgrade_height",
-                "Height of an upgrade that has passed and has not begun, or 0",
             )?,
             upgrade_unprepared: registry.gauge(
                 "palisade_upgrade_unprepared",
@@ -260,15 +175,10 @@ impl ApiMetrics {
             )?,
             held_slashes: registry
                 .gauge("palisade_slashing_held", "Held slashes of all validators")?,
-            reward_pool: registry.float_gauge(
-                "palisade_economy_reward_pool_upal",
-                "The money from which blocks are paid",
-            )?,
             largest_power: registry.float_gauge(
                 "palisade_staking_largest_power_ratio",
                 "Share of the voting power that the largest validator has",
             )?,
-            members: registry.gauge("palisade_governance_members", "Members of the chain")?,
             peers_wanted: registry.gauge(
                 "palisade_p2p_peers_wanted",
                 "Fewest peers that this node has when all is well: its sentries, or up to three others",
@@ -277,10 +187,6 @@ impl ApiMetrics {
                 "palisade_certificate_expiry_timestamp_seconds",
                 "When a TLS certificate of the API expires, or 0 if it is not in use",
                 &[("certificate", &certificates::NAMES)],
-            )?,
-            missed_turns: registry.gauge(
-                "palisade_validator_missed_turns",
-                "Turns to propose that this node's validator has missed among its last 20",
             )?,
         };
         for route in ROUTES {
@@ -305,12 +211,6 @@ impl ApiMetrics {
         };
         self.requests.with_label_values(&[method, route, class]).inc();
         self.request_seconds.with_label_values(&[route]).observe(duration.as_secs_f64());
-    }
-
-    /// Counts an authorization decision, by the highest role of the caller.
-    pub(crate) fn count_caller(&self, role: Role, is_allowed: bool) {
-        let outcome = if is_allowed { "allowed" } else { "forbidden" };
-        self.auth_requests.with_label_values(&[role.name(), outcome]).inc();
     }
 
     /// Counts an error code that reports a rejected signature, and ignores all other codes.
@@ -343,19 +243,13 @@ impl ApiMetrics {
         for (scope, check, ok) in report.results() {
             self.checks.with_label_values(&[scope, check]).set(i64::from(ok));
         }
-        let sync = report.sync.status();
-        for state in SYNC_STATES {
-            self.sync.with_label_values(&[state]).set(i64::from(sync.name() == state));
-        }
-        self.lag.set(i64::try_from(sync.lag()).unwrap_or(i64::MAX));
+        self.lag.set(i64::try_from(report.sync.status().lag()).unwrap_or(i64::MAX));
         self.commit_age.set(to_float(report.sync.commit_age_ms.unwrap_or(0)) / 1000.0);
-        self.chain_time_ahead.set(to_float(chain_time_ahead_ms(snapshot)) / 1000.0);
         self.peers_wanted.set(count(report.peers_wanted));
         let (role, id) = (shared.config.node.role.name(), shared.chain.id.to_string());
         self.chain.with_label_values(&[shared.chain.genesis.chain_name.as_str(), &id, role]).set(1);
         self.block_time
             .set(to_float(shared.chain.genesis.params.idle_block_interval_ms.0) / 1000.0);
-        self.streams.set(i64::try_from(shared.budgets.connections.streams()).unwrap_or(i64::MAX));
         self.update_ledger_gauges(snapshot);
         self.update_scheduling_gauges(snapshot);
         self.update_governance_gauges(&snapshot.state, &shared.governance_status(snapshot));
@@ -366,41 +260,23 @@ impl ApiMetrics {
             self.disk_free.set(to_float(space.free.0));
             self.disk_size.set(to_float(space.size.0));
         }
-        if shared.node.consensus_key().is_some() {
-            let own = shared.validator(snapshot);
-            let is_own = |key: &PublicKey| own.is_some() && snapshot.state.key_holder(key) == own;
-            let missed = shared.history.missed_recently(is_own);
-            self.missed_blocks.set(i64::try_from(missed).unwrap_or(i64::MAX));
-        }
     }
 
     fn update_governance_gauges(&self, state: &State, status: &GovernanceStatus) {
-        self.protocol.set(status.protocol.into());
         self.paused.set(status.paused_until.is_some().into());
-        self.members.set(count(state.members.len()));
-        self.proposals_open.set(count(state.open_proposals().count()));
         self.proposals_to_vote.set(count(status.proposals_to_vote.len()));
-        self.upgrade_height.set(to_float(status.upgrade.as_ref().map_or(0, |it| it.height.0)));
         self.upgrade_unprepared.set(status.upgrade_unprepared.into());
         self.held_slashes.set(count(state.held_slashes.len()));
     }
 
     fn update_scheduling_gauges(&self, snapshot: &ChainSnapshot) {
-        let (state, set) = (&snapshot.state, snapshot.next_validator_set());
-        let rows = set.members().iter().filter_map(|member| state.validators.get(&member.id));
-        let silent = rows.filter(|row| row.availability == events::Availability::Silent);
-        self.silent_validators.set(count(silent.count()));
+        let state = &snapshot.state;
         for &lane in Lane::ALL {
             self.queued.with_label_values(&[lane.name()]).set(count(state.queue_len(lane)));
-            let fee = state.suggested_priority_fee(lane, Fuel(1_000_000_000));
-            self.suggested_fee.with_label_values(&[lane.name()]).set(to_float(fee.0));
         }
         self.queued_max.set(to_float(state.params().queue_jobs_max));
         self.leased_bytes.set(to_float(state.registry_bytes()));
         self.registry_capacity.set(to_float(state.params().registry_bytes_max));
-        let ready = state.leases.iter().filter(|(root, _)| state.is_ready(root)).count();
-        self.models.with_label_values(&["ready"]).set(count(ready));
-        self.models.with_label_values(&["pending"]).set(count(state.leases.len() - ready));
     }
 
     fn update_own_gauges(&self, state: &State, own: &ValidatorId) {
@@ -410,22 +286,12 @@ impl ApiMetrics {
             let gauge = self.availability.with_label_values(&[value.name()]);
             gauge.set(i64::from(current == Some(*value)));
         }
-        self.missed_turns.set(row.map_or(0, |row| row.turns.missed.count_ones()).into());
         let held = state.held_slashes_of(own).map(|(_, slash)| slash.amount.0);
         self.held_slash.set(to_float(held.fold(0, u64::saturating_add)));
     }
 
     fn update_ledger_gauges(&self, snapshot: &ChainSnapshot) {
         let state = &snapshot.state;
-        for name in VALIDATOR_STATES {
-            let rows = state.validators.iter();
-            let rows = rows.filter(|(id, row)| state.state_name(id, row) == name);
-            let (count, stake) = rows.fold((0, 0_u64), |(count, stake), (_, row)| {
-                (count + 1, stake.saturating_add(row.bonded().0))
-            });
-            self.validators.with_label_values(&[name]).set(count);
-            self.stake.with_label_values(&[name]).set(to_float(stake));
-        }
         let set = snapshot.next_validator_set();
         let callable = set.members().iter().filter(|member| state.is_callable(&member.id));
         let power = callable.map(|member| member.power).fold(0, u64::saturating_add);
@@ -433,9 +299,6 @@ impl ApiMetrics {
         let largest = set.members().iter().map(|member| member.power).max().unwrap_or(0);
         self.largest_power.set(to_float(largest) / to_float(set.total_power().max(1)));
         self.job_records.set(i64::try_from(state.jobs.len()).unwrap_or(i64::MAX));
-        let held = state.live_jobs().filter_map(|id| Some(state.jobs.get(&id)?.amounts.held.0));
-        self.escrow.set(to_float(held.fold(0, u64::saturating_add)));
-        self.reward_pool.set(to_float(state.pools().reward_pool.0));
         let is_conserved = state.total_money().is_ok_and(|total| total == state.pools().supply);
         self.supply_ok.set(i64::from(is_conserved));
     }
@@ -453,17 +316,14 @@ fn to_float(number: u64) -> f64 {
 
 #[cfg(test)]
 mod tests {
-    use prometheus::TextEncoder;
-
     use super::*;
 
-    /// Goal: an alert sees the first 5xx response, which needs a series that starts at zero.
+    /// Goal: `rate()` sees the first 5xx response, which needs a series that starts at zero.
     #[test]
     fn server_errors_are_counted_from_zero() {
         let registry = Registry::new();
         assert!(ApiMetrics::new(&registry).is_ok());
-        let families = registry.gather();
-        let page = TextEncoder::new().encode_to_string(&families).unwrap();
+        let page = registry.text();
         assert!(page.contains("status_class=\"5xx\"} 0"), "{page}");
     }
 }

@@ -132,7 +132,6 @@ fn a_dead_validator_is_replaced_and_returns(jobs: &Jobs<'_>) -> u64 {
     }
     let slowest = net.wait_until_settled(&ids).iter().map(|job| jobs.blocks(job)).max().unwrap();
     net.wait_for_availability(dead, AvailabilityState::Silent);
-    assert!(metric(&net.endpoint("alice").metrics, "jobs_silent_validators", &[]) >= 1.0);
     for job in jobs.run(2 * BATCH) {
         assert_eq!(seat_of(&job, dead), None, "{job:?}");
     }

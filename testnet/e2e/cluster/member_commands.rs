@@ -8,7 +8,6 @@ use palisade_api::members::{Member, MemberList};
 use palisade_fixtures::cli::{CommandOutput, arg, list, number, parse, text};
 use palisade_fixtures::cluster::Cluster;
 use palisade_fixtures::command::assert_contains;
-use palisade_fixtures::metrics::metric;
 use palisade_protocol::units::Amount;
 
 /// A voting period that outlasts the test, and the periods that must be longer.
@@ -106,7 +105,6 @@ fn members_admit_an_applicant_and_fund_it_once() {
     net.cli.json(&[&home[..], &["account", "transfer", "client-0", "100PAL"]].concat());
     let again = succeeds(at(&net, "alice", &["member", "admit", line, "--fund", "--yes"]));
     assert_eq!(number(&again.document["funded"]), 0);
-    assert_eq!(metric(&net.endpoint("alice").metrics, "governance_members", &[]), 7.0);
 }
 
 #[test]

@@ -11,7 +11,6 @@ use palisade_protocol::keys::PublicKey;
 
 use super::roles::{Caller, Role, Scope};
 use crate::server::api_state::ApiState;
-use crate::server::metrics::ApiMetrics;
 use crate::server::routes::{ListenerKind, Route};
 use crate::tls::ClientRole;
 
@@ -116,7 +115,6 @@ pub(crate) fn authorize(
     route: &Route,
     connection_role: Option<Role>,
     signer: Option<Caller>,
-    metrics: &ApiMetrics,
 ) -> Result<Caller, Problem> {
     let caller = match (connection_role, signer) {
         (Some(role), Some(signer)) if signer.has_any(&[role]) => signer,
@@ -124,9 +122,7 @@ pub(crate) fn authorize(
         (None, Some(signer)) => signer,
         (role, None) => Caller::new(role, None),
     };
-    let is_allowed = caller.has_any(route.roles);
-    metrics.count_caller(caller.highest_role(), is_allowed);
-    if is_allowed {
+    if caller.has_any(route.roles) {
         return Ok(caller);
     }
     let names: Vec<&str> = route.roles.iter().map(|role| role.name()).collect();

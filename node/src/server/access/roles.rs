@@ -9,7 +9,6 @@ use palisade_protocol::keys::PublicKey;
 use crate::tls::ClientRole;
 
 /// An authenticated role of a caller. A caller can have several roles, and no role implies another.
-/// The order of the variants matters only for [`Caller::highest_role`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Role {
     /// All callers, even without a signature.
@@ -29,7 +28,7 @@ pub(crate) enum Role {
 }
 
 impl Role {
-    /// The name in metrics and errors.
+    /// The name in errors.
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Anyone => "anyone",
@@ -75,11 +74,6 @@ impl Caller {
     /// Whether the caller has one of these roles.
     pub(crate) fn has_any(&self, roles: &[Role]) -> bool {
         roles.iter().any(|role| self.roles.contains(role))
-    }
-
-    /// The caller's role that comes last in [`Role`]. It labels the request in metrics.
-    pub(crate) fn highest_role(&self) -> Role {
-        self.roles.last().copied().unwrap_or(Role::Anyone)
     }
 
     /// Whether the caller may read the private objects of all accounts.
