@@ -9,22 +9,28 @@ use crate::supervisor::{PoolProcessReport, PoolRole};
 
 /// The alert rules that operators use. They apply to a testnet unchanged.
 const RULES: &str = include_str!("../../deploy/prometheus/alerts.yml");
-/// Content of `prometheus.yml`. It scrapes the nodes that [`write_targets`] lists. The job must be
-/// named `palisade`, because [`RULES`] selects it by that name.
-const CONFIG: &str = "# Written by `palisade testnet up --monitoring`.\n\
-    global: { scrape_interval: 5s, evaluation_interval: 5s }\n\
-    rule_files: [alerts.yml]\n\
-    scrape_configs: [{ job_name: palisade, file_sd_configs: [{ files: [targets.json] }] }]\n";
+/// The node to whose page of runbooks the shipped rules link.
+const RULES_NODE: &str = "http://127.0.0.1:8645";
+/// Content of `prometheus.yml`. It scrapes what [`write_targets`] lists, and a gateway if there is one.
+const CONFIG: &str = "# Written by `palisade testnet up --monitoring`.
+global: { scrape_interval: 5s, evaluation_interval: 5s }
+rule_files: [alerts.yml]
+scrape_configs:
+  - { job_name: palisade, file_sd_configs: [{ files: [targets.json] }] }
+  # palisade gateway --metrics 127.0.0.1:9615
+  - { job_name: palisade-gateway, static_configs: [{ targets: ['127.0.0.1:9615'] }] }
+";
 
 /// Writes the configuration and the alert rules into the folder of a testnet. Returns the command
-/// that starts Prometheus with them.
+/// that starts Prometheus with them. The alerts link to the runbooks of the node at the URL `api`.
 ///
 /// # Errors
 /// A [`Problem`] with the path if a file cannot be written.
-pub(crate) fn write_prometheus_config(dir: &NetDir) -> Result<String> {
+pub(crate) fn write_prometheus_config(dir: &NetDir, api: &str) -> Result<String> {
     let folder = dir.file("monitoring");
     let config = folder.join("prometheus.yml");
-    for (path, text) in [(&config, CONFIG), (&folder.join("alerts.yml"), RULES)] {
+    let rules = RULES.replace(RULES_NODE, api);
+    for (path, text) in [(&config, CONFIG), (&folder.join("alerts.yml"), rules.as_str())] {
         write_atomically(path, text.as_bytes()).map_err(error::from_io)?;
     }
     Ok(format!(
@@ -60,7 +66,6 @@ struct TargetGroup<'a> {
 struct Labels<'a> {
     /// Name of the node or worker, which dashboards show.
     instance: &'a str,
-    /// The alert rules tell nodes from workers by this label.
     job: &'static str,
 }
 
@@ -114,11 +119,9 @@ mod tests {
         write_targets(&dir, &endpoints("http://127.0.0.1:9464/metrics")).unwrap();
         assert!(!dir.file("monitoring").exists(), "monitoring is off");
 
-        let command = write_prometheus_config(&dir).unwrap();
+        let command = write_prometheus_config(&dir, "http://127.0.0.1:1").unwrap();
         let path = dir.file("monitoring").join("prometheus.yml");
         assert!(command.contains(&format!("--config.file={} ", path.display())));
-        assert!(CONFIG.contains("job_name: palisade,"));
-        assert!(RULES.contains("up{job=\"palisade\"}"));
         let labels = json!({ "instance": "alice", "job": "palisade" });
         for port in [9464, 41234] {
             let metrics = format!("http://127.0.0.1:{port}/metrics");

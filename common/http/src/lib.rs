@@ -9,13 +9,15 @@
 //! Invariants: a connection counts against the limits before anything is read from it. It has one
 //! request at a time, and buffers of a fixed size whatever its client sends or fails to read.
 //!
-//! It has no routes, and does not limit the size of a body: the handler does, as it reads. See ADR 112.
+//! It has no routes but that of [`metrics`], and does not limit the size of a body: the handler does,
+//! as it reads. See ADR 112.
 #![forbid(unsafe_code)]
 
 mod connections;
 mod exchange;
 mod limits;
 mod listener;
+pub mod metrics;
 mod request;
 mod response;
 #[cfg(test)]

@@ -25,7 +25,7 @@ pub fn response(status: StatusCode, content_type: &'static str, body: Body) -> R
 /// The body of a response, as a stream of small pieces. The default is empty.
 #[derive(Default)]
 pub struct Body {
-    unsent: Bytes,
+    pub(crate) unsent: Bytes,
     further_parts: Option<BoxStream<'static, Bytes>>,
     on_last_piece: Option<Box<dyn FnOnce() + Send>>,
 }

@@ -20,7 +20,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use prometheus::core::{Collector, Desc, MetricVec, MetricVecBuilder};
 use prometheus::proto::MetricFamily;
-use prometheus::{HistogramOpts, Opts};
+use prometheus::{HistogramOpts, Opts, TextEncoder};
 
 pub use prometheus::{
     DEFAULT_BUCKETS, Error, Gauge, GaugeVec, Histogram, HistogramVec, IntCounter, IntCounterVec,
@@ -77,8 +77,13 @@ impl Registry {
         Self::default()
     }
 
-    /// Adds Prometheus' standard `process_*` metrics of this process. Only Linux has them.
-    pub fn add_process_metrics(&self) -> Result<(), Error> {
+    /// Adds `palisade_build_info` and, on Linux, Prometheus' standard `process_*` metrics. The alert
+    /// rules tell targets apart by `program`, so operators can name their scrape jobs as they like.
+    pub fn add_program_metrics(&self, program: &str) -> Result<(), Error> {
+        let help = "Always 1; the program is node, worker, gateway or signer";
+        let build =
+            self.gauges("palisade_build_info", help, &[("program", &[]), ("version", &[])])?;
+        build.with_label_values(&[program, env!("CARGO_PKG_VERSION")]).set(1);
         #[cfg(target_os = "linux")]
         {
             let process = prometheus::process_collector::ProcessCollector::for_self();
@@ -163,6 +168,13 @@ impl Registry {
         self.collectors.gather()
     }
 
+    /// The current values in Prometheus' text format.
+    #[must_use]
+    pub fn text(&self) -> String {
+        // The encoder refuses only a metric without a name or a series, and `gather` returns none.
+        TextEncoder::new().encode_to_string(&self.gather()).unwrap_or_default()
+    }
+
     /// Describes all metrics in the order of their names, also those that have no series yet.
     #[must_use]
     pub fn families(&self) -> Vec<Family> {
@@ -218,15 +230,13 @@ fn combinations<'a>(labels: &[Label<'a>]) -> Vec<Vec<&'a str>> {
 
 #[cfg(test)]
 mod tests {
-    use prometheus::TextEncoder;
-
     use super::*;
 
     #[test]
     fn every_combination_of_known_label_values_starts_at_zero() {
         let registry = Registry::new();
         registry.counters("sent_total", "Sent", &[("a", &["1", "2"]), ("b", &["x", "y"])]).unwrap();
-        let page = TextEncoder::new().encode_to_string(&registry.gather()).unwrap();
+        let page = registry.text();
         let samples: Vec<&str> = page.lines().filter(|line| !line.starts_with('#')).collect();
         let expected = [
             r#"sent_total{a="1",b="x"} 0"#,

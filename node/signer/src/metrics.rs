@@ -2,16 +2,8 @@
 
 use std::io;
 use std::net::TcpListener;
-use std::sync::Arc;
 
-use palisade_http::{
-    Body, Connections, Limits, Listener, Method, Request, Response, Socket, StatusCode, response,
-};
 use palisade_metrics::{DEFAULT_BUCKETS, Histogram, IntCounter, IntGauge, Registry};
-use prometheus::{TEXT_FORMAT, TextEncoder};
-
-/// Leaves the descriptors to the nodes and the sign-state.
-const CONNECTIONS_MAX: usize = 16;
 
 #[derive(Clone)]
 pub(crate) struct Metrics {
@@ -25,7 +17,7 @@ pub(crate) struct Metrics {
 impl Metrics {
     pub(crate) fn new() -> Result<Self, palisade_metrics::Error> {
         let registry = Registry::new();
-        registry.add_process_metrics()?;
+        registry.add_program_metrics("signer")?;
         Ok(Self {
             height: registry.gauge("palisade_signer_height", "Height of the watermark")?,
             duration: registry.histogram(
@@ -48,23 +40,6 @@ impl Metrics {
     /// Starts the server, which runs until the process ends.
     pub(crate) fn serve(&self, socket: TcpListener) -> io::Result<()> {
         let registry = self.registry.clone();
-        let limits = Limits { connections_max: CONNECTIONS_MAX, ..Limits::default() };
-        let listener = Listener::new(Socket::Tcp(socket, None), Connections::new(limits));
-        listener.start(Arc::new(move |request, _| {
-            Box::pin(std::future::ready(scrape(&request, &registry)))
-        }))?;
-        Ok(())
-    }
-}
-
-fn scrape(request: &Request, registry: &Registry) -> Response {
-    if request.method != Method::GET || request.uri.path() != "/metrics" {
-        return response(StatusCode::NOT_FOUND, "text/plain", Body::new("use GET /metrics\n"));
-    }
-    match TextEncoder::new().encode_to_string(&registry.gather()) {
-        Ok(page) => response(StatusCode::OK, TEXT_FORMAT, Body::new(page)),
-        Err(error) => {
-            response(StatusCode::INTERNAL_SERVER_ERROR, "text/plain", Body::new(error.to_string()))
-        }
+        palisade_http::metrics::serve(socket, move || registry.text())
     }
 }

@@ -30,6 +30,7 @@ pub(crate) mod models;
 mod names;
 pub(crate) mod network;
 mod overview;
+pub(crate) mod runbooks;
 #[cfg(test)]
 mod samples;
 pub(crate) mod sandbox;

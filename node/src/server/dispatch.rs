@@ -117,7 +117,10 @@ pub(crate) async fn dispatch(
             response.headers_mut().insert(HeaderName::from_static(name), value);
         }
     }
-    response
+    match listener {
+        ListenerKind::Metrics => palisade_http::metrics::compress(&request, response),
+        _ => response,
+    }
 }
 
 /// Chooses the format of an error: HTML for explorer pages, and for requests that match no route
@@ -174,7 +177,7 @@ async fn handle(
         signature::check_authority(&host, client, shared)?;
         authenticate(signature, route, request, &host, shared)
     });
-    let caller = authorize(route, admin_role, signer.transpose()?, &shared.metrics)?;
+    let caller = authorize(route, admin_role, signer.transpose()?)?;
     let budget = if caller.key.is_some() { SIGNED_BODIES } else { UNSIGNED_BODIES };
     let body = body::read(length, budget, payload, connection).await?;
     if let Some(signature) = &signature {
@@ -278,6 +281,11 @@ fn check_host(
     let host = header(&request.headers, HOST.as_str())
         .map_err(|problem| Problem::new(ErrorCode::ApiBadRequest, problem.detail))?;
     let host = host.to_ascii_lowercase();
+    // Scrapers and probes use whatever name their service discovery or tunnel gives them, and this
+    // listener has no route that changes anything or shows a client's data.
+    if listener == ListenerKind::Metrics {
+        return Ok(host);
+    }
     let local = match request.peer.local_address {
         Some(local) => local,
         // The unix socket has no address, and no web page reaches it.

@@ -206,6 +206,7 @@ routes! {
     GET "/tx/{}" Public [Anyone] All Heavy 0 => page pages::transaction;
     GET "/search" Public [Anyone] All Heavy 0 => page pages::search_results;
     GET "/docs" Public [Anyone] All Heavy 0 => page pages::docs;
+    GET "/runbooks" Public [Anyone] All Heavy 0 => page pages::runbooks;
     GET "/assets/{}" Public [Anyone] All Read 0 => page pages::asset;
     GET "/livez" Public [Anyone] All Health 0 => async health::live as GetLiveness;
     GET "/healthz" Public [Anyone] All Health 0 => async health::live as GetHealth;

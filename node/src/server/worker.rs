@@ -10,10 +10,8 @@ use palisade_http::{
 };
 use palisade_metrics::Registry;
 use palisade_pool::worker::Health;
-use prometheus::{TEXT_FORMAT, TextEncoder};
 use tokio::sync::watch;
 
-use super::metrics::add_program_metrics;
 use crate::panic;
 
 /// The event loop runs every second, and counts as stuck after this time.
@@ -27,7 +25,7 @@ pub(crate) fn serve_worker(
     registry: Registry,
     health: watch::Receiver<Health>,
 ) -> Result<()> {
-    add_program_metrics(&registry)?;
+    registry.add_program_metrics("worker")?;
     let limits = Limits { connections_max: CONNECTIONS_MAX, ..Limits::default() };
     let mut listener = Listener::new(Socket::Tcp(socket, None), Connections::new(limits));
     listener.on_thread_start = panic::catch_on_this_thread;
@@ -39,11 +37,7 @@ pub(crate) fn serve_worker(
 
 fn answer(request: &Request, registry: &Registry, health: &watch::Receiver<Health>) -> Response {
     match (&request.method, request.uri.path()) {
-        (&Method::GET, "/metrics") => match TextEncoder::new().encode_to_string(&registry.gather())
-        {
-            Ok(page) => response(StatusCode::OK, TEXT_FORMAT, Body::new(page)),
-            Err(error) => text(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string()),
-        },
+        (&Method::GET, "/metrics") => palisade_http::metrics::answer(request, registry.text()),
         (&Method::GET, "/livez") => {
             let is_stuck =
                 health.borrow().age.as_ref().is_some_and(|age| age.elapsed() > STUCK_AFTER);

@@ -29,7 +29,7 @@ const ESCAPED: &str = "&lt;img src=x onerror=alert(1)&gt;";
 const PEER_ID: &str = "16Uiu2HAm";
 
 /// Ids of elements that each page without parameters has. Scripts and browser tests rely on them.
-const ELEMENT_IDS: [(&str, &str); 17] = [
+const ELEMENT_IDS: [(&str, &str); 18] = [
     ("/", "height finality validators jobs slash-banner health charts job-rows earnings"),
     ("/members", "access member-rows listing-rows"),
     ("/validators", "validator-rows earnings"),
@@ -44,6 +44,7 @@ const ELEMENT_IDS: [(&str, &str); 17] = [
     ("/audit", "audit-rows verify verdict"),
     ("/models", "registry lease-rows model-rows"),
     ("/docs", "search routes"),
+    ("/runbooks", "halted jobs-failing"),
     ("/search", "search"),
     ("/search?q=%3Cb%3Enothing", "search results"),
     ("/blocks/1", "signatures transactions"),
@@ -197,10 +198,7 @@ fn a_registered_model_has_a_page_and_metrics_without_its_file() {
     assert!(list.contains(&path) && list.contains("16.7 MB"), "{list}");
     let (status, text) = browser_get(&node, &format!("/search?q={}", model.root()));
     assert!(status == 303 && text.contains(&path), "{text}");
-    let metrics = node.scrape();
-    for line in ["registry_leased_bytes 16777216\n", "registry_models{state=\"pending\"} 1\n"] {
-        assert!(metrics.contains(line), "{line}");
-    }
+    assert!(node.scrape().contains("registry_leased_bytes 16777216\n"));
 }
 
 #[test]

@@ -39,8 +39,9 @@ pub(crate) fn run(args: &UpArgs, context: &Context) -> Result<()> {
     }
     context.progress(&format!("first block on every node after {:.1} s", clock.seconds()));
     if args.monitoring {
-        let command = write_prometheus_config(&net.dir)?;
+        let command = write_prometheus_config(&net.dir, &endpoints.api)?;
         context.progress(&format!("to monitor the testnet: {command}"));
+        context.progress("it also scrapes: palisade gateway --metrics 127.0.0.1:9615");
     }
     // Updates the scrape targets if this or an earlier `up --monitoring` configured Prometheus.
     write_targets(&net.dir, &endpoints)?;

@@ -4,9 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use palisade_api::Problem;
 use palisade_api::status::{Liveness, LivenessSchema, Readiness, ReadinessSchema};
-use palisade_api::{ErrorCode, Problem};
-use prometheus::{Encoder as _, TextEncoder};
 
 use crate::server::api_state::ApiState;
 use crate::server::health::checks;
@@ -50,10 +49,5 @@ pub(crate) fn metrics(shared: &Arc<ApiState>, _: &ApiRequest) -> ApiResult {
         let report = checks::run_checks(shared, &snapshot);
         shared.metrics.update(shared, &snapshot, &report);
     }
-    let mut text = Vec::new();
-    TextEncoder::new()
-        .encode(&shared.registry.gather(), &mut text)
-        .map_err(|error| Problem::new(ErrorCode::Internal, error))?;
-    let text = String::from_utf8(text).map_err(|error| Problem::new(ErrorCode::Internal, error))?;
-    Ok(ApiResponse::Text("text/plain; version=0.0.4", text))
+    Ok(ApiResponse::Text(palisade_http::metrics::CONTENT_TYPE, shared.registry.text()))
 }

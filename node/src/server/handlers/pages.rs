@@ -153,7 +153,12 @@ pub(crate) async fn job_list(shared: Arc<ApiState>, request: ApiRequest) -> ApiR
     let list = jobs::list(shared.clone(), request.clone()).await?;
     let names = Names::new(&[], &models_of(&shared, &list.jobs).await);
     let names = names.with_members(&members::list(&shared, &request)?);
-    page(&shared, &request, "Jobs", &pages::jobs::list(&list, &names))
+    page(
+        &shared,
+        &request,
+        "Jobs",
+        &pages::jobs::list(&list, jobs::status_filter(&request)?, &names),
+    )
 }
 
 pub(crate) async fn job(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
@@ -280,6 +285,11 @@ pub(crate) async fn search_results(shared: Arc<ApiState>, mut request: ApiReques
 /// `GET /docs`: the routes of the API.
 pub(crate) async fn docs(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     page_with_source(&shared, &request, "HTTP API", "/openapi.json", &pages::docs::show())
+}
+
+/// `GET /runbooks`: what to do about each alert.
+pub(crate) async fn runbooks(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+    page_with_source(&shared, &request, "Runbooks", "/v1/status", &pages::runbooks::show())
 }
 
 /// `GET /assets/{name}`: the style sheet or the script of the pages.
