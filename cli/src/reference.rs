@@ -187,11 +187,12 @@ fn errors() {
 #[test]
 fn metrics() {
     let mut page = String::from(
-        "# Metrics\n\nA node serves these metrics at `/metrics` on `metrics.listen`, in the text \
+        "# Metrics\n\nNodes, workers and gateways serve these metrics at `/metrics`, in the text \
          format of Prometheus. A metric with labels may be absent until its first event. \
          [Monitoring](../operations/monitoring.md) describes the alerts and dashboards.\n",
     );
-    let rows = palisade_node::metric_families().unwrap().into_iter().map(|family| {
+    let families = [palisade_gateway::metric_families(), palisade_node::metric_families()];
+    let rows = families.into_iter().flat_map(Result::unwrap).map(|family| {
         let labels: Vec<String> = family.labels.iter().map(|label| format!("`{label}`")).collect();
         let kind = family.kind.name().to_owned();
         [format!("`{}`", family.name), kind, labels.join(", "), sentence(&family.help)]

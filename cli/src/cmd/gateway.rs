@@ -2,6 +2,7 @@
 //! gateway with them.
 
 use std::fs::Permissions;
+use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -72,6 +73,7 @@ struct TokenDocument<'a> {
 struct StartedDocument<'a> {
     schema: &'static str,
     url: &'a str,
+    metrics_address: Option<SocketAddr>,
     token_file: &'a Path,
     account: String,
     daily_limit: String,
@@ -156,10 +158,11 @@ fn exit(private_state: Option<&Path>, code: Exit) {
 }
 
 fn print_start(output: Output, started: &Started) {
-    let Started { url, token_file, account, daily_limit, models } = started;
+    let Started { url, metrics_address, token_file, account, daily_limit, models } = started;
     let document = StartedDocument {
         schema: "palisade.gateway/1",
         url,
+        metrics_address: *metrics_address,
         token_file,
         account: account.to_string(),
         daily_limit: daily_limit.to_string(),

@@ -41,6 +41,9 @@ pub struct Options {
     /// Address to listen on. Any but loopback needs --tls-cert or --allow-plain.
     #[arg(long, default_value = "127.0.0.1:8650", value_name = "ADDRESS")]
     pub(crate) listen: SocketAddr,
+    /// Also serve /metrics here, in plain HTTP and without a token, such as 127.0.0.1:9615.
+    #[arg(long, value_name = "ADDRESS")]
+    pub(crate) metrics: Option<SocketAddr>,
     /// PEM file with the certificate to serve HTTPS with.
     #[arg(long, requires = "tls_key", value_name = "FILE")]
     tls_cert: Option<PathBuf>,

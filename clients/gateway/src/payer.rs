@@ -217,6 +217,14 @@ impl Payer {
         self.metrics.daily_limit.set(gauge(self.limits.daily));
     }
 
+    /// Not part of a scrape, which must not wait for a node.
+    #[expect(clippy::cast_precision_loss, reason = "metrics are floats")]
+    fn measure_balance(&self) {
+        if let Ok(account) = self.client.transport().account(&self.account()) {
+            self.metrics.balance.set(account.balance.0 as f64);
+        }
+    }
+
     pub(crate) fn proofs(&self) -> &ProofStore {
         &self.proofs
     }
@@ -243,6 +251,8 @@ impl Payer {
         loop {
             if let Err(problem) = self.client.catch_up() {
                 tracing::warn!(next = %problem.hint, "cannot follow the chain: {problem}");
+            } else if self.mode == Mode::Shared {
+                self.measure_balance();
             }
             std::thread::sleep(CATCH_UP_INTERVAL);
         }

@@ -5,7 +5,7 @@ mod dispatch;
 mod router;
 
 use std::io;
-use std::net::TcpListener;
+use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,6 +35,8 @@ const STALL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 pub struct Started {
     /// The address of the gateway, such as `http://127.0.0.1:8650`.
     pub url: String,
+    /// Where the metrics are served without a token.
+    pub metrics_address: Option<SocketAddr>,
     /// The file with the bearer token.
     pub token_file: PathBuf,
     /// The account that pays.
@@ -54,10 +56,8 @@ pub(crate) fn run(
     tls: Option<ServerConfig>,
     announce: &dyn Fn(&Started),
 ) -> Result<(), Problem> {
-    let socket = TcpListener::bind(options.listen).map_err(|error| {
-        Problem::new(ErrorCode::PortTaken, format!("{}: {error}", options.listen))
-            .hint("Choose another address with --listen.")
-    })?;
+    let socket = bind(options.listen, "--listen")?;
+    let metrics_socket = options.metrics.map(|address| bind(address, "--metrics")).transpose()?;
     let gateway = Arc::new(gateway);
     let (for_sweeper, for_follower) = (gateway.clone(), gateway.clone());
     std::thread::spawn(move || for_sweeper.payer.sweep_for_ever());
@@ -76,10 +76,16 @@ pub(crate) fn run(
         let connections = Connections::new(limits()?);
         let shared = Arc::new(Shared::new(gateway.clone(), token));
         tokio::spawn(close_stalled_transfers(connections.clone(), shared.memory.clone()));
+        let metrics_address = metrics_socket.as_ref().map(TcpListener::local_addr).transpose()?;
+        if let Some(socket) = metrics_socket {
+            let shared = shared.clone();
+            palisade_http::metrics::serve(socket, move || shared.scrape())?;
+        }
         let server = Listener::new(Socket::Tcp(socket, tls.map(Arc::new)), connections)
             .start(Arc::new(move |http, body| Box::pin(shared.clone().handle(http, body))))?;
         announce(&Started {
             url,
+            metrics_address,
             token_file: options.token_path(),
             account: gateway.payer.account(),
             daily_limit: gateway.payer.limits().daily,
@@ -98,6 +104,13 @@ pub(crate) fn run(
     // A SIGINT that follows a SIGTERM must not wait for the server either.
     runtime.shutdown_background();
     served.map_err(internal)
+}
+
+fn bind(address: SocketAddr, option: &str) -> Result<TcpListener, Problem> {
+    TcpListener::bind(address).map_err(|error| {
+        Problem::new(ErrorCode::PortTaken, format!("{address}: {error}"))
+            .hint(format!("Choose another address with {option}."))
+    })
 }
 
 /// Raises the limit on open files, and leaves half of them to jobs and the state directory.
