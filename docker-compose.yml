@@ -177,6 +177,7 @@ services:
       # Plain HTTP inside the network `edge` and, published, on the host's loopback.
       - --listen=0.0.0.0:8650
       - --allow-plain
+      - --metrics=10.77.2.15:9615
       - --api=http://10.77.3.11:8645
       - --genesis=/net/clients/client/genesis.toml
       - --wallet=/net/clients/client/keys/wallet-client.json
@@ -190,7 +191,9 @@ services:
     depends_on:
       import: { condition: service_completed_successfully }
       alice: { condition: service_healthy }
-    networks: [edge]
+    networks:
+      edge: {}
+      monitoring: { ipv4_address: 10.77.2.15 }
     volumes:
       - net:/net
       - gateway:/home/palisade
@@ -207,10 +210,9 @@ services:
     command:
       - |
         broker=$${PALISADE__WORKERS__BROKER:?run Compose with --env-file deploy/docker/workers.env}
-        [ -d pool/broker ] || palisade pool init --broker "$$broker"
-        [ -d pool/workers/compose ] || palisade pool add compose
+        [ -e pool/workers/compose.pem ] || palisade pool add compose --dir pool --broker "$$broker"
         cp -p pool/broker/* /pool/broker
-        cp -p pool/workers/compose/* /pool/worker
+        cp -p pool/workers/compose.pem /pool/worker
     restart: "no"
     depends_on:
       setup: { condition: service_completed_successfully }
@@ -238,7 +240,12 @@ services:
   worker:
     <<: *sealed
     profiles: [workers]
-    command: [worker, "--broker=broker:4222", --credentials=/pool/worker, --cache=/home/palisade/cache, --slots=2]
+    command:
+      - worker
+      - --credentials=/pool/worker/compose.pem
+      - --cache=/home/palisade/cache
+      - --slots=2
+      - --metrics=0.0.0.0:9616
     memswap_limit: 4g
     healthcheck: { disable: true }
     restart: on-failure
@@ -253,14 +260,15 @@ services:
   # docker compose --profile monitoring up: pulls Prometheus, which finds deploy/prometheus.
   prometheus:
     profiles: [monitoring]
-    image: prom/prometheus:v3.5.0
+    image: ${PALISADE_PROMETHEUS_IMAGE:-prom/prometheus:v3.5.0}
     user: "65534:65534"
     read_only: true
     cap_drop: [ALL]
     security_opt: [no-new-privileges]
     command: [--config.file=/etc/prometheus/prometheus.yml, --storage.tsdb.path=/prometheus, --storage.tsdb.retention.time=30d]
     ports: ["127.0.0.1:9090:9090"]
-    networks: [monitoring, edge]
+    # It joins the workers' network, because in `monitoring` they could reach the nodes.
+    networks: [monitoring, edge, pool]
     volumes:
       - ./deploy/prometheus:/etc/prometheus:ro
       - prometheus:/prometheus
@@ -284,7 +292,7 @@ services:
       GF_AUTH_ANONYMOUS_ORG_ROLE: Viewer
       GF_AUTH_DISABLE_LOGIN_FORM: "true"
       GF_SECURITY_DISABLE_INITIAL_ADMIN_CREATION: "true"
-      GF_DASHBOARDS_DEFAULT_HOME_DASHBOARD_PATH: /etc/grafana/dashboards/overview.json
+      GF_DASHBOARDS_DEFAULT_HOME_DASHBOARD_PATH: /etc/grafana/dashboards/requests.json
       # No requests to the internet. Plugin updates would also fail on the read-only root.
       GF_PLUGINS_PREINSTALL_DISABLED: "true"
       GF_ANALYTICS_REPORTING_ENABLED: "false"
@@ -307,7 +315,7 @@ networks:
     ipam: { config: [{ subnet: 10.77.2.0/24 }] }
   edge:
     ipam: { config: [{ subnet: 10.77.3.0/24 }] }
-  # Workers and their broker: no route out, and none to a node.
+  # Workers, their broker and Prometheus: no route out, and none to a node.
   pool:
     internal: true
 

@@ -1,427 +1,296 @@
-# Rules over the metrics of nodes (job `palisade`) and workers (job `palisade-worker`). Every alert
-# has a runbook, and a test checks that the metrics exist. Levels: docs/security/incidents.md.
+# Alerts for Palisade's gateways, nodes and workers: docs/operations/monitoring.md.
+# Scrape jobs can have any names. Every node serves the runbooks, so replace the address in the links
+# with that of a node which the person on call can reach.
 groups:
-  - name: palisade
+  - name: palisade-requests
+    rules:
+      # Requests without a token, or with a mistake, can neither fire this alert nor hide a fault.
+      - alert: PalisadeGatewayFailing
+        expr: |
+          (increase(palisade_gateway_requests_total{outcome!~"succeeded|invalid|unauthorized"}[15m]) > 2.5)
+          / ignoring(outcome) group_left
+          sum without(outcome) (increase(palisade_gateway_requests_total{outcome!~"invalid|unauthorized"}[15m]))
+          > 0.05
+        for: 5m
+        labels: { severity: critical, incident_level: INC-2 }
+        annotations:
+          summary: Callers of a gateway get no answer.
+          description: "{{ $value | humanizePercentage }} of the {{ $labels.route }} requests to {{ $labels.instance }} end as {{ $labels.outcome }}."
+          runbook_url: http://127.0.0.1:8645/runbooks#gateway-failing
+      - alert: PalisadeGatewaySlow
+        expr: histogram_quantile(0.9, rate(palisade_gateway_request_duration_seconds_bucket[10m])) > 60
+        for: 15m
+        labels: { severity: warning, incident_level: INC-3 }
+        annotations:
+          summary: Callers of a gateway wait more than a minute.
+          description: >-
+            A tenth of the {{ $labels.route }} requests to {{ $labels.instance }} take over a minute.
+            {{- range printf "topk(1, rate(palisade_gateway_phase_seconds_sum{job=%q,instance=%q}[10m]) > 0)" $labels.job $labels.instance | query }}
+            The gateway's longest phase is {{ .Labels.phase }}.{{ end }}
+          runbook_url: http://127.0.0.1:8645/runbooks#gateway-slow
+      # A target that is down has no metrics, so its earlier ones say which program it is.
+      - alert: PalisadeGatewayDown
+        expr: up == 0 and on(job, instance) last_over_time(palisade_build_info{program="gateway"}[3d])
+        for: 3m
+        labels: { severity: critical, incident_level: INC-2 }
+        annotations:
+          summary: A gateway does not answer.
+          description: "Prometheus cannot scrape the gateway {{ $labels.instance }}."
+          runbook_url: http://127.0.0.1:8645/runbooks#gateway-down
+      - alert: PalisadeGatewayNearDailyLimit
+        expr: palisade_gateway_spent_today_upal / palisade_gateway_daily_limit_upal > 0.8
+        for: 5m
+        labels: { severity: warning, incident_level: INC-3 }
+        annotations:
+          summary: A gateway has spent most of its daily limit.
+          description: "{{ $labels.instance }} has spent {{ $value | humanizePercentage }} of its --daily-limit, at which it refuses requests until midnight UTC."
+          runbook_url: http://127.0.0.1:8645/runbooks#gateway-near-daily-limit
+      - alert: PalisadeGatewayBalanceLow
+        expr: palisade_gateway_balance_upal <= 3 * max_over_time(palisade_gateway_spent_today_upal[1d])
+        for: 15m
+        labels: { severity: warning, incident_level: INC-3 }
+        annotations:
+          summary: A gateway's account is running out of money.
+          description: "At its recent spending, the balance of {{ $labels.instance }} lasts three days at most."
+          runbook_url: http://127.0.0.1:8645/runbooks#gateway-balance-low
+      # Any client can make its own jobs fail, so this pages nobody. Clients raise low limits by themselves.
+      - alert: PalisadeJobsFailing
+        expr: |
+          (increase(palisade_jobs_finished_total{status="failed",reason!~"cancelled|limits_too_low|fuel_exhausted"}[1h]) > 2.5)
+          / ignoring(status, reason) group_left
+          sum without(status, reason) (increase(palisade_jobs_finished_total[1h]))
+          > 0.05
+        for: 5m
+        labels: { severity: warning, incident_level: INC-3 }
+        annotations:
+          summary: Jobs are failing.
+          description: "{{ $value | humanizePercentage }} of the chain's jobs in the last hour have failed with {{ $labels.reason }}."
+          runbook_url: http://127.0.0.1:8645/runbooks#jobs-failing
+      - alert: PalisadeQueueFull
+        expr: avg_over_time(palisade_jobs_queued[10m]) / ignoring(lane) group_left palisade_jobs_queued_max > 0.9
+        for: 5m
+        labels: { severity: warning, incident_level: INC-3 }
+        annotations:
+          summary: The chain's queue of jobs is nearly full.
+          description: "In the {{ $labels.lane }} lane, jobs without a priority fee wait long or are refused."
+          runbook_url: http://127.0.0.1:8645/runbooks#queue-full
+  - name: palisade-node
     rules:
       - alert: PalisadeHalted
-        expr: 'max_over_time(palisade_halted{reason!="upgrade"}[1h]) > 0'
-        labels: { incident_level: INC-1, severity: page }
+        expr: max_over_time(palisade_halted{reason!="upgrade"}[1h]) > 0
+        labels: { severity: critical, incident_level: INC-1 }
         annotations:
-          summary: "A node halted: {{ $labels.reason }}"
-          impact: "It signs nothing until a person has looked."
-          runbook_url: docs/operations/runbooks.md#halted
-      - alert: PalisadeSupplyInvariantBroken
-        expr: palisade_economy_supply_invariant_ok == 0
-        labels: { incident_level: INC-1, severity: page }
-        annotations:
-          summary: "The ledger's compartments no longer sum to the supply"
-          impact: "Money appeared or vanished; nothing this chain says about balances can be trusted."
-          runbook_url: docs/operations/runbooks.md#supply-invariant-broken
-      - alert: PalisadeAuditWriteFailed
-        expr: increase(palisade_audit_write_failures_total[10m]) > 0
-        labels: { incident_level: INC-1, severity: page }
-        annotations:
-          summary: "An audit record could not be written"
-          impact: "The node stops with 76; what it did last may be unrecorded."
-          runbook_url: docs/operations/runbooks.md#audit-write-failed
+          summary: A node has halted.
+          description: "{{ $labels.instance }} has halted ({{ $labels.reason }}). Run palisade status on its host, and never delete or restore its sign-state."
+          runbook_url: http://127.0.0.1:8645/runbooks#halted
       - alert: PalisadeAuditGap
         expr: palisade_audit_gaps > min_over_time(palisade_audit_gaps[1d])
-        labels: { incident_level: INC-1, severity: page }
+        labels: { severity: critical, incident_level: INC-1 }
         annotations:
-          summary: "The audit log lacks records that were anchored on the chain"
-          impact: "Somebody may have removed their traces from this host."
-          runbook_url: docs/operations/runbooks.md#audit-gap
-      - alert: PalisadeConsensusStalled
-        expr: palisade_consensus_commit_age_seconds > clamp_min(20 * palisade_chain_block_time_seconds, 60)
-        for: 1m
-        labels: { incident_level: INC-2, severity: page }
-        annotations:
-          summary: "No block for twenty block times"
-          impact: "No payment settles, no job starts."
-          runbook_url: docs/operations/runbooks.md#consensus-stalled
-      - alert: PalisadeChainTimeAhead
-        expr: palisade_chain_time_ahead_seconds > 5
-        for: 1m
-        labels: { incident_level: INC-2, severity: page }
-        annotations:
-          summary: "The chain's time is ahead of this clock"
-          impact: "No period of the chain ends until the clocks have caught up."
-          runbook_url: docs/operations/runbooks.md#chain-time-ahead
+          summary: An audit log lacks records that were anchored on the chain.
+          description: "Somebody may have removed their traces from {{ $labels.instance }}."
+          runbook_url: http://127.0.0.1:8645/runbooks#audit-gap
       - alert: PalisadeNodeDown
-        expr: 'up{job="palisade"} == 0'
+        expr: up == 0 and on(job, instance) last_over_time(palisade_build_info{program="node"}[3d])
         for: 3m
-        labels: { incident_level: INC-2, severity: page }
+        labels: { severity: critical, incident_level: INC-2 }
         annotations:
-          summary: "A node does not answer its scrape"
-          impact: "It may be missing votes and seats."
-          runbook_url: docs/operations/runbooks.md#node-down
-      - alert: PalisadeOwnValidatorSlashed
-        expr: 'increase(palisade_slashing_slashes_total{self="true"}[10m]) > 0'
-        labels: { incident_level: INC-2, severity: page }
-        annotations:
-          summary: "Our validator was slashed for {{ $labels.offence }}"
-          impact: "Stake is gone; after a double vote the key is finished."
-          runbook_url: docs/operations/runbooks.md#own-validator-slashed
-      - alert: PalisadeSandboxClosed
-        expr: 'palisade_check_ok{scope="seats",check="sandbox"} == 0'
-        for: 1m
-        labels: { incident_level: INC-2, severity: page }
-        annotations:
-          summary: "The sandbox's self-test fails"
-          impact: "The node votes and takes no seats."
-          runbook_url: docs/operations/runbooks.md#sandbox-closed
-      - alert: PalisadeValidatorJailed
-        expr: 'palisade_validator_state{state=~"jailed|tombstoned"} == 1'
-        labels: { incident_level: INC-2, severity: page }
-        annotations:
-          summary: "Our validator is {{ $labels.state }}"
-          impact: "No votes, no seats, no income."
-          runbook_url: docs/operations/runbooks.md#validator-jailed
-      - alert: PalisadeOnlineStakeLow
-        expr: 'palisade_consensus_online_stake_ratio < 0.75 unless on(job, instance) palisade_chain_info{role="seed"}'
+          summary: A node does not answer.
+          description: "Prometheus cannot scrape {{ $labels.instance }}. Run palisade status on its host before you restart it."
+          runbook_url: http://127.0.0.1:8645/runbooks#node-down
+      - alert: PalisadeNodeCannotWork
+        expr: palisade_check_ok{check=~"peers|chain_time|jail|sandbox|conformance|broker|workers|disk"} == 0
         for: 2m
-        labels: { incident_level: INC-2, severity: page }
+        labels: { severity: critical, incident_level: INC-2 }
         annotations:
-          summary: "Less than three quarters of the power recently signed a commit or built a block"
-          impact: "At two thirds the chain stops."
-          runbook_url: docs/operations/runbooks.md#online-stake-low
-      - alert: PalisadeStakeJailedHigh
-        expr: 'palisade_staking_stake_upal{state="jailed"} / ignoring(state) sum without(state) (palisade_staking_stake_upal) > 0.1'
-        for: 1m
-        labels: { incident_level: INC-2, severity: page }
-        annotations:
-          summary: "More than a tenth of the stake is jailed"
-          impact: "The margin against faults shrinks."
-          runbook_url: docs/operations/runbooks.md#stake-jailed-high
-      - alert: PalisadeSlashHeld
-        expr: palisade_validator_held_slash_upal > 0 or increase(palisade_seats_contradicted_total[10m]) > 0
-        labels: { incident_level: INC-2, severity: page }
-        annotations:
-          summary: "Our validator has a held slash"
-          impact: "It gets no seats. The operator loses stake when the hold ends, and for double signing the delegators do too."
-          runbook_url: docs/operations/runbooks.md#slash-held
-      - alert: PalisadeUpgradeUnprepared
-        expr: palisade_upgrade_unprepared == 1
-        labels: { incident_level: INC-2, severity: page }
-        annotations:
-          summary: "An upgrade has passed, and this node is not prepared"
-          impact: "The node stops at the upgrade's height."
-          runbook_url: docs/operations/runbooks.md#upgrade-unprepared
-      - alert: PalisadeJobsPaused
-        expr: palisade_governance_paused == 1
-        labels: { incident_level: INC-2, severity: page }
-        annotations:
-          summary: "New jobs are paused"
-          impact: "The guardian or the validators suspect an incident."
-          runbook_url: docs/operations/runbooks.md#jobs-paused
-      - alert: PalisadeNotConforming
-        expr: 'palisade_check_ok{scope="seats",check="conformance"} == 0'
-        for: 1m
-        labels: { incident_level: INC-2, severity: page }
-        annotations:
-          summary: "The engine fails the conformance vectors"
-          impact: "The node votes and takes no seats."
-          runbook_url: docs/operations/runbooks.md#not-conforming
+          summary: A node cannot vote or cannot run jobs.
+          description: "The check {{ $labels.check }} fails on {{ $labels.instance }}. palisade status --why prints the fix."
+          runbook_url: http://127.0.0.1:8645/runbooks#node-cannot-work
       - alert: PalisadeSignerFailing
         expr: palisade_remote_signer_up == 0
         for: 1m
-        labels: { incident_level: INC-2, severity: page }
+        labels: { severity: critical, incident_level: INC-2 }
         annotations:
-          summary: "The remote signer refuses, or cannot be reached"
-          impact: "The validator does not vote."
-          runbook_url: docs/operations/runbooks.md#signer-failing
-      - alert: PalisadeBrokerUnreachable
-        expr: palisade_pool_broker_connected == 0
-        for: 2m
-        labels: { incident_level: INC-2, severity: page }
+          summary: A remote signer refuses, or cannot be reached.
+          description: "{{ $labels.instance }} does not vote. palisade signer status names the cause."
+          runbook_url: http://127.0.0.1:8645/runbooks#signer-failing
+      - alert: PalisadeSlashHeld
+        expr: palisade_validator_held_slash_upal > 0 or increase(palisade_seats_contradicted_total[10m]) > 0
+        labels: { severity: critical, incident_level: INC-2 }
         annotations:
-          summary: "The node is not connected to its broker"
-          impact: "It votes, but runs no jobs."
-          runbook_url: docs/operations/runbooks.md#broker-unreachable
-      - alert: PalisadeNoWorkers
-        expr: palisade_pool_workers == 0 and palisade_pool_broker_connected == 1
-        for: 2m
-        labels: { incident_level: INC-2, severity: page }
+          summary: Our validator is about to be slashed.
+          description: "{{ $labels.instance }} has given a wrong result or signed twice. It gets no seats, and loses stake when the hold ends."
+          runbook_url: http://127.0.0.1:8645/runbooks#slash-held
+      - alert: PalisadeUpgradeUnprepared
+        expr: palisade_upgrade_unprepared == 1
+        labels: { severity: critical, incident_level: INC-2 }
         annotations:
-          summary: "The node has no worker that it can use"
-          impact: "It votes, but runs no jobs."
-          runbook_url: docs/operations/runbooks.md#no-workers
-      - alert: PalisadeNoPeers
-        expr: sum without(direction) (palisade_p2p_peers) == 0 unless palisade_p2p_peers_wanted == 0
-        for: 2m
-        labels: { incident_level: INC-2, severity: page }
-        annotations:
-          summary: "No peers"
-          impact: "The node neither votes nor receives blocks."
-          runbook_url: docs/operations/runbooks.md#no-peers
-      - alert: PalisadeStorageFull
-        expr: palisade_storage_disk_free_bytes / palisade_storage_disk_size_bytes < 0.05
-        for: 1m
-        labels: { incident_level: INC-2, severity: page }
-        annotations:
-          summary: "Less than 5 % of the disk is free"
-          impact: "Below storage.reserve the node takes no jobs; a failed write ends the node (76)."
-          runbook_url: docs/operations/runbooks.md#storage-full
-      - alert: PalisadeHandlersPanic
-        expr: increase(palisade_http_panics_total[10m]) > 0
-        labels: { incident_level: INC-2, severity: page }
-        annotations:
-          summary: "A request made its handler panic"
-          impact: "Somebody may be trying to; the request was answered with 500."
-          runbook_url: docs/operations/runbooks.md#handlers-panic
-      - alert: PalisadeNotEarning
-        expr: 'min without(check) (palisade_check_ok{scope=~"votes|seats"}) == 0'
-        for: 10m
-        labels: { incident_level: INC-3, severity: ticket }
-        annotations:
-          summary: "This node cannot earn ({{ $labels.scope }})"
-          impact: "Stake lies idle."
-          runbook_url: docs/operations/runbooks.md#not-earning
-      - alert: PalisadeMissedSignatures
-        expr: increase(palisade_consensus_missed_signatures_total[10m]) > 5
-        labels: { incident_level: INC-3, severity: ticket }
-        annotations:
-          summary: "Blocks are committed before this validator has voted"
-          impact: "Its votes do not count towards the quorum, so the chain tolerates fewer other faults."
-          runbook_url: docs/operations/runbooks.md#missed-signatures
-      - alert: PalisadeProposalAwaitsVote
-        expr: palisade_governance_proposals_to_vote > 0
-        labels: { incident_level: INC-3, severity: ticket }
-        annotations:
-          summary: "An open proposal lacks our vote"
-          impact: "It may be decided without us."
-          runbook_url: docs/operations/runbooks.md#proposal-awaits-vote
-      - alert: PalisadeVotingPowerHigh
-        expr: palisade_staking_largest_power_ratio > 1 / 3
-        for: 5m
-        labels: { incident_level: INC-3, severity: ticket }
-        annotations:
-          summary: "One validator has more than a third of the voting power"
-          impact: "It can stop the chain, and the guarantees for blocks and results depend on its honesty."
-          runbook_url: docs/operations/runbooks.md#voting-power-high
-      - alert: PalisadePeerSlashHeld
-        expr: palisade_slashing_held > 0 unless palisade_validator_held_slash_upal > 0
-        labels: { incident_level: INC-3, severity: ticket }
-        annotations:
-          summary: "Another validator has a held slash"
-          impact: "If the engine is at fault, it must be cancelled before the hold ends."
-          runbook_url: docs/operations/runbooks.md#peer-slash-held
-      - alert: PalisadePeerSlashed
-        expr: 'increase(palisade_slashing_slashes_total{self="false"}[10m]) > 0'
-        labels: { incident_level: INC-3, severity: ticket }
-        annotations:
-          summary: "Another validator was slashed for {{ $labels.offence }}"
-          impact: "None for this node."
-          runbook_url: docs/operations/runbooks.md#peer-slashed
-      - alert: PalisadeJobsContested
-        expr: 'increase(palisade_jobs_total{stage="contested"}[1h]) > 0'
-        labels: { incident_level: INC-3, severity: ticket }
-        annotations:
-          summary: "Validators attested different results of a job"
-          impact: "A validator is byzantine, or a model gives different results on different hosts."
-          runbook_url: docs/operations/runbooks.md#jobs-contested
-      - alert: PalisadeJobsFailing
-        expr: 'sum without(outcome) (increase(palisade_jobs_settled_total{outcome=~"failed|expired"}[1h])) / sum without(outcome) (increase(palisade_jobs_settled_total[1h])) > 0.05'
-        for: 10m
-        labels: { incident_level: INC-3, severity: ticket }
-        annotations:
-          summary: "More than one job in twenty ends without a result"
-          impact: "Inputs are missing, runs are aborted, or too few validators are available."
-          runbook_url: docs/operations/runbooks.md#jobs-failing
-      - alert: PalisadeValidatorSilent
-        expr: 'increase(palisade_seats_total{outcome="missed"}[1h]) > 2.5'
-        labels: { incident_level: INC-3, severity: ticket }
-        annotations:
-          summary: "Our validator keeps missing seats"
-          impact: "Each miss delays a job, and keeps the validator out of first calls until its next report."
-          runbook_url: docs/operations/runbooks.md#validator-silent
-      - alert: PalisadeQueueFull
-        expr: 'avg_over_time(palisade_jobs_queued[10m]) / ignoring(lane) group_left palisade_jobs_queued_max > 0.9'
-        for: 5m
-        labels: { incident_level: INC-3, severity: ticket }
-        annotations:
-          summary: "The queue of the {{ $labels.lane }} lane is nearly full"
-          impact: "Jobs without a priority fee wait long, or are refused or displaced."
-          runbook_url: docs/operations/runbooks.md#queue-full
-      - alert: PalisadePriorityFeeHigh
-        expr: 'palisade_jobs_suggested_priority_fee_upal > 1000000'
-        for: 30m
-        labels: { incident_level: INC-3, severity: ticket }
-        annotations:
-          summary: "Going first in the {{ $labels.lane }} lane costs more than 1 PAL per billion fuel"
-          impact: "Clients must outbid others at many times the usual price of a job."
-          runbook_url: docs/operations/runbooks.md#priority-fee-high
-      - alert: PalisadeRegistryFilling
-        expr: 'palisade_registry_leased_bytes / palisade_registry_capacity_bytes > 0.75'
-        for: 30m
-        labels: { incident_level: INC-3, severity: ticket }
-        annotations:
-          summary: "The model registry is more than three quarters full"
-          impact: "Rent is over 16 times its base price, which clients refuse by default above 5 PAL."
-          runbook_url: docs/operations/runbooks.md#registry-filling
-      - alert: PalisadeValidatorUnavailable
-        expr: 'palisade_validator_availability{state!="available"} == 1'
-        for: 30m
-        labels: { incident_level: INC-3, severity: ticket }
-        annotations:
-          summary: "Our validator has been unavailable for half an hour: {{ $labels.state }}"
-          impact: "It votes, but earns nothing from jobs, and the others do its work."
-          runbook_url: docs/operations/runbooks.md#validator-unavailable
-      - alert: PalisadeWorkerDown
-        expr: 'up{job="palisade-worker"} == 0 or palisade_worker_ready == 0'
-        for: 20m
-        labels: { incident_level: INC-3, severity: ticket }
-        annotations:
-          summary: "A worker is down or takes no jobs"
-          impact: "The validator has less capacity."
-          runbook_url: docs/operations/runbooks.md#worker-down
-      - alert: PalisadeWorkerRefused
-        expr: increase(palisade_pool_refusals_total[5m]) > 0
-        for: 10m
-        labels: { incident_level: INC-3, severity: ticket }
-        annotations:
-          summary: "The node keeps refusing a worker: {{ $labels.reason }}"
-          impact: "That worker is misconfigured or faulty."
-          runbook_url: docs/operations/runbooks.md#worker-refused
-      - alert: PalisadePoolBacklog
-        expr: palisade_pool_oldest_ticket_seconds > 60
+          summary: An upgrade has passed, and a node is not prepared.
+          description: "{{ $labels.instance }} stops at the upgrade's height unless you run palisade upgrade prepare."
+          runbook_url: http://127.0.0.1:8645/runbooks#upgrade-unprepared
+      # The checks that have no alert of their own, unless a more urgent one explains them.
+      - alert: PalisadeCheckFailing
+        expr: |
+          palisade_check_ok{check!="attested"} == 0
+          unless ignoring(scope, check)
+          palisade_check_ok{check=~"peers|chain_time|jail|sandbox|conformance|broker|workers|disk|signer|held_slash"} == 0
         for: 15m
-        labels: { incident_level: INC-3, severity: ticket }
+        labels: { severity: warning, incident_level: INC-3 }
         annotations:
-          summary: "Seats wait more than a minute for a worker"
-          impact: "Jobs are slow, and late seats are not paid."
-          runbook_url: docs/operations/runbooks.md#pool-backlog
-      - alert: PalisadePoolRedeliveries
-        expr: increase(palisade_pool_redeliveries_total[10m]) / increase(palisade_pool_claims_total[10m]) > 0.05
-        for: 15m
-        labels: { incident_level: INC-3, severity: ticket }
+          summary: A health check of a node keeps failing.
+          description: "The check {{ $labels.check }} fails on {{ $labels.instance }}. palisade status --why prints the fix."
+          runbook_url: http://127.0.0.1:8645/runbooks#check-failing
+      - alert: PalisadeValidatorMissingSeats
+        expr: |
+          (sum without(outcome) (increase(palisade_seats_total{outcome=~"late|missed"}[30m])) > 2.5)
+          / sum without(outcome) (increase(palisade_seats_total[30m]))
+          > 0.1
+        for: 5m
+        labels: { severity: warning, incident_level: INC-3 }
         annotations:
-          summary: "More than one run in twenty is started again"
-          impact: "Work is done twice, and a seat is declined after three attempts."
-          runbook_url: docs/operations/runbooks.md#pool-redeliveries
-      - alert: PalisadePoolCertificateExpiring
-        expr: (palisade_pool_certificate_expiry_timestamp_seconds > 0 or palisade_worker_certificate_expiry_timestamp_seconds > 0) - time() < 30 * 86400
-        for: 10m
-        labels: { incident_level: INC-3, severity: ticket }
-        annotations:
-          summary: "A certificate of the pool expires within 30 days"
-          impact: "Once it has expired, its holder cannot connect."
-          runbook_url: docs/operations/runbooks.md#pool-certificate-expiring
-      - alert: PalisadeCertificateExpiring
-        expr: (palisade_certificate_expiry_timestamp_seconds > 0) - time() < 14 * 86400
-        for: 10m
-        labels: { incident_level: INC-3, severity: ticket }
-        annotations:
-          summary: "The certificate {{ $labels.certificate }} expires within 14 days"
-          impact: "Once it has expired, clients cannot connect to the API."
-          runbook_url: docs/operations/runbooks.md#certificate-expiring
-      - alert: PalisadeRateLimitSurge
-        expr: sum without(scope) (rate(palisade_p2p_rate_limited_total[5m])) > 50
-        for: 10m
-        labels: { incident_level: INC-3, severity: ticket }
-        annotations:
-          summary: "Peers are over their quotas"
-          impact: "The node is being flooded; blocks are still finalised."
-          runbook_url: docs/operations/runbooks.md#rate-limit-surge
-      - alert: PalisadeInvalidMessageSurge
-        expr: 'sum without(topic, direction, outcome) (rate(palisade_p2p_messages_total{outcome=~"rejected|malformed"}[5m])) > 1'
-        for: 10m
-        labels: { incident_level: INC-3, severity: ticket }
-        annotations:
-          summary: "Peers send what does not verify"
-          impact: "Hostile or broken peers."
-          runbook_url: docs/operations/runbooks.md#invalid-message-surge
-      - alert: PalisadeSandboxKillSurge
-        expr: 'sum without(outcome) (rate(palisade_sandbox_executions_total{outcome!="exited"}[10m])) / sum without(outcome) (rate(palisade_sandbox_executions_total[10m])) > 0.2'
-        for: 10m
-        labels: { incident_level: INC-3, severity: ticket }
-        annotations:
-          summary: "One job in five is killed"
-          impact: "Hostile models, or limits that this host does not reach in time."
-          runbook_url: docs/operations/runbooks.md#sandbox-kill-surge
-      - alert: PalisadeMailboxBacklog
-        expr: palisade_actor_mailbox_depth / palisade_actor_mailbox_capacity > 0.8
-        for: 2m
-        labels: { incident_level: INC-3, severity: ticket }
-        annotations:
-          summary: "The mailbox of {{ $labels.actor }} is nearly full"
-          impact: "A full vital mailbox ends the node (69)."
-          runbook_url: docs/operations/runbooks.md#mailbox-backlog
-      - alert: PalisadeFewPeers
-        expr: sum without(direction) (palisade_p2p_peers) < palisade_p2p_peers_wanted
-        for: 10m
-        labels: { incident_level: INC-3, severity: ticket }
-        annotations:
-          summary: "Too few peers, or a sentry is not connected"
-          impact: "One more loss may cut it off."
-          runbook_url: docs/operations/runbooks.md#few-peers
-      - alert: PalisadeValidatorLinksUnstable
-        expr: 'sum without(reason) (increase(palisade_p2p_validator_disconnects_total{reason="unstable"}[5m])) > 2'
-        for: 10m
-        labels: { incident_level: INC-3, severity: ticket }
-        annotations:
-          summary: "Connections to validators keep breaking"
-          impact: "Votes arrive late, and blocks may slow down."
-          runbook_url: docs/operations/runbooks.md#validator-links-unstable
-      - alert: PalisadeValidatorPenalized
-        expr: 'sum without(reason) (increase(palisade_p2p_validator_penalties_total[10m])) > 0'
-        labels: { incident_level: INC-3, severity: ticket }
-        annotations:
-          summary: "A validator or sentry sent invalid messages"
-          impact: "It is faulty, or runs an incompatible release."
-          runbook_url: docs/operations/runbooks.md#validator-penalized
-      - alert: PalisadeDiskFilling
-        expr: palisade_storage_disk_free_bytes / palisade_storage_disk_size_bytes < 0.15
-        for: 10m
-        labels: { incident_level: INC-3, severity: ticket }
-        annotations:
-          summary: "Less than 15 % of the disk is free"
-          impact: "StorageFull comes next."
-          runbook_url: docs/operations/runbooks.md#disk-filling
+          summary: Our validator loses the pay of its seats.
+          description: "{{ $labels.instance }} has answered {{ $value | humanizePercentage }} of its seats too late or not at all."
+          runbook_url: http://127.0.0.1:8645/runbooks#validator-missing-seats
       - alert: PalisadeModelsMissing
         expr: palisade_leased_models{state="missing"} > 0
         for: 1h
-        labels: { incident_level: INC-3, severity: ticket }
+        labels: { severity: warning, incident_level: INC-3 }
         annotations:
-          summary: "This validator lacks models that are ready"
-          impact: "It is left out of the first calls of their jobs."
-          runbook_url: docs/operations/runbooks.md#models-missing
-      - alert: PalisadeThrottled
-        expr: sum without(route) (rate(palisade_http_throttled_total[5m])) > 5
+          summary: Our validator lacks models that the others have.
+          description: "{{ $labels.instance }} lacks {{ $value }} models, and is not called first for their jobs."
+          runbook_url: http://127.0.0.1:8645/runbooks#models-missing
+      - alert: PalisadeFewPeers
+        expr: sum without(direction) (palisade_p2p_peers) < palisade_p2p_peers_wanted
         for: 10m
-        labels: { incident_level: INC-3, severity: ticket }
+        labels: { severity: warning, incident_level: INC-3 }
         annotations:
-          summary: "The API turns requests away"
-          impact: "Clients see 429."
-          runbook_url: docs/operations/runbooks.md#throttled
-      - alert: PalisadeVersionSkew
-        expr: count(count by (version) (palisade_build_info)) > 1
-        for: 1h
-        labels: { incident_level: INC-4, severity: notice }
+          summary: A node has too few peers, or has lost a sentry.
+          description: "{{ $labels.instance }} has {{ $value }} peers. One more loss may cut it off."
+          runbook_url: http://127.0.0.1:8645/runbooks#few-peers
+      - alert: PalisadeDiskFilling
+        expr: palisade_storage_disk_free_bytes / palisade_storage_disk_size_bytes < 0.15
+        for: 10m
+        labels: { severity: warning, incident_level: INC-3 }
         annotations:
-          summary: "Nodes run different releases"
-          impact: "Fine while rolling out, not for long."
-          runbook_url: docs/operations/runbooks.md#version-skew
-      - alert: PalisadeClockSkew
-        expr: 'palisade_check_ok{scope="votes",check="clock"} == 0'
-        for: 5m
-        labels: { incident_level: INC-4, severity: notice }
+          summary: A node's disk is filling up.
+          description: "{{ $value | humanizePercentage }} of the disk of {{ $labels.instance }} is free."
+          runbook_url: http://127.0.0.1:8645/runbooks#disk-filling
+      - alert: PalisadeCertificateExpiring
+        expr: |
+          (
+            palisade_certificate_expiry_timestamp_seconds > 0
+            or palisade_pool_certificate_expiry_timestamp_seconds > 0
+            or palisade_worker_certificate_expiry_timestamp_seconds > 0
+          ) - time() < 14 * 86400
+        for: 10m
+        labels: { severity: warning, incident_level: INC-3 }
         annotations:
-          summary: "The clock is off"
-          impact: "Proposals are refused as too early or too late."
-          runbook_url: docs/operations/runbooks.md#clock-skew
+          summary: A certificate expires within 14 days.
+          description: "The {{ or $labels.certificate \"pool\" }} certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
+          runbook_url: http://127.0.0.1:8645/runbooks#certificate-expiring
       - alert: PalisadeHistoryIncomplete
         expr: palisade_history_tiles_missing > 0 and delta(palisade_history_tiles_missing[10m]) >= 0
         for: 30m
-        labels: { incident_level: INC-4, severity: notice }
+        labels: { severity: info, incident_level: INC-4 }
         annotations:
-          summary: "Tiles of the history are missing, and no peer supplies them"
-          impact: "This node cannot give the paths of some old proofs."
-          runbook_url: docs/operations/runbooks.md#history-incomplete
-      - alert: PalisadeWatchdog
-        expr: vector(1)
-        labels: { incident_level: INC-4, severity: notice }
+          summary: Parts of the history are missing, and no peer supplies them.
+          description: "{{ $labels.instance }} cannot give the paths of some old proofs."
+          runbook_url: http://127.0.0.1:8645/runbooks#history-incomplete
+  - name: palisade-workers
+    rules:
+      - alert: PalisadeWorkerMissingSeats
+        expr: palisade_pool_worker_healthy == 0
+        for: 5m
+        labels: { severity: warning, incident_level: INC-3 }
         annotations:
-          summary: "Always firing: if it stops, alerting itself is broken"
-          impact: "None."
-          runbook_url: docs/operations/runbooks.md#watchdog
+          summary: A worker does not finish its seats in time.
+          description: "The worker {{ $labels.worker }} of {{ $labels.instance }} has attested too few of its last 20 seats."
+          runbook_url: http://127.0.0.1:8645/runbooks#worker-missing-seats
+      - alert: PalisadeWorkerCacheFull
+        expr: palisade_worker_missing_models{reason!="downloading"} > 0
+        for: 10m
+        labels: { severity: warning, incident_level: INC-3 }
+        annotations:
+          summary: A worker has no space for some models.
+          description: "{{ $labels.instance }} lacks {{ $value }} models. The limit is its {{ $labels.reason }}."
+          runbook_url: http://127.0.0.1:8645/runbooks#worker-cache-full
+      - alert: PalisadeWorkerDown
+        expr: |
+          (up == 0 and on(job, instance) last_over_time(palisade_build_info{program="worker"}[3d]))
+          or (palisade_worker_ready == 0 unless ignoring(reason) palisade_worker_missing_models{reason!="downloading"} > 0)
+        for: 30m
+        labels: { severity: warning, incident_level: INC-3 }
+        annotations:
+          summary: A worker is down or not ready.
+          description: "{{ $labels.instance }} has not been ready for half an hour. Its /readyz or its log says why."
+          runbook_url: http://127.0.0.1:8645/runbooks#worker-down
+      - alert: PalisadeWorkerRefused
+        expr: increase(palisade_pool_refusals_total[5m]) > 0
+        for: 10m
+        labels: { severity: warning, incident_level: INC-3 }
+        annotations:
+          summary: A node keeps refusing a worker.
+          description: "{{ $labels.instance }} refuses a worker: {{ $labels.reason }}. palisade status --why names it."
+          runbook_url: http://127.0.0.1:8645/runbooks#worker-refused
+  - name: palisade-chain
+    rules:
+      - alert: PalisadeSupplyInvariantBroken
+        expr: palisade_economy_supply_invariant_ok == 0
+        labels: { severity: critical, incident_level: INC-1 }
+        annotations:
+          summary: The ledger's funds do not add up to the supply.
+          description: "On {{ $labels.instance }}, money has appeared or vanished. No balance can be trusted."
+          runbook_url: http://127.0.0.1:8645/runbooks#supply-invariant-broken
+      - alert: PalisadeConsensusStalled
+        expr: palisade_consensus_commit_age_seconds > clamp_min(20 * palisade_chain_block_time_seconds, 60)
+        for: 1m
+        labels: { severity: critical, incident_level: INC-2 }
+        annotations:
+          summary: No blocks are committed.
+          description: "{{ $labels.instance }} has had no block for {{ $value | humanizeDuration }}. No job starts or ends."
+          runbook_url: http://127.0.0.1:8645/runbooks#consensus-stalled
+      - alert: PalisadeOnlineStakeLow
+        expr: palisade_consensus_online_stake_ratio < 0.75 unless on(job, instance) palisade_chain_info{role="seed"}
+        for: 2m
+        labels: { severity: critical, incident_level: INC-2 }
+        annotations:
+          summary: The chain is close to losing its quorum.
+          description: "{{ $value | humanizePercentage }} of the voting power is online. At two thirds, the chain stops."
+          runbook_url: http://127.0.0.1:8645/runbooks#online-stake-low
+      - alert: PalisadeJobsPaused
+        expr: palisade_governance_paused == 1
+        labels: { severity: critical, incident_level: INC-2 }
+        annotations:
+          summary: New jobs are paused.
+          description: "The guardian or the validators suspect an incident. palisade gov status shows until when."
+          runbook_url: http://127.0.0.1:8645/runbooks#jobs-paused
+      - alert: PalisadePeerSlashHeld
+        expr: palisade_slashing_held > 0 unless palisade_validator_held_slash_upal > 0
+        labels: { severity: warning, incident_level: INC-3 }
+        annotations:
+          summary: Another validator is about to be slashed.
+          description: "If the engine is at fault, the slash must be cancelled before its hold ends."
+          runbook_url: http://127.0.0.1:8645/runbooks#peer-slash-held
+      # Nodes ban other peers by themselves, but never these.
+      - alert: PalisadeValidatorPenalized
+        expr: increase(palisade_p2p_validator_penalties_total[10m]) > 0
+        labels: { severity: warning, incident_level: INC-3 }
+        annotations:
+          summary: A validator or sentry has sent invalid messages.
+          description: "The log event validator_at_fault of {{ $labels.instance }} names the sender ({{ $labels.reason }})."
+          runbook_url: http://127.0.0.1:8645/runbooks#validator-penalized
+      - alert: PalisadeProposalAwaitsVote
+        expr: palisade_governance_proposals_to_vote > 0
+        labels: { severity: warning, incident_level: INC-3 }
+        annotations:
+          summary: An open proposal lacks our vote.
+          description: "palisade status on {{ $labels.instance }} names it."
+          runbook_url: http://127.0.0.1:8645/runbooks#proposal-awaits-vote
+      - alert: PalisadeVotingPowerHigh
+        expr: palisade_staking_largest_power_ratio > 1 / 3
+        for: 5m
+        labels: { severity: warning, incident_level: INC-3 }
+        annotations:
+          summary: One validator has more than a third of the voting power.
+          description: "With {{ $value | humanizePercentage }} it can stop the chain, and blocks and results depend on its honesty."
+          runbook_url: http://127.0.0.1:8645/runbooks#voting-power-high

@@ -1,5 +1,5 @@
 //! Goal: every metric in the alert rules exists, and every alert has a section in the runbooks.
-//! Method: look up the names from the rules in the metrics of a running node. Those of a pool
+//! Method: look up the names from the rules in the metrics of a running node. Those of a gateway, a pool
 //! or a remote signer need other processes, so they are looked up in the reference, which is generated from the code.
 
 use std::collections::BTreeSet;
@@ -10,18 +10,15 @@ use palisade_fixtures::paths::read_repo_file;
 
 const RULES: &str = "deploy/prometheus/alerts.yml";
 
-/// The metrics that the expressions of the rules name.
+/// The metrics that the rules name.
 fn metric_names(rules: &str) -> BTreeSet<String> {
-    let expressions = rules.lines().filter_map(|line| line.trim_start().strip_prefix("expr: "));
-    let words = expressions.flat_map(|text| {
-        text.split(|c: char| !(c.is_ascii_alphanumeric() || c == '_'))
-            .filter(|word| word.starts_with("palisade_"))
-    });
-    words.map(str::to_owned).collect()
+    let words = rules.split(|c: char| !(c.is_ascii_alphanumeric() || c == '_'));
+    let series = words.filter(|word| word.starts_with("palisade_"));
+    series.map(|it| it.trim_end_matches("_bucket").trim_end_matches("_sum").to_owned()).collect()
 }
 
 fn is_optional(metric: &str) -> bool {
-    ["palisade_pool_", "palisade_worker_", "palisade_remote_signer_"]
+    ["palisade_gateway_", "palisade_pool_", "palisade_worker_", "palisade_remote_signer_"]
         .iter()
         .any(|it| metric.starts_with(it))
 }
@@ -71,7 +68,7 @@ fn every_alert_has_a_runbook() {
         assert!(cases.contains(&case), "{alert} has no case that fires it");
     }
     for (alert, url) in alerts.iter().zip(&urls) {
-        let anchor = url.strip_prefix("docs/operations/runbooks.md#").unwrap();
+        let anchor = url.strip_prefix("http://127.0.0.1:8645/runbooks#").unwrap();
         assert_eq!(anchor.replace('-', ""), alert.to_lowercase(), "{url}");
         let heading = format!("\n## {anchor}\n");
         assert!(runbooks.contains(&heading), "{alert} has no section {anchor}");

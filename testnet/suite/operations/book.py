@@ -138,7 +138,7 @@ def metric(host, name, port=9464):
 def alerts_of(host):
     """The shipped alerts that Prometheus would fire if the node's metrics stayed as they are for two hours.
 
-    The watchdog always fires, and the free disk space is that of the machine which runs the test.
+    The free disk space is left out, because it is that of the machine which runs the test.
     """
     rules = ROOT / "deploy/prometheus/alerts.yml"
     used, series = set(re.findall(r"palisade_\w+", rules.read_text())), []
@@ -146,7 +146,7 @@ def alerts_of(host):
         if name in used and "_disk_" not in name:
             series.append({"series": f'{name}{{job="palisade",instance="a",{labels}}}', "values": f"{value}+0x120"})
     assert series, host
-    firing = {"expr": 'ALERTS{alertname!="PalisadeWatchdog"}', "eval_time": "2h", "exp_samples": []}
+    firing = {"expr": "ALERTS", "eval_time": "2h", "exp_samples": []}
     tests = [{"interval": "1m", "input_series": series, "promql_expr_test": [firing]}]
     with tempfile.NamedTemporaryFile("w", suffix=".yml") as file:
         json.dump({"rule_files": [str(rules)], "tests": tests}, file)

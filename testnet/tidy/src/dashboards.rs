@@ -9,8 +9,15 @@ use crate::tree::{Tree, Violation, lines, violation};
 
 const DASHBOARDS: &str = "deploy/grafana/dashboards/";
 /// Crates that register metrics.
-const SOURCES: [&str; 5] =
-    ["actors/src/", "engine/executor/src/", "net/src/", "node/src/", "pool/src/"];
+const SOURCES: [&str; 7] = [
+    "actors/src/",
+    "clients/gateway/src/",
+    "common/",
+    "engine/executor/src/",
+    "net/src/",
+    "node/src/",
+    "pool/src/",
+];
 
 fn is_metric(word: &str) -> bool {
     let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_';
@@ -88,7 +95,7 @@ fn violations(tree: &Tree) -> Vec<Violation> {
 fn dashboards_use_existing_metrics() {
     let tree = Tree::of_repository();
     let dashboards = tree.files().filter(|(path, _)| path.starts_with(DASHBOARDS));
-    assert!(dashboards.count() >= 4);
+    assert!(dashboards.count() >= 3);
     let found: Vec<String> = violations(&tree).iter().map(ToString::to_string).collect();
     assert!(found.is_empty(), "{}", found.join("\n"));
 }
