@@ -82,7 +82,7 @@ pub(crate) fn run(context: &Context, args: &DoctorArgs) -> Result<Exit> {
         if let Some(workers) = &config.workers {
             rows.extend(pool::rows(&context.home, workers, status.as_ref()));
         }
-        rows.extend(signer::row(&context.home));
+        rows.extend(signer::row(&context.home, status.as_ref()));
         rows.extend(status.as_ref().map(host::history));
         rows.extend(host::upgrade(&context.home, status));
         rows.extend(host::rows(&context.home, &config));

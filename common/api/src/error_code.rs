@@ -154,13 +154,15 @@ registry! {
         CheckRightEnded "check.right_ended" 503 CheckFailed "The member's right to validate has ended" "The validators must vote again: palisade join INVITATION prints the application. A node that was registered before needs a home with new keys, and the operator's key: palisade keys import --role operator.";
         CheckSandbox "check.sandbox" 503 CheckFailed "The sandbox is not available" "palisade doctor --sandbox";
         CheckSentries "check.sentries" 503 CheckFailed "This validator gets nothing from its sentries" "Run palisade status on each sentry. If they are healthy, compare net.sentries here with their addresses and their net.private_peer_ids; palisade net check.";
-        CheckSigner "check.signer" 503 CheckFailed "The remote signer does not sign" "palisade signer status on the node's host names the cause and the remedy, and so does signer_failed in the node's log. The node keeps following the chain.";
+        CheckSigner "check.signer" 503 CheckFailed "The remote signer does not sign" "palisade signer status on the node's host names the cause and the remedy, and so does signer_failed in the node's log. The node keeps following the chain. After a break-in at the node, you need a new signer home and key: docs/operations/signer.md#after-a-break-in.";
+        CheckSignerAhead "check.signer_ahead" 503 CheckFailed "The watermark taken from the signer is far ahead of the chain" "A thief on an earlier node may have moved it. Never lower it. Set up a new signer home and key, and a new home for this node: docs/operations/signer.md#after-a-break-in.";
         CheckSigning "check.signing" 503 CheckFailed "This validator is not signing blocks" "If no other check of palisade status --why fails, the node signs again within 20 blocks; otherwise fix that check.";
         CheckStake "check.stake" 503 CheckFailed "The validator has too little stake to vote" "palisade validator bond AMOUNT";
         CheckSync "check.sync" 503 CheckFailed "The node is not in sync with the chain" "Wait; `palisade status --watch` shows the progress.";
         CheckTurns "check.turns" 503 CheckFailed "The validator misses its turns to propose a block" "Each miss delays the chain, and many lead to jail. Check that the clock is not ahead (timedatectl), then the load, the disk and the uplink: palisade doctor.";
         CheckVersion "check.version" 503 CheckFailed "Most connected validators run a release for a newer protocol" "palisade gov status shows the upgrade; palisade upgrade prepare FILE puts its release in place.";
         CheckWatermark "check.watermark" 503 CheckFailed "The node has lost the blocks or the log of its last votes" "It signs again once the chain has passed that height: palisade status --until earning. Do not touch the sign-state. If the chain needs this vote, follow docs/operations/chain-stopped.md.";
+        CheckAttested "check.attested" 503 CheckFailed "Workers are missing their seats" "Run palisade status --why on the node's host, which shows each worker. Check the CPU limit, memory and link of one that misses seats. If none stands out, read the broker's log, or add workers.";
         CheckWorkers "check.workers" 503 CheckFailed "No worker can take a seat" "Start palisade worker. If one runs, its log says what is wrong, and palisade status on the node's host lists refused workers.";
         CheckpointInvalid "checkpoint.invalid" 400 Usage "Invalid checkpoint" "Give SIZE:ROOT, as palisade chain checkpoint prints it, or the https:// URL of a source that you trust. Plain HTTP is accepted only on loopback.";
         CheckpointNeeded "checkpoint.needed" 503 Unavailable "The client cannot tell who the chain's validators are now" "Ask an operator that you trust to run palisade chain checkpoint, and add --checkpoint SIZE:ROOT to your command. The URL of its node works too, with HTTPS or on loopback.";
@@ -205,7 +207,7 @@ registry! {
         JobHopeless "job.hopeless" 422 JobFailed "The job would end without a result" "The detail gives the reason; docs/reference/models.md lists what is supported. Nothing was sent. `palisade model run FILE` tries a model for free.";
         JobInDoubt "job.in_doubt" 503 InDoubt "The job was submitted, but this command did not get its result" "Do not submit it again: palisade job watch JOB.";
         JobNotDecided "job.not_decided" 409 Unavailable "The job is not decided yet" "palisade job watch JOB";
-        JobNotPaid "job.not_paid" 422 JobFailed "The job ended without a result" "palisade job show JOB";
+        JobFailed "job.failed" 422 JobFailed "The job failed, and its requests have no responses" "palisade job show JOB";
         JobNotQueued "job.not_queued" 422 Rejected "The job cannot be cancelled" "Only a queued job can be, unless it is the next to start. palisade job show JOB shows its state and what it costs.";
         JobNotYours "job.not_yours" 422 Rejected "The job belongs to another client" "palisade job show JOB shows its client; select that key with --key.";
         JobPaused "job.paused" 422 Rejected "New jobs are paused" "palisade gov status shows until when. Results, refunds and transfers continue.";

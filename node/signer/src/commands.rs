@@ -14,6 +14,7 @@ use palisade_signer_link::tls::{Identity, TlsKey};
 use serde::Serialize;
 
 use crate::config::{Config, invalid};
+use crate::service::AFTER_BREAK_IN;
 use crate::sign_state::{self, Record, SignState};
 use crate::{Output, keys, server};
 
@@ -148,9 +149,12 @@ fn set_floor(
     let (watermark, voted, keys) = old.map_or((Height::ZERO, Height::ZERO, Vec::new()), |old| {
         (old.guard.watermark().height, old.voted, old.keys)
     });
-    let refuse = |text: String, hint| Err(Problem::new(ErrorCode::SignerRefused, text).hint(hint));
+    let refuse =
+        |text: String, hint: &str| Err(Problem::new(ErrorCode::SignerRefused, text).hint(hint));
     if floor < voted {
-        return refuse(format!("it has voted at height {voted}"), "Give at least that height.");
+        let hint =
+            format!("Give at least that height. If the chain has not reached it, {AFTER_BREAK_IN}");
+        return refuse(format!("it has voted at height {voted}"), &hint);
     }
     if floor < watermark && !may_lower {
         let hint =

@@ -9,7 +9,7 @@ use palisade_clock::Deadline;
 use palisade_protocol::digest::{ChainId, Digest};
 use palisade_protocol::keys::Signature;
 use palisade_protocol::signed::Message as _;
-use palisade_protocol::signing::{GuardError, SignPoint, SignRefused, Signable};
+use palisade_protocol::signing::{GuardError, SignRefused, Signable};
 use palisade_protocol::units::Height;
 use palisade_signer_link::tls::Identity;
 use palisade_signer_link::wire::{Refusal, Request, Response, Status, other_chain};
@@ -20,6 +20,9 @@ use crate::metrics::Metrics;
 use crate::sign_state::{self, Record, SignState};
 
 const REFUSAL_KEPT: Duration = Duration::from_secs(60);
+/// The end of every hint whose cause may be a thief. The signer does not know the chain's height, so only the
+/// operator can tell.
+pub(crate) const AFTER_BREAK_IN: &str = "assume a break-in at the node. Never lower the watermark or delete the sign-state, because the key could then sign twice. Set up a new signer home and key: docs/operations/signer.md#after-a-break-in.";
 
 pub(crate) struct Service {
     keys: Box<dyn Keys>,
@@ -59,7 +62,7 @@ impl Service {
             self.metrics.refusals.inc();
             let refusal = Refusal { reason: problem.detail, remedy: problem.hint };
             if earlier.is_none_or(|(earlier, _)| earlier.remedy != refusal.remedy) {
-                tracing::warn!(%node, reason = refusal.reason, "request_refused");
+                tracing::warn!(%node, reason = refusal.reason, remedy = refusal.remedy, "request_refused");
             }
             if is_vote {
                 self.refusals.insert(node.0, (refusal.clone(), Deadline::after(REFUSAL_KEPT)));
@@ -104,7 +107,8 @@ impl Service {
             _ => return Err(other_chain(served, chain)),
         };
         let Some(mark) = message.mark(&chain) else { return sign() };
-        let admitted = record.guard.admit(node.0, mark, palisade_clock::wall()).map_err(explain)?;
+        let admitted = record.guard.admit(node.0, mark, palisade_clock::wall());
+        let admitted = admitted.map_err(|error| explain(error, record.voted))?;
         if let Some(signature) = admitted.stored() {
             return Ok(signature);
         }
@@ -115,17 +119,30 @@ impl Service {
     }
 }
 
-fn explain(error: GuardError) -> Problem {
-    if let GuardError::Watermark(SignRefused { requested, last }) = error
-        && last == SignPoint::end_of(last.height)
-    {
-        let reason =
-            format!("refused to sign at {requested}: the floor is at height {}", last.height);
-        return Problem::new(ErrorCode::SignerRefused, reason).hint("The node votes when the chain has passed the floor. If that was mistyped, stop the signer, and run palisade-signer floor HEIGHT --lower.");
-    }
-    Problem::new(ErrorCode::SignerRefused, error).hint(match error {
-        GuardError::Watermark(_) => "The node votes again when the chain has passed the signer's watermark. Do not touch the sign-state.",
-        GuardError::OtherNode { .. } => "Run only one node. After a replacement, the new one votes from the next height on.",
-        GuardError::TooFarAhead { .. } => "If the chain has really reached that height, stop the signer, and run palisade-signer floor HEIGHT. Otherwise the node is compromised.",
-    })
+/// `voted` is the height of the last vote. Only that tells a floor from a vote, because a thief can ask for a
+/// vote at the very point that a floor has.
+fn explain(error: GuardError, voted: Height) -> Problem {
+    let hint = match error {
+        GuardError::Watermark(SignRefused { requested, .. }) if requested.height < voted => {
+            format!(
+                "The key has voted at a later height. If the chain has reached that, the node votes again when it has caught up. Otherwise {AFTER_BREAK_IN}"
+            )
+        }
+        GuardError::Watermark(SignRefused { requested, last }) if last.height > voted => {
+            let reason =
+                format!("refused to sign at {requested}: the floor is at height {}", last.height);
+            return Problem::new(ErrorCode::SignerRefused, reason).hint("The node votes when the chain has passed the floor. If that was mistyped, stop the signer, and run palisade-signer floor HEIGHT --lower.");
+        }
+        GuardError::Watermark(_) => format!(
+            "The node votes again at the next height. If this recurs at every height, {AFTER_BREAK_IN}"
+        ),
+        GuardError::OtherNode { .. } => {
+            "Run only one node. After a replacement, the new one votes from the next height on."
+                .to_owned()
+        }
+        GuardError::TooFarAhead { .. } => format!(
+            "If the chain has really reached that height, stop the signer, and run palisade-signer floor HEIGHT. Otherwise {AFTER_BREAK_IN}"
+        ),
+    };
+    Problem::new(ErrorCode::SignerRefused, error).hint(hint)
 }

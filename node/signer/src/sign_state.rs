@@ -102,7 +102,7 @@ pub(crate) fn read(home: &Path, chain: ChainId) -> Result<Record, Problem> {
     find(home, chain)?.ok_or_else(|| {
         let text = format!("{} is missing or damaged", path(home, chain).display());
         Problem::new(ErrorCode::SignStateMissing, text).hint(
-            "palisade-signer floor HEIGHT creates one: give 0 for a new chain, and otherwise the chain's height plus 2. Never restore it from a backup.",
+            "palisade-signer floor HEIGHT creates one: give 0 for a new chain, and otherwise the chain's height plus 2. Never restore it from a backup. After a break-in at the node no floor is safe, and you need a new signer home and key: docs/operations/signer.md#after-a-break-in.",
         )
     })
 }

@@ -4,6 +4,7 @@
     python3 custody.py PALISADE SIGNER
 """
 
+import hashlib
 import pathlib
 import sys
 
@@ -65,14 +66,22 @@ def the_floor_is_mistyped(ada, dan):
     set_floor(f"{height(ada.host) + 2} --lower")
 
 
-def the_node_is_lost(ada, dan):
-    before, signer = validators(ada.host)["dan"], dan.signer
-    dan.follow("backup", "Back up", BACKUP="backup")
+def replace_the_node(ada, dan):
     dan.host.power_off()
     dan.prepare_host()
-    signer.follow("Replace the node", NODE=signer.node_identity())
-    signer.connect()
+    dan.signer.follow("Replace the node", NODE=dan.signer.node_identity())
+    run_a_new_node(ada, dan)
+
+
+def run_a_new_node(ada, dan):
+    dan.signer.connect()
     dan.follow("host-died", "1. Run a new node", BACKUP="backup", CHECKPOINT=ada.checkpoint())
+
+
+def the_node_is_lost(ada, dan):
+    before = validators(ada.host)["dan"]
+    dan.follow("backup", "Back up", BACKUP="backup")
+    replace_the_node(ada, dan)
     assert_votes(ada)
     dan.follow("host-died", "2. Take over")
     after = validators(ada.host)["dan"]
@@ -84,7 +93,58 @@ def the_signer_is_lost(_, dan):
     dan.signer = Signer(dan, SIGNER, "second-signer").take_over()
 
 
-DRILLS = [new_stake_becomes_active, the_key_is_replaced, the_sign_state_is_lost, the_floor_is_mistyped, the_node_is_lost, the_signer_is_lost]
+def record_a_stolen_vote(signer, chain, at):
+    """Leaves the watermark of a thief's precommit at a height, which would take hours to reach by requests."""
+    signer.machine.must(f"systemctl stop {UNIT} && {UNIT} floor {at}")
+    file = signer.machine.root / HOME.lstrip("/") / "sign-state" / chain
+    record, voted = bytearray(file.read_bytes()[32:]), slice(42, 50)
+    assert 0 < int.from_bytes(record[voted], "big") < at, "the format of the sign-state has changed"
+    record[voted] = at.to_bytes(8, "big")
+    file.write_bytes(hashlib.sha256(b"palisade-signer/sign-state/1" + bytes.fromhex(chain) + record).digest() + record)
+    signer.machine.must(f"systemctl start {UNIT}")
+
+
+def assert_remedy(host, commands):
+    for command in commands:
+        shown = host.run(f"palisade {command} 2>&1").stdout
+        assert "signer.md#after-a-break-in" in shown and "--lower" not in shown, f"{command}: {shown}"
+
+
+def a_thief_moves_the_watermark(ada, dan):
+    before, signer = validators(ada.host)["dan"], dan.signer
+    record_a_stolen_vote(signer, dan.variables["HASH"], 1_000_000)
+    wait("the remedy in the log", lambda: "already signed at height 1000000" in dan.host.log())
+    assert "new signer home and key" in dan.host.log()
+    assert_remedy(dan.host, ["signer status", "status --why", "doctor"])
+
+    # Dan first tries a new node alone, which adopts the watermark and so never gets a refusal.
+    replace_the_node(ada, dan)
+    wait("the check", lambda: "check.signer_ahead" in failing(dan.host))
+    assert_remedy(dan.host, ["status --why", "doctor"])
+
+    dan.host.power_off()
+    assert f"erased {signer.key}" in signer.follow("After a break-in")
+    dan.prepare_host()
+    signer.create_home()
+    signer.follow("4. Name the chain", HEIGHT=height(ada.host))
+    run_a_new_node(ada, dan)
+    dan.host.must("rm -f takeover.unsigned takeover.signed")
+    dan.follow("host-died", "2. Take over")
+    signer.wait_for_key()
+    after = validators(ada.host)["dan"]
+    assert after["consensus_pk"] == signer.key != before["consensus_pk"] and after["session_pk"] != before["session_pk"]
+    assert (after["id"], after["stake"]) == (before["id"], before["stake"])
+
+
+DRILLS = [
+    new_stake_becomes_active,
+    the_key_is_replaced,
+    the_sign_state_is_lost,
+    the_floor_is_mistyped,
+    the_node_is_lost,
+    the_signer_is_lost,
+    a_thief_moves_the_watermark,
+]
 
 
 def main(site):

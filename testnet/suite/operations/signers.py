@@ -21,6 +21,9 @@ class Signer:
         shutil.copy(binary, operator.media / UNIT)
         shutil.copytree(ROOT / "deploy/signer", operator.media, dirs_exist_ok=True)
         self.machine = Machine(operator.site, f"{operator}-{name}", operator.media)
+        self.create_home()
+
+    def create_home(self):
         self.follow("1. Install")
         self.follow("2. Prepare the token")
         shown = self.follow("3. Start the signer", 1, NODE=self.node_identity())

@@ -3,7 +3,8 @@
 //! - Nothing is signed below the watermark, and only one message at each step.
 //! - A height belongs to the node that asked first. The watermark does not say on which block the
 //!   validator is locked: only the log of that node does.
-//! - Heights rise at a bounded rate, so that a thief cannot put the watermark out of the chain's reach.
+//! - Heights rise at a bounded rate, which stops one absurd request. It does not stop a thief on the node,
+//!   who can move the watermark days ahead within hours. Only a new key and sign-state help then.
 
 use bincode::{Decode, Encode};
 use thiserror::Error;

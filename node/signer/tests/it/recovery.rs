@@ -91,7 +91,7 @@ fn a_mistyped_floor_is_reported_and_can_be_lowered_to_the_last_vote() {
     signer.assert_fails("floor 4 --lower", "it has voted at height 5");
     signer.run("floor 5 --lower").unwrap();
     signer.restart();
-    assert_refused(node.sign(CHAIN, prevote(key, 5, Some(BLOCK))), "the floor is at");
+    assert_refused(node.sign(CHAIN, prevote(key, 5, Some(BLOCK))), "already signed");
     node.sign(CHAIN, prevote(key, 6, None)).unwrap();
     assert_eq!(node.status(None).unwrap().refusal, None);
 }

@@ -106,6 +106,29 @@ fn hostile_requests_leave_the_watermark_unchanged() {
     signer.client("second").sign(CHAIN, prevote(key, 1, None)).unwrap();
 }
 
+/// A precommit of the last round leaves the same watermark as an operator's floor, which may be lowered.
+#[test]
+fn a_watermark_that_a_thief_has_moved_leads_to_a_new_home_and_key() {
+    let assert_remedy = |text: &str| {
+        assert!(text.contains("new signer home and key") && !text.contains("--lower"), "{text}");
+    };
+    let (mut signer, key) = Signer::started();
+    let (mut thief, mut node) = (signer.client("first"), signer.client("first"));
+    for stolen in [(5, Round::MAX.0), (8_000, 0), (9_000, Round::MAX.0)] {
+        thief.sign(CHAIN, vote(key, Precommit, stolen, None)).unwrap();
+        assert_remedy(&node.sign(CHAIN, prevote(key, 5, None)).unwrap_err().hint);
+        assert_remedy(&node.status(None).unwrap().refusal.unwrap().remedy);
+    }
+    assert_remedy(&thief.sign(CHAIN, prevote(key, 1 << 40, None)).unwrap_err().hint);
+    assert_remedy(&signer.log());
+
+    signer.kill();
+    assert_remedy(&signer.run("floor 5 --lower").unwrap_err());
+    signer.run("floor 9500").unwrap();
+    signer.restart();
+    assert_remedy(&node.sign(CHAIN, prevote(key, 6, None)).unwrap_err().hint);
+}
+
 #[test]
 fn without_a_chain_only_possession_is_proven() {
     let (mut signer, key) = Signer::started();

@@ -8,7 +8,7 @@
 //!   `doppelganger`, `signing`, `turns`, and `signer` on a node with a remote one;
 //! - seats: `sandbox`, `models` (the processor can run them), `conformance`, `disk`, `quiesce` (the
 //!   node is not draining), `held_slash`, `available`, `registry` and `memory` (the leased models fit).
-//!   A node with workers has `broker` and `workers` instead of the first three.
+//!   A node with workers has `broker` and `workers` instead of the first three, and also `attested`.
 //!
 //! Other roles earn nothing. They have only the checks from `sync` to `version`, and `disk`; a seed, which does
 //! not follow the chain, has only `disk`.
@@ -20,12 +20,12 @@ use std::path::PathBuf;
 use palisade_actors::snapshot::ChainSnapshot;
 use palisade_api::ErrorCode;
 use palisade_api::amount::format_pal;
+use palisade_api::pool::WorkerPool;
 use palisade_api::status::{self, CheckScope};
 use palisade_executor::{Backend, Capacity, Offer};
 use palisade_ledger::State;
 use palisade_ledger::staking::{Exit, Validator};
 use palisade_net::PeerInfo;
-use palisade_pool::status::PoolStatus;
 use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::events::{Availability, JailReason};
 use palisade_protocol::keys::PublicKey;
@@ -39,6 +39,8 @@ use crate::server::api_state::ApiState;
 
 /// Number of recent blocks at which this node must have voted at least once.
 const SIGNING_BLOCKS: u64 = 20;
+/// A node that is in sync cannot be this many blocks behind an honest vote of its key.
+const WATERMARK_LEAD_MAX: u64 = 1_000;
 /// Tolerated lag of our clock, well below the one second at which the node's votes are delayed.
 const BEHIND_MS_MAX: i64 = 250;
 /// Tolerated lead of our clock, in block intervals. After failed rounds, a block can be this old
@@ -126,14 +128,16 @@ pub(crate) fn run_checks(shared: &ApiState, snapshot: &ChainSnapshot) -> HealthR
     report.add_keys_check(shared);
     report.add_chain_checks(shared, snapshot);
     report.add_voting_checks(shared, snapshot);
-    match &shared.pool {
-        Some(pool) => report.add_pool_checks(&pool.status()),
+    let pool = shared.pool.as_ref().map(|pool| pool.status());
+    match &pool {
+        Some(pool) => report.add_pool_checks(pool),
         None => report.add_sandbox_checks(shared),
     }
     report.add_disk_check(shared);
     report.add_seat_checks(shared, snapshot);
     report.add_registry_check(shared, snapshot);
     report.add_memory_check(shared, snapshot);
+    pool.iter().for_each(|pool| report.add_attested_check(pool));
     report
 }
 
@@ -231,7 +235,14 @@ impl HealthReport {
         }
         let (code, ok, detail) = match shared.node.silent_through() {
             Some(height) => {
-                (ErrorCode::CheckWatermark, false, format!("signs nothing up to height {height}"))
+                // A new node adopts its signer's watermark and asks for nothing below it, so it gets no refusal.
+                let is_ahead = shared.key_folder.signer.is_some()
+                    && self.sync.is_synced()
+                    && self.sync.is_commit_fresh()
+                    && height > snapshot.height.plus(WATERMARK_LEAD_MAX);
+                let code =
+                    if is_ahead { ErrorCode::CheckSignerAhead } else { ErrorCode::CheckWatermark };
+                (code, false, format!("signs nothing up to height {height}"))
             }
             None => {
                 (ErrorCode::CheckSigning, self.signing, format!("last {SIGNING_BLOCKS} blocks"))
@@ -304,7 +315,7 @@ impl HealthReport {
     }
 
     /// Anybody can read the details, so they name no address, path or worker.
-    fn add_pool_checks(&mut self, pool: &PoolStatus) {
+    fn add_pool_checks(&mut self, pool: &WorkerPool) {
         use CheckScope::Seats;
         let is_connected = pool.broker_problem.is_none();
         let detail = if is_connected { "connected" } else { "not connected" };
@@ -312,6 +323,16 @@ impl HealthReport {
         let ready = pool.workers.iter().filter(|worker| worker.slots > 0).count();
         let detail = format!("{ready} ready, {} refused", pool.refused.len());
         self.add(Seats, "workers", ErrorCode::CheckWorkers, ready > 0, detail);
+    }
+
+    /// Judges the pool by its results, and so also finds the faults for which there is no other check.
+    fn add_attested_check(&mut self, pool: &WorkerPool) {
+        let workers = pool.workers.iter().map(|worker| worker.recent_seats);
+        let worst = workers.filter(|seats| seats.failing).max_by_key(|seats| seats.missed);
+        let mut detail = format!("the pool {}", pool.recent_seats);
+        detail.extend(worst.map(|seats| format!("; one worker {seats}")));
+        let ok = !pool.recent_seats.failing && worst.is_none();
+        self.add(CheckScope::Seats, "attested", ErrorCode::CheckAttested, ok, detail);
     }
 
     fn add_sandbox_checks(&mut self, shared: &ApiState) {
@@ -416,7 +437,9 @@ impl HealthReport {
 
     fn passes(&self, scope: CheckScope) -> bool {
         let mut checks = self.checks.iter().filter(|check| check.scope == scope);
-        self.role == NodeRole::Validator && checks.all(|check| check.ok)
+        // A validator that has missed seats still gets the next ones.
+        self.role == NodeRole::Validator
+            && checks.all(|check| check.ok || check.code == ErrorCode::CheckAttested)
     }
 
     /// Whether this node can earn money: it votes and can take seats.
@@ -459,7 +482,7 @@ impl HealthReport {
 }
 
 /// How far the time of the last block is ahead of this clock. The genesis may name a later start.
-pub(crate) fn chain_time_ahead_ms(snapshot: &ChainSnapshot) -> u64 {
+fn chain_time_ahead_ms(snapshot: &ChainSnapshot) -> u64 {
     let ahead_ms = snapshot.state.head().time_ms.0.saturating_sub(palisade_clock::wall().0);
     if snapshot.height == Height::ZERO { 0 } else { ahead_ms }
 }
