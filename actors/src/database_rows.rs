@@ -83,7 +83,7 @@ pub fn block_rows(applied: &AppliedBlock) -> IndexRows {
         statements: applied.statements.as_slice().into(),
     };
     rows.block(height, &applied.events, job_records(applied), results);
-    rows.earnings(height, state.head().time_ms, &applied.earnings());
+    rows.earnings(height, state.head().time_ms, applied.earnings());
     if let Some(set) = &applied.next_set {
         rows.validator_set(height.plus(SET_DELAY_BLOCKS), set);
     }

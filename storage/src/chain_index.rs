@@ -13,16 +13,17 @@
 //!  [0xF3][9][level][run][last id]   blocks with their heights
 //!  [0xF3][10][level][run][last key] accounts with the positions of transactions that concern them
 //!  [0xF3][11][height]               the part of the history's frontier that the blocks up to this one share
-//!  [0xF3][12][level][run][last key] accounts with their earnings and slashes
+//!  [0xF3][12][day][account][id]     the sum of one kind of earning or slash
+//!  [0xF3][13]                       which blocks are in those sums
 //! ```
 //! The table shows the database key and the value of each kind of row. `index` is the position of
-//! an event in its block, and `!` inverts all bits, so that the newest row sorts first. Kinds 1, 8 to
-//! 10 and 12 are stored in sorted runs, as in a log-structured merge tree (module `runs`). Events and job
+//! an event in its block, and `!` inverts all bits, so that the newest row sorts first. Kinds 1 and 8
+//! to 10 are stored in sorted runs, as in a log-structured merge tree (module `runs`). Events and job
 //! records are in files (module `history_log`), so a job adds no row of its own to the database.
 //!
 //! The rows share the database of the state and are committed with each block, so the index always
 //! has the height of the state. Like the state, it can be rebuilt from the block log. It is pruned
-//! with the blocks (module `pruning`), except for evidence, slashes and validator sets.
+//! with the blocks (module `pruning`), except for evidence, slashes, validator sets and earnings.
 
 mod accounts;
 mod block_history;
@@ -45,7 +46,7 @@ use palisade_protocol::evidence::EvidenceKind;
 use palisade_protocol::limits::STATE_VALUE_BYTES_MAX;
 use palisade_protocol::units::Height;
 
-pub use earnings::IndexedEarning;
+pub use earnings::{DailyEarning, EarningsPage};
 pub(crate) use history_log::HistoryLog;
 use history_log::LogEnd;
 pub use reader::ChainIndex;
@@ -75,6 +76,7 @@ mod kind {
     pub(super) const ACCOUNT_TX: u8 = 10;
     pub(super) const FRONTIER_BASE: u8 = 11;
     pub(super) const EARNING: u8 = 12;
+    pub(super) const EARNINGS_SUMMED: u8 = 13;
 }
 
 /// Id of an event, the same on every node. Its text form is `<height>-<index>`.
@@ -173,7 +175,6 @@ struct IndexRuns {
     accounts: Runs,
     jobs: Runs,
     blocks: Runs,
-    earnings: Runs,
 }
 
 /// The first row of the index.

@@ -1,40 +1,53 @@
 //! What an account has earned and lost as an operator or a delegator.
 
-use palisade_protocol::digest::{Address, ValidatorId};
+use palisade_protocol::digest::{Address, Digest, ValidatorId};
 use palisade_protocol::earnings;
 use palisade_protocol::units::{Amount, Height, TimeMs};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::txs::Heights;
 use crate::wire::{self, names, schema_tag};
 
 schema_tag!(EarningListSchema = "palisade.earnings/1");
 
-/// A page of the earnings and slashes of an account. A block is never divided between two pages.
+/// A page of the earnings and slashes of an account, summed by day in UTC. Times are in milliseconds
+/// since 1970.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct EarningList {
     #[schema(inline)]
     pub schema: EarningListSchema,
     /// Oldest first.
     pub earnings: Vec<Earning>,
-    /// The value of `from` for the next page.
+    /// Null on the last page. For the next one, pass it with the `day_ms` of the last row as `from_ms`.
     #[serde(with = "wire")]
-    #[schema(required, value_type = Option<u64>)]
-    pub next: Option<Height>,
-    pub covers: Heights,
+    #[schema(required, value_type = Option<wire::Hash>)]
+    pub after: Option<Digest>,
+    /// The start of the first day of which the node has all earnings; 0 if it has all since the genesis.
+    /// Earlier days are not listed.
+    #[serde(with = "wire")]
+    #[schema(value_type = u64)]
+    pub complete_from_ms: TimeMs,
+    /// The time of the newest block that is counted. The sums of its day may still grow.
+    #[serde(with = "wire")]
+    #[schema(value_type = u64)]
+    pub complete_through_ms: TimeMs,
 }
 
-/// The sum of one kind of payment or loss within a block.
+/// The sum of one kind of payment or loss within a day.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Earning {
+    /// The start of the day in UTC, in milliseconds since 1970.
     #[serde(with = "wire")]
     #[schema(value_type = u64)]
-    pub height: Height,
-    /// Time of the block, in milliseconds since 1970.
+    pub day_ms: TimeMs,
+    /// The first block that has added to the sum.
     #[serde(with = "wire")]
     #[schema(value_type = u64)]
-    pub time_ms: TimeMs,
+    pub first_height: Height,
+    /// The last block that has added to the sum.
+    #[serde(with = "wire")]
+    #[schema(value_type = u64)]
+    pub last_height: Height,
     pub kind: EarningKind,
     /// For a compensation, the validator that was slashed.
     #[serde(with = "wire")]

@@ -333,14 +333,15 @@ endpoints! {
         .parameter(after("Only transactions before this one"))
         .errors(&[AccountMalformed, ApiBadRequest, TxUnknown, Internal, CheckSync]);
 
-    /// Earnings and slashes of an account, oldest first.
+    /// Earnings and slashes of an account by day, oldest first.
     ///
     /// What it has earned or lost as an operator or a delegator, and what it has received as a payout
-    /// address. A page has about 1,000 rows. The last one has `next` null.
+    /// address. A node keeps these sums for 800 days, also if it prunes their blocks. A page has up to 1,000 rows.
     ListEarnings = GET "/v1/accounts/{address}/earnings" -> EarningList in Validators
         .parameter(in_path::<wire::Address>("address"))
-        .parameter(number("from", "The first height; by default the first that the node covers."))
-        .errors(&[AccountMalformed, ApiBadRequest, Internal]);
+        .parameter(number("from_ms", "A time on the first day, in milliseconds since 1970."))
+        .parameter(after("Only the rows of that day after this one"))
+        .errors(&[AccountMalformed, ApiBadRequest, Internal, CheckSync]);
 
     /// Submit a signed transaction.
     ///
@@ -378,6 +379,7 @@ endpoints! {
     ListJobs = GET "/v1/jobs" -> JobList in Jobs
         .parameter(limit())
         .parameter(after("Only jobs before this one"))
+        .parameter(job_status())
         .errors(&[ApiBadRequest, Internal]);
 
     /// Submit a job together with its small input.

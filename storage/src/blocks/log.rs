@@ -49,7 +49,8 @@ impl BlockLog {
     }
 
     /// Closes each segment once it has this many blocks, so that it can be pruned.
-    pub(crate) fn closing_segments_at(self, blocks: u64) -> Self {
+    #[must_use]
+    pub fn closing_segments_at(self, blocks: u64) -> Self {
         Self { segment_blocks_max: blocks, ..self }
     }
 

@@ -9,7 +9,7 @@ use super::jobs::{JobHeight, queued_key};
 use super::reader::{DAMAGED, read_rows};
 use super::rows::key_of;
 use super::txs::TxEntry;
-use super::{HistoryLog, IndexHeader, IndexedEarning, kind};
+use super::{HistoryLog, IndexHeader, earnings, kind};
 use crate::kv::{Batch, Flow, Kv, StoreError};
 
 /// Maximum number of heights, and of segments of the history log, that one step removes.
@@ -30,7 +30,7 @@ impl IndexHeader {
         self.runs.txs.prune::<TxEntry>(first, kv, batch)?;
         self.runs.accounts.prune::<AccountTx>(first, kv, batch)?;
         self.runs.blocks.prune::<BlockEntry>(first, kv, batch)?;
-        self.runs.earnings.prune::<IndexedEarning>(first, kv, batch)?;
+        earnings::prune(first, kv, batch)?;
         self.runs.jobs.prune::<JobHeight>(first, kv, batch)
     }
 }

@@ -63,7 +63,7 @@ type Result<T> = std::result::Result<T, StoreError>;
 
 pub(super) const DAMAGED: StoreError = StoreError::Content("a row of the chain index");
 
-fn decode<T: Canonical>(bytes: &[u8]) -> Result<T> {
+pub(super) fn decode<T: Canonical>(bytes: &[u8]) -> Result<T> {
     decode_canonical(bytes).map_err(|_| DAMAGED)
 }
 

@@ -2,7 +2,7 @@
 //! [`IndexRows`], and the state thread commits them with the state. The parent module lists the key
 //! layouts.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use palisade_protocol::codec::encode;
 use palisade_protocol::digest::{Address, JobId, TxId};
@@ -14,12 +14,12 @@ use palisade_protocol::validators::ValidatorSet;
 use super::accounts::AccountTx;
 use super::block_history::BlockHistory;
 use super::block_ids::BlockEntry;
+use super::earnings::{self, BlockEarnings};
 use super::history_log::NewBlock;
 use super::jobs::{JobHeight, queued_key};
 use super::txs::TxEntry;
 use super::{
-    BlockResults, EventId, HistoryLog, IndexHeader, IndexedEarning, IndexedEvidence, IndexedTx,
-    MODULE, kind,
+    BlockResults, EventId, HistoryLog, IndexHeader, IndexedEvidence, IndexedTx, MODULE, kind,
 };
 use crate::kv::{Batch, Kv, StoreError};
 
@@ -36,8 +36,8 @@ pub struct IndexRows {
     jobs: Vec<JobHeight>,
     /// Entries for the sorted runs of blocks.
     block_ids: Vec<BlockEntry>,
-    /// Entries for the sorted runs of earnings.
-    earnings: Vec<IndexedEarning>,
+    /// Blocks for the daily sums of earnings.
+    earnings: Vec<BlockEarnings>,
     /// Blocks for the history log.
     blocks: Vec<NewBlock>,
     /// Rows that several blocks share (`super::results`). They are written unless they exist.
@@ -121,13 +121,9 @@ impl IndexRows {
         self.blocks.push(NewBlock { height, history });
     }
 
-    /// Adds the earnings of a block, each for its owner and for its recipient.
-    pub fn earnings(&mut self, height: Height, time_ms: TimeMs, earnings: &[Earning]) {
-        for (index, &earning) in (0..).zip(earnings) {
-            let accounts = BTreeSet::from([earning.owner, earning.paid_to]);
-            let entry = |account| IndexedEarning { account, height, index, time_ms, earning };
-            self.earnings.extend(accounts.into_iter().map(entry));
-        }
+    /// Adds the earnings of a block. A block without any must be added too, or it counts as missing.
+    pub fn earnings(&mut self, height: Height, time_ms: TimeMs, earnings: Vec<Earning>) {
+        self.earnings.push(BlockEarnings { height, time_ms, earnings });
     }
 
     /// Adds accepted evidence under the id of the event that reports it.
@@ -158,12 +154,12 @@ impl IndexRows {
                 batch.put(key, value)?;
             }
         }
+        earnings::add(self.earnings, kv, batch)?;
         log.append(self.blocks, batch, &mut header.log_end)?;
         let (runs, last) = (&mut header.runs, header.coverage.last);
         runs.txs.add(kv, batch, self.txs, last)?;
         runs.accounts.add(kv, batch, self.accounts, last)?;
         runs.blocks.add(kv, batch, self.block_ids, last)?;
-        runs.earnings.add(kv, batch, self.earnings, last)?;
         runs.jobs.add(kv, batch, self.jobs, last)
     }
 }

@@ -13,6 +13,7 @@ mod blob_shared;
 mod blobs;
 mod block_log_damaged;
 mod disk_faults;
+mod earnings;
 mod golden;
 mod history;
 mod index_behind;

@@ -90,7 +90,5 @@ fn the_operator_key_is_replaced_and_no_earning_is_lost() {
         let totals = bob().earnings;
         (sum(&[], "seats"), sum(&[], "commission")) == (totals.seats.0, totals.commission.0)
     });
-    let parts = sum(&["--through", "9"], "commission") + sum(&["--from", "10"], "commission");
-    assert_eq!(parts, bob().earnings.commission.0);
-    assert_eq!(sum(&["--from", "2001-01-01", "--through", "2999-12-31"], "commission"), parts);
+    assert_eq!(sum(&["--from", "2001-01-01"], "commission"), bob().earnings.commission.0);
 }

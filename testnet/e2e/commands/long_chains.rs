@@ -13,10 +13,11 @@ use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
 use std::path::Path;
 use std::time::Duration;
 
+use palisade_clock::timestamp::parse_date;
 use palisade_clock::{Stopwatch, poll};
 use palisade_fixtures::command::run;
 use palisade_fixtures::generated_chain;
-use palisade_fixtures::node::{Node, home, make_home_of_age};
+use palisade_fixtures::node::{Node, home, make_home_of_age, make_home_with_validators};
 use palisade_storage::kv::sled::SledKv;
 use palisade_storage::kv::{Batch, Flow, Kv as _};
 use palisade_testnet::files::NetDir;
@@ -133,9 +134,13 @@ fn start_reads_a_bounded_number_of_blocks() {
         assert_accounts_list_their_transactions(&node, blocks);
         if blocks > 500 {
             let jobs = node.json("/v1/jobs");
-            let states = jobs["jobs"].as_array().unwrap().iter();
-            let states: Vec<_> = states.map(|job| job["state"].as_str().unwrap()).collect();
-            assert_eq!(states, ["cancelled"; 2]);
+            let reasons = jobs["jobs"].as_array().unwrap().iter();
+            let reasons: Vec<_> = reasons.map(|job| job["reason"].as_str().unwrap()).collect();
+            assert_eq!(reasons, ["cancelled"; 2]);
+            for (status, count) in [("failed", 2), ("succeeded", 0)] {
+                let page = node.json(&format!("/v1/jobs?status={status}"));
+                assert_eq!(page["jobs"].as_array().unwrap().len(), count, "{status}");
+            }
             let job = jobs["jobs"][0]["id"].as_str().unwrap();
             let statement = node.json(&format!("/v1/jobs/{job}/statement"));
             assert!(statement["statement"].is_string(), "{statement}");
@@ -165,6 +170,63 @@ fn missing_chain_index_is_built() {
     assert_accounts_list_their_transactions(&node, 200);
     assert_list_from_above_the_tip_is_not_empty(&node);
     assert_eq!(first_transfer(&node)["status"], "included");
+}
+
+/// The chain begins three hours before the end of the quarter, and each block advances its time by a minute.
+#[test]
+fn a_quarter_of_earnings_is_exported_after_its_blocks_are_pruned() {
+    let dir = tempfile::tempdir().unwrap();
+    make_home_with_validators(
+        dir.path(),
+        1,
+        (parse_date("2020-04-01").unwrap() - 3 * 3_600) * 1_000,
+    );
+    generated_chain::make(&NetDir::at(dir.path().join("net")), "alice", 600, 0).unwrap();
+    let export = |node: &Node, through: &str| {
+        let operator = node.account("operator-alice").0.public().address().to_string();
+        node.client(&[
+            "account",
+            "earnings",
+            &operator,
+            "--from",
+            "2020-01-01",
+            "--through",
+            through,
+        ])
+    };
+    let exported = |node: &Node| {
+        let output = export(node, "2020-03-31");
+        assert!(output.status.success(), "{output:?}");
+        serde_json::from_slice::<Value>(&output.stdout).unwrap()["rows"].clone()
+    };
+    let error = |node: &Node, through: &str| {
+        let output = export(node, through);
+        assert!(!output.status.success(), "{output:?}");
+        String::from_utf8(output.stderr).unwrap()
+    };
+
+    let node = Node::start_in(dir, &[("PALISADE__STORAGE__ARCHIVE", "true")]);
+    let quarter = exported(&node);
+    let [row] = &quarter.as_array().unwrap()[..] else { panic!("{quarter}") };
+    assert_eq!((&row["date"], &row["last_height"]), (&json!("2020-03-31"), &json!(179)));
+    assert!(error(&node, "2020-06-30").contains("leave out --through"));
+
+    let pruning = [
+        ("PALISADE__STORAGE__ARCHIVE", "false"),
+        ("PALISADE__STORAGE__BLOCK_RETENTION", "1s"),
+        ("PALISADE__STORAGE__SNAPSHOT_INTERVAL", "10"),
+    ];
+    let node = Node::start_in(node.into_stopped(), &pruning);
+    let is_pruned = || node.get("/v1/blocks/300").1.contains("block.pruned").then_some(());
+    poll(TIMEOUT, is_pruned).expect("the blocks of the quarter are pruned");
+    assert_eq!(exported(&node), quarter);
+
+    // The state is rebuilt from a snapshot, and no blocks are left to compute the sums from.
+    let dir = node.into_stopped();
+    std::fs::remove_dir_all(home(dir.path()).join("data/state")).unwrap();
+    let node = Node::start_in(dir, &pruning);
+    let is_refused = || error(&node, "2020-03-31").contains("all earnings only from").then_some(());
+    poll(TIMEOUT, is_refused).expect("the error names the first complete day");
 }
 
 /// Changes a byte in the record of a block, which the node then cannot read any more.

@@ -77,6 +77,11 @@ def workers(ada, bob, cyd, dan):
     host, job = bob.host, lambda: run_job(ada)
     host.must("install -m 0644 palisade-firewall.service palisade-bans.* /etc/systemd/system/")
     host.must("systemctl enable --now palisade-firewall")
+    # If the broker does not start, the node must keep running jobs itself. The page then repeats the command.
+    host.must("install /bin/false /usr/local/bin/nats-server")
+    failed = host.run(f"palisade pool add early --yes --broker {host.address} --listen {host.address}:4222")
+    assert "cannot be reached" in failed.stderr, failed
+    assert "[workers]" not in (host.home / "node.toml").read_text()
     pool = Pool(bob, size=1)
     # Every job now needs a result of Bob's.
     each([cyd, dan], lambda it: it.host.must("palisade drain --force"))
@@ -95,11 +100,11 @@ def workers(ada, bob, cyd, dan):
     second.power_off()
 
     in_use = [(host, "/run/palisade-broker"), (first, "/run/credentials/palisade-worker.service")]
-    certificates = lambda: {machine.must(f"cat {folder}/cert.pem") for machine, folder in in_use}
+    certificates = lambda: {machine.must(f"cat {folder}/*.pem") for machine, folder in in_use}
     old = certificates()
     host.must("echo OPTIONS=--lockdown --keep tcp/22 >> /etc/palisade/firewall")
     host.must("systemctl reload palisade-firewall")
-    host.must("echo damaged > $PALISADE_HOME/pool/broker/key.pem")
+    host.must("echo damaged > $PALISADE_HOME/pool/broker/broker.pem")
     assert host.run("systemctl reload palisade-broker").returncode, "a failed reload was not reported"
     pool.follow("Renew the certificates", worker=first)
     assert not old & certificates()
@@ -113,8 +118,7 @@ def workers(ada, bob, cyd, dan):
     # The steps of "Replace the pool".
     host.must("systemctl stop palisade-broker; rm -r $PALISADE_HOME/pool")
     assert host.service("Result", "palisade-broker") == "success"
-    pool.follow("Start the broker")
-    pool.follow("Add a worker", worker=first)
+    pool.follow("The first worker", worker=first)
     pool.assert_works([first], job)
 
     each([cyd, dan], lambda it: it.host.must("palisade drain --off; palisade status --until earning"))
@@ -276,7 +280,6 @@ def wiped_data_and_pruned_peers(ada, bob, cyd, _):
             "pruning", lambda host=host: "block.pruned" in host.run("palisade chain block 1").stderr
         )
     assert "lacks the earlier ones" in ada.host.type(f"palisade job show {ada.variables['OLD_JOB']}", code=3)
-    assert "block.pruned" in ada.host.type("palisade account earnings --from 1", code=3)
     cyd.host.must("""
         systemctl stop palisade
         find $PALISADE_HOME/data -mindepth 1 -maxdepth 1 ! -name sign-state -exec rm -r {} +

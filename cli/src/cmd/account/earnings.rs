@@ -1,14 +1,11 @@
 //! `palisade account earnings`: the earnings and slashes of an account for a period, as CSV.
 
-use std::collections::BTreeMap;
-
 use anyhow::Result;
-use palisade_api::earnings::{Earning, EarningKind};
-use palisade_api::txs::Heights;
+use palisade_api::earnings::{Earning, EarningKind, EarningList};
 use palisade_api::{ErrorCode, Exit, Problem};
 use palisade_clock::timestamp::{parse_date, rfc3339};
 use palisade_protocol::digest::Address;
-use palisade_protocol::units::{Height, UPAL_PER_PAL};
+use palisade_protocol::units::{TimeMs, UPAL_PER_PAL};
 use palisade_sdk::{Transport, faulty_node};
 use serde::Serialize;
 
@@ -17,31 +14,27 @@ use crate::client::node_client::NodeClient;
 use crate::cmd::Context;
 use crate::cmd::sender::own_operator;
 
-const DAY_SECONDS: u64 = 86_400;
+const DAY_MS: u64 = 86_400_000;
 const CSV_HEADER: &str = "date,first_height,last_height,kind,validator,owner,paid_to,amount_pal";
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct EarningsArgs {
     /// Address of the account; by default your own, or that of this node's operator.
     account: Option<String>,
-    /// First day (YYYY-MM-DD, in UTC) or first height; by default the first that the node has.
-    #[arg(long, value_name = "DATE|HEIGHT", value_parser = parse_bound)]
-    from: Option<Bound>,
-    /// Last day or last height; by default the newest.
-    #[arg(long, value_name = "DATE|HEIGHT", value_parser = parse_bound)]
-    through: Option<Bound>,
+    /// First day (YYYY-MM-DD, in UTC); by default that of the genesis.
+    #[arg(long, value_name = "DATE", value_parser = parse_day)]
+    from: Option<TimeMs>,
+    /// Last day, which must be over; by default the export ends with the node's newest block.
+    #[arg(long, value_name = "DATE", value_parser = parse_day)]
+    through: Option<TimeMs>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Bound {
-    /// The start of a day, in seconds since 1970.
-    Day(u64),
-    Height(Height),
+fn parse_day(text: &str) -> Result<TimeMs, &'static str> {
+    parse_date(text).map(|seconds| TimeMs(seconds * 1_000)).ok_or("expected YYYY-MM-DD")
 }
 
-fn parse_bound(text: &str) -> Result<Bound, &'static str> {
-    let height = text.parse().ok().map(|height| Bound::Height(Height(height)));
-    height.or_else(|| parse_date(text).map(Bound::Day)).ok_or("expected YYYY-MM-DD or a height")
+fn date(time: TimeMs) -> String {
+    rfc3339(time.0 / 1_000).chars().take_while(|c| *c != 'T').collect()
 }
 
 /// The sum of one kind of earning on one day.
@@ -63,7 +56,8 @@ struct Row {
 struct Export {
     schema: &'static str,
     account: String,
-    covers: Heights,
+    /// The end of the period, in RFC 3339.
+    through: String,
     rows: Vec<Row>,
 }
 
@@ -73,14 +67,18 @@ pub(super) fn run(context: &Context, node: &NodeClient, args: &EarningsArgs) -> 
             None => own_operator(context, node).map_err(|_| error),
             Some(_) => Err(error),
         })?;
-    let (covers, rows) = context.output.while_busy("reading the earnings", || -> Result<_> {
-        let stored = node.transport.earnings(&account, Height::ZERO)?.covers;
-        let covers = period(&node.transport, stored, args)?;
-        Ok((covers, read_rows(&node.transport, &account, covers)?))
-    })?;
-    context.output.progress(&format!("{account} in {covers}; rewards count once they are claimed"));
+    if args.through.is_some() && args.through < args.from {
+        let problem = Problem::new(ErrorCode::Usage, "--through is before --from");
+        return Err(problem.hint("Swap the two dates.").into());
+    }
+    let read = || read_rows(&node.transport, &account, args);
+    let (rows, end) = context.output.while_busy("reading the earnings", read)?;
+    let through = rfc3339(end.0 / 1_000);
+    context
+        .output
+        .progress(&format!("{account} through {through}; rewards count once they are claimed"));
     let (schema, account) = ("palisade.account-earnings/1", account.to_string());
-    let export = Export { schema, account, covers, rows };
+    let export = Export { schema, account, through, rows };
     context.output.document(&export, || {
         let lines = std::iter::once(CSV_HEADER.to_owned()).chain(export.rows.iter().map(csv_line));
         lines.collect::<Vec<_>>().join("\n")
@@ -88,79 +86,65 @@ pub(super) fn run(context: &Context, node: &NodeClient, args: &EarningsArgs) -> 
     Ok(Exit::Ok)
 }
 
-/// The heights of the period. Fails if it may begin before those that the node has stored.
-fn period(node: &Transport, stored: Heights, args: &EarningsArgs) -> Result<Heights> {
-    let has_all = stored.from <= Height(1);
-    let from = match args.from {
-        None => stored.from,
-        Some(Bound::Height(height)) => height.max(Height(1)),
-        Some(Bound::Day(start)) => match first_height_from(node, stored, start)? {
-            first if first == stored.from && !has_all => return Err(pruned(stored).into()),
-            first => first,
-        },
-    };
-    let through = match args.through {
-        None => stored.through,
-        Some(Bound::Height(height)) => height.min(stored.through),
-        Some(Bound::Day(start)) => first_height_from(node, stored, start + DAY_SECONDS)?.previous(),
-    };
-    if !has_all && from.min(through) < stored.from {
-        return Err(pruned(stored).into());
-    }
-    Ok(Heights { from, through })
-}
-
-fn pruned(stored: Heights) -> Problem {
-    Problem::new(ErrorCode::BlockPruned, format!("the node has only {stored}"))
-        .hint("Choose a later period, or ask a node that keeps all blocks: palisade --api URL.")
-}
-
-/// The first of these heights whose block is not older than a time, or else the height after them.
-fn first_height_from(node: &Transport, stored: Heights, unix_seconds: u64) -> Result<Height> {
-    let (mut low, mut high) = (stored.from.0, stored.through.next().0);
-    while low < high {
-        let middle = low.midpoint(high);
-        match node.block(Height(middle))?.time_ms.0 / 1_000 < unix_seconds {
-            true => low = middle + 1,
-            false => high = middle,
-        }
-    }
-    Ok(Height(low))
-}
-
-fn read_rows(node: &Transport, account: &Address, period: Heights) -> Result<Vec<Row>> {
-    let (mut rows, mut next) = (BTreeMap::new(), Some(period.from));
-    while let Some(from) = next.filter(|from| *from <= period.through) {
-        let page = node.earnings(account, from)?;
-        // Pruning may have overtaken the export, or another node may have answered.
-        if page.covers.from > from || page.covers.through < period.through {
-            return Err(pruned(page.covers).into());
-        }
-        if page.next.is_some_and(|next| next <= from) {
+/// The rows of the period, and its end.
+fn read_rows(
+    node: &Transport,
+    account: &Address,
+    args: &EarningsArgs,
+) -> Result<(Vec<Row>, TimeMs)> {
+    let end = args.through.map(|day| TimeMs(day.0 + DAY_MS - 1));
+    let is_wanted = |earning: &&Earning| end.is_none_or(|end| earning.day_ms <= end);
+    let (mut rows, mut from, mut after) = (Vec::new(), args.from.unwrap_or_default(), None);
+    loop {
+        let page = node.earnings(account, from, after)?;
+        // Each page is checked, because another node may have answered.
+        check_complete(&page, from, end)?;
+        rows.extend(page.earnings.iter().filter(is_wanted).map(row));
+        let Some(last) = page.earnings.last().filter(|it| page.after.is_some() && is_wanted(it))
+        else {
+            rows.sort_by_key(|row| row.first_height);
+            return Ok((rows, end.unwrap_or(page.complete_through_ms)));
+        };
+        if (last.day_ms, page.after) <= (from, after) {
             return Err(faulty_node("the pages of its earnings do not advance").into());
         }
-        for earning in page.earnings.iter().filter(|it| it.height <= period.through) {
-            let Earning { height, time_ms, kind, validator, owner, paid_to, amount } = *earning;
-            let seconds = time_ms.0 / 1_000;
-            let key = (seconds / DAY_SECONDS, kind.name(), validator, owner, paid_to);
-            let row = rows.entry(key).or_insert_with(|| Row {
-                date: rfc3339(seconds).chars().take_while(|c| *c != 'T').collect(),
-                first_height: height.0,
-                last_height: height.0,
-                kind,
-                validator: validator.to_text(),
-                owner: owner.to_string(),
-                paid_to: paid_to.to_string(),
-                amount: 0,
-            });
-            row.last_height = height.0;
-            row.amount += i128::from(amount.0) * if kind == EarningKind::Slash { -1 } else { 1 };
-        }
-        next = page.next;
+        (from, after) = (last.day_ms, page.after);
     }
-    let mut rows: Vec<Row> = rows.into_values().collect();
-    rows.sort_by_key(|row| row.first_height);
-    Ok(rows)
+}
+
+/// Fails unless the node has all earnings of the period.
+fn check_complete(page: &EarningList, from: TimeMs, end: Option<TimeMs>) -> Result<(), Problem> {
+    if from < page.complete_from_ms {
+        let first = date(page.complete_from_ms);
+        let text = format!("the node has all earnings only from {first} on");
+        return Err(Problem::new(ErrorCode::BlockPruned, text).hint(format!(
+            "Add --from {first}, or ask a node that has followed the chain for longer: palisade --api URL."
+        )));
+    }
+    let needed = end.unwrap_or(from);
+    if page.complete_through_ms <= needed {
+        let newest = rfc3339(page.complete_through_ms.0 / 1_000);
+        let text =
+            format!("the period includes {}, but the newest block is from {newest}", date(needed));
+        return Err(Problem::new(ErrorCode::BlockUnknown, text).hint(
+            "If that day is not over yet, leave out --through. If the node is behind, wait: palisade status --until synced.",
+        ));
+    }
+    Ok(())
+}
+
+fn row(earning: &Earning) -> Row {
+    let sign = if earning.kind == EarningKind::Slash { -1 } else { 1 };
+    Row {
+        date: date(earning.day_ms),
+        first_height: earning.first_height.0,
+        last_height: earning.last_height.0,
+        kind: earning.kind,
+        validator: earning.validator.to_text(),
+        owner: earning.owner.to_string(),
+        paid_to: earning.paid_to.to_string(),
+        amount: sign * i128::from(earning.amount.0),
+    }
 }
 
 /// No field can contain a comma or a quote, so none is escaped.
@@ -178,11 +162,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_bound_is_a_day_or_a_height() {
-        assert_eq!(parse_bound("7"), Ok(Bound::Height(Height(7))));
-        assert_eq!(parse_bound("2000-02-29"), Ok(Bound::Day(951_782_400)));
+    fn a_day_is_a_valid_date() {
+        assert_eq!(parse_day("2000-02-29"), Ok(TimeMs(951_782_400_000)));
         for text in ["2001-02-29", "2026-13-01", "1969-12-31", "2026-1", "-1", ""] {
-            assert!(parse_bound(text).is_err(), "{text}");
+            assert!(parse_day(text).is_err(), "{text}");
         }
     }
 

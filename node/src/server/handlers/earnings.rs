@@ -5,8 +5,8 @@ use std::sync::Arc;
 use palisade_api::earnings::{Earning, EarningList, EarningListSchema};
 use palisade_api::{ErrorCode, Problem};
 use palisade_protocol::digest::Address;
-use palisade_protocol::units::Height;
-use palisade_storage::chain_index::IndexedEarning;
+use palisade_protocol::units::TimeMs;
+use palisade_storage::chain_index::DailyEarning;
 
 use crate::history::index_problem;
 use crate::panic::run_blocking;
@@ -21,23 +21,30 @@ pub(crate) async fn list(
     request: ApiRequest,
 ) -> Result<EarningList, Problem> {
     let account: Address = request.parse_param(0, ErrorCode::AccountMalformed)?;
-    let from = Height(request.query_number("from", 0)?);
+    let from = TimeMs(request.query_number("from_ms", 0)?);
+    let after = request.query.get("after").map(|text| text.parse()).transpose();
+    let after =
+        after.map_err(|_| Problem::new(ErrorCode::ApiBadRequest, "?after is not a hash"))?;
     run_blocking(move || {
-        let (rows, covers) = shared.history.covered(|covers| {
-            let heights = (from.max(covers.from), covers.through);
-            shared.history.index().earnings(account, heights, PAGE_ROWS).map_err(index_problem)
-        })?;
-        let next = rows.last().filter(|_| rows.len() >= PAGE_ROWS).map(|last| last.height.next());
-        let earnings = rows.iter().map(describe).collect();
-        Ok(EarningList { schema: EarningListSchema, earnings, next, covers })
+        shared.history.check_indexed()?;
+        let page = shared.history.index().earnings(account, (from, after), PAGE_ROWS);
+        let page = page.map_err(index_problem)?;
+        Ok(EarningList {
+            schema: EarningListSchema,
+            earnings: page.sums.iter().map(describe).collect(),
+            after: page.sums.get(PAGE_ROWS - 1).map(DailyEarning::id),
+            complete_from_ms: page.from_ms,
+            complete_through_ms: page.through_ms,
+        })
     })
     .await
 }
 
-fn describe(row: &IndexedEarning) -> Earning {
+fn describe(row: &DailyEarning) -> Earning {
     Earning {
-        height: row.height,
-        time_ms: row.time_ms,
+        day_ms: row.day_ms,
+        first_height: row.first_height,
+        last_height: row.last_height,
         kind: row.earning.kind.into(),
         validator: row.earning.validator,
         owner: row.earning.owner,

@@ -192,8 +192,9 @@ fn assert_answers_name_their_heights(api: &str) {
     let (id, account) = ("ab".repeat(32), palisade_protocol::digest::Address([1; 20]));
     let lists =
         ["jobs", "evidence", "slashes", "search?q=bob", &format!("tx/{id}")].map(str::to_owned);
-    let of_account = ["txs", "earnings"].map(|list| format!("accounts/{account}/{list}"));
-    for path in lists.into_iter().chain(of_account) {
+    let earnings = get(api, &format!("/v1/accounts/{account}/earnings")).body;
+    assert!(earnings["complete_from_ms"].as_u64() > Some(0), "{earnings}");
+    for path in lists.into_iter().chain([format!("accounts/{account}/txs")]) {
         let body = get(api, &format!("/v1/{path}")).body;
         assert!(body["covers"]["from"].as_u64() > Some(50), "{path}: {body}");
     }
