@@ -46,7 +46,8 @@ impl ExternalDataError {
     pub const fn hint(&self) -> Option<&'static str> {
         match self {
             Self::Name(_) => Some(
-                "Models are public. If that file does hold weights, save the model again: \
+                "Every validator gets a model's files. \
+                 If that file does hold weights, save the model again: \
                  onnx.save(onnx.load(PATH), 'NAME.onnx', save_as_external_data=True, \
                  location='NAME.onnx.data')",
             ),

@@ -1,7 +1,7 @@
 //! [`Folder`]: opens the files of a model that somebody else may have prepared.
 //!
-//! Models are public, so whatever a client reads for one can be read by everybody. A downloaded
-//! folder must therefore not lead the client to any other file, by a name or by a symbolic link.
+//! Whatever a client reads for a model reaches every validator, and everybody on an open chain. A
+//! downloaded folder must therefore not lead the client to any other file, by a name or by a symbolic link.
 
 use std::ffi::OsStr;
 use std::fs::File;

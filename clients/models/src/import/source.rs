@@ -215,8 +215,8 @@ impl Source {
         match error {
             FolderError::Io(_) => Problem::new(ErrorCode::FileUnreadable, text),
             _ => Problem::new(ErrorCode::ModelRefused, text).hint(
-                "Models are public, so an import reads only the model's own files. If this one may \
-                 be published, copy it into the folder and repeat the command.",
+                "Every validator gets what is imported, so an import reads only the model's own files. \
+                 If they may see this one, copy it into the folder and repeat the command.",
             ),
         }
     }
