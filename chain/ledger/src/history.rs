@@ -9,7 +9,7 @@ use palisade_protocol::merkle::Frontier;
 use palisade_protocol::statement::{Attester, Listed, Run, STATEMENT_VERSION, Statement};
 
 use crate::context::Context;
-use crate::jobs::{Phase, Seat};
+use crate::jobs::Seat;
 use crate::layout::SingletonKey;
 use crate::money::InvariantBroken;
 use crate::state::State;
@@ -63,11 +63,6 @@ pub(crate) fn statements(ctx: &Context, before: &State) -> Result<Vec<Statement>
 
 fn statement(ctx: &Context, job: JobId, conformance: Digest) -> Result<Statement, InvariantBroken> {
     let (head, spec) = (ctx.job(job)?, ctx.state.spec(job)?);
-    let outcome = match (head.answer, head.phase) {
-        (Some(answer), _) => answer.outcome.name(),
-        (None, Phase::Failed(code)) => code.name(),
-        (None, phase) => phase.name(),
-    };
     let attester = |&Seat { validator, stake, .. }: &Seat| {
         let name = ctx.state.validators.get(&validator).and_then(|row| row.member.clone());
         Attester { validator, name, power: stake.0 }
@@ -91,7 +86,7 @@ fn statement(ctx: &Context, job: JobId, conformance: Digest) -> Result<Statement
         limits: spec.limits(),
         engine: spec.engine,
         conformance,
-        outcome: outcome.to_owned(),
+        outcome: head.outcome().to_owned(),
         run: head.answer.map(|answer| Run {
             result_root: answer.result_root,
             output_bytes: answer.output_bytes,

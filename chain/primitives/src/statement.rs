@@ -14,8 +14,10 @@ use crate::units::{Amount, Fuel, Height, TimeMs};
 
 /// Version of the layout of [`Statement`].
 pub const STATEMENT_VERSION: u8 = 1;
-/// The [`Statement::outcome`] of a job in which each request has a response, which may be an error.
+/// The [`Statement::outcome`] of a job that has answered at least one request without an error.
 pub const OUTCOME_OK: &str = "ok";
+/// The outcomes of jobs in which each request has a response. Except with `ok`, all are errors.
+pub const OUTCOMES_WITH_OUTPUT: [&str; 3] = [OUTCOME_OK, "requests_failed", "limits_too_low"];
 
 /// How a job ended.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
@@ -79,7 +81,7 @@ pub struct JobLimits {
 pub struct Run {
     /// Hash of the [output](crate::job_files), or of the failure.
     pub result_root: Digest,
-    /// Length of the padded output; 0 unless the outcome is `ok`.
+    /// Length of the padded output; 0 if there is none.
     pub output_bytes: u32,
     /// Fuel that the run used, [rounded up](Fuel::rounded_up).
     pub fuel: Fuel,
@@ -107,10 +109,12 @@ impl Statement {
         leaf_hash(&encode(self))
     }
 
-    /// The hash of the job's output; `None` unless the outcome is `ok`.
+    /// The hash of the job's output; `None` unless the outcome is one of [`OUTCOMES_WITH_OUTPUT`].
     #[must_use]
     pub fn output_root(&self) -> Option<Digest> {
-        self.run.filter(|_| self.outcome == OUTCOME_OK).map(|run| run.result_root)
+        self.run
+            .filter(|_| OUTCOMES_WITH_OUTPUT.contains(&self.outcome.as_str()))
+            .map(|run| run.result_root)
     }
 
     /// The voting power of all attesters.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use palisade_primitives::statement::{OUTCOME_OK, Statement};
+use palisade_primitives::statement::{OUTCOMES_WITH_OUTPUT, Statement};
 use serde::Serialize;
 
 use crate::exchange::Exchange;
@@ -166,7 +166,7 @@ fn warnings(
     layout: &Layout,
 ) -> Vec<Warning> {
     let Exchange { request, answer, .. } = exchange;
-    let has_responses = proof.statement().outcome == OUTCOME_OK;
+    let has_responses = OUTCOMES_WITH_OUTPUT.contains(&proof.statement().outcome.as_str());
     let differs = |value: Json<'_>, usual| value.is_present() && !value.is(usual);
     let has_token_ids =
         request.get("prompt/tokens").is_present() || differs(answer.get("model_task"), "tensors");

@@ -34,7 +34,7 @@ pub struct Answer {
     pub outcome: Outcome,
     /// Hash of the output ([`crate::job_files`]), or of the failure ([`Outcome::root`]).
     pub result_root: Digest,
-    /// Length of the padded output; 0 unless the outcome is `Ok`.
+    /// Length of the padded output; 0 if there is none.
     pub output_bytes: u32,
     /// Fuel that the run used, [rounded up](Fuel::rounded_up).
     pub fuel: Fuel,

@@ -164,7 +164,7 @@ byte_enum! {
     /// How a run ended. An outcome depends only on the job, so honest hosts agree on it, and seats
     /// are paid even if it is not `Ok`. Failures that depend on the host are a [`DeclineReason`].
     Outcome, "not an outcome" {
-        /// Each request has a response, which may be an error.
+        /// Each request has a response, and at least one of them is not an error.
         Ok = 0, "ok";
         /// The input is not a list of requests, or their limits do not fit those of the job.
         InputRefused = 1, "input_refused";
@@ -174,6 +174,11 @@ byte_enum! {
         EngineRefused = 3, "engine_refused";
         /// The job's [`input_proof`] does not match the input.
         InputNotShown = 4, "input_not_shown";
+        /// Every response is an error, for example because the model traps. The errors stay private.
+        RequestsFailed = 5, "requests_failed";
+        /// Every request has exceeded its limit of fuel or response bytes. Clients often estimate these
+        /// limits and then resubmit, so monitoring must be able to tell this from other failures.
+        LimitsTooLow = 6, "limits_too_low";
     }
 }
 
@@ -235,14 +240,18 @@ impl DeclineReason {
 }
 
 impl Outcome {
-    /// The result root of a failed run: a hash of the outcome and its detail `code`. `None` for
-    /// [`Self::Ok`], whose root is computed from the output ([`crate::job_files`]).
+    /// Whether each request has a response, which may be an error.
+    #[must_use]
+    pub fn has_output(self) -> bool {
+        crate::statement::OUTCOMES_WITH_OUTPUT.contains(&self.name())
+    }
+
+    /// The result root of a run without an output: a hash of the outcome and its detail `code`. `None`
+    /// if the root is computed from the output ([`crate::job_files`]).
     #[must_use]
     pub fn root(self, code: u32) -> Option<Digest> {
-        match self {
-            Self::Ok => None,
-            failed => Some(tagged_hash(Tag::Outcome, &[&[failed.code()], &code.to_be_bytes()])),
-        }
+        let hash = || tagged_hash(Tag::Outcome, &[&[self.code()], &code.to_be_bytes()]);
+        (!self.has_output()).then(hash)
     }
 }
 
@@ -273,13 +282,15 @@ mod tests {
         for reason in DeclineReason::ALL {
             assert_eq!(DeclineReason::from_code(reason.code()), Some(*reason));
         }
-        assert_eq!(Outcome::from_code(5), None);
+        assert_eq!(Outcome::from_code(7), None);
         assert_eq!(DeclineReason::from_code(0), None);
     }
 
     #[test]
-    fn outcome_roots_differ_and_ok_has_none() {
-        assert_eq!(Outcome::Ok.root(0), None);
+    fn outcome_roots_differ_and_exist_only_without_an_output() {
+        for outcome in [Outcome::Ok, Outcome::RequestsFailed, Outcome::LimitsTooLow] {
+            assert_eq!(outcome.root(0), None);
+        }
         assert_ne!(Outcome::InputRefused.root(1), Outcome::EngineRefused.root(1));
         assert_ne!(Outcome::EngineRefused.root(1), Outcome::EngineRefused.root(2));
     }

@@ -41,3 +41,54 @@ pub enum RequestError {
     #[error("the response has {bytes} bytes, which is more than its limit")]
     ResponseTooLarge { bytes: u64 },
 }
+
+impl RequestError {
+    /// The code of each variant.
+    pub const CODES: [&'static str; 13] = [
+        "malformed",
+        "invalid",
+        "wrong_task",
+        "too_long",
+        "chat_refused",
+        "template_failed",
+        "tokenizer_failed",
+        "format_refused",
+        "model_trap",
+        "bad_output",
+        "fuel_exhausted",
+        "memory_exceeded",
+        "response_too_large",
+    ];
+
+    /// The code of an encoded response; `None` unless it is an error. It only compares the first bytes, so
+    /// a validator can use it outside the sandbox, and nothing of the response's content is returned.
+    #[must_use]
+    pub fn code_of(response: &[u8]) -> Option<&'static str> {
+        let rest = response.strip_prefix(br#"{"type":"error","code":""#)?;
+        let code = rest.split(|byte| *byte == b'"').next()?;
+        Self::CODES.into_iter().find(|known| known.as_bytes() == code)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Response;
+
+    /// Method: serde lists all variants when it meets an unknown one.
+    #[test]
+    fn every_variant_has_its_code() {
+        let error =
+            serde_json::from_str::<RequestError>(r#"{"code":"?"}"#).unwrap_err().to_string();
+        let variants: Vec<_> = error.split('`').skip(3).step_by(2).collect();
+        assert_eq!(variants, RequestError::CODES);
+    }
+
+    #[test]
+    fn only_an_error_has_a_code() {
+        let code = |response: Response| RequestError::code_of(&response.to_bytes());
+        let refused = RequestError::ChatRefused { message: "private".to_owned() };
+        assert_eq!(code(Response::Error(refused)), Some("chat_refused"));
+        assert_eq!(code(Response::Table { labels: Vec::new(), value: None }), None);
+    }
+}

@@ -11,7 +11,7 @@ use palisade_protocol::job::{DeclineReason, Outcome};
 use palisade_protocol::job_files::{decode_output, root_of_output};
 use palisade_protocol::limits::OUTPUT_BYTES_MAX;
 use palisade_protocol::units::Fuel;
-use palisade_requests::Response;
+use palisade_requests::{RequestError, Response};
 
 pub(crate) const REMARK_BYTES_MAX: usize = 1_024;
 /// Maximal length of a report: the outputs and 64 KiB for the rest. `Limits::ceiling` of the
@@ -88,7 +88,7 @@ pub enum RunnerResult {
     },
     /// The run failed for a reason that is the same on every honest host.
     Failed {
-        /// Any outcome except [`Outcome::Ok`].
+        /// An outcome without an output.
         outcome: Outcome,
         /// Cause within the outcome, such as a [`RefusalReason::code`]; zero if it has no codes.
         code: u32,
@@ -156,9 +156,12 @@ impl RunnerReport {
     #[must_use]
     pub fn answer(&self) -> Option<Answer> {
         let (outcome, result_root, output_bytes, fuel) = match &self.result {
-            RunnerResult::Completed { fuel, blob } => {
-                (Outcome::Ok, root_of_output(blob).ok()?, u32::try_from(blob.len()).ok()?, *fuel)
-            }
+            RunnerResult::Completed { fuel, blob } => (
+                outcome_of(blob),
+                root_of_output(blob).ok()?,
+                u32::try_from(blob.len()).ok()?,
+                *fuel,
+            ),
             RunnerResult::Failed { outcome, code, fuel } => {
                 (*outcome, outcome.root(*code)?, 0, *fuel)
             }
@@ -169,6 +172,28 @@ impl RunnerReport {
         };
         let fuel = fuel.rounded_up();
         Some(Answer { outcome, result_root, output_bytes, fuel, trace_hash: self.trace?.hash() })
+    }
+}
+
+/// For each response in a job's output, the code of its error, if it is one. Empty without a valid output.
+#[must_use]
+pub fn request_errors(output: &[u8]) -> Vec<Option<&'static str>> {
+    let records = decode_output(output).unwrap_or_default();
+    records.iter().map(|record| RequestError::code_of(record.bytes)).collect()
+}
+
+/// The outcome is public, so it does not say how many requests a job has, or which of them have failed.
+fn outcome_of(output: &[u8]) -> Outcome {
+    let errors = request_errors(output);
+    if errors.contains(&None) {
+        Outcome::Ok
+    } else if errors
+        .iter()
+        .all(|code| matches!(code, Some("fuel_exhausted" | "response_too_large")))
+    {
+        Outcome::LimitsTooLow
+    } else {
+        Outcome::RequestsFailed
     }
 }
 

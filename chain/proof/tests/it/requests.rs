@@ -350,14 +350,21 @@ fn unusual_bytes(folder: &mut Folder) {
     let twice = r#"{"task":"classification","text":"good","text":"bad"}"#;
     let refused = Job::refused(twice.as_bytes());
     folder.add_job("refused", &refused, "inconclusive").says("take such a request.").says(twice);
-    for (name, error, words) in [
+    let error = |code: &str| Job {
+        response: format!(r#"{{"type":"error","code":{code}}}"#).into(),
+        ..Job::classification("Hello")
+    };
+    let job =
+        Job { change: |of| of.outcome = "requests_failed".into(), ..error(r#""model_trap""#) };
+    folder.add_job("model-trap", &job, "inconclusive").says("gave no answer.");
+    let too_large = error(r#""response_too_large","bytes":9000"#);
+    let job = Job { change: |of| of.outcome = "limits_too_low".into(), ..too_large };
+    folder.add_job("limits-too-low", &job, "inconclusive").says("limits were too low.");
+    for (name, code, words) in [
         ("too-long", r#""too_long","member":"/text","tokens":9,"tokens_max":8"#, "was too long."),
         ("low-limit", r#""memory_exceeded""#, "limits were too low."),
-        ("model-trap", r#""model_trap""#, "gave no answer."),
     ] {
-        let response = format!(r#"{{"type":"error","code":{error}}}"#).into();
-        let job = Job { response, ..Job::classification("Hello") };
-        folder.add_job(name, &job, "inconclusive").says(words);
+        folder.add_job(name, &error(code), "inconclusive").says(words);
     }
     folder
         .add_proof(

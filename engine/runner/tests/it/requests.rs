@@ -58,6 +58,14 @@ fn a_response_is_the_same_alone_and_among_requests_that_fail() {
     ];
     assert_eq!(assert_each_runs_alone(&job), expected);
     assert!(job.run().remark.starts_with("request 1: Reshape"));
+
+    let all = job.requests.clone();
+    for (positions, expected) in
+        [([0, 1], Outcome::Ok), ([1, 2], Outcome::RequestsFailed), ([2, 4], Outcome::LimitsTooLow)]
+    {
+        job.requests = positions.map(|at| all[at].clone()).into();
+        assert_eq!(outcome(&job.run()), expected, "{positions:?}");
+    }
 }
 
 #[test]
