@@ -33,7 +33,7 @@ PAGES = {
     "/blocks": "block-rows",
     "/blocks/": "signatures transactions checkpoint",
     "/history?size=2": "checkpoint by-size requested missing-tiles",
-    "/jobs": "job-rows",
+    "/jobs": "filter job-rows",
     "/jobs/": "support timeline seat-rows dispute escrow proof",
     "/models": "registry lease-rows model-rows",
     "/models/": "state held lease holder-rows inputs outputs",

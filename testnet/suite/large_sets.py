@@ -139,7 +139,7 @@ def measure(program, size, given):
                 while height(nodes[0]) < target:
                     jobs += run_jobs(client)
         for job in jobs:
-            wait_for(f"job {job} settles", lambda job=job: net.json("job", "show", job)["state"] == "settled")
+            wait_for(f"job {job} settles", lambda job=job: net.json("job", "show", job)["paid"] != "0")
         wait_for_height(nodes, height(nodes[0]))
         yield "jobs", len(jobs), params["block_interval_ms"], costs
 

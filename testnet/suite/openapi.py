@@ -52,7 +52,7 @@ def read_with_generated_client(api):
         for block in blocks:
             assert get_block.sync(str(block.height), client=client).id == block.id
         (job,) = list_jobs.sync(client=client).jobs
-        assert job.state == "settled" and job.answer.outcome == "ok"
+        assert job.status == "succeeded" and job.answer.outcome == "ok"
         assert int(job.attested_stake) * 3 > int(job.total_stake)
         assert get_job.sync(job.id, client=client).seats == job.seats
     print(f"the generated client has read blocks {blocks[-1].height} to {blocks[0].height} and job {job.id}")

@@ -34,7 +34,7 @@ def spin(net, fuel):
 def ended(net, job):
     """Waits for the end of a job, and returns its record."""
     deadline = time.monotonic() + TIMEOUT_SECONDS
-    while (record := net.json("job", "show", job))["state"] in ("queued", "running", "final"):
+    while (record := net.json("job", "show", job))["payment"] == "locked":
         assert time.monotonic() < deadline, record
         time.sleep(0.1)
     return record
@@ -51,7 +51,7 @@ def honest_jobs(net, client, before_round):
             result = client.run(model, image, fuel_limit=fuel)
             seconds.append(time.monotonic() - start)
             record = ended(net, result.proof.job)
-            assert record["state"] == "settled" and result.outputs["label"] == [4], record
+            assert record["status"] == "succeeded" and result.outputs["label"] == [4], record
             blocks.append(record["end_height"] - record["inclusion_height"])
     return blocks, seconds
 
@@ -76,7 +76,7 @@ def main():
         describe("attacked", *attacked)
         records = [ended(net, job) for job in hostile]
     for record in records:
-        assert (record["state"], record["reason"]) == ("failed", "run_aborted"), record
+        assert (record["status"], record["reason"]) == ("failed", "run_aborted"), record
         assert len(record["seats"]) == 4 and int(record["burned"]) > 0, record
     print(f"{len(records)} hostile jobs ran on all validators, and burned {sum(int(r['burned']) for r in records)} upal")
     assert max(attacked[0]) <= statistics.median(usual[0]) + MORE_BLOCKS_MAX, attacked

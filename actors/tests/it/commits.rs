@@ -33,7 +33,7 @@ fn a_running_node_exports_its_metrics() {
         "palisade_consensus_height",
         "palisade_actor_mailbox_depth",
         "palisade_slashing_slashes_total",
-        "palisade_jobs_total",
+        "palisade_jobs_finished_total",
         "palisade_escrow_flow_upal_total",
         "palisade_sandbox_slots",
         "palisade_storage_flush_seconds",

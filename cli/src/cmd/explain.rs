@@ -19,8 +19,23 @@ pub(crate) struct ExplainArgs {
 const JOB_ENDS: &[(&str, &str, &str)] = &[
     (
         "ok",
-        "Outcome: each request has a response, which may be an error",
+        "Outcome: each request has a response, and at least one of them is not an error",
         "palisade job watch JOB prints the responses.",
+    ),
+    (
+        "requests_failed",
+        "Outcome: every request was answered with an error, for example because the model traps",
+        "For the job's client, palisade job watch JOB prints the errors.",
+    ),
+    (
+        "limits_too_low",
+        "Outcome: every request exceeded its limit of fuel or response bytes",
+        "Submit the job without --fuel-limit, or ask for fewer outputs: palisade job submit.",
+    ),
+    (
+        "cancelled",
+        "The client withdrew the job while it was queued. Its price is refunded",
+        "Submit it again: palisade job submit.",
     ),
     (
         "input_refused",
@@ -229,7 +244,7 @@ mod tests {
     fn every_outcome_and_decline_reason_is_explained() {
         let outcomes = Outcome::ALL.iter().map(|outcome| outcome.name());
         let reasons = DeclineReason::ALL.iter().map(|reason| reason.name());
-        let failures = palisade_api::events::FailCode::ALL.iter().map(|code| code.name());
+        let failures = palisade_api::jobs::FailureReason::ALL.iter().map(|code| code.name());
         for name in outcomes.chain(reasons).chain(failures) {
             let is_known = JOB_ENDS.iter().any(|(known, ..)| *known == name);
             assert!(is_known, "{name}");

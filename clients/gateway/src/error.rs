@@ -3,6 +3,7 @@
 use std::fmt::Display;
 
 use palisade_api::amount::format_pal;
+use palisade_api::jobs::{FailureReason, JobStatus};
 use palisade_api::{ErrorCode, Exit, Problem};
 use palisade_protocol::digest::JobId;
 use palisade_protocol::units::Amount;
@@ -38,13 +39,15 @@ pub(crate) enum Code {
     IdempotencyKeyReused,
     AnswerNotStored,
     RequestTooLarge,
-    JobFailed,
-    JobInputMissing,
-    JobRunAborted,
-    JobDisplaced,
+    /// A job has run, and its response to this request is not an answer.
+    RequestFailed,
+    /// A job has failed without responses. The reason is the name that clients see.
+    JobFailed {
+        reason: Option<FailureReason>,
+        status: u16,
+    },
     RateLimitExceeded,
     Internal,
-    JobNotRun,
     NotReady,
     /// An error of the SDK or of a node, which keeps its own code.
     Sdk {
@@ -79,13 +82,12 @@ impl Code {
             Self::IdempotencyKeyReused => (400, "idempotency_key_reused"),
             Self::AnswerNotStored => (410, "answer_not_stored"),
             Self::RequestTooLarge => (413, "request_too_large"),
-            Self::JobFailed => (422, "job_failed"),
-            Self::JobInputMissing => (422, "job_input_missing"),
-            Self::JobRunAborted => (422, "job_run_aborted"),
-            Self::JobDisplaced => (429, "job_displaced"),
+            Self::RequestFailed => (422, "request_failed"),
+            Self::JobFailed { reason, status } => {
+                (*status, reason.map_or("job_failed", FailureReason::name))
+            }
             Self::RateLimitExceeded => (429, "rate_limit_exceeded"),
             Self::Internal => (500, "internal"),
-            Self::JobNotRun => (503, "job_not_run"),
             Self::NotReady => (503, "not_ready"),
             Self::Sdk { code, status } => (*status, code.as_str()),
         }
@@ -144,7 +146,7 @@ impl Refusal {
     /// For a proven response that validators of this release do not give to such a request.
     pub(crate) fn unexpected(id: RequestId) -> Self {
         let text = "the response is not of a kind that this gateway knows; upgrade the gateway";
-        Self { id: Some(id), ..Self::new(Code::JobFailed, text) }
+        Self { id: Some(id), ..Self::new(Code::RequestFailed, text) }
     }
 
     pub(crate) fn of_param(self, param: &str) -> Self {
@@ -167,19 +169,16 @@ impl Refusal {
     /// For a job that is proven to have ended without outputs. It is temporary only if the job's price
     /// was refunded, because a retry then pays for a new job.
     pub(crate) fn of_outcome(job: JobId, outcome: &str, cost: Amount) -> Self {
-        let (code, advice) = match outcome {
-            "displaced" => (Code::JobDisplaced, OUTBID),
-            "expired" => (Code::JobNotRun, OUTBID),
-            "not_attested" | "upgrade" => (Code::JobNotRun, "; try again"),
-            "input_missing" => (Code::JobInputMissing, "; the node did not deliver the input"),
-            "run_aborted" => (Code::JobRunAborted, "; the validators' sandboxes stopped the run"),
-            _ => (Code::JobFailed, ""),
+        let (_, reason) = JobStatus::of_outcome(outcome);
+        let (status, advice) = match reason {
+            Some(FailureReason::Displaced) => (429, OUTBID),
+            Some(FailureReason::Expired) => (503, OUTBID),
+            Some(FailureReason::NotAttested | FailureReason::Upgrade) => (503, "; try again"),
+            _ => (422, ""),
         };
-        let cost = format_pal(cost.0);
-        let text = format!(
-            "the job has ended as {outcome}, for {cost}{advice}: palisade job explain {job}"
-        );
-        Self::new(code, text).of_job(job)
+        let (end, cost) = (JobStatus::describe(outcome), format_pal(cost.0));
+        let text = format!("the job {end}; {cost} was charged{advice}: palisade job explain {job}");
+        Self::new(Code::JobFailed { reason, status }, text).of_job(job)
     }
 
     /// Whether the same request may succeed later. It then joins a job that is still open.
@@ -223,7 +222,7 @@ impl From<Problem> for Refusal {
             ErrorCode::MemberRequired => 403,
             ErrorCode::ListingSuspended => 404,
             ErrorCode::JobQueueFull => 429,
-            ErrorCode::JobNotPaid => 422,
+            ErrorCode::JobFailed => 422,
             ErrorCode::Internal | ErrorCode::StorageFailed | ErrorCode::StorageDenied => 500,
             // The SDK's own requests are well-formed, so the node or its answer is at fault.
             ErrorCode::ApiBadRequest => {
@@ -239,22 +238,18 @@ impl From<Problem> for Refusal {
 
 #[cfg(test)]
 mod tests {
-    use palisade_api::jobs::JobState;
-    use palisade_protocol::events::FailCode;
-    use palisade_protocol::job::Outcome;
-
     use super::*;
 
     #[test]
     fn only_a_refunded_job_invites_a_retry() {
         for (outcome, status, code) in [
-            (JobState::Displaced.name(), 429, "job_displaced"),
-            (JobState::Expired.name(), 503, "job_not_run"),
-            (FailCode::NotAttested.name(), 503, "job_not_run"),
-            (FailCode::Upgrade.name(), 503, "job_not_run"),
-            (FailCode::InputMissing.name(), 422, "job_input_missing"),
-            (FailCode::RunAborted.name(), 422, "job_run_aborted"),
-            (Outcome::FuelExhausted.name(), 422, "job_failed"),
+            ("displaced", 429, "displaced"),
+            ("expired", 503, "expired"),
+            ("not_attested", 503, "not_attested"),
+            ("upgrade", 503, "upgrade"),
+            ("input_missing", 422, "input_missing"),
+            ("run_aborted", 422, "run_aborted"),
+            ("fuel_exhausted", 422, "fuel_exhausted"),
             ("a later outcome", 422, "job_failed"),
         ] {
             let refusal = Refusal::of_outcome(JobId::ZERO, outcome, Amount(1));

@@ -43,7 +43,7 @@ impl Fields<'_> {
             }
             _ => {
                 let advice = "the same input will fail again, so change it or the model";
-                Refusal::new(Code::JobFailed, format!("{}: {why}; {advice}", name("")))
+                Refusal::new(Code::RequestFailed, format!("{}: {why}; {advice}", name("")))
             }
         }
     }

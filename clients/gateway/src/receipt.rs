@@ -1,6 +1,7 @@
 //! [`Receipt`]: how a job has ended and what it has cost, for clients that do not decode proofs.
 
 use palisade_api::amount::format_pal;
+use palisade_api::jobs::{FailureReason, JobStatus};
 use palisade_api::printable;
 use palisade_proof::Proof;
 use palisade_protocol::statement;
@@ -30,8 +31,11 @@ pub(crate) struct Receipt {
     pub(crate) job: String,
     /// The block that has decided the job.
     pub(crate) height: u64,
-    /// `ok`, or why there are no outputs.
-    pub(crate) outcome: String,
+    pub(crate) status: JobStatus,
+    /// Why the job has failed.
+    pub(crate) reason: Option<FailureReason>,
+    /// Whether each request has a response, which may be an error.
+    pub(crate) has_responses: bool,
     pub(crate) fuel: u64,
     /// The most that the job costs. It includes the transaction's fee if this gateway has signed that.
     pub(crate) cost: u64,
@@ -85,10 +89,13 @@ impl Finished {
             id: one.validator.to_text(),
             name: one.name.as_ref().map(ToString::to_string).unwrap_or_default(),
         };
+        let (status, reason) = JobStatus::of_outcome(&statement.outcome);
         Receipt {
             job: statement.job.to_string(),
             height: statement.height.0,
-            outcome: printable(&statement.outcome),
+            status,
+            reason,
+            has_responses: statement.output_root().is_some(),
             fuel: statement.run.map_or(0, |run| run.fuel.0),
             cost: statement.cost_max.saturating_add(self.fee).0,
             earlier_cost: self.earlier_cost.0,

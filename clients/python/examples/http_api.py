@@ -27,4 +27,4 @@ print("chain", hashlib.sha256(tag + tag + get("/v1/genesis")).hexdigest())
 for block in json.loads(get("/v1/blocks?limit=1"))["blocks"]:
     print("block", block["height"], block["id"], f"with {len(block['txs'])} transactions")
 for job in json.loads(get("/v1/jobs?limit=1"))["jobs"]:
-    print("job", job["id"], job["state"], f"for {job['paid']} upal")
+    print("job", job["id"], job["status"], f"for {job['paid']} upal")

@@ -133,6 +133,7 @@ def test_a_job_with_too_large_outputs_has_a_proof_and_others_can_be_chosen(clien
     proof = pickle.loads(pickle.dumps(caught.value)).proof
     proven = verify(proof.to_bytes(), checkpoint=proof.checkpoint, model=wide)
     assert (bool(proven), proven.response["code"]) == (False, "response_too_large")
+    assert (proof.status, proof.reason) == ("failed", "limits_too_low")
     with pytest.raises(JobError, match=r"request\.failed"):
         client.job(proof.job).result()
     assert client.run(wide, [1], outputs=["y"]).outputs == {"y": [1]}

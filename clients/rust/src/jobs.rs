@@ -225,7 +225,7 @@ impl Client {
         };
         self.ask_in_turn(|node| {
             let report = node.job(&id.to_string())?;
-            if !report.state.is_decided() {
+            if !report.status.is_finished() {
                 refuse!(ErrorCode::ApiNotReady, "{} has not seen the end of job {id}", node.url());
             }
             EndedJob::new(ProvenJob::clone(&proven), report)
@@ -238,7 +238,7 @@ impl Client {
     /// # Errors
     /// `proof.false`, as [`Self::wait`].
     pub fn confirm(&self, job: &Job) -> Result<Option<EndedJob>> {
-        match job.state.is_decided().then(|| self.proven_at(&self.transport, &job.id)) {
+        match job.status.is_finished().then(|| self.proven_at(&self.transport, &job.id)) {
             Some(Ok(proven)) => EndedJob::new(proven, job.clone()).map(Some),
             Some(Err(problem)) if problem.code == ErrorCode::ProofFalse => Err(problem),
             _ => Ok(None),
@@ -254,7 +254,7 @@ impl Client {
         match self.transport.on_any_node(|node| self.proven_at(node, id)) {
             Err(problem) if problem.code == ErrorCode::JobNotDecided => {
                 let job = optional(self.transport.job(&id.to_string()))?;
-                if job.is_some_and(|job| job.state.is_decided()) {
+                if job.is_some_and(|job| job.status.is_finished()) {
                     self.wait_for_statement(id)
                 } else {
                     Err(problem)
@@ -274,7 +274,7 @@ impl Client {
     /// the validators that have attested the job.
     ///
     /// # Errors
-    /// `job.not_paid` if the job has no outputs, `auth.role` if `wallet` is not its client, and
+    /// `job.failed` if the job has no outputs, `auth.role` if `wallet` is not its client, and
     /// `proof.false` if a node sends other outputs and none sends the right ones.
     pub fn result(&self, proven: &ProvenJob, wallet: &Wallet) -> Result<JobResult> {
         proven.require_outputs()?;

@@ -7,6 +7,7 @@ use maud::{Markup, html};
 use palisade_api::amount::format_pal;
 use palisade_api::duration::format_duration;
 use palisade_api::id_prefix::PREFIX_DIGITS_MIN;
+use palisade_api::phases::format_seconds;
 use palisade_api::printable;
 use palisade_protocol::digest::{Address, EvidenceId, JobId, TxId};
 use palisade_protocol::units::{Amount, ByteLen, Fuel, Height, TimeMs};
@@ -35,6 +36,10 @@ pub(super) struct FullId<T>(pub(super) T);
 
 /// The name of a state, which is also the CSS class that colours it.
 pub(super) struct State(pub(super) &'static str);
+
+/// A duration in milliseconds.
+#[derive(Clone, Copy)]
+pub(super) struct Elapsed(pub(super) u64);
 
 /// A link to the page of an id below a path. A long id is shortened.
 pub(super) struct Link<T>(pub(super) &'static str, pub(super) T);
@@ -138,6 +143,7 @@ formats! {
     Fuel: NUMBER, |fuel| html! { (grouped(fuel.0)) };
     ByteLen: NUMBER, |length| html! { span title={ (grouped(length.0)) " bytes" } { (size(length)) } };
     TimeMs: NUMBER, |at| time(at.0, palisade_clock::wall().0);
+    Elapsed: NUMBER, |elapsed| html! { (format_seconds(elapsed.0)) };
     Height: NUMBER, |height| Link("/blocks/", height).format();
     Address: None, |address| Link("/accounts/", address).format();
     EvidenceId: None, |id| Link("/evidence/", id).format();

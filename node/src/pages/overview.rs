@@ -12,7 +12,7 @@ use palisade_api::validators::Validator;
 use palisade_protocol::units::{Amount, Height};
 
 use super::chart::per_block;
-use super::format::{Format as _, Id, State};
+use super::format::{Format as _, Id};
 use super::names::Names;
 use super::table::{cell, fields, table, tile, tiles};
 use super::{earnings, history, jobs};
@@ -84,7 +84,7 @@ impl Overview<'_> {
         let (job_states, job_note) = match jobs.len() {
             0 => ("none recently".to_owned(), String::new()),
             count => (
-                count_states(jobs.iter().map(|job| job.state.name())),
+                count_states(jobs.iter().map(|job| job.status.name())),
                 format!("of the last {count}"),
             ),
         };
@@ -101,8 +101,8 @@ impl Overview<'_> {
             [
                 cell("job", job.id),
                 cell("model", self.names.model(job.model_root)),
-                cell("state", State(job.state.name())),
-                cell("attested stake", jobs::attested_share(job)),
+                cell("status", jobs::status(job)),
+                cell("submitted", job.inclusion_time_ms),
             ]
         });
         table("job-rows", rows, jobs::none_yet())
@@ -198,7 +198,7 @@ mod tests {
         for part in [
             "id=\"finality\">1.0 s<",
             "id=\"validators\">2 active, 1 jailed<",
-            "id=\"jobs\">1 settled</dd><dd class=\"note\">of the last 1<",
+            "id=\"jobs\">1 succeeded</dd><dd class=\"note\">of the last 1<",
             "<bdi>mallory</bdi>",
             "<bdi>digits</bdi> <code>00000000…<",
             ": 1,000<",

@@ -128,7 +128,7 @@ impl<'a> Timeline<'a> {
                 @if let Some(x) = job.end_height.map(|height| self.x(height)) {
                     line.end x1=(x) x2=(x) y2="100%" {}
                     text.mark.x x=(x) y="-7" {
-                        @if job.answer.is_some() { "final" } @else { (job.state.name()) }
+                        (job.status)
                     }
                 }
             }
@@ -185,7 +185,7 @@ fn seat_end(job: &Job, seat: &Seat, events: &[Event]) -> Height {
 
 #[cfg(test)]
 mod tests {
-    use palisade_api::jobs::{JobState, SeatState};
+    use palisade_api::jobs::{JobStatus, SeatState};
 
     use super::*;
     use crate::pages::samples;
@@ -234,7 +234,7 @@ mod tests {
     fn a_running_dispute_shows_the_leading_answer_against_half() {
         let seats = vec![attested(1, 9, 11), attested(2, 1, 12), attested(3, 1, 12)];
         let job = Job {
-            state: JobState::Running,
+            status: JobStatus::Running,
             height: Height(14),
             end_height: None,
             answer: None,

@@ -2,7 +2,7 @@
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use palisade_api::jobs::{Job, JobState};
+use palisade_api::jobs::{FailureReason, Job};
 use palisade_api::validators::AvailabilityState;
 use palisade_executor::RUNNER_MODE;
 use palisade_fixtures::client::{Client, JobFiles, REQUEST_MEMORY_BYTES};
@@ -14,7 +14,7 @@ use palisade_sdk::read_array;
 
 /// Asserts why a job has failed, and that it has taken no validator out of service.
 fn assert_failed(net: &Cluster, job: &Job, code: &str, reason: DeclineReason) {
-    assert_eq!((job.state, job.reason.as_deref()), (JobState::Failed, Some(code)), "{job:?}");
+    assert_eq!(job.reason.map(FailureReason::name), Some(code), "{job:?}");
     assert!(job.seats.iter().all(|seat| seat.declined == Some(reason)), "{job:?}");
     for row in net.validators("alice").values() {
         assert_eq!(row.availability.state, AvailabilityState::Available, "{row:?}");

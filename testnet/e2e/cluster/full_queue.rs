@@ -3,7 +3,7 @@
 //! because any other client would rank ahead of it otherwise. The validators withhold their reports until the
 //! queue is full, so the flood does not have to outrun them.
 
-use palisade_api::jobs::{Job, JobPrice, JobState, PriceRequest};
+use palisade_api::jobs::{FailureReason, Job, JobPrice, PriceRequest};
 use palisade_fixtures::cli::parse;
 use palisade_fixtures::client::{Client, JobFiles};
 use palisade_fixtures::cluster::Cluster;
@@ -68,7 +68,8 @@ fn the_suggested_priority_fee_passes_a_flood_that_fills_the_queue() {
     assert!(fee > FLOOD_FEE, "{fee}");
     let id = submit(&client, fee).unwrap();
     net.wait_until("the job is queued", || find(&id).is_some());
-    let displaced = queued.iter().filter_map(find).filter(|job| job.state == JobState::Displaced);
+    let displaced =
+        queued.iter().filter_map(find).filter(|job| job.reason == Some(FailureReason::Displaced));
     assert_eq!(displaced.map(|job| job.cost).collect::<Vec<_>>(), [Some(Amount::ZERO)]);
 
     set_profile("off");

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 
-use palisade_api::jobs::{Job, JobState};
+use palisade_api::jobs::{FailureReason, Job};
 use palisade_fixtures::cli::{arg, number, text};
 use palisade_fixtures::client::{Client, DIGITS_FUEL, JobFiles};
 use palisade_fixtures::cluster::{Cluster, first_call, seat_of};
@@ -87,11 +87,7 @@ fn long_jobs_without_inputs_are_charged_and_another_job_passes_them() {
     let (mut cost, mut longest) = (0, 0);
     for (id, spec, fee) in &missing {
         let job = net.wait_for_job(id);
-        assert_eq!(
-            (job.state, job.reason.as_deref()),
-            (JobState::Failed, Some("input_missing")),
-            "{job:?}"
-        );
+        assert_eq!(job.reason, Some(FailureReason::InputMissing), "{job:?}");
         let seats = first_call(&job).len().try_into().unwrap();
         let price = client.genesis.params.blame_price(spec, Blame::Input, seats).0;
         assert_eq!((job.cost.unwrap().0, job.burned.0), (price, price), "{job:?}");
@@ -220,7 +216,7 @@ fn accomplices_get_no_result(net: &Cluster) {
     });
     let id = clients[0].submit_uploaded(&files, DIGITS_FUEL).unwrap();
     let job = net.wait_for_job(&id);
-    assert_eq!((job.state, job.reason.as_deref()), (JobState::Failed, Some("input_missing")));
+    assert_eq!(job.reason, Some(FailureReason::InputMissing));
     let answers = ACCOMPLICES.map(|node| seat_of(&job, node).unwrap().answer);
     assert!(answers[0].is_some() && answers[0] == answers[1], "{job:?}");
     for honest in ["alice", "bob"] {

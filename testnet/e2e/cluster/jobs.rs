@@ -7,7 +7,7 @@
 
 use std::path::Path;
 
-use palisade_api::jobs::{Job, JobState};
+use palisade_api::jobs::{FailureReason, Job, PaymentState};
 use palisade_fixtures::cli::{arg, list, number, text};
 use palisade_fixtures::client::{Client, DIGITS_FUEL, JobFiles, digit_batch};
 use palisade_fixtures::cluster::{Cluster, NAMES};
@@ -82,12 +82,7 @@ fn models_run_and_seats_are_paid() {
         let args = ["proof", "fetch", id_arg, "--to", arg(&file)];
         assert_eq!(net.ask("alice", &args)["job"], id);
     }
-    net.assert_holds(&[
-        "jobs(paid) == 3",
-        "jobs(refunded) == 0",
-        "jobs(failed) == 0",
-        "supply_conserved",
-    ]);
+    net.assert_holds(&["jobs(succeeded) == 3", "jobs(failed) == 0", "supply_conserved"]);
 }
 
 /// Checks that the escrow of a job equals the sum of payments, fees and refund, and that the
@@ -110,7 +105,7 @@ fn assert_payments(net: &Cluster, job: &Job, input_bytes: usize, before: u64) {
     assert!((800..5_000).contains(&tx_fee), "{spent} spent, {tx_fee} of it for transactions");
     net.wait(&format!("height >= {}", job.height.0));
     for node in NAMES {
-        assert_eq!(net.job(node, &job.id.to_string()).state, JobState::Settled, "{node}");
+        assert_eq!(net.job(node, &job.id.to_string()).payment, PaymentState::Settled, "{node}");
         assert_eq!(net.compartments(node).escrow.0, 0, "{node}");
     }
 }
@@ -237,11 +232,7 @@ fn assert_contained(net: &Cluster, attacks: &[(&str, &str, &[&str])]) {
         let submitted =
             net.submit(&["--engine", "probe", "--probe-attack", attack, "--fuel-limit", fuel]);
         let job = net.wait_for_job(&submitted.id);
-        assert_eq!(
-            (job.state, job.reason.as_deref()),
-            (JobState::Failed, Some("run_aborted")),
-            "{job:?}"
-        );
+        assert_eq!(job.reason, Some(FailureReason::RunAborted), "{job:?}");
         let declined: Vec<&str> =
             job.seats.iter().filter_map(|seat| Some(seat.declined?.name())).collect();
         assert!(declined.len() >= 2, "{attack}: {job:?}");
@@ -289,7 +280,7 @@ fn broken_models_end_in_a_signed_outcome() {
         let sent = client.upload_and_submit(&files, job_fuel);
         let id = sent.unwrap_or_else(|answer| panic!("{name}: {answer:?}"));
         let job = &net.wait_until_settled(&[id])[0];
-        assert_eq!(job.answer.unwrap().outcome.name(), outcome, "{name}: {job:?}");
+        assert_eq!(job.reason.map(FailureReason::name), Some(outcome), "{name}: {job:?}");
         let reward = net.seat_reward(job, files.bundle.len());
         for seat in &job.seats {
             assert_eq!(seat.answer, job.answer, "{name}");

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use palisade_api::jobs::JobState;
+use palisade_api::jobs::JobStatus;
 use palisade_fixtures::benchmark::report;
 use palisade_fixtures::cli::{CommandOutput, arg, list, number, text};
 use palisade_fixtures::client::{Client, JobFiles};
@@ -158,7 +158,7 @@ fn rotation_misses_no_block_and_old_key_stays_slashable() {
     jobs.push(net.submit_digits("digit-03.npy", &[]));
     assert_signed_throughout(&net, from);
     for job in &jobs {
-        assert_eq!(net.wait_for_job(&job.id).state, JobState::Settled, "{}", job.id);
+        assert_eq!(net.wait_for_job(&job.id).status, JobStatus::Succeeded, "{}", job.id);
     }
     assert_old_keys_are_erased(&net, &before);
     restart(&net);

@@ -189,7 +189,7 @@ fn withheld_outputs_fail_the_command_of_their_client() {
     setup.node.lie("/output", |_, _| fake_node::problem(ErrorCode::BlobMissing));
     setup.assert_no_result(&setup.job, "blob.missing", 3, "");
     let watched = setup.json(&["--key", "client-5", "job", "watch", &setup.job, "--no-proof"]);
-    assert_eq!((&watched["state"], &watched["results"]), (&json!("final"), &json!([])));
+    assert_eq!((&watched["status"], &watched["results"]), (&json!("succeeded"), &json!([])));
 }
 
 #[test]

@@ -30,8 +30,9 @@ pub(crate) struct StatusReport {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct JobCounts {
-    paid: Option<u64>,
-    refunded: Option<u64>,
+    queued: Option<u64>,
+    running: Option<u64>,
+    succeeded: Option<u64>,
     failed: Option<u64>,
 }
 
@@ -73,11 +74,12 @@ impl StatusReport {
         let number = |value: Option<u64>| value.map_or("?".to_owned(), |value| value.to_string());
         let signing = self.nodes.iter().filter(|node| node.signing == Some(true)).count();
         format!(
-            "height {} · {signing}/{} signing · jobs {} paid {} refunded {} failed · slashes {}",
+            "height {} · {signing}/{} signing · jobs {} queued {} running {} succeeded {} failed · slashes {}",
             number(self.height),
             self.nodes.len(),
-            number(self.jobs.paid),
-            number(self.jobs.refunded),
+            number(self.jobs.queued),
+            number(self.jobs.running),
+            number(self.jobs.succeeded),
             number(self.jobs.failed),
             number(self.slashes),
         )
@@ -85,7 +87,7 @@ impl StatusReport {
 }
 
 /// Queries the supervisor and the nodes. The totals are terms of the expression language
-/// ([`crate::expect`]), such as `height` and `jobs(paid)`.
+/// ([`crate::expect`]), such as `height` and `jobs(failed)`.
 pub(crate) fn collect_status(net: &Net) -> Result<StatusReport> {
     let view = net.view()?;
     let count = |name: &str, argument: &str| {
@@ -125,8 +127,9 @@ pub(crate) fn collect_status(net: &Net) -> Result<StatusReport> {
             _ => None,
         },
         jobs: JobCounts {
-            paid: count("jobs", "paid"),
-            refunded: count("jobs", "refunded"),
+            queued: count("jobs", "queued"),
+            running: count("jobs", "running"),
+            succeeded: count("jobs", "succeeded"),
             failed: count("jobs", "failed"),
         },
         slashes: count("slashes", ""),

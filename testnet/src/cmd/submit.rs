@@ -4,6 +4,7 @@
 use std::path::PathBuf;
 
 use anyhow::Result;
+use palisade_api::jobs::JobStatus;
 use serde::Serialize;
 use serde_json::Value;
 
@@ -34,22 +35,22 @@ pub(crate) fn run(args: &SubmitArgs, context: &Context) -> Result<()> {
     for number in 1..=args.count {
         let job = client.submit(&model, &inputs, args.watch)?;
         context.progress(&format!("job {number}/{}: {}", args.count, job.id));
-        // Without --watch, an accepted job counts as a success; with it, only a paid job does.
-        if !args.watch || api.job(&job.id.to_string())?.state.has_result() {
+        // Without --watch, an accepted job counts as a success.
+        if !args.watch || api.job(&job.id.to_string())?.status == JobStatus::Succeeded {
             successful += 1;
         }
         jobs.push(job.document);
     }
     let document = SubmitDocument { jobs: &jobs, schema: "palisade.testnet-submit/1" };
     print_document(context, &document, || {
-        let state = if args.watch { "paid" } else { "accepted" };
+        let state = if args.watch { "succeeded" } else { "accepted" };
         format!("{successful} of {} jobs {state}", args.count)
     })?;
     if successful == jobs.len() {
         return Ok(());
     }
-    let detail = format!("{} jobs ended without payment", jobs.len() - successful);
-    Err(error::assertion(detail).hint("`palisade job list` shows how they ended").into())
+    let detail = format!("{} jobs failed", jobs.len() - successful);
+    Err(error::assertion(detail).hint("`palisade job list --status failed` shows why").into())
 }
 
 /// Returns the path of a model and those of its example inputs. Writes the files of a built-in

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use palisade_api::jobs::{Job, JobState};
+use palisade_api::jobs::{Job, PaymentState};
 use palisade_api::validators::Validator;
 use palisade_clock::{Deadline, poll};
 use palisade_protocol::digest::{BlockId, JobId};
@@ -97,7 +97,7 @@ impl DemoNet {
     /// Waits until a job has ended and its seats are paid, and returns it.
     pub(super) fn job_end(&self, id: &JobId, limit: Duration) -> Result<Job> {
         self.wait(&format!("the end of job {id}"), limit, || {
-            self.job(id).filter(|job| job.state.is_decided() && job.state != JobState::Final)
+            self.job(id).filter(|job| job.payment == PaymentState::Settled)
         })
     }
 
@@ -112,8 +112,8 @@ impl DemoNet {
 
 /// The error for a job that has not ended as it should.
 pub(super) fn unexpected_end(job: &Job) -> anyhow::Error {
-    let reason = job.reason.as_deref().unwrap_or("no reason");
-    anyhow::anyhow!("job {} ended {}: {reason}", job.id, job.state)
+    let reason = job.reason.map_or("no reason", |reason| reason.name());
+    anyhow::anyhow!("job {} {}: {reason}", job.id, job.status)
 }
 
 /// The output of `palisade doctor --sandbox`.

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use palisade_api::jobs::{Job, JobState};
+use palisade_api::jobs::{FailureReason, Job};
 use palisade_api::validators::ValidatorState;
 use palisade_protocol::job::DeclineReason;
 use serde::Serialize;
@@ -45,7 +45,12 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
     let mut attacks = Vec::new();
     for (attack, id) in ATTACKS.iter().zip(&ids) {
         let job = demo.job_end(id, Duration::from_secs(40))?;
-        ensure!(job.state == JobState::Failed, "{attack}: job ended {}", job.state);
+        ensure!(
+            job.reason == Some(FailureReason::RunAborted),
+            "{attack}: job {}, {:?}",
+            job.status,
+            job.reason
+        );
         let outcome = decline_reasons(&job)?;
         ensure!(outcome == CONTAINED.name(), "{attack}: declined as {outcome}");
         let (locked, burned, refunded) = (job.locked.0, job.burned.0, job.refunded.0);

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use palisade_api::jobs::JobState;
+use palisade_api::jobs::JobStatus;
 use palisade_protocol::digest::JobId;
 use palisade_protocol::history::Checkpoint;
 use palisade_protocol::units::Height;
@@ -39,7 +39,7 @@ struct Data {
 pub(super) fn check(demo: &DemoNet) -> CheckResult {
     let id = ask_listed_model(demo)?;
     let job = demo.job_end(&id, Duration::from_secs(30))?;
-    ensure!(job.state == JobState::Settled, unexpected_end(&job));
+    ensure!(job.status == JobStatus::Succeeded, unexpected_end(&job));
     let root = job.answer.as_ref().context("the job has no result")?.result_root;
     ensure!(!job.contested, "the attestations differ: {:?}", job.seats);
     let (locked, paid, refunded, fee) = (job.locked.0, job.paid.0, job.refunded.0, job.fee.0);

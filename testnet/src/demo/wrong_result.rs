@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use palisade_api::events::{EventFields, StakingEvent};
 use palisade_api::evidence::{Offence, Slash};
-use palisade_api::jobs::{Job, JobState};
+use palisade_api::jobs::{Job, JobStatus};
 use palisade_api::validators::ValidatorState;
 use palisade_protocol::digest::JobId;
 use palisade_protocol::units::{Amount, Height, UPAL_PER_PAL};
@@ -71,7 +71,7 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
 fn contested_job(demo: &DemoNet) -> Result<Job> {
     for _ in 0..JOBS_MAX {
         let job = demo.job_end(&demo.submit("demo/digits", &[])?, Duration::from_secs(30))?;
-        ensure!(job.state == JobState::Settled, unexpected_end(&job));
+        ensure!(job.status == JobStatus::Succeeded, unexpected_end(&job));
         if job.contested {
             return Ok(job);
         }

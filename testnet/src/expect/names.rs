@@ -16,7 +16,7 @@ pub(super) enum Argument {
     Peer,
     Offence,
     EvidenceOutcome,
-    JobOutcome,
+    JobStatus,
     Text,
 }
 
@@ -39,7 +39,7 @@ const fn predicate(name: &'static str, arguments: &'static [Argument]) -> Functi
     Function { name, arguments, required: 1, predicate: true }
 }
 
-use Argument::{Account, EvidenceOutcome, JobOutcome, Node, Offence, Peer, Text};
+use Argument::{Account, EvidenceOutcome, JobStatus, Node, Offence, Peer, Text};
 
 /// All functions. The last parameter of [`value`] is the number of required arguments.
 pub(super) const FUNCTIONS: [Function; 25] = [
@@ -58,7 +58,7 @@ pub(super) const FUNCTIONS: [Function; 25] = [
     value("slashed_amount", &[Node], 1),
     value("stake", &[Node], 1),
     value("balance", &[Account], 1),
-    value("jobs", &[JobOutcome], 1),
+    value("jobs", &[JobStatus], 1),
     value("evidence", &[Offence, EvidenceOutcome], 1),
     value("banned", &[Peer], 1),
     value("metric", &[Node, Text], 2),
@@ -76,7 +76,7 @@ pub(super) const OFFENCES: [&str; 3] = ["double_vote", "double_proposal", "wrong
 /// so `evidence(offence, accepted)` is the same as `evidence(offence)`.
 pub(super) const EVIDENCE_OUTCOMES: [&str; 1] = ["accepted"];
 /// Groups of final job states; `LiveView::jobs` lists the states of each.
-pub(super) const JOB_OUTCOMES: [&str; 3] = ["paid", "refunded", "failed"];
+pub(super) const JOB_STATUSES: [&str; 4] = ["queued", "running", "succeeded", "failed"];
 
 /// Names of a testnet that an expression can use.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -4,7 +4,7 @@
 use super::ExpectError;
 use super::lexer::{Token, tokens};
 use super::names::{
-    Argument, EVIDENCE_OUTCOMES, FUNCTIONS, Function, JOB_OUTCOMES, KnownNames, OFFENCES, SETS,
+    Argument, EVIDENCE_OUTCOMES, FUNCTIONS, Function, JOB_STATUSES, KnownNames, OFFENCES, SETS,
     function, nearest,
 };
 
@@ -244,7 +244,7 @@ impl<'a> Parser<'a> {
             Argument::Node => ("node", &nodes),
             Argument::Offence => ("offence", &OFFENCES),
             Argument::EvidenceOutcome => ("outcome", &EVIDENCE_OUTCOMES),
-            Argument::JobOutcome => ("outcome", &JOB_OUTCOMES),
+            Argument::JobStatus => ("status", &JOB_STATUSES),
             // These can be any address, peer id or text, so a misspelt name is not detected.
             Argument::Account | Argument::Peer | Argument::Text => return Ok(()),
         };

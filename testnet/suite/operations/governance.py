@@ -46,7 +46,7 @@ def stops(host):
 
 def settled(host, job):
     """The record of a job, once it has been paid."""
-    return wait("the payment", lambda: (record := get(host, f"/v1/jobs/{job}"))["state"] == "settled" and record)
+    return wait("the payment", lambda: (record := get(host, f"/v1/jobs/{job}"))["paid"] != "0" and record)
 
 
 def delegation_of(ada):

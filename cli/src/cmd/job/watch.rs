@@ -7,7 +7,7 @@ use std::sync::{Mutex, PoisonError};
 
 use anyhow::Result;
 use palisade_api::amount::format_pal;
-use palisade_api::jobs::Job;
+use palisade_api::jobs::{Job, JobStatus};
 use palisade_api::{ErrorCode, Exit, Problem};
 use palisade_protocol::digest::JobId;
 use palisade_protocol::units::Amount;
@@ -20,7 +20,7 @@ use signal_hook::low_level::emulate_default_handler;
 
 use super::SaveArgs;
 use super::answer::{self, AnswerDocument, Position};
-use super::text::{Names, asked_line, attesters_line, cost_line, state_line};
+use super::text::{Names, asked_line, attesters_line, cost_line, status_line};
 use crate::client::node_client::NodeClient;
 use crate::cmd::Context;
 use crate::cmd::proof::{files, public_proof};
@@ -43,6 +43,8 @@ struct WatchDocument<'a> {
     total_cost: String,
     /// One for each request. Empty if the job has no output, or if somebody else is its client.
     results: Vec<ResultDocument>,
+    /// How many of `results` are errors; null if there are no results to count.
+    failed_requests: Option<usize>,
     /// The path of the saved proof, if there is only one.
     proof: Option<String>,
 }
@@ -100,7 +102,7 @@ pub(super) fn wait(context: &Context, client: &Client, id: JobId) -> Result<Ende
     print_command_on_interrupt(context, id);
     let mut last_line = String::new();
     let job = client.wait(&id, |report| {
-        let line = state_line(report);
+        let line = status_line(report);
         if line != last_line {
             context.output.event(report, &line);
             last_line = line;
@@ -142,14 +144,14 @@ impl<'a> Summary<'a> {
         Self { job, answers: result.answers().collect(), rent, earlier }
     }
 
-    /// `JobFailed` if the statement proves that there is no output. Otherwise `answered` decides: the SDK's
+    /// `JobFailed` if the statement proves that the job has failed. Otherwise `answered` decides: the SDK's
     /// check that no response is an error.
     pub(super) fn exit(&self, answered: Result<(), Problem>) -> Result<Exit> {
         let error = answer::first_error(self.answers.iter().map(|one| one.response()));
         match answered {
             Err(problem) if Exit::of(problem.exit_code) != Exit::JobFailed => Err(problem.into()),
             Err(problem) if error.is_some() => Err(answer::with_advice(problem, error).into()),
-            _ if self.job.proven().has_outputs() => Ok(Exit::Ok),
+            _ if self.job.proven().status().0 == JobStatus::Succeeded => Ok(Exit::Ok),
             _ => Ok(Exit::JobFailed),
         }
     }
@@ -172,6 +174,7 @@ impl<'a> Summary<'a> {
             let answer = AnswerDocument::save(one.response(), position, dir, Some(one.job()))?;
             results.push(ResultDocument { id: one.id(), answer, proof: path(index) });
         }
+        let failed = self.answers.iter().filter(|one| one.require().is_err()).count();
         let attesters = proven.statement().attesters.iter();
         let document = WatchDocument {
             // A node can understate the cost of a settled job, so the statement's is shown.
@@ -187,6 +190,7 @@ impl<'a> Summary<'a> {
                 .to_string(),
             attesters: attesters.map(|attester| attester.validator.to_text()).collect(),
             names: Names::of(proven.statement()),
+            failed_requests: (!results.is_empty()).then_some(failed),
             results,
             proof: path(0).filter(|_| saved.len() == 1),
         };
@@ -233,8 +237,11 @@ impl<'a> Summary<'a> {
             lines.extend_from_slice(&result.answer.lines);
             lines.extend((saved.len() > 1).then(|| description(index)));
         }
-        if !proven.has_outputs() {
-            lines.push(state_line(report));
+        if let Some(failed @ 1..) = document.failed_requests.filter(|_| results.len() > 1) {
+            lines.push(format!("{failed} of {} requests failed", results.len()));
+        }
+        if report.status == JobStatus::Failed {
+            lines.push(status_line(report));
         } else if results.is_empty() {
             lines.push(format!("no outputs: only the job's client {} gets them", report.client));
         }

@@ -101,7 +101,7 @@ def jobs_held(node):
     def lie(request, honest):
         status, body = honest()
         if status == 200 and b'"palisade.job/1"' in body:
-            body = json.dumps(json.loads(body) | {"state": "queued"}).encode()
+            body = json.dumps(json.loads(body) | {"status": "queued"}).encode()
         return (500, b"") if request.path.endswith("/statement") else (status, body)
 
     node.lie = lie

@@ -338,12 +338,12 @@ def test_a_node_that_lies_about_a_transaction_gets_no_answer_and_no_second_payme
 
 @pytest.mark.parametrize(
     "members",
-    [{"cost": "999000000"}, {"state": "failed"}, {"answer": None}, {"attested_stake": "4000000000"}, {"seats": []}, {"input": "ab" * 32}],
+    [{"cost": "999000000"}, {"status": "failed"}, {"answer": None}, {"attested_stake": "4000000000"}, {"seats": []}, {"input": "ab" * 32}],
     ids=lambda members: next(iter(members)),
 )
 def test_a_false_description_neither_replaces_a_statement_nor_changes_its_answer(start, node, members):
     """A description only tells the gateway when to ask for the statement."""
-    lie = claim("palisade.job/1", lambda job: job | {"state": "final"} | members)
+    lie = claim("palisade.job/1", lambda job: job | {"status": "succeeded"} | members)
     gateway = start("--api", node.url, "--node-timeout", "5")
     node.lie = lambda request, honest: problem(404, "history.missing") if request.path.endswith("/statement") else lie(request, honest)
     refused = gateway.classify("same")

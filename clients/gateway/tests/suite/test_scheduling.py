@@ -88,7 +88,7 @@ def drain(own, option):
 
 
 def states(own):
-    return {job["state"] for job in httpx.get(f"{own.net.api()}/v1/jobs").json()["jobs"]}
+    return {job["status"] for job in httpx.get(f"{own.net.api()}/v1/jobs").json()["jobs"]}
 
 
 def outbid(own):
@@ -109,7 +109,7 @@ def test_a_full_queue_and_a_displaced_job_invite_a_retry(own):
         for refused in full, displaced:
             assert (refused.status_code, refused.headers["x-should-retry"]) == (429, "true"), refused.text
             assert "--priority-fee" in refused.text
-        assert job_of(url, displaced)["state"] == "displaced" and account(url, gateway.account)[0] == 1
+        assert job_of(url, displaced)["reason"] == "displaced" and account(url, gateway.account)[0] == 1
     drain(own, "--off")
     wait_for(lambda: "queued" not in states(own))
     with Gateway(own) as gateway:

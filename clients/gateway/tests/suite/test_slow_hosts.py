@@ -80,13 +80,13 @@ def test_the_readme_snippet_is_slow_or_refunded_on_slow_validators(
             lambda: (
                 (found := jobs())
                 and all(
-                    job["state"] in ("settled", "failed", "expired") for job in found
+                    job["payment"] == "settled" for job in found
                 )
             )
         )
         for job in jobs():
             declines = {seat.get("declined") for seat in job["seats"]}
-            print(job["state"], job["cost"], declines)
+            print(job["status"], job["cost"], declines)
             assert declines <= {
                 None,
                 "out_of_time",
@@ -94,4 +94,4 @@ def test_the_readme_snippet_is_slow_or_refunded_on_slow_validators(
                 "superseded",
                 "unavailable",
             }, job
-            assert job["state"] == "settled" or int(job["cost"]) == 0, job
+            assert job["status"] == "succeeded" or int(job["cost"]) == 0, job

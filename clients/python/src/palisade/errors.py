@@ -55,7 +55,7 @@ class QueueFullError(PalisadeError):
 
 
 class JobError(PalisadeError):
-    """The job ended without a result (`job.not_paid`), or with an error (`request.failed`)."""
+    """The response is an error (`request.failed`), or the job has none at all (`job.failed`)."""
 
     proof: JobProof
     cost: Amount

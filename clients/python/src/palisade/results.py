@@ -6,7 +6,7 @@ import tempfile
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
+from typing import Any, Literal
 
 from palisade import tensors
 from palisade.amount import Amount
@@ -36,8 +36,10 @@ class JobProof:
     index: int
     """The position of the request in its job. The proof shows no other."""
     height: int
-    outcome: str
-    """`ok`, or why the job has no response, such as `fuel_exhausted`."""
+    status: Literal["succeeded", "failed"]
+    """A job has succeeded if it has answered at least one of its requests without an error."""
+    reason: str | None
+    """Why the job has failed, such as `requests_failed` or `expired`."""
     fuel: int
     cost: Amount
     """The most that this job costs. After `Client.job`, that lacks the fee of its transaction."""
@@ -77,7 +79,8 @@ class JobProof:
 
     def __repr__(self) -> str:
         names = ", ".join(map(repr, self.validators)) or "nobody"
-        return f"JobProof(job {self.job[:12]} {self.outcome}, attested by {names}, {self.cost})"
+        status = f"{self.status}: {self.reason}" if self.reason else self.status
+        return f"JobProof(job {self.job[:12]} {status}, attested by {names}, {self.cost})"
 
 
 @dataclass(frozen=True)
@@ -155,10 +158,8 @@ def read_outcomes(response: Response, earlier_rent: int) -> list[Outcome]:
     cost = Amount(receipt["cost"] + receipt["earlier_cost"])
     rent = Amount(receipt["rent"] + earlier_rent)
     if "response_bytes" not in document:
-        detail = f"the job ended without a result: {receipt['outcome']}; {cost} was charged"
-        error = JobError("job.not_paid", detail, document["hint"] or "")
-        if receipt["outcome"] == "ok":
-            error = JobError("request.failed", document["detail"], error.hint)
+        code = "request.failed" if receipt["has_responses"] else "job.failed"
+        error = JobError(code, document["detail"], document["hint"] or "")
         error.proof, error.cost, error.rent = _read_proof(receipt, b""), cost, rent
         raise error
     size = document["response_bytes"]
@@ -206,7 +207,8 @@ def _read_proof(receipt: dict[str, Any], file_with_input: bytes, index: int = 0)
         job=receipt["job"],
         index=index,
         height=receipt["height"],
-        outcome=receipt["outcome"],
+        status=receipt["status"],
+        reason=receipt["reason"],
         fuel=receipt["fuel"],
         cost=Amount(receipt["cost"]),
         client_name=receipt["client_name"],

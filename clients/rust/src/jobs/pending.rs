@@ -189,7 +189,7 @@ impl<'a> PendingJob<'a> {
             Err(problem) => return self.check_missing(client, node, problem),
         };
         (self.is_included, self.follower) = (true, None);
-        if job.state.is_decided() {
+        if job.status.is_finished() {
             return Ok(self.check_decided(client, node)?.map(proven));
         }
         self.give_up_at = None;
@@ -230,7 +230,7 @@ impl<'a> PendingJob<'a> {
         self.second_opinions += 1;
         self.second_opinion_at = Self::next_opinion(client);
         match (other.job(&self.id.to_string()), &self.payment) {
-            (Ok(job), _) if job.state.is_decided() => self.proven_at(client, &other).ok(),
+            (Ok(job), _) if job.status.is_finished() => self.proven_at(client, &other).ok(),
             (Err(problem), Some(payment)) if problem.code == ErrorCode::JobUnknown => {
                 if client.send_to(&other, payment).is_err() {
                     // Only the transaction's fate can tell which of the two nodes is wrong.

@@ -212,7 +212,7 @@ impl OrderResult {
             .ok_or_else(|| Problem::new(ErrorCode::Internal, "an order without requests"))
     }
 
-    /// Fails with `job.not_paid` unless each request has a response, which may be an error.
+    /// Fails with `job.failed` unless each request has a response, which may be an error.
     pub fn require_outputs(&self) -> Result<()> {
         if self.results.is_empty() {
             self.last.require_outputs().map_err(|problem| self.explain(problem))?;

@@ -58,7 +58,7 @@ fn all_attempts_count_against_the_price_limit_and_in_the_cost() {
         let first = result.total_cost().0 - result.last_job().cost().0;
         assert!(first > 0 && limits(net) == [short(), 4 * short()]);
         let both = first + net.chain.lock().jobs[&result.last_job().job()].spec.max_price.0;
-        for (limit, jobs, error) in [(both, 2, None), (both - 1, 1, Some(ErrorCode::JobNotPaid))] {
+        for (limit, jobs, error) in [(both, 2, None), (both - 1, 1, Some(ErrorCode::JobFailed))] {
             needing(400_000_000, |net, client, order| {
                 let ran =
                     client.run(&wallet(), &JobOrder { max_price: Some(Amount(limit)), ..order });

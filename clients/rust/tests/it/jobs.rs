@@ -189,7 +189,7 @@ fn a_false_notice_is_no_result() {
 fn a_node_cannot_report_for_ever_that_a_job_runs() {
     let net = Net::start();
     let [first, second] = &net.nodes;
-    first.edit("palisade.job/1", |job| job["state"] = json!("running"));
+    first.edit("palisade.job/1", |job| job["status"] = json!("running"));
     let job = agreed().job();
     let ended = net.impatient_client(&[first, second]).wait(&job, |_| {}).unwrap();
     assert_eq!(ended.proven().proof(), agreed().proof());
@@ -241,7 +241,7 @@ fn the_input_of_a_running_job_is_sent_again_after_a_node_has_failed() {
             0 => problem(ErrorCode::NodeStopping),
             1 | 2 => {
                 let mut job: serde_json::Value = serde_json::from_slice(&body).unwrap();
-                job["state"] = json!("running");
+                job["status"] = json!("running");
                 (status, job.to_string().into_bytes())
             }
             _ => (status, body),

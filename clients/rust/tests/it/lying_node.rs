@@ -135,7 +135,8 @@ fn an_end_without_a_statement_is_not_believed() {
 fn a_description_that_contradicts_the_statement_is_refused() {
     for (member, value) in [
         ("cost", json!("999000000")),
-        ("state", json!("failed")),
+        ("status", json!("failed")),
+        ("reason", json!("expired")),
         ("answer", json!(null)),
         ("attested_stake", json!("4000000000")),
         ("seats", json!([])),

@@ -7,6 +7,7 @@ use utoipa::openapi::schema::{KnownFormat, ObjectBuilder, SchemaFormat, Type};
 use utoipa::openapi::{Ref, RefOr, Required, Schema};
 
 use crate::delivery::OUTPUT_GRANT_HEADER;
+use crate::jobs::JobStatus;
 use crate::wire;
 
 /// Pattern of the id of an event in the stream.
@@ -112,6 +113,11 @@ pub(crate) fn limit() -> ParameterBuilder {
 pub(crate) fn after(rows: &str) -> ParameterBuilder {
     let description = format!("{rows}: `after` of the previous page.");
     query("after", Ref::from_schema_name(wire::Hash::name()), &description)
+}
+
+pub(crate) fn job_status() -> ParameterBuilder {
+    let description = "Only jobs with this status. A page searches 500 jobs, so it can be empty.";
+    query("status", Ref::from_schema_name(<JobStatus as ToSchema>::name()), description)
 }
 
 pub(crate) fn search_text() -> ParameterBuilder {

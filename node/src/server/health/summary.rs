@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use palisade_actors::feed::HeightEvents;
 use palisade_api::amount::format_pal;
+use palisade_api::jobs::JobStatus;
 use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::events::Event;
 use palisade_protocol::units::Amount;
@@ -19,19 +20,24 @@ const INTERVAL: Duration = Duration::from_secs(60);
 struct Activity {
     txs: u64,
     proposed: u64,
-    jobs_settled: u64,
+    jobs_succeeded: u64,
+    jobs_failed: u64,
     seats_paid: u64,
     seat_rewards: Amount,
 }
 
 impl Activity {
     fn count(&mut self, event: &Event, own: Option<ValidatorId>) {
+        match JobStatus::of_event(event) {
+            Some((JobStatus::Succeeded, _)) => self.jobs_succeeded += 1,
+            Some(_) => self.jobs_failed += 1,
+            None => {}
+        }
         match *event {
             Event::Block { builder, txs, .. } => {
                 self.txs += u64::from(txs);
                 self.proposed += u64::from(Some(builder) == own);
             }
-            Event::Settled { .. } => self.jobs_settled += 1,
             Event::Released { validator, amount, .. } if Some(validator) == own => {
                 self.seats_paid += 1;
                 self.seat_rewards = self.seat_rewards.saturating_add(amount);
@@ -61,7 +67,8 @@ impl ApiState {
                 height = counted.0,
                 blocks = counted.0 - first.0,
                 txs = activity.txs,
-                jobs_settled = activity.jobs_settled,
+                jobs_succeeded = activity.jobs_succeeded,
+                jobs_failed = activity.jobs_failed,
                 proposed = activity.proposed,
                 seats_paid = activity.seats_paid,
                 seat_rewards = format_pal(activity.seat_rewards.0),

@@ -106,7 +106,7 @@ fn a_client_cannot_use_the_input_of_another_client() {
     let owners_proof = input_proof(&owner.key.public().address(), &digits.bundle);
     let job = thief.submit_job(&thief.spec(digits.references(), owners_proof, DIGITS_FUEL));
     let ended = net.cluster.wait_for_job(&job.unwrap());
-    assert_eq!(ended.reason.as_deref(), Some("input_missing"), "{ended:?}");
+    assert_eq!(ended.reason.map(|reason| reason.name()), Some("input_missing"), "{ended:?}");
     assert!(ended.cost.unwrap().0 > 0, "{ended:?}");
     let mut answers = ended.seats.iter().filter_map(|seat| seat.answer);
     assert!(answers.all(|answer| answer.outcome == Outcome::InputNotShown), "{ended:?}");

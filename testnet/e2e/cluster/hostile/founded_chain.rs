@@ -10,7 +10,7 @@ use std::fs::File;
 use std::time::Duration;
 
 use nix::sched::{CloneFlags, setns};
-use palisade_api::jobs::{Job, JobState};
+use palisade_api::jobs::{Job, PaymentState};
 use palisade_clock::{Deadline, Stopwatch};
 use palisade_fixtures::cli::{CommandOutput, list};
 use palisade_fixtures::client::{Client, DIGITS_FUEL, JobFiles};
@@ -178,7 +178,8 @@ impl FoundedChain {
     fn settles(&self, id: &str, deadline: &Deadline) -> bool {
         let settled = poll(deadline.remaining(), || {
             let job = serde_json::from_value(self.observer.get(&format!("/v1/jobs/{id}")).body);
-            job.ok().filter(|job: &Job| job.state == JobState::Settled)
+            job.ok()
+                .filter(|job: &Job| job.answer.is_some() && job.payment == PaymentState::Settled)
         });
         settled.is_some()
     }
