@@ -16,7 +16,7 @@ impl RegistryMetrics {
     pub(crate) fn new(registry: &Registry) -> Result<Self, palisade_metrics::Error> {
         let models = registry.gauges(
             "palisade_leased_models",
-            "Leased models that this validator holds, lacks although they are ready (missing), or lacks like most others (pending)",
+            "Leased models that the chain lists this validator as holding, or that it lacks although they are ready (missing), or lacks like most others (pending)",
             &[("state", &["held", "missing", "pending"])],
         )?;
         Ok(Self { models })
@@ -35,12 +35,17 @@ pub(super) fn compare(
     let (mut held, mut missing, mut pending) = (0, 0, 0);
     for (&root, lease) in state.leases.iter() {
         let bytes = lease.model.file_bytes;
-        if stored.contains(&root) {
-            held += 1;
+        let (is_stored, fits) = (stored.contains(&root), state.has_memory_for(own, bytes));
+        if is_stored {
             held_bytes += bytes;
-        } else if state.has_memory_for(own, bytes) {
-            *(if state.is_ready(&root) { &mut missing } else { &mut pending }) += 1;
+        } else if fits {
             absent.push(MissingModel { root, bytes, holders: lease.holders.len() });
+        }
+        // A stored model earns nothing until a worker has it too. Only validators of the set can be listed.
+        if lease.is_held_by(own) || is_stored && !state.is_member(own) {
+            held += 1;
+        } else if fits {
+            *(if state.is_ready(&root) { &mut missing } else { &mut pending }) += 1;
         }
     }
     for (label, count) in [("held", held), ("missing", missing), ("pending", pending)] {

@@ -107,9 +107,12 @@ impl SeatClocks {
         self.0.entry(job).and_modify(|clock| clock.run = Some(Stopwatch::start()));
     }
 
-    pub(super) fn run_ended(&mut self, job: JobId, RunTimes { load_ms, run_ms }: RunTimes) {
+    pub(super) fn run_ended(&mut self, job: JobId, times: RunTimes) {
         if let Some(clock) = self.0.get_mut(&job) {
-            clock.stop(Duration::from_millis(load_ms.into()), Duration::from_millis(run_ms.into()));
+            let [by_worker, load, run] = [times.download_ms, times.load_ms, times.run_ms]
+                .map(|ms| Duration::from_millis(ms.into()));
+            clock.download = clock.download.map(|by_node| by_node + by_worker);
+            clock.stop(load, run);
         }
     }
 

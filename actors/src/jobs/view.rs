@@ -14,12 +14,12 @@
 
 use std::collections::BTreeSet;
 
-use palisade_executor::RunOrder;
+use palisade_executor::{RunOrder, SeatOutcome};
 use palisade_ledger::State;
 use palisade_ledger::jobs::{JobHead, Seat, SeatState};
 use palisade_protocol::digest::{Digest, JobId, ValidatorId};
 use palisade_protocol::engine::RUN_NS_PER_FUEL;
-use palisade_protocol::events::Availability;
+use palisade_protocol::events::{Availability, Event};
 use palisade_protocol::limits::{HOSTS_MAX, REPORT_MODELS_MAX, SLACK_BLOCKS_MIN};
 use palisade_protocol::units::{Height, TimeMs};
 
@@ -188,6 +188,46 @@ impl SeatView {
             deadline,
         };
         Some(Self { task, order, started: head.started()?, input_due })
+    }
+}
+
+/// The validator's open seats that have used half of their time. Once another validator has attested, that
+/// time ends when the seat is late, and not at its deadline. A second run that starts now is therefore
+/// ahead of the validator that the chain would call instead.
+pub(super) fn urgent_seats(state: &State, validator: &ValidatorId) -> Vec<JobId> {
+    let open = state.pending_seats(validator).filter(|(_, _, seat)| seat.state == SeatState::Open);
+    let urgent = open.filter(|(job, head, seat)| {
+        let late = state.requests.get(job).and_then(|it| state.late_after_blocks(head, &it.spec));
+        let blocks = seat.deadline.0.saturating_sub(seat.called.0).min(late.unwrap_or(u64::MAX));
+        state.height() >= seat.called.plus(blocks / 2)
+    });
+    urgent.map(|(job, ..)| job).collect()
+}
+
+/// Whether a job that has just become final has done so without the validator, because that was late.
+pub(super) fn was_late(state: &State, validator: &ValidatorId, job: &JobId) -> bool {
+    let seat = state.jobs.get(job).and_then(|head| head.seat(validator));
+    seat.is_some_and(|seat| seat.state == SeatState::Overdue)
+}
+
+/// What an event of the newest block says about a seat of the validator `own`.
+pub(super) fn seat_outcome(
+    state: &State,
+    own: &ValidatorId,
+    event: &Event,
+) -> Option<(JobId, SeatOutcome)> {
+    match event {
+        Event::Attested { job, validator, .. } if validator == own => {
+            Some((*job, SeatOutcome::Attested))
+        }
+        Event::Declined { reason, .. } if reason.blame().is_some() => None,
+        Event::Declined { job, validator, .. } | Event::Missed { job, validator } => {
+            (validator == own).then_some((*job, SeatOutcome::Missed))
+        }
+        Event::Final { job, .. } => {
+            was_late(state, own, job).then_some((*job, SeatOutcome::Missed))
+        }
+        _ => None,
     }
 }
 

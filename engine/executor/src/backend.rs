@@ -25,6 +25,9 @@ pub trait Backend: Send + Sync + fmt::Debug {
     /// Cancels a run whose result is no longer needed.
     fn stop(&self, job: JobId);
 
+    /// Reports what the chain has recorded for a seat, unless that says nothing about this validator.
+    fn recorded(&self, _job: JobId, _outcome: SeatOutcome) {}
+
     /// Called at the start and after each block.
     fn require(&self, requirements: Requirements);
 
@@ -43,6 +46,16 @@ pub struct Requirements {
     pub conformance: Digest,
     /// The root and the file length of each registered model that the node stores.
     pub models: BTreeMap<Digest, u64>,
+    /// The open seats that have used half of the time after which the chain calls another validator.
+    pub urgent: Vec<JobId>,
+}
+
+/// Whether a seat has earned its pay.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SeatOutcome {
+    Attested,
+    /// The result was late, or there was none although the job is not to blame.
+    Missed,
 }
 
 /// What a backend can do.

@@ -46,7 +46,7 @@ use palisade_protocol::params::Lane;
 use palisade_protocol::units::Height;
 
 use crate::model_memory::{ModelMemory, ModelSize, loaded_bytes_of_lane};
-use crate::seat::{Attempt, ModelKey, RunOrder, SeatResult};
+use crate::seat::{Attempt, ModelKey, ModelUse, RunOrder, SeatResult};
 
 /// Sandboxes that can be busy besides the slots: a trial, a large job and three loaders.
 pub const EXTRA_SANDBOXES: u16 = 5;
@@ -54,7 +54,7 @@ pub const EXTRA_SANDBOXES: u16 = 5;
 pub const SMALL_BYTES_MAX: u64 = 4 << 20;
 /// A job lets others pass with this part of the work that was ahead of it. Its deadline allows 6 ns for
 /// each unit of that work, and a run takes at most 5 ns.
-pub const SPARE_WORK_DIVISOR: u64 = 5;
+const SPARE_WORK_DIVISOR: u64 = 5;
 const _: () = assert!(
     2 * RUN_NS_PER_FUEL * (SPARE_WORK_DIVISOR + 1) <= 3 * DEADLINE_FACTOR * SPARE_WORK_DIVISOR
 );
@@ -66,6 +66,8 @@ pub enum Input {
     /// From a worker: like `Run`, but the job gets only a trial, whose lack of time is reported. Its
     /// files must be small.
     Try(Box<RunOrder>),
+    /// From a worker: load a stored model without a job, unless a loader is busy or the lane's memory is full.
+    Preload(ModelUse),
     /// From the jobs actor: the result of a run is not needed any more.
     Stop(JobId),
     LoadEnded {
@@ -167,6 +169,7 @@ impl Scheduler {
         match input {
             Input::Run(order) => self.enqueue(order, Attempt::Full),
             Input::Try(order) => self.enqueue(order, Attempt::Trial),
+            Input::Preload(usage) => self.preload(usage),
             Input::Stop(job) => self.stop(job),
             Input::LoadEnded { model, end } => self.load_ended(model, end),
             Input::RunEnded { job, end } => self.run_ended(job, end),
@@ -194,6 +197,24 @@ impl Scheduler {
         }
         memory.try_keep(model, self.size(&model, file_bytes));
         !memory.kept.contains(&model)
+    }
+
+    /// Whether any lane is loading a model.
+    #[must_use]
+    pub fn is_loading(&self) -> bool {
+        self.lanes.values().any(|lane| lane.loading.is_some())
+    }
+
+    fn preload(&mut self, ModelUse { model, file_bytes, lane, model_memory }: ModelUse) {
+        let unused = LaneModels { memory: model_memory, ..LaneModels::default() };
+        self.lanes.entry(lane).or_insert(unused);
+        if self.is_loading() || self.has(&model) || self.would_evict(lane, model, file_bytes) {
+            return;
+        }
+        let models = self.lanes.entry(lane).or_default();
+        models.loading = Some(model);
+        models.used.insert(model, LastUse { step: self.steps, file_bytes });
+        self.intents.push(Intent::Load(model));
     }
 
     fn enqueue(&mut self, order: Box<RunOrder>, last_attempt: Attempt) {

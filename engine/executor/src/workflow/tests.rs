@@ -336,3 +336,15 @@ fn a_priority_fee_passes_waiting_jobs_as_far_as_their_deadlines_allow() {
         );
     }
 }
+
+#[test]
+fn a_preloaded_model_needs_no_load_and_pushes_no_other_out() {
+    let (mut scheduler, mut first) = (Scheduler::new(2), Box::new(order(1, Short, 1)));
+    first.spec.model.file_bytes = 200 * MIB;
+    let usage = crate::ModelUse::of(&first);
+    assert_eq!(scheduler.step(Input::Preload(usage)), [Intent::Load(usage.model)]);
+    assert_eq!(scheduler.step(Input::LoadEnded { model: usage.model, end: Ok(200 * MIB) }), []);
+    let other = crate::ModelUse { model: ModelKey { engine: 9, ..usage.model }, ..usage };
+    assert_eq!(scheduler.step(Input::Preload(other)), []);
+    assert_eq!(scheduler.step(Input::Run(first.clone())), [Intent::Start(first, Attempt::Full)]);
+}
