@@ -1,13 +1,13 @@
 //! The node's side of the pool: it offers seats to the workers and checks what they return.
 //!
 //! `workflow` makes all decisions. `shell` performs them on a thread of its own, so that neither the
-//! broker nor a worker can delay consensus. `stream` keeps the broker's queue in existence, and `files`
+//! broker nor a worker can delay consensus. `queue` puts tickets into the broker's stream, and `files`
 //! reads from the disk.
 
 mod files;
 mod metrics;
+mod queue;
 mod shell;
-mod stream;
 mod workflow;
 
 use std::io;
@@ -15,7 +15,8 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{Builder, JoinHandle};
 
-use palisade_executor::{Backend, NodeLink, Offer, Pool, Requirements, RunOrder};
+use palisade_api::pool::WorkerPool;
+use palisade_executor::{Backend, NodeLink, Offer, Pool, Requirements, RunOrder, SeatOutcome};
 use palisade_metrics::Registry;
 use palisade_protocol::digest::JobId;
 use palisade_protocol::job::DeclineReason;
@@ -23,10 +24,10 @@ use palisade_protocol::tx::HostStatus;
 use tokio::sync::{mpsc, watch};
 
 use self::metrics::Metrics;
+use self::queue::Queue;
 use self::shell::Shell;
 use self::workflow::Input;
 use crate::access::{BrokerAddress, Connection};
-use crate::status::PoolStatus;
 
 /// Capacity of the queue from the jobs actor: a few messages for each open seat.
 const INPUTS_MAX: usize = 65_536;
@@ -46,7 +47,7 @@ pub struct Settings {
 struct Published {
     host: Option<HostStatus>,
     offer: Option<Offer>,
-    status: PoolStatus,
+    status: WorkerPool,
 }
 
 #[derive(Debug)]
@@ -84,9 +85,9 @@ impl Dispatcher {
         Ok(Self { settings, metrics, published, running: Arc::default() })
     }
 
-    /// The state of broker, workers and seats.
+    /// The state of broker, workers and seats, which is refreshed twice a second.
     #[must_use]
-    pub fn status(&self) -> PoolStatus {
+    pub fn status(&self) -> WorkerPool {
         self.published.borrow().status.clone()
     }
 
@@ -100,7 +101,6 @@ impl Dispatcher {
             && let Err(error) = running.inputs.try_send(input)
             && let Input::Run(order) = error.into_inner()
         {
-            self.metrics.abandoned.inc();
             running.node.run_ended(order.job, Err(DeclineReason::Unavailable));
         }
     }
@@ -113,6 +113,10 @@ impl Backend for Dispatcher {
 
     fn stop(&self, job: JobId) {
         self.send(Input::Stop(job));
+    }
+
+    fn recorded(&self, job: JobId, outcome: SeatOutcome) {
+        self.send(Input::Recorded(job, outcome));
     }
 
     fn require(&self, requirements: Requirements) {
@@ -140,7 +144,8 @@ impl Pool for Dispatcher {
         let subscribe = connection.client().subscribe(crate::subjects::REQUESTS);
         let requests = runtime.block_on(subscribe).map_err(io::Error::other)?;
         let (inputs, receiver) = mpsc::channel(INPUTS_MAX);
-        let shell = Shell::new(self, connection, node.clone());
+        let queue = Queue::start(&runtime, &connection);
+        let shell = Shell::new(self, connection, queue, node.clone());
         let thread = Builder::new()
             .name("pool".to_owned())
             .spawn(move || runtime.block_on(shell.run(receiver, requests)))?;

@@ -15,8 +15,9 @@
 #![forbid(unsafe_code)]
 
 pub mod dispatcher;
+#[cfg(test)]
+mod fixtures;
 pub mod messages;
-pub mod status;
 pub mod subjects;
 pub mod worker;
 

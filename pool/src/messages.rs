@@ -9,16 +9,17 @@
 use std::fmt;
 
 use bincode::{Decode, Encode};
-use palisade_executor::RunOrder;
+use palisade_executor::{ModelUse, RunOrder, RunTimes};
 use palisade_protocol::attestation::{Answer, Trace};
 use palisade_protocol::codec::{self, Canonical, CodecError};
 use palisade_protocol::digest::{Digest, JobId};
 use palisade_protocol::job::DeclineReason;
 use palisade_protocol::manifest::CHUNK_BYTES;
+use palisade_protocol::params::Lane;
 use thiserror::Error;
 
 /// Raise this with every change of an encoding in this file.
-const FORMAT: u16 = 1;
+const FORMAT: u16 = 2;
 const RELEASE_BYTES_MAX: usize = 64;
 /// Maximum length of a message after its first line.
 pub const BODY_BYTES_MAX: usize = 2 * CHUNK_BYTES;
@@ -28,8 +29,6 @@ pub const HEARTBEAT_MS: u64 = 1_000;
 pub const LEASE_MS: u64 = 3_000;
 /// Maximum number of slots of one worker.
 pub const SLOTS_MAX: u16 = 512;
-/// Seats that a worker may hold besides one for each slot: a trial, a large job, or results on their way.
-pub const EXTRA_CLAIMS: u16 = 2;
 /// Maximum number of models in a [`Catalog`] or a [`Heartbeat`].
 pub const MODELS_MAX: usize = 12_000;
 const _: () = assert!(MODELS_MAX * 40 + (32 << 10) <= BODY_BYTES_MAX);
@@ -90,11 +89,30 @@ pub fn decode<T: Canonical>(bytes: &[u8]) -> Result<T, MessageError> {
     Ok(codec::decode_within::<T, { 2 * BODY_BYTES_MAX }>(body)?)
 }
 
-/// Offers a seat to the workers. It holds only what the chain shows to everybody. In the short lane,
-/// the ticket of a job of another lane asks for a trial.
+/// Offers a seat to the workers. It holds only what the chain shows to everybody.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Ticket {
-    pub order: RunOrder,
+    pub order: Box<RunOrder>,
+    pub purpose: Purpose,
+}
+
+impl Ticket {
+    /// The lane in which the ticket waits.
+    #[must_use]
+    pub fn lane(&self) -> Lane {
+        if self.purpose == Purpose::Trial { Lane::Short } else { self.order.lane }
+    }
+}
+
+/// What a ticket asks for. Only the ticket of the seat itself is leased and delivered again. A worker
+/// acknowledges the others on arrival, and ignores them if it cannot start them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+pub enum Purpose {
+    Seat,
+    /// A run of a few milliseconds for a job that waits in the long or the large lane.
+    Trial,
+    /// A second run, because the seat is running out of time. The number tells such tickets apart.
+    Backup(u8),
 }
 
 /// A request of a worker to the node.
@@ -112,9 +130,9 @@ pub enum Ask {
     Heartbeat(Heartbeat),
     /// The reply is [`Reply::Granted`], [`Reply::Closed`] or [`Reply::HandBack`].
     Claim(JobId),
-    /// Reads the chunk at a multiple of `CHUNK_BYTES`. The reply is [`Reply::Chunk`], [`Reply::Busy`] or
-    /// [`Reply::Missing`].
-    Read { file: FileId, offset: u64 },
+    /// Reads up to `length` bytes, but not past the next multiple of `CHUNK_BYTES`. The reply is
+    /// [`Reply::Chunk`], [`Reply::Busy`] or [`Reply::Missing`].
+    Read { file: FileId, offset: u64, length: u32 },
     /// The reply is [`Reply::Continue`], [`Reply::Busy`], [`Reply::Closed`] or [`Reply::HandBack`].
     Finish(ResultPart),
     /// Ends a claim without a result. The reply is [`Reply::Closed`] or [`Reply::HandBack`].
@@ -133,7 +151,9 @@ pub struct Heartbeat {
     pub slots: u16,
     /// The memory of the worker and its sandboxes together.
     pub memory_bytes: u64,
-    /// The seats that it has claimed and not finished. Naming a seat renews the claim.
+    /// Whether it has fetched and loaded its models since it started.
+    pub is_warm: bool,
+    /// The seats that it has claimed and not finished.
     pub seats: Vec<JobId>,
     /// The roots of the models on its disk. `None` if they have not changed since the last heartbeat
     /// that was welcomed, unless the node has asked for them.
@@ -151,13 +171,14 @@ pub enum FileId {
     Input(JobId),
 }
 
-/// The result of a run with one chunk of its output. Most outputs have only one.
+/// The result of a run with one piece of its output. Most outputs have only one.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct ResultPart {
     pub job: JobId,
     pub answer: Answer,
     pub trace: Trace,
-    /// The position of the chunk in the output: zero, or what [`Reply::Continue`] has asked for.
+    pub times: RunTimes,
+    /// The position of the piece in the output: zero, or what [`Reply::Continue`] has asked for.
     pub offset: u64,
     pub output: Data,
 }
@@ -186,19 +207,21 @@ pub enum Reply {
     },
     /// The node cannot read that chunk.
     Missing,
-    /// Send the chunk of the output that starts here.
+    /// Send the piece of the output that starts here.
     Continue {
         offset: u64,
     },
 }
 
-/// The reply to the heartbeat of a worker that may pull tickets.
+/// The reply to the heartbeat of a worker that belongs to the pool.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Welcome {
     /// Seats of the heartbeat to drop: kill their runs and acknowledge their tickets.
     pub stop: Vec<JobId>,
     /// Whether the next heartbeat must list the worker's models.
     pub wants_models: bool,
+    /// Whether the worker should pull no tickets for now, because it is too slow.
+    pub is_paused: bool,
     /// Present if the worker has another version.
     pub catalog: Option<Catalog>,
 }
@@ -209,6 +232,8 @@ pub struct Catalog {
     pub version: Digest,
     /// The most used first.
     pub models: Vec<CatalogEntry>,
+    /// The models of recent seats, which a worker loads ahead of their next jobs.
+    pub in_use: Vec<ModelUse>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
@@ -249,8 +274,6 @@ pub enum Refusal {
     ForeignReply,
     #[error("the pool has too many worker processes; run fewer workers with more slots")]
     TooManyWorkers,
-    #[error("the worker has claimed more seats than it has slots; restart it if this continues")]
-    TooManyClaims,
     #[error("the worker holds no claim on this seat; revoke its certificate if this continues")]
     NotHolder,
     #[error("output or trace do not match the answer; take the worker out of service")]
@@ -259,13 +282,12 @@ pub enum Refusal {
 
 impl Refusal {
     /// All values of [`Self::label`].
-    pub const LABELS: [&'static str; 8] = [
+    pub const LABELS: [&'static str; 7] = [
         "other_release",
         "not_conforming",
         "malformed",
         "foreign_reply",
         "too_many_workers",
-        "too_many_claims",
         "not_holder",
         "bad_result",
     ];
@@ -279,7 +301,6 @@ impl Refusal {
             Self::Malformed => "malformed",
             Self::ForeignReply => "foreign_reply",
             Self::TooManyWorkers => "too_many_workers",
-            Self::TooManyClaims => "too_many_claims",
             Self::NotHolder => "not_holder",
             Self::BadResult => "bad_result",
         }
@@ -316,13 +337,14 @@ mod tests {
 
     /// Goal: nobody changes an encoding without raising `FORMAT`.
     #[test]
-    fn the_encodings_of_format_1() {
+    fn the_encodings_of_format_2() {
         let hash = Digest([0xaa; 32]);
         let job = JobId(hash);
         let heartbeat = Heartbeat {
             conformance: Some(hash),
             slots: 2,
             memory_bytes: 3,
+            is_warm: true,
             seats: vec![job],
             models: None,
             catalog: hash,
@@ -330,12 +352,12 @@ mod tests {
         for (ask, vector) in [
             (
                 Ask::Heartbeat(heartbeat),
-                "00000000 01H 0002 0000000000000003 0000000000000001H 00 H",
+                "00000000 01H 0002 0000000000000003 01 0000000000000001H 00 H",
             ),
             (Ask::Claim(job), "00000001 H"),
             (
-                Ask::Read { file: FileId::Input(job), offset: 5 },
-                "00000002 00000003H 0000000000000005",
+                Ask::Read { file: FileId::Input(job), offset: 5, length: 6 },
+                "00000002 00000003H 0000000000000005 00000006",
             ),
             (Ask::Decline { job, reason: DeclineReason::Crashed }, "00000004 H 04"),
             (Ask::GiveBack(job), "00000005 H"),
@@ -344,13 +366,13 @@ mod tests {
             assert_eq!(body(&Request { instance: 9, ask }), expected);
         }
         let models = vec![CatalogEntry { root: hash, file_bytes: 7 }];
-        let catalog = Some(Catalog { version: hash, models });
-        let welcome = Welcome { stop: vec![], wants_models: true, catalog };
+        let catalog = Some(Catalog { version: hash, models, in_use: vec![] });
+        let welcome = Welcome { stop: vec![], wants_models: true, is_paused: false, catalog };
         for (reply, vector) in [
             (Reply::Refused(Refusal::NotConforming { required: hash }), "00000000 00000001H"),
             (
                 Reply::Welcome(welcome),
-                "00000001 0000000000000000 01 01H 0000000000000001 H0000000000000007",
+                "00000001 0000000000000000 01 00 01H 0000000000000001 H0000000000000007 0000000000000000",
             ),
             (Reply::Closed, "00000003"),
             (
@@ -378,8 +400,13 @@ mod tests {
     #[test]
     fn the_longest_catalog_decodes_and_a_longer_message_does_not() {
         let models = vec![CatalogEntry { root: Digest::ZERO, file_bytes: 1 }; MODELS_MAX];
-        let catalog = Some(Catalog { version: Digest::ZERO, models });
-        body(&Reply::Welcome(Welcome { stop: vec![], wants_models: false, catalog }));
+        let catalog = Some(Catalog { version: Digest::ZERO, models, in_use: vec![] });
+        body(&Reply::Welcome(Welcome {
+            stop: vec![],
+            wants_models: false,
+            is_paused: false,
+            catalog,
+        }));
         let long = encode(&Reply::Chunk { size: 0, bytes: Data(vec![0; BODY_BYTES_MAX]) });
         assert!(matches!(decode::<Reply>(&long), Err(MessageError::Malformed(_))));
     }

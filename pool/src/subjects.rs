@@ -8,8 +8,9 @@
 //!
 //! The broker lets a worker publish only under its own name, so the subject authenticates a request.
 
-use palisade_protocol::digest::JobId;
 use palisade_protocol::params::Lane;
+
+use crate::messages::{Purpose, Ticket};
 
 /// The stream of tickets. It has a pull consumer for each lane, named after it.
 pub const STREAM: &str = "SEATS";
@@ -18,22 +19,21 @@ pub const TICKETS: &str = "seat.>";
 /// Matches the requests of all workers.
 pub const REQUESTS: &str = "ask.*.*";
 
-/// The subject of a job's ticket.
+/// The subject of a ticket. The stream keeps one ticket for each subject, and drops further ones.
 #[must_use]
-pub fn ticket(lane: Lane, job: &JobId) -> String {
-    format!("seat.{}.{job}", lane.name())
+pub fn ticket(ticket: &Ticket) -> String {
+    let suffix = match ticket.purpose {
+        Purpose::Seat => String::new(),
+        Purpose::Trial => "-trial".to_owned(),
+        Purpose::Backup(number) => format!("-backup-{number}"),
+    };
+    format!("seat.{}.{}{suffix}", ticket.lane().name(), ticket.order.job)
 }
 
 /// Matches the tickets of a lane.
 #[must_use]
 pub fn tickets_of(lane: Lane) -> String {
     format!("seat.{}.*", lane.name())
-}
-
-/// The subject on which a worker pulls tickets of a lane.
-#[must_use]
-pub fn pull(lane: Lane) -> String {
-    format!("$JS.API.CONSUMER.MSG.NEXT.{STREAM}.{}", lane.name())
 }
 
 /// The subject of a worker's requests.

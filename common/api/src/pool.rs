@@ -1,5 +1,7 @@
 //! The workers of a validator, as its operator sees them in the node's status.
 
+use std::fmt;
+
 use palisade_protocol::units::TimeMs;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -23,6 +25,8 @@ pub struct WorkerPool {
     pub refused: Vec<RefusedWorker>,
     /// The capacity that the node declares to the chain.
     pub hosts: u16,
+    /// The last seats of the whole pool, including those that no worker has claimed.
+    pub recent_seats: RecentSeats,
     /// Seats that no worker has claimed yet.
     pub seats_waiting: u64,
     /// For how long the oldest of them has waited.
@@ -33,7 +37,7 @@ pub struct WorkerPool {
 }
 
 /// A worker process. Replicas that share a certificate have the same name.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Worker {
     pub name: String,
     /// The random id of the process.
@@ -43,6 +47,31 @@ pub struct Worker {
     pub seats_running: u64,
     /// Number of models on its disk.
     pub models: u64,
+    pub recent_seats: RecentSeats,
+    /// Whether it has fetched and loaded its models since it started.
+    pub warm: bool,
+    /// Whether it gets no seats for now, because other workers keep finishing them first.
+    pub paused: bool,
+}
+
+/// What became of the last 20 seats of a worker or a pool.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RecentSeats {
+    /// Seats whose result the chain has accepted.
+    pub attested: u64,
+    /// Seats for which it had no result in time.
+    pub missed: u64,
+    /// Whether at least five were missed, including one of the newest five within the last half hour.
+    pub failing: bool,
+}
+
+impl fmt::Display for RecentSeats {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.attested.saturating_add(self.missed) {
+            0 => f.write_str("has had no seat yet"),
+            seats => write!(f, "attested {} of its last {seats} seats", self.attested),
+        }
+    }
 }
 
 /// A worker that gets no seats.

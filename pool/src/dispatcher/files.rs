@@ -4,22 +4,18 @@
 //! few chunks are therefore in memory, and ahead of the reply to a heartbeat.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use async_nats::{Client, Subject};
 use palisade_executor::{NodeLink, StoredFile};
 use palisade_protocol::manifest::CHUNK_BYTES;
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
-use tokio::time::timeout;
 
 use super::workflow::Read;
-use crate::messages::{self, Data, FileId, LEASE_MS, Reply};
+use crate::messages::{self, Data, FileId, Reply};
 
 const READING_MAX: usize = 4;
 const WAITING_MAX: usize = 256;
-/// A worker has retried its request after this long.
-const TIMEOUT: Duration = Duration::from_millis(LEASE_MS);
 
 #[derive(Debug)]
 struct Turns {
@@ -62,7 +58,7 @@ impl FileServer {
         let reading = turns.reading.clone();
         tokio::spawn(async move {
             let _place = place;
-            let _turn = timeout(TIMEOUT, reading.acquire()).await.ok()?;
+            let _turn = reading.acquire().await.ok()?;
             let reply = move || {
                 messages::encode(&chunk(node.as_ref(), stored, read).unwrap_or(Reply::Missing))
             };
@@ -73,16 +69,15 @@ impl FileServer {
     }
 }
 
-fn chunk(
-    node: &dyn NodeLink,
-    stored: StoredFile,
-    Read { file, offset, .. }: Read,
-) -> Option<Reply> {
-    if matches!(file, FileId::Model(_) | FileId::Input(_)) {
-        let (size, bytes) = node.read_chunk(stored, offset)?;
-        return Some(Reply::Chunk { size, bytes: Data(bytes) });
-    }
-    let manifest = node.read_manifest(stored)?;
-    let bytes = manifest.get(usize::try_from(offset).ok()?..)?.chunks(CHUNK_BYTES).next()?;
-    Some(Reply::Chunk { size: manifest.len() as u64, bytes: Data(bytes.to_vec()) })
+fn chunk(node: &dyn NodeLink, stored: StoredFile, read: Read) -> Option<Reply> {
+    let (start, (size, bytes)) = match read.file {
+        FileId::Model(_) | FileId::Input(_) => {
+            let start = read.offset - read.offset % CHUNK_BYTES as u64;
+            (start, node.read_chunk(stored, start)?)
+        }
+        _ => (0, node.read_manifest(stored).map(|bytes| (bytes.len() as u64, bytes))?),
+    };
+    let offset = usize::try_from(read.offset - start).ok()?;
+    let length = (read.length as usize).clamp(1, CHUNK_BYTES - offset % CHUNK_BYTES);
+    Some(Reply::Chunk { size, bytes: Data(bytes.get(offset..)?.chunks(length).next()?.to_vec()) })
 }

@@ -1,10 +1,6 @@
 //! The dispatcher's event loop: it feeds the workflow and performs its intents. It never waits for the
 //! broker, so seats are declined in time while that is down or frozen.
-//!
-//! Most of a small seat's cost in the pool is waking threads. So two kinds of messages that nobody waits
-//! for are deferred, at most until the next tick.
 
-use std::collections::BTreeSet;
 use std::mem;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -12,20 +8,18 @@ use std::time::{Duration, Instant};
 use async_nats::{Message, Subject, Subscriber};
 use futures::{FutureExt as _, StreamExt as _};
 use palisade_executor::NodeLink;
-use palisade_protocol::digest::JobId;
-use tokio::sync::{Notify, mpsc, watch};
+use palisade_protocol::units::TimeMs;
+use tokio::sync::{mpsc, watch};
 use tokio::task::unconstrained;
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::files::FileServer;
 use super::metrics::Metrics;
-use super::stream::{self, StreamEvent};
+use super::queue::Queue;
 use super::workflow::{Dispatch, Input, Intent, TICK_MS, WorkerId};
 use super::{Dispatcher, Published};
 use crate::access::Connection;
-use crate::messages::{
-    self, Data, EXTRA_CLAIMS, InlineInput, MessageError, Refusal, Reply, Request,
-};
+use crate::messages::{self, Data, InlineInput, MessageError, Refusal, Reply, Request};
 use crate::subjects;
 
 /// The most that the time between two steps counts. During a longer gap this process did not run, and
@@ -39,12 +33,7 @@ pub(super) struct Shell {
     files: FileServer,
     metrics: Metrics,
     published: watch::Sender<Published>,
-    replace_stream: Arc<Notify>,
-    stream_problem: Option<String>,
-    /// Runs whose start the jobs actor does not know yet. It needs that only for a gauge.
-    started: BTreeSet<JobId>,
-    /// The reply addresses of results that are confirmed together with the next message.
-    unconfirmed: Vec<Subject>,
+    queue: Queue,
     /// The workflow's time, and when it was last advanced.
     uptime: Duration,
     stepped_at: Instant,
@@ -54,6 +43,7 @@ impl Shell {
     pub(super) fn new(
         dispatcher: &Dispatcher,
         connection: Connection,
+        queue: Queue,
         node: Arc<dyn NodeLink>,
     ) -> Self {
         Self {
@@ -63,10 +53,7 @@ impl Shell {
             files: FileServer::default(),
             metrics: dispatcher.metrics.clone(),
             published: dispatcher.published.clone(),
-            replace_stream: Arc::default(),
-            stream_problem: Some("the node is connecting to the broker".to_owned()),
-            started: BTreeSet::new(),
-            unconfirmed: Vec::new(),
+            queue,
             uptime: Duration::ZERO,
             stepped_at: palisade_clock::now(),
         }
@@ -74,12 +61,6 @@ impl Shell {
 
     /// Runs until `inputs` is closed.
     pub(super) async fn run(mut self, mut inputs: mpsc::Receiver<Input>, mut requests: Subscriber) {
-        let (sender, mut events) = mpsc::channel(1);
-        tokio::spawn(stream::maintain(
-            self.connection.clone(),
-            self.replace_stream.clone(),
-            sender,
-        ));
         let mut ticks = interval(Duration::from_millis(TICK_MS));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -89,11 +70,8 @@ impl Shell {
                     None => return self.step(Input::ShutDown, None),
                 },
                 Some(request) = requests.next() => self.requested(&request),
-                Some(event) = events.recv() => self.stream_changed(event),
                 _ = ticks.tick() => {
                     self.step(Input::Tick, None);
-                    self.confirm_results();
-                    mem::take(&mut self.started).into_iter().for_each(|job| self.node.run_started(job));
                     self.publish_status();
                 }
             }
@@ -119,22 +97,6 @@ impl Shell {
         self.step(input, reply_to);
     }
 
-    fn stream_changed(&mut self, event: StreamEvent) {
-        match event {
-            StreamEvent::Connected => self.step(Input::Connected, None),
-            StreamEvent::Checked(Ok(())) => {
-                self.stream_problem = None;
-                self.step(Input::StreamReady, None);
-            }
-            StreamEvent::Checked(Err(problem)) => {
-                if self.stream_problem.as_ref() != Some(&problem) {
-                    tracing::warn!(problem, "pool_queue_failed");
-                }
-                self.stream_problem = Some(problem);
-            }
-        }
-    }
-
     fn step(&mut self, input: Input, reply_to: Option<&Subject>) {
         let now = palisade_clock::now();
         self.uptime += (now - mem::replace(&mut self.stepped_at, now)).min(STEP_MAX);
@@ -146,16 +108,8 @@ impl Shell {
 
     fn perform(&mut self, intent: Intent, reply_to: Option<&Subject>) {
         match intent {
-            Intent::Publish(lane, ticket) => {
-                let subject = subjects::ticket(lane, &ticket.order.job);
-                self.send(subject.into(), messages::encode(&*ticket));
-            }
+            Intent::Publish(ticket) => drop(self.queue.tickets.try_send(ticket)),
             Intent::Reply(reply) => self.reply(reply, reply_to),
-            // The worker counts the seat among its claims until the confirmation arrives.
-            Intent::Confirm if self.unconfirmed.len() < EXTRA_CLAIMS.into() => {
-                self.unconfirmed.extend(reply_to.cloned());
-            }
-            Intent::Confirm => self.reply(Reply::Closed, reply_to),
             Intent::Read(read) => {
                 let (node, client) = (self.node.clone(), self.connection.client().clone());
                 if reply_to.is_some_and(|to| !self.files.try_send(node, read, client, to.clone())) {
@@ -164,18 +118,14 @@ impl Shell {
             }
             Intent::Started(job) => {
                 self.metrics.claims.inc();
-                self.started.insert(job);
+                self.node.run_started(job);
             }
             Intent::Ended { job, end } => {
                 match &end {
                     Ok(_) => self.metrics.results.inc(),
                     Err(reason) if reason.blame().is_some() => {}
-                    Err(reason) => {
-                        tracing::warn!(%job, reason = reason.name(), "seat_abandoned");
-                        self.metrics.abandoned.inc();
-                    }
+                    Err(reason) => tracing::warn!(%job, reason = reason.name(), "seat_abandoned"),
                 }
-                self.started.remove(&job);
                 self.node.run_ended(job, end);
             }
             Intent::Audit { worker, action, subject } => {
@@ -186,14 +136,15 @@ impl Shell {
             Intent::LogRefusal { worker, refusal } => {
                 tracing::warn!(worker, reason = refusal.label(), %refusal, "worker_refused");
             }
-            Intent::ReplaceStream => {
-                tracing::warn!("pool_queue_stalled");
-                self.replace_stream.notify_one();
+            Intent::LogPause(worker, seats) => {
+                let process = format!("{:016x}", worker.instance);
+                tracing::warn!(worker = worker.name, process, %seats, "worker_paused");
             }
         }
     }
 
-    fn reply(&mut self, mut reply: Reply, to: Option<&Subject>) {
+    /// Drops the reply if it cannot be queued at once. The worker will ask again.
+    fn reply(&self, mut reply: Reply, to: Option<&Subject>) {
         match &mut reply {
             Reply::Refused(refusal) => {
                 self.metrics.refusals.with_label_values(&[refusal.label()]).inc()
@@ -206,39 +157,24 @@ impl Shell {
             }
             _ => {}
         }
-        if let Some(to) = to {
-            self.send(to.clone(), messages::encode(&reply));
-        }
-    }
-
-    fn send(&mut self, subject: Subject, payload: Vec<u8>) {
-        self.confirm_results();
-        self.enqueue(subject, payload);
-    }
-
-    fn confirm_results(&mut self) {
-        for subject in mem::take(&mut self.unconfirmed) {
-            self.enqueue(subject, messages::encode(&Reply::Closed));
-        }
-    }
-
-    /// Drops the message if it cannot be queued at once. Workers retry, and tickets are published again.
-    fn enqueue(&self, subject: Subject, payload: Vec<u8>) {
-        if self.connection.is_connected() {
+        if let Some(to) = to.filter(|_| self.connection.is_connected()) {
+            let send =
+                self.connection.client().publish(to.clone(), messages::encode(&reply).into());
             // Tokio would otherwise make a long burst yield although the queue has capacity.
-            unconstrained(self.connection.client().publish(subject, payload.into())).now_or_never();
+            unconstrained(send).now_or_never();
         }
     }
 
     fn publish_status(&self) {
         let mut status = self.workflow.status();
         let problem = self.connection.problem().map(|problem| problem.to_string());
-        status.broker_problem = problem.or_else(|| self.stream_problem.clone());
-        status.certificate_expiry = self.connection.certificate_expiry();
-        self.metrics.update(&status);
+        status.broker_problem = problem.or_else(|| self.queue.problem.borrow().clone());
+        let expiry = self.connection.certificate_expiry();
+        status.certificate_expiry = expiry.map(|seconds| TimeMs(seconds.saturating_mul(1_000)));
         let (host, offer) = (self.workflow.host_status(), self.workflow.offer());
         let old = self.published.send_replace(Published { host, offer, status });
         let new = self.published.borrow();
+        self.metrics.update(&old.status, &new.status);
         let size = |it: &Published| (it.status.workers.len(), it.status.hosts);
         if size(&old) != size(&new) {
             let (workers, hosts) = size(&new);

@@ -1,13 +1,12 @@
 //! Decides which seats are offered, which worker may run one, and when to give up. Pure.
 //!
-//! ```text
-//!  in the backlog ──▶ offered ──▶ claimed ──▶ ended with the first result
-//!                        ▲           │
-//!                        └───────────┤ the worker is silent, too slow, or has failed
-//!                                    └──▶ declined after three claims
-//! ```
-//! The broker delivers tickets in the order of their arrival. So only a few seats for each slot are
-//! offered at a time, and the others wait in the `backlog`, where deadlines and priority fees count.
+//! Each open seat has a ticket in the broker, which queues it, leases it to a worker, and delivers it again
+//! if that worker dies. A worker that is only slow keeps renewing its lease, so the node handles that case:
+//!
+//! - A seat is *urgent* when it has used half of its time. If another worker is idle, the seat then gets a
+//!   *backup* run there, and the first result wins. The idea is from Dean and Barroso, "The Tail at Scale"
+//!   (CACM 2013).
+//! - Each worker has a `record` of its last seats. One that keeps losing to backups is paused.
 //!
 //! A seat is blamed on its job only if a worker's sandbox has measured that. Whatever happens to
 //! workers or broker makes the node decline for a reason that costs the client nothing.
@@ -25,8 +24,8 @@
 )]
 
 mod attribution;
-mod backlog;
 mod models;
+mod record;
 mod requests;
 mod results;
 mod roster;
@@ -35,35 +34,35 @@ mod seat;
 mod tests;
 mod trials;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::mem;
 
-use palisade_executor::{Offer, Requirements, RunOrder, SeatResult};
+use palisade_api::pool::{RecentSeats, RefusedWorker, WorkerPool};
+use palisade_executor::{Offer, Requirements, RunOrder, SeatOutcome, SeatResult};
 use palisade_protocol::digest::{Digest, JobId};
 use palisade_protocol::job::DeclineReason;
-use palisade_protocol::params::Lane;
 use palisade_protocol::tx::HostStatus;
 
 use self::attribution::Attribution;
-use self::backlog::Backlog;
 use self::models::Models;
+use self::record::Record;
 use self::results::Uploads;
 use self::roster::{Roster, SILENCE_MS};
-use self::seat::Seat;
+use self::seat::{Claim, Seat};
 use self::trials::Trials;
-use crate::messages::{Ask, FileId, Refusal, Reply, Ticket};
-use crate::status::{PoolStatus, RefusedWorker};
+use crate::messages::{Ask, FileId, Purpose, Refusal, Reply, Ticket};
 
 /// Time between two [`Input::Tick`]s.
 pub(super) const TICK_MS: u64 = 500;
-/// Each lane offers one ticket for each slot, and this many more.
-const EXTRA_TICKETS: usize = 8;
-/// The tickets of all lanes fit into the connection's queue at once.
-const TICKETS_MAX: usize = 128;
-/// The stream is replaced when a ticket has waited this long beside an idle worker.
-const STALL_MS: u64 = 6_000;
-/// For this long after its first connection, the node takes over runs from before its restart.
-const ADOPTION_MS: u64 = 5_000;
+/// The ticket of a waiting seat is published this often, because the broker may have lost it.
+const REPUBLISH_MS: u64 = 2_000;
+/// Runs of one seat at once: the first, and a backup.
+const RUNS_MAX: usize = 2;
+/// Backup tickets of one seat that the broker can hold at once.
+const BACKUP_TICKETS_MAX: u8 = 4;
+const TRIALS_MAX: usize = 8;
+/// How long a closed seat waits for [`Input::Recorded`].
+const OUTCOME_MS: u64 = 60_000;
 /// How long a refusal is shown, and not logged again.
 const REFUSAL_MS: u64 = 60_000;
 
@@ -79,25 +78,21 @@ pub(super) struct WorkerId {
 pub(super) enum Input {
     Run(Box<RunOrder>),
     Stop(JobId),
+    /// The chain has recorded the outcome of a seat.
+    Recorded(JobId, SeatOutcome),
     Require(Requirements),
     Asked(WorkerId, Box<Ask>),
     /// The worker of this name has sent something that is not a valid request.
     Invalid(String, Refusal),
-    /// The node has a new connection to the broker.
-    Connected,
-    /// The stream exists, but may have lost tickets.
-    StreamReady,
     Tick,
     ShutDown,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Intent {
-    Publish(Lane, Box<Ticket>),
+    Publish(Ticket),
     /// Answer the request of this step. The shell adds a small input to a grant.
     Reply(Reply),
-    /// Answer the request of this step with [`Reply::Closed`], which may wait: the worker has freed its slot.
-    Confirm,
     /// Answer the request of this step from the disk.
     Read(Read),
     Started(JobId),
@@ -114,7 +109,7 @@ pub(super) enum Intent {
         worker: String,
         refusal: Refusal,
     },
-    ReplaceStream,
+    LogPause(WorkerId, RecentSeats),
 }
 
 /// A chunk that a worker may have.
@@ -123,6 +118,15 @@ pub(super) struct Read {
     pub(super) file: FileId,
     pub(super) root: Digest,
     pub(super) offset: u64,
+    pub(super) length: u32,
+}
+
+/// A seat that needs no more work, and whose outcome the chain has yet to record.
+#[derive(Debug)]
+struct Closed {
+    /// The claim that has given the result, or else the first that has not failed.
+    claim: Option<Claim>,
+    at: u64,
 }
 
 /// The seats and workers of a pool. None of it is durable.
@@ -130,14 +134,11 @@ pub(super) struct Read {
 pub(super) struct Dispatch {
     /// Milliseconds since the start, like all times here.
     now: u64,
-    connected_at: Option<u64>,
     conformance: Option<Digest>,
     seats: BTreeMap<JobId, Seat>,
-    backlog: Backlog,
-    /// The seats whose tickets wait in the stream.
-    offered: BTreeMap<Lane, BTreeSet<JobId>>,
-    /// The seats that have ended during the adoption period, and so will not be ordered again.
-    closed: BTreeSet<JobId>,
+    closed: BTreeMap<JobId, Closed>,
+    /// The last seats of the whole pool, including those that no worker has claimed.
+    record: Record,
     trials: Trials,
     roster: Roster,
     models: Models,
@@ -161,51 +162,37 @@ impl Dispatch {
         match input {
             Input::Run(order) => self.open(order),
             Input::Stop(job) => self.close(job),
-            Input::Require(Requirements { conformance, models }) => {
-                if self.conformance.replace(conformance).is_some_and(|old| old != conformance) {
-                    self.roster.workers.clear();
-                    self.seats.values_mut().for_each(|seat| seat.claims.clear());
-                }
-                self.models.set_stored(models);
-            }
+            Input::Recorded(job, outcome) => self.recorded(job, outcome),
+            Input::Require(requirements) => self.require(requirements),
             Input::Asked(worker, ask) => match self.answer(&worker, *ask) {
                 Ok(intent) => self.intents.push(intent),
                 Err(refusal) => self.refuse(worker.name, refusal),
             },
             Input::Invalid(name, refusal) => self.refuse(name, refusal),
-            Input::Connected => {
-                self.connected_at.get_or_insert(now_ms);
-                // The workers could not renew their claims without the broker.
-                let claims = self.seats.values_mut().flat_map(|seat| seat.claims.values_mut());
-                claims.for_each(|claim| claim.renewed_at = now_ms);
-            }
-            Input::StreamReady => self.publish_again(),
             Input::Tick => self.tick(),
             Input::ShutDown => self.intents.extend(self.attribution.take_due(u64::MAX)),
         }
-        self.offer_seats();
+        let limit = usize::from(self.roster.hosts()).min(TRIALS_MAX);
+        while let Some(seat) = self.trials.take_next(&self.seats, limit, self.now) {
+            self.intents.push(seat.ticket(Purpose::Trial));
+        }
         mem::take(&mut self.intents)
     }
 
     fn open(&mut self, order: Box<RunOrder>) {
-        let seat = Seat::new(order, self.now);
-        self.trials.consider(&seat.order);
-        self.models.note_use(seat.model);
-        let offered = self.offered.get(&seat.order.lane).into_iter().flatten();
-        let work = offered.filter_map(|job| self.seats.get(job)).map(|it| it.order.work.0);
-        self.backlog.insert(&seat.order, seat.model, work.fold(0, u64::saturating_add));
-        self.seats.insert(seat.order.job, seat);
+        let job = order.job;
+        self.trials.consider(&order);
+        self.models.note_use(&order);
+        self.seats.insert(job, Seat::new(order, self.now));
+        self.review(job);
     }
 
     fn close(&mut self, job: JobId) {
-        self.withdraw(job);
         self.trials.ended(job);
         if let Some(seat) = self.seats.remove(&job) {
-            self.backlog.remove(&seat.order);
-            seat.claims.keys().for_each(|worker| self.roster.release(worker, job));
-        }
-        if self.connected_at.is_some() && self.is_adopting() {
-            self.closed.insert(job);
+            seat.claims.iter().for_each(|claim| self.roster.release(&claim.worker, job));
+            let claim = seat.claims.into_iter().find(|claim| !claim.has_failed);
+            self.closed.insert(job, Closed { claim, at: self.now });
         }
     }
 
@@ -214,103 +201,81 @@ impl Dispatch {
         self.intents.push(Intent::Ended { job, end });
     }
 
-    /// Stops publishing a seat's ticket.
-    fn withdraw(&mut self, job: JobId) {
-        if let Some(seat) = self.seats.get_mut(&job) {
-            seat.stalled_ms = 0;
-            self.offered.entry(seat.order.lane).or_default().remove(&job);
+    /// A seat that never came here lacked its files, which says nothing about the pool.
+    fn recorded(&mut self, job: JobId, outcome: SeatOutcome) {
+        self.close(job);
+        let Some(Closed { claim, .. }) = self.closed.remove(&job) else { return };
+        self.record.add(outcome, self.now);
+        let claim = claim.filter(|claim| claim.had_time || outcome == SeatOutcome::Attested);
+        if let Some(worker) = claim.and_then(|claim| self.roster.workers.get_mut(&claim.worker)) {
+            worker.record.add(outcome, self.now);
         }
     }
 
-    fn is_adopting(&self) -> bool {
-        self.connected_at.is_none_or(|at| self.now.saturating_sub(at) < ADOPTION_MS)
+    fn require(&mut self, Requirements { conformance, models, urgent }: Requirements) {
+        if self.conformance.replace(conformance).is_some_and(|old| old != conformance) {
+            self.roster.workers.clear();
+            self.seats.values_mut().for_each(|seat| seat.claims.clear());
+        }
+        self.models.set_stored(models);
+        self.offer_backups(&urgent);
     }
 
-    fn offer_seats(&mut self) {
-        for &lane in Lane::ALL {
-            let window = self.roster.slots().saturating_add(EXTRA_TICKETS).min(TICKETS_MAX);
-            let offered = self.offered.entry(lane).or_default();
-            while offered.len() < window
-                && let Some(job) = self.backlog.take_next(lane, self.roster.models())
+    /// Only idle workers count, so that backups add no work to a pool that is late because it is full.
+    fn offer_backups(&mut self, urgent: &[JobId]) {
+        let mut idle = Vec::from_iter(self.roster.idle_slots(self.now));
+        for job in urgent {
+            let Some(seat) = self.seats.get_mut(job) else { continue };
+            seat.is_urgent = true;
+            if seat.has_claims_left()
+                && self.roster.runs_of(seat, self.now) < RUNS_MAX
+                && let Some(slot) = idle.iter().position(|id| self.roster.can_run(id, seat))
             {
-                offered.insert(job);
-                self.intents.extend(self.seats.get(&job).map(Seat::ticket));
+                idle.swap_remove(slot);
+                seat.backups = seat.backups.wrapping_add(1) % BACKUP_TICKETS_MAX;
+                self.intents.push(seat.ticket(Purpose::Backup(seat.backups)));
             }
         }
-        let limit = usize::from(self.roster.hosts()).min(EXTRA_TICKETS);
-        while let Some(seat) = self.trials.take_next(&self.seats, limit, self.now) {
-            self.intents.push(seat.ticket_in(Lane::Short));
-        }
-    }
-
-    fn publish_again(&mut self) {
-        let offered = self.offered.values().flatten().filter_map(|job| self.seats.get(job));
-        let mut seats = Vec::from_iter(offered.filter(|seat| !seat.is_held(self.now)));
-        seats.sort_by_key(|seat| seat.order.deadline);
-        self.intents.extend(seats.into_iter().map(Seat::ticket));
     }
 
     fn tick(&mut self) {
         let now = self.now;
         self.models.tick(now);
-        self.roster.tick(now, &self.models);
+        self.intents.extend(self.roster.pause_slow_workers(now));
+        self.roster.tick(now);
         self.trials.tick(&self.seats);
         self.uploads.expire(now);
         self.intents.extend(self.attribution.take_due(now));
         self.refused.retain(|_, (_, at)| now.saturating_sub(*at) < REFUSAL_MS);
-        for job in Vec::from_iter(self.seats.keys().copied()) {
-            self.review(job);
-        }
-        self.detect_stall();
+        self.closed.retain(|_, closed| now.saturating_sub(closed.at) < OUTCOME_MS);
+        let mut jobs = Vec::from_iter(self.seats.iter().map(|(job, it)| (it.order.deadline, *job)));
+        jobs.sort_unstable();
+        jobs.into_iter().for_each(|(_, job)| self.review(job));
     }
 
-    /// Offers a seat again if its worker is lost, and declines it if no worker is left to try.
+    /// Offers a seat that nobody runs, or declines it if no worker is left to try.
     fn review(&mut self, job: JobId) {
         let Some(seat) = self.seats.get_mut(&job) else { return };
         let now = self.now;
-        for (worker, _) in seat.claims.iter().filter(|(_, claim)| !claim.is_alive(now)) {
-            self.roster.release(worker, job);
-        }
-        let is_running = seat.claims.values().any(|claim| claim.is_alive(now));
-        let has_candidate = self.roster.candidates(seat).next().is_some();
-        if is_running || has_candidate {
+        if self.roster.runs_of(seat, now) > 0 {
             seat.servable_at = now;
+            return;
         }
-        let have_all_failed =
-            !seat.claims.is_empty() && seat.claims.values().all(|it| it.has_failed);
-        let is_hopeless = !seat.has_claims_left()
+        let has_candidate = self.roster.workers.keys().any(|id| self.roster.can_run(id, seat));
+        let have_all_failed = !seat.claims.is_empty() && seat.claims.iter().all(|it| it.has_failed);
+        if !seat.has_claims_left()
             || have_all_failed && !has_candidate
-            || self.roster.is_deserted(now);
-        if !is_running && is_hopeless {
+            || self.roster.is_deserted(now)
+        {
             self.end(job, Err(DeclineReason::Unavailable));
-        } else if now.saturating_sub(seat.servable_at) >= SILENCE_MS {
-            let reason = if seat.claims.is_empty() {
-                DeclineReason::ModelMissing
-            } else {
-                DeclineReason::Unavailable
-            };
-            self.end(job, Err(reason));
-        } else if seat.is_held(now) || !seat.has_claims_left() {
-            self.withdraw(job);
-        } else if !self.backlog.contains(&seat.order) {
-            self.offered.entry(seat.order.lane).or_default().insert(job);
-        }
-    }
-
-    /// Notices a broken stream, and tickets that a worker keeps without running them.
-    fn detect_stall(&mut self) {
-        let mut is_stalled = false;
-        for job in self.offered.values().flatten() {
-            if let Some(seat) = self.seats.get_mut(job)
-                && self.roster.candidates(seat).any(|worker| worker.is_idle(self.now))
-            {
-                seat.stalled_ms = seat.stalled_ms.saturating_add(TICK_MS);
-                is_stalled |= seat.stalled_ms >= STALL_MS;
+        } else if has_candidate {
+            seat.servable_at = now;
+            if now >= seat.publish_at {
+                seat.publish_at = now.saturating_add(REPUBLISH_MS);
+                self.intents.push(seat.ticket(Purpose::Seat));
             }
-        }
-        if is_stalled {
-            self.seats.values_mut().for_each(|seat| seat.stalled_ms = 0);
-            self.intents.push(Intent::ReplaceStream);
+        } else if now.saturating_sub(seat.servable_at) >= SILENCE_MS {
+            self.end(job, Err(DeclineReason::ModelMissing));
         }
     }
 
@@ -333,25 +298,24 @@ impl Dispatch {
     }
 
     /// The status without the state of the broker.
-    pub(super) fn status(&self) -> PoolStatus {
+    pub(super) fn status(&self) -> WorkerPool {
         let (running, waiting): (Vec<&Seat>, Vec<&Seat>) =
-            self.seats.values().partition(|seat| seat.is_held(self.now));
-        let waiting_in =
-            |lane| count(waiting.iter().filter(|seat| seat.order.lane == lane).count());
+            self.seats.values().partition(|seat| self.roster.runs_of(seat, self.now) > 0);
         let oldest = waiting.iter().map(|seat| seat.opened_at).min().unwrap_or(self.now);
         let refused = self.refused.iter().map(|(name, (refusal, _))| RefusedWorker {
             name: name.clone(),
             message: refusal.to_string(),
         });
-        PoolStatus {
-            workers: self.roster.statuses(),
+        WorkerPool {
+            workers: self.roster.statuses(self.now),
             refused: refused.collect(),
             hosts: self.roster.hosts(),
-            tickets_waiting: [Lane::Short, Lane::Long, Lane::Large].map(waiting_in),
+            recent_seats: self.record.summary(self.now),
+            seats_waiting: count(waiting.len()),
             seats_running: count(running.len()),
-            oldest_ticket_ms: self.now.saturating_sub(oldest),
+            longest_wait_ms: self.now.saturating_sub(oldest),
             redeliveries: self.redeliveries,
-            ..PoolStatus::default()
+            ..WorkerPool::default()
         }
     }
 }

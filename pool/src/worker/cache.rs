@@ -18,6 +18,8 @@ use tokio::sync::watch;
 const MODEL: &str = "model";
 const MANIFEST: &str = "manifest";
 const PART: &str = "part";
+/// The cache leaves a twentieth of its disk free, but no more than this.
+const RESERVE_BYTES_MAX: u64 = 1 << 30;
 
 /// The length of each model's file, by its root.
 pub(super) type Models = BTreeMap<Digest, u64>;
@@ -70,6 +72,14 @@ impl ModelCache {
     fn length(&self, root: Digest) -> Option<u64> {
         let bytes = fs::metadata(self.path(root, MODEL)).ok()?.len();
         (bytes == self.manifest(root)?.file.size).then_some(bytes)
+    }
+
+    /// The bytes by which the cache may still grow on its disk; `None` if that is unknown.
+    pub(super) fn free_bytes(&self) -> Option<u64> {
+        let disk = nix::sys::statvfs::statvfs(&self.dir).ok()?;
+        let bytes = |blocks: u64| blocks.saturating_mul(disk.fragment_size());
+        let reserve = RESERVE_BYTES_MAX.min(bytes(disk.blocks()) / 20);
+        Some(bytes(disk.blocks_available()).saturating_sub(reserve))
     }
 
     pub(super) fn held(&self) -> watch::Receiver<Models> {

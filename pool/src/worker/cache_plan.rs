@@ -12,12 +12,9 @@
     )
 )]
 
-use std::collections::BTreeSet;
-
 use palisade_protocol::digest::Digest;
 
-use super::cache::Models;
-use crate::messages::{CatalogEntry, MODELS_MAX};
+use crate::messages::CatalogEntry;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CacheLimits {
@@ -27,27 +24,56 @@ pub(super) struct CacheLimits {
     pub(super) model_bytes: u64,
 }
 
-#[derive(Debug)]
+/// Why a model of the node's catalog is not in the cache.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Absence {
+    Downloading,
+    /// The disk is too full, or cannot be written.
+    Disk,
+    CacheSize,
+    Memory,
+}
+
+impl Absence {
+    pub(super) const ALL: [Self; 4] =
+        [Self::Downloading, Self::Disk, Self::CacheSize, Self::Memory];
+
+    pub(super) const fn label(self) -> &'static str {
+        match self {
+            Self::Downloading => "downloading",
+            Self::Disk => "disk",
+            Self::CacheSize => "cache_size",
+            Self::Memory => "memory",
+        }
+    }
+}
+
+#[derive(Debug, Default)]
 pub(super) struct CachePlan {
-    /// The most used models that fit together, in the order of the catalog.
+    /// The most used models that fit together, in the order of the catalog. All others are deleted.
     pub(super) wanted: Vec<CatalogEntry>,
-    pub(super) evicted: Vec<Digest>,
+    /// The reason for each model that does not fit.
+    pub(super) left_out: Vec<Absence>,
 }
 
 impl CachePlan {
-    /// `stored` includes unfinished downloads. A model is evicted only for space, because a node that has
-    /// just started may list fewer models than it soon will.
-    pub(super) fn new(catalog: &[CatalogEntry], stored: &Models, limits: CacheLimits) -> Self {
-        let mut free = (limits.total_bytes, MODELS_MAX);
-        let mut take = |bytes: u64| {
-            let rest = free.0.checked_sub(bytes).zip(free.1.checked_sub(1));
-            rest.filter(|_| bytes <= limits.model_bytes).map(|rest| free = rest).is_some()
-        };
-        let wanted = Vec::from_iter(catalog.iter().copied().filter(|model| take(model.file_bytes)));
-        let roots = BTreeSet::from_iter(wanted.iter().map(|model| model.root));
-        let others = stored.iter().filter(|(root, _)| !roots.contains(root));
-        let evicted = others.filter(|(_, bytes)| !take(**bytes)).map(|(root, _)| *root).collect();
-        Self { wanted, evicted }
+    /// `disk_bytes` is the space that the disk would have for an empty cache.
+    pub(super) fn new(catalog: &[CatalogEntry], limits: CacheLimits, disk_bytes: u64) -> Self {
+        let (mut plan, mut used_bytes) = (Self::default(), 0_u64);
+        for &model in catalog {
+            let needed_bytes = used_bytes.saturating_add(model.file_bytes);
+            if model.file_bytes > limits.model_bytes {
+                plan.left_out.push(Absence::Memory);
+            } else if needed_bytes > limits.total_bytes {
+                plan.left_out.push(Absence::CacheSize);
+            } else if needed_bytes > disk_bytes {
+                plan.left_out.push(Absence::Disk);
+            } else {
+                plan.wanted.push(model);
+                used_bytes = needed_bytes;
+            }
+        }
+        plan
     }
 
     /// The downloads to continue: the most used model, and the smallest, so that a new model does not
@@ -65,11 +91,10 @@ mod tests {
     use super::*;
 
     /// Each model is named after its length.
-    fn plan(catalog: &[u8], stored: &[u8]) -> CachePlan {
+    fn plan(catalog: &[u8], disk_bytes: u64) -> CachePlan {
         let model = |it: &u8| CatalogEntry { root: Digest([*it; 32]), file_bytes: (*it).into() };
-        let stored = stored.iter().map(model).map(|it| (it.root, it.file_bytes)).collect();
         let limits = CacheLimits { total_bytes: 100, model_bytes: 60 };
-        CachePlan::new(&Vec::from_iter(catalog.iter().map(model)), &stored, limits)
+        CachePlan::new(&Vec::from_iter(catalog.iter().map(model)), limits, disk_bytes)
     }
 
     fn names(roots: impl IntoIterator<Item = Digest>) -> Vec<u8> {
@@ -77,16 +102,21 @@ mod tests {
     }
 
     #[test]
-    fn the_most_used_models_that_fit_are_kept_and_others_only_make_space() {
-        let full = plan(&[70, 50, 60, 30, 10], &[60, 30, 5]);
-        assert_eq!(names(full.wanted.iter().map(|model| model.root)), [50, 30, 10]);
-        assert_eq!(names(full.evicted), [60]);
-        assert!(plan(&[], &[60, 30, 5]).evicted.is_empty());
+    fn the_most_used_models_are_kept_as_far_as_memory_size_and_disk_allow() {
+        use Absence::{CacheSize, Disk, Memory};
+        for (disk_bytes, wanted, left_out) in [
+            (1_000, vec![50, 30, 10], vec![Memory, CacheSize]),
+            (60, vec![50, 10], vec![Memory, CacheSize, Disk]),
+        ] {
+            let plan = plan(&[70, 50, 60, 30, 10], disk_bytes);
+            assert_eq!(names(plan.wanted.iter().map(|model| model.root)), wanted);
+            assert_eq!(plan.left_out, left_out);
+        }
     }
 
     #[test]
     fn a_small_model_is_downloaded_beside_the_most_used() {
-        let plan = plan(&[50, 30, 10], &[]);
+        let plan = plan(&[50, 30, 10], 100);
         assert_eq!(names(plan.downloads(|_| true)), [50, 10]);
         assert_eq!(names(plan.downloads(|root| root.0[0] == 30)), [30]);
     }

@@ -1,6 +1,6 @@
 //! Fills the cache in the background, because a seat's deadline has no time for a download.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,13 +12,13 @@ use thiserror::Error;
 use tokio::sync::watch;
 
 use super::cache::{ModelCache, manifest_of};
-use super::cache_plan::{CacheLimits, CachePlan};
+use super::cache_plan::{Absence, CacheLimits, CachePlan};
 use super::link::{Link, LinkError};
-use crate::messages::{CatalogEntry, FileId};
+use crate::messages::{Catalog, CatalogEntry, FileId};
 
 /// Chunks of one model after which the plan is made again.
 const CHUNKS_PER_TURN: usize = 16;
-/// Time after which a download that has failed continues.
+/// Time after which a download that has failed continues, and the free space is measured again.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Error)]
@@ -35,7 +35,7 @@ pub(super) struct Downloads {
     limits: CacheLimits,
     /// The manifest of each unfinished download, and the number of chunks that are written.
     unfinished: BTreeMap<Digest, (Arc<ModelManifest>, usize)>,
-    failed: BTreeMap<Digest, Deadline>,
+    failed: BTreeMap<Digest, (Absence, Deadline)>,
 }
 
 impl Downloads {
@@ -43,44 +43,72 @@ impl Downloads {
         Self { link, cache, limits, unfinished: BTreeMap::new(), failed: BTreeMap::new() }
     }
 
-    /// Follows the node's catalog until its sender is dropped.
-    pub(super) async fn run(mut self, mut catalog: watch::Receiver<Vec<CatalogEntry>>) {
+    /// Follows the node's catalog until its sender is dropped, and reports why each of its models is absent.
+    pub(super) async fn run(
+        mut self,
+        mut catalog: watch::Receiver<Option<Catalog>>,
+        absences: watch::Sender<Option<Vec<Absence>>>,
+    ) -> Option<()> {
         let (mut held, mut left_out_max) = (self.cache.held(), 0);
         loop {
-            let models = catalog.borrow_and_update().clone();
-            let mut stored = held.borrow_and_update().clone();
-            stored.extend(self.unfinished.iter().map(|(root, (it, _))| (*root, it.file.size)));
-            let plan = CachePlan::new(&models, &stored, self.limits);
-            let left_out = models.len() - plan.wanted.len();
-            if left_out > left_out_max {
-                left_out_max = left_out;
-                let next = "raise --cache-size or the worker's memory to run their jobs here";
-                tracing::warn!(models = left_out, next, "models_do_not_fit");
+            let models = catalog.wait_for(Option::is_some).await.ok()?.as_ref()?.models.clone();
+            let plan = self.make_space(&models).await;
+            if plan.left_out.len() > left_out_max {
+                left_out_max = plan.left_out.len();
+                let limits = BTreeSet::from_iter(plan.left_out.iter().map(|it| it.label()));
+                tracing::warn!(models = left_out_max, ?limits, "models_do_not_fit");
             }
-            for &root in &plan.evicted {
-                self.remove(root).await;
-            }
-            self.failed.retain(|_, retry| !retry.passed());
+            let stored = held.borrow_and_update().clone();
+            let lacking = plan.wanted.iter().filter(|model| !stored.contains_key(&model.root));
+            let lacking =
+                lacking.map(|it| self.failed.get(&it.root).map_or(Absence::Downloading, |it| it.0));
+            absences.send_replace(Some(lacking.chain(plan.left_out.iter().copied()).collect()));
             let due = plan.downloads(|root| {
-                !held.borrow().contains_key(root) && !self.failed.contains_key(root)
+                !stored.contains_key(root) && self.failed.get(root).is_none_or(|it| it.1.passed())
             });
             for &root in &due {
-                if let Err(error) = self.advance(root).await {
-                    tracing::warn!(%root, %error, "model_download_failed");
-                    self.failed.insert(root, Deadline::after(RETRY_INTERVAL));
-                    if matches!(error, DownloadError::Disk(_)) {
-                        self.remove(root).await;
-                    }
+                match self.advance(root).await {
+                    Ok(()) => _ = self.failed.remove(&root),
+                    Err(error) => self.fail(root, error).await,
                 }
             }
             if due.is_empty() {
                 tokio::select! {
-                    changed = catalog.changed() => if changed.is_err() { return },
+                    changed = catalog.changed() => changed.ok()?,
                     _ = held.changed() => {}
-                    () = tokio::time::sleep(RETRY_INTERVAL), if !self.failed.is_empty() => {}
+                    () = tokio::time::sleep(RETRY_INTERVAL) => {}
                 }
             }
         }
+    }
+
+    /// Plans the cache for the space that the disk has now, and deletes what is not part of it.
+    async fn make_space(&mut self, catalog: &[CatalogEntry]) -> CachePlan {
+        let mut stored = self.cache.held().borrow().clone();
+        stored
+            .extend(self.unfinished.iter().map(|(root, it)| (*root, (it.1 * CHUNK_BYTES) as u64)));
+        let free_bytes = self.on_disk(ModelCache::free_bytes).await.ok().flatten();
+        let disk_bytes = free_bytes.unwrap_or(u64::MAX).saturating_add(stored.values().sum());
+        let plan = CachePlan::new(catalog, self.limits, disk_bytes);
+        let wanted = BTreeSet::from_iter(plan.wanted.iter().map(|model| model.root));
+        self.failed.retain(|root, _| wanted.contains(root));
+        stored.retain(|root, _| !wanted.contains(root));
+        for root in stored.into_keys() {
+            self.remove(root).await;
+        }
+        plan
+    }
+
+    async fn fail(&mut self, root: Digest, error: DownloadError) {
+        tracing::warn!(%root, %error, "model_download_failed");
+        let absence = match error {
+            DownloadError::Link(_) => Absence::Downloading,
+            DownloadError::Disk(_) => {
+                self.remove(root).await;
+                Absence::Disk
+            }
+        };
+        self.failed.insert(root, (absence, Deadline::after(RETRY_INTERVAL)));
     }
 
     async fn remove(&mut self, root: Digest) {
@@ -94,8 +122,10 @@ impl Downloads {
         let (manifest, written) = match self.unfinished.get(&root) {
             Some(download) => download.clone(),
             None => {
-                let bytes =
-                    self.link.read(FileId::ModelManifest(root), MANIFEST_BYTES_MAX as u64).await?;
+                let bytes = self
+                    .link
+                    .read(FileId::ModelManifest(root), 0..MANIFEST_BYTES_MAX as u64)
+                    .await?;
                 (Arc::new(manifest_of(root, &bytes).ok_or(LinkError::WrongHash)?), 0)
             }
         };

@@ -1,11 +1,12 @@
 //! Passes tickets, replies and the ends of runs to the workflow, and performs its intents.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
 
+use async_nats::jetstream::AckKind;
 use futures::future::{AbortHandle, Abortable, BoxFuture, abortable};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _, TryFutureExt as _};
@@ -20,14 +21,14 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
 use super::cache::{ModelCache, Models};
-use super::cache_plan::CacheLimits;
+use super::cache_plan::{Absence, CacheLimits};
 use super::downloads::Downloads;
 use super::files::{JobInput, WorkerFiles};
 use super::link::{Link, LinkError};
 use super::metrics::{WorkerMetrics, set};
 use super::session::{NotReady, Session};
 use super::tickets::Tickets;
-use super::workflow::{Fit, Input, Intake, Intent, Return};
+use super::workflow::{Fit, Input, Intake, Intent};
 use crate::access::{Connection, WorkerName};
 use crate::messages::{HEARTBEAT_MS, Welcome};
 
@@ -52,7 +53,7 @@ pub struct WorkerParts {
 /// What the probes of a worker report.
 #[derive(Debug)]
 pub struct Health {
-    /// Why the worker takes no seats, with the remedy.
+    /// Why the worker is not ready, with the remedy.
     pub problem: Option<String>,
     /// The time since the event loop wrote this; `None` before it has started.
     pub age: Option<Stopwatch>,
@@ -80,6 +81,10 @@ pub struct Worker {
     task_ends: mpsc::Receiver<TaskEnd>,
     files: Arc<WorkerFiles>,
     models: watch::Receiver<Models>,
+    /// Why each model that the cache lacks is absent; `None` before the first catalog.
+    absences: watch::Receiver<Option<Vec<Absence>>>,
+    /// The models in use that the executor has been asked to load.
+    preloaded: BTreeSet<ModelKey>,
     tickets: Tickets,
     link: Link,
     /// At most one, so that replies are handled in order.
@@ -101,13 +106,14 @@ impl fmt::Debug for Worker {
 }
 
 impl Worker {
-    /// Starts the slots and the downloads. It does not wait for the broker.
+    /// Starts the slots and the downloads. It needs a Tokio runtime, and does not wait for the broker.
     ///
     /// # Errors
     /// If a thread cannot be started, or the registry has the metrics already.
-    pub async fn start(parts: WorkerParts) -> io::Result<Self> {
+    pub fn start(parts: WorkerParts) -> io::Result<Self> {
         let WorkerParts { connection, engine, registry, .. } = parts;
         let instance = getrandom::u64().map_err(|error| io::Error::other(error.to_string()))?;
+        tracing::info!(process = format!("{instance:016x}"), "worker_connecting");
         let link = Link::new(connection.clone(), &parts.name, instance);
         let (cache, capacity) = (Arc::new(parts.cache), engine.capacity());
         let files = Arc::new(WorkerFiles::new(cache.clone()));
@@ -119,8 +125,11 @@ impl Worker {
             total_bytes: parts.cache_bytes,
             model_bytes: capacity.loaded_bytes_max(),
         };
-        let (catalog, catalogs) = watch::channel(Vec::new());
-        tokio::spawn(Downloads::new(link.clone(), cache.clone(), limits).run(catalogs));
+        let (catalog, catalogs) = watch::channel(None);
+        let (report_absences, absences) = watch::channel(None);
+        tokio::spawn(
+            Downloads::new(link.clone(), cache.clone(), limits).run(catalogs, report_absences),
+        );
         Ok(Self {
             intake: Intake::new(engine.slots(), capacity.memory_bytes),
             executor: Executor::start(&engine, files.clone(), parts.memory, metrics, report)?,
@@ -128,7 +137,9 @@ impl Worker {
             task_ends,
             files,
             models: cache.held(),
-            tickets: Tickets::subscribe(connection).await.map_err(io::Error::other)?,
+            absences,
+            preloaded: BTreeSet::new(),
+            tickets: Tickets::new(connection),
             link,
             heartbeat: FuturesUnordered::new(),
             requests: FuturesUnordered::new(),
@@ -144,7 +155,11 @@ impl Worker {
     pub async fn run(mut self, drain: impl Future<Output = ()>) {
         let (mut drain, mut ticks) = (pin!(drain), interval(TICK));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        while !self.session.is_draining || self.intake.claims().next().is_some() {
+        // A pull that has not expired can still get a ticket, which would then wait for its lease to end.
+        while !self.session.is_draining
+            || self.intake.claims().next().is_some()
+            || self.intake.wake_ms().is_some()
+        {
             let wait_ms = self.intake.wake_ms().map(|due_ms| due_ms.saturating_sub(self.now_ms()));
             tokio::select! {
                 // A claim must be sent before the first heartbeat that names its seat.
@@ -172,12 +187,9 @@ impl Worker {
                     self.session.must_list_models = true;
                     self.tick();
                 }
-                Some(ticket) = self.tickets.next() => {
-                    let input = ticket.map_or_else(Input::Unreadable, |ticket| {
-                        let fit = self.fit(&ticket.order);
-                        Input::Ticket(ticket, fit)
-                    });
-                    self.inputs.push_back(input);
+                Some((ticket, deliveries)) = self.tickets.next() => {
+                    let fit = self.fit(&ticket.order);
+                    self.inputs.push_back(Input::Ticket { ticket, deliveries, fit });
                 }
             }
             self.step();
@@ -191,11 +203,9 @@ impl Worker {
         u64::try_from(self.uptime.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
-    /// Renews the leases at the broker, and the claims at the node.
+    /// Renews the leases at the broker, and sends the node a heartbeat.
     fn tick(&mut self) {
-        for seat in self.intake.seats().values() {
-            self.tickets.renew(seat.lease.clone());
-        }
+        self.tickets.renew_leases();
         if self.heartbeat.is_empty() {
             let seats = self.intake.claims().collect();
             let heartbeat = self.session.heartbeat(seats, &self.models.borrow());
@@ -205,14 +215,18 @@ impl Worker {
     }
 
     fn publish_health(&mut self) {
-        self.session.log();
+        let absences = self.absences.borrow().clone().unwrap_or_default();
+        let shortfall = self.session.shortfall(&self.models.borrow(), &absences);
+        let not_ready = self.session.problem().or(shortfall);
+        self.session.log(not_ready.clone());
         let (connection, metrics) = (&self.link.connection, &self.metrics);
-        let problem = connection.problem().filter(|_| !connection.is_connected());
-        let problem = problem.map(|it| it.to_string());
-        let problem = problem.or_else(|| self.session.problem().map(|it| it.to_string()));
-        set(&metrics.connected, connection.is_connected().into());
+        let problem = connection.problem().map(|it| it.to_string());
+        let problem = problem.or_else(|| not_ready.map(|it| it.to_string()));
         set(&metrics.ready, problem.is_none().into());
-        set(&metrics.models, self.models.borrow().len() as u64);
+        for reason in Absence::ALL {
+            let count = absences.iter().filter(|it| **it == reason).count();
+            set(&metrics.missing_models.with_label_values(&[reason.label()]), count as u64);
+        }
         set(&metrics.model_bytes, self.models.borrow().values().sum());
         if let Some(expiry) = connection.certificate_expiry() {
             set(&metrics.certificate_expiry, expiry);
@@ -233,14 +247,32 @@ impl Worker {
         }
     }
 
-    fn obstacle(&self) -> Option<Return> {
-        if self.session.problem().is_some() || !self.link.connection.is_connected() {
-            Some(Return::NotReady)
-        } else if self.models.borrow().is_empty() {
-            Some(Return::ModelMissing)
-        } else {
-            self.executor.is_short_of_memory().then_some(Return::Busy)
+    /// Loads the models in use one by one. The chain allows a validator time for one load of a model, and
+    /// not for one on each worker.
+    fn warm_up(&mut self) {
+        // Read before the models, so that a download that ends in between is not taken as loaded.
+        let is_fetched =
+            self.absences.borrow().as_ref().is_some_and(|it| !it.contains(&Absence::Downloading));
+        let catalog = self.session.catalog.borrow();
+        let in_use = catalog.as_ref().map_or(&[][..], |it| &it.in_use);
+        self.preloaded.retain(|model| in_use.iter().any(|usage| usage.model == *model));
+        for &usage in in_use {
+            if !self.executor.workflow().is_loading()
+                && self.models.borrow().contains_key(&usage.model.root)
+                && self.preloaded.insert(usage.model)
+            {
+                self.executor.preload(usage);
+            }
         }
+        self.session.is_warm |= is_fetched && !self.executor.workflow().is_loading();
+    }
+
+    fn takes_tickets(&self) -> bool {
+        self.session.problem().is_none()
+            && self.link.connection.is_connected()
+            && !self.models.borrow().is_empty()
+            && (self.session.is_warm || !self.executor.workflow().is_loading())
+            && !self.executor.is_short_of_memory()
     }
 
     fn answered(&mut self, job: JobId, answer: Result<Answer, LinkError>) {
@@ -266,9 +298,11 @@ impl Worker {
     }
 
     fn step(&mut self) {
+        self.warm_up();
         self.inputs.push_back(Input::Wake);
         while let Some(input) = self.inputs.pop_front() {
-            for intent in self.intake.step(self.now_ms(), self.obstacle(), input) {
+            self.intake.is_open = self.takes_tickets();
+            for intent in self.intake.step(self.now_ms(), input) {
                 self.perform(intent);
             }
         }
@@ -293,7 +327,10 @@ impl Worker {
                 };
                 self.progressed(progress);
             }
-            Intent::Deliver { job, end } => {
+            Intent::Deliver { job, mut end } => {
+                if let (Ok(result), Some(input)) = (&mut end, self.files.inputs().get(&job)) {
+                    result.times.download_ms = input.download_ms;
+                }
                 self.metrics.seats.inc();
                 self.request(job, self.link.clone().deliver(job, end).map_ok(|()| Answer::Closed));
             }
@@ -307,10 +344,9 @@ impl Worker {
                 let progress = self.executor.stop(job);
                 self.progressed(progress);
             }
-            Intent::Acknowledge(lease) => self.tickets.acknowledge(lease),
-            Intent::HandBack(lease, reason) => {
-                self.metrics.returned.with_label_values(&[reason.label()]).inc();
-                self.tickets.hand_back(lease, reason.delay_ms());
+            Intent::Acknowledge(job) => self.tickets.release(&job, AckKind::Ack),
+            Intent::HandBack { job, delay_ms } => {
+                self.tickets.release(&job, AckKind::Nak(Some(Duration::from_millis(delay_ms))));
             }
         }
     }

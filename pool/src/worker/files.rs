@@ -10,8 +10,11 @@ use palisade_protocol::manifest::{InputManifest, ModelManifest};
 
 use super::cache::ModelCache;
 
-/// The manifest and the bundle of a job's input.
-pub(super) type JobInput = (InputManifest, Vec<u8>);
+pub(super) struct JobInput {
+    pub(super) manifest: InputManifest,
+    pub(super) bundle: Vec<u8>,
+    pub(super) download_ms: u32,
+}
 
 pub(super) struct WorkerFiles {
     cache: Arc<ModelCache>,
@@ -48,9 +51,9 @@ impl SlotFiles for WorkerFiles {
         self.cache.discard_if_damaged(root)
     }
 
-    fn input(&self, order: &RunOrder) -> Option<JobInput> {
+    fn input(&self, order: &RunOrder) -> Option<(InputManifest, Vec<u8>)> {
         // The bytes are copied without the lock, which the event loop takes too.
         let input = self.inputs().get(&order.job).cloned();
-        input.map(Arc::unwrap_or_clone)
+        input.map(|input| (input.manifest.clone(), input.bundle.clone()))
     }
 }

@@ -1,10 +1,17 @@
 //! A worker's requests to its node. All but heartbeats are retried, so that a seat survives a restart of
 //! the broker or the node.
+//!
+//! Files share the connection with heartbeats and tickets, and many workers may share one link. So a file is
+//! sent one piece at a time, and the pieces shrink until each arrives within a fraction of a second. A slow
+//! link then makes a download take longer, but causes no timeout, and so no byte is sent twice.
 
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use async_nats::Subject;
-use palisade_clock::Deadline;
+use palisade_clock::{Deadline, Stopwatch};
 use palisade_executor::{RunOrder, SeatResult};
 use palisade_protocol::codec::decode_canonical;
 use palisade_protocol::digest::{Digest, JobId, sha256};
@@ -19,8 +26,16 @@ use crate::messages::{
 };
 use crate::subjects;
 
-/// A request without a reply is sent again after this time, which is within a lease.
-const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
+/// A request is lost only if the broker or the node restarts, so a missing reply is more often just slow.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
+/// The same for a request that carries or asks for a piece of a file.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(20);
+/// The time that one piece of a file should take, and so the most by which it delays a ticket.
+const PIECE_TIME: Duration = Duration::from_millis(400);
+const PIECE_BYTES_MIN: u32 = 4 << 10;
+const PIECE_BYTES_MAX: u32 = 256 << 10;
+/// Most outputs fit into this one message.
+const FIRST_UPLOAD_BYTES: u32 = 32 << 10;
 const RETRY_PAUSE_MIN: Duration = Duration::from_millis(10);
 const RETRY_PAUSE_MAX: Duration = Duration::from_millis(500);
 /// Time after which a request is given up.
@@ -29,7 +44,7 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Why a request has not had the reply that it asked for.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub(super) enum LinkError {
-    #[error("the broker is not connected; check --broker, and that the broker runs")]
+    #[error("the broker is not connected; check that it runs, and that this host can reach it")]
     Disconnected,
     #[error(
         "the node does not answer; check that it runs, and that [workers] in its node.toml names this broker"
@@ -69,20 +84,29 @@ pub(super) struct Link {
     pub(super) connection: Connection,
     subject: Subject,
     instance: u64,
+    /// The length of the next read.
+    piece_bytes: Arc<AtomicU32>,
 }
 
 impl Link {
     pub(super) fn new(connection: Connection, name: &WorkerName, instance: u64) -> Self {
-        Self { connection, subject: subjects::request(name.as_str()).into(), instance }
+        let subject = subjects::request(name.as_str()).into();
+        Self { connection, subject, instance, piece_bytes: Arc::new(PIECE_BYTES_MIN.into()) }
     }
 
     async fn ask_once(&self, ask: Ask) -> Result<Reply, LinkError> {
         if !self.connection.is_connected() {
             return Err(LinkError::Disconnected);
         }
-        let request = messages::encode(&Request { instance: self.instance, ask });
-        let reply = self.connection.client().request(self.subject.clone(), request.into());
-        match tokio::time::timeout(REPLY_TIMEOUT, reply).await {
+        let timeout = match &ask {
+            Ask::Read { .. } => TRANSFER_TIMEOUT,
+            Ask::Finish(part) if part.answer.output_bytes > PIECE_BYTES_MIN => TRANSFER_TIMEOUT,
+            _ => REPLY_TIMEOUT,
+        };
+        let payload = messages::encode(&Request { instance: self.instance, ask });
+        let request = async_nats::Request::new().payload(payload.into()).timeout(None);
+        let reply = self.connection.client().send_request(self.subject.clone(), request);
+        match tokio::time::timeout(timeout, reply).await {
             Ok(Ok(reply)) => Ok(messages::decode(&reply.payload)?),
             _ => Err(LinkError::NoAnswer),
         }
@@ -110,6 +134,7 @@ impl Link {
 
     /// Claims a seat. Returns the node's order and the input, which matches it.
     pub(super) async fn claim(self, job: JobId) -> Result<(Box<RunOrder>, JobInput), LinkError> {
+        let watch = Stopwatch::start();
         let (order, inline) = match self.ask(Ask::Claim(job)).await? {
             Reply::Granted { order, input } if order.job == job => (order, input),
             other => return Err(other.into()),
@@ -117,7 +142,9 @@ impl Link {
         let (manifest, bundle) = inline.map(|input| (input.manifest.0, input.bundle.0)).unzip();
         let manifest = match manifest {
             Some(manifest) => manifest,
-            None => self.read(FileId::InputManifest(job), INPUT_MANIFEST_BYTES_MAX as u64).await?,
+            None => {
+                self.read(FileId::InputManifest(job), 0..INPUT_MANIFEST_BYTES_MAX as u64).await?
+            }
         };
         let manifest = decode_canonical::<InputManifest>(&manifest).ok();
         let manifest = manifest.filter(|manifest| manifest.root() == order.spec.input_root());
@@ -134,7 +161,8 @@ impl Link {
                 bundle
             }
         };
-        Ok((order, (manifest, bundle)))
+        let download_ms = u32::try_from(watch.elapsed().as_millis()).unwrap_or(u32::MAX);
+        Ok((order, JobInput { manifest, bundle, download_ms }))
     }
 
     /// Sends the end of a run. Succeeds if the seat needs no more work.
@@ -143,11 +171,12 @@ impl Link {
         job: JobId,
         end: Result<Box<SeatResult>, DeclineReason>,
     ) -> Result<(), LinkError> {
-        let mut offset = 0;
+        let (mut offset, mut length) = (0, FIRST_UPLOAD_BYTES);
         loop {
+            let watch = Stopwatch::start();
             let ask = match &end {
                 Ok(result) => {
-                    Ask::Finish(part_of(job, result, offset).ok_or(LinkError::Unexpected)?)
+                    Ask::Finish(part_of(job, result, offset, length).ok_or(LinkError::Unexpected)?)
                 }
                 Err(reason) => Ask::Decline { job, reason: *reason },
             };
@@ -156,6 +185,7 @@ impl Link {
                 Reply::Continue { offset: next } if next != offset => offset = next,
                 other => return Err(other.into()),
             }
+            length = next_piece_bytes(length, length as usize, watch.elapsed());
         }
     }
 
@@ -167,37 +197,50 @@ impl Link {
         }
     }
 
-    /// Returns a chunk, and the length of its file.
-    async fn chunk(&self, file: FileId, offset: u64) -> Result<(Vec<u8>, u64), LinkError> {
-        match self.ask(Ask::Read { file, offset }).await? {
-            Reply::Chunk { size, bytes } if !bytes.0.is_empty() => Ok((bytes.0, size)),
-            other => Err(other.into()),
-        }
-    }
-
     pub(super) async fn verified_chunk(
         &self,
         file: FileId,
         offset: u64,
         hash: &Digest,
     ) -> Result<Vec<u8>, LinkError> {
-        let (chunk, _) = self.chunk(file, offset).await?;
+        let chunk = self.read(file, offset..offset + CHUNK_BYTES as u64).await?;
         if sha256(&chunk) == *hash { Ok(chunk) } else { Err(LinkError::WrongHash) }
     }
 
-    /// Reads a manifest, and stops after `bytes_max`. The caller verifies it.
-    pub(super) async fn read(&self, file: FileId, bytes_max: u64) -> Result<Vec<u8>, LinkError> {
-        let (mut bytes, size) = self.chunk(file, 0).await?;
-        while (bytes.len() as u64) < size.min(bytes_max) {
-            let (chunk, _) = self.chunk(file, bytes.len() as u64).await?;
-            bytes.extend(chunk);
+    /// Reads a range of a file, or up to the file's end. The caller verifies the bytes.
+    pub(super) async fn read(
+        &self,
+        file: FileId,
+        mut range: Range<u64>,
+    ) -> Result<Vec<u8>, LinkError> {
+        let mut all = Vec::new();
+        while !range.is_empty() {
+            let (length, watch) = (self.piece_bytes.load(Ordering::Relaxed), Stopwatch::start());
+            let (size, Data(piece)) =
+                match self.ask(Ask::Read { file, offset: range.start, length }).await? {
+                    Reply::Chunk { size, bytes } if !bytes.0.is_empty() => (size, bytes),
+                    other => return Err(other.into()),
+                };
+            let next = next_piece_bytes(length, piece.len(), watch.elapsed());
+            self.piece_bytes.store(next, Ordering::Relaxed);
+            range = range.start + piece.len() as u64..range.end.min(size);
+            all.extend(piece);
         }
-        Ok(bytes)
+        Ok(all)
     }
 }
 
-fn part_of(job: JobId, result: &SeatResult, offset: u64) -> Option<ResultPart> {
+/// The length that would have taken [`PIECE_TIME`], but at most twice the last one.
+fn next_piece_bytes(asked: u32, received: usize, elapsed: Duration) -> u32 {
+    let fitting = received as u128 * PIECE_TIME.as_micros() / elapsed.as_micros().max(1);
+    u32::try_from(fitting)
+        .unwrap_or(u32::MAX)
+        .clamp(PIECE_BYTES_MIN, PIECE_BYTES_MAX.min(2 * asked))
+}
+
+fn part_of(job: JobId, result: &SeatResult, offset: u64, length: u32) -> Option<ResultPart> {
     let rest = result.output.get(usize::try_from(offset).ok()?..)?;
-    let output = Data(rest.chunks(CHUNK_BYTES).next().unwrap_or_default().to_vec());
-    Some(ResultPart { job, answer: result.answer, trace: result.trace, offset, output })
+    let output = Data(rest.chunks(length as usize).next().unwrap_or_default().to_vec());
+    let SeatResult { answer, trace, times, .. } = *result;
+    Some(ResultPart { job, answer, trace, times, offset, output })
 }

@@ -1,17 +1,15 @@
 //! The `palisade_worker_*` metrics.
 
-use palisade_metrics::{IntCounter, IntCounterVec, IntGauge, Registry};
+use palisade_metrics::{IntCounter, IntGauge, IntGaugeVec, Registry};
 
-use super::workflow::Return;
+use super::cache_plan::Absence;
 
 /// The metrics of a worker, besides those of its sandbox.
 #[derive(Debug)]
 pub struct WorkerMetrics {
-    pub(super) connected: IntGauge,
     pub(super) ready: IntGauge,
     pub(super) seats: IntCounter,
-    pub(super) returned: IntCounterVec,
-    pub(super) models: IntGauge,
+    pub(super) missing_models: IntGaugeVec,
     pub(super) model_bytes: IntGauge,
     pub(super) certificate_expiry: IntGauge,
 }
@@ -21,25 +19,19 @@ impl WorkerMetrics {
     /// If the metrics are registered already.
     pub fn new(registry: &Registry) -> Result<Self, palisade_metrics::Error> {
         Ok(Self {
-            connected: registry.gauge(
-                "palisade_worker_broker_connected",
-                "1 while the worker is connected to its broker",
-            )?,
             ready: registry.gauge(
                 "palisade_worker_ready",
-                "1 while the node accepts the worker and it is not draining",
+                "1 while the worker has its models and takes seats, as /readyz reports",
             )?,
             seats: registry.counter(
                 "palisade_worker_seats_total",
                 "Seats that the worker has run to their end",
             )?,
-            returned: registry.counters(
-                "palisade_worker_returned_tickets_total",
-                "Tickets that the worker has handed back, by reason",
-                &[("reason", &Return::ALL.map(Return::label))],
+            missing_models: registry.gauges(
+                "palisade_worker_missing_models",
+                "Models that the node has and this worker lacks, by reason",
+                &[("reason", &Absence::ALL.map(Absence::label))],
             )?,
-            models: registry
-                .gauge("palisade_worker_cached_models", "Models on the worker's disk")?,
             model_bytes: registry.gauge(
                 "palisade_worker_cached_model_bytes",
                 "Size of the models on the worker's disk",

@@ -11,13 +11,14 @@ use thiserror::Error;
 use tokio::sync::watch;
 
 use super::cache::Models;
+use super::cache_plan::Absence;
 use super::link::LinkError;
-use crate::messages::{CatalogEntry, Heartbeat, Refusal, Welcome};
+use crate::messages::{Catalog, Heartbeat, Refusal, Welcome};
 
 /// Time between two warnings about a problem that lasts.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Why a worker takes no seats.
+/// Why a worker is not ready.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub(super) enum NotReady {
     #[error("the worker is starting")]
@@ -28,30 +29,43 @@ pub(super) enum NotReady {
     Engine(EngineStatus),
     #[error(transparent)]
     Link(LinkError),
+    #[error(
+        "the node has paused this worker, because others keep finishing its seats first; check its CPU limit, its host's load and its link"
+    )]
+    Paused,
+    #[error("the worker is still downloading or loading its models")]
+    Cold,
+    #[error(
+        "the disk of the cache is full or cannot be written; give it more space, or lower --cache-size to do without some models"
+    )]
+    DiskFull,
+    #[error("none of the node's models fits this worker; raise --cache-size or its memory")]
+    NoModelFits,
 }
 
 pub(super) struct Session {
     engine: Arc<dyn Engine>,
     /// The digest against which the engine checks itself.
     conformance: Digest,
-    catalog: watch::Sender<Vec<CatalogEntry>>,
-    catalog_version: Digest,
+    pub(super) catalog: watch::Sender<Option<Catalog>>,
+    /// It stays so, or each new model would make all workers unready at once.
+    pub(super) is_warm: bool,
     pub(super) must_list_models: bool,
     pub(super) is_draining: bool,
-    /// Why the last heartbeat was not welcomed.
+    /// Why the node gives it no seats, by the reply to the last heartbeat.
     rejection: Option<NotReady>,
     logged: Option<NotReady>,
     next_warning: Deadline,
 }
 
 impl Session {
-    pub(super) fn new(engine: Arc<dyn Engine>, catalog: watch::Sender<Vec<CatalogEntry>>) -> Self {
+    pub(super) fn new(engine: Arc<dyn Engine>, catalog: watch::Sender<Option<Catalog>>) -> Self {
         engine.require(CONFORMANCE_DIGEST);
         Self {
             engine,
             conformance: CONFORMANCE_DIGEST,
             catalog,
-            catalog_version: Digest::ZERO,
+            is_warm: false,
             must_list_models: true,
             is_draining: false,
             rejection: Some(NotReady::Starting),
@@ -68,10 +82,11 @@ impl Session {
             conformance: (status == EngineStatus::Conforming).then_some(self.conformance),
             slots: u16::try_from(slots).unwrap_or(u16::MAX),
             memory_bytes: self.engine.capacity().memory_bytes,
+            is_warm: self.is_warm,
             seats,
             models: std::mem::take(&mut self.must_list_models)
                 .then(|| models.keys().copied().collect()),
-            catalog: self.catalog_version,
+            catalog: self.catalog.borrow().as_ref().map_or(Digest::ZERO, |it| it.version),
         })
     }
 
@@ -79,11 +94,10 @@ impl Session {
     pub(super) fn answered(&mut self, reply: Result<Welcome, LinkError>) -> Vec<JobId> {
         match reply {
             Ok(welcome) => {
-                self.rejection = None;
+                self.rejection = welcome.is_paused.then_some(NotReady::Paused);
                 self.must_list_models |= welcome.wants_models;
-                if let Some(catalog) = welcome.catalog {
-                    self.catalog_version = catalog.version;
-                    self.catalog.send_replace(catalog.models);
+                if welcome.catalog.is_some() {
+                    self.catalog.send_replace(welcome.catalog);
                 }
                 welcome.stop
             }
@@ -99,6 +113,7 @@ impl Session {
         }
     }
 
+    /// Why the worker takes no seats at all.
     pub(super) fn problem(&self) -> Option<NotReady> {
         match self.engine.status() {
             _ if self.is_draining => Some(NotReady::Draining),
@@ -107,14 +122,26 @@ impl Session {
         }
     }
 
+    /// Why the worker could not replace another one. It still takes seats for the models that it has.
+    pub(super) fn shortfall(&self, models: &Models, absences: &[Absence]) -> Option<NotReady> {
+        if absences.contains(&Absence::Disk) {
+            Some(NotReady::DiskFull)
+        } else if !self.is_warm {
+            Some(NotReady::Cold)
+        } else {
+            let is_final = !absences.is_empty() && !absences.contains(&Absence::Downloading);
+            (models.is_empty() && is_final).then_some(NotReady::NoModelFits)
+        }
+    }
+
     /// Logs a change of readiness, and reminds of a problem that lasts.
-    pub(super) fn log(&mut self) {
-        let problem = self.problem();
+    pub(super) fn log(&mut self, problem: Option<NotReady>) {
         if problem == self.logged && (problem.is_none() || !self.next_warning.passed()) {
             return;
         }
         match &problem {
             None => tracing::info!("worker_ready"),
+            Some(NotReady::Cold) => tracing::info!("worker_warming_up"),
             Some(NotReady::Draining) => tracing::info!("worker_draining"),
             // The connection logs the exact cause.
             Some(NotReady::Link(LinkError::Disconnected)) => {}
@@ -148,7 +175,9 @@ mod tests {
     #[test]
     fn models_are_listed_until_the_node_has_them() {
         let mut session = session();
-        let welcome = |wants_models| Ok(Welcome { stop: Vec::new(), wants_models, catalog: None });
+        let welcome = |wants_models| {
+            Ok(Welcome { stop: Vec::new(), wants_models, is_paused: false, catalog: None })
+        };
         let replies = [Err(LinkError::NoAnswer), welcome(false), welcome(true), welcome(false)];
         let listed = replies.map(|reply| {
             let heartbeat = session.heartbeat(Vec::new(), &Models::new()).unwrap();

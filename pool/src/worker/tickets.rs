@@ -1,55 +1,90 @@
-//! Pulls and acknowledges tickets with JetStream's plain messages. The client library's consumers would
-//! prefetch tickets, and need permissions that a worker does not have.
+//! Pulls tickets from JetStream's consumers, and holds their leases.
 //!
-//! Any of these messages may be lost: a pull is made again, and so is a delivery.
+//! Each pull is a batch of one, because a continuous consumer would fetch tickets that this worker cannot
+//! start yet. Any message may be lost: a pull is made again, and so is a delivery.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use async_nats::{Message, SubscribeError};
-use futures::stream::{BoxStream, SelectAll};
+use async_nats::jetstream::consumer::PullConsumer;
+use async_nats::jetstream::{self, AckKind, Context, Message};
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
+use palisade_protocol::digest::JobId;
 use palisade_protocol::params::Lane;
+use tokio::sync::OnceCell;
 
-use super::workflow::{Delivery, Lease, PULL_EXPIRY_MS};
+use super::workflow::PULL_EXPIRY_MS;
 use crate::access::Connection;
-use crate::messages::{self, Ticket};
+use crate::messages::{self, Purpose, Ticket};
 use crate::subjects;
 
-const NANOSECONDS_PER_MS: u64 = 1_000_000;
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) struct Tickets {
     connection: Connection,
-    inbox: String,
-    pulled: SelectAll<BoxStream<'static, (Lane, Message)>>,
+    context: Context,
+    /// Looked up by the first pull of each lane, because the node may not have created them yet.
+    consumers: BTreeMap<Lane, Arc<OnceCell<PullConsumer>>>,
+    pulls: FuturesUnordered<BoxFuture<'static, Result<Option<Message>, async_nats::Error>>>,
+    /// The unacknowledged tickets, each with the number of the connection on which it has arrived.
+    leases: BTreeMap<JobId, (Message, u64)>,
 }
 
 impl Tickets {
-    pub(super) async fn subscribe(connection: Connection) -> Result<Self, SubscribeError> {
-        let (inbox, mut pulled) = (connection.client().new_inbox(), SelectAll::new());
-        for &lane in Lane::ALL {
-            let messages =
-                connection.client().subscribe(format!("{inbox}.{}", lane.name())).await?;
-            pulled.push(messages.map(move |message| (lane, message)).boxed());
+    pub(super) fn new(connection: Connection) -> Self {
+        Self {
+            context: jetstream::new(connection.client().clone()),
+            connection,
+            consumers: BTreeMap::new(),
+            pulls: FuturesUnordered::new(),
+            leases: BTreeMap::new(),
         }
-        Ok(Self { connection, inbox, pulled })
     }
 
-    /// Waits for a ticket. The error is the lane of one that cannot be read. Cancelling loses nothing.
-    pub(super) async fn next(&mut self) -> Option<Result<Delivery, Lane>> {
+    pub(super) fn pull(&mut self, lane: Lane) {
+        let context = self.context.clone();
+        let consumer = self.consumers.entry(lane).or_default().clone();
+        self.pulls.push(Box::pin(async move {
+            let look_up = || context.get_consumer_from_stream(lane.name(), subjects::STREAM);
+            let batch = consumer.get_or_try_init(look_up).await?.batch().max_messages(1);
+            let mut batch = batch.expires(Duration::from_millis(PULL_EXPIRY_MS)).messages().await?;
+            batch.next().await.transpose()
+        }));
+    }
+
+    /// Waits for a ticket, and returns it with the number of its deliveries. `None` when all pulls have
+    /// ended. Cancelling loses nothing.
+    pub(super) async fn next(&mut self) -> Option<(Ticket, i64)> {
         loop {
-            let (lane, message) = self.pulled.next().await?;
-            // Messages without a reply address only say that a pull has expired or failed.
-            let subject = message.reply.as_deref().unwrap_or_default().to_owned();
-            let Some(count) = delivery_count(&subject) else { continue };
-            let lease = Lease { subject, connection: self.connection_number() };
-            let Ok(Ticket { order, .. }) = messages::decode(&message.payload) else {
-                // The node publishes a ticket again if its seat is still open.
-                self.acknowledge(lease);
-                return Some(Err(lane));
-            };
-            return Some(Ok(Delivery { lane, order: Box::new(order), lease, count }));
+            let pulled = self.pulls.next().await?;
+            let pulled = pulled.inspect_err(|error| tracing::debug!(%error, "pull_failed"));
+            let Ok(Some(message)) = pulled else { continue };
+            let deliveries = message.info().map_or(i64::MAX, |info| info.delivered);
+            let ticket = messages::decode::<Ticket>(&message.payload);
+            match &ticket {
+                Ok(Ticket { order, purpose: Purpose::Seat }) => {
+                    self.leases.insert(order.job, (message, self.connection_number()));
+                }
+                _ => self.answer(&(message, self.connection_number()), AckKind::Ack),
+            }
+            if let Ok(ticket) = ticket {
+                return Some((ticket, deliveries));
+            }
+        }
+    }
+
+    pub(super) fn renew_leases(&self) {
+        self.leases.values().for_each(|lease| self.answer(lease, AckKind::Progress));
+    }
+
+    /// Ends the lease on a job's ticket, if this worker has it.
+    pub(super) fn release(&mut self, job: &JobId, answer: AckKind) {
+        if let Some(lease) = self.leases.remove(job) {
+            self.answer(&lease, answer);
         }
     }
 
@@ -57,48 +92,18 @@ impl Tickets {
         self.connection.client().statistics().connects.load(Ordering::Relaxed)
     }
 
-    pub(super) fn pull(&self, lane: Lane) {
-        let request = format!(r#"{{"batch":1,"expires":{}}}"#, PULL_EXPIRY_MS * NANOSECONDS_PER_MS);
-        let inbox = format!("{}.{}", self.inbox, lane.name());
-        let client = self.connection.client();
-        self.send(client.publish_with_reply(subjects::pull(lane), inbox, request.into()));
-    }
-
-    pub(super) fn renew(&self, lease: Lease) {
-        self.answer(lease, "+WPI".to_owned());
-    }
-
-    pub(super) fn acknowledge(&self, lease: Lease) {
-        self.answer(lease, "+ACK".to_owned());
-    }
-
-    pub(super) fn hand_back(&self, lease: Lease, delay_ms: u64) {
-        self.answer(lease, format!(r#"-NAK {{"delay":{}}}"#, delay_ms * NANOSECONDS_PER_MS));
-    }
-
-    /// A broker that has restarted numbers its tickets anew, so an older lease would name another one.
-    fn answer(&self, lease: Lease, message: String) {
-        if lease.connection == self.connection_number() {
-            self.send(self.connection.client().publish(lease.subject, message.into()));
-        }
-    }
-
-    /// Drops the message if the client's queue is full, so that the event loop never waits for the broker.
-    fn send(&self, publish: impl Future) {
-        if self.connection.is_connected() {
+    /// Drops the answer if the client's queue is full, so that the event loop never waits for the broker.
+    fn answer(&self, (message, connection): &(Message, u64), answer: AckKind) {
+        // A broker that has restarted numbers its tickets anew, so an older lease would name another one.
+        if self.connection.is_connected() && *connection == self.connection_number() {
             // Tokio would otherwise make a busy task yield although the queue has space.
-            drop(tokio::task::unconstrained(publish).now_or_never());
+            drop(tokio::task::unconstrained(message.ack_with(answer)).now_or_never());
         }
     }
 
     /// Ends the pulls, and waits a moment until the last acknowledgements are written.
     pub(super) async fn close(self) {
-        drop(self.pulled);
+        drop(self.pulls);
         drop(tokio::time::timeout(FLUSH_TIMEOUT, self.connection.client().flush()).await);
     }
-}
-
-/// Reads the subject `$JS.ACK.<stream>.<consumer>.<count>.…`.
-fn delivery_count(lease: &str) -> Option<u64> {
-    lease.strip_prefix("$JS.ACK.")?.split('.').nth(2)?.parse().ok()
 }

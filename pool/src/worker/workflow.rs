@@ -12,12 +12,8 @@
 //! A pull expires after two seconds and is then made again. That also recovers from a restart of the
 //! broker and from the loss of its stream.
 //!
-//! **Small results.** A result that fits into one message is sent together with the acknowledgement of its
-//! ticket and the next pull. That saves a round trip. The worker keeps the claim and retries until the node
-//! has the result. If it gives up or dies, the node publishes the ticket again.
-//!
-//! **Trials.** A ticket in the short lane for a job of another lane asks for a trial. It is never handed
-//! back, because the job also has a ticket in its own lane.
+//! **Small results.** A result of at most one chunk frees its slot at once, so that the next pull does
+//! not wait for the node's reply.
 #![cfg_attr(
     not(test),
     deny(
@@ -41,97 +37,45 @@ use palisade_protocol::job::DeclineReason;
 use palisade_protocol::manifest::CHUNK_BYTES;
 use palisade_protocol::params::Lane;
 
-use crate::messages::EXTRA_CLAIMS;
+use crate::messages::{Purpose, Ticket};
 
 pub(super) const PULL_EXPIRY_MS: u64 = 2_000;
 /// A worker that cannot take a ticket pauses its pulls in that lane, so that it does not keep all
 /// tickets from the workers that can.
 const PULL_PAUSE_MS: u64 = 50;
+/// The broker delivers a ticket again this long after a worker had no capacity for it.
+pub(super) const BUSY_DELAY_MS: u64 = 20;
+/// The same after the node has refused it, for example because the worker lacks the model. The longer delay
+/// lets this worker reach the tickets behind it.
+pub(super) const REFUSED_DELAY_MS: u64 = 250;
 /// A ticket is left to a worker that has loaded its model for this many deliveries.
-const AFFINITY_DELIVERIES_MAX: u64 = 8;
+const AFFINITY_DELIVERIES_MAX: i64 = 8;
+/// Seats that a worker may hold besides one for each slot: a large job, or results on their way.
+pub(super) const EXTRA_CLAIMS: usize = 2;
 /// The inputs of all seats may take this part of the memory, unless there is only one seat.
 const INPUT_MEMORY_DIVISOR: u64 = 8;
-
-/// Why a ticket is handed back.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Return {
-    ModelMissing,
-    /// Its model would push another one out of memory.
-    Affinity,
-    /// The slot or the memory was taken after the pull.
-    Busy,
-    /// The worker drains, or the node does not welcome it.
-    NotReady,
-    /// The node has not granted the seat, or has not taken the end of its run as final.
-    Node,
-}
-
-impl Return {
-    pub(super) const ALL: [Self; 5] =
-        [Self::ModelMissing, Self::Affinity, Self::Busy, Self::NotReady, Self::Node];
-
-    pub(super) const fn label(self) -> &'static str {
-        match self {
-            Self::ModelMissing => "model_missing",
-            Self::Affinity => "affinity",
-            Self::Busy => "busy",
-            Self::NotReady => "not_ready",
-            Self::Node => "node",
-        }
-    }
-
-    /// Time until the broker delivers the ticket again. A long one lets this worker reach the tickets
-    /// behind it.
-    pub(super) const fn delay_ms(self) -> u64 {
-        match self {
-            Self::Affinity | Self::Busy | Self::NotReady => 20,
-            Self::ModelMissing | Self::Node => 250,
-        }
-    }
-}
 
 /// What the worker's cache and executor say about a ticket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fit {
     Fits,
+    /// The node will refuse the claim. It is asked all the same, because the seat may be closed.
     ModelMissing,
     EvictsModel,
     /// A stopped run of the same job has not ended yet.
     StillRunning,
 }
 
-/// Names a delivery when it is renewed, acknowledged or handed back.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Lease {
-    pub(super) subject: String,
-    /// The number of the connection on which it has arrived.
-    pub(super) connection: u64,
-}
-
-/// A ticket as the broker has delivered it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Delivery {
-    /// The lane from which it was pulled.
-    pub(super) lane: Lane,
-    pub(super) order: Box<RunOrder>,
-    pub(super) lease: Lease,
-    /// How often it has been delivered, including this time.
-    pub(super) count: u64,
-}
-
-impl Delivery {
-    fn attempt(&self) -> Attempt {
-        if self.lane == self.order.lane { Attempt::Full } else { Attempt::Trial }
-    }
-}
-
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Input {
-    /// Time has passed, or the obstacle has changed.
+    /// Time has passed, or [`Intake::is_open`] has changed.
     Wake,
-    Ticket(Delivery, Fit),
-    /// A pull has given something that is not a ticket of this release.
-    Unreadable(Lane),
+    /// `deliveries` includes this one.
+    Ticket {
+        ticket: Ticket,
+        deliveries: i64,
+        fit: Fit,
+    },
     /// The node has granted a seat, and its input is here.
     Granted(Box<RunOrder>),
     RunEnded {
@@ -157,17 +101,22 @@ pub(super) enum Intent {
     GiveBack(JobId),
     /// Stop the run and the requests of a seat.
     Forget(JobId),
-    Acknowledge(Lease),
-    HandBack(Lease, Return),
+    Acknowledge(JobId),
+    HandBack {
+        job: JobId,
+        delay_ms: u64,
+    },
 }
 
 /// The seats and pulls of one worker. Times are milliseconds of a monotonic clock.
 #[derive(Debug)]
 pub(super) struct Intake {
+    /// Whether the worker takes new tickets.
+    pub(super) is_open: bool,
     slots: usize,
     input_bytes_max: u64,
-    /// The seats that occupy a slot, and whose tickets are leased.
-    seats: BTreeMap<JobId, Delivery>,
+    /// The seats that occupy a slot.
+    seats: BTreeMap<JobId, Ticket>,
     /// The seats whose small results are on their way to the node.
     finished: BTreeSet<JobId>,
     /// When the pull or the pause of each lane ends.
@@ -178,6 +127,7 @@ pub(super) struct Intake {
 impl Intake {
     pub(super) const fn new(slots: usize, memory_bytes: u64) -> Self {
         Self {
+            is_open: false,
             slots,
             input_bytes_max: memory_bytes.div_ceil(INPUT_MEMORY_DIVISOR),
             seats: BTreeMap::new(),
@@ -187,7 +137,7 @@ impl Intake {
         }
     }
 
-    pub(super) const fn seats(&self) -> &BTreeMap<JobId, Delivery> {
+    pub(super) const fn seats(&self) -> &BTreeMap<JobId, Ticket> {
         &self.seats
     }
 
@@ -201,42 +151,29 @@ impl Intake {
         self.next_pull_ms.values().min().copied()
     }
 
-    /// Processes an input and returns the intents to perform, in order. `obstacle` is the reason why the
-    /// worker can take no ticket at all.
-    pub(super) fn step(
-        &mut self,
-        now_ms: u64,
-        obstacle: Option<Return>,
-        input: Input,
-    ) -> Vec<Intent> {
+    /// Processes an input and returns the intents to perform, in order.
+    pub(super) fn step(&mut self, now_ms: u64, input: Input) -> Vec<Intent> {
         match input {
             Input::Wake => {}
-            Input::Ticket(ticket, fit) => self.offered(now_ms, obstacle, ticket, fit),
-            Input::Unreadable(lane) => self.pause(now_ms, lane),
+            Input::Ticket { ticket, deliveries, fit } => {
+                self.offered(now_ms, ticket, deliveries, fit)
+            }
             Input::Granted(order) => {
-                let attempt = self.seats.get(&order.job).map(Delivery::attempt);
+                let attempt = self.seats.get(&order.job).map(attempt_of);
                 self.intents.extend(attempt.map(|attempt| Intent::Run(order, attempt)));
             }
             Input::RunEnded { job, end } => self.run_ended(job, end),
-            Input::Closed(job) | Input::Lost(job) if self.finished.contains(&job) => {
-                self.finished.remove(&job);
-                self.intents.push(Intent::Forget(job));
-            }
-            Input::Closed(job) => {
-                if let Some(ticket) = self.seats.remove(&job) {
-                    self.intents.extend([Intent::Forget(job), Intent::Acknowledge(ticket.lease)]);
-                }
-            }
+            Input::Closed(job) => self.forget(job, Intent::Acknowledge(job)),
             Input::Lost(job) => {
-                if let Some(ticket) = self.seats.remove(&job) {
-                    self.intents.push(Intent::Forget(job));
-                    self.hand_back(now_ms, ticket, Return::Node);
+                if let Some(ticket) = self.seats.get(&job) {
+                    self.pause(now_ms, ticket.lane());
                 }
+                self.forget(job, Intent::HandBack { job, delay_ms: REFUSED_DELAY_MS });
             }
         }
         self.next_pull_ms.retain(|_, due_ms| now_ms < *due_ms);
         for &lane in Lane::ALL {
-            if obstacle.is_none()
+            if self.is_open
                 && self.has_free_slot(lane)
                 && self.may_claim()
                 && !self.next_pull_ms.contains_key(&lane)
@@ -249,76 +186,77 @@ impl Intake {
     }
 
     fn run_ended(&mut self, job: JobId, end: Result<Box<SeatResult>, DeclineReason>) {
-        let Some(attempt) = self.seats.get(&job).map(Delivery::attempt) else { return };
+        let Some(attempt) = self.seats.get(&job).map(attempt_of) else { return };
         // A trial has not had the job's time, so it must not blame the client.
         if attempt == Attempt::Trial && end.is_err() {
             return self.intents.push(Intent::GiveBack(job));
         }
         let is_small = end.as_ref().is_ok_and(|result| result.output.len() <= CHUNK_BYTES);
         self.intents.push(Intent::Deliver { job, end });
-        if is_small && let Some(ticket) = self.seats.remove(&job) {
+        if is_small {
+            self.seats.remove(&job);
             self.finished.insert(job);
-            self.intents.push(Intent::Acknowledge(ticket.lease));
         }
     }
 
-    fn offered(&mut self, now_ms: u64, obstacle: Option<Return>, ticket: Delivery, fit: Fit) {
+    fn forget(&mut self, job: JobId, release: Intent) {
+        if self.seats.remove(&job).is_some() || self.finished.remove(&job) {
+            self.intents.extend([Intent::Forget(job), release]);
+        }
+    }
+
+    fn offered(&mut self, now_ms: u64, ticket: Ticket, deliveries: i64, fit: Fit) {
         let job = ticket.order.job;
-        self.next_pull_ms.remove(&ticket.lane);
-        if let Some(seat) = self.seats.get_mut(&job).filter(|seat| seat.lane == ticket.lane) {
-            // The lease has run out, or the broker has restarted. The run continues.
-            *seat = ticket;
-        } else if self.finished.contains(&job) {
-            self.intents.push(Intent::Acknowledge(ticket.lease));
-        } else if let Some(reason) = obstacle.or_else(|| self.objection(&ticket, fit)) {
-            self.hand_back(now_ms, ticket, reason);
-        } else {
+        self.next_pull_ms.remove(&ticket.lane());
+        // The lease has run out, the broker has restarted, or this is a backup. The run continues.
+        if self.finished.contains(&job)
+            || self.seats.get(&job).map(attempt_of) == Some(Attempt::Full)
+        {
+            return;
+        }
+        let may_evict = match ticket.purpose {
+            Purpose::Seat => deliveries > AFFINITY_DELIVERIES_MAX,
+            Purpose::Trial => false,
+            Purpose::Backup(_) => true,
+        };
+        let can_start = self.is_open && fit != Fit::StillRunning && self.has_capacity(&ticket);
+        if can_start && (fit != Fit::EvictsModel || may_evict) {
+            if fit == Fit::ModelMissing {
+                self.pause(now_ms, ticket.lane());
+            }
             self.seats.insert(job, ticket);
             self.intents.push(Intent::Claim(job));
+        } else if ticket.purpose == Purpose::Seat {
+            if !can_start {
+                self.pause(now_ms, ticket.lane());
+            }
+            self.intents.push(Intent::HandBack { job, delay_ms: BUSY_DELAY_MS });
         }
     }
 
-    fn objection(&self, ticket: &Delivery, fit: Fit) -> Option<Return> {
-        let is_trial = ticket.attempt() == Attempt::Trial;
+    fn has_capacity(&self, ticket: &Ticket) -> bool {
         let inputs = self.seats.values().chain([ticket]).map(|it| it.order.spec.input.file_bytes);
         let has_memory =
             self.seats.is_empty() || inputs.fold(0, u64::saturating_add) <= self.input_bytes_max;
+        let is_small = ticket.order.spec.file_bytes() <= SMALL_BYTES_MAX;
         // The pulls of two lanes can count on the same slot. One job then waits, but only for short ones.
-        let has_place = self.held(ticket.lane) < self.slots_of(ticket.lane)
+        has_memory
+            && self.held(ticket.lane()) < self.slots_of(ticket.lane())
             && self.may_claim()
-            && !self.seats.contains_key(&ticket.order.job);
-        let may_run = !is_trial || ticket.order.spec.file_bytes() <= SMALL_BYTES_MAX;
-        match fit {
-            Fit::ModelMissing => Some(Return::ModelMissing),
-            Fit::EvictsModel if is_trial || ticket.count <= AFFINITY_DELIVERIES_MAX => {
-                Some(Return::Affinity)
-            }
-            Fit::Fits | Fit::EvictsModel if has_memory && has_place && may_run => None,
-            _ => Some(Return::Busy),
-        }
-    }
-
-    fn hand_back(&mut self, now_ms: u64, ticket: Delivery, reason: Return) {
-        if ticket.attempt() == Attempt::Trial {
-            return self.intents.push(Intent::Acknowledge(ticket.lease));
-        }
-        // The next ticket may be for a loaded model, and affinity is bounded for each ticket.
-        if reason != Return::Affinity && !self.next_pull_ms.contains_key(&ticket.lane) {
-            self.pause(now_ms, ticket.lane);
-        }
-        self.intents.push(Intent::HandBack(ticket.lease, reason));
+            && !self.seats.contains_key(&ticket.order.job)
+            && (ticket.purpose != Purpose::Trial || is_small)
     }
 
     fn pause(&mut self, now_ms: u64, lane: Lane) {
-        self.next_pull_ms.insert(lane, now_ms.saturating_add(PULL_PAUSE_MS));
+        self.next_pull_ms.entry(lane).or_insert(now_ms.saturating_add(PULL_PAUSE_MS));
     }
 
     fn may_claim(&self) -> bool {
-        self.claims().count() < self.slots.saturating_add(EXTRA_CLAIMS.into())
+        self.claims().count() < self.slots.saturating_add(EXTRA_CLAIMS)
     }
 
     fn held(&self, lane: Lane) -> usize {
-        self.seats.values().filter(|seat| seat.lane == lane).count()
+        self.seats.values().filter(|seat| seat.lane() == lane).count()
     }
 
     const fn slots_of(&self, lane: Lane) -> usize {
@@ -334,4 +272,8 @@ impl Intake {
         let busy = self.held(Lane::Short).saturating_add(self.held(Lane::Long));
         self.held(lane) == 0 || self.held(lane) < self.slots_of(lane) && busy < self.slots
     }
+}
+
+fn attempt_of(ticket: &Ticket) -> Attempt {
+    if ticket.purpose == Purpose::Trial { Attempt::Trial } else { Attempt::Full }
 }

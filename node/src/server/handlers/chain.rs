@@ -13,7 +13,6 @@ use palisade_ledger::State;
 use palisade_protocol::history::Checkpoint;
 use palisade_protocol::units::Amount;
 
-use super::pool::api_pool;
 use super::validators::state_detail;
 use crate::history::state_proof;
 use crate::server::api_state::ApiState;
@@ -57,7 +56,7 @@ pub(crate) fn status(shared: &Arc<ApiState>, request: &ApiRequest) -> Result<Sta
             tier: shared.host.tier.clone(),
             open: shared.host.sandbox_error.is_none(),
         },
-        pool: pool.map(|pool| api_pool(pool.status())),
+        pool: pool.map(|pool| pool.status()),
         byzantine: shared.node.byzantine_profile().map(str::to_owned),
         quiet: shared.is_draining(),
         drained: shared.is_drained(),

@@ -21,7 +21,6 @@ pub(super) mod members;
 pub(super) mod models;
 pub(super) mod network;
 pub(super) mod pages;
-mod pool;
 pub(super) mod registry;
 pub(super) mod sandbox;
 pub(super) mod search;

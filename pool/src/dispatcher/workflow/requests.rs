@@ -1,10 +1,12 @@
 //! Answers the requests of workers. A retry has no further effect.
 
-use palisade_protocol::digest::JobId;
+use palisade_executor::SeatOutcome;
+use palisade_protocol::digest::{Digest, JobId};
 use palisade_protocol::job::{Blame, DeclineReason};
 
 use super::results::Progress;
-use super::{Dispatch, Intent, Read, WorkerId, count};
+use super::seat::Claim;
+use super::{Dispatch, Intent, RUNS_MAX, Read, WorkerId};
 use crate::messages::{
     Ask, FileId, Heartbeat, MODELS_MAX, Refusal, Reply, ResultPart, SLOTS_MAX, Welcome,
 };
@@ -13,17 +15,14 @@ impl Dispatch {
     pub(super) fn answer(&mut self, worker: &WorkerId, ask: Ask) -> Result<Intent, Refusal> {
         let reply = match ask {
             Ask::Heartbeat(heartbeat) => self.heartbeat(worker, heartbeat)?,
-            Ask::Claim(job) => self.claim(worker, job)?,
+            Ask::Claim(job) => self.claim(worker, job),
             // The node may have restarted, and will know the worker after its next heartbeat.
             _ if !self.roster.workers.contains_key(worker) => Reply::Busy,
-            Ask::Read { file, offset } => return self.read(worker, file, offset),
-            Ask::Finish(part) => {
-                let is_small = count(part.output.0.len()) == u64::from(part.answer.output_bytes);
-                match self.finish(worker, part)? {
-                    Reply::Closed if is_small => return Ok(Intent::Confirm),
-                    reply => reply,
-                }
-            }
+            Ask::Read { file, offset, length } => match self.root_of(worker, file)? {
+                Some(root) => return Ok(Intent::Read(Read { file, root, offset, length })),
+                None => Reply::Missing,
+            },
+            Ask::Finish(part) => self.finish(worker, part)?,
             Ask::Decline { job, reason } => self.decline(worker, job, reason),
             Ask::GiveBack(job) => self.give_back(worker, job),
         };
@@ -40,101 +39,73 @@ impl Dispatch {
         {
             return Err(Refusal::Malformed);
         }
-        let wants_models = !self.roster.heard(worker, &heartbeat, self.now)?.has_listed_models();
-        let mut stop = heartbeat.seats;
-        stop.retain(|job| !self.renew(worker, *job) && !self.may_reopen(*job));
+        // A node that has restarted takes over the runs that its workers have continued.
+        if !self.roster.workers.contains_key(worker) {
+            for &job in &heartbeat.seats {
+                if self.seats.get(&job).is_some_and(|seat| seat.claims.is_empty()) {
+                    self.add_claim(worker, job);
+                }
+            }
+        }
+        let (seats, stop) = heartbeat.seats.iter().partition(|job| self.holds(worker, **job));
         let catalog = self.models.catalog_after(heartbeat.catalog);
-        Ok(Reply::Welcome(Welcome { stop, wants_models, catalog }))
+        let known = self.roster.heard(worker, Heartbeat { seats, ..heartbeat }, self.now)?;
+        let (wants_models, is_paused) = (!known.has_listed_models(), known.is_paused);
+        Ok(Reply::Welcome(Welcome { stop, wants_models, is_paused, catalog }))
     }
 
-    /// Whether the jobs actor may yet order this seat, which a worker has from before the node's restart.
-    fn may_reopen(&self, job: JobId) -> bool {
-        self.is_adopting() && !self.seats.contains_key(&job) && !self.closed.contains(&job)
+    fn holds(&self, worker: &WorkerId, job: JobId) -> bool {
+        let claim = self.seats.get(&job).and_then(|seat| seat.claim_of(worker));
+        claim.is_some_and(|claim| !claim.has_failed)
     }
 
-    /// Extends a worker's claim, or adopts its run after a restart. Returns whether it has a claim.
-    fn renew(&mut self, id: &WorkerId, job: JobId) -> bool {
-        let (Some(seat), Some(worker)) =
-            (self.seats.get_mut(&job), self.roster.workers.get_mut(id))
-        else {
-            return false;
-        };
-        let Some(claim) = seat.claims.get_mut(id) else {
-            return self.is_adopting() && self.add_claim(id, job) == Ok(true);
-        };
-        let is_renewed = !claim.has_failed && worker.try_hold(job);
-        if is_renewed {
-            claim.renewed_at = self.now;
-        }
-        is_renewed
-    }
-
-    /// Returns whether the seat was free for this worker.
-    fn add_claim(&mut self, id: &WorkerId, job: JobId) -> Result<bool, Refusal> {
-        let (Some(seat), Some(worker)) =
-            (self.seats.get_mut(&job), self.roster.workers.get_mut(id))
-        else {
-            return Ok(false);
-        };
-        if seat.is_held(self.now) || !seat.has_claims_left() {
-            return Ok(false);
-        }
-        if !worker.try_hold(job) {
-            return Err(Refusal::TooManyClaims);
-        }
+    fn add_claim(&mut self, worker: &WorkerId, job: JobId) {
+        let Some(seat) = self.seats.get_mut(&job) else { return };
         self.redeliveries = self.redeliveries.saturating_add((!seat.claims.is_empty()).into());
-        seat.add_claim(id.clone(), self.now);
-        self.withdraw(job);
+        let (worker, had_time) = (worker.clone(), !seat.is_urgent);
+        seat.claims.push(Claim { worker, had_time, has_failed: false });
         self.intents.push(Intent::Started(job));
-        Ok(true)
     }
 
-    fn claim(&mut self, worker: &WorkerId, job: JobId) -> Result<Reply, Refusal> {
-        let Some(seat) = self.seats.get(&job) else { return Ok(Reply::Closed) };
+    /// The broker has decided who gets the ticket, so an earlier claim is no reason to refuse.
+    fn claim(&mut self, worker: &WorkerId, job: JobId) -> Reply {
+        let Some(seat) = self.seats.get(&job) else { return Reply::Closed };
         let order = seat.order.clone();
-        let is_granted = if seat.claims.contains_key(worker) {
-            self.renew(worker, job)
-        } else {
-            self.roster.workers.get(worker).is_some_and(|it| it.can_run(&seat.model))
-                && self.add_claim(worker, job)?
-        };
-        Ok(if is_granted { Reply::Granted { order, input: None } } else { Reply::HandBack })
+        if !self.holds(worker, job) {
+            let is_free = seat.has_claims_left() && self.roster.runs_of(seat, self.now) < RUNS_MAX;
+            if !is_free || !self.roster.can_run(worker, seat) {
+                return Reply::HandBack;
+            }
+            self.add_claim(worker, job);
+        }
+        self.roster.hold(worker, job);
+        Reply::Granted { order, input: None }
     }
 
-    fn read(&mut self, worker: &WorkerId, file: FileId, offset: u64) -> Result<Intent, Refusal> {
-        let root = match file {
+    /// The root of a file, if the node has it.
+    fn root_of(&self, worker: &WorkerId, file: FileId) -> Result<Option<Digest>, Refusal> {
+        match file {
             FileId::Model(root) | FileId::ModelManifest(root) => {
-                self.models.is_stored(&root).then_some(root)
+                Ok(self.models.is_stored(&root).then_some(root))
             }
-            FileId::Input(job) | FileId::InputManifest(job) => {
-                if self.may_reopen(job) {
-                    return Ok(Intent::Reply(Reply::Busy));
-                }
-                let root = self.seats.get(&job).map(|seat| seat.order.spec.input_root());
-                if root.is_some() && !self.renew(worker, job) {
-                    return Err(Refusal::NotHolder);
-                }
-                root
-            }
-        };
-        Ok(root.map_or(Intent::Reply(Reply::Missing), |root| {
-            Intent::Read(Read { file, root, offset })
-        }))
+            FileId::Input(job) | FileId::InputManifest(job) => match self.seats.get(&job) {
+                Some(_) if !self.holds(worker, job) => Err(Refusal::NotHolder),
+                seat => Ok(seat.map(|seat| seat.order.spec.input_root())),
+            },
+        }
     }
 
     fn finish(&mut self, worker: &WorkerId, part: ResultPart) -> Result<Reply, Refusal> {
         let job = part.job;
-        let has_claim = self.renew(worker, job);
-        let Some(seat) = self.seats.get(&job) else {
-            return Ok(if self.may_reopen(job) { Reply::Busy } else { Reply::Closed });
-        };
-        if !has_claim {
+        let Some(seat) = self.seats.get(&job) else { return Ok(Reply::Closed) };
+        if !self.holds(worker, job) {
             return Err(Refusal::NotHolder);
         }
         match self.uploads.add(worker, part, &seat.order.spec, self.now) {
             Progress::Incomplete(reply) => Ok(reply),
             Progress::Complete(result) => {
                 self.attribution.note(worker, job, self.now);
+                self.overtake(worker, job);
                 self.end(job, Ok(result));
                 Ok(Reply::Closed)
             }
@@ -145,8 +116,24 @@ impl Dispatch {
         }
     }
 
+    /// Records a miss for those who got the seat before its winner. The result shows that the job was not
+    /// at fault.
+    fn overtake(&mut self, winner: &WorkerId, job: JobId) {
+        let Some(seat) = self.seats.get_mut(&job) else { return };
+        for claim in seat.claims.iter_mut().take_while(|claim| claim.worker != *winner) {
+            let was_slow = seat.is_urgent && claim.had_time && !claim.has_failed;
+            if let Some(worker) = self.roster.workers.get_mut(&claim.worker)
+                && (was_slow || claim.has_failed)
+            {
+                worker.record.add(SeatOutcome::Missed, self.now);
+                worker.overtaken_at = was_slow.then_some(self.now).or(worker.overtaken_at);
+            }
+            claim.has_failed = true;
+        }
+    }
+
     fn decline(&mut self, worker: &WorkerId, job: JobId, reason: DeclineReason) -> Reply {
-        if self.renew(worker, job) {
+        if self.holds(worker, job) {
             // The node has the input, so a worker cannot blame the client for its absence.
             if reason.blame() == Some(Blame::Run) {
                 let (worker, subject) = (worker.name.clone(), format!("{job} {}", reason.name()));
@@ -162,7 +149,7 @@ impl Dispatch {
     fn give_back(&mut self, worker: &WorkerId, job: JobId) -> Reply {
         if let Some(seat) = self.seats.get_mut(&job) {
             self.trials.failed(&seat.order);
-            seat.claims.retain(|id, claim| id != worker || claim.has_failed);
+            seat.claims.retain(|claim| claim.worker != *worker || claim.has_failed);
             self.roster.release(worker, job);
             self.review(job);
         }
@@ -170,9 +157,9 @@ impl Dispatch {
     }
 
     fn fail(&mut self, worker: &WorkerId, job: JobId) {
-        if let Some(claim) = self.seats.get_mut(&job).and_then(|seat| seat.claims.get_mut(worker)) {
-            claim.has_failed = true;
-        }
+        let claims = self.seats.get_mut(&job).into_iter().flat_map(|seat| &mut seat.claims);
+        claims.filter(|claim| claim.worker == *worker).for_each(|claim| claim.has_failed = true);
+        self.roster.release(worker, job);
         self.review(job);
     }
 

@@ -7,10 +7,9 @@ use std::collections::BTreeMap;
 
 use palisade_executor::SeatResult;
 use palisade_protocol::digest::JobId;
-use palisade_protocol::job::{JobSpec, Outcome};
+use palisade_protocol::job::JobSpec;
 use palisade_protocol::job_files::root_of_output;
 use palisade_protocol::limits::{FUEL_STEP, OUTPUT_BYTES_MAX};
-use palisade_protocol::manifest::CHUNK_BYTES;
 
 use super::{WorkerId, count};
 use crate::messages::{Data, LEASE_MS, Reply, ResultPart};
@@ -45,13 +44,14 @@ impl Uploads {
         spec: &JobSpec,
         now: u64,
     ) -> Progress {
-        let ResultPart { job, answer, trace, offset, output: Data(chunk) } = part;
+        let ResultPart { job, answer, trace, times, offset, output: Data(chunk) } = part;
         let (key, size) = ((job, worker.clone()), u64::from(answer.output_bytes));
         let begun = self.0.remove(&key);
         let mut upload = begun.unwrap_or(Upload { size, output: Data(Vec::new()), grown_at: now });
         let is_possible = size == upload.size
             && size <= spec.params.out_bytes
-            && count(chunk.len()) == size.saturating_sub(offset).min(count(CHUNK_BYTES))
+            && count(chunk.len()) <= size.saturating_sub(offset)
+            && (size == 0 || !chunk.is_empty())
             && answer.fuel <= spec.fuel_limit
             && answer.fuel.0.is_multiple_of(FUEL_STEP)
             && answer.trace_hash == trace.hash();
@@ -73,12 +73,13 @@ impl Uploads {
             return Progress::Incomplete(Reply::Continue { offset });
         }
         let Data(output) = upload.output;
-        let matches = match answer.outcome {
-            Outcome::Ok => root_of_output(&output).is_ok_and(|root| root == answer.result_root),
-            _ => output.is_empty() && answer.failure_code().is_some(),
+        let matches = if answer.outcome.has_output() {
+            root_of_output(&output).is_ok_and(|root| root == answer.result_root)
+        } else {
+            output.is_empty() && answer.failure_code().is_some()
         };
         if matches {
-            Progress::Complete(Box::new(SeatResult { answer, trace, output }))
+            Progress::Complete(Box::new(SeatResult { answer, trace, output, times }))
         } else {
             Progress::Invalid
         }

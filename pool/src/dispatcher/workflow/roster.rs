@@ -2,15 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use palisade_api::pool::Worker as WorkerStatus;
 use palisade_executor::{Offer, SLOTS_MIN};
 use palisade_protocol::digest::{Digest, JobId};
 use palisade_protocol::tx::{HostStatus, UnavailableReason};
 
-use super::models::Models;
+use super::record::Record;
 use super::seat::Seat;
-use super::{WorkerId, count};
-use crate::messages::{EXTRA_CLAIMS, Heartbeat, LEASE_MS, Refusal, SLOTS_MAX};
-use crate::status::WorkerStatus;
+use super::{Intent, WorkerId, count};
+use crate::messages::{Heartbeat, LEASE_MS, Refusal};
 
 /// A worker that is silent for this long is forgotten.
 pub(super) const SILENCE_MS: u64 = 10_000;
@@ -19,6 +19,8 @@ pub(super) const WORKERS_MAX: usize = 1_024;
 const REPLICAS_MAX: usize = WORKERS_MAX / 2;
 /// The declared hosts change only after they have been wrong for this long, in which every worker is heard.
 const SETTLE_MS: u64 = 2_000;
+/// A slow worker gets seats again after this time, so that it can show that it has recovered.
+pub(super) const PAUSE_MS: u64 = 30_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Worker {
@@ -27,31 +29,35 @@ pub(super) struct Worker {
     memory_bytes: u64,
     /// `None` until it has listed them.
     models: Option<BTreeSet<Digest>>,
-    /// Whether its slots count for the declared hosts. It stays so, or a new model would shrink the pool.
     is_warm: bool,
-    /// The seats on which it has a living claim.
+    /// The open seats that it runs.
     seats: BTreeSet<JobId>,
+    pub(super) record: Record,
+    /// When a backup run has last finished before this worker.
+    pub(super) overtaken_at: Option<u64>,
+    pub(super) is_paused: bool,
 }
 
 impl Worker {
-    pub(super) fn can_run(&self, model: &Digest) -> bool {
-        self.slots > 0 && self.models.as_ref().is_some_and(|models| models.contains(model))
-    }
-
-    pub(super) fn is_idle(&self, now: u64) -> bool {
-        self.seats.is_empty() && now.saturating_sub(self.heard_at) < LEASE_MS
-    }
-
     pub(super) const fn has_listed_models(&self) -> bool {
         self.models.is_some()
     }
 
-    /// Counts a seat against the worker's slots. Returns false if they are used up.
-    pub(super) fn try_hold(&mut self, job: JobId) -> bool {
-        // A draining worker announces no slots and gets no new seats, but keeps all that it has.
-        let slots = if self.slots == 0 { SLOTS_MAX } else { self.slots };
-        let limit = usize::from(slots.saturating_add(EXTRA_CLAIMS));
-        self.seats.contains(&job) || self.seats.len() < limit && self.seats.insert(job)
+    const fn is_responsive(&self, now: u64) -> bool {
+        now.saturating_sub(self.heard_at) < LEASE_MS
+    }
+
+    fn is_slow(&self, now: u64) -> bool {
+        self.overtaken_at.is_some_and(|at| now.saturating_sub(at) < PAUSE_MS)
+            && self.record.summary(now).failing
+    }
+
+    fn can_replace(&self, other: &Self, now: u64) -> bool {
+        let models = self.models.as_ref().zip(other.models.as_ref());
+        self.slots > 0
+            && self.is_responsive(now)
+            && !self.is_slow(now)
+            && models.is_some_and(|(own, theirs)| own.is_superset(theirs))
     }
 }
 
@@ -79,7 +85,7 @@ impl Roster {
     pub(super) fn heard(
         &mut self,
         id: &WorkerId,
-        heartbeat: &Heartbeat,
+        heartbeat: Heartbeat,
         now: u64,
     ) -> Result<&Worker, Refusal> {
         if !self.workers.contains_key(id) {
@@ -91,7 +97,8 @@ impl Roster {
         let worker = self.workers.entry(id.clone()).or_default();
         self.are_models_outdated |= heartbeat.models.is_some() || heartbeat.slots != worker.slots;
         (worker.heard_at, worker.slots) = (now, heartbeat.slots);
-        worker.memory_bytes = heartbeat.memory_bytes;
+        (worker.memory_bytes, worker.is_warm) = (heartbeat.memory_bytes, heartbeat.is_warm);
+        worker.seats = heartbeat.seats.into_iter().collect();
         if let Some(models) = &heartbeat.models {
             worker.models = Some(models.iter().copied().collect());
         }
@@ -101,24 +108,58 @@ impl Roster {
         Ok(worker)
     }
 
+    pub(super) fn hold(&mut self, id: &WorkerId, job: JobId) {
+        if let Some(worker) = self.workers.get_mut(id) {
+            worker.seats.insert(job);
+        }
+    }
+
     pub(super) fn release(&mut self, id: &WorkerId, job: JobId) {
         if let Some(worker) = self.workers.get_mut(id) {
             worker.seats.remove(&job);
         }
     }
 
-    /// The workers that could run a seat and have not failed it.
-    pub(super) fn candidates(&self, seat: &Seat) -> impl Iterator<Item = &Worker> {
-        let able = self.workers.iter().filter(|(_, worker)| worker.can_run(&seat.model));
-        able.filter(|(id, _)| seat.claims.get(id).is_none_or(|claim| !claim.has_failed))
-            .map(|(_, worker)| worker)
+    /// Whether a worker takes seats, has the model of this one, and has not failed it.
+    pub(super) fn can_run(&self, id: &WorkerId, seat: &Seat) -> bool {
+        let worker = self.workers.get(id).filter(|worker| worker.slots > 0 && !worker.is_paused);
+        worker.and_then(|it| it.models.as_ref()).is_some_and(|it| it.contains(&seat.model))
+            && seat.claim_of(id).is_none_or(|claim| !claim.has_failed)
+    }
+
+    /// The number of workers that are running a seat.
+    pub(super) fn runs_of(&self, seat: &Seat, now: u64) -> usize {
+        let workers = seat.claims.iter().filter_map(|claim| self.workers.get(&claim.worker));
+        workers.filter(|it| it.is_responsive(now) && it.seats.contains(&seat.order.job)).count()
+    }
+
+    /// Each worker without a seat, once for each of its slots.
+    pub(super) fn idle_slots(&self, now: u64) -> impl Iterator<Item = &WorkerId> {
+        let idle =
+            self.workers.iter().filter(move |(_, it)| it.seats.is_empty() && it.is_responsive(now));
+        idle.flat_map(|(id, worker)| std::iter::repeat_n(id, worker.slots.into()))
+    }
+
+    /// A slow worker is better than none, so it is paused only while another has all its models.
+    pub(super) fn pause_slow_workers(&mut self, now: u64) -> Vec<Intent> {
+        let is_replaced = |slow| self.workers.values().any(|other| other.can_replace(slow, now));
+        let pauses =
+            Vec::from_iter(self.workers.values().map(|it| it.is_slow(now) && is_replaced(it)));
+        let mut logs = Vec::new();
+        for ((id, worker), is_paused) in self.workers.iter_mut().zip(pauses) {
+            if is_paused && !worker.is_paused {
+                logs.push(Intent::LogPause(id.clone(), worker.record.summary(now)));
+            }
+            worker.is_paused = is_paused;
+        }
+        logs
     }
 
     fn serving(&self) -> impl Iterator<Item = &Worker> {
         self.workers.values().filter(|worker| worker.slots > 0 && worker.has_listed_models())
     }
 
-    pub(super) fn tick(&mut self, now: u64, models: &Models) {
+    pub(super) fn tick(&mut self, now: u64) {
         self.workers.retain(|_, worker| now.saturating_sub(worker.heard_at) < SILENCE_MS);
         let slots = self.serving().map(|worker| usize::from(worker.slots)).sum();
         if self.are_models_outdated || slots != self.slots {
@@ -126,33 +167,17 @@ impl Roster {
                 self.serving().flat_map(|it| it.models.iter().flatten()).copied().collect();
         }
         (self.slots, self.are_models_outdated) = (slots, false);
-        self.warm_up(models);
 
-        let warm = self.serving().filter(|worker| worker.is_warm).map(|worker| worker.slots);
-        let hosts = warm.fold(0, u16::saturating_add).checked_div(SLOTS_MIN).unwrap_or(0);
+        // More hosts shorten deadlines, so only workers that can meet them count.
+        let has_models = |it: &Worker| {
+            it.models.as_ref().is_some_and(|it| !it.is_empty()) || self.models.is_empty()
+        };
+        let warm = self.serving().filter(|it| it.is_warm && !it.is_paused && has_models(it));
+        let hosts = warm.map(|it| it.slots).fold(0, u16::saturating_add) / SLOTS_MIN;
         let hosts = if slots == 0 { 0 } else { hosts.min(self.hosts_max).max(1) };
         if hosts == self.hosts || now.saturating_sub(self.hosts_agreed_at) >= SETTLE_MS {
             (self.hosts, self.hosts_agreed_at) = (hosts, now);
         }
-    }
-
-    /// More hosts shorten deadlines, so a worker counts only once it has the models of three quarters of
-    /// the recent seats.
-    fn warm_up(&mut self, models: &Models) {
-        let needed = (models.use_of(&self.models) / 4).saturating_mul(3);
-        for worker in self.workers.values_mut().filter(|worker| !worker.is_warm) {
-            worker.is_warm = worker.models.as_ref().is_some_and(|held| {
-                models.use_of(held) >= needed && (!held.is_empty() || self.models.is_empty())
-            });
-        }
-    }
-
-    pub(super) const fn slots(&self) -> usize {
-        self.slots
-    }
-
-    pub(super) const fn models(&self) -> &BTreeSet<Digest> {
-        &self.models
     }
 
     pub(super) const fn hosts(&self) -> u16 {
@@ -180,13 +205,16 @@ impl Roster {
         })
     }
 
-    pub(super) fn statuses(&self) -> Vec<WorkerStatus> {
+    pub(super) fn statuses(&self, now: u64) -> Vec<WorkerStatus> {
         let status = |(id, worker): (&WorkerId, &Worker)| WorkerStatus {
             name: id.name.clone(),
-            instance: id.instance,
+            instance: format!("{:016x}", id.instance),
             slots: worker.slots,
             seats_running: count(worker.seats.len()),
             models: count(worker.models.as_ref().map_or(0, BTreeSet::len)),
+            recent_seats: worker.record.summary(now),
+            warm: worker.is_warm,
+            paused: worker.is_paused,
         };
         self.workers.iter().map(status).collect()
     }

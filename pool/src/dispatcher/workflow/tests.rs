@@ -4,48 +4,23 @@ mod any_order;
 mod capacity;
 mod claims;
 mod results;
+mod slow_workers;
 
-use palisade_protocol::attestation::{Answer, Trace};
-use palisade_protocol::digest::{Address, sha256};
-use palisade_protocol::job::{JobParams, JobSpec, Outcome};
-use palisade_protocol::job_files::{ResponseRecord, encode_output, root_of_output};
-use palisade_protocol::manifest::{CHUNK_BYTES, ManifestRef};
-use palisade_protocol::units::{Amount, Fuel, Height};
+use std::collections::BTreeSet;
+
+use palisade_protocol::attestation::Trace;
+use palisade_protocol::digest::Address;
+use palisade_protocol::job::Outcome;
+use palisade_protocol::manifest::CHUNK_BYTES;
+use palisade_protocol::params::Lane;
+use palisade_protocol::units::Fuel;
 
 use super::*;
+use crate::fixtures::{job, order, result};
 use crate::messages::{Data, Heartbeat, LEASE_MS, ResultPart, Welcome};
 
 const CONFORMANCE: Digest = Digest([7; 32]);
 const HOSTS_MAX: u16 = 8;
-
-fn job(number: u8) -> JobId {
-    JobId(Digest([number; 32]))
-}
-
-fn order(number: u8) -> RunOrder {
-    let spec = JobSpec {
-        model: ManifestRef::new(1, sha256(b"model")),
-        engine: 1,
-        input: ManifestRef::new(1, sha256(&[number])),
-        input_proof: Digest::ZERO,
-        params: JobParams { out_bytes: 16 << 20, ..JobParams::default() },
-        fuel_limit: Fuel(100_000),
-        max_price: Amount(1),
-        priority_fee: Amount::ZERO,
-        expiry: Height(99),
-        listing: None,
-    };
-    RunOrder {
-        job: job(number),
-        client: Address([1; 20]),
-        spec,
-        lane: Lane::Short,
-        work: Fuel(100),
-        priority: 0,
-        model_memory: 0,
-        deadline: Height(number.into()),
-    }
-}
 
 fn model() -> Digest {
     order(0).spec.model_root()
@@ -56,6 +31,7 @@ fn heartbeat() -> Heartbeat {
         conformance: Some(CONFORMANCE),
         slots: 2,
         memory_bytes: 4 << 30,
+        is_warm: true,
         seats: Vec::new(),
         models: Some(vec![model()]),
         catalog: Digest::ZERO,
@@ -64,20 +40,12 @@ fn heartbeat() -> Heartbeat {
 
 /// The parts of a valid result with a response of this many bytes.
 fn parts(number: u8, bytes: usize) -> Vec<ResultPart> {
-    let response =
-        ResponseRecord { request_hash: Digest::ZERO, salt: Digest::ZERO, bytes: &vec![1; bytes] };
-    let (output, trace) = (encode_output(&[response]).unwrap(), Trace(Digest::ZERO));
-    let answer = Answer {
-        outcome: Outcome::Ok,
-        result_root: root_of_output(&output).unwrap(),
-        output_bytes: output.len().try_into().unwrap(),
-        fuel: Fuel(100_000),
-        trace_hash: trace.hash(),
-    };
+    let SeatResult { answer, trace, times, output } = result(bytes);
     let part = |(chunk, offset): (&[u8], u64)| ResultPart {
         job: job(number),
         answer,
         trace,
+        times,
         offset,
         output: Data(chunk.to_vec()),
     };
@@ -104,14 +72,13 @@ impl Pool {
         let mut pool =
             Self { workflow: Dispatch::new(HOSTS_MAX), now: 0, workers, log: Vec::new() };
         pool.require(CONFORMANCE, &[(model(), 1)]);
-        pool.step(Input::Connected);
         pool
     }
 
     /// A node past its start, with seats numbered from zero.
     fn new(workers: u8, seats: u8) -> Self {
         let mut pool = Self::starting(workers);
-        pool.wait(ADOPTION_MS);
+        pool.wait(5_000);
         (0..seats).for_each(|number| pool.run(order(number)));
         pool
     }
@@ -124,7 +91,13 @@ impl Pool {
 
     fn require(&mut self, conformance: Digest, models: &[(Digest, u64)]) {
         let models = models.iter().copied().collect();
-        self.step(Input::Require(Requirements { conformance, models }));
+        self.step(Input::Require(Requirements { conformance, models, urgent: Vec::new() }));
+    }
+
+    /// A block after which these seats have used half of their time.
+    fn urge(&mut self, numbers: &[u8]) -> Vec<Intent> {
+        let (models, urgent) = ([(model(), 1)].into(), numbers.iter().copied().map(job).collect());
+        self.step(Input::Require(Requirements { conformance: CONFORMANCE, models, urgent }))
     }
 
     fn run(&mut self, order: RunOrder) {
@@ -137,7 +110,6 @@ impl Pool {
         let intents = self.step(Input::Asked(id, Box::new(ask)));
         let mut replies = intents.into_iter().filter_map(|intent| match intent {
             Intent::Reply(reply) => Some(reply),
-            Intent::Confirm => Some(Reply::Closed),
             Intent::Read(_) => Some(Reply::Chunk { size: 0, bytes: Data(Vec::new()) }),
             _ => None,
         });
@@ -157,7 +129,7 @@ impl Pool {
         self.workers.entry(worker).or_insert_with(heartbeat)
     }
 
-    /// Returns whether the claim is granted. The worker then keeps renewing it.
+    /// Returns whether the claim is granted. The worker then names it in its heartbeats.
     fn claim(&mut self, worker: u8, number: u8) -> bool {
         let is_granted = matches!(self.ask(worker, Ask::Claim(job(number))), Reply::Granted { .. });
         self.worker(worker).seats.extend(is_granted.then_some(job(number)));
@@ -186,7 +158,7 @@ impl Pool {
 
 fn tickets(intents: &[Intent]) -> Vec<u8> {
     let number = |intent: &Intent| match intent {
-        Intent::Publish(_, ticket) => Some(ticket.order.job.0.0[0]),
+        Intent::Publish(ticket) => Some(ticket.order.job.0.0[0]),
         _ => None,
     };
     intents.iter().filter_map(number).collect()

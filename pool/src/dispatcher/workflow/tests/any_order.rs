@@ -22,10 +22,10 @@ proptest! {
                 3 => _ = pool.ask(worker, finish(number)),
                 4 => _ = pool.ask(worker, Ask::Decline { job, reason }),
                 5 => _ = pool.workers.remove(&worker),
-                6 => _ = pool.step(Input::Connected),
+                6 => _ = pool.urge(&[number]),
                 7 => pool.wait(LEASE_MS),
                 _ => {
-                    let reply = pool.ask(worker, Ask::Read { file: FileId::Input(job), offset: 0 });
+                    let reply = pool.ask(worker, Ask::Read { file: FileId::Input(job), offset: 0, length: 1 });
                     let is_read = matches!(reply, Reply::Chunk { .. });
                     prop_assert!(!is_read || granted.contains(&(worker, number)));
                 }
@@ -38,6 +38,7 @@ proptest! {
         ended.sort_unstable();
         prop_assert_eq!(ended, Vec::from_iter(0..SEATS));
         prop_assert!(reasons.into_iter().flatten().all(|reason| reason.blame().is_none()));
-        prop_assert!(pool.workflow.offered.values().all(BTreeSet::is_empty));
+        pool.wait(OUTCOME_MS);
+        prop_assert!(pool.workflow.closed.is_empty());
     }
 }

@@ -45,17 +45,18 @@ fn a_worker_with_another_digest_gets_nothing_and_is_logged_once() {
 }
 
 #[test]
-fn hosts_follow_the_slots_of_workers_that_have_the_models_in_use() {
+fn hosts_follow_the_slots_of_warm_workers_that_have_a_model() {
     let mut pool = Pool::new(1, 1);
-    for (slots, models, ms, hosts) in [
-        (4, vec![Digest::ZERO], 5_000, 1),
-        (4, vec![model()], 2_000, 3),
-        (0, vec![model()], 1_000, 3),
-        (4, vec![model()], 500, 3),
-        (500, vec![model()], 2_000, HOSTS_MAX),
-        (0, vec![model()], 2_000, 1),
+    pool.worker(2).models = Some(Vec::new());
+    for (slots, is_warm, ms, hosts) in [
+        (4, false, 5_000, 1),
+        (4, true, 2_000, 3),
+        (0, true, 1_000, 3),
+        (4, true, 500, 3),
+        (500, true, 2_000, HOSTS_MAX),
+        (0, true, 2_000, 1),
     ] {
-        *pool.worker(1) = Heartbeat { slots, models: Some(models), ..heartbeat() };
+        *pool.worker(1) = Heartbeat { slots, is_warm, ..heartbeat() };
         pool.wait(ms);
         assert_eq!(pool.workflow.offer().unwrap().hosts, hosts, "{slots} slots for {ms} ms");
     }
@@ -68,6 +69,7 @@ fn the_catalog_lists_the_most_used_model_first_and_is_sent_once() {
     pool.require(CONFORMANCE, &[(long, 5), (short, 1), (model(), 9)]);
     let catalog = pool.welcome(0).catalog.unwrap();
     assert_eq!(Vec::from_iter(catalog.models.iter().map(|it| it.root)), [model(), short, long]);
+    assert_eq!(catalog.in_use, [palisade_executor::ModelUse::of(&order(0))]);
     pool.worker(0).catalog = catalog.version;
     assert_eq!(pool.welcome(0).catalog, None);
     assert_eq!(pool.workflow.offer().unwrap().models, BTreeSet::from([model()]));

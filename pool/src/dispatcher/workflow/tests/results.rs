@@ -34,19 +34,6 @@ fn an_upload_continues_where_the_node_is() {
 }
 
 #[test]
-fn only_a_result_that_has_freed_its_slot_may_wait_for_its_reply() {
-    for (output_bytes, reply) in [(1, Intent::Confirm), (CHUNK_BYTES, Intent::Reply(Reply::Closed))]
-    {
-        let mut pool = Pool::new(1, 1);
-        pool.claim(0, 0);
-        for part in parts(0, output_bytes) {
-            pool.ask(0, Ask::Finish(part));
-        }
-        assert_eq!(pool.log.last(), Some(&reply));
-    }
-}
-
-#[test]
 fn uploads_share_a_budget_that_small_outputs_do_not_need() {
     let (mut pool, mut first) = (Pool::new(10, 10), parts(0, CHUNK_BYTES).remove(0));
     first.answer.output_bytes = 16 << 20;
