@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use palisade_api::pool::WorkerPool;
+use palisade_api::pool::{Worker, WorkerPool};
 use palisade_api::status::{Check, GovernanceStatus, Liveness, Readiness, Status, StatusSchema};
 use palisade_api::validators::AvailabilityState;
 use palisade_api::{ErrorCode, Exit, Problem, printable, refuse};
@@ -51,8 +51,9 @@ enum Goal {
 }
 
 /// The checks that can come to pass without this node's operator.
-const PASSING_BY_THEMSELVES: [ErrorCode; 15] = [
+const PASSING_BY_THEMSELVES: [ErrorCode; 16] = [
     ErrorCode::CheckActive,
+    ErrorCode::CheckAttested,
     ErrorCode::CheckAvailable,
     ErrorCode::CheckBroker,
     ErrorCode::CheckChainTime,
@@ -122,7 +123,7 @@ fn is_validator(status: &Status) -> bool {
 }
 
 fn is_healthy(status: &Status) -> bool {
-    if is_validator(status) { status.can_earn } else { status.reason.is_none() }
+    status.reason.is_none() && (status.can_earn || !is_validator(status))
 }
 
 /// Warns of the certificates in this home that somebody has to renew soon.
@@ -246,6 +247,7 @@ fn wait_until(context: &Context, node: &NodeClient, goal: Goal) -> Result<Option
         // What a node says of its validator means little until it has the newest state.
         let obstacle = failing.iter().find(|check| check.check == "sync").or(match goal {
             Goal::Synced => None,
+            Goal::Earning if status.can_earn => None,
             Goal::Earning => failing.iter().find(|check| needs_person(check)).or(failing.first()),
         });
         let Some(obstacle) = obstacle else {
@@ -330,7 +332,8 @@ fn format_status(status: &Status, with_checks: bool) -> String {
     let validator = status.validator.map_or_else(|| "no validator".to_owned(), |id| id.to_text());
     let mut lines = vec![
         match (status.can_earn, &status.reason) {
-            (true, _) => "can earn".to_owned(),
+            (true, None) => "can earn".to_owned(),
+            (true, Some(reason)) => format!("can earn, but misses seats: {reason}"),
             (_, None) if !is_validator(status) => format!("healthy, with the role {}", status.role),
             (_, Some(reason)) if !is_validator(status) => format!("unhealthy: {reason}"),
             (false, Some(reason)) => format!("cannot earn: {reason}"),
@@ -358,9 +361,14 @@ fn format_status(status: &Status, with_checks: bool) -> String {
     }
     lines.extend(status.pool.iter().flat_map(pool_lines));
     for worker in status.pool.iter().filter(|_| with_checks).flat_map(|pool| &pool.workers) {
+        let Worker { name, instance, slots, seats_running, models, recent_seats, .. } = worker;
+        let state = match worker {
+            Worker { paused: true, .. } => "  paused: too slow",
+            Worker { warm: false, .. } => "  warming up",
+            _ => "",
+        };
         lines.push(format!(
-            "worker {} ({})  slots {}  running {}  models {}",
-            worker.name, worker.instance, worker.slots, worker.seats_running, worker.models
+            "worker {name} ({instance})  slots {slots}  running {seats_running}  models {models}  {recent_seats}{state}"
         ));
     }
     lines.extend(governance_lines(&status.governance));

@@ -69,7 +69,7 @@ pub fn certificates(expiry_seconds: u64, now_seconds: u64) -> CheckRow {
     let found =
         format!("the certificate of node or broker {verb} on {}", x509::date(expiry_seconds));
     let needed = format!("another {RENEWAL_DAYS} days");
-    let remedy = "palisade pool renew, then copy the new files and reload the broker";
+    let remedy = "palisade pool renew, then copy each new file to its host";
     CheckRow::new("pool certificates", verdict, found, (&needed, remedy))
 }
 
@@ -90,15 +90,17 @@ pub fn summary(pool: &WorkerPool) -> String {
 
 fn workers(pool: &WorkerPool) -> CheckRow {
     let has_slots = pool.workers.iter().any(|worker| worker.slots > 0);
-    let verdict = match has_slots && !pool.refused.is_empty() {
-        true => Verdict::Degraded,
-        false => Verdict::of(has_slots),
-    };
-    let remedy = pool.refused.first().map_or_else(
-        || "start palisade worker; if one runs, its log says what is wrong".to_owned(),
-        |worker| printable(&format!("worker {} is refused: {}", worker.name, worker.message)),
-    );
-    let needed = "at least one worker, and none that is refused";
+    let refused =
+        pool.refused.first().map(|it| format!("worker {} is refused: {}", it.name, it.message));
+    let failing = pool.workers.iter().find(|worker| worker.recent_seats.failing);
+    let problem = refused.or(failing.map(|it| {
+        format!("worker {} {}; check its CPU limit, memory and link", it.name, it.recent_seats)
+    }));
+    let verdict =
+        if has_slots && problem.is_some() { Verdict::Degraded } else { Verdict::of(has_slots) };
+    let start = "start palisade worker; if one runs, its log says what is wrong";
+    let remedy = printable(problem.as_deref().unwrap_or(start));
+    let needed = "at least one worker, and none that is refused or misses its seats";
     CheckRow::new("workers", verdict, summary(pool), (needed, &remedy))
 }
 
@@ -119,13 +121,7 @@ mod tests {
 
     #[test]
     fn a_pool_needs_a_worker_with_slots_and_reports_refused_ones() {
-        let worker = |slots| Worker {
-            name: "a".to_owned(),
-            instance: String::new(),
-            slots,
-            seats_running: 0,
-            models: 0,
-        };
+        let worker = |slots| Worker { slots, ..Worker::default() };
         let mut pool = WorkerPool { workers: vec![worker(0)], ..WorkerPool::default() };
         assert_eq!(workers(&pool).verdict, Verdict::Fail);
         pool.workers.push(worker(2));
