@@ -73,7 +73,7 @@ fn a_given_limit_is_never_raised_and_a_chosen_one_stops_at_the_maximum() {
     needing(u64::MAX, |net, client, order| {
         for order in [order.with_fuel_limit(Fuel(1)), order] {
             let problem = client.run(&wallet(), &order).unwrap_err();
-            assert!(problem.detail.contains("fuel_exhausted; 0."), "{problem}");
+            assert!(problem.detail.contains("(fuel_exhausted); 0."), "{problem}");
         }
         let max = genesis().params.job_fuel_max.0;
         assert_eq!(limits(net), [100_000, short(), 4 * short(), 16 * short(), max]);
