@@ -25,12 +25,12 @@ import urllib.request
 import local_net
 import numpy as np
 import paid_models
+from cpu_quota import Group, own_group, wait_until
 from palisade import Client
 
 VALIDATORS = 4
 # The part of two cores that all workers get together. Larger machines give them no more, so that results compare.
 CORES = 0.96
-PERIOD_US = 100_000
 # The targets. N workers should give at least this part of N times the jobs of one.
 EFFICIENCY_MIN = 0.85
 # A control may differ from one worker by this factor, which allows for noise.
@@ -39,47 +39,6 @@ POOL_MS_MAX = 3
 OVERHEAD_ROUNDS = 24
 SEAT_THREADS = ("slot", "pool")
 METRICS_PORT = 9616
-CGROUPS = pathlib.Path("/sys/fs/cgroup")
-IS_UNIFIED = (CGROUPS / "cgroup.controllers").exists()
-
-
-class Group:
-    """A control group of the CPU controller, which is removed with its descendants at the end."""
-
-    def __init__(self, path):
-        self.path = path
-
-    def __enter__(self):
-        if IS_UNIFIED:
-            (self.path.parent / "cgroup.subtree_control").write_text("+cpu +memory +pids")
-        self.path.mkdir()
-        return self
-
-    def __exit__(self, *_):
-        for folder, _, _ in os.walk(self.path, topdown=False):
-            procs = pathlib.Path(folder, "cgroup.procs")
-            wait_until(lambda procs=procs: not procs.read_text(), "the processes have ended")
-            os.rmdir(folder)
-
-    def limit(self, cores):
-        """Sets the quota, or removes it if `cores` is `None`."""
-        name, unlimited = ("cpu.max", "max") if IS_UNIFIED else ("cpu.cfs_quota_us", "-1")
-        (self.path / name).write_text(str(round(cores * PERIOD_US)) if cores else unlimited)
-
-
-def own_group():
-    if IS_UNIFIED:
-        return CGROUPS
-    rows = (line.split(":") for line in pathlib.Path("/proc/self/cgroup").read_text().splitlines())
-    return next(CGROUPS / "cpu" / path[1:] for _, names, path in rows if "cpu" in names.split(","))
-
-
-def wait_until(condition, what):
-    deadline = time.monotonic() + 300
-    while not condition():
-        if time.monotonic() > deadline:
-            raise SystemExit(f"timed out before {what}")
-        time.sleep(0.2)
 
 
 def get(url):
@@ -107,11 +66,10 @@ class Pool:
         while len(self.workers) < count:
             name = f"{self.node['name']}-{len(self.workers)}"
             group = self.stack.enter_context(Group(self.group.path / name))
-            enter = ["sh", "-c", 'echo $$ >"$0" && exec "$@"', group.path / "cgroup.procs"]
-            worker = [self.net.program, "worker", "--broker", self.broker["address"], "--slots", "2", "--threads", "1"]
-            worker += ["--credentials", self.files / "workers/replica", "--cache", self.net.folder / name]
+            worker = [self.net.program, "worker", "--slots", "2", "--threads", "1"]
+            worker += ["--credentials", self.files / "workers/replica.pem", "--cache", self.net.folder / name]
             worker += ["--log-filter", "warn", "--metrics", self.metrics_address(len(self.workers))]
-            process = self.stack.enter_context(subprocess.Popen(enter + worker))
+            process = self.stack.enter_context(subprocess.Popen(group.launcher() + worker))
             self.stack.callback(process.terminate)
             self.workers.append((group, process))
 

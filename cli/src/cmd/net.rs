@@ -192,6 +192,27 @@ fn print_banned_addresses(context: &Context) -> Result<Exit> {
 /// Runs `palisade drain`: the node keeps voting but takes no new jobs, until `--off` is given or
 /// the node restarts. Waits until it can be stopped. The API calls this operation `quiesce`.
 pub(crate) fn drain(context: &Context, args: &DrainArgs) -> Result<Exit> {
+    let state = change_drain(context, args)?;
+    context.output.document(&state, || {
+        match (args.off, state.drained) {
+            (true, _) => "the node takes new jobs again",
+            (false, true) => "the node takes no new jobs and can be stopped; until then it votes",
+            (false, false) => "the node takes no new jobs; palisade status says when it is drained",
+        }
+        .to_owned()
+    });
+    Ok(Exit::Ok)
+}
+
+/// Drains the node, calls `restart`, and lets the node take jobs again.
+pub(super) fn while_drained(context: &Context, restart: impl FnOnce() -> Result<()>) -> Result<()> {
+    let args = |off| DrainArgs { off, force: false, no_wait: false };
+    change_drain(context, &args(false))?;
+    let restarted = restart();
+    restarted.and(change_drain(context, &args(true)).map(drop))
+}
+
+fn change_drain(context: &Context, args: &DrainArgs) -> Result<Drain> {
     if !args.off && !args.force {
         super::quorum::check_stop(context)?;
     }
@@ -216,13 +237,5 @@ pub(crate) fn drain(context: &Context, args: &DrainArgs) -> Result<Exit> {
         let found = if state.quiet { "is still draining" } else { "is not draining" };
         return Err(admin::false_response(format!("the node answers that it {found}")).into());
     }
-    context.output.document(&state, || {
-        match (args.off, state.drained) {
-            (true, _) => "the node takes new jobs again",
-            (false, true) => "the node takes no new jobs and can be stopped; until then it votes",
-            (false, false) => "the node takes no new jobs; palisade status says when it is drained",
-        }
-        .to_owned()
-    });
-    Ok(Exit::Ok)
+    Ok(state)
 }

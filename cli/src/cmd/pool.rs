@@ -1,7 +1,9 @@
 //! `palisade pool …`: issues and revokes the credentials of a validator's broker and workers.
 
+mod host;
+
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use clap::Subcommand;
@@ -14,12 +16,11 @@ use palisade_pool::access::{
 use serde::Serialize;
 
 use super::Context;
-
-const RELOAD: &str = "reload the broker (SIGHUP, or systemctl reload palisade-broker)";
+use super::setup::Service;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct PoolArgs {
-    /// Folder of the pool; by default `pool` in the home.
+    /// Folder of the pool; by default `pool` in the home. With this option, `node.toml` and the services are left alone.
     #[arg(long, global = true, value_name = "DIR")]
     dir: Option<PathBuf>,
     #[command(subcommand)]
@@ -28,20 +29,25 @@ pub(crate) struct PoolArgs {
 
 #[derive(Subcommand, Debug)]
 enum PoolCommand {
-    /// Create a certificate authority, the credentials of node and broker, and the broker's configuration.
-    Init {
-        /// Address at which node and workers reach the broker; the default port is 4222.
-        #[arg(long, value_name = "HOST[:PORT]")]
-        broker: BrokerAddress,
-        #[command(flatten)]
-        options: BrokerOptions,
-    },
-    /// Issue the credentials of a worker, or of a group of replicas.
+    /// Write the one file that a worker, or a group of replicas, needs.
+    ///
+    /// Give --broker for the first worker. The command then creates the pool, and adds it to node.toml. Under
+    /// systemd, it also starts the broker, and drains and restarts the node.
+    #[command(mut_arg("names", |arg| arg.requires("broker")))]
+    #[command(mut_arg("listen", |arg| arg.requires("broker")))]
     Add {
         /// Name of the worker: lowercase letters, digits and hyphens. It appears in the node's public audit log.
         name: WorkerName,
+        /// For a new pool: the address at which node and workers reach the broker; the default port is 4222.
+        #[arg(long, value_name = "HOST[:PORT]")]
+        broker: Option<BrokerAddress>,
+        #[command(flatten)]
+        options: BrokerOptions,
+        /// Do not ask before restarting the node.
+        #[arg(long)]
+        yes: bool,
     },
-    /// Revoke all certificates of a worker. This takes effect when the broker is reloaded.
+    /// Revoke all certificates of a worker, and reload the broker if systemd runs it on this host.
     Revoke {
         /// Name of the worker.
         name: WorkerName,
@@ -78,12 +84,15 @@ struct Pool<'a> {
     broker: Member<'a>,
     node: Member<'a>,
     workers: Vec<Member<'a>>,
+    /// If false, a change takes effect only when the operator reloads the broker.
+    broker_reloaded: bool,
 }
 
 #[derive(Serialize)]
 struct Member<'a> {
     name: &'a str,
-    dir: String,
+    /// Its file, or the broker's folder.
+    path: String,
     /// The day at whose start its newest certificate expires.
     expires: String,
 }
@@ -91,16 +100,22 @@ struct Member<'a> {
 pub(crate) fn run(context: &Context, args: &PoolArgs) -> Result<Exit> {
     let dir = args.dir.clone().unwrap_or_else(|| context.home.root().join("pool"));
     let dir = std::path::absolute(dir)?;
+    // Only the pool in the home of the service belongs to this host's broker.
+    let has_systemd = args.dir.is_none() && matches!(Service::find(context), Ok(Service::Systemd));
     let mut authority = match &args.command {
-        PoolCommand::Init { broker, options } => {
-            let (address, other_names) = (broker.clone(), options.names.clone());
-            Authority::init(&dir, BrokerSettings { address, other_names, listen: options.listen })?
+        PoolCommand::Add { broker: Some(address), options, yes, .. } => {
+            let (address, other_names) = (address.clone(), options.names.clone());
+            let broker = BrokerSettings { address, other_names, listen: options.listen };
+            match args.dir {
+                Some(_) => create(&dir, broker)?,
+                None => create_in_home(context, &dir, broker, || context.confirm(*yes))?,
+            }
         }
         _ => Authority::open(&dir)?,
     };
     match &args.command {
-        PoolCommand::Init { .. } | PoolCommand::List => {}
-        PoolCommand::Add { name } => drop(authority.add(name)?),
+        PoolCommand::List => {}
+        PoolCommand::Add { name, .. } => authority.add(name)?,
         PoolCommand::Revoke { name } => authority.revoke(name)?,
         PoolCommand::Renew { broker, options } => {
             let previous = authority.broker().clone();
@@ -111,20 +126,46 @@ pub(crate) fn run(context: &Context, args: &PoolArgs) -> Result<Exit> {
             })?;
         }
     }
-    let pool = describe(&authority);
+    let has_changed = !matches!(args.command, PoolCommand::List);
+    let broker_reloaded = has_changed && has_systemd && host::reload_broker()?;
+    let pool = Pool { broker_reloaded, ..describe(&authority) };
     context.output.document(&pool, || to_text(args, &authority, &pool));
     Ok(Exit::Ok)
 }
 
+/// Accepts the pool of an earlier run with the same options, so that a failed command can be repeated.
+fn create(dir: &Path, broker: BrokerSettings) -> Result<Authority> {
+    let earlier = Authority::open(dir).ok().filter(|pool| *pool.broker() == broker);
+    Ok(earlier.map_or_else(|| Authority::init(dir, broker), Ok)?)
+}
+
+fn create_in_home(
+    context: &Context,
+    dir: &Path,
+    broker: BrokerSettings,
+    confirm: impl FnOnce() -> Result<()>,
+) -> Result<Authority> {
+    let (service, config) = (Service::find(context)?, host::new_config(context, &broker.address)?);
+    if service == Service::Systemd && host::node_needs_restart(context)? {
+        context
+            .output
+            .notice("the node will be restarted, and then takes no jobs until a worker runs");
+        confirm()?;
+    }
+    let authority = create(dir, broker)?;
+    host::switch_node(context, service, &authority, config.as_deref())?;
+    Ok(authority)
+}
+
 fn describe(authority: &Authority) -> Pool<'_> {
-    let member = |name, dir: PathBuf, expiry| Member {
+    let member = |name, path: PathBuf, expiry| Member {
         name,
-        dir: dir.display().to_string(),
+        path: path.display().to_string(),
         expires: date(expiry),
     };
     let workers = authority
         .workers()
-        .map(|(name, expiry)| member(name.as_str(), authority.worker_dir(name), expiry));
+        .map(|(name, expiry)| member(name.as_str(), authority.worker_file(name), expiry));
     let settings = authority.broker();
     Pool {
         schema: "palisade.pool/1",
@@ -132,40 +173,40 @@ fn describe(authority: &Authority) -> Pool<'_> {
         broker_names: settings.names(),
         listen: settings.listen_address(),
         broker: member("broker", authority.broker_dir(), authority.expiry()),
-        node: member("node", authority.node_dir(), authority.expiry()),
+        node: member("node", authority.node_file(), authority.expiry()),
         workers: workers.collect(),
+        broker_reloaded: false,
     }
 }
 
 fn to_text(args: &PoolArgs, authority: &Authority, pool: &Pool<'_>) -> String {
-    let (address, broker_dir) = (pool.address, &pool.broker.dir);
-    let reload = format!("{RELOAD} with the new {broker_dir}/{BROKER_CONFIG_FILE}");
-    match &args.command {
-        PoolCommand::Init { .. } => {
-            let (credentials, flag) = args.dir.as_ref().map_or_else(Default::default, |dir| {
-                let credentials = format!("\n  credentials = {:?}", pool.node.dir);
-                (credentials, format!(" --dir {}", dir.display()))
+    let folder = &pool.broker.path;
+    let broker = match &args.command {
+        _ if pool.broker_reloaded => "the broker is reloaded".to_owned(),
+        PoolCommand::Add { broker: Some(address), .. } => {
+            let settings = args.dir.as_ref().map_or_else(String::new, |_| {
+                let file = &pool.node.path;
+                format!(" with workers.broker = \"{address}\" and workers.credentials = {file:?}")
             });
             format!(
-                "{}\nnext: palisade pool add NAME{flag}, for each worker\n\
-                 then: nats-server -c {BROKER_CONFIG_FILE}, in {broker_dir} or a copy of it\n\
-                 then: add this to node.toml, and restart the node:\n  \
-                 [workers]\n  broker = \"{address}\"{credentials}",
-                table(pool)
+                "next: nats-server -c {BROKER_CONFIG_FILE}, in {folder} or a copy of it\n\
+                 next: restart the node{settings}"
             )
         }
-        PoolCommand::Add { name } => format!(
-            "added {name}\nnext: {reload}\nthen: copy {} to the worker's host as DIR, and run:\n  \
-             palisade worker --broker {address} --credentials DIR",
-            authority.worker_dir(name).display()
+        _ => format!(
+            "next: reload the broker (SIGHUP) with the new files in {folder}; until then it uses the old ones"
         ),
-        PoolCommand::Revoke { name } => {
-            format!(
-                "revoked {name}; it keeps its access until the broker is reloaded\nnext: {reload}"
-            )
-        }
+    };
+    match &args.command {
+        PoolCommand::Add { name, .. } => format!(
+            "added {name}\n{broker}\nnext: copy {} to the worker's host as /etc/palisade-worker.pem, and \
+             run there:\n  systemctl enable --now palisade-worker\n\
+             or, without systemd:\n  palisade worker --credentials FILE",
+            authority.worker_file(name).display()
+        ),
+        PoolCommand::Revoke { name } => format!("revoked {name}\n{broker}"),
         PoolCommand::Renew { .. } => format!(
-            "{}\nnext: copy each folder to its host, and {RELOAD}\n\
+            "{}\n{broker}\nnext: copy each file to its host\n\
              Restart workers that systemd runs. Others need that only if an address has changed.",
             table(pool)
         ),
@@ -183,7 +224,7 @@ fn table(pool: &Pool<'_>) -> String {
         pool.broker_names.join(", ")
     )];
     lines.extend(
-        members().map(|it| format!("{:width$}  expires {}  {}", it.name, it.expires, it.dir)),
+        members().map(|it| format!("{:width$}  expires {}  {}", it.name, it.expires, it.path)),
     );
     lines.join("\n")
 }

@@ -25,7 +25,7 @@ use palisade_protocol::units::Height;
 use palisade_storage::disk;
 use zeroize::Zeroizing;
 
-pub(super) use self::service::Service;
+pub(super) use self::service::{Service, systemctl};
 use super::{Context, net_address};
 
 type Password = Zeroizing<Vec<u8>>;

@@ -19,12 +19,12 @@ const LOG_FORMAT_VARIABLE: &str = "PALISADE_WORKER_LOG_FORMAT";
 
 #[derive(Args, Debug)]
 pub(crate) struct WorkerArgs {
-    /// Address of the pool's broker.
-    #[arg(long, env = "PALISADE_WORKER_BROKER", value_name = "HOST:PORT")]
-    broker: BrokerAddress,
-    /// Folder with the worker's certificate and key, as `palisade pool add` writes it.
-    #[arg(long, env = "PALISADE_WORKER_CREDENTIALS", value_name = "DIR")]
+    /// The file from `palisade pool add`, with the broker's address and the worker's certificate and key.
+    #[arg(long, env = "PALISADE_WORKER_CREDENTIALS", value_name = "FILE")]
     credentials: PathBuf,
+    /// Address of the broker, if this host reaches it at another one than the file names.
+    #[arg(long, env = "PALISADE_WORKER_BROKER", value_name = "HOST:PORT")]
+    broker: Option<BrokerAddress>,
     /// Directory for models, which no other worker may use; by default ~/.cache/palisade/worker.
     #[arg(long, env = "PALISADE_WORKER_CACHE", value_name = "DIR")]
     cache: Option<PathBuf>,

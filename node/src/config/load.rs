@@ -11,7 +11,8 @@ use toml::{Spanned, Table, Value};
 
 use super::Config;
 
-const CONFIG_BYTES_MAX: u64 = 1 << 20;
+/// The longest configuration file that is read.
+pub const CONFIG_BYTES_MAX: u64 = 1 << 20;
 const ENV_PREFIX: &str = "PALISADE__";
 
 /// The source of a value.
@@ -240,9 +241,9 @@ const TLS_KEYS: &str = "# Set both files to serve the API over TLS, and the metr
                         # Administration over TLS, for clients with a certificate from palisade certs client.\n\
                         # admin_listen = \"127.0.0.1:8646\"\n";
 
-const WORKERS_SECTION: &str = "\n# Runs jobs on workers instead of this host. palisade pool init creates the credentials.\n\
+const WORKERS_SECTION: &str = "\n# Runs jobs on workers instead of this host. The first palisade pool add sets this.\n\
                                # [workers]\n# broker = \"10.0.0.5:4222\"\n\
-                               # credentials = \"pool/node\"\n# hosts_max = 256\n";
+                               # credentials = \"pool/node.pem\"\n# hosts_max = 256\n";
 
 const ANNOUNCE_KEY: &str = "# Addresses announced to peers; by default the listen addresses. An empty \
                             list announces none.\n\

@@ -209,7 +209,7 @@ pub struct SandboxSection {
 pub struct WorkersSection {
     /// Address of the NATS broker, as `HOST:PORT`; required. The host must be a name in the broker's certificate.
     pub broker: BrokerAddress,
-    /// The node's folder from `palisade pool init`, relative to the home.
+    /// The node's file from the first `palisade pool add`, relative to the home.
     #[serde(default = "WorkersSection::default_credentials")]
     pub credentials: PathBuf,
     /// Most hosts that the validator declares to the chain, 1 to 256. Two slots of workers count as one host.
@@ -225,7 +225,7 @@ impl WorkersSection {
     }
 
     fn default_credentials() -> PathBuf {
-        PathBuf::from("pool/node")
+        PathBuf::from("pool/node.pem")
     }
 
     fn default_hosts_max() -> u16 {

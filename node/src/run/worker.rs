@@ -28,8 +28,9 @@ use crate::server;
 /// The settings of a worker.
 #[derive(Debug)]
 pub struct WorkerOptions {
-    pub broker: BrokerAddress,
-    /// The folder that `palisade pool add` has written.
+    /// Overrides the address in `credentials`.
+    pub broker: Option<BrokerAddress>,
+    /// The file that `palisade pool add` has written.
     pub credentials: PathBuf,
     /// The only directory to which the worker writes.
     pub cache: PathBuf,
@@ -81,10 +82,10 @@ async fn serve(options: &WorkerOptions) -> Result<()> {
 }
 
 async fn start(options: &WorkerOptions) -> Result<Worker> {
-    let connection = Connection::worker(&options.broker, &options.credentials).await;
+    let connection = Connection::worker(options.broker.as_ref(), &options.credentials).await;
     let (connection, name) = connection.map_err(|error| {
         Problem::new(ErrorCode::ConfigInvalid, error).hint(
-            "--credentials names the folder that palisade pool add NAME writes on the node's host.",
+            "--credentials names the file that palisade pool add NAME writes on the node's host.",
         )
     })?;
     let cache = open_cache(&options.cache)?;
@@ -101,7 +102,6 @@ async fn start(options: &WorkerOptions) -> Result<Worker> {
         tokio::task::spawn_blocking(move || open_engine(&section, dir)).await??;
     tracing::info!(
         %name,
-        broker = %options.broker,
         metrics = metrics.map(tracing::field::display),
         slots = engine.slots(),
         memory_bytes = engine.capacity().memory_bytes,
@@ -111,7 +111,7 @@ async fn start(options: &WorkerOptions) -> Result<Worker> {
     let cache_bytes = options.cache_bytes;
     let parts =
         WorkerParts { connection, name, engine, memory, cache, cache_bytes, registry, health };
-    Ok(Worker::start(parts).await?)
+    Ok(Worker::start(parts)?)
 }
 
 /// Applies the rules of `node.toml`, and names the option instead of the key.

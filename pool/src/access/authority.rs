@@ -1,13 +1,13 @@
-//! The certificate authority of a pool, and the folders that it writes.
+//! The certificate authority of a pool, and the files that it writes.
 //!
 //! ```text
 //! authority/      ca.pem  key.pem  members.toml       stays with the operator
-//! broker/         ca.pem  key.pem  cert.pem  nats.conf
-//! node/           ca.pem  key.pem  cert.pem
-//! workers/NAME/   ca.pem  key.pem  cert.pem
+//! broker/         broker.pem  nats.conf
+//! node.pem
+//! workers/NAME.pem
 //! ```
 //!
-//! Only `authority/` is ever read, so the other folders may be moved to their hosts. `members.toml` is
+//! Only `authority/` is ever read, so the other files may be moved to their hosts. `members.toml` is
 //! written last, so an interrupted change can be repeated.
 
 use std::collections::BTreeMap;
@@ -25,7 +25,7 @@ use rustls::pki_types::pem::PemObject as _;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
-use super::credentials::{AUTHORITY_FILE, CERTIFICATE_FILE, CertificateInfo, KEY_FILE};
+use super::credentials::{BROKER_PREFIX, CertificateInfo};
 use super::identity::NODE_URI;
 use super::{BrokerAddress, WorkerName, broker_config, x509};
 
@@ -35,6 +35,9 @@ pub const BROKER_CONFIG_FILE: &str = "nats.conf";
 const CERTIFICATE_DAYS: u64 = 365;
 const AUTHORITY_NAME: &str = "Palisade pool authority";
 const AUTHORITY_DIR: &str = "authority";
+const AUTHORITY_FILE: &str = "ca.pem";
+const KEY_FILE: &str = "key.pem";
+pub(super) const BROKER_FILE: &str = "broker.pem";
 const MEMBERS_FILE: &str = "members.toml";
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
@@ -108,11 +111,10 @@ impl Authority {
         create_dir(dir)?;
         create_dir(&own)?;
         let lock = lock(&own)?;
-        // An operator may keep the authority elsewhere, and only the node's folder here.
-        if own.join(MEMBERS_FILE).exists() || dir.join("node").exists() {
+        // An operator may keep the authority elsewhere, and only the node's file here.
+        if own.join(MEMBERS_FILE).exists() || dir.join("node.pem").exists() {
             let text = format!("{} already holds a pool", dir.display());
-            let hint = "palisade pool renew issues new certificates. To replace the authority too, \
-                        move the folder away.";
+            let hint = "Leave out --broker. palisade pool renew changes the broker's address.";
             return Err(Problem::new(ErrorCode::FileExists, text).hint(hint));
         }
         let key = KeyPair::generate().map_err(internal)?;
@@ -130,8 +132,7 @@ impl Authority {
     /// Opens the pool in `dir`.
     pub fn open(dir: &Path) -> Result<Self, Problem> {
         let own = dir.join(AUTHORITY_DIR);
-        let hint = "Give the pool's folder with --dir, or create a pool with palisade pool init \
-                    --broker HOST.";
+        let hint = "Create a pool with palisade pool add NAME --broker HOST, or give --dir.";
         let lock = lock(&own).map_err(|problem| problem.hint(hint))?;
         let members = read(&own.join(MEMBERS_FILE), |text| toml::from_str(text).ok())?;
         let key = read(&own.join(KEY_FILE), |text| KeyPair::from_pem(text).ok())?;
@@ -143,20 +144,18 @@ impl Authority {
         Ok(Self { dir: dir.to_owned(), key, certificate_pem, members, _lock: lock })
     }
 
-    /// Issues credentials for a new worker, and returns their folder. The broker accepts them after
-    /// a reload.
-    pub fn add(&mut self, name: &WorkerName) -> Result<PathBuf, Problem> {
+    /// Issues credentials for a new worker. The broker accepts them after a reload.
+    pub fn add(&mut self, name: &WorkerName) -> Result<(), Problem> {
         if self.members.workers.contains_key(name) {
             let text = format!("the pool already has a worker {name}");
             let hint = format!("Choose another name, or first run palisade pool revoke {name}.");
             return Err(Problem::new(ErrorCode::KeyExists, text).hint(hint));
         }
         self.issue_worker(name, getrandom::u32().map_err(internal)?)?;
-        self.save()?;
-        Ok(self.worker_dir(name))
+        self.save()
     }
 
-    /// Removes a worker and its folder. At its next reload the broker closes the worker's connections,
+    /// Removes a worker and its file. At its next reload the broker closes the worker's connections,
     /// and refuses all certificates that were issued to it.
     pub fn revoke(&mut self, name: &WorkerName) -> Result<(), Problem> {
         if self.members.workers.remove(name).is_none() {
@@ -165,9 +164,9 @@ impl Authority {
             return Err(problem.hint("palisade pool list shows its workers."));
         }
         self.save()?;
-        let dir = self.worker_dir(name);
-        match std::fs::remove_dir_all(&dir) {
-            Err(error) if error.kind() != ErrorKind::NotFound => Err(unreadable(&dir, &error)),
+        let file = self.worker_file(name);
+        match std::fs::remove_file(&file) {
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(unreadable(&file, &error)),
             _ => Ok(()),
         }
     }
@@ -177,9 +176,9 @@ impl Authority {
     pub fn renew(&mut self, broker: BrokerSettings) -> Result<(), Problem> {
         let mut params = params("broker", broker.names())?;
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
-        self.members.expiry = self.issue(&self.broker_dir(), params)?;
         self.members.broker = broker;
-        self.issue(&self.node_dir(), client_params("node", NODE_URI)?)?;
+        self.members.expiry = self.issue(&self.broker_dir().join(BROKER_FILE), params)?;
+        self.issue(&self.node_file(), client_params("node", NODE_URI)?)?;
         for (name, worker) in self.members.workers.clone() {
             self.issue_worker(&name, worker.enrollment)?;
         }
@@ -204,38 +203,36 @@ impl Authority {
         self.dir.join("broker")
     }
 
-    pub fn node_dir(&self) -> PathBuf {
-        self.dir.join("node")
+    pub fn node_file(&self) -> PathBuf {
+        self.dir.join("node.pem")
     }
 
-    pub fn worker_dir(&self, name: &WorkerName) -> PathBuf {
-        self.dir.join("workers").join(name.as_str())
+    pub fn worker_file(&self, name: &WorkerName) -> PathBuf {
+        self.dir.join(format!("workers/{name}.pem"))
     }
 
     fn issue_worker(&mut self, name: &WorkerName, enrollment: u32) -> Result<(), Problem> {
-        let dir = self.worker_dir(name);
-        create_dir(palisade_fs::parent_dir(&dir))?;
-        let expiry = self.issue(&dir, client_params(name.as_str(), &name.uri(enrollment))?)?;
+        let params = client_params(name.as_str(), &name.uri(enrollment))?;
+        let expiry = self.issue(&self.worker_file(name), params)?;
         self.members.workers.insert(name.clone(), Worker { enrollment, expiry });
         Ok(())
     }
 
-    /// Writes a folder of credentials, and returns when they expire.
-    fn issue(&self, dir: &Path, params: CertificateParams) -> Result<u64, Problem> {
+    /// Writes a file of credentials, and returns when they expire.
+    fn issue(&self, file: &Path, params: CertificateParams) -> Result<u64, Problem> {
         let expiry = params.not_after.unix_timestamp().try_into().map_err(internal)?;
         let (certificate, key) =
             x509::issue(params, AUTHORITY_NAME, &self.key).map_err(internal)?;
-        create_dir(dir)?;
-        write(&dir.join(AUTHORITY_FILE), &self.certificate_pem)?;
-        write(&dir.join(KEY_FILE), &Zeroizing::new(key.serialize_pem()))?;
-        write(&dir.join(CERTIFICATE_FILE), &certificate.pem())?;
+        let address = format!("{BROKER_PREFIX}{}\n", self.broker().address);
+        let key = Zeroizing::new(key.serialize_pem());
+        let parts: [&str; 4] = [&address, &key, &certificate.pem(), &self.certificate_pem];
+        write(file, &Zeroizing::new(parts.concat()))?;
         Ok(expiry)
     }
 
     fn save(&self) -> Result<(), Problem> {
         let workers = self.members.workers.iter().map(|(name, worker)| (name, worker.enrollment));
         let config = broker_config::render(self.broker().listen_address(), workers);
-        create_dir(&self.broker_dir())?;
         write(&self.broker_dir().join(BROKER_CONFIG_FILE), &config)?;
         let members = toml::to_string(&self.members).map_err(internal)?;
         write(&self.dir.join(AUTHORITY_DIR).join(MEMBERS_FILE), &members)
@@ -273,11 +270,12 @@ fn read<T>(path: &Path, parse: impl FnOnce(&str) -> Option<T>) -> Result<T, Prob
     str::from_utf8(&bytes).ok().and_then(parse).ok_or_else(|| {
         let text = format!("{} is damaged, or belongs to another pool", path.display());
         Problem::new(ErrorCode::TlsCertificate, text)
-            .hint("Restore it from a backup, or create a new pool with palisade pool init.")
+            .hint("Restore it from a backup, or replace the pool: docs/operations/workers.md.")
     })
 }
 
 fn write(path: &Path, text: &str) -> Result<(), Problem> {
+    create_dir(palisade_fs::parent_dir(path))?;
     write_private(path, text.as_bytes()).map_err(as_file_problem)
 }
 

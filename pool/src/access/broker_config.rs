@@ -2,9 +2,7 @@
 
 use std::net::SocketAddr;
 
-use palisade_protocol::params::Lane;
-
-use super::credentials::{AUTHORITY_FILE, CERTIFICATE_FILE, KEY_FILE};
+use super::authority::BROKER_FILE;
 use super::identity::NODE_URI;
 use super::{Member, WorkerName};
 use crate::subjects::{self, REQUESTS, STREAM, TICKETS};
@@ -38,9 +36,9 @@ jetstream {{
 }}
 
 tls {{
-  ca_file: "{AUTHORITY_FILE}"
-  cert_file: "{CERTIFICATE_FILE}"
-  key_file: "{KEY_FILE}"
+  ca_file: "{BROKER_FILE}"
+  cert_file: "{BROKER_FILE}"
+  key_file: "{BROKER_FILE}"
   verify_and_map: true
   timeout: 5
 }}
@@ -62,8 +60,13 @@ fn node_user() -> String {
 
 /// A worker may send requests under its own name, and pull and acknowledge tickets.
 fn worker_user(name: &WorkerName, enrollment: u32) -> String {
-    let mut publish = vec![subjects::request(name.as_str()), format!("$JS.ACK.{STREAM}.>")];
-    publish.extend(Lane::ALL.iter().copied().map(subjects::pull));
+    let publish = [
+        subjects::request(name.as_str()),
+        format!("$JS.API.CONSUMER.INFO.{STREAM}.*"),
+        format!("$JS.API.CONSUMER.MSG.NEXT.{STREAM}.*"),
+        // The rest of this subject differs between versions of the broker, which has no other stream.
+        "$JS.ACK.>".to_owned(),
+    ];
     user(&name.uri(enrollment), &publish, &[inboxes_of(&Member::Worker(name.clone()))])
 }
 

@@ -10,7 +10,7 @@ use async_nats::{Client, ConnectOptions};
 use futures::FutureExt as _;
 use tokio::sync::watch;
 
-use super::credentials::{AUTHORITY_FILE, CERTIFICATE_FILE, Credentials, KEY_FILE};
+use super::credentials::Credentials;
 use super::probe::{Probe, TIMEOUT, probe};
 use super::resolve::address_to_dial;
 use super::{AccessError, BrokerAddress, Member, WorkerName};
@@ -36,7 +36,7 @@ pub struct Connection(Arc<Shared>);
 struct Shared {
     client: Client,
     broker: BrokerAddress,
-    dir: PathBuf,
+    file: PathBuf,
     member: Member,
     last_probe: watch::Sender<Probe>,
 }
@@ -48,36 +48,36 @@ impl Connection {
         Self::start(broker, credentials, Member::Node).await
     }
 
-    /// Starts to connect as the worker that the certificate names.
+    /// Starts to connect as the worker that the certificate names. `broker` overrides the file's address.
     ///
     /// # Errors
-    /// If the folder `credentials` cannot be read, or is not that of a worker.
+    /// If the file `credentials` cannot be read, or is not that of a worker.
     pub async fn worker(
-        broker: &BrokerAddress,
+        broker: Option<&BrokerAddress>,
         credentials: &Path,
     ) -> Result<(Self, WorkerName), AccessError> {
-        let member = Credentials::load(credentials)?.member;
+        let Credentials { member, broker: default, .. } = Credentials::load(credentials)?;
         let Member::Worker(name) = member.clone() else {
-            return Err(AccessError::WrongMember { dir: credentials.to_owned(), found: member });
+            return Err(AccessError::WrongMember { file: credentials.to_owned(), found: member });
         };
-        Ok((Self::start(broker, credentials, member).await?, name))
+        Ok((Self::start(broker.unwrap_or(&default), credentials, member).await?, name))
     }
 
     async fn start(
         broker: &BrokerAddress,
-        dir: &Path,
+        file: &Path,
         member: Member,
     ) -> Result<Self, AccessError> {
         // The client takes the process's default provider, and would panic without one, because the
         // binary contains two. An error means that one is installed already.
         drop(rustls::crypto::aws_lc_rs::default_provider().install_default());
         let address = address_to_dial(broker).await.map_err(cannot_start)?;
-        let options = options(dir, &member).tls_server_name(broker.host());
+        let options = options(file, &member).tls_server_name(broker.host());
         let connect = Box::pin(options.connect(format!("tls://{address}")));
         let shared = Arc::new(Shared {
             client: connect.await.map_err(cannot_start)?,
             broker: broker.clone(),
-            dir: dir.to_owned(),
+            file: file.to_owned(),
             member,
             last_probe: watch::Sender::new(Probe::default()),
         });
@@ -118,9 +118,9 @@ impl Connection {
 
     /// Probes the broker, and returns the problem that it has found.
     fn refresh(&self) -> Option<AccessError> {
-        let Shared { client, broker, dir, member, last_probe } = &*self.0;
+        let Shared { client, broker, file, member, last_probe } = &*self.0;
         let was_wrong_member = self.is_wrong_member();
-        let outcome = probe(broker, dir, member);
+        let outcome = probe(broker, file, member);
         last_probe.send_replace(outcome.clone());
         if was_wrong_member && !self.is_wrong_member() {
             drop(client.force_reconnect().now_or_never());
@@ -129,12 +129,13 @@ impl Connection {
     }
 }
 
-fn options(dir: &Path, member: &Member) -> ConnectOptions {
+fn options(file: &Path, member: &Member) -> ConnectOptions {
     // Given a TLS configuration instead of paths, the client would also load the system's root
-    // certificates, and fail if one of them is unreadable.
+    // certificates, and fail if one of them is unreadable. The member's own certificate becomes a root
+    // too, which helps only somebody who already has the member's key.
     ConnectOptions::new()
-        .add_root_certificates(dir.join(AUTHORITY_FILE))
-        .add_client_certificate(dir.join(CERTIFICATE_FILE), dir.join(KEY_FILE))
+        .add_root_certificates(file.to_owned())
+        .add_client_certificate(file.to_owned(), file.to_owned())
         .require_tls(true)
         .ignore_discovered_servers()
         .custom_inbox_prefix(member.inbox())

@@ -1,22 +1,21 @@
-//! A member's folder with its key, its certificate and the certificate of the authority.
+//! The one file that a member needs. Its first line is `broker: HOST:PORT`, which TLS libraries skip. Then
+//! follow, in PEM, the member's key, its certificate and the certificate of the authority.
 
-use std::fmt::Display;
+use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use palisade_keystore::file::read_limited;
 use rustls::crypto::aws_lc_rs::default_provider;
-use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, RootCertStore};
 use x509_parser::extensions::GeneralName;
 use zeroize::Zeroizing;
 
-use super::{AccessError, Member};
+use super::{AccessError, BrokerAddress, Member};
 
-pub(super) const AUTHORITY_FILE: &str = "ca.pem";
-pub(super) const CERTIFICATE_FILE: &str = "cert.pem";
-pub(super) const KEY_FILE: &str = "key.pem";
+pub(super) const BROKER_PREFIX: &str = "broker: ";
 const PEM_BYTES_MAX: u64 = 64 << 10;
 
 /// What a certificate states. Times are in seconds since 1970.
@@ -46,25 +45,43 @@ impl CertificateInfo {
     }
 }
 
-/// The contents of a member's folder.
+/// The contents of a member's file.
 pub(super) struct Credentials {
     pub(super) member: Member,
     pub(super) tls: Arc<ClientConfig>,
-    dir: PathBuf,
+    pub(super) broker: BrokerAddress,
+    file: PathBuf,
     own: CertificateInfo,
     authority: CertificateInfo,
 }
 
 impl Credentials {
-    /// Reads the folder. Modes and links are not checked, because Kubernetes and systemd choose them.
-    pub(super) fn load(dir: &Path) -> Result<Self, AccessError> {
-        let (root, authority) = read_certificate(dir, AUTHORITY_FILE)?;
-        let (certificate, own) = read_certificate(dir, CERTIFICATE_FILE)?;
-        let member = own.member.clone();
-        let member = member.ok_or_else(|| unusable(dir, "not those of a node or a worker"))?;
-        let tls = client_config(root, certificate, read_pem(dir, KEY_FILE)?);
-        let tls = Arc::new(tls.map_err(|error| unusable(dir, error))?);
-        Ok(Self { member, tls, dir: dir.to_owned(), own, authority })
+    /// Reads the file. Modes and links are not checked, because Kubernetes and systemd choose them.
+    pub(super) fn load(file: &Path) -> Result<Self, AccessError> {
+        let unusable = |cause| AccessError::Credentials { file: file.to_owned(), cause };
+        let bytes = read_limited(file, PEM_BYTES_MAX).map_err(|it| unusable(it.detail))?;
+        Self::parse(file, &Zeroizing::new(bytes)).map_err(|error| unusable(error.to_string()))
+    }
+
+    /// Errors of the parsers are replaced, because they could quote a line of the key.
+    fn parse(file: &Path, bytes: &[u8]) -> Result<Self, Box<dyn Error>> {
+        let line = str::from_utf8(bytes)?.lines().next();
+        let broker = line.and_then(|line| line.strip_prefix(BROKER_PREFIX)?.parse().ok());
+        let broker = broker.ok_or("the first line names no broker")?;
+        let key = PrivateKeyDer::from_pem_slice(bytes).map_err(|_| "no key")?;
+        let mut chain = CertificateDer::pem_slice_iter(bytes)
+            .map_while(Result::ok)
+            .map_while(|der| Some((CertificateInfo::parse(&der)?, der)));
+        let (own, certificate) = chain.next().ok_or("no certificate")?;
+        let (authority, root) = chain.next().ok_or("no certificate of the authority")?;
+        let member = own.member.clone().ok_or("not those of a node or a worker")?;
+        let mut roots = RootCertStore::empty();
+        roots.add(root)?;
+        let tls = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+            .with_safe_default_protocol_versions()?
+            .with_root_certificates(roots)
+            .with_client_auth_cert(vec![certificate], key)?;
+        Ok(Self { member, tls: Arc::new(tls), broker, file: file.to_owned(), own, authority })
     }
 
     /// When the first of the two certificates expires, in seconds since 1970.
@@ -74,54 +91,17 @@ impl Credentials {
 
     /// Checks that they belong to `member`, and are valid at the time `now_seconds`.
     pub(super) fn check(&self, member: &Member, now_seconds: u64) -> Result<(), AccessError> {
-        let dir = self.dir.clone();
+        let file = self.file.clone();
         if self.member != *member {
-            Err(AccessError::WrongMember { dir, found: self.member.clone() })
+            Err(AccessError::WrongMember { file, found: self.member.clone() })
         } else if now_seconds > self.authority.not_after {
             Err(AccessError::AuthorityExpired { expiry: self.authority.not_after })
         } else if now_seconds > self.own.not_after {
-            Err(AccessError::Expired { dir, expiry: self.own.not_after })
+            Err(AccessError::Expired { file, expiry: self.own.not_after })
         } else if now_seconds < self.own.not_before {
             Err(AccessError::NotYetValid)
         } else {
             Ok(())
         }
     }
-}
-
-fn client_config(
-    root: CertificateDer<'static>,
-    certificate: CertificateDer<'static>,
-    key: PrivateKeyDer<'static>,
-) -> Result<ClientConfig, rustls::Error> {
-    let mut roots = RootCertStore::empty();
-    roots.add(root)?;
-    ClientConfig::builder_with_provider(Arc::new(default_provider()))
-        .with_safe_default_protocol_versions()?
-        .with_root_certificates(roots)
-        .with_client_auth_cert(vec![certificate], key)
-}
-
-fn read_certificate(
-    dir: &Path,
-    file: &str,
-) -> Result<(CertificateDer<'static>, CertificateInfo), AccessError> {
-    let der: CertificateDer<'static> = read_pem(dir, file)?;
-    let info = CertificateInfo::parse(&der).ok_or_else(|| malformed(dir, file))?;
-    Ok((der, info))
-}
-
-fn read_pem<T: PemObject>(dir: &Path, file: &str) -> Result<T, AccessError> {
-    let bytes = read_limited(&dir.join(file), PEM_BYTES_MAX);
-    let bytes = Zeroizing::new(bytes.map_err(|problem| unusable(dir, problem.detail))?);
-    // The parser's error could quote a line of the key.
-    T::from_pem_slice(&bytes).map_err(|_| malformed(dir, file))
-}
-
-fn malformed(dir: &Path, file: &str) -> AccessError {
-    unusable(dir, format_args!("{file} is malformed"))
-}
-
-fn unusable(dir: &Path, cause: impl Display) -> AccessError {
-    AccessError::Credentials { dir: dir.to_owned(), cause: cause.to_string() }
 }

@@ -10,23 +10,22 @@ use super::{BrokerAddress, Member};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AccessError {
     #[error(
-        "the credentials in {dir} cannot be used ({cause}); copy the whole folder that palisade \
-         pool init wrote for the node, or palisade pool add for a worker, and let this user read it"
+        "the credentials in {file} cannot be used ({cause}); copy the file that palisade pool \
+         add wrote, and let this user read it"
     )]
-    Credentials { dir: PathBuf, cause: String },
+    Credentials { file: PathBuf, cause: String },
     #[error(
-        "{dir} holds the certificate of {found}; give the node the pool's folder node, and start a \
-         worker with its folder workers/NAME"
+        "{file} holds the certificate of {found}; give the node the pool's file node.pem, and start a \
+         worker with its file workers/NAME.pem"
     )]
-    WrongMember { dir: PathBuf, found: Member },
+    WrongMember { file: PathBuf, found: Member },
     #[error(
-        "the certificate in {dir} expired on {}; run palisade pool renew, and copy the new files \
-         into that folder",
+        "the certificate in {file} expired on {}; run palisade pool renew, and copy the new file there",
         date(*.expiry)
     )]
-    Expired { dir: PathBuf, expiry: u64 },
+    Expired { file: PathBuf, expiry: u64 },
     #[error(
-        "the pool's authority expired on {}; create a new pool with palisade pool init",
+        "the pool's authority expired on {}; create a new pool with palisade pool add --broker",
         date(*.expiry)
     )]
     AuthorityExpired { expiry: u64 },
@@ -37,7 +36,7 @@ pub enum AccessError {
     NotYetValid,
     #[error(
         "the broker at {broker} cannot be reached ({cause}); check the address (workers.broker, or \
-         --broker of a worker), that nats-server runs there, and the firewall"
+         the first line of a worker's file), that nats-server runs there, and the firewall"
     )]
     Unreachable { broker: BrokerAddress, cause: String },
     #[error(
@@ -59,7 +58,7 @@ pub enum AccessError {
     BrokerExpired { broker: BrokerAddress, expiry: u64 },
     #[error(
         "the broker at {broker} has a certificate of another authority; check the address, and use \
-         credentials from the same palisade pool init as the broker"
+         credentials from the same pool as the broker"
     )]
     OtherAuthority { broker: BrokerAddress },
     #[error(

@@ -1,8 +1,8 @@
 //! Who may connect to the broker, and what each may do there.
 //!
-//! A pool has a certificate [`Authority`] of its own. It issues one folder of credentials each to the
+//! A pool has a certificate [`Authority`] of its own. It issues one file of credentials each to the
 //! broker, the node and every worker, and writes the broker's configuration, which maps each
-//! certificate to its permissions. Node and workers open a [`Connection`] with their folder.
+//! certificate to its permissions. Node and workers open a [`Connection`] with their file.
 //!
 //! `docs/adr/0105-access-to-the-broker.md` explains the choices.
 

@@ -35,10 +35,10 @@ struct Greeting {
     tls_required: bool,
 }
 
-/// Logs in as `member` with the credentials in `dir`, and disconnects. It blocks, and must not be called
+/// Logs in as `member` with the credentials in `file`, and disconnects. It blocks, and must not be called
 /// from an async task.
-pub fn probe(broker: &BrokerAddress, dir: &Path, member: &Member) -> Probe {
-    let credentials = match Credentials::load(dir) {
+pub fn probe(broker: &BrokerAddress, file: &Path, member: &Member) -> Probe {
+    let credentials = match Credentials::load(file) {
         Ok(credentials) => credentials,
         Err(problem) => return Probe { problem: Some(problem), expiry: None },
     };

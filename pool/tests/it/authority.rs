@@ -11,8 +11,8 @@ use crate::fixture::{Pool, name};
 #[test]
 fn the_keys_of_a_pool_are_private_and_never_overwritten_by_mistake() {
     let Pool { mut authority, dir, .. } = Pool::new();
-    let paths =
-        ["authority", "broker", "node", "workers/a"].map(|it| dir.path().join(it).join("key.pem"));
+    let paths = ["authority/key.pem", "broker/broker.pem", "node.pem", "workers/a.pem"]
+        .map(|it| dir.path().join(it));
     for path in &paths {
         assert_eq!(fs::metadata(path).unwrap().permissions().mode() & 0o777, 0o600);
     }
@@ -27,7 +27,7 @@ fn the_keys_of_a_pool_are_private_and_never_overwritten_by_mistake() {
 
     fs::copy(&paths[2], &paths[0]).unwrap();
     assert_eq!(Authority::open(dir.path()).unwrap_err().code, ErrorCode::TlsCertificate);
-    assert!(Authority::open(&dir.path().join("none")).unwrap_err().hint.contains("pool init"));
+    assert!(Authority::open(&dir.path().join("none")).unwrap_err().hint.contains("pool add"));
 }
 
 #[test]

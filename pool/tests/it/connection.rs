@@ -8,7 +8,7 @@ use palisade_pool::access::{AccessError, BrokerSettings, Connection, Member, x50
 use rcgen::{CertificateParams, SanType};
 use tokio::runtime::Runtime;
 
-use crate::fixture::{HOST, Pool, copy_credentials, wait_until};
+use crate::fixture::{HOST, Pool, wait_until};
 
 /// Parameters of a certificate for `host` that has expired at the start of today.
 fn expired(host: &str) -> CertificateParams {
@@ -22,17 +22,26 @@ fn expire_node(pool: &Pool) {
 }
 
 #[track_caller]
-fn assert_message(pool: &Pool, folder: &str, cause: &str, remedy: &str) {
-    let message = pool.problem_of(folder, &Member::Node).unwrap().to_string();
+fn assert_message(pool: &Pool, file: &str, cause: &str, remedy: &str) {
+    let message = pool.problem_of(file, &Member::Node).unwrap().to_string();
     assert!(message.contains(cause) && message.contains(remedy), "{message}");
 }
 
 #[test]
 fn wrong_credentials_and_addresses_name_their_remedy() {
     let mut pool = Pool::new();
-    assert_message(&pool, "missing", "cannot be used", "palisade pool init");
-    assert_message(&pool, "broker", "not those of a node", "palisade pool init");
-    assert_message(&pool, "workers/a", "certificate of worker a", "folder node");
+    assert_message(&pool, "missing", "cannot be used", "palisade pool add");
+    assert_message(&pool, "broker", "not those of a node", "palisade pool add");
+    assert_message(&pool, "workers/a", "certificate of worker a", "node.pem");
+    let whole = std::fs::read_to_string(pool.file("node")).unwrap();
+    for (part, cause) in [
+        (whole.split_once('\n').unwrap().1, "names no broker"),
+        (whole.split_once("-----END").unwrap().0, "no key"),
+        (whole.rsplit_once("-----END").unwrap().0, "no certificate of the authority"),
+    ] {
+        std::fs::write(pool.file("part"), part).unwrap();
+        assert_message(&pool, "part", cause, "palisade pool add");
+    }
     pool.address = format!("{HOST}:1").parse().unwrap();
     assert_message(&pool, "node", "cannot be reached", "workers.broker");
 
@@ -57,10 +66,10 @@ fn long_a_broker_with_a_wrong_certificate_is_refused_with_the_remedy() {
     check("expired on", "reload the broker");
     pool.reissue("broker", x509::params_valid_for(9, vec!["other".to_owned()]).unwrap());
     check("not valid for", "pool renew --broker-name 127.0.93.1");
-    copy_credentials(&pool.path("workers/a"), &pool.path("broker"));
+    std::fs::copy(pool.file("workers/a"), pool.file("broker")).unwrap();
     check("handshake", "folder broker");
-    copy_credentials(&Pool::new().path("broker"), &pool.path("broker"));
-    check("another authority", "same palisade pool init");
+    std::fs::copy(Pool::new().file("broker"), pool.file("broker")).unwrap();
+    check("another authority", "same pool");
 }
 
 #[test]
@@ -73,8 +82,8 @@ fn long_a_connection_to_the_broker_recovers_from_each_fault_without_a_restart() 
     let settings =
         BrokerSettings { address: pool.address.clone(), other_names: vec![], listen: None };
     pool.authority.renew(settings).unwrap();
-    std::fs::remove_dir_all(pool.path("node")).unwrap();
-    let node = runtime.block_on(Connection::node(&pool.address, &pool.path("node"))).unwrap();
+    std::fs::remove_file(pool.file("node")).unwrap();
+    let node = runtime.block_on(Connection::node(&pool.address, &pool.file("node"))).unwrap();
     // Only the node's own permissions allow this request.
     let works = || {
         let request = node.client().request("$JS.API.INFO", Vec::new().into());
@@ -84,7 +93,7 @@ fn long_a_connection_to_the_broker_recovers_from_each_fault_without_a_restart() 
     let broker = pool.start_broker();
     wait_until(|| matches!(node.problem(), Some(AccessError::Credentials { .. })));
 
-    copy_credentials(&pool.path("workers/a"), &pool.path("node"));
+    std::fs::copy(pool.file("workers/a"), pool.file("node")).unwrap();
     wait_until(|| node.client().connection_state() == async_nats::connection::State::Connected);
     wait_until(|| matches!(node.problem(), Some(AccessError::WrongMember { .. })));
     pool.renew();

@@ -3,7 +3,7 @@
 use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{TcpListener, TcpStream};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,13 +33,6 @@ pub(crate) fn wait_until(mut condition: impl FnMut() -> bool) {
     palisade_clock::poll(PATIENCE, || condition().then_some(())).expect("timed out");
 }
 
-pub(crate) fn copy_credentials(from: &Path, to: &Path) {
-    fs::create_dir_all(to).unwrap();
-    for file in ["ca.pem", "cert.pem", "key.pem"] {
-        fs::copy(from.join(file), to.join(file)).unwrap();
-    }
-}
-
 /// A pool with the workers `a` and `b`.
 pub(crate) struct Pool {
     pub(crate) authority: Authority,
@@ -64,21 +57,27 @@ impl Pool {
         self.dir.path().join(relative)
     }
 
+    /// The file of `node`, `broker` or `workers/NAME`.
+    pub(crate) fn file(&self, member: &str) -> PathBuf {
+        self.path(if member == "broker" { "broker/broker" } else { member }).with_extension("pem")
+    }
+
     pub(crate) fn renew(&mut self) {
         self.authority.renew(self.authority.broker().clone()).unwrap();
     }
 
-    /// Replaces the credentials in a folder by ones that the authority would not issue.
-    pub(crate) fn reissue(&self, folder: &str, params: CertificateParams) {
+    /// Replaces the credentials of a member by ones that the authority would not issue.
+    pub(crate) fn reissue(&self, member: &str, params: CertificateParams) {
         let pem = fs::read_to_string(self.path("authority/key.pem")).unwrap();
         let issuer = KeyPair::from_pem(&pem).unwrap();
         let (certificate, key) = x509::issue(params, "Palisade pool authority", &issuer).unwrap();
-        fs::write(self.path(folder).join("key.pem"), key.serialize_pem()).unwrap();
-        fs::write(self.path(folder).join("cert.pem"), certificate.pem()).unwrap();
+        let root = fs::read_to_string(self.path("authority/ca.pem")).unwrap();
+        let (key, certificate) = (key.serialize_pem(), certificate.pem());
+        fs::write(self.file(member), format!("broker: {HOST}\n{key}{certificate}{root}")).unwrap();
     }
 
-    pub(crate) fn problem_of(&self, folder: &str, member: &Member) -> Option<AccessError> {
-        probe(&self.address, &self.path(folder), member).problem
+    pub(crate) fn problem_of(&self, file: &str, member: &Member) -> Option<AccessError> {
+        probe(&self.address, &self.file(file), member).problem
     }
 
     pub(crate) fn start_broker(&self) -> Broker {
@@ -93,19 +92,18 @@ impl Pool {
         broker
     }
 
-    /// Connects with the credentials in `folder`.
-    pub(crate) fn raw_client(&self, folder: &str) -> RawClient {
-        let dir = self.path(folder);
-        let certificate = |file| CertificateDer::from_pem_file(dir.join(file)).unwrap();
-        let key = PrivateKeyDer::from_pem_file(dir.join("key.pem")).unwrap();
+    /// Connects with the credentials of `member`.
+    pub(crate) fn raw_client(&self, member: &str) -> RawClient {
+        let chain = CertificateDer::pem_file_iter(self.file(member)).unwrap().map(Result::unwrap);
+        let key = PrivateKeyDer::from_pem_file(self.file(member)).unwrap();
         let mut roots = RootCertStore::empty();
-        roots.add(certificate("ca.pem")).unwrap();
+        roots.add(CertificateDer::from_pem_file(self.path("authority/ca.pem")).unwrap()).unwrap();
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .unwrap()
             .with_root_certificates(roots)
-            .with_client_auth_cert(vec![certificate("cert.pem")], key)
+            .with_client_auth_cert(chain.collect(), key)
             .unwrap();
         let socket = TcpStream::connect(self.address.to_string()).unwrap();
         socket.set_read_timeout(Some(PATIENCE)).unwrap();

@@ -4,7 +4,7 @@ use nix::sys::signal::Signal;
 use palisade_pool::access::{AccessError, Member};
 use palisade_pool::subjects;
 
-use crate::fixture::{Pool, RawClient, copy_credentials, name, wait_until};
+use crate::fixture::{Pool, RawClient, name, wait_until};
 
 const PULL: &str = "$JS.API.CONSUMER.MSG.NEXT.SEATS.long";
 const ACK: &str = "$JS.ACK.SEATS.long.1.1.1.1.1";
@@ -66,8 +66,7 @@ fn long_a_worker_may_use_only_its_own_subjects() {
         assert!(!worker.may(&publish(subject, "", "")), "{subject}");
     }
 
-    copy_credentials(&Pool::new().path("node"), &pool.path("foreign"));
-    std::fs::copy(pool.path("node/ca.pem"), pool.path("foreign/ca.pem")).unwrap();
+    std::fs::copy(Pool::new().file("node"), pool.file("foreign")).unwrap();
     assert!(!pool.raw_client("foreign").is_connected());
     assert!(!pool.raw_client("broker").is_connected());
 }
@@ -121,7 +120,7 @@ fn long_a_revoked_worker_is_cut_off_even_if_its_name_is_added_again() {
     let mut pool = Pool::new();
     let broker = pool.start_broker();
     let member = Member::Worker(name("a"));
-    copy_credentials(&pool.path("workers/a"), &pool.path("stolen"));
+    std::fs::copy(pool.file("workers/a"), pool.file("stolen")).unwrap();
     let (mut thief, mut other) = (pool.raw_client("stolen"), pool.raw_client("workers/b"));
     assert!(thief.is_connected() && other.is_connected());
 

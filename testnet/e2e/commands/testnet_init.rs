@@ -138,7 +138,7 @@ fn the_files_of_a_pool_are_written_without_a_broker() {
     let home = dir.path().join("net/nodes/alice");
     let config = std::fs::read_to_string(home.join("node.toml")).unwrap();
     assert_contains(&config, "broker = \"127.77.1.1:8642\"");
-    for member in ["broker", "node", "workers/alice-worker-1", "workers/alice-worker-2"] {
-        assert!(is_owner_only(&home.join("pool").join(member).join("key.pem")), "{member}");
+    for member in ["broker/broker", "node", "workers/alice-worker-1", "workers/alice-worker-2"] {
+        assert!(is_owner_only(&home.join(format!("pool/{member}.pem"))), "{member}");
     }
 }

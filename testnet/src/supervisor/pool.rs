@@ -65,7 +65,7 @@ impl PoolProcess {
         let pool = dir.pool(&self.node);
         match self.role {
             PoolRole::Broker => pool.join("broker"),
-            PoolRole::Worker => pool.join("workers").join(&self.process.name),
+            PoolRole::Worker => pool.join(format!("workers/{}.pem", self.process.name)),
         }
     }
 
@@ -88,8 +88,6 @@ impl PoolProcess {
         command
             .current_dir(self.credentials(dir))
             .args(["--config", BROKER_CONFIG_FILE])
-            // The file has the old address if the testnet has moved to another address slot.
-            .args(["--addr", &self.address.ip().to_string()])
             // JetStream creates a directory there, although it stores nothing.
             .env("TMPDIR", folder)
             // With more threads, the server spends a quarter of its processor time on waking them.
@@ -100,11 +98,10 @@ impl PoolProcess {
     }
 
     fn worker_command(&self, dir: &NetDir, folder: &Path) -> Command {
-        let broker = SocketAddr::new(self.address.ip(), BROKER_PORT);
         let mut command = tied_command(Path::new(OWN_BINARY), "palisade");
         command
             .args(["--log-format", "json", "worker", "--slots", WORKER_SLOTS])
-            .args(["--broker", &broker.to_string(), "--metrics", &self.address.to_string()])
+            .args(["--metrics", &self.address.to_string()])
             .arg("--credentials")
             .arg(self.credentials(dir))
             .arg("--cache")

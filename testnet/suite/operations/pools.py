@@ -1,11 +1,22 @@
 """Gives a validator a broker and workers, as `docs/operations/workers.md` says."""
 
+import re
 import shutil
 
 import book
 from machines import Machine, wait
 
 WORKER_METRICS_PORT = 9616
+FIRST_WORKER_COMMANDS_MAX = 6
+# The machines have no SSH server, so the file travels on the media that they share.
+SCP = '#!/bin/sh\nmkdir -p "$(dirname "/media/$3")" && cp "$1" "$2" "/media/$3"\n'
+
+
+def first_worker_commands():
+    """All commands of that section, including those that install packages, and each part of a chain."""
+    section = (book.PAGES / "workers.md").read_text().split("### The first worker")[1].split("\n##")[0]
+    script = "".join(re.findall(r"^```\w*\n(.*?)^```", section, re.M | re.S))
+    return [part for part in re.split(r"[&|;\n]|\$\(", script) if part.strip() and not part.startswith("#")]
 
 
 class Pool:
@@ -15,21 +26,32 @@ class Pool:
         self.operator, self.host, self.workers = operator, operator.host, []
         operator.variables["BROKER"] = f"{self.host.address}:4222"
         shutil.copy(shutil.which("nats-server"), self.host.root / "usr-local/bin")
-        self.follow("Start the broker")
+        self.host.write("usr-local/bin/scp", SCP)
+        self.host.must("chmod +x /usr/local/bin/scp")
+        assert len(first_worker_commands()) <= FIRST_WORKER_COMMANDS_MAX, first_worker_commands()
         for _ in range(size):
             self.add_worker()
-        self.follow("Switch the node")
+        self.host.must("palisade status --until earning")
 
     def __repr__(self):
         return f"the pool of {self.operator}"
 
-    def follow(self, heading, block=None, *, worker=None, **variables):
-        return self.operator.follow("workers", heading, block, worker=worker, WORKER=worker, **variables)
+    def follow(self, heading, *, worker=None, **variables):
+        shown = ""
+        for block, (_, commands) in enumerate(book.BLOCKS["workers", heading]):
+            shown += self.operator.follow(
+                "workers", heading, block, worker=worker, WORKER=worker, WORKER_HOST=worker, **variables
+            )
+            if "scp " in commands:
+                worker.must(f"mv {worker}:/etc/* /etc/")
+        return shown
 
     def add_worker(self):
         name = f"{self.operator}-worker-{len(self.workers) + 1}"
         self.workers.append(worker := Machine(self.operator.site, name, self.operator.media))
-        self.follow("Add a worker", worker=worker)
+        # What the package installs. The machines share a read-only /usr.
+        worker.must("install palisade /usr/local/bin/; cp palisade-worker.service /etc/systemd/system/")
+        self.follow("Add a worker" if self.workers[1:] else "The first worker", worker=worker)
         return worker
 
     def wait_for(self, workers):

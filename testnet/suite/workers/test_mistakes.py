@@ -11,7 +11,7 @@ from pool_net import ECHO, WORKERS, wait
 
 def expire(pool, member):
     """Replaces a certificate by an equal one that expired yesterday."""
-    file = pool / member / "cert.pem"
+    file = pool / f"{member}.pem"
     old, now = x509.load_pem_x509_certificate(file.read_bytes()), datetime.datetime.now(datetime.UTC)
     new = x509.CertificateBuilder().issuer_name(old.issuer).subject_name(old.subject)
     new = new.public_key(old.public_key()).serial_number(old.serial_number)
@@ -19,7 +19,8 @@ def expire(pool, member):
     for extension in old.extensions:
         new = new.add_extension(extension.value, extension.critical)
     key = serialization.load_pem_private_key((pool / "authority/key.pem").read_bytes(), None)
-    file.write_bytes(new.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM))
+    old, new = (it.public_bytes(serialization.Encoding.PEM) for it in (old, new.sign(key, hashes.SHA256())))
+    file.write_bytes(file.read_bytes().replace(old, new))
 
 
 def assert_only_alice_loses(net, client):
@@ -28,10 +29,10 @@ def assert_only_alice_loses(net, client):
     net.wait_for_availability("no_workers")
     # No block is committed without her vote.
     net.wait_for_blocks(5)
-    wait("her seat to end", lambda: net.get(f"/v1/jobs/{job.id}")["state"] != "running")
+    wait("her seat to end", lambda: net.get(f"/v1/jobs/{job.id}")["status"] != "running")
     record = net.get(f"/v1/jobs/{job.id}")
-    if record["state"] != "queued":
-        assert (record["state"], record["reason"]) == ("failed", "not_attested")
+    if record["status"] != "queued":
+        assert (record["status"], record["reason"]) == ("failed", "not_attested")
         assert record["refunded"] == record["locked"]
 
 
@@ -55,7 +56,7 @@ def test_wrong_broker_address(pair):
 
 
 @pytest.mark.parametrize(
-    ("member", "reporter"), [("node", "alice"), ("broker", "alice"), (f"workers/{WORKERS[0]}", WORKERS[0])]
+    ("member", "reporter"), [("node", "alice"), ("broker/broker", "alice"), (f"workers/{WORKERS[0]}", WORKERS[0])]
 )
 def test_expired_certificate(pair, member, reporter):
     client = pair.client()

@@ -153,6 +153,10 @@ impl Service {
     }
 }
 
+pub(crate) fn systemctl(args: &[&str]) -> Result<(), Problem> {
+    call("systemctl", args, b"").map(drop)
+}
+
 /// Runs a program of systemd, and returns its output.
 fn call(program: &str, args: &[&str], input: &[u8]) -> Result<Zeroizing<Vec<u8>>, Problem> {
     let failed = |reason: &str| {
