@@ -1,5 +1,8 @@
 # docs/operations/kubernetes.md explains how to install and operate this chart.
 
+# Labels for all objects and pods.
+commonLabels: {}
+
 images:
   # Required, as NAME:TAG or NAME@DIGEST: Palisade's image, which has no shell. The workers run it.
   palisade: ""
@@ -12,9 +15,24 @@ images:
 node:
   # Set it to false if the node runs outside the cluster.
   enabled: true
-  # Starts the pod without the node, for commands that need a stopped node, such as `palisade init`.
+  # Starts the pod without the node, for commands that need a stopped node, such as `palisade node reset`.
   maintenance: false
-  # The Secret with the pool's folder `node`; RELEASE-node by default.
+  # How the pod creates a home directory with new keys, if its volume has none.
+  init:
+    # A line from `palisade invite`, or anything else that `palisade init --chain` takes.
+    chain: ""
+    # The name of the validator; that of the release by default.
+    moniker: ""
+    # Further options of `palisade init`, such as [--genesis-hash=HEX].
+    extraArgs: []
+  # With an operator, a second container logs the unsigned registration, and sends the signed one.
+  registration:
+    # The address of the operator's key. The key itself stays outside the cluster.
+    operator: ""
+    selfBond: 10000PAL
+    # The Secret whose entry `join.signed` is the signed registration; RELEASE-registration by default.
+    secret: ""
+  # The Secret with the pool's file `node.pem`; RELEASE-node by default.
   secret: ""
   # The Secret whose entry `keystore-password` decrypts the node's keys; RELEASE-password by default.
   passwordSecret: ""
@@ -24,10 +42,15 @@ node:
     size: 200Gi
     # The cluster's default class if empty. Its driver must support ReadWriteOncePod.
     className: ""
+    annotations: {}
+    # A claim of your own instead. It must have the access mode ReadWriteOncePod.
+    existingClaim: ""
   # The Service for peers, on TCP and UDP port 8640.
   service:
     type: ClusterIP
     annotations: {}
+    loadBalancerClass: ""
+    loadBalancerSourceRanges: []
   api:
     # Serves the API inside the cluster without TLS, at http://RELEASE-api.NAMESPACE.svc:8645.
     enabled: false
@@ -35,8 +58,43 @@ node:
   resources:
     requests: { cpu: 2, memory: 4Gi }
     limits: { memory: 4Gi }
+  # With OnDelete, an upgrade restarts the node only when you delete its pod.
+  updateStrategy: { type: RollingUpdate }
+  terminationGracePeriodSeconds: 90
+  # A new node answers only when it has downloaded a snapshot. This allows an hour.
+  startupProbe: { periodSeconds: 3, timeoutSeconds: 3, failureThreshold: 1200 }
+  livenessProbe: { timeoutSeconds: 5, failureThreshold: 6 }
+  readinessProbe: { periodSeconds: 5, timeoutSeconds: 5 }
+
+  # Broker and workers take the following values too.
+  # Annotations of the StatefulSet or Deployment.
+  annotations: {}
+  podLabels: {}
+  podAnnotations: {}
+  serviceAccount:
+    # Set it to false to use an existing account. Palisade needs no permissions, and mounts no token.
+    create: true
+    # By default RELEASE-COMPONENT, or `default` if none is created.
+    name: ""
+    annotations: {}
+  # These two are merged over the chart's hardened defaults.
+  podSecurityContext: {}
+  containerSecurityContext: {}
+  priorityClassName: ""
+  runtimeClassName: ""
   nodeSelector: {}
   tolerations: []
+  # Added to the rules that keep workers apart from node and broker.
+  affinity: {}
+  topologySpreadConstraints: []
+  dnsConfig: {}
+  hostAliases: []
+  extraEnv: []
+  extraEnvFrom: []
+  extraVolumes: []
+  extraVolumeMounts: []
+  extraInitContainers: []
+  extraContainers: []
 
 broker:
   # The Secret with the pool's folder `broker`; RELEASE-broker by default.
@@ -44,16 +102,45 @@ broker:
   service:
     type: ClusterIP
     annotations: {}
+    loadBalancerClass: ""
+    loadBalancerSourceRanges: []
   # Kubernetes gives no swap to a container whose memory request equals its limit.
   resources:
     requests: { cpu: 250m, memory: 1Gi }
     limits: { memory: 1Gi }
+  terminationGracePeriodSeconds: 30
+  startupProbe: { periodSeconds: 1, failureThreshold: 120 }
+  livenessProbe: { timeoutSeconds: 5, failureThreshold: 6 }
+
+  # See `node`.
+  annotations: {}
+  podLabels: {}
+  podAnnotations: {}
+  serviceAccount:
+    create: true
+    name: ""
+    annotations: {}
+  podSecurityContext: {}
+  containerSecurityContext: {}
+  priorityClassName: ""
+  runtimeClassName: ""
   nodeSelector: {}
   tolerations: []
+  affinity: {}
+  topologySpreadConstraints: []
+  dnsConfig: {}
+  hostAliases: []
+  extraEnv: []
+  extraEnvFrom: []
+  extraVolumes: []
+  extraVolumeMounts: []
+  extraInitContainers: []
+  extraContainers: []
 
-# The number of workers is not a value: use `kubectl scale`, or autoscaling.
 worker:
-  # The Secret with a folder `workers/NAME` of the pool; RELEASE-worker by default.
+  # If it is not set, a new release has one, and an upgrade keeps the number. Autoscaling ignores it.
+  replicas: null
+  # The Secret whose entry `worker.pem` is a file from `palisade pool add`; RELEASE-worker by default.
   secret: ""
   # Keeps workers off every host that runs a Palisade node or broker. It needs at least two hosts.
   separateHosts: true
@@ -62,6 +149,8 @@ worker:
     limits: { cpu: 2, memory: 8Gi }
   # Disk space for models, which each pod reserves on its host. The most used models are kept.
   cacheGiB: 32
+  # A volume source instead of the host's disk, such as {ephemeral: …}. Pods cannot share a cache.
+  cacheVolume: {}
   # Further options of `palisade worker`, such as [--slots=4].
   extraArgs: []
   # Time to finish the running jobs. Those that take longer start again on another worker.
@@ -82,14 +171,58 @@ worker:
     prometheusUrl: ""
     # For `keda`: the labels of the node's metrics; by default those that the PodMonitor gives them.
     nodeLabels: ""
+  # A worker is ready when it has its models, so an old pod stops only when a new one can do its work.
+  strategy:
+    type: RollingUpdate
+    rollingUpdate: { maxSurge: 25%, maxUnavailable: 0 }
+  # Time for the node to hear of the new worker's models before an old worker stops.
+  minReadySeconds: 10
+  # Time for one pod to download all models. After it, the rollout counts as failed, and the old pods stay.
+  progressDeadlineSeconds: 3600
+  podDisruptionBudget:
+    enabled: true
+    # The next eviction waits until the replacement has its models.
+    maxUnavailable: 1
+    # Replaces maxUnavailable if it is set.
+    minAvailable: null
+  # Only readiness waits for models, so a long download causes no restart.
+  startupProbe: { periodSeconds: 2, failureThreshold: 150 }
+  livenessProbe: { timeoutSeconds: 5, failureThreshold: 6 }
+  readinessProbe: { periodSeconds: 5, timeoutSeconds: 5 }
+
+  # See `node`.
+  annotations: {}
+  podLabels: {}
+  podAnnotations: {}
+  serviceAccount:
+    create: true
+    name: ""
+    annotations: {}
+  podSecurityContext: {}
+  containerSecurityContext: {}
+  priorityClassName: ""
+  runtimeClassName: ""
   nodeSelector: {}
   tolerations: []
+  affinity: {}
+  topologySpreadConstraints: []
+  dnsConfig: {}
+  hostAliases: []
+  extraEnv: []
+  extraEnvFrom: []
+  extraVolumes: []
+  extraVolumeMounts: []
+  extraInitContainers: []
+  extraContainers: []
 
 seccomp:
   # The path of a profile that you have installed, relative to the kubelet's folder `seccomp`.
   # If it is empty, a DaemonSet installs the image's profile on the workers' hosts.
   existingProfile: ""
   kubeletDir: /var/lib/kubelet
+  # The DaemonSet has the workers' service account, node selector and tolerations.
+  podLabels: {}
+  podAnnotations: {}
 
 # The lists hold NetworkPolicyPeer objects. An empty list allows nobody.
 networkPolicy:
@@ -111,3 +244,19 @@ networkPolicy:
 podMonitor:
   enabled: false
   labels: {}
+  interval: 15s
+
+# The rules of deploy/prometheus/alerts.yml, for the Prometheus Operator. They cover all nodes and workers
+# that a Prometheus scrapes, so enable them in only one release.
+prometheusRule:
+  enabled: false
+  labels: {}
+  # Labels for every alert, such as {team: ml}.
+  alertLabels: {}
+  # Names of alerts to leave out.
+  disabled: []
+  # Where the person on call reaches the page /runbooks of a node's API.
+  runbookUrl: http://127.0.0.1:8645/runbooks
+
+# Further manifests, such as an ExternalSecret. They are rendered as templates.
+extraObjects: []

@@ -11,10 +11,12 @@ import pathlib
 import re
 import signal
 import subprocess
+import threading
 import time
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 
+import onnx
 import variants
 from machines import ROOT, say, wait
 from page import NOT_FOLLOWED, attempt, follow, get, run
@@ -23,6 +25,7 @@ WORK = pathlib.Path.cwd()
 HOST = "10.99.0.1"
 API = "http://palisade-api.palisade.svc:8645"
 FOUNDER = WORK / "net/nodes/alice"
+MODEL = WORK / "spin.onnx"
 CLIENT = f"palisade --home {WORK}/net/clients/client"
 OFFLINE = f"palisade --home {WORK}/offline --password-file $PASSWORD_FILE"
 UPGRADE = "helm upgrade palisade deploy/helm/palisade --reuse-values"
@@ -39,6 +42,11 @@ worker:
   cacheGiB: 1
   resources: {requests: {cpu: 100m, memory: 64Mi}}
 """
+TINY_CACHE = """
+worker:
+  cacheVolume: {emptyDir: {medium: Memory, sizeLimit: 1Mi}}
+  progressDeadlineSeconds: 40
+"""
 VOLUME = """
 apiVersion: v1
 kind: PersistentVolume
@@ -51,6 +59,22 @@ spec:
     required:
       nodeSelectorTerms: [matchExpressions: [{key: kubernetes.io/hostname, operator: Exists}]]
 """
+# Refuses `kubectl exec` and `kubectl cp`, as many clusters do.
+NO_EXEC = """
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata: {name: no-exec}
+spec:
+  matchConstraints:
+    resourceRules:
+      - {apiGroups: [""], apiVersions: [v1], operations: [CONNECT], resources: [pods/exec, pods/attach, pods/portforward]}
+  validations: [expression: "false"]
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata: {name: no-exec}
+spec: {policyName: no-exec, validationActions: [Deny]}
+"""
 
 
 class Pod:
@@ -60,8 +84,14 @@ class Pod:
         self.ports = {port["name"]: port["containerPort"] for port in ports}
 
     def metric(self, name):
+        """The sum of all series with this name, which may end in a pattern of labels."""
         text = fetch(f"http://{self.status['podIP']}:{self.ports['metrics']}/metrics")
-        return float(re.search(f"(?m)^palisade_{name} (.*)", text)[1])
+        values = re.findall(rf"(?m)^palisade_{name}(?:{{.*}})? (.*)", text)
+        assert values, name
+        return sum(map(float, values))
+
+    def has_started(self):
+        return any(it.get("started") for it in self.status.get("containerStatuses", []))
 
     def processes(self):
         """The ids of the container's processes, the oldest first."""
@@ -97,8 +127,16 @@ def pool_has(count):
 def pay_for_job():
     """The client verifies the result. The high fuel limit gives a frozen run a distant deadline."""
     shown = run(f"""{CLIENT} --api {API} job submit --watch --no-proof --no-estimate \
-        --fuel-limit 50000000000 --model examples/demo/spin.onnx --input examples/demo/spin-x.npy""")
+        --fuel-limit 50000000000 --model {MODEL} --input examples/demo/spin-x.npy""")
     assert re.search("attested by.*kube", shown), shown
+
+
+def write_model():
+    """`spin`, with unused weights that make it too large for TINY_CACHE."""
+    model = onnx.load(ROOT / "examples/demo/spin.onnx")
+    size = 2 << 20
+    model.graph.initializer.add(name="unused", data_type=onnx.TensorProto.UINT8, dims=[size], raw_data=bytes(size))
+    onnx.save(model, MODEL)
 
 
 def found_chain():
@@ -112,14 +150,11 @@ def prepare_operator():
     """Sets the variables of the page, and funds the operator."""
     wait("the founder", lambda: attempt(f"palisade --home {FOUNDER} health --ready").returncode == 0)
     api = (FOUNDER / "run/api").read_text().strip()
-    status = json.loads(fetch(f"{api}/v1/status"))
     os.environ.update(
-        GENESIS=f"{FOUNDER}/genesis.toml",
-        HASH=status["chain_id"],
+        INVITATION=run(f"palisade --home {FOUNDER} invite").strip(),
         MEDIA=str(WORK),
         NAME="kube",
         PASSWORD_FILE=f"{WORK}/password",
-        PEER=f"/ip4/{HOST}/udp/8640/quic-v1/p2p/{status['peer_id']}",
         POOL=f"{WORK}/pool",
         STAKE="600PAL",
         VALUES=f"{WORK}/values.yaml",
@@ -141,10 +176,10 @@ def install():
     (WORK / "values.yaml").write_text(VALUES)
     (WORK / "disk").mkdir()
     run("kubectl create --filename -", VOLUME % (WORK / "disk"))
+    run("kubectl create --filename -", NO_EXEC)
     follow("2. Create the Secrets")
     follow("3. Install the chart")
     evict_worker()
-    follow("4. Start the node")
 
     say("no worker runs on the node's host, unless that is allowed")
     wait("a pending worker", lambda: any(it.waits_for("anti-affinity") for it in pods("worker")))
@@ -152,21 +187,79 @@ def install():
     pool_has(1)
     run("cmp /var/lib/kubelet/seccomp/palisade/*.json deploy/seccomp-palisade.json")
 
-    follow("5. Register")
+    follow("4. Register")
     run(f"{OFFLINE} tx sign $MEDIA/join.unsigned --to $MEDIA/join.signed --yes")
-    follow("5. Register")
+    follow("4. Register")
     say("a paid job runs in a worker pod")
     pay_for_job()
     (worker,) = pods("worker")
-    assert worker.metric("worker_seats_total") >= 1
+    assert pods("node")[0].metric("pool_results_total") >= 1
     assert worker.metric('sandbox_tier{tier="no-cgroup"}') == 1
+
+    command = "kubectl exec palisade-node-0 -- true"
+    assert "no-exec" in attempt(command).stderr
+    run("kubectl delete --filename -", NO_EXEC)
+    wait("exec to be allowed", lambda: attempt(command).returncode == 0)
+
+
+@contextlib.contextmanager
+def load():
+    """Keeps two jobs open at a time. Yields a function that waits for more of them to succeed."""
+    stop, finished = threading.Event(), []
+
+    def pay():
+        while not stop.is_set():
+            finished.append(pay_for_job())
+
+    def more_jobs():
+        count = len(finished) + 4
+        wait("more jobs", lambda: any(it.done() and it.result() for it in clients) or len(finished) >= count)
+
+    with ThreadPoolExecutor() as threads:
+        clients = [threads.submit(pay) for _ in range(2)]
+        try:
+            yield more_jobs
+        finally:
+            stop.set()
+    for client in clients:
+        client.result()
+
+
+def roll_out():
+    """With a single worker, no other one can hide a gap between the old pod and the new."""
+    (node,), (old,) = pods("node"), pods("worker")
+    attested = lambda: node.metric('seats_total{outcome="attested"}')
+    lost = lambda: node.metric('seats_total{outcome="(?!attested).*"}')
+    new_pods = lambda: [it for it in pods("worker") if it.name != old.name and it.has_started()]
+    attested_before, lost_before = attested(), lost()
+    with load() as more_jobs:
+        say("a worker that cannot get its models replaces none that has them")
+        run(f"{UPGRADE} --values -", TINY_CACHE)
+        (cold,) = wait("a new pod", new_pods)
+        pool_has(2)
+        wait("its full disk", lambda: cold.metric('worker_missing_models{reason="disk"}'))
+        progress = lambda: json.dumps(get("deployment palisade-worker")["status"]["conditions"])
+        wait("the rollout to fail", lambda: "ProgressDeadlineExceeded" in progress())
+        more_jobs()
+        assert (old.metric("worker_ready"), cold.metric("worker_ready")) == (1, 0)
+
+        say("a rollout under load loses no seat")
+        run(f"{UPGRADE} --set worker.cacheVolume.emptyDir.sizeLimit=4Gi,worker.progressDeadlineSeconds=3600")
+        wait("the old pod to stop", lambda: old.name not in [it.name for it in pods("worker")])
+        (new,) = new_pods()
+        assert new.metric("worker_missing_models") == 0
+        run(f"kubectl wait --for delete pod/{old.name} --timeout 200s")
+        more_jobs()
+    assert pods("node")[0].processes()[0] == node.processes()[0], "a restart has reset the counters"
+    say(f"seats attested: {attested() - attested_before:.0f}, lost: {lost() - lost_before:.0f}")
+    assert lost() == lost_before and attested() > attested_before
 
 
 def freeze_a_run(client):
     """Submits a job and stops its sandbox, so that it cannot end before the fault. Returns job and pod."""
     run("kubectl rollout status deployment palisade-worker")
-    pool_has(3)
     workers = pods("worker")
+    pool_has(len(workers))
 
     def catch():
         job = client.submit(pay_for_job)
@@ -183,27 +276,31 @@ def freeze_a_run(client):
     return wait("a running job", catch)
 
 
-def delete_workers(client):
-    (node,) = pods("node")
+def delete_only_worker(client):
     say("a deleted pod finishes its job")
+    # No replacement can start and take the job over.
+    run("kubectl cordon one")
     job, worker = freeze_a_run(client)
-    claims = node.metric("pool_claims_total")
     run(f"kubectl delete pod {worker.name} --wait=false")
     wait("the worker drains", lambda: worker.metric("worker_ready") == 0)
     assert not job.done()
     send(signal.SIGCONT, worker.processes())
     job.result()
-    assert node.metric("pool_claims_total") == claims
+    run("kubectl uncordon one")
     run(f"kubectl wait --for delete pod/{worker.name} --timeout 200s")
 
+
+def kill_worker(client):
+    (node,) = pods("node")
+    redeliveries = node.metric("pool_redeliveries_total")
     say("the job of a pod that is deleted by force runs in another one")
     job, worker = freeze_a_run(client)
-    claims, processes = node.metric("pool_claims_total"), worker.processes()
+    processes = worker.processes()
     run(f"kubectl delete pod {worker.name} --force --grace-period 0")
     # A kubelet that is alive may still grant the whole grace period. A failed host does not.
     send(signal.SIGKILL, processes)
     job.result()
-    assert node.metric("pool_claims_total") > claims
+    assert node.metric("pool_redeliveries_total") > redeliveries
 
 
 def replace_certificate():
@@ -250,12 +347,15 @@ def protect_node():
 
 
 def main():
+    write_model()
     found_chain()
     variants.check()
     prepare_operator()
     install()
+    roll_out()
+    delete_only_worker(ThreadPoolExecutor())
     follow("Scale")
-    delete_workers(ThreadPoolExecutor())
+    kill_worker(ThreadPoolExecutor())
     replace_certificate()
     protect_node()
     assert not any(NOT_FOLLOWED.values()), NOT_FOLLOWED
@@ -266,7 +366,7 @@ if __name__ == "__main__":
     try:
         main()
     except Exception:
-        logs = "logs --selector app.kubernetes.io/name=palisade --prefix --ignore-errors --tail 20"
+        logs = "logs --selector app.kubernetes.io/name=palisade --all-containers --prefix --ignore-errors --tail 20"
         for command in ("get pods", "events --types Warning", logs):
             print(attempt(f"kubectl {command}").stdout)
         raise

@@ -1,5 +1,6 @@
 #!/bin/sh
 # Starts the node, unless that is unsafe. With the argument `maintenance`, only keeps the pod running.
+# Further arguments are options of `palisade init`, for an empty volume.
 set -eu
 umask 077
 
@@ -21,9 +22,18 @@ for folder in "$PALISADE_HOME/keys" "$PALISADE_HOME/tls"; do
 done
 
 [ "$1" != maintenance ] || exec sleep infinity
+shift
 
-[ -e "$PALISADE_HOME/genesis.toml" ] ||
-    refuse "The volume has no home directory. Set node.maintenance=true, and create one with new keys."
+# New keys have never signed, so creating them is safe even after a volume is lost. The home gets its name
+# only when it is complete, and an existing one is never given new keys.
+if [ ! -e "$PALISADE_HOME" ]; then
+    [ $# -gt 0 ] || refuse "The volume has no home directory. Set node.init.chain to create one with new keys."
+    rm -rf "$PALISADE_HOME.partial"
+    palisade --home "$PALISADE_HOME.partial" init --role validator "$@"
+    palisade --home "$PALISADE_HOME.partial" keys init
+    mv -T "$PALISADE_HOME.partial" "$PALISADE_HOME"
+    sync "$(dirname "$PALISADE_HOME")"
+fi
 
 # Kubernetes restarts a container whatever its exit code, but after these codes a person must look first.
 halt=$PALISADE_HOME/run/halt.json

@@ -3,6 +3,7 @@ apiVersion: apps/v1
 kind: Deployment
 metadata:
   {{- include "palisade.metadata" $broker | nindent 2 }}
+  annotations: {{ toJson .Values.broker.annotations }}
 spec:
   # Two brokers would split the pool. One that restarts loses nothing: the node publishes its tickets again.
   replicas: 1
@@ -12,36 +13,31 @@ spec:
       {{- include "palisade.selector" $broker | nindent 6 }}
   template:
     metadata:
-      labels:
-        {{- include "palisade.selector" $broker | nindent 8 }}
+      labels: {{ include "palisade.labels" (append $broker .Values.broker.podLabels) }}
+      annotations: {{ toJson .Values.broker.podAnnotations }}
     spec:
-      {{- include "palisade.pod" $broker | nindent 6 }}
-      # Workers stay off the hosts of node and broker, so these two should not take one each.
-      affinity:
-        {{- include "palisade.near" (list . "node") | nindent 8 }}
+      {{- /* Workers stay off the hosts of node and broker, so these two should not take one each. */}}
+      {{- include "palisade.workload" (append $broker (include "palisade.near" (list . "node"))) | nindent 6 }}
       containers:
         - name: broker
           {{- include "palisade.image" (list . "tools") | nindent 10 }}
           command:
             {{- include "palisade.script" (list . "broker.sh") | nindent 12 }}
           workingDir: /credentials
+          env: {{ toJson .Values.broker.extraEnv }}
+          envFrom: {{ toJson .Values.broker.extraEnvFrom }}
           ports:
             - { name: nats, containerPort: 4222 }
             - { name: health, containerPort: 8222 }
-          livenessProbe:
-            httpGet: { path: /healthz, port: health }
-            timeoutSeconds: 5
-            failureThreshold: 6
-          startupProbe:
-            httpGet: { path: /healthz, port: health }
-            periodSeconds: 1
-            failureThreshold: 120
+          {{- include "palisade.probes" (list .Values.broker "health" "/healthz" "/healthz") | indent 10 }}
           resources: {{ toJson .Values.broker.resources }}
           securityContext:
-            {{- include "palisade.unprivileged" . | nindent 12 }}
+            {{- include "palisade.unprivileged" .Values.broker.containerSecurityContext | nindent 12 }}
           volumeMounts:
             - { name: credentials, mountPath: /credentials, readOnly: true }
             - { name: tmp, mountPath: /tmp }
+            {{- include "palisade.items" .Values.broker.extraVolumeMounts | nindent 12 }}
+        {{- include "palisade.items" .Values.broker.extraContainers | nindent 8 }}
       volumes:
         {{- include "palisade.volumes" $broker | nindent 8 }}
 ---

@@ -4,19 +4,15 @@
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
-  {{- include "palisade.metadata" (list $ $component) | nindent 2 }}
-    {{- with $.Values.podMonitor.labels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+  {{- include "palisade.metadata" (list $ $component $.Values.podMonitor.labels) | nindent 2 }}
 spec:
   selector:
     matchLabels:
       {{- include "palisade.selector" (list $ $component) | nindent 6 }}
   podMetricsEndpoints:
     - port: metrics
-      interval: 15s
+      interval: {{ $.Values.podMonitor.interval }}
       relabelings:
-        # The alert rules expect these job names.
         - { targetLabel: job, replacement: {{ $job }} }
         - { targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name] }
 {{- end }}

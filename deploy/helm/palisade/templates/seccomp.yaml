@@ -13,8 +13,8 @@ spec:
       {{- include "palisade.selector" $seccomp | nindent 6 }}
   template:
     metadata:
-      labels:
-        {{- include "palisade.selector" $seccomp | nindent 8 }}
+      labels: {{ include "palisade.labels" (append $seccomp .Values.seccomp.podLabels) }}
+      annotations: {{ toJson .Values.seccomp.podAnnotations }}
     spec:
       {{- include "palisade.pod" (list . "worker") | nindent 6 }}
       initContainers:
@@ -32,7 +32,7 @@ spec:
             requests: { cpu: 1m, memory: 16Mi }
             limits: { memory: 128Mi }
           securityContext:
-            {{- include "palisade.unprivileged" . | nindent 12 }}
+            {{- include "palisade.unprivileged" dict | nindent 12 }}
             # The kubelet's folder belongs to root.
             runAsNonRoot: false
             runAsUser: 0
@@ -47,7 +47,7 @@ spec:
             requests: { cpu: 1m, memory: 16Mi }
             limits: { memory: 32Mi }
           securityContext:
-            {{- include "palisade.unprivileged" . | nindent 12 }}
+            {{- include "palisade.unprivileged" dict | nindent 12 }}
       volumes:
         - name: profiles
           hostPath:
