@@ -10,7 +10,7 @@
 # and the demo passes there without a flag (BINARY needs the default features for that);
 # 3 every attack is blocked, and 4 the sandbox's own suite passes, in a container started exactly as
 # docker-compose.yml says; 5 `up` brings four validators past height 20 and a paid job; 6 with the profile
-# `workers`, alice runs a paid job on a worker, and the workers can be scaled.
+# `workers`, alice runs a paid job on a worker, the workers can be scaled, and Prometheus scrapes each.
 # Nothing is pulled. Exit 3: there is no engine or no Compose here, nothing was checked.
 set -euo pipefail
 binary=$(realpath "${1:?which binary}")
@@ -34,14 +34,15 @@ fi
 project=palisade-check-$$
 export PALISADE_IMAGE=$project PALISADE_TARGET=prebuilt PALISADE_API_PORT=${PALISADE_API_PORT:-28645}
 export PALISADE_GATEWAY_PORT=${PALISADE_GATEWAY_PORT:-28650}
-export PALISADE_TOOLS_IMAGE=$project-tools
+export PALISADE_TOOLS_IMAGE=$project-tools PALISADE_PROMETHEUS_IMAGE=$project-prometheus
 context=$(mktemp -d)
 
 with_workers() { "${compose[@]}" -p "$project" --env-file deploy/docker/workers.env "$@"; }
 
 tidy() {
+    docker rm -f "$project-prometheus" >/dev/null 2>&1 || true
     with_workers down -v --remove-orphans >/dev/null 2>&1 || true
-    docker image rm -f "$PALISADE_TOOLS_IMAGE" "$project" >/dev/null 2>&1 || true
+    docker image rm -f "$PALISADE_PROMETHEUS_IMAGE" "$PALISADE_TOOLS_IMAGE" "$project" >/dev/null 2>&1 || true
     rm -rf "$context"
 }
 trap tidy EXIT
@@ -168,6 +169,26 @@ until grep '^attested by.*alice' "$context/job" 2>/dev/null; do
     with_workers run --rm -T --no-deps client >"$context/job" 2>&1 || fail "job: $(cat "$context/job")"
 done
 [ "$(pool_metric results_total)" -gt 0 ] || fail "no result came from a worker"
+
+step "Prometheus scrapes every worker"
+# This machine's Prometheus takes the place of the image that Compose would pull.
+program=$(command -v prometheus)
+install -D "$program" "$context/prometheus/root/bin/prometheus"
+for library in $(ldd "$program" 2>/dev/null | grep -o '/[^ ]*'); do
+    install -D "$library" "$context/prometheus/root$library"
+done
+mkdir "$context/prometheus/root/prometheus"
+printf '%s\n' "FROM $PALISADE_TOOLS_IMAGE" 'COPY --chown=65534:65534 root/ /' 'ENTRYPOINT ["prometheus"]' \
+    >"$context/prometheus/Dockerfile"
+docker build --quiet --tag "$PALISADE_PROMETHEUS_IMAGE" "$context/prometheus" >/dev/null
+with_workers run -d --name "$project-prometheus" prometheus >/dev/null
+deadline=$((SECONDS + 240))
+until docker exec "$project-prometheus" wget -Y off -qO- http://127.0.0.1:9090/api/v1/query \
+    --post-data 'query=sum(palisade_worker_ready{job="palisade-worker"})' 2>/dev/null | grep ',"3"]'; do
+    [ $SECONDS -lt $deadline ] || fail "Prometheus lacks 3 ready workers: $(docker logs --tail 10 "$project-prometheus" 2>&1)"
+    sleep 2
+done
+docker rm -f "$project-prometheus" >/dev/null
 
 step "nothing is privileged"
 for container in $(with_workers ps -q); do
