@@ -1,5 +1,5 @@
 //! What a testnet with workers needs before it starts: `nats-server`, and the certificates of each
-//! node's pool. The files are those of `palisade pool init` and `palisade pool add`, so the `pool`
+//! node's pool. The files are those of `palisade pool add`, so the `pool`
 //! commands work on a testnet's nodes too.
 
 use std::ffi::OsStr;
@@ -41,6 +41,13 @@ fn find_broker_in(path: &OsStr) -> Option<PathBuf> {
         file.metadata().is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0)
     };
     std::path::absolute(folders.map(|folder| folder.join(BROKER_PROGRAM)).find(is_executable)?).ok()
+}
+
+/// The settings of the broker of the node with this IP address.
+pub(crate) fn broker_at(ip: &str) -> Result<BrokerSettings> {
+    let socket = format!("{ip}:{BROKER_PORT}");
+    let address = socket.parse().map_err(anyhow::Error::msg)?;
+    Ok(BrokerSettings { address, other_names: Vec::new(), listen: Some(socket.parse()?) })
 }
 
 /// Writes the certificates and the broker's configuration of one node into `folder`.

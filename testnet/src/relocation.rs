@@ -7,11 +7,13 @@
 use std::fs;
 
 use anyhow::Result;
+use palisade_pool::access::Authority;
 
 use crate::address_slot::{AddressSlot, SLOTS};
 use crate::error;
 use crate::files::write_atomically;
 use crate::net::Net;
+use crate::pool::broker_at;
 
 /// Chooses a free slot, preferably the current one, and writes it to the plan and to every node's
 /// configuration. The files are also updated if the slot stays, which repairs an interrupted move.
@@ -34,6 +36,14 @@ pub(crate) fn update_addresses(net: &mut Net) -> Result<AddressSlot> {
         let new = with_slot(&old, slot.number());
         if new != old {
             write_atomically(&path, new.as_bytes()).map_err(error::from_io)?;
+        }
+        // The credentials of a pool name its broker's address.
+        if node.pool.is_some() {
+            let mut pool = Authority::open(&net.dir.pool(&node.name))?;
+            let broker = broker_at(&node.p2p_socket()?.ip().to_string())?;
+            if pool.broker().address != broker.address {
+                pool.renew(broker)?;
+            }
         }
     }
     net.dir.write("plan.json", &net.plan).map_err(error::from_io)?;

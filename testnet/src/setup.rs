@@ -4,7 +4,6 @@
 use anyhow::{Context, Result};
 use palisade_keystore::dev::{self, FAUCET_INDEX};
 use palisade_keystore::{KeyRole, mnemonic};
-use palisade_pool::access::BrokerSettings;
 use palisade_protocol::digest::ChainId;
 use palisade_protocol::genesis::{
     Genesis, GenesisAccount, GenesisMember, GenesisValidator, is_local_name,
@@ -13,7 +12,6 @@ use palisade_protocol::keys::SecretKey;
 use palisade_protocol::merkle::Frontier;
 use palisade_protocol::units::{Amount, TimeMs};
 
-use crate::address_slot::SLOTS;
 use crate::error;
 use crate::files::{Account, Accounts, NetDir, write_atomically};
 use crate::home::{HomeSpec, KeySource, NodeKeys, write_client, write_error, write_home};
@@ -21,7 +19,7 @@ use crate::manifest::Manifest;
 use crate::members::{AUDITOR, BANK, genesis_members};
 use crate::net_namespace::NetNamespace;
 use crate::plan::{Isolation, Plan, PlannedNode, PlannedPool};
-use crate::pool::{BROKER_PORT, find_broker, write_pool};
+use crate::pool::{broker_at, find_broker, write_pool};
 
 /// Balance of every funded client at genesis.
 const CLIENT_BALANCE: Amount = Amount::pal(1000);
@@ -312,22 +310,9 @@ impl<'a> Setup<'a> {
         waived
     }
 
-    fn broker(&self, index: usize, node: &NodeSetup) -> Result<BrokerSettings> {
-        let socket = format!("{}:{BROKER_PORT}", node.ip);
-        let other_names = match self.addresses {
-            // The certificate must stay valid if the testnet moves to another slot.
-            Addresses::Slot(own) => {
-                SLOTS.filter(|slot| *slot != own).map(|slot| loopback_ip(slot, index)).collect()
-            }
-            Addresses::Given(_) => Vec::new(),
-        };
-        let address = socket.parse().map_err(anyhow::Error::msg)?;
-        Ok(BrokerSettings { address, other_names, listen: Some(socket.parse()?) })
-    }
-
     fn write_homes(&self, nodes: &[NodeSetup], genesis: &[u8]) -> Result<()> {
-        for (index, node) in nodes.iter().enumerate() {
-            let (pool, broker) = (self.manifest.pool(&node.name), self.broker(index, node)?);
+        for node in nodes {
+            let (pool, broker) = (self.manifest.pool(&node.name), broker_at(&node.ip)?);
             let others = nodes.iter().filter(|other| other.name != node.name);
             let spec = HomeSpec {
                 dir: self.dir.home(&node.name),
