@@ -131,7 +131,7 @@ pub enum Ask {
     /// The reply is [`Reply::Granted`], [`Reply::Closed`] or [`Reply::HandBack`].
     Claim(JobId),
     /// Reads up to `length` bytes, but not past the next multiple of `CHUNK_BYTES`. The reply is
-    /// [`Reply::Chunk`], [`Reply::Busy`] or [`Reply::Missing`].
+    /// [`Reply::Chunk`], [`Reply::Busy`], [`Reply::Missing`] or, for an input, [`Reply::Closed`].
     Read { file: FileId, offset: u64, length: u32 },
     /// The reply is [`Reply::Continue`], [`Reply::Busy`], [`Reply::Closed`] or [`Reply::HandBack`].
     Finish(ResultPart),

@@ -109,7 +109,7 @@ impl SeatClocks {
 
     pub(super) fn run_ended(&mut self, job: JobId, times: RunTimes) {
         if let Some(clock) = self.0.get_mut(&job) {
-            let [by_worker, load, run] = [times.download_ms, times.load_ms, times.run_ms]
+            let [by_worker, load, run] = [times.transfer_ms, times.load_ms, times.run_ms]
                 .map(|ms| Duration::from_millis(ms.into()));
             clock.download = clock.download.map(|by_node| by_node + by_worker);
             clock.stop(load, run);

@@ -71,8 +71,8 @@ pub enum Attempt {
 /// How long a host has worked on a job. For the rest of its time there, the job was queued.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, bincode::Encode, bincode::Decode)]
 pub struct RunTimes {
-    /// For how long a worker has fetched the input from its node.
-    pub download_ms: u32,
+    /// For how long a worker has fetched the input from its node, and sent the output back.
+    pub transfer_ms: u32,
     /// For how long the job waited while its model was being loaded.
     pub load_ms: u32,
     /// Of the attempt that gave the result.

@@ -136,6 +136,7 @@ impl Shell {
             Intent::LogRefusal { worker, refusal } => {
                 tracing::warn!(worker, reason = refusal.label(), %refusal, "worker_refused");
             }
+            Intent::LogMiss(job, worker) => tracing::warn!(%job, worker, "seat_missed"),
             Intent::LogPause(worker, seats) => {
                 let process = format!("{:016x}", worker.instance);
                 tracing::warn!(worker = worker.name, process, %seats, "worker_paused");

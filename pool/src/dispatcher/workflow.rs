@@ -109,6 +109,8 @@ pub(super) enum Intent {
         worker: String,
         refusal: Refusal,
     },
+    /// With the name of the worker that had the seat, if any.
+    LogMiss(JobId, Option<String>),
     LogPause(WorkerId, RecentSeats),
 }
 
@@ -206,6 +208,9 @@ impl Dispatch {
         self.close(job);
         let Some(Closed { claim, .. }) = self.closed.remove(&job) else { return };
         self.record.add(outcome, self.now);
+        if outcome == SeatOutcome::Missed {
+            self.intents.push(Intent::LogMiss(job, claim.clone().map(|it| it.worker.name)));
+        }
         let claim = claim.filter(|claim| claim.had_time || outcome == SeatOutcome::Attested);
         if let Some(worker) = claim.and_then(|claim| self.roster.workers.get_mut(&claim.worker)) {
             worker.record.add(outcome, self.now);

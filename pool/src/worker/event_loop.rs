@@ -329,7 +329,7 @@ impl Worker {
             }
             Intent::Deliver { job, mut end } => {
                 if let (Ok(result), Some(input)) = (&mut end, self.files.inputs().get(&job)) {
-                    result.times.download_ms = input.download_ms;
+                    result.times.transfer_ms = input.download_ms;
                 }
                 self.metrics.seats.inc();
                 self.request(job, self.link.clone().deliver(job, end).map_ok(|()| Answer::Closed));

@@ -6,8 +6,7 @@
 //! link then makes a download take longer, but causes no timeout, and so no byte is sent twice.
 
 use std::ops::Range;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use async_nats::Subject;
@@ -30,8 +29,10 @@ use crate::subjects;
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The same for a request that carries or asks for a piece of a file.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(20);
-/// The time that one piece of a file should take, and so the most by which it delays a ticket.
+/// The time that one piece of a file should take besides the link's latency, and so the most by which it delays a ticket.
 const PIECE_TIME: Duration = Duration::from_millis(400);
+/// A longer round trip is taken for congestion, which larger pieces would make worse.
+const LATENCY_MAX: Duration = Duration::from_millis(600);
 const PIECE_BYTES_MIN: u32 = 4 << 10;
 const PIECE_BYTES_MAX: u32 = 256 << 10;
 /// Most outputs fit into this one message.
@@ -84,14 +85,18 @@ pub(super) struct Link {
     pub(super) connection: Connection,
     subject: Subject,
     instance: u64,
-    /// The length of the next read.
-    piece_bytes: Arc<AtomicU32>,
+    downloads: Arc<Mutex<Pace>>,
 }
 
 impl Link {
     pub(super) fn new(connection: Connection, name: &WorkerName, instance: u64) -> Self {
         let subject = subjects::request(name.as_str()).into();
-        Self { connection, subject, instance, piece_bytes: Arc::new(PIECE_BYTES_MIN.into()) }
+        let pace = Pace { piece_bytes: PIECE_BYTES_MIN, latency: LATENCY_MAX };
+        Self { connection, subject, instance, downloads: Arc::new(pace.into()) }
+    }
+
+    fn downloads(&self) -> MutexGuard<'_, Pace> {
+        self.downloads.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     async fn ask_once(&self, ask: Ask) -> Result<Reply, LinkError> {
@@ -126,7 +131,10 @@ impl Link {
     }
 
     pub(super) async fn heartbeat(self, heartbeat: Heartbeat) -> Result<Welcome, LinkError> {
-        match self.ask_once(Ask::Heartbeat(heartbeat)).await? {
+        let watch = Stopwatch::start();
+        let reply = self.ask_once(Ask::Heartbeat(heartbeat)).await?;
+        self.downloads().note_round_trip(watch.elapsed());
+        match reply {
             Reply::Welcome(welcome) => Ok(welcome),
             other => Err(other.into()),
         }
@@ -161,23 +169,23 @@ impl Link {
                 bundle
             }
         };
-        let download_ms = u32::try_from(watch.elapsed().as_millis()).unwrap_or(u32::MAX);
-        Ok((order, JobInput { manifest, bundle, download_ms }))
+        Ok((order, JobInput { manifest, bundle, download_ms: ms_of(&watch) }))
     }
 
     /// Sends the end of a run. Succeeds if the seat needs no more work.
     pub(super) async fn deliver(
         self,
         job: JobId,
-        end: Result<Box<SeatResult>, DeclineReason>,
+        mut end: Result<Box<SeatResult>, DeclineReason>,
     ) -> Result<(), LinkError> {
-        let (mut offset, mut length) = (0, FIRST_UPLOAD_BYTES);
+        let mut pace = Pace { piece_bytes: FIRST_UPLOAD_BYTES, ..*self.downloads() };
+        let mut offset = 0;
         loop {
             let watch = Stopwatch::start();
             let ask = match &end {
-                Ok(result) => {
-                    Ask::Finish(part_of(job, result, offset, length).ok_or(LinkError::Unexpected)?)
-                }
+                Ok(result) => Ask::Finish(
+                    part_of(job, result, offset, pace.piece_bytes).ok_or(LinkError::Unexpected)?,
+                ),
                 Err(reason) => Ask::Decline { job, reason: *reason },
             };
             match self.ask(ask).await? {
@@ -185,7 +193,10 @@ impl Link {
                 Reply::Continue { offset: next } if next != offset => offset = next,
                 other => return Err(other.into()),
             }
-            length = next_piece_bytes(length, length as usize, watch.elapsed());
+            pace.note_piece(pace.piece_bytes as usize, watch.elapsed());
+            if let Ok(result) = &mut end {
+                result.times.transfer_ms = result.times.transfer_ms.saturating_add(ms_of(&watch));
+            }
         }
     }
 
@@ -215,14 +226,13 @@ impl Link {
     ) -> Result<Vec<u8>, LinkError> {
         let mut all = Vec::new();
         while !range.is_empty() {
-            let (length, watch) = (self.piece_bytes.load(Ordering::Relaxed), Stopwatch::start());
+            let (length, watch) = (self.downloads().piece_bytes, Stopwatch::start());
             let (size, Data(piece)) =
                 match self.ask(Ask::Read { file, offset: range.start, length }).await? {
                     Reply::Chunk { size, bytes } if !bytes.0.is_empty() => (size, bytes),
                     other => return Err(other.into()),
                 };
-            let next = next_piece_bytes(length, piece.len(), watch.elapsed());
-            self.piece_bytes.store(next, Ordering::Relaxed);
+            self.downloads().note_piece(piece.len(), watch.elapsed());
             range = range.start + piece.len() as u64..range.end.min(size);
             all.extend(piece);
         }
@@ -230,12 +240,31 @@ impl Link {
     }
 }
 
-/// The length that would have taken [`PIECE_TIME`], but at most twice the last one.
-fn next_piece_bytes(asked: u32, received: usize, elapsed: Duration) -> u32 {
-    let fitting = received as u128 * PIECE_TIME.as_micros() / elapsed.as_micros().max(1);
-    u32::try_from(fitting)
-        .unwrap_or(u32::MAX)
-        .clamp(PIECE_BYTES_MIN, PIECE_BYTES_MAX.min(2 * asked))
+/// Fits the length of pieces to one direction of the link.
+#[derive(Clone, Copy, Debug)]
+struct Pace {
+    piece_bytes: u32,
+    /// The shortest recent round trip of a heartbeat. Smaller pieces would not shorten that part of the wait.
+    latency: Duration,
+}
+
+impl Pace {
+    /// The estimate rises only slowly, because a longer round trip is usually caused by pieces.
+    fn note_round_trip(&mut self, elapsed: Duration) {
+        self.latency = (self.latency + Duration::from_millis(5)).min(elapsed).min(LATENCY_MAX);
+    }
+
+    /// Chooses the length that would have taken [`PIECE_TIME`], but at most four times the last one.
+    fn note_piece(&mut self, bytes: usize, elapsed: Duration) {
+        let micros = elapsed.saturating_sub(self.latency).as_micros().max(1);
+        let fitting = u32::try_from(bytes as u128 * PIECE_TIME.as_micros() / micros);
+        let longest = PIECE_BYTES_MAX.min(4 * self.piece_bytes);
+        self.piece_bytes = fitting.unwrap_or(longest).clamp(PIECE_BYTES_MIN, longest);
+    }
+}
+
+fn ms_of(watch: &Stopwatch) -> u32 {
+    u32::try_from(watch.elapsed().as_millis()).unwrap_or(u32::MAX)
 }
 
 fn part_of(job: JobId, result: &SeatResult, offset: u64, length: u32) -> Option<ResultPart> {
@@ -243,4 +272,26 @@ fn part_of(job: JobId, result: &SeatResult, offset: u64, length: u32) -> Option<
     let output = Data(rest.chunks(length as usize).next().unwrap_or_default().to_vec());
     let SeatResult { answer, trace, times, .. } = *result;
     Some(ResultPart { job, answer, trace, times, offset, output })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pieces_follow_the_bandwidth_and_not_the_latency() {
+        for (bytes_per_ms, expected) in
+            [(1, PIECE_BYTES_MIN), (100, 40_000), (1_000, PIECE_BYTES_MAX)]
+        {
+            for latency in [1, 500].map(Duration::from_millis) {
+                let mut pace = Pace { piece_bytes: PIECE_BYTES_MIN, latency: LATENCY_MAX };
+                pace.note_round_trip(latency);
+                for _ in 0..3 {
+                    let sending = Duration::from_millis(1) * pace.piece_bytes / bytes_per_ms;
+                    pace.note_piece(pace.piece_bytes as usize, latency + sending);
+                }
+                assert_eq!(pace.piece_bytes, expected, "{latency:?}");
+            }
+        }
+    }
 }

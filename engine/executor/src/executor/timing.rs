@@ -51,7 +51,7 @@ impl Timing {
     pub(super) fn remove(&mut self, job: &JobId) -> RunTimes {
         let in_ms = |time: Duration| u32::try_from(time.as_millis()).unwrap_or(u32::MAX);
         self.jobs.remove(job).map_or_else(RunTimes::default, |job| RunTimes {
-            download_ms: 0,
+            transfer_ms: 0,
             load_ms: in_ms(job.load),
             run_ms: job.run.map_or(0, |run| in_ms(run.elapsed())),
         })

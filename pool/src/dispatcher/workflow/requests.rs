@@ -20,6 +20,9 @@ impl Dispatch {
             _ if !self.roster.workers.contains_key(worker) => Reply::Busy,
             Ask::Read { file, offset, length } => match self.root_of(worker, file)? {
                 Some(root) => return Ok(Intent::Read(Read { file, root, offset, length })),
+                None if matches!(file, FileId::Input(_) | FileId::InputManifest(_)) => {
+                    Reply::Closed
+                }
                 None => Reply::Missing,
             },
             Ask::Finish(part) => self.finish(worker, part)?,

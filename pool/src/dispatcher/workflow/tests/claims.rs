@@ -17,7 +17,7 @@ fn only_a_holder_reads_and_ends_a_seat_and_retries_change_nothing() {
     for ask in [finish(0), finish(0), Ask::Claim(job(0))] {
         assert_eq!(pool.ask(0, ask), Reply::Closed);
     }
-    assert_eq!(pool.ask(0, read), Reply::Missing);
+    assert_eq!(pool.ask(0, read), Reply::Closed);
     assert_eq!(pool.ends(), [(0, None)]);
     assert_eq!(pool.workflow.status().redeliveries, 0);
 }

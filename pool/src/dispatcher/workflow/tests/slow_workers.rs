@@ -83,6 +83,7 @@ fn results_that_reach_the_chain_too_late_fail_the_check_but_pause_nobody() {
     let mut pool = Pool::new(2, 0);
     (0..25).for_each(|_| pool.race(&[0], Missed));
     assert_eq!(pool.records(), [(0, 20, true), (0, 20, true), (0, 0, false)]);
+    assert!(pool.log.contains(&Intent::LogMiss(job(0), Some("w0".to_owned()))));
     pool.wait(VERDICT_MS);
     assert_eq!(pool.records()[0], (0, 20, false));
 }
