@@ -5,11 +5,15 @@ groups:
   - name: palisade-requests
     rules:
       # Requests without a token, or with a mistake, can neither fire this alert nor hide a fault.
+      # The threshold applies to all failures together, and each cause then has an alert with its share.
       - alert: PalisadeGatewayFailing
         expr: |
-          (increase(palisade_gateway_requests_total{outcome!~"succeeded|invalid|unauthorized"}[15m]) > 2.5)
+          (increase(palisade_gateway_requests_total{outcome!~"succeeded|invalid|unauthorized"}[15m]) > 0)
           / ignoring(outcome) group_left
           sum without(outcome) (increase(palisade_gateway_requests_total{outcome!~"invalid|unauthorized"}[15m]))
+          and ignoring(outcome)
+          (sum without(outcome) (increase(palisade_gateway_requests_total{outcome!~"succeeded|invalid|unauthorized"}[15m])) > 2.5)
+          / sum without(outcome) (increase(palisade_gateway_requests_total{outcome!~"invalid|unauthorized"}[15m]))
           > 0.05
         for: 5m
         labels: { severity: critical, incident_level: INC-2 }
@@ -56,9 +60,12 @@ groups:
       # Any client can make its own jobs fail, so this pages nobody. Clients raise low limits by themselves.
       - alert: PalisadeJobsFailing
         expr: |
-          (increase(palisade_jobs_finished_total{status="failed",reason!~"cancelled|limits_too_low|fuel_exhausted"}[1h]) > 2.5)
+          (increase(palisade_jobs_finished_total{status="failed",reason!~"cancelled|limits_too_low|fuel_exhausted"}[1h]) > 0)
           / ignoring(status, reason) group_left
           sum without(status, reason) (increase(palisade_jobs_finished_total[1h]))
+          and ignoring(status, reason)
+          (sum without(status, reason) (increase(palisade_jobs_finished_total{status="failed",reason!~"cancelled|limits_too_low|fuel_exhausted"}[1h])) > 2.5)
+          / sum without(status, reason) (increase(palisade_jobs_finished_total[1h]))
           > 0.05
         for: 5m
         labels: { severity: warning, incident_level: INC-3 }
@@ -131,7 +138,8 @@ groups:
       # The checks that have no alert of their own, unless a more urgent one explains them.
       - alert: PalisadeCheckFailing
         expr: |
-          palisade_check_ok{check!="attested"} == 0
+          palisade_check_ok == 0
+          unless (palisade_check_ok{check="attested"} and on(job, instance) palisade_pool_worker_healthy == 0)
           unless ignoring(scope, check)
           palisade_check_ok{check=~"peers|chain_time|jail|sandbox|conformance|broker|workers|disk|signer|held_slash"} == 0
         for: 15m

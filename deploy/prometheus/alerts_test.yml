@@ -261,17 +261,36 @@ tests:
         eval_time: 40m
         exp_samples:
           - { labels: '{alertname="PalisadeHistoryIncomplete",instance="a"}', value: 1 }
+  - name: Causes that exceed the threshold only together
+    interval: 1m
+    input_series:
+      - { series: 'palisade_gateway_requests_total{outcome="succeeded"}', values: 0+92x40 }
+      - { series: 'palisade_gateway_requests_total{outcome="abandoned"}', values: 0+4x40 }
+      - { series: 'palisade_gateway_requests_total{outcome="unavailable"}', values: 0+4x40 }
+      - { series: 'palisade_jobs_finished_total{status="succeeded"}', values: 0+92x40 }
+      - { series: 'palisade_jobs_finished_total{status="failed",reason="expired"}', values: 0+4x40 }
+      - { series: 'palisade_jobs_finished_total{status="failed",reason="not_attested"}', values: 0+4x40 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 40m
+        exp_samples:
+          - { labels: '{alertname="PalisadeGatewayFailing",outcome="abandoned"}', value: 1 }
+          - { labels: '{alertname="PalisadeGatewayFailing",outcome="unavailable"}', value: 1 }
+          - { labels: '{alertname="PalisadeJobsFailing",status="failed",reason="expired"}', value: 1 }
+          - { labels: '{alertname="PalisadeJobsFailing",status="failed",reason="not_attested"}', value: 1 }
   - name: WorkerMissingSeats
     interval: 1m
     input_series:
       - { series: 'palisade_pool_worker_healthy{instance="a",worker="slow"}', values: 0x40 }
       - { series: 'palisade_pool_worker_healthy{instance="a",worker="fast"}', values: 1x40 }
       - { series: 'palisade_check_ok{instance="a",check="attested"}', values: 0x40 }
+      - { series: 'palisade_check_ok{instance="whole-pool",check="attested"}', values: 0x40 }
     promql_expr_test:
       - expr: *firing
         eval_time: 40m
         exp_samples:
           - { labels: '{alertname="PalisadeWorkerMissingSeats",instance="a",worker="slow"}', value: 1 }
+          - { labels: '{alertname="PalisadeCheckFailing",instance="whole-pool",check="attested"}', value: 1 }
     alert_rule_test:
       - alertname: PalisadeWorkerMissingSeats
         eval_time: 40m
