@@ -13,7 +13,7 @@ from pool_net import TIMEOUT_SECONDS, wait
 HEARTBEAT, CLAIM, READ, FINISH = range(4)
 REPLIES = ["refused", "welcome", "granted", "closed", "hand_back", "busy", "chunk", "missing", "continue"]
 REFUSALS = ["other_release", "not_conforming", "malformed", "foreign_reply"]
-REFUSALS += ["too_many_workers", "too_many_claims", "not_holder", "bad_result"]
+REFUSALS += ["too_many_workers", "not_holder", "bad_result"]
 INPUT_FILE = 3
 OK, INPUT_REFUSED = 0, 1
 
@@ -37,18 +37,18 @@ class HostileWorker:
         self.lock, self.stopped, self.numbers = (threading.RLock(), threading.Event(), itertools.count())
         net.pool("add", name)
         address = net.process("alice-broker")["address"]
-        wait("the broker to reload", lambda: self.connect(address, net.home / "pool/workers" / name))
+        wait("the broker to reload", lambda: self.connect(address, net.home / f"pool/workers/{name}.pem"))
         # The node's refusals tell the release and the digest that it wants.
         self.release = wait("the node", lambda: self.request(f"ask.{name}.node", b"?")[0]).split(b"\n")[0]
         self.digest = bytes(32)
         self.digest = self.heartbeat()[1]
 
-    def connect(self, address, folder):
+    def connect(self, address, file):
         host, port = address.split(":")
         plain = socket.create_connection((host, int(port)), TIMEOUT_SECONDS)
         plain.makefile("rb").readline()
-        context = ssl.create_default_context(cafile=folder / "ca.pem")
-        context.load_cert_chain(folder / "cert.pem", folder / "key.pem")
+        context = ssl.create_default_context(cafile=file)
+        context.load_cert_chain(file)
         self.socket = context.wrap_socket(plain, server_hostname=host)
         self.reader = self.socket.makefile("rb")
         options = json.dumps({"verbose": False, "headers": True, "no_responders": True})
@@ -100,11 +100,12 @@ class HostileWorker:
 
     def heartbeat(self):
         with self.lock:
-            body = b"\1" + self.digest + struct.pack(">HQ", self.slots, 8 << 30) + hashes(self.seats)
+            body = b"\1" + self.digest + struct.pack(">HQ?", self.slots, 8 << 30, True) + hashes(self.seats)
             name, fields = self.send(self.encode(HEARTBEAT, body + b"\1" + hashes(self.models) + bytes(32)))
             if name == "welcome":
-                # The entries follow the seats to stop, two flags, the catalog's version and its length.
-                entries = fields[8 + 32 * int.from_bytes(fields[:8], "big") + 2 + 32 + 8 :]
+                # The list of models follows the seats to stop, three flags and the catalog's version.
+                catalog = fields[8 + 32 * int.from_bytes(fields[:8], "big") + 3 + 32 :]
+                entries = catalog[8 : 8 + 40 * int.from_bytes(catalog[:8], "big")]
                 self.models = [root for root, _ in struct.iter_unpack(">32sQ", entries)]
             return name, fields
 
@@ -123,13 +124,13 @@ class HostileWorker:
         return name
 
     def read_input(self, job):
-        return self.send(self.encode(READ, struct.pack(">I32sQ", INPUT_FILE, job, 0)))[0]
+        return self.send(self.encode(READ, struct.pack(">I32sQI", INPUT_FILE, job, 0, 1)))[0]
 
     def finish(self, job, outcome, output=b""):
         return self.send(self.result(job, outcome, output))[0]
 
     def finish_at_once(self, jobs, outcome):
-        """Sends all results before it reads the replies, which the node may delay."""
+        """Sends all results before it reads the replies."""
         with self.lock:
             for job in jobs:
                 self.publish(f"ask.{self.name}.node", self.result(job, outcome), f"inbox.{self.name}.results")
@@ -139,4 +140,4 @@ class HostileWorker:
         """With `INPUT_REFUSED` and no output, the result is consistent and only a run could refute it."""
         trace, root = bytes(32), tagged("outcome", struct.pack(">BI", outcome, 0))
         answer = struct.pack(">B32sIQ32s", outcome, root, len(output), 0, tagged("trace-hash", trace))
-        return self.encode(FINISH, job + answer + trace + struct.pack(">QQ", 0, len(output)) + output)
+        return self.encode(FINISH, job + answer + trace + struct.pack(">IIIQQ", 0, 0, 0, 0, len(output)) + output)

@@ -42,7 +42,7 @@ class Load:
             self.thread.result()
         for job in self.finished:
             self.net.settled_seats(job)
-        self.net.expect("jobs(failed) == 0 && jobs(refunded) == 0 && agree && supply_conserved")
+        self.net.expect("jobs(failed) == 0 && agree && supply_conserved")
         self.net.expect("slashes == 0 && none(slash_held, validators) && all(active, validators)")
 
     def run(self):

@@ -5,8 +5,10 @@ import json
 import os
 import pathlib
 import signal
+import socket
 import subprocess
 import time
+import urllib.error
 import urllib.request
 
 from local_net import ROOT, LocalNet
@@ -32,6 +34,31 @@ def fetch(url):
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     with opener.open(url, timeout=TIMEOUT_SECONDS) as response:
         return response.read().decode()
+
+
+def metric_at(url, series):
+    (value,) = (line.split()[-1] for line in fetch(url).splitlines() if line.startswith(f"{series} "))
+    return float(value)
+
+
+class Worker:
+    def __init__(self, pid, address):
+        self.pid, self.address = pid, address
+
+    def readiness(self):
+        """The text of /readyz: "ok", or what is wrong."""
+        try:
+            return fetch(f"http://{self.address}/readyz").strip()
+        except urllib.error.HTTPError as error:
+            return error.read().decode()
+        except OSError as error:
+            return str(error)
+
+    def wait_until_ready(self):
+        wait("the worker to be ready", lambda: self.readiness() == "ok")
+
+    def metric(self, series):
+        return metric_at(f"http://{self.address}/metrics", f"palisade_{series}")
 
 
 class PoolNet(LocalNet):
@@ -66,9 +93,14 @@ class PoolNet(LocalNet):
 
     def metric(self, name):
         """The value of alice's metric `palisade_pool_NAME`."""
-        lines = fetch(self.endpoints()[0]["metrics"]).splitlines()
-        (value,) = (line.split()[1] for line in lines if line.startswith(f"palisade_pool_{name} "))
-        return float(value)
+        return self.node_metric(f"pool_{name}")
+
+    def node_metric(self, series):
+        return metric_at(self.endpoints()[0]["metrics"], f"palisade_{series}")
+
+    def as_operator(self, *args):
+        """Runs a command in alice's home, which may fail."""
+        return subprocess.run([self.program, "--home", self.home, *args], capture_output=True, text=True, check=False)
 
     def fault(self, *args):
         self.palisade("testnet", "fault", *args)
@@ -79,14 +111,17 @@ class PoolNet(LocalNet):
         os.kill(self.process("alice-broker")["pid"], signal.SIGHUP)
 
     @contextlib.contextmanager
-    def added_worker(self, name, *options):
+    def added_worker(self, name, *options, launcher=()):
+        """Runs a further worker of alice, and yields it as a `Worker`."""
         self.pool("add", name)
-        command = [self.program, "worker", "--broker", self.process("alice-broker")["address"]]
-        command += ["--credentials", self.home / "pool/workers" / name, "--cache", self.folder / name]
+        with socket.create_server(("127.0.0.1", 0)) as free:
+            address = f"127.0.0.1:{free.getsockname()[1]}"
+        command = [*launcher, self.program, "worker", "--metrics", address]
+        command += ["--credentials", self.home / f"pool/workers/{name}.pem", "--cache", self.folder / name]
         command += [*options, "--allow-degraded", "landlock-abi,namespaces"]
         with subprocess.Popen(command) as worker:
             try:
-                yield
+                yield Worker(worker.pid, address)
             finally:
                 worker.terminate()
 
@@ -112,7 +147,7 @@ class PoolNet(LocalNet):
 
     def settled_seats(self, job):
         """Waits until a job is paid, checks that no seat was wrong or blamed it, and returns the seats by name."""
-        wait(f"job {job.id} to settle", lambda: self.get(f"/v1/jobs/{job.id}")["state"] == "settled")
+        wait(f"job {job.id} to settle", lambda: self.get(f"/v1/jobs/{job.id}")["payment"] == "settled")
         seats = self.get(f"/v1/jobs/{job.id}")["seats"]
         for seat in seats:
             assert not seat["wrong"] and seat["declined"] in (None, "unavailable", "model_missing"), seat

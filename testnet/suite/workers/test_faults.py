@@ -41,11 +41,11 @@ def test_workers_restart_one_after_the_other(pair):
 def test_a_revoked_worker_loses_its_seat_and_its_access(pair):
     with Load(pair):
         with job_in_progress(pair) as worker:
-            # A thief would have a copy of the files that the command deletes.
-            folder = pair.home / "pool/workers" / worker["name"]
-            copy = folder.rename(pair.folder / "stolen")
+            # A thief would have a copy of the file that the command deletes.
+            file = pair.home / f"pool/workers/{worker['name']}.pem"
+            copy = file.rename(pair.folder / "stolen")
             pair.pool("revoke", worker["name"])
-            copy.rename(folder)
+            copy.rename(file)
             pair.wait_for_log(worker["name"], "if it was revoked")
         assert pair.metric("redeliveries_total") >= 1
         pair.expect("metric(alice, pool_workers) == 1")
@@ -71,7 +71,7 @@ def test_a_job_waits_until_workers_are_back(pair):
     pair.wait_for_availability("no_workers")
     job = client.submit(ECHO, np.float32([7]))
     pair.wait_for_blocks(5)
-    assert pair.get(f"/v1/jobs/{job.id}")["state"] == "queued"
+    assert pair.get(f"/v1/jobs/{job.id}")["status"] == "queued"
     pair.fault("resume", WORKERS[0])
     assert job.result(TIMEOUT_SECONDS).outputs["y"] == [7]
     assert pair.was_run_by_alice(job)

@@ -4,6 +4,7 @@ import json
 import random
 
 import numpy as np
+from conftest import PAIR
 from hostile_worker import CLAIM, INPUT_REFUSED, OK, HostileWorker
 from pool_net import ECHO, TIMEOUT_SECONDS, WORKERS, fetch, wait
 
@@ -37,7 +38,9 @@ def test_invalid_requests_are_refused_and_false_slots_are_capped(pair):
         assert submit(pair.client(), 5).result(TIMEOUT_SECONDS).outputs["y"] == [5]
 
 
-def test_seats_that_hostile_workers_hoard_or_spoil_go_to_an_honest_one(pair):
+def test_seats_that_hostile_workers_hoard_or_spoil_go_to_an_honest_one(new_net):
+    # A hoarded seat gets its backup after half of its time, which is 20 s here.
+    pair = new_net.start(PAIR.replace("seat_slack_blocks = 480", "seat_slack_blocks = 160"))
     client = pair.client()
     with HostileWorker(pair, "hoarder") as hoarder, HostileWorker(pair, "other") as other:
         pair.fault("kill", *WORKERS)
@@ -48,9 +51,8 @@ def test_seats_that_hostile_workers_hoard_or_spoil_go_to_an_honest_one(pair):
         for worker in (hoarder, other):
             worker.heartbeat()
             worker.heartbeat()
-        assert [hoarder.claim(job) for job in ids] == 4 * ["granted"] + 2 * ["too_many_claims"]
+        assert [hoarder.claim(job) for job in ids[:4]] == 4 * ["granted"]
 
-        # A node that has just started lets workers continue seats that nobody holds, so use a held one.
         assert other.read_input(ids[0]) == other.finish(ids[0], INPUT_REFUSED) == "not_holder"
         assert other.claim(ids[4]) == "granted"
         assert other.finish(ids[4], OK, output=bytes(256)) == "bad_result"

@@ -1,14 +1,12 @@
 """What `status` and `doctor` say about a pool, and to whom."""
 
 import json
-import subprocess
 
 from pool_net import WORKERS, fetch, wait
 
 
 def test_only_the_operator_sees_the_workers_and_what_is_wrong(pair):
-    def run(*args):
-        return subprocess.run([pair.program, "--home", pair.home, *args], capture_output=True, text=True, check=False)
+    run = pair.as_operator
 
     def doctor():
         return {row["check"]: row["verdict"] for row in json.loads(run("doctor", "--output", "json").stdout)["checks"]}
