@@ -129,6 +129,7 @@ registry! {
         BlockUnknown "block.unknown" 404 NotFound "Unknown block" "palisade status shows the height of the node.";
         ChainOther "chain.other" 409 Config "The node is on another chain" "Select the right node with palisade --api URL, or the right home with palisade --home HOME.";
         CheckActive "check.active" 503 CheckFailed "The validator's stake is not active yet" "Keep the node running: it activates its stake by itself. palisade validator status shows when.";
+        CheckAttested "check.attested" 503 CheckFailed "Workers are missing their seats" "Check the CPU limit, memory and link of the worker that misses seats, as listed by palisade status --why on the node's host. If none stands out, read the broker's log, or add workers.";
         CheckAvailable "check.available" 503 CheckFailed "The chain shows the validator as unavailable for jobs" "Keep the node running. Its next report makes it available, if no other check of palisade status --why fails.";
         CheckBroker "check.broker" 503 CheckFailed "The node cannot use the broker of its workers" "palisade doctor on the node's host names the cause and the remedy. The node keeps voting.";
         CheckChainTime "check.chain_time" 503 CheckFailed "The chain's time is ahead of this clock" "If this clock is wrong, synchronise it. Otherwise the validators' clocks were ahead: blocks continue, and the chain's time stands still until the clocks reach it. palisade status --why shows how long.";
@@ -155,14 +156,13 @@ registry! {
         CheckSandbox "check.sandbox" 503 CheckFailed "The sandbox is not available" "palisade doctor --sandbox";
         CheckSentries "check.sentries" 503 CheckFailed "This validator gets nothing from its sentries" "Run palisade status on each sentry. If they are healthy, compare net.sentries here with their addresses and their net.private_peer_ids; palisade net check.";
         CheckSigner "check.signer" 503 CheckFailed "The remote signer does not sign" "palisade signer status on the node's host names the cause and the remedy, and so does signer_failed in the node's log. The node keeps following the chain. After a break-in at the node, you need a new signer home and key: docs/operations/signer.md#after-a-break-in.";
-        CheckSignerAhead "check.signer_ahead" 503 CheckFailed "The watermark taken from the signer is far ahead of the chain" "A thief on an earlier node may have moved it. Never lower it. Set up a new signer home and key, and a new home for this node: docs/operations/signer.md#after-a-break-in.";
+        CheckSignerAhead "check.signer_ahead" 503 CheckFailed "The watermark taken from the signer is far ahead of the chain" "A thief on an earlier node may have moved it. Never lower it. Set up a new signer home and key, and a new home for this node with palisade init: docs/operations/signer.md#after-a-break-in.";
         CheckSigning "check.signing" 503 CheckFailed "This validator is not signing blocks" "If no other check of palisade status --why fails, the node signs again within 20 blocks; otherwise fix that check.";
         CheckStake "check.stake" 503 CheckFailed "The validator has too little stake to vote" "palisade validator bond AMOUNT";
         CheckSync "check.sync" 503 CheckFailed "The node is not in sync with the chain" "Wait; `palisade status --watch` shows the progress.";
         CheckTurns "check.turns" 503 CheckFailed "The validator misses its turns to propose a block" "Each miss delays the chain, and many lead to jail. Check that the clock is not ahead (timedatectl), then the load, the disk and the uplink: palisade doctor.";
         CheckVersion "check.version" 503 CheckFailed "Most connected validators run a release for a newer protocol" "palisade gov status shows the upgrade; palisade upgrade prepare FILE puts its release in place.";
         CheckWatermark "check.watermark" 503 CheckFailed "The node has lost the blocks or the log of its last votes" "It signs again once the chain has passed that height: palisade status --until earning. Do not touch the sign-state. If the chain needs this vote, follow docs/operations/chain-stopped.md.";
-        CheckAttested "check.attested" 503 CheckFailed "Workers are missing their seats" "Run palisade status --why on the node's host, which shows each worker. Check the CPU limit, memory and link of one that misses seats. If none stands out, read the broker's log, or add workers.";
         CheckWorkers "check.workers" 503 CheckFailed "No worker can take a seat" "Start palisade worker. If one runs, its log says what is wrong, and palisade status on the node's host lists refused workers.";
         CheckpointInvalid "checkpoint.invalid" 400 Usage "Invalid checkpoint" "Give SIZE:ROOT, as palisade chain checkpoint prints it, or the https:// URL of a source that you trust. Plain HTTP is accepted only on loopback.";
         CheckpointNeeded "checkpoint.needed" 503 Unavailable "The client cannot tell who the chain's validators are now" "Ask an operator that you trust to run palisade chain checkpoint, and add --checkpoint SIZE:ROOT to your command. The URL of its node works too, with HTTPS or on loopback.";
@@ -204,10 +204,10 @@ registry! {
         InputRefused "input.refused" 422 Rejected "The input does not fit the model" "`palisade model show MODEL` shows its task, and the names, types and shapes of its inputs. For tensors, save arrays with numpy.save and give one --input [NAME=]FILE each.";
         Internal "internal" 500 Unexpected "Unexpected error" "This is a bug: report it with the request id and the log.";
         JobBlobMissing "job.blob_missing" 422 Rejected "The node does not store the job's input" "Upload the input to the node that gets the job, as `palisade job submit` does.";
+        JobFailed "job.failed" 422 JobFailed "The job failed, and its requests have no responses" "palisade job show JOB";
         JobHopeless "job.hopeless" 422 JobFailed "The job would end without a result" "The detail gives the reason; docs/reference/models.md lists what is supported. Nothing was sent. `palisade model run FILE` tries a model for free.";
         JobInDoubt "job.in_doubt" 503 InDoubt "The job was submitted, but this command did not get its result" "Do not submit it again: palisade job watch JOB.";
         JobNotDecided "job.not_decided" 409 Unavailable "The job is not decided yet" "palisade job watch JOB";
-        JobFailed "job.failed" 422 JobFailed "The job failed, and its requests have no responses" "palisade job show JOB";
         JobNotQueued "job.not_queued" 422 Rejected "The job cannot be cancelled" "Only a queued job can be, unless it is the next to start. palisade job show JOB shows its state and what it costs.";
         JobNotYours "job.not_yours" 422 Rejected "The job belongs to another client" "palisade job show JOB shows its client; select that key with --key.";
         JobPaused "job.paused" 422 Rejected "New jobs are paused" "palisade gov status shows until when. Results, refunds and transfers continue.";
