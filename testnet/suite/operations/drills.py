@@ -82,6 +82,8 @@ def workers(ada, bob, cyd, dan):
     failed = host.run(f"palisade pool add early --yes --broker {host.address} --listen {host.address}:4222")
     assert "cannot be reached" in failed.stderr, failed
     assert "[workers]" not in (host.home / "node.toml").read_text()
+    # systemd keeps starting this file, and a running program cannot be overwritten.
+    host.must("rm /usr/local/bin/nats-server")
     pool = Pool(bob, size=1)
     # Every job now needs a result of Bob's.
     each([cyd, dan], lambda it: it.host.must("palisade drain --force"))
