@@ -644,6 +644,8 @@ fn inputs_and_outputs_pass_a_shared_sentry() {
         }
         let root = job.wait_final(&cluster, accepting).answer.unwrap().result_root;
         for index in [0, 1, 2, 3, OBSERVER] {
+            // A node that is some blocks behind does not know yet that the job is final.
+            job.wait_final(&cluster, index);
             assert_eq!(output(&cluster, index, job.grant(&cluster, client)), Ok(root), "{index}");
         }
     }
