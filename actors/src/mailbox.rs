@@ -247,7 +247,7 @@ impl<M: ActorMessage> Outbox<M> {
     pub(crate) fn tell(&self, message: M) {
         if let Err(message) = self.try_tell(message) {
             match message.class() {
-                MessageClass::Vital => self.state.fatal("no room for", message.name()),
+                MessageClass::Vital => self.state.fatal("no capacity for", message.name()),
                 _ => {
                     let labels = [self.state.actor, message.name()];
                     self.state.shed.with_label_values(&labels).inc();

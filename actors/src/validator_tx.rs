@@ -10,7 +10,7 @@ use palisade_protocol::units::{Amount, Height};
 
 /// Signs a validator transaction, which uses the session key and has nonce and fee zero. It
 /// needs no nonce, because the ledger rejects a repetition. `anchor` is left out if the
-/// transaction has no room for it.
+/// transaction has no space for it.
 #[must_use]
 pub fn sign_validator_tx(
     session: &SecretKey,

@@ -135,7 +135,7 @@ code=0
 "${compose[@]}" -p "$project" exec -T alice palisade \
     --api http://127.0.0.1:8645 job watch "$job" --output-dir /tmp/asked >/dev/null 2>"$context/asked" || code=$?
 if [ "$code" != 6 ] || ! grep -q auth.role "$context/asked"; then
-    fail "a stranger's request for job $job ended with $code: $(cat "$context/asked")"
+    fail "another client's request for job $job ended with $code: $(cat "$context/asked")"
 fi
 
 step "the gateway gives a verified answer"

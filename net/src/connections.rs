@@ -47,7 +47,7 @@ const STABLE_AFTER: Duration = Duration::from_secs(60);
 const CATCHING_UP_BLOCKS: u64 = 100;
 /// Time after which a connected peer without a handshake is disconnected.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Time after which a seed disconnects a peer, to have room for others.
+/// Time after which a seed disconnects a peer, to have capacity for others.
 const SEED_CONNECTION_TIME: Duration = Duration::from_secs(60);
 /// Number of consecutive silence windows without gossip after which a validator is redialled.
 const SILENT_WINDOWS_MAX: u32 = 3;

@@ -178,7 +178,7 @@ fn config() -> impl bincode::config::Config {
 pub(crate) fn socket_pair() -> Result<(OwnedFd, OwnedFd), WireError> {
     let (a, b) = small_socket_pair()?;
     for end in [&a, &b] {
-        // The send buffer is twice the maximum message size, to leave room for the kernel's
+        // The send buffer is twice the maximum message size, to leave space for the kernel's
         // overhead. If the kernel grants less, sending a very long argument list returns an error.
         setsockopt(end, sockopt::SndBuf, &(2 * MESSAGE_BYTES_MAX))?;
     }

@@ -85,8 +85,8 @@ pub enum BlobError {
     #[error("{held} bytes that no job or lease names; the quota is {quota}")]
     UploadQuota { held: u64, quota: u64 },
     /// The blob fits neither the quota nor the disk beside its reserve, and nothing may be evicted.
-    #[error("no room for {needed} bytes: {used} of {room} in use")]
-    NoRoom { needed: u64, used: u64, room: u64 },
+    #[error("no space for {needed} bytes: {used} of {capacity} in use")]
+    NoSpace { needed: u64, used: u64, capacity: u64 },
     /// Reading or writing a file failed.
     #[error("{action} blob: {source}")]
     Io { action: &'static str, source: io::Error },

@@ -31,7 +31,7 @@ use crate::record::log::{LogConfig, LogError, OnDamage};
 pub use log::BlockLog;
 pub use reader::BlockReader;
 
-/// Maximum length of a record's payload: a block plus room for the prefix and the certificate.
+/// Maximum length of a record's payload: a block plus space for the prefix and the certificate.
 pub(crate) const BLOCK_RECORD_BYTES_MAX: usize = BLOCK_BYTES_MAX + (64 << 10);
 /// The only kind of record in the block log.
 const RECORD_BLOCK: u8 = 1;

@@ -60,7 +60,7 @@ pub(crate) struct Journal {
     pub(crate) state_lag: Arc<AtomicU64>,
     pub(crate) status: Arc<SharedStatus>,
     pub(crate) observer: Arc<dyn Observer>,
-    /// State changes that the state thread has no room for yet, oldest first.
+    /// State changes that the state thread has no capacity for yet, oldest first.
     pub(crate) queued_commits: VecDeque<QueuedCommit>,
 }
 
@@ -293,7 +293,8 @@ impl Journal {
         self.report_fatal(deleted.err().as_ref());
     }
 
-    /// Passes state changes of durable blocks to the state thread while it has room, and sends the replies.
+    /// Passes state changes of durable blocks to the state thread while it has capacity, and sends
+    /// the replies.
     fn forward_commits(&mut self) {
         while let Some(QueuedCommit { state, reply }) = self.queued_commits.pop_front() {
             if self.state_lag.load(Ordering::Acquire) >= STATE_LAG_MAX {

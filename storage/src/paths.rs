@@ -32,7 +32,7 @@ const BLOCK_SEGMENT_BYTES_MIN: u64 = 2 << 20;
 pub struct SegmentSizes {
     pub wal: u64,
     pub blocks: u64,
-    /// Number of blocks after which a segment of the block log is closed, even if it has room left.
+    /// Number of blocks after which a segment of the block log is closed, even if it has space left.
     pub blocks_max: u64,
     pub audit: u64,
     pub attestations: u64,

@@ -109,13 +109,13 @@ def api(palisade, tmp_path_factory):
     job = ["--model", model, "--input", DIGITS / "samples/digit-00.npy"]
     palisade("testnet", "submit", "--name", "browser", *job, "--watch")
     net = palisade("testnet", "endpoints", "--name", "browser")
-    stranger = tmp_path_factory.mktemp("stranger")
-    password, genesis = stranger / "password", stranger / "genesis.toml"
+    outsider = tmp_path_factory.mktemp("outsider")
+    password, genesis = outsider / "password", outsider / "genesis.toml"
     password.write_text("explorer")
     password.chmod(0o600)
     with urllib.request.urlopen(net["api"] + "/v1/genesis") as response:
         genesis.write_bytes(response.read())
-    home = ["--home", stranger / "home", "--password-file", password, "--api", net["api"]]
+    home = ["--home", outsider / "home", "--password-file", password, "--api", net["api"]]
     palisade(*home, "init", "--chain", genesis, "--genesis-hash", net["chain_id"], "--role", "validator")
     for role in ["consensus", "session", "peer", "operator"]:
         key = palisade(*home, "keys", "new", "--role", role)

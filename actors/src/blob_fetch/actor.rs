@@ -253,7 +253,7 @@ impl BlobFetchActor {
     }
 
     /// A seat can ask only its peers, and this node may be the only one with the files. This is
-    /// repeated after each block, because strangers can displace a connection.
+    /// repeated after each block, because unstaked peers can displace a connection.
     fn connect_to_seats(&mut self, state: &State) {
         let mut reached = BTreeSet::from_iter(self.own);
         self.accepted.retain(|job| {

@@ -90,7 +90,8 @@ impl BlobFetchEffects {
         };
         workflow.set_peers(ids(|row| row.validator.is_some() || row.is_own_sentry).collect());
         workflow.set_sentries(ids(|row| row.role == Role::Sentry || row.is_own_sentry).collect());
-        workflow.set_strangers(ids(|row| row.validator.is_none() && !row.is_own_sentry).collect());
+        workflow
+            .set_unstaked_peers(ids(|row| row.validator.is_none() && !row.is_own_sentry).collect());
     }
 
     /// Sets the timer for the next tick if anything is pending.
@@ -191,7 +192,7 @@ impl BlobFetchEffects {
         let work = move |blobs: &BlobStore| match put(blobs) {
             Err(
                 error @ (BlobError::Io { .. }
-                | BlobError::NoRoom { .. }
+                | BlobError::NoSpace { .. }
                 | BlobError::Corrupt { .. }),
             ) => {
                 tracing::warn!(%error, "fetch_not_stored");

@@ -180,7 +180,7 @@ impl Exchange {
         let sender = view.peers.iter().find(|row| row.peer == peer);
         let source = match sender.and_then(|row| row.validator) {
             Some(_) => InputSource::Validator(peer),
-            None => InputSource::Stranger(peer),
+            None => InputSource::Unstaked(peer),
         };
         for message in messages {
             match message {
@@ -215,12 +215,12 @@ impl Exchange {
         };
         let input = SmallInput { manifest: push.manifest, bundle: push.bundle };
         if !self.inputs.holds(&push.job)
-            && self.inputs.held().has_room(&push.job, &source, input.bytes())
+            && self.inputs.held().has_capacity(&push.job, &source, input.bytes())
         {
             self.prove(state, &push.job, &push.tx, &input)?;
             let until = state.height().plus(PUSH_BLOCKS);
-            // A seat whose push found no room asks for the input.
-            let _no_room = self.inputs.held().insert(push.job, Arc::new(input), source, until);
+            // A seat whose push did not fit asks for the input.
+            let _no_capacity = self.inputs.held().insert(push.job, Arc::new(input), source, until);
         }
         Ok(())
     }

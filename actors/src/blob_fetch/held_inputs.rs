@@ -24,14 +24,14 @@ pub(crate) enum InputSource {
     /// A push from a peer that belongs to a validator.
     Validator(PeerId),
     /// A push from another peer, such as a full node.
-    Stranger(PeerId),
+    Unstaked(PeerId),
     /// A push for a job in which this validator has a seat.
     Seat,
 }
 
 /// The budget of a source or of its pool is used up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct NoRoom;
+pub(crate) struct NoCapacity;
 
 impl InputSource {
     const fn is_client(&self) -> bool {
@@ -43,7 +43,7 @@ impl InputSource {
         match self {
             Self::Client(_) => (0, 128 * MIB, 32 * MIB),
             Self::Validator(_) => (1, 64 * MIB, 16 * MIB),
-            Self::Stranger(_) => (2, 16 * MIB, 4 * MIB),
+            Self::Unstaked(_) => (2, 16 * MIB, 4 * MIB),
             Self::Seat => (3, 128 * MIB, 96 * MIB),
         }
     }
@@ -83,7 +83,7 @@ struct Usage {
 }
 
 impl Usage {
-    fn has_room(&self, source: &InputSource, bytes: usize) -> bool {
+    fn has_capacity(&self, source: &InputSource, bytes: usize) -> bool {
         let (pool, pool_max, source_max) = source.budget();
         let of_source = self.sources.get(source).unwrap_or(&0) + bytes;
         let of_pool = self.pools.get(&pool).unwrap_or(&0) + bytes;
@@ -115,8 +115,14 @@ impl HeldInputs {
     }
 
     /// Whether [`Self::insert`] would succeed now.
-    pub(crate) fn has_room(&self, job: &JobId, source: &InputSource, input_bytes: usize) -> bool {
-        !self.is_charged_to(job, source) || self.usage.has_room(source, input_bytes + ENTRY_BYTES)
+    pub(crate) fn has_capacity(
+        &self,
+        job: &JobId,
+        source: &InputSource,
+        input_bytes: usize,
+    ) -> bool {
+        !self.is_charged_to(job, source)
+            || self.usage.has_capacity(source, input_bytes + ENTRY_BYTES)
     }
 
     /// Whether an insertion takes from the budget of `source`. A client relies on this node, even if
@@ -132,16 +138,16 @@ impl HeldInputs {
         input: Arc<SmallInput>,
         source: InputSource,
         until: Height,
-    ) -> Result<bool, NoRoom> {
-        if !self.has_room(&job, &source, input.bytes()) {
-            return Err(NoRoom);
+    ) -> Result<bool, NoCapacity> {
+        if !self.has_capacity(&job, &source, input.bytes()) {
+            return Err(NoCapacity);
         }
         Ok(self.insert_promised(job, input, source, until))
     }
 
-    /// As [`Self::insert`], for an input that [had room](Self::has_room) when its job was accepted. Others
-    /// may have taken that room since, but without the input the job would be blamed. The number of
-    /// concurrent API requests bounds the excess.
+    /// As [`Self::insert`], for an input that [had capacity](Self::has_capacity) when its job was
+    /// accepted. Others may have taken that capacity since, but without the input the job would be
+    /// blamed. The number of concurrent API requests bounds the excess.
     pub(crate) fn insert_promised(
         &mut self,
         job: JobId,
@@ -165,7 +171,7 @@ impl HeldInputs {
     pub(crate) fn retain(&mut self, height: Height, status: impl Fn(&JobId) -> JobStatus) {
         let seats = self.usage.sources.get(&InputSource::Seat).copied().unwrap_or_default();
         let (_, _, seats_max) = InputSource::Seat.budget();
-        let mut room_for_seats = seats_max.saturating_sub(seats);
+        let mut free_for_seats = seats_max.saturating_sub(seats);
         let mut usage = Usage::default();
         self.entries.retain(|job, entry| {
             let is_needed = match (status(job), entry.source) {
@@ -175,8 +181,8 @@ impl HeldInputs {
                 (_, InputSource::Client(_) | InputSource::Seat) => true,
                 (JobStatus::Queued, _) => height < entry.until,
                 (JobStatus::Running { has_seat }, _) => {
-                    if has_seat && let Some(room) = room_for_seats.checked_sub(entry.bytes()) {
-                        (room_for_seats, entry.source) = (room, InputSource::Seat);
+                    if has_seat && let Some(rest) = free_for_seats.checked_sub(entry.bytes()) {
+                        (free_for_seats, entry.source) = (rest, InputSource::Seat);
                     }
                     has_seat
                 }
@@ -202,7 +208,7 @@ mod tests {
         Arc::new(SmallInput { manifest: Vec::new(), bundle: vec![0; BYTES] })
     }
 
-    /// Adds inputs of one source until it has no room, and returns their memory.
+    /// Adds inputs of one source until it has no capacity, and returns their memory.
     fn fill(held: &mut HeldInputs, source: InputSource) -> usize {
         let (before, input) = (held.entries.len(), input());
         let next_job = |held: &HeldInputs| JobId(sha256(&held.entries.len().to_be_bytes()));
@@ -213,10 +219,10 @@ mod tests {
     }
 
     #[test]
-    fn memory_is_bounded_for_each_peer_and_strangers_leave_room_for_validators() {
+    fn memory_is_bounded_for_each_peer_and_unstaked_peers_leave_capacity_for_validators() {
         let mut held = HeldInputs::default();
         let taken: Vec<usize> =
-            (0..40).map(|_| fill(&mut held, InputSource::Stranger(PeerId::random()))).collect();
+            (0..40).map(|_| fill(&mut held, InputSource::Unstaked(PeerId::random()))).collect();
         assert_eq!(taken[..4], [4 * MIB, 4 * MIB, 4 * MIB, MODEST_BYTES]);
         assert_eq!(taken.iter().sum::<usize>(), 16 * MIB);
         assert_eq!(fill(&mut held, InputSource::Validator(PeerId::random())), 16 * MIB);
@@ -255,11 +261,11 @@ mod tests {
             |held: &mut HeldInputs, job, source| held.insert(job, input(), source, Height(9));
         let (early, late) = (JobId::ZERO, JobId(sha256(b"late")));
         for job in [early, late] {
-            assert_eq!(insert(&mut held, job, InputSource::Stranger(PeerId::random())), Ok(true));
+            assert_eq!(insert(&mut held, job, InputSource::Unstaked(PeerId::random())), Ok(true));
         }
         assert_eq!(insert(&mut held, early, client), Ok(false));
         fill(&mut held, client);
-        assert_eq!(insert(&mut held, late, client), Err(NoRoom));
+        assert_eq!(insert(&mut held, late, client), Err(NoCapacity));
         assert_eq!(insert(&mut held, early, client), Ok(false));
         assert_eq!(held.usage.sources[&client], 32 * MIB);
     }
@@ -267,7 +273,7 @@ mod tests {
     #[test]
     fn a_flood_does_not_take_the_input_of_an_accepted_job() {
         let (mut held, honest) = (HeldInputs::default(), InputSource::Client(Address([0; 20])));
-        assert!(held.has_room(&JobId::ZERO, &honest, BYTES));
+        assert!(held.has_capacity(&JobId::ZERO, &honest, BYTES));
         let flood = (1..=200).map(|byte| fill(&mut held, InputSource::Client(Address([byte; 20]))));
         assert_eq!(flood.sum::<usize>(), 128 * MIB);
         assert!(held.insert_promised(JobId::ZERO, input(), honest, Height(9)));
@@ -279,7 +285,7 @@ mod tests {
 
     #[test]
     fn a_seat_frees_the_budget_of_the_peer() {
-        let (mut held, peer) = (HeldInputs::default(), InputSource::Stranger(PeerId::random()));
+        let (mut held, peer) = (HeldInputs::default(), InputSource::Unstaked(PeerId::random()));
         fill(&mut held, peer);
         held.retain(Height(1), |_| JobStatus::Running { has_seat: true });
         assert_eq!(fill(&mut held, peer), 4 * MIB);

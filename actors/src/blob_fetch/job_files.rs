@@ -73,12 +73,12 @@ impl JobFiles {
 
     /// Returns whether the job is remembered.
     pub(crate) fn submitted(&mut self, job: JobId, named: NamedInput, valid_until: Height) -> bool {
-        let has_room = self.submitted.len() < SUBMITTED_MAX;
-        if has_room {
+        let has_capacity = self.submitted.len() < SUBMITTED_MAX;
+        if has_capacity {
             self.submitted.insert(job, (named, valid_until));
             self.has_changed = true;
         }
-        has_room
+        has_capacity
     }
 
     pub(crate) fn was_submitted_here(&self, job: &JobId) -> bool {

@@ -13,7 +13,7 @@
 //! ([`pending_requests`]), the piece is requested from other peers, too, and the late peer is ranked lower
 //! ([`peer_ranking`]). After all peers have failed, there is a pause before the next round
 //! ([`peer_backoff`]). All this concerns only peers that belong to validators; the others are asked
-//! separately ([`strangers`]).
+//! separately ([`unstaked`]).
 //!
 //! A fetch continues until it is cancelled, its file turns out to be invalid, or an input is found to be
 //! missing ([`blame`]). Leased models are fetched without a request ([`leases`]).
@@ -38,7 +38,7 @@ mod peer_ranking;
 mod pending_requests;
 mod responses;
 mod scheduling;
-mod strangers;
+mod unstaked;
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -55,7 +55,7 @@ use self::peer_backoff::{Failure, PeerBackoff};
 use self::peer_ranking::PeerRanking;
 use self::pending_requests::PendingRequests;
 use self::scheduling::Pace;
-use self::strangers::Strangers;
+use self::unstaked::UnstakedPeers;
 use crate::blob_fetch::Artifact;
 
 /// [`CHUNK_BYTES`] as `u64`, the type of offsets.
@@ -150,7 +150,7 @@ pub(crate) struct Fetcher {
     ranking: PeerRanking,
     backoff: PeerBackoff,
     sentries: BTreeSet<PeerId>,
-    strangers: Strangers,
+    unstaked: UnstakedPeers,
 }
 
 impl Fetcher {
@@ -173,8 +173,8 @@ impl Fetcher {
     }
 
     /// Replaces all other peers.
-    pub(crate) fn set_strangers(&mut self, peers: Vec<PeerId>) {
-        self.strangers.peers = peers;
+    pub(crate) fn set_unstaked_peers(&mut self, peers: Vec<PeerId>) {
+        self.unstaked.peers = peers;
     }
 
     /// The hash of the piece that a pending request to a validator or sentry is for.
@@ -225,11 +225,11 @@ impl Fetcher {
             return Vec::new();
         }
         if artifact.is_input() {
-            self.blame.begin(artifact, self.now, self.strangers.peers.clone());
+            self.blame.begin(artifact, self.now, self.unstaked.peers.clone());
         }
         self.transfers.insert(artifact, Stage::FetchingManifest);
         self.pieces.insert((artifact, artifact.root(), 0), None);
-        self.strangers.wait_for_validators(artifact, self.now.time);
+        self.unstaked.wait_for_validators(artifact, self.now.time);
         self.request_new_pieces(artifact)
     }
 
@@ -265,14 +265,14 @@ impl Fetcher {
     fn request_new_pieces(&mut self, artifact: Artifact) -> Vec<Intent> {
         self.paces.entry(artifact).or_default().last_piece_at = self.now.time;
         let mut intents = self.schedule_requests();
-        intents.extend(self.ask_strangers(None, Some(artifact)));
+        intents.extend(self.ask_unstaked_peers(None, Some(artifact)));
         intents
     }
 
     /// Called if a request could not be sent to the network.
     pub(crate) fn request_not_sent(&mut self, peer: PeerId, request: BlobRequest) {
         self.requests.remove(&peer, &request, self.now.time);
-        self.strangers.requests.remove(&peer, &request, self.now.time);
+        self.unstaked.requests.remove(&peer, &request, self.now.time);
     }
 
     /// Called when storage has written a chunk, or has refused it.
@@ -297,7 +297,7 @@ impl Fetcher {
             }
         }
         self.retries.clear();
-        self.strangers.tick(self.now.time);
+        self.unstaked.tick(self.now.time);
         self.backoff.end_pauses(self.now.time);
         let mut intents = Vec::new();
         for input in self.missing_inputs() {
@@ -309,7 +309,7 @@ impl Fetcher {
             }
         }
         intents.extend(self.schedule_requests());
-        intents.extend(self.ask_strangers(None, None));
+        intents.extend(self.ask_unstaked_peers(None, None));
         intents
     }
 
@@ -346,7 +346,7 @@ impl Fetcher {
         self.background.remove(artifact);
         self.manifests.remove(artifact);
         self.backoff.forget(artifact);
-        self.strangers.forget(artifact);
+        self.unstaked.forget(artifact);
         self.paces.remove(artifact);
         self.blame.forget(artifact);
         for piece in self.pieces_of(artifact).collect::<Vec<_>>() {

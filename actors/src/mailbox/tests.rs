@@ -204,7 +204,7 @@ fn tell_or_wait_waits_until_the_mailbox_has_capacity() {
 /// In actix, a busy mailbox starves the actor's timers. Our timers arrive as `Vital` messages,
 /// which have separate permits that a flood of other messages cannot use up.
 #[test]
-fn a_flood_leaves_room_for_vital_messages() {
+fn a_flood_leaves_capacity_for_vital_messages() {
     run(async |mut fixture| {
         for n in 0..1_000 {
             fixture.outbox.tell(Probe::Shed(n));

@@ -19,8 +19,8 @@ impl NetworkSender {
     /// Sends a command, unless the node is stopping. A full queue of urgent commands, such as
     /// votes, means that the event loop is stuck, and halts the node.
     ///
-    /// Any other command that finds no room is dropped. Actors repeat their requests, and the mempool
-    /// the transactions of its clients.
+    /// Any other command that finds the queue full is dropped. Actors repeat their requests, and
+    /// the mempool the transactions of its clients.
     pub(crate) fn send(&self, command: impl FnOnce(&NetHandle) -> Result<(), CommandError>) {
         if self.supervisor.is_closed() {
             return;

@@ -28,7 +28,7 @@ pub enum SubmitJobError {
     #[error(transparent)]
     Input(#[from] InputError),
     #[error("the node holds too many inputs of unfinished jobs")]
-    NoRoom,
+    NoCapacity,
     #[error(transparent)]
     Submit(#[from] SubmitError),
 }
@@ -62,8 +62,8 @@ impl NodeHandle {
         input.check(&client, &submit.spec)?;
         let (job, source) =
             (submit.spec.job_id(&node.chain, &client, tx.nonce), InputSource::Client(client));
-        if !node.inputs.held().has_room(&job, &source, input.bytes()) {
-            return Err(SubmitJobError::NoRoom);
+        if !node.inputs.held().has_capacity(&job, &source, input.bytes()) {
+            return Err(SubmitJobError::NoCapacity);
         }
         let (id, valid_until, bytes) =
             (signed.tx_id(&node.chain), tx.valid_until, signed.to_bytes());
@@ -119,7 +119,7 @@ impl NodeHandle {
         self.find_output(grant).await?.download().await
     }
 
-    /// The first half of [`Self::output`], for a caller that makes room before the download.
+    /// The first half of [`Self::output`], for a caller that reserves memory before the download.
     ///
     /// # Errors
     /// [`OutputError`] if the grant is not valid or not the client's, or the job has no output.

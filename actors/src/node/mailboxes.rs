@@ -1,6 +1,6 @@
 //! The mailboxes of all actors, and their capacities.
 //!
-//! A mailbox without room for a vital message stops the node (see `MessageClass`). Messages of
+//! A mailbox without capacity for a vital message stops the node (see `MessageClass`). Messages of
 //! peers use none of this capacity: they wait in the queues of the network.
 
 use palisade_metrics::Registry;

@@ -241,7 +241,7 @@ impl Intruder {
 
 #[test]
 fn the_input_of_a_queued_job_survives_a_restart_of_its_node() {
-    // Each validator has room for one seat, so two jobs fill the network.
+    // Each validator has capacity for one seat, so two jobs fill the network.
     let mut cluster = Cluster::new(4);
     let params = &mut cluster.genesis.params;
     let work = params.work(Fuel(2_000_000), 0);
@@ -346,9 +346,10 @@ fn an_attester_serves_no_output_before_the_job_is_final() {
     assert!(matches!(ask(job.id), Reply::Chunk(_)));
 }
 
-/// Method: the only peer of a full node is a stranger, who relays its requests and records them. The
-/// node gets no blocks, so it has no record of the job and asks all validators. One of them, which has
-/// no seat, works with the stranger and claims to be the attester. Another client's job runs meanwhile.
+/// Method: the only peer of a full node is an unstaked peer, who relays its requests and records
+/// them. The node gets no blocks, so it has no record of the job and asks all validators. One of
+/// them, which has no seat, works with the unstaked peer and claims to be the attester. Another
+/// client's job runs meanwhile.
 #[test]
 fn neither_a_relay_nor_a_validator_without_a_seat_sees_grant_or_output() {
     fetch_through_a_hostile_relay();
@@ -380,14 +381,14 @@ fn fetch_through_a_hostile_relay() -> u64 {
     });
     cluster.configure = |_, config| (config.role, config.static_peers) = (Role::Full, Vec::new());
     cluster.start_node(OBSERVER);
-    let mut stranger = Intruder::connect_as(Role::Full, &cluster, 50, OBSERVER, None);
+    let mut unstaked = Intruder::connect_as(Role::Full, &cluster, 50, OBSERVER, None);
     wait_for_peers(&cluster, OBSERVER, 1);
     let exits: Vec<_> =
         (0..4).map(|index| Intruder::connect(&cluster, 51 + index, index.into(), None)).collect();
 
     let (mut seen, mut granted) = (Vec::new(), HashSet::new());
     let relay = async {
-        while let Some(event) = stranger.events.output.recv().await {
+        while let Some(event) = unstaked.events.output.recv().await {
             let request = event.request;
             let index =
                 (0..4).find(|index| cluster.validator(*index) == request.validator).unwrap();
@@ -422,11 +423,11 @@ fn fetch_through_a_hostile_relay() -> u64 {
     let blob = cluster.runtime.block_on(async {
         tokio::select! {
             blob = tokio::time::timeout(TIMEOUT, fetch) => blob.unwrap(),
-            () = relay => unreachable!("the stranger's network has ended"),
+            () = relay => unreachable!("the unstaked peer's network has ended"),
         }
     });
     assert_eq!(root_of_output(&blob), Ok(answer.result_root));
-    assert!(seen.len() > blob.len(), "the output did not pass the stranger");
+    assert!(seen.len() > blob.len(), "the output did not pass the unstaked peer");
     for private in [&grant.signature.0[..16], &blob[..16], &blob[blob.len() - 16..]] {
         assert!(!seen.windows(16).any(|part| part == private));
     }
@@ -459,7 +460,8 @@ fn seats_that_missed_the_push_get_it_from_the_accepting_node() {
 }
 
 /// Method: the nodes of a seat and of another validator are down, and their sentries ask the accepting
-/// node for the input. The sentry of the other validator and a stranger also ask in the seat's name.
+/// node for the input. The sentry of the other validator and an unstaked peer also ask in the
+/// seat's name.
 #[test]
 fn a_request_for_a_small_input_is_answered_only_to_a_seat() {
     let mut cluster = with_full_node();
@@ -651,7 +653,7 @@ fn inputs_and_outputs_pass_a_shared_sentry() {
     }
 }
 
-/// Method: both seats are behind a sentry, to which the only holder of the files is a stranger.
+/// Method: both seats are behind a sentry, to which the only holder of the files is an unstaked peer.
 #[test]
 fn a_large_input_comes_from_a_full_node_through_a_sentry() {
     let mut cluster = Cluster::new(4);

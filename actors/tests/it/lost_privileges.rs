@@ -29,7 +29,7 @@ fn withdraw_all_but_one_upal(cluster: &Cluster, index: usize) {
 /// Method: the last validator is behind a sentry. Its return needs its session key's gossip to pass
 /// while it has no privileges.
 #[test]
-fn a_validator_and_its_sentry_are_strangers_while_it_lacks_the_minimum_bond() {
+fn a_validator_and_its_sentry_are_unstaked_peers_while_it_lacks_the_minimum_bond() {
     let mut cluster = Cluster::new(4);
     cluster.configure = |index, config| {
         let peer = |index: usize| node_key(u8::try_from(index + 1).unwrap()).peer_id();
@@ -73,7 +73,7 @@ fn a_validator_and_its_sentry_are_strangers_while_it_lacks_the_minimum_bond() {
 
 /// Method: a validator leaves the set while its run is blocked.
 #[test]
-fn a_validator_that_has_left_the_set_finishes_its_seat_and_then_is_a_stranger() {
+fn a_validator_that_has_left_the_set_finishes_its_seat_and_then_is_an_unstaked_peer() {
     let mut cluster = Cluster::start(4);
     cluster.wait_height(2);
     cluster.gates.iter().for_each(|gate| gate.close());

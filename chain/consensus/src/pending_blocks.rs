@@ -104,7 +104,7 @@ impl PendingBlocks {
         self.blocks.get_mut(&(height, id))
     }
 
-    /// Makes room for one more entry. If a height has `max` entries for which `is_counted` is true,
+    /// Frees a place for one more entry. If a height has `max` entries for which `is_counted` is true,
     /// evicts the oldest of them that has no quorum. Returns `None` if all of them have a quorum.
     fn evict(
         &mut self,

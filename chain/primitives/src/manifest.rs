@@ -40,7 +40,7 @@ pub const ORIGIN_BYTES_MAX: usize = 512;
 pub const INPUT_MANIFEST_BYTES_MAX: usize = 16 << 10;
 /// Maximum length of a model's manifest. Proofs contain only its [`ModelSummary`].
 pub const MANIFEST_BYTES_MAX: usize = 2_304 << 10;
-// The chunk hashes of the largest model, 32 bytes for each `CHUNK_BYTES`, leave room for the rest.
+// The chunk hashes of the largest model, 32 bytes for each `CHUNK_BYTES`, leave space for the rest.
 const _: () = assert!(MODEL_BYTES_MAX.div_ceil(256 << 10) * 32 <= 2 << 20);
 const _: () = assert!((2 << 20) + 2 * CARD_BYTES_MAX <= MANIFEST_BYTES_MAX);
 

@@ -50,8 +50,8 @@ use members::{RawListing, RawMember};
 /// several protections: for example, they skip the doppelganger check and have higher rate limits.
 const LOCAL_PREFIXES: [&str; 2] = ["palisade-local-", "palisade-dev-"];
 
-/// Maximum number of blocks that a chain inherits. No real history comes near it, and it leaves room
-/// for the sizes of all later checkpoints to be exact as JSON numbers.
+/// Maximum number of blocks that a chain inherits. No real history comes near it, and it leaves
+/// headroom for the sizes of all later checkpoints to be exact as JSON numbers.
 const INHERITED_BLOCKS_MAX: u64 = 1 << 40;
 
 /// Why a genesis file is invalid.

@@ -17,7 +17,7 @@ use super::Usage;
 use crate::cmd::sandbox::TempDir;
 use crate::output::Output;
 
-/// The limits for trying a tokenizer and its chat template at an import. They leave room for an emulator.
+/// The limits for trying a tokenizer and its chat template at an import. They allow for an emulator.
 const INSPECTION_CPU_MS: u64 = 60_000;
 const INSPECTION_MEMORY_BYTES: u64 = 1 << 30;
 

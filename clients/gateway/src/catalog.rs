@@ -74,7 +74,7 @@ pub(crate) struct Entry {
 }
 
 /// What the requests of one job must have in common: the model, and the listing by which they name it.
-pub(crate) fn job_key(model: &Model) -> Digest {
+pub(crate) fn model_key(model: &Model) -> Digest {
     let root = model.root();
     model
         .listing

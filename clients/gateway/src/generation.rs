@@ -200,7 +200,7 @@ impl<'a> Generator<'a> {
                 Err(Refusal::too_long(self.names.prompt, why))
             }
             (most, Some(_)) if most < wanted => {
-                let why = format!("{limits} leave room for at most {most}, not for {wanted}");
+                let why = format!("{limits} allow at most {most}, not {wanted}");
                 Err(Refusal::too_long(self.names.max_tokens, why))
             }
             (_, Some(_)) => Ok(wanted),

@@ -76,7 +76,7 @@ pub(crate) struct Rent {
 
 /// A model that a wallet wants registered.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Tenancy<'a> {
+pub(crate) struct LeaseRequest<'a> {
     pub(crate) wallet: &'a Wallet,
     pub(crate) model: &'a Model,
     pub(crate) order: LeaseOrder,
@@ -174,8 +174,8 @@ impl Client {
                 return Err(problem);
             }
         }
-        let tenancy = Tenancy { wallet, model, order, job_price: Amount::ZERO };
-        let (rent, tx) = self.register(tenancy, &mut |_| Ok(()))?.unzip();
+        let request = LeaseRequest { wallet, model, order, job_price: Amount::ZERO };
+        let (rent, tx) = self.register(request, &mut |_| Ok(()))?.unzip();
         Ok(Registration { rent: rent.unwrap_or_default().expected, tx, lease: self.lease(model)? })
     }
 
@@ -226,12 +226,12 @@ impl Client {
     }
 
     /// Does all that a model needs before a job can name it. The rent is paid at most once.
-    pub(crate) fn make_ready(&self, tenancy: Tenancy<'_>, record: Record<'_>) -> Result<Rent> {
-        let Tenancy { wallet, model, .. } = tenancy;
+    pub(crate) fn make_ready(&self, request: LeaseRequest<'_>, record: Record<'_>) -> Result<Rent> {
+        let LeaseRequest { wallet, model, .. } = request;
         if self.is_known_ready(model) {
             return Ok(Rent::default());
         }
-        let mut paid = match self.register(tenancy, record) {
+        let mut paid = match self.register(request, record) {
             Ok(paid) => paid,
             Err(problem) => return self.postpone_renewal(model, problem).map(|()| Rent::default()),
         };
@@ -239,7 +239,7 @@ impl Client {
             match paid {
                 Some(_) => self.offer_model(wallet, model),
                 // The last node may have invented the lease.
-                None => paid = self.register(tenancy, record)?,
+                None => paid = self.register(request, record)?,
             }
             Ok(())
         })?;
@@ -295,19 +295,19 @@ impl Client {
     /// Uploads the model unless it is ready, and pays the rent if any is due.
     fn register(
         &self,
-        tenancy: Tenancy<'_>,
+        request: LeaseRequest<'_>,
         record: Record<'_>,
     ) -> Result<Option<(Rent, SignedTx)>> {
-        let (params, _turn) = (self.params()?, self.take_turn(tenancy.model));
+        let (params, _turn) = (self.params()?, self.take_turn(request.model));
         let mut nodes_left = self.transport.node_count();
         let paid = loop {
             // The node that takes the upload becomes the current one, and so gets the transaction.
             let due =
-                self.transport.on_any_ready_node(|node| self.stage(node, tenancy, &params))?;
+                self.transport.on_any_ready_node(|node| self.stage(node, request, &params))?;
             let Some(rent) = due else {
                 break None;
             };
-            match self.pay_rent(tenancy, tenancy.order.span(&params), rent, record) {
+            match self.pay_rent(request, request.order.span(&params), rent, record) {
                 // The node's figures were outdated or false.
                 Err(problem) if problem.code == ErrorCode::ModelRentTooHigh && nodes_left > 0 => {
                     nodes_left -= 1;
@@ -316,13 +316,13 @@ impl Client {
                 tx => break Some((rent, tx?)),
             }
         };
-        if is_large(tenancy.model) {
-            self.upload_leased(tenancy)?;
+        if is_large(request.model) {
+            self.upload_leased(request)?;
         }
         Ok(paid)
     }
 
-    fn upload_leased(&self, Tenancy { wallet, model, .. }: Tenancy<'_>) -> Result<()> {
+    fn upload_leased(&self, LeaseRequest { wallet, model, .. }: LeaseRequest<'_>) -> Result<()> {
         let (root, upload) = (model.root(), model.upload().under_lease());
         let sent = self.transport.on_any_ready_node(|node| {
             node.check_ready()?;
@@ -358,10 +358,10 @@ impl Client {
     fn stage(
         &self,
         node: &Transport,
-        tenancy: Tenancy<'_>,
+        request: LeaseRequest<'_>,
         params: &Params,
     ) -> Result<Option<Rent>> {
-        let Tenancy { wallet, model, order, job_price } = tenancy;
+        let LeaseRequest { wallet, model, order, job_price } = request;
         self.height_in(&node.check_ready()?)?;
         let lease = node.lease(&model.root())?;
         check_loadable(&lease, model)?;
@@ -392,7 +392,7 @@ impl Client {
 
     fn pay_rent(
         &self,
-        Tenancy { wallet, model, .. }: Tenancy<'_>,
+        LeaseRequest { wallet, model, .. }: LeaseRequest<'_>,
         span: TimeMs,
         rent: Rent,
         record: Record<'_>,

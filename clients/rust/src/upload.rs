@@ -89,7 +89,7 @@ impl<'a> Upload<'a> {
     /// Sends only the manifest, and returns the chunks to send next.
     ///
     /// # Errors
-    /// If the node refuses the manifest or has no room for the file, or neither side has the file.
+    /// If the node refuses the manifest or has no space for the file, or neither side has the file.
     pub(crate) fn offer(&self, node: &Transport) -> Result<Vec<Digest>> {
         let missing = node.post_manifest(&self.root, &self.manifest, self.lease)?;
         if self.file.is_empty() && !missing.is_empty() {

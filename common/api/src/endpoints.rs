@@ -451,7 +451,7 @@ endpoints! {
         .status(201, "Stored.")
         .errors(UNAUTHORIZED)
         .errors(&[ApiBadRequest, AuthRole, BlobDigest, BlobQuota, StorageFailed, Internal])
-        .errors(&[BlobNoRoom, BlobMissing, ModelNotRegistered, MemberRequired]);
+        .errors(&[BlobNoSpace, BlobMissing, ModelNotRegistered, MemberRequired]);
 
     /// Download a chunk of a model.
     ///
@@ -478,7 +478,7 @@ endpoints! {
         .bytes_body("The manifest of a model, at most 2304 KiB, or of an input, at most 320 KiB.")
         .errors(UNAUTHORIZED)
         .errors(&[AuthRole, BlobMissing, ApiBodyTooLarge, ModelRefused, BlobQuota, StorageFailed])
-        .errors(&[Internal, BlobNoRoom, ApiOverloaded, BlobAssembling, ApiBadRequest])
+        .errors(&[Internal, BlobNoSpace, ApiOverloaded, BlobAssembling, ApiBadRequest])
         .errors(&[ModelNotRegistered, MemberRequired]);
 
     /// Models that this node stores.

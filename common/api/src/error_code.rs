@@ -123,7 +123,7 @@ registry! {
         BlobAssembling "blob.assembling" 503 Unavailable "The node has all chunks, and is still verifying the file" "Send the manifest again in a second, as `palisade model push` does.";
         BlobDigest "blob.digest" 422 Rejected "The content does not match its SHA-256 digest" "Hash what you send: PUT /v1/blobs/<sha256 of the body>, as palisade model push FILE does.";
         BlobMissing "blob.missing" 404 NotFound "This node does not store the blob" "Ask another node, or upload it first with `palisade model push`.";
-        BlobNoRoom "blob.no_room" 507 Unavailable "The node has no space for the blob" "Use another node (palisade --api URL), or ask the operator to free disk space or raise `storage.blobs` in node.toml.";
+        BlobNoSpace "blob.no_space" 507 Unavailable "The node has no space for the blob" "Use another node (palisade --api URL), or ask the operator to free disk space or raise `storage.blobs` in node.toml.";
         BlobQuota "blob.quota" 429 Unavailable "This account has uploaded too many bytes that no job or lease uses" "Use them with `palisade job submit` or `palisade model push`, or wait an hour.";
         BlockPruned "block.pruned" 404 NotFound "The block was pruned on this node" "Ask a node that keeps older blocks: palisade --api URL.";
         BlockUnknown "block.unknown" 404 NotFound "Unknown block" "palisade status shows the height of the node.";

@@ -65,12 +65,12 @@ mod tests {
         let own = explain(home.path(), geteuid(), denied());
         assert_eq!(own, denied(), "no file belongs to somebody else");
 
-        let stranger = Uid::from_raw(geteuid().as_raw().wrapping_add(12_345));
-        let Problem { detail, hint, .. } = explain(home.path(), stranger, denied());
+        let other_user = Uid::from_raw(geteuid().as_raw().wrapping_add(12_345));
+        let Problem { detail, hint, .. } = explain(home.path(), other_user, denied());
         let owner = format!("{} belongs to user {}", home.path().display(), geteuid());
         assert!(detail.starts_with("cannot open run/lock; ") && detail.ends_with(&owner));
-        let remedy = format!("chown -R {stranger} {}", home.path().display());
+        let remedy = format!("chown -R {other_user} {}", home.path().display());
         assert!(hint.contains(&remedy), "{hint}");
-        assert_eq!(foreign_file(&run, stranger), Some((run, geteuid())));
+        assert_eq!(foreign_file(&run, other_user), Some((run, geteuid())));
     }
 }

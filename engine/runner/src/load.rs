@@ -40,7 +40,7 @@ fn limits(file_bytes: u64) -> Limits {
     Limits {
         memory: loaded_bytes_max(file_bytes),
         folding_fuel: file_bytes.saturating_mul(FOLDING_FUEL_PER_BYTE),
-        // Room for 8-bit weights in f32.
+        // Space for 8-bit weights in f32.
         folding_memory: file_bytes.saturating_mul(5).saturating_add(16 << 20).min(folded_max),
         ..Limits::default()
     }

@@ -75,7 +75,7 @@ impl VoteSlots {
         match self.digests.get_mut(&slot) {
             Some((_, second)) => *second = Some(digest),
             None => {
-                self.make_room(header.height);
+                self.evict_old_slots(header.height);
                 self.digests.insert(slot, (digest, None));
                 self.order.push_back(slot);
             }
@@ -84,7 +84,7 @@ impl VoteSlots {
     }
 
     /// Removes the slots that are far below `newest`, and the oldest one if the table is full.
-    fn make_room(&mut self, newest: Height) {
+    fn evict_old_slots(&mut self, newest: Height) {
         while let Some(&oldest @ (_, _, height, _)) = self.order.front()
             && (self.order.len() >= SLOTS_MAX || height.plus(HEIGHTS_KEPT) < newest)
         {

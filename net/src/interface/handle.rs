@@ -109,7 +109,7 @@ impl NetHandle {
             KeyKind::Session => EnvelopeKind::ValidatorTx,
         };
         if kind == EnvelopeKind::Tx {
-            command::check_room_for_tx(&self.urgent)?;
+            command::check_capacity_for_tx(&self.urgent)?;
         }
         self.publish(topic_of(kind), envelope_of(kind, tx))
     }
@@ -123,7 +123,7 @@ impl NetHandle {
         &self,
         txs: impl Iterator<Item = &'a Signed<Tx>>,
     ) -> Result<(), CommandError> {
-        command::check_room_for_tx(&self.urgent)?;
+        command::check_capacity_for_tx(&self.urgent)?;
         let envelopes = txs.map(|tx| envelope_of(EnvelopeKind::Tx, tx)).collect();
         self.send_urgent(UrgentCommand::PublishAgain(envelopes))
     }
@@ -158,7 +158,7 @@ impl NetHandle {
     /// not make this node's own event loop seem stuck.
     #[cfg(feature = "hostile")]
     pub fn publish_unpaced(&self, envelopes: &[Vec<u8>]) -> Result<(), CommandError> {
-        command::check_room_for_tx(&self.urgent)?;
+        command::check_capacity_for_tx(&self.urgent)?;
         self.publish_raw(Topic::Tx, crate::wire::tx_bundle::pack(envelopes, 0))
     }
 
@@ -292,7 +292,7 @@ impl NetHandle {
 
     /// Starts to shut the network down; [`Self::ended`] signals the end.
     pub fn shutdown(&self) {
-        // Unlike other commands, this one waits for room in the queue, so that it is never lost.
+        // Unlike other commands, this one waits for capacity in the queue, so that it is never lost.
         let urgent = self.urgent.clone();
         self.spawn(async move {
             if urgent.send(UrgentCommand::Shutdown).await.is_err() {
@@ -339,7 +339,7 @@ mod tests {
     /// Goal: a burst of transactions does not make the event loop seem to be stuck. Method: without an
     /// event loop, send more transactions than the queue can hold, then votes.
     #[test]
-    fn transactions_leave_room_for_votes() {
+    fn transactions_leave_capacity_for_votes() {
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         let (urgent, mut waiting) = mpsc::channel(URGENT_COMMANDS_MAX);
         let net = NetHandle {

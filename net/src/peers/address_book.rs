@@ -175,7 +175,7 @@ impl AddressBook {
     }
 
     /// Stores a record if it is valid now, newer than the stored one, has an address that may be
-    /// dialled, and its source has room. Returns whether the addresses of the peer have changed; if
+    /// dialled, and its source has capacity. Returns whether the addresses of the peer have changed; if
     /// so, its failures and backoff are reset.
     ///
     /// # Errors
@@ -218,13 +218,13 @@ impl AddressBook {
         Ok(has_moved)
     }
 
-    /// The entry of a peer, which counts against `source` from now on. If there is no room for
+    /// The entry of a peer, which counts against `source` from now on. If there is no capacity for
     /// that, a known peer keeps its old source, and a new one gets no entry.
     fn entry_from(&mut self, peer: PeerId, source: IpAddr, now_ms: u64) -> Option<&mut Entry> {
         let is_new_source = self.known.get(&peer).is_none_or(|entry| entry.source != source);
         if is_new_source
-            && self.make_room_in_source(&peer, source, now_ms)
-            && self.make_room_in_book(&peer, now_ms)
+            && self.ensure_capacity_in_source(&peer, source, now_ms)
+            && self.ensure_capacity_in_book(&peer, now_ms)
         {
             self.known.entry(peer).or_insert_with(|| Entry::new(source)).source = source;
         }
@@ -233,7 +233,7 @@ impl AddressBook {
 
     /// If a range around `source` is full, removes one of its peers that has failed or has no valid
     /// record. Returns `false` if there is none.
-    fn make_room_in_source(&mut self, peer: &PeerId, source: IpAddr, now_ms: u64) -> bool {
+    fn ensure_capacity_in_source(&mut self, peer: &PeerId, source: IpAddr, now_ms: u64) -> bool {
         if self.is_validator(peer) {
             return true;
         }
@@ -248,7 +248,7 @@ impl AddressBook {
                     .filter(|(_, entry)| entry.failures > 0 || entry.valid_record(now_ms).is_none())
                     .max_by_key(|(_, entry)| entry.failures)
                     .map(|(other, _)| *other);
-                // That makes room in the wider ranges too.
+                // That frees capacity in the wider ranges too.
                 return stale.is_some_and(|stale| self.known.remove(&stale).is_some());
             }
         }
@@ -258,7 +258,7 @@ impl AddressBook {
     /// If the book is full, removes a peer from the network that has supplied the most, preferably
     /// one that this node has never reached. Returns `false` if none may be removed: a peer that was
     /// reached and has a valid record is replaced only by the node of a validator.
-    fn make_room_in_book(&mut self, peer: &PeerId, now_ms: u64) -> bool {
+    fn ensure_capacity_in_book(&mut self, peer: &PeerId, now_ms: u64) -> bool {
         if self.known.len() < KNOWN_PEERS_MAX || self.known.contains_key(peer) {
             return true;
         }
@@ -631,7 +631,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_source_gets_room_from_peers_that_fail_or_connect() {
+    fn a_full_source_regains_capacity_from_peers_that_fail_or_connect() {
         let mut book = AddressBook::default();
         assert!((0..32).all(|number| relay(&mut book, "13.0.0.1", record(number))));
         assert!(!relay(&mut book, "13.0.0.1", record(32)));

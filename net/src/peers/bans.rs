@@ -197,7 +197,7 @@ impl BanTable {
         now_ms: u64,
         duration: Duration,
     ) -> &Ban {
-        self.make_room_for(&peer);
+        self.ensure_capacity_for(&peer);
         let duration_ms = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
         let until_ms = now_ms.saturating_add(duration_ms);
         let previous = self.bans.get(&peer).filter(|ban| ban.until_ms > now_ms);
@@ -216,7 +216,7 @@ impl BanTable {
     }
 
     /// Removes the oldest ban if the table is full and has no entry for `peer`.
-    fn make_room_for(&mut self, peer: &PeerId) {
+    fn ensure_capacity_for(&mut self, peer: &PeerId) {
         if self.bans.len() < BANS_MAX || self.bans.contains_key(peer) {
             return;
         }

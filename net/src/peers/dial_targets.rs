@@ -550,8 +550,8 @@ mod tests {
         assert!(tenths.len() < 16, "{tenths:?}");
     }
 
-    /// Seeds disconnect their peers to make room for new nodes, so a node must not reconnect at once.
-    /// With jitter, the wait is between `pause` and twice `pause` seconds.
+    /// Seeds disconnect their peers to free capacity for new nodes, so a node must not reconnect at
+    /// once. With jitter, the wait is between `pause` and twice `pause` seconds.
     #[test]
     fn seeds_are_not_dialled_again_for_minutes() {
         let [seed, other] = peers();
@@ -687,7 +687,7 @@ mod tests {
     /// Goal: replacing useless peers leads through the whole address book, with a bounded number of
     /// connections, and never drops a static peer.
     #[test]
-    fn replaced_peers_make_room_for_all_others() {
+    fn replaced_peers_give_way_to_all_others() {
         let peers: [PeerId; 40] = peers();
         let mut book = book_of(&peers);
         let mut targets = static_target(address(1).with_p2p(peers[0]).unwrap());

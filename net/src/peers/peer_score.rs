@@ -127,7 +127,7 @@ impl PeerScores {
         count: u32,
         now: Duration,
     ) -> Sanction {
-        self.make_room_for(&peer, now);
+        self.ensure_capacity_for(&peer, now);
         let entry = self.entries.entry(peer).or_default();
         let charged = match offence {
             Offence::Overflow => entry.count_overflow(count, now),
@@ -153,7 +153,7 @@ impl PeerScores {
     }
 
     /// Evicts one entry if the table is full and has no entry for `peer` yet.
-    fn make_room_for(&mut self, peer: &PeerId, now: Duration) {
+    fn ensure_capacity_for(&mut self, peer: &PeerId, now: Duration) {
         if self.entries.len() < ENTRIES_MAX || self.entries.contains_key(peer) {
             return;
         }

@@ -59,11 +59,11 @@ impl<T> UnstakedQueue<T> {
     pub(super) fn push(&mut self, peer: PeerId, protocol: RequestProtocol, request: T) -> bool {
         let new = || Requester { credit: 0, waiting: VecDeque::new() };
         let waiting = &mut self.requesters.entry(peer).or_insert_with(new).waiting;
-        let has_room = waiting.len() < WAITING_PER_PEER_MAX;
-        if has_room {
+        let has_capacity = waiting.len() < WAITING_PER_PEER_MAX;
+        if has_capacity {
             waiting.push_back((protocol, request));
         }
-        has_room
+        has_capacity
     }
 
     /// Removes and charges the next request, if the rate allows one. A peer whose oldest request

@@ -171,7 +171,7 @@ impl IpGuard {
         Ok(())
     }
 
-    /// Checks that an address and its subnet have room for one more established connection.
+    /// Checks that an address and its subnet have capacity for one more established connection.
     fn check_established(&self, address: Source) -> Result<(), IpRefused> {
         let subnet = subnet_of(address);
         let established = |select: fn(&InboundConnection) -> Source, source: Source| {
@@ -194,7 +194,7 @@ impl IpGuard {
     }
 
     /// Aborts handshakes until one more from this address is within the limits.
-    fn make_room_for(&mut self, address: Source, is_exempt: bool) {
+    fn ensure_capacity_for(&mut self, address: Source, is_exempt: bool) {
         let address_max = usize::try_from(self.limits.pending_per_address).unwrap_or(usize::MAX);
         if !is_exempt && self.pending(|inbound| inbound.address == address).count() >= address_max {
             self.evict_pending(|inbound| inbound.address == address);
@@ -279,7 +279,7 @@ impl NetworkBehaviour for IpGuard {
         if !is_exempt {
             self.check_limits(address).map_err(ConnectionDenied::new)?;
         }
-        self.make_room_for(address, is_exempt);
+        self.ensure_capacity_for(address, is_exempt);
         self.last_sequence += 1;
         let inbound = InboundConnection {
             address,

@@ -86,7 +86,7 @@ impl RequestProtocol {
     }
 
     /// Maximal length of a response, checked before anything is allocated. A block has at most
-    /// 1 MiB, a chunk 256 KiB and a manifest 2304 KiB; their limits add room for the other fields of
+    /// 1 MiB, a chunk 256 KiB and a manifest 2304 KiB; their limits add space for the other fields of
     /// the response.
     #[must_use]
     pub const fn response_bytes_max(self) -> usize {
@@ -118,7 +118,7 @@ impl RequestProtocol {
     }
 
     /// Maximal number of simultaneous requests in each direction of a connection. Twice their sum
-    /// must leave room for gossip among the 64 streams of a connection.
+    /// must leave capacity for gossip among the 64 streams of a connection.
     pub(crate) const fn streams_max(self) -> usize {
         match self {
             Self::Hello | Self::Status | Self::Peers | Self::Snapshot | Self::Repair => 1,

@@ -37,7 +37,7 @@ fn with_low_limit(seed: u8) -> Config {
 /// Three peers, each within its limit, together send more certificates than the neighbour accepts
 /// from the host.
 #[test]
-fn forwarded_certificates_leave_room_for_votes() {
+fn forwarded_certificates_leave_capacity_for_votes() {
     let host = Node::start(with_low_limit(1));
     let mut neighbour = Node::join(with_low_limit(2), &host);
     host.wait_count("p2p_gossip_mesh_peers", &[("topic", "cons")], 1.0);

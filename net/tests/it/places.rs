@@ -8,7 +8,7 @@ use palisade_net_fixtures::transfers::transfer;
 
 use crate::forged_envelopes::connect_unstaked;
 
-/// The host has room for two peers. When a third connects, the oldest is evicted although it has
+/// The host has capacity for two peers. When a third connects, the oldest is evicted although it has
 /// sent a transaction.
 #[test]
 fn transactions_do_not_protect_from_eviction() {

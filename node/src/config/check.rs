@@ -23,7 +23,7 @@ const FACTOR_MAX: u32 = 1_000;
 /// Maximum number of concurrent jobs. Each needs a user id of its own.
 pub(crate) const SLOTS_MAX: u16 = 16;
 /// Valid values of `sandbox.uid_base`. Ids below 1000 belong to the system. Slot `n` runs its jobs
-/// as `uid_base + n`, so the upper bound leaves room for all slots.
+/// as `uid_base + n`, so the upper bound leaves ids for all slots.
 const UID_BASE_RANGE: std::ops::RangeInclusive<u32> = 1_000..=u32::MAX - 1_000;
 
 pub(super) type CheckResult = Result<(), InvalidValue>;

@@ -62,7 +62,7 @@ impl StatementCache {
         self.blocks().get(&height).cloned()
     }
 
-    /// The lowest block makes room, so requests for old jobs displace only each other.
+    /// The lowest block is evicted first, so requests for old jobs displace only each other.
     fn insert(&self, height: Height, results: Arc<CertifiedResults>) {
         let mut blocks = self.blocks();
         if blocks.len() >= BLOCKS_CACHED {

@@ -24,7 +24,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 const SCHEMA: &str = "palisade.sign-state/1";
-/// Maximum size of a file: room for the attestations and the log of an export.
+/// Maximum size of a file: space for the attestations and the log of an export.
 const FILE_BYTES_MAX: u64 = 256 << 20;
 
 /// The JSON form of a sign-state. Output shows only the number of attestations, because their traces

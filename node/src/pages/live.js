@@ -1,7 +1,7 @@
 "use strict";
 
 // Keeps a page up to date. The event stream says that there is a new block. What it has changed is in
-// the page itself, fetched again: only the server makes HTML, and escapes the text of strangers.
+// the page itself, fetched again: only the server makes HTML, and escapes untrusted text.
 
 const REFRESH_MS = 2000;
 const RETRY_MS = 5000;

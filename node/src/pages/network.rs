@@ -11,7 +11,7 @@ use super::table::{cell, fields, table};
 
 /// Maximum number of peers in the drawing.
 const DRAWN_MAX: u8 = 64;
-/// Maximum number of peers at which the drawing has room for labels.
+/// Maximum number of peers at which the drawing has space for labels.
 const LABELLED_MAX: u8 = 8;
 
 /// Renders the page from the API's documents on the network and on the peers.

@@ -98,7 +98,7 @@ impl<'a> Timeline<'a> {
         // A seat can attest after its job has become final.
         let ends = job.seats.iter().map(|seat| seat_end(job, seat, events));
         let last = ends.fold(job.end_height.unwrap_or(job.height), Height::max);
-        // One more block leaves room for the last step of the stake.
+        // One more block leaves space for the last step of the stake.
         let scale = Scale::covering(last.next().saturating_sub(job.inclusion_height).0);
         Self { job, events, scale }
     }

@@ -84,7 +84,7 @@ pub(crate) fn record(home: &Home, fatal: &Fatal) {
 }
 
 /// Converts the halt reason to the error that is printed on stderr. `Durability` keeps the hint of
-/// `storage.failed`, because a full disk may have left no room for `halt.json`.
+/// `storage.failed`, because a full disk may have left no space for `halt.json`.
 pub(crate) fn problem(fatal: &Fatal) -> Problem {
     let code = match fatal.reason {
         HaltReason::Stuck => ErrorCode::HaltStuck,

@@ -207,7 +207,7 @@ async fn handle(
     }
     let Err(bytes) = try_reserve(&response, connection) else { return Ok(response) };
     // A response never waits for memory, because it would have that memory meanwhile. It is made
-    // again when there is room.
+    // again when memory is free.
     drop(response);
     if let Some(connection) = connection.filter(|_| route.method == Method::GET) {
         connection.reserve(RESPONSES, bytes + RESPONSE_GROWTH_BYTES).await?;

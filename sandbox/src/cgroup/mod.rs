@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn task_limits_leave_room_for_init_and_launcher() {
+    fn task_limits_leave_capacity_for_init_and_launcher() {
         let limits = Limits::ceiling(Profile::Native);
         assert_eq!(task_limit(&limits, Profile::Native, 1), limits.tasks + 2);
         let limits = Limits::ceiling(Profile::Runner);

@@ -28,7 +28,7 @@ const EXIT_PROGRAM_LOST: c_int = 124;
 /// has no handler. `abort`, for example, would end the program with SIGSEGV instead of SIGABRT.
 pub(crate) fn fork_program(filter: &[sock_filter], status: RawFd) {
     let mut ready_pipe: [RawFd; 2] = [-1; 2];
-    // SAFETY: `ready_pipe` has room for two descriptors. With only SIGCHLD as flags and no new
+    // SAFETY: `ready_pipe` has space for two descriptors. With only SIGCHLD as flags and no new
     // stack, `clone` is a plain fork.
     let program_pid = unsafe {
         let piped = libc::pipe2(ready_pipe.as_mut_ptr(), libc::O_CLOEXEC);

@@ -94,8 +94,8 @@ impl OutputCapture {
 
     /// Keeps as much of a chunk as the limit allows. A file that cannot grow counts as a limit.
     fn keep(&mut self, chunk: &[u8]) -> ReadStatus {
-        let room = usize::try_from(self.limit - self.len).unwrap_or(usize::MAX);
-        let kept = chunk.get(..room).unwrap_or(chunk);
+        let remaining = usize::try_from(self.limit - self.len).unwrap_or(usize::MAX);
+        let kept = chunk.get(..remaining).unwrap_or(chunk);
         let written = match &mut self.sink {
             Sink::Bytes(bytes) => bytes.write_all(kept),
             Sink::File(file) => file.write_all(kept),

@@ -24,7 +24,7 @@ use crate::record::log::{LogConfig, OnDamage, Position};
 
 pub(super) const KIND_ATTESTATION: u8 = 1;
 pub(super) const KIND_CHUNK: u8 = 2;
-/// A chunk, and room for an attestation with the positions of the longest output.
+/// A chunk, and space for an attestation with the positions of the longest output.
 pub(super) const PAYLOAD_BYTES_MAX: usize = CHUNK_BYTES + (4 << 10);
 
 /// What decides how long a record is kept. That of a segment is the maximum of each field.

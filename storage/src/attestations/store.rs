@@ -93,7 +93,7 @@ impl AttestationStore {
     }
 
     /// Whether `reserve` bytes of the disk stay free with this output, which may begin a segment.
-    pub(super) fn has_room(&self, output: &[u8], reserve: ByteLen) -> bool {
+    pub(super) fn has_space(&self, output: &[u8], reserve: ByteLen) -> bool {
         disk::leaves_reserve(self.log.dir(), output.len() as u64 + self.segment_bytes, reserve)
     }
 
@@ -181,18 +181,18 @@ impl AttestationStore {
     ///
     /// # Errors
     /// When the record file fails.
-    pub fn make_room(
+    pub fn reclaim_space(
         &mut self,
         free: ByteLen,
         now: TimeMs,
         oldest_open: Height,
     ) -> Result<Vec<u32>, LogError> {
-        if self.has_room(&[], free) {
+        if self.has_space(&[], free) {
             return Ok(Vec::new());
         }
         self.delete_oldest(oldest_open, |store, stored_at| {
             now.0.saturating_sub(stored_at.0) >= SHORT_DISK_RETENTION_MS
-                && !store.has_room(&[], free)
+                && !store.has_space(&[], free)
         })
     }
 

@@ -77,7 +77,7 @@ impl AttestationThread {
             }
             if expiry_due <= palisade_clock::now() {
                 self.delete_expired();
-                self.make_room(0);
+                self.reclaim_space(0);
                 expiry_due = palisade_clock::now() + interval;
             }
         }
@@ -90,13 +90,13 @@ impl AttestationThread {
             AttestationRequest::Insert { output, .. } => output.len() as u64,
             _ => 0,
         });
-        self.make_room(output_bytes.sum());
+        self.reclaim_space(output_bytes.sum());
         for request in group {
             let (outcome, reply) = match request {
                 AttestationRequest::Insert { attestation, output, reply }
-                    if !self.store.has_room(&output, self.reserve_with(MARGIN_DIVISOR)) =>
+                    if !self.store.has_space(&output, self.reserve_with(MARGIN_DIVISOR)) =>
                 {
-                    tracing::warn!(job = %attestation.job, "storage.no_room_for_output");
+                    tracing::warn!(job = %attestation.job, "storage.no_space_for_output");
                     (self.store.get(&attestation.job, attestation.started), reply)
                 }
                 AttestationRequest::Insert { attestation, output, reply } => (
@@ -133,11 +133,11 @@ impl AttestationThread {
         self.audit(time, deleted);
     }
 
-    /// Frees twice the margin, so that other writes do not take the room before the outputs do.
-    fn make_room(&mut self, output_bytes: u64) {
+    /// Frees twice the margin, so that other writes do not take the space before the outputs do.
+    fn reclaim_space(&mut self, output_bytes: u64) {
         let time = palisade_clock::steady_wall();
         let free = self.reserve_with(MARGIN_DIVISOR / 2).saturating_add(ByteLen(output_bytes));
-        let deleted = self.store.make_room(free, time, self.status.oldest_open_job());
+        let deleted = self.store.reclaim_space(free, time, self.status.oldest_open_job());
         if deleted.as_ref().is_ok_and(|deleted| !deleted.is_empty()) {
             tracing::warn!("storage.outputs_deleted_early");
         }

@@ -160,7 +160,7 @@ impl BlobStore {
     /// Stores a chunk for [`Self::put_manifest`].
     ///
     /// # Errors
-    /// When it is too long, there is no room, or writing fails. [`BlobError::WrongHash`] when the key
+    /// When it is too long, there is no space, or writing fails. [`BlobError::WrongHash`] when the key
     /// is not its hash, and also when it begins with the tag of a manifest's root.
     pub fn put_chunk(&self, sender: Sender, key: Digest, bytes: &[u8]) -> Result<(), BlobError> {
         let (length, counted) = (bytes.len(), counted_bytes(bytes.len()));
@@ -175,7 +175,7 @@ impl BlobStore {
             known.copies += 1;
             return Ok(());
         }
-        if let Err(error) = self.make_room(&mut catalog, counted, sender.account()) {
+        if let Err(error) = self.evict_to_fit(&mut catalog, counted, sender.account()) {
             // A parallel upload of the same model may have finished, and filled the quota with it.
             return if catalog.has_model_with_chunk(sender, &key) { Ok(()) } else { Err(error) };
         }
@@ -198,7 +198,7 @@ impl BlobStore {
     /// stores nothing. A second call for a file that is being assembled waits for the first.
     ///
     /// # Errors
-    /// When the manifest is invalid or does not match its file, there is no room, or writing fails.
+    /// When the manifest is invalid or does not match its file, there is no space, or writing fails.
     /// If the file was to be assembled, its chunks are used up all the same.
     pub fn put_manifest(
         &self,
@@ -238,11 +238,11 @@ impl BlobStore {
             return Ok(Vec::new());
         }
         let needed = counted_bytes(bytes.len()) + if has_file { 0 } else { manifest.file.size };
-        let mut outcome = self.make_room(&mut catalog, needed, sender.account());
+        let mut outcome = self.evict_to_fit(&mut catalog, needed, sender.account());
         if outcome.is_err() && manifest.class == BlobClass::Model {
             // Parallel uploads of this model have left copies of its chunks, which they will not need.
             manifest.file.chunks.iter().for_each(|key| catalog.remove(Key::Chunk(sender, *key)));
-            outcome = self.make_room(&mut catalog, needed, sender.account());
+            outcome = self.evict_to_fit(&mut catalog, needed, sender.account());
         }
         let mut outcome = outcome.map(|()| Vec::new());
         if outcome.is_ok() {

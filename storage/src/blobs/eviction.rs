@@ -1,7 +1,7 @@
 //! Decides what fits into the blob store, and what is evicted for it.
 //!
 //! An *upload* is what a client has sent and no job or lease has named yet. Uploads cost no fee, so those of
-//! one account have a quota, and all together get half of the room. Beyond that, the oldest uploads
+//! one account have a quota, and all together get half of the capacity. Beyond that, the oldest uploads
 //! of other accounts are evicted: accounts cost little, and refusing the newest would let a few of
 //! them keep everybody out. Everything else is the *cache*, which is evicted least recently used
 //! first. What an open job or a lease names is never evicted.
@@ -110,7 +110,7 @@ impl BlobStore {
     /// The [`store_capacity`] with the disk as it is now; zero if that cannot be measured.
     #[must_use]
     pub fn capacity(&self) -> u64 {
-        self.room(&self.catalog()).unwrap_or(0)
+        self.measure_capacity(&self.catalog()).unwrap_or(0)
     }
 
     /// Returns whether an input is stored, and makes it the last to be evicted. That protects it from
@@ -126,14 +126,14 @@ impl BlobStore {
         true
     }
 
-    pub(super) fn room(&self, catalog: &Catalog) -> Result<u64, BlobError> {
+    pub(super) fn measure_capacity(&self, catalog: &Catalog) -> Result<u64, BlobError> {
         let free = (self.0.free_space)(&self.0.layout.dir).map_err(io_error("measure"))?;
         let usable = free.saturating_add(catalog.bytes).saturating_sub(self.0.config.reserve.0);
         Ok(store_capacity(self.0.config.quota_bytes, usable))
     }
 
     /// Evicts until `needed` more bytes fit. `account` is the client that uploads them.
-    pub(super) fn make_room(
+    pub(super) fn evict_to_fit(
         &self,
         catalog: &mut Catalog,
         needed: u64,
@@ -145,20 +145,22 @@ impl BlobStore {
             return Err(BlobError::UploadQuota { held, quota });
         }
         loop {
-            let room = self.room(catalog)?;
-            let no_room = |used, room| BlobError::NoRoom { needed, used, room };
+            let capacity = self.measure_capacity(catalog)?;
+            let no_space = |used, capacity| BlobError::NoSpace { needed, used, capacity };
             let uploads = catalog.order.upload_bytes;
             let used = catalog.bytes + catalog.promised_bytes;
             let key = match held {
                 // Evicting would not help.
-                Some(held) if held + needed > room / 2 => return Err(no_room(held, room / 2)),
-                Some(_) if uploads + needed > room / 2 => {
-                    catalog.order.upload_to_evict(account).ok_or(no_room(uploads, room / 2))?
+                Some(held) if held + needed > capacity / 2 => {
+                    return Err(no_space(held, capacity / 2));
                 }
-                _ if used + needed > room => catalog
+                Some(_) if uploads + needed > capacity / 2 => {
+                    catalog.order.upload_to_evict(account).ok_or(no_space(uploads, capacity / 2))?
+                }
+                _ if used + needed > capacity => catalog
                     .cached_to_evict()
                     .or_else(|| catalog.order.upload_to_evict(account))
-                    .ok_or(no_room(used, room))?,
+                    .ok_or(no_space(used, capacity))?,
                 _ => return Ok(()),
             };
             catalog.remove(key);
@@ -201,7 +203,7 @@ mod tests {
             let fits = |byte: &u8| {
                 let chunk = vec![*byte; CHUNK_BYTES];
                 match store.put_chunk(sender, sha256(&chunk), &chunk) {
-                    Err(BlobError::NoRoom { .. }) => false,
+                    Err(BlobError::NoSpace { .. }) => false,
                     outcome => outcome.map(|()| true).unwrap(),
                 }
             };

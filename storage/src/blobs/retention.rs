@@ -147,8 +147,8 @@ impl BlobStore {
         if let Some(now) = retention.sweep_at {
             catalog.sweep(now);
             // Other files have grown meanwhile.
-            if let Err(error) = self.make_room(&mut catalog, 0, None) {
-                tracing::debug!(%error, "blobs.over_room");
+            if let Err(error) = self.evict_to_fit(&mut catalog, 0, None) {
+                tracing::debug!(%error, "blobs.over_capacity");
             }
         }
         deleted.extend(catalog.take_deleted());

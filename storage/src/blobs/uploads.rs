@@ -59,8 +59,8 @@ impl BlobStore {
     /// [`Sender::Peers`] has a lease.
     ///
     /// # Errors
-    /// Also [`BlobError::NoRoom`] if a model will not fit, which a client needs to know before it pays.
-    /// [`BlobError::Assembling`] takes the place of a long wait for another call.
+    /// Also [`BlobError::NoSpace`] if a model will not fit, which a client needs to know before it
+    /// pays. [`BlobError::Assembling`] takes the place of a long wait for another call.
     pub fn upload_manifest(
         &self,
         sender: Sender,
@@ -86,10 +86,10 @@ impl BlobStore {
             return Ok((root, missing));
         }
         let mut catalog = self.catalog();
-        let (used, room) = (catalog.reserved_bytes(), self.room(&catalog)?);
+        let (used, capacity) = (catalog.reserved_bytes(), self.measure_capacity(&catalog)?);
         let needed = capacity_for_models(used + size, size) - used;
-        if !is_begun && used + needed > room {
-            return Err(BlobError::NoRoom { needed, used, room });
+        if !is_begun && used + needed > capacity {
+            return Err(BlobError::NoSpace { needed, used, capacity });
         }
         let is_false = matches!(catalog.leased_uploads.get(&root), Some(LeasedUpload::False));
         if sender.account().is_none() && !is_false {

@@ -57,7 +57,7 @@ pub(crate) enum JournalRequest {
         entry: AuditEntry,
         reply: JournalReply<u64>,
     },
-    /// Wakes the journal thread when the state thread has room for more blocks.
+    /// Wakes the journal thread when the state thread has capacity for more blocks.
     StateAdvanced,
     /// Records at once that the node has passed the doppelganger check.
     SoleSigner,

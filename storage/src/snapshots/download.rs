@@ -48,7 +48,7 @@ impl SnapshotDownload {
         Ok((Self { store: store.clone(), dir, stored_bytes }, stored))
     }
 
-    /// The number of chunks of the longest snapshot for which the disk has room. That includes room
+    /// The number of chunks of the longest snapshot for which the disk has space. That includes space
     /// for the state database, which is about as large: if loading filled the disk, every restart
     /// would leave another partial database behind.
     ///
@@ -57,9 +57,9 @@ impl SnapshotDownload {
     pub fn chunks_max(&self) -> Result<usize, SnapshotStoreError> {
         let free = (self.store.0.free_space)(&self.dir).map_err(io_error("find space for"))?;
         let needed = self.store.0.reserve;
-        let room = free.0.saturating_add(self.stored_bytes).checked_sub(needed.0);
-        let room = room.ok_or(SnapshotStoreError::DiskFull { free, needed })?;
-        Ok(usize::try_from(room / (2 * CHUNK_BYTES)).unwrap_or(usize::MAX))
+        let space = free.0.saturating_add(self.stored_bytes).checked_sub(needed.0);
+        let space = space.ok_or(SnapshotStoreError::DiskFull { free, needed })?;
+        Ok(usize::try_from(space / (2 * CHUNK_BYTES)).unwrap_or(usize::MAX))
     }
 
     /// The free space that the disk needs for a snapshot of this many chunks.

@@ -225,7 +225,7 @@ fn an_output_does_not_take_the_disk_reserve() {
 }
 
 #[test]
-fn old_outputs_make_room_on_a_short_disk_unless_their_jobs_are_open() {
+fn old_outputs_are_deleted_from_a_full_disk_unless_their_jobs_are_open() {
     let dir = tempfile::tempdir().unwrap();
     let mut store = open_store(dir.path(), DAY);
     for number in [1, 2] {
@@ -235,7 +235,7 @@ fn old_outputs_make_room_on_a_short_disk_unless_their_jobs_are_open() {
         store.delete_expired(TimeMs((number + 1) * HOUR_MS), Height(9)).unwrap();
     }
     let mut kept = |free, oldest_open| {
-        store.make_room(ByteLen(free), TimeMs(2 * HOUR_MS + 1), Height(oldest_open)).unwrap();
+        store.reclaim_space(ByteLen(free), TimeMs(2 * HOUR_MS + 1), Height(oldest_open)).unwrap();
         [1, 2].map(|number| get(&store, number).is_some())
     };
     assert_eq!([kept(0, 9), kept(u64::MAX, 1)], [[true, true]; 2]);

@@ -1,4 +1,4 @@
-//! Goal: uploads, which cost nothing, take no room from jobs and keep no other client out. Method:
+//! Goal: uploads, which cost nothing, take no space from jobs and keep no other client out. Method:
 //! fill the store from many accounts.
 
 use palisade_protocol::manifest::FileDigest;
@@ -14,7 +14,7 @@ fn file(seed: u8, mib: u8) -> Vec<u8> {
     (0..4 * mib).flat_map(|index| [seed, index].repeat(CHUNK_BYTES / 2)).collect()
 }
 
-/// Uploads three times the room for uploads, as chunks and as complete models.
+/// Uploads three times the quota for uploads, as chunks and as complete models.
 fn flood(store: &BlobStore) {
     for account in 100..112 {
         send_chunks(store, client(account), &file(account, 1)).unwrap();
@@ -78,7 +78,7 @@ fn the_least_recently_used_model_that_no_job_names_is_evicted() {
     });
     store.retain(pinning(&roots));
     let refused = send_chunks(&store, client(1), &file(4, 2));
-    assert!(matches!(refused, Err(BlobError::NoRoom { .. })), "{refused:?}");
+    assert!(matches!(refused, Err(BlobError::NoSpace { .. })), "{refused:?}");
     store.retain(pinning(&roots[..1]));
     store.chunk(Model, roots[1], 0).unwrap();
     upload_model(&store, client(1), &file(4, 2));

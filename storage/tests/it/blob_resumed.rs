@@ -89,5 +89,5 @@ fn a_model_that_will_not_fit_is_refused_before_its_first_chunk() {
     let file = FileDigest { sha256: Digest::ZERO, size: 5 << 20, chunks: vec![Digest::ZERO; 20] };
     lease(&store, &model("first", file.clone()));
     let refused = store.upload_manifest(client(1), &model("second", file));
-    assert!(matches!(refused, Err(BlobError::NoRoom { .. })), "{refused:?}");
+    assert!(matches!(refused, Err(BlobError::NoSpace { .. })), "{refused:?}");
 }

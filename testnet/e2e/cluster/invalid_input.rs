@@ -84,8 +84,8 @@ fn invalid_txs(client: &Client) -> Vec<Case> {
     let mut longer = signed.clone();
     longer.insert(start, 0);
     let other_chain = palisade_protocol::digest::ChainId::of_genesis(b"another chain");
-    let stranger = SecretKey::from_bytes(&[7; 32]).unwrap();
-    let foreign = Signed::sign(valid.clone(), &stranger, &client.chain).to_bytes();
+    let other_key = SecretKey::from_bytes(&[7; 32]).unwrap();
+    let foreign = Signed::sign(valid.clone(), &other_key, &client.chain).to_bytes();
     let to = Address([1; 20]);
     let overdraft = TxBody::Transfer(Transfer { to, amount: Amount(u64::MAX / 2) });
     let zero = TxBody::Transfer(Transfer { to, amount: Amount(0) });

@@ -23,7 +23,7 @@ use palisade_sdk::{JobOrder, Model, Wallet, npy};
 use serde_json::Value;
 
 use crate::extra_node::ExtraNode;
-use crate::hostile::connect_stranger;
+use crate::hostile::connect_unstaked_peer;
 
 const STAKES: [&str; 4] = ["35000 PAL", "35000 PAL", "15000 PAL", "15000 PAL"];
 const ACCOMPLICES: [&str; 2] = ["carol", "mallory"];
@@ -177,7 +177,7 @@ fn submit_jobs_without_inputs(
     client: &Client,
     model: &JobFiles,
 ) -> Vec<(String, JobSpec, u64)> {
-    let peer = connect_stranger(net, 77, "127.184.7.1");
+    let peer = connect_unstaked_peer(net, 77, "127.184.7.1");
     let (mut jobs, mut envelopes) = (Vec::new(), Vec::new());
     for number in 0..MISSING {
         let bytes = if number < 2 { client.genesis.params.input_bytes_max } else { 100 };

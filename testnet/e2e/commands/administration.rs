@@ -116,7 +116,7 @@ fn admin_listener_refuses_other_certificates() {
     let node = SecureNode::start(&key, &key);
     let (_other, tls) = home_with_certificates();
     for extension in ["pem", "key"] {
-        let to = node.tls.join("stranger").with_extension(extension);
+        let to = node.tls.join("untrusted").with_extension(extension);
         std::fs::copy(tls.join("operator").with_extension(extension), to).unwrap();
     }
     let admin = node.node.started["admin"].as_str().unwrap();
@@ -127,7 +127,7 @@ fn admin_listener_refuses_other_certificates() {
         http_exchange(wrap_in_tls(stream, &node.tls, certificate), request.as_bytes())
     };
     assert_eq!(send(Some("operator")).0, 200);
-    for certificate in [None, Some("server"), Some("stranger")] {
+    for certificate in [None, Some("server"), Some("untrusted")] {
         assert_eq!(send(certificate), (0, String::new()), "{certificate:?}");
     }
 }

@@ -117,9 +117,9 @@ fn signature_times_and_keys_are_checked() {
         let wrong = Signing { created, expires, ..signer.signing(b"chunk") };
         assert_error(signer.send_with(&wrong, b"chunk", |text| text), 401, "auth.expired", "times");
     }
-    let stranger =
+    let unauthorised =
         Signer { key: SecretKey::from_bytes(&[77; 32]).unwrap(), ..Signer::new("client-0") };
-    let response = stranger.send_with(&stranger.signing(b"chunk"), b"chunk", |text| text);
+    let response = unauthorised.send_with(&unauthorised.signing(b"chunk"), b"chunk", |text| text);
     assert_error(response, 403, "auth.role", "a key that the chain does not know");
 }
 

@@ -124,7 +124,7 @@ impl Manifest {
         Ok(params)
     }
 
-    /// Makes room for all nodes in the validator set, and slows the chain down so that one machine
+    /// Enlarges the validator set to hold all nodes, and slows the chain down so that one machine
     /// can keep up. A block interval from the manifest is kept.
     fn adapt_to_many_nodes(&self, params: &mut Params) {
         let raise = |time: &mut TimeMs, ms: u64| time.0 = time.0.max(ms);

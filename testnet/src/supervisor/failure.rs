@@ -58,9 +58,9 @@ mod tests {
 
     #[test]
     fn errors_arrive_with_their_hints() {
-        let plain = anyhow::anyhow!("no room").context("cannot write x");
+        let plain = anyhow::anyhow!("no space").context("cannot write x");
         let failure = SupervisorFailure::from_error(&plain);
-        assert_eq!(failure.detail, "cannot write x: no room");
+        assert_eq!(failure.detail, "cannot write x: no space");
         assert_eq!(SupervisorFailure::parse(&format!("{}\n", failure.to_line())), failure);
         let full = anyhow::Error::new(Error::from(ErrorKind::StorageFull)).context("x");
         let hint = SupervisorFailure::from_error(&full).hint;

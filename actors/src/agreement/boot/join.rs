@@ -311,7 +311,7 @@ impl Downloader {
         match self.accept_or_report(peer, received).map(|bytes| self.files.add_chunk(&bytes)) {
             None => {}
             Some(Ok(())) => self.fetch.chunk_stored(request.key),
-            Some(Err(SnapshotStoreError::DiskFull { .. })) => self.fetch.make_room(),
+            Some(Err(SnapshotStoreError::DiskFull { .. })) => self.fetch.reclaim_space(),
             Some(Err(error)) => return Err(storage_error(error)),
         }
         Ok(())

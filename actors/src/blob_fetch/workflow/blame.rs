@@ -10,8 +10,8 @@
 //!    half of the wait. So has every other validator that responds to this node at all.
 //!
 //! A validator that responds to nothing counts as offline. Otherwise one frozen host would make all jobs
-//! without an input free. Identities are free, so strangers delay the verdict only by sending data, or
-//! until each prompt one has been asked once.
+//! without an input free. Identities are free, so unstaked peers delay the verdict only by sending
+//! data, or until each prompt one has been asked once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -73,8 +73,9 @@ struct Wait {
     /// The time in which this node was free to take the input.
     free: Duration,
     claims: BTreeMap<PeerId, Claim>,
-    /// Strangers that were connected from the start and respond promptly, but whose turn to be asked for
-    /// this input has not come. In a flood of jobs, one of them may be the node that has it.
+    /// Unstaked peers that were connected from the start and respond promptly, but whose turn to be
+    /// asked for this input has not come. In a flood of jobs, one of them may be the node that has
+    /// it.
     unasked: Vec<PeerId>,
     /// Whether a piece has arrived.
     has_begun: bool,
@@ -193,14 +194,14 @@ impl Fetcher {
                 || self.requests.artifacts_at(peer).any(|it| self.backoff.has_served(it, peer))
         };
         let responding: Vec<&PeerId> = validators.iter().filter(is_responding).collect();
-        let connected: BTreeSet<&PeerId> = validators.iter().chain(&self.strangers.peers).collect();
+        let connected: BTreeSet<&PeerId> = validators.iter().chain(&self.unstaked.peers).collect();
         let mut prompt = connected.clone();
-        prompt.retain(|peer| !self.strangers.requests.is_stalled(peer));
+        prompt.retain(|peer| !self.unstaked.requests.is_stalled(peer));
         let mut missing = Vec::new();
         for (input, wait) in &mut waits {
             wait.claims.retain(|peer, _| connected.contains(peer));
             wait.unasked
-                .retain(|peer| prompt.contains(peer) && !self.strangers.has_responded(input, peer));
+                .retain(|peer| prompt.contains(peer) && !self.unstaked.has_responded(input, peer));
             let may_come =
                 validators.iter().any(|peer| wait.claims.get(peer) == Some(&Claim::MayHave));
             let is_at_disk = self.pieces_of(input).next().is_none();

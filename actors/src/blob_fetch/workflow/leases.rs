@@ -23,7 +23,7 @@ use crate::blob_fetch::Artifact;
 /// Number of models of each class whose turn it is.
 const PLACES: usize = 8;
 const TURN: Duration = Duration::from_secs(5);
-/// Length of a turn in which no validator has the manifest. Strangers need this time to respond.
+/// Length of a turn in which no validator has the manifest. Unstaked peers need this time to respond.
 const SEARCH_TURN: Duration = Duration::from_secs(1);
 /// Number of models that continue after their turn until their requests have ended. On a slow link a
 /// chunk takes longer than a turn, and would otherwise never arrive.
@@ -267,7 +267,7 @@ impl Fetcher {
             let Some(turn) = self.leases.turns.get(&root).copied() else { continue };
             let artifact = Artifact::Model(root);
             let has_manifest = self.manifests.contains_key(&artifact);
-            let is_awaited = [&self.requests, &self.strangers.requests]
+            let is_awaited = [&self.requests, &self.unstaked.requests]
                 .iter()
                 .any(|it| it.count_since(&artifact, Duration::ZERO) > 0);
             if has_manifest && self.leases.has_place(turn.next) {

@@ -61,7 +61,7 @@ impl PeerBackoff {
         self.0.get(artifact).is_some_and(|entry| entry.served_by.contains(peer))
     }
 
-    /// A peer that had no room during a round may be asked during the pause, too.
+    /// A peer that had no capacity during a round may be asked during the pause, too.
     pub(super) fn may_request(&self, artifact: &Artifact, peer: &PeerId) -> bool {
         self.0.get(artifact).is_none_or(|entry| !entry.failed.contains_key(peer))
     }

@@ -73,7 +73,7 @@ impl PendingRequests {
     }
 
     /// Whether a peer may get another request for this artifact.
-    pub(super) fn has_room(&self, peer: &PeerId, artifact: &Artifact) -> bool {
+    pub(super) fn has_capacity(&self, peer: &PeerId, artifact: &Artifact) -> bool {
         let models = self.artifacts_at(peer).filter(|other| !other.is_input());
         self.count_for(peer) < PER_PEER_MAX
             && (artifact.is_input() || models.count() < MODELS_PER_PEER_MAX)

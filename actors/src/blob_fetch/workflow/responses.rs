@@ -22,7 +22,7 @@ use crate::blob_fetch::Artifact;
 enum Sender {
     /// The node or a sentry of a validator.
     Validator(PeerId),
-    Stranger(PeerId),
+    Unstaked(PeerId),
 }
 
 /// Result of comparing a response with its request, without other data.
@@ -58,12 +58,12 @@ impl Fetcher {
         request: BlobRequest,
         outcome: Result<Chunk, FetchFailure>,
     ) -> Vec<Intent> {
-        if let Some((piece, _)) = self.strangers.requests.remove(&peer, &request, self.now.time) {
+        if let Some((piece, _)) = self.unstaked.requests.remove(&peer, &request, self.now.time) {
             if outcome == Err(FetchFailure::NotHeld) {
                 self.blame.record_denial(&piece.0, peer, self.now.time);
             }
-            let mut intents = self.verify(piece, Sender::Stranger(peer), outcome);
-            intents.extend(self.ask_strangers(Some(peer), None));
+            let mut intents = self.verify(piece, Sender::Unstaked(peer), outcome);
+            intents.extend(self.ask_unstaked_peers(Some(peer), None));
             return intents;
         }
         let Some((piece, took)) = self.requests.remove(&peer, &request, self.now.time) else {
@@ -83,13 +83,13 @@ impl Fetcher {
         intents.extend(self.schedule_after_response(&peer, &piece.0));
         // All validators have failed.
         if self.backoff.is_paused(&piece.0) {
-            intents.extend(self.ask_strangers(None, Some(piece.0)));
+            intents.extend(self.ask_unstaked_peers(None, Some(piece.0)));
         }
         intents
     }
 
     /// Accepts a piece that has the expected hash, whatever size the response states: a sentry checks
-    /// only the hash of what a stranger sends.
+    /// only the hash of what an unstaked peer sends.
     fn verify(
         &mut self,
         piece: PieceKey,
@@ -124,7 +124,7 @@ impl Fetcher {
         }
         // Unless the response contradicts itself, the manifest may be wrong instead of the peer.
         self.peer_failed(artifact, sender, Failure::InvalidData);
-        let (Sender::Validator(peer) | Sender::Stranger(peer)) = sender;
+        let (Sender::Validator(peer) | Sender::Unstaked(peer)) = sender;
         self.blame.record_false_data(&artifact, peer);
         // A sentry passes on what it cannot verify.
         let is_at_fault = check == ResponseCheck::Contradictory && !self.sentries.contains(&peer);
@@ -137,11 +137,11 @@ impl Fetcher {
         match sender {
             Sender::Validator(peer) => {
                 self.backoff.record_success(artifact, peer);
-                self.strangers.wait_for_validators(artifact, now.time);
+                self.unstaked.wait_for_validators(artifact, now.time);
             }
-            Sender::Stranger(peer) => self.strangers.record_success(artifact, peer),
+            Sender::Unstaked(peer) => self.unstaked.record_success(artifact, peer),
         }
-        let (Sender::Validator(peer) | Sender::Stranger(peer)) = sender;
+        let (Sender::Validator(peer) | Sender::Unstaked(peer)) = sender;
         self.blame.record_piece(&artifact, peer, bytes, now.time);
     }
 
@@ -156,8 +156,8 @@ impl Fetcher {
                 self.backoff.record_failure(artifact, peer, failure);
                 self.end_round(&artifact);
             }
-            Sender::Stranger(peer) => {
-                self.strangers.record_failure(&artifact, peer, failure, self.now.time);
+            Sender::Unstaked(peer) => {
+                self.unstaked.record_failure(&artifact, peer, failure, self.now.time);
             }
         }
     }

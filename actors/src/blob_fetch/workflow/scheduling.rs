@@ -162,7 +162,7 @@ impl Fetcher {
         };
         self.backoff.may_request(artifact, peer)
             && (!self.backoff.has_failed_round(artifact) || may_retry())
-            && self.has_room(peer, artifact)
+            && self.has_capacity(peer, artifact)
     }
 
     fn choose_peer(&self, piece: &PieceKey) -> Option<PeerId> {
@@ -174,8 +174,8 @@ impl Fetcher {
         self.ranking.choose(has_served, |peer| self.backoff.is_holder(artifact, peer), can_serve)
     }
 
-    /// Requests that the peer will probably deny leave room for those that it serves.
-    fn has_room(&self, peer: &PeerId, artifact: &Artifact) -> bool {
+    /// Requests that the peer will probably deny leave capacity for those that it serves.
+    fn has_capacity(&self, peer: &PeerId, artifact: &Artifact) -> bool {
         let is_doubtful = |it: &Artifact| {
             it.is_input() == artifact.is_input()
                 && !self.backoff.has_served(it, peer)
@@ -183,7 +183,7 @@ impl Fetcher {
                     || self.background.contains(it) && self.is_search(it))
         };
         let doubtful = self.requests.artifacts_at(peer).filter(|other| is_doubtful(other));
-        self.requests.has_room(peer, artifact)
+        self.requests.has_capacity(peer, artifact)
             && (!is_doubtful(artifact) || doubtful.count() < PER_PEER_MAX / 2)
     }
 
@@ -194,7 +194,7 @@ impl Fetcher {
             return;
         }
         let is_awaited =
-            |peer: &&PeerId| self.has_room(peer, artifact) || !self.requests.is_stalled(peer);
+            |peer: &&PeerId| self.has_capacity(peer, artifact) || !self.requests.is_stalled(peer);
         let peers: Vec<&PeerId> = self.ranking.peers().iter().filter(is_awaited).collect();
         self.backoff.end_round(artifact, peers.into_iter(), self.now.time);
     }

@@ -68,16 +68,16 @@ pub(super) struct Simulation {
 
 impl Simulation {
     /// All validators, and this node, have the same power.
-    pub(super) fn new(validators: &[Conduct], strangers: &[Conduct]) -> Self {
+    pub(super) fn new(validators: &[Conduct], unstaked: &[Conduct]) -> Self {
         let mut conducts = BTreeMap::new();
-        let [validators, strangers] = [validators, strangers].map(|group| {
+        let [validators, unstaked] = [validators, unstaked].map(|group| {
             let peers: Vec<_> = group.iter().map(|_| PeerId::random()).collect();
             conducts.extend(peers.iter().copied().zip(group.iter().copied()));
             peers
         });
         let mut fetcher = Fetcher::new(PATIENCE);
         fetcher.set_peers(validators.clone());
-        fetcher.set_strangers(strangers);
+        fetcher.set_unstaked_peers(unstaked);
         let others = validators.iter().map(|peer| (1, vec![*peer])).collect();
         fetcher.set_witnesses(Witnesses { own_power: 1, others });
         Self { fetcher, validators, conducts, ..Self::default() }

@@ -170,7 +170,7 @@ impl State {
     fn standing(&self, id: &ValidatorId, head: &JobHead, hosts: &CountedHosts) -> Standing {
         match self.availability_for_calls(id).filter(|_| hosts.is_member(id)) {
             Some(Availability::Available) if !self.holds_model(id, head) => Standing::WithoutModel,
-            Some(Availability::Available) if self.has_room(id, head, hosts) => Standing::Free,
+            Some(Availability::Available) if self.has_capacity(id, head, hosts) => Standing::Free,
             Some(Availability::Available) if self.is_overloaded(id, head.lane, hosts) => {
                 Standing::Overloaded
             }
@@ -191,7 +191,7 @@ impl State {
         &self,
         job: &JobId,
         among: &Candidates,
-        has_room: impl Fn(&ValidatorId) -> bool,
+        has_capacity: impl Fn(&ValidatorId) -> bool,
     ) -> Option<Call> {
         let set = self.starting_set()?;
         let total = Amount(set.total_power());
@@ -199,7 +199,7 @@ impl State {
         let order = [&among.available, &among.silent].into_iter().flat_map(|group| {
             CallOrder::new(&self.chain_id(), job, set).filter(|(id, _)| group.contains(id))
         });
-        for (id, stake) in order.filter(|(id, _)| has_room(id)) {
+        for (id, stake) in order.filter(|(id, _)| has_capacity(id)) {
             call.push((id, stake));
             support = support.with(stake);
             if support.reaches(Threshold::Third, total) {
@@ -225,7 +225,8 @@ pub(super) fn start(
         settlement::expire(ctx, job)?;
         return Ok(true);
     }
-    let Some(call) = state.first_call(&job, among, |id| state.has_room(id, &head, hosts)) else {
+    let Some(call) = state.first_call(&job, among, |id| state.has_capacity(id, &head, hosts))
+    else {
         if !head.place.is_next {
             queue::set_place(ctx, job, QueuePlace { is_next: true, ..head.place })?;
         }

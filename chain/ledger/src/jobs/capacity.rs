@@ -26,7 +26,12 @@ fn backlog(workload: &Workload, hosts: u16) -> Fuel {
 impl State {
     /// Whether a validator has the capacity for a seat of this job, and the memory for its model. A job that
     /// exceeds the capacity of a host takes a whole host, and a model that exceeds the memory takes all of it.
-    pub(super) fn has_room(&self, id: &ValidatorId, head: &JobHead, hosts: &CountedHosts) -> bool {
+    pub(super) fn has_capacity(
+        &self,
+        id: &ValidatorId,
+        head: &JobHead,
+        hosts: &CountedHosts,
+    ) -> bool {
         let workload = self.workload(id, head.lane);
         if workload.open_seats >= hosts.open_seats_max() {
             return false;

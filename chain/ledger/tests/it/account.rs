@@ -143,9 +143,9 @@ fn session_keys_carry_no_nonce_and_no_fee_and_move_no_money() {
     (tx.nonce, tx.fee) = (0, Amount(1));
     let with_fee = world.sign("alice/session", tx);
     assert_eq!(world.refused(with_fee).code(), "tx.session_fee");
-    let stranger = world.draft("stranger", KeyKind::Session, 0, body.clone());
-    let stranger = world.sign("stranger", stranger);
-    assert_eq!(world.refused(stranger).code(), "tx.unknown_session");
+    let unknown_session = world.draft("outsider", KeyKind::Session, 0, body.clone());
+    let unknown_session = world.sign("outsider", unknown_session);
+    assert_eq!(world.refused(unknown_session).code(), "tx.unknown_session");
     let consensus = world.draft("alice/consensus", KeyKind::Session, 0, body);
     let consensus = world.sign("alice/consensus", consensus);
     assert_eq!(world.refused(consensus).code(), "tx.unknown_session");

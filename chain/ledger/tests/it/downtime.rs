@@ -61,7 +61,7 @@ fn an_attacker_that_fails_honest_rounds_cannot_exceed_the_limit() {
     }
 }
 
-/// The budget has room for one of twelve. The unbonding period is half an hour.
+/// The budget allows one of twelve. The unbonding period is half an hour.
 #[test]
 fn abandoned_stake_leaves_the_budget_after_an_unbonding_period() {
     let mut world = of_equals(12);

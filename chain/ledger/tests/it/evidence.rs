@@ -201,7 +201,7 @@ fn invalid_evidence_is_refused_and_pays_its_fee() {
     );
     let future = double_vote(&world, "mallory", world.height().plus(2));
     assert_eq!(world.refused(future).code(), "evidence.future");
-    let non_validator = double_vote(&world, "stranger", Height(2));
+    let non_validator = double_vote(&world, "outsider", Height(2));
     assert_eq!(world.refused(non_validator), TxError::NotMember);
     let mut forged = conflicting_votes(&world, "mallory", Height(2));
     let last = forged.b.len() - 1;

@@ -11,8 +11,8 @@ fn earnings_go_to_the_payout_address_and_stake_to_the_operator() {
     let names: Vec<String> =
         world.state.validators.iter().map(|(id, _)| world.name_of(id)).collect();
     let set_payout = TxBody::SetPayout(SetPayout { to: address("treasury") });
-    let stranger = world.wallet("client-0", set_payout.clone());
-    assert_eq!(world.refused(stranger).code(), "staking.not_operator");
+    let not_operator = world.wallet("client-0", set_payout.clone());
+    assert_eq!(world.refused(not_operator).code(), "staking.not_operator");
     for name in &names {
         let tx = world.wallet(&format!("{name}/operator"), set_payout.clone());
         world.block(&[tx]);

@@ -155,7 +155,7 @@ fn rotations_are_refused_for_each_reason() {
             b.consensus.as_mut().unwrap().key = key("bob/session").public();
         }),
         ("staking.bad_possession", |b| {
-            b.consensus.as_mut().unwrap().key = key("stranger").public();
+            b.consensus.as_mut().unwrap().key = key("outsider").public();
         }),
         ("staking.bad_possession", |b| {
             b.session.as_mut().unwrap().proof = b.consensus.unwrap().proof;

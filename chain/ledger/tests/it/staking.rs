@@ -105,7 +105,7 @@ fn registrations_are_refused_for_each_reason() {
     let cases: [(&str, Change); 6] = [
         ("staking.key_taken", |b| b.session_pk = b.consensus_pk),
         ("staking.bad_possession", |b| b.consensus_proof = b.session_proof),
-        ("staking.bad_possession", |b| b.session_pk = key("stranger").public()),
+        ("staking.bad_possession", |b| b.session_pk = key("outsider").public()),
         ("staking.bad_moniker", |b| b.moniker = "m".repeat(33)),
         ("staking.bad_moniker", |b| b.moniker = "\u{7}".to_owned()),
         ("staking.bad_peer_id", |b| b.peer_id = "not base58!".to_owned()),

@@ -81,7 +81,8 @@ impl Params {
     }
 
     /// The work in open seats of one lane, for each host, above which a validator is overloaded. No more than
-    /// this extends a deadline. It exceeds the capacity, so that first calls leave room for later ones.
+    /// this extends a deadline. It exceeds the capacity, so that first calls leave capacity for
+    /// later ones.
     #[must_use]
     pub fn backlog_max(&self, lane: Lane) -> Fuel {
         let twice = Fuel(self.capacity(lane).0.saturating_mul(2));

@@ -11,7 +11,7 @@ use palisade_requests::{Request, Response, Task};
 use palisade_sdk::{JobOrder, PriorityFee, SentJob, TrialRun};
 
 use super::output_memory::OutputMemory;
-use super::record::{Origin, Part};
+use super::record::{JobKey, Origin};
 use super::run::{Planned, Run};
 use super::shared_job::Fate;
 use super::{Retention, Salt};
@@ -142,7 +142,7 @@ impl<'a> Call<'a> {
 
     /// Whether an earlier attempt has signed a job for these requests.
     pub(crate) fn is_signed(&self, requests: &[Request]) -> Result<bool> {
-        Ok(self.http.attempt().earlier(self.split(requests)?[0].part).is_some())
+        Ok(self.http.attempt().recorded_job(self.split(requests)?[0].job_key).is_some())
     }
 
     fn prepare<'r>(
@@ -184,6 +184,6 @@ impl<'a> Call<'a> {
         order.priority_fee = self.terms.priority_fee.unwrap_or(payer.limits.priority_fee);
         order.trial = self.served.has_trials.then_some(trials as &dyn TrialRun);
         let secret = JobSecret(self.salt().derive(&format!("job {first}")));
-        Planned { part: Part::of(&order, &secret), order, secret, first }
+        Planned { job_key: JobKey::of(&order, &secret), order, secret, first }
     }
 }

@@ -11,16 +11,16 @@ use serde::{Deserialize, Serialize};
 
 use super::identity::Identity;
 use super::{Retention, Salt, journal};
-use crate::catalog::job_key;
+use crate::catalog::model_key;
 
 /// Names an order of a call by its model, listing and requests. So a retry never gets the responses to
 /// other requests, even if the model was imported again or the call is now split differently.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) struct Part(pub(super) [u8; 32]);
+pub(super) struct JobKey(pub(super) [u8; 32]);
 
-/// A job that was signed for a [`Part`].
+/// A job that was signed for a [`JobKey`].
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct Earlier {
+pub(super) struct RecordedJob {
     pub(super) job: [u8; 32],
     pub(super) fee: u64,
     /// What each job of the order has cost that ended before this one, with its fee.
@@ -29,10 +29,10 @@ pub(super) struct Earlier {
     pub(super) order: Vec<u8>,
 }
 
-/// The place of a [`Part`] in a job that several calls share.
+/// The place of a [`JobKey`] in a job that several calls share.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Share {
-    pub(super) part: Part,
+    pub(super) job_key: JobKey,
     pub(super) id: [u8; 32],
     /// The index of its first request.
     pub(super) first: usize,
@@ -61,8 +61,8 @@ pub(super) enum End {
 pub(super) enum Line {
     Signed {
         origin: Origin,
-        part: Part,
-        job: Earlier,
+        job_key: JobKey,
+        job: RecordedJob,
     },
     Gathered {
         origin: Origin,
@@ -70,7 +70,7 @@ pub(super) enum Line {
     },
     /// The last job of a part is proven to be refunded, so a retry needs a new one. It still gets the
     /// responses of the jobs before that. A shared job also ends so if it has failed.
-    Refunded(Part),
+    Refunded(JobKey),
     Ended(End),
 }
 
@@ -79,20 +79,20 @@ pub(super) struct Record {
     /// `None` until a job is signed, and after the record was erased.
     pub(super) origin: Option<Origin>,
     /// An order has further jobs if it has resubmitted requests.
-    pub(super) jobs: BTreeMap<Part, Vec<Earlier>>,
+    pub(super) jobs: BTreeMap<JobKey, Vec<RecordedJob>>,
     pub(super) shares: Vec<Share>,
     pub(super) end: Option<End>,
 }
 
-impl Part {
+impl JobKey {
     pub(super) fn of(order: &JobOrder<'_>, secret: &JobSecret) -> Self {
-        let mut hashes = vec![job_key(order.model).0, secret.0];
+        let mut hashes = vec![model_key(order.model).0, secret.0];
         hashes.extend(order.requests.iter().map(|request| sha256(&request.to_bytes()).0));
         Self(sha256(hashes.as_flattened()).0)
     }
 }
 
-impl Earlier {
+impl RecordedJob {
     pub(super) fn id(&self) -> JobId {
         JobId(Digest(self.job))
     }
@@ -107,9 +107,9 @@ impl Record {
 
     pub(super) fn apply(&mut self, line: Line) {
         match line {
-            Line::Signed { origin, part, job } => {
+            Line::Signed { origin, job_key, job } => {
                 self.origin = Some(origin);
-                let jobs = self.jobs.entry(part).or_default();
+                let jobs = self.jobs.entry(job_key).or_default();
                 // It takes the place of a job that the chain will never include.
                 jobs.truncate(job.costs_before.len());
                 jobs.push(job);
@@ -118,7 +118,7 @@ impl Record {
                 self.origin = Some(origin);
                 self.shares.push(share);
             }
-            Line::Refunded(part) => drop(self.jobs.get_mut(&part).and_then(Vec::pop)),
+            Line::Refunded(job_key) => drop(self.jobs.get_mut(&job_key).and_then(Vec::pop)),
             Line::Ended(end) => self.end = Some(end),
         }
     }

@@ -18,7 +18,7 @@ use super::delivery::Delivery;
 use super::files::{age, failed, files_in, remove_if_present};
 use super::identity::{Identity, Name};
 use super::recent::Recent;
-use super::record::{Earlier, End, Line, Origin, Part, Record, Share};
+use super::record::{End, JobKey, Line, Origin, Record, RecordedJob, Share};
 use super::{DAY_SECONDS, MEMORY_AGE_MAX, Retention, Salt, journal};
 use crate::error::{Code, Refusal, Result};
 use crate::lock;
@@ -115,7 +115,7 @@ impl Requests {
     /// The job that was signed for the group with this id, unless it has failed.
     pub(super) fn shared_job(&self, id: [u8; 32]) -> palisade_sdk::Result<Option<JobId>> {
         let record = Record::read(&self.dir.join(Identity::of_shared_job(id).name.0))?;
-        Ok(record.jobs.values().flatten().last().map(Earlier::id))
+        Ok(record.jobs.values().flatten().last().map(RecordedJob::id))
     }
 
     /// Deletes the records that have expired.
@@ -220,19 +220,19 @@ impl Attempt {
     }
 
     /// Whether these parts are those of a request that has ended, for which nothing more may be signed.
-    pub(super) fn is_replay(&self, mut parts: impl Iterator<Item = Part>) -> Result<bool> {
+    pub(super) fn is_replay(&self, mut job_keys: impl Iterator<Item = JobKey>) -> Result<bool> {
         let mut record = lock(&self.active.record);
         match record.end {
             None => Ok(false),
-            Some(_) if parts.any(|part| record.jobs.contains_key(&part)) => Ok(true),
+            Some(_) if job_keys.any(|job_key| record.jobs.contains_key(&job_key)) => Ok(true),
             // The name in the body stands for another model by now.
             Some(_) if self.active.name.is_idempotency_key() => Err(key_reused()),
             Some(_) => self.active.forget(&mut record).map(|()| false),
         }
     }
 
-    pub(super) fn earlier(&self, part: Part) -> Option<Earlier> {
-        lock(&self.active.record).jobs.get(&part)?.last().cloned()
+    pub(super) fn recorded_job(&self, job_key: JobKey) -> Option<RecordedJob> {
+        lock(&self.active.record).jobs.get(&job_key)?.last().cloned()
     }
 
     /// The last job of each part.
@@ -241,7 +241,7 @@ impl Attempt {
             .jobs
             .values()
             .filter_map(|jobs| jobs.last())
-            .map(Earlier::id)
+            .map(RecordedJob::id)
             .collect()
     }
 
@@ -253,8 +253,13 @@ impl Attempt {
         lock(&self.active.record).end.is_some()
     }
 
-    pub(super) fn shares(&self, part: Part) -> Vec<Share> {
-        lock(&self.active.record).shares.iter().copied().filter(|it| it.part == part).collect()
+    pub(super) fn shares(&self, job_key: JobKey) -> Vec<Share> {
+        lock(&self.active.record)
+            .shares
+            .iter()
+            .copied()
+            .filter(|it| it.job_key == job_key)
+            .collect()
     }
 
     /// This need not be durable, because the shared job has a durable list of its members.
@@ -271,8 +276,8 @@ impl Attempt {
     }
 
     /// Frees a part from its last job, which will give no answer.
-    pub(super) fn give_up(&self, part: Part) -> Result<()> {
-        self.commit(Line::Refunded(part))
+    pub(super) fn give_up(&self, job_key: JobKey) -> Result<()> {
+        self.commit(Line::Refunded(job_key))
     }
 
     /// Adds a line to the record, durably.

@@ -12,7 +12,7 @@ use palisade_protocol::units::Amount;
 use palisade_sdk::{Charge, JobOrder, OrderResult, ProvenJob, SentJob, SignedJob};
 
 use super::output_memory::OutputMemory;
-use super::record::{Earlier, Line, Origin, Part};
+use super::record::{JobKey, Line, Origin, RecordedJob};
 use super::spending::Reservation;
 use super::{Attempt, Payer};
 use crate::error::{Code, Refusal, Result};
@@ -29,7 +29,7 @@ type OnCharge<'a> = &'a mut dyn FnMut(Charge<'_>) -> Result<(), Problem>;
 
 /// The requests of a call that share a job. The SDK resubmits those whose limits were too low.
 pub(super) struct Planned<'a> {
-    pub(super) part: Part,
+    pub(super) job_key: JobKey,
     pub(super) order: JobOrder<'a>,
     pub(super) secret: JobSecret,
     /// The position of its first request in the call.
@@ -58,9 +58,11 @@ impl<'a> Run<'a> {
         memory: Option<OutputMemory<'a>>,
     ) -> Result<Self> {
         let mut reservation = None;
-        if !attempt.is_replay(orders.iter().map(|planned| planned.part))? {
+        if !attempt.is_replay(orders.iter().map(|planned| planned.job_key))? {
             let mut total = Amount::ZERO;
-            for planned in orders.iter().filter(|planned| attempt.earlier(planned.part).is_none()) {
+            for planned in
+                orders.iter().filter(|planned| attempt.recorded_job(planned.job_key).is_none())
+            {
                 let quote = payer.client.quote(&planned.order).map_err(|it| payer.explain(it))?;
                 total = total.saturating_add(quote.price).saturating_add(fee_for(TX_BYTES, 1));
             }
@@ -125,7 +127,7 @@ impl<'a> Run<'a> {
     /// The proofs of an earlier attempt, if its last job has answered all requests and they are still
     /// kept. In all other cases the SDK asks the nodes again.
     fn kept(&self, job: &Planned<'_>) -> Result<Option<Vec<Proof>>> {
-        let Some(earlier) = self.attempt.earlier(job.part) else {
+        let Some(earlier) = self.attempt.recorded_job(job.job_key) else {
             return self.reservation().map(|_| None);
         };
         self.payer.metrics.joined.inc();
@@ -168,7 +170,7 @@ impl<'a> Run<'a> {
                 Amount(receipt.cost.saturating_add(receipt.earlier_cost)),
             );
             if refusal.is_temporary() && self.reservation.is_some() {
-                self.attempt.give_up(job.part)?;
+                self.attempt.give_up(job.job_key)?;
             }
             return Err(refusal.with_receipt(last, receipt));
         }
@@ -199,7 +201,7 @@ impl<'a> Run<'a> {
 
     /// Adds the last job that was signed.
     fn naming(&self, job: &Planned<'_>, refusal: Refusal) -> Refusal {
-        let signed = self.attempt.earlier(job.part).map(|signed| signed.id().into());
+        let signed = self.attempt.recorded_job(job.job_key).map(|signed| signed.id().into());
         Refusal { id: refusal.id.or(signed), ..refusal }
     }
 
@@ -209,7 +211,7 @@ impl<'a> Run<'a> {
 
     /// Adds the costs of an order to each of its proofs.
     fn finished(&self, job: &Planned<'_>, rent: Amount) -> impl Fn(Proof) -> Finished {
-        let (signed, rent) = (self.attempt.earlier(job.part), self.with_rent_fee(rent));
+        let (signed, rent) = (self.attempt.recorded_job(job.job_key), self.with_rent_fee(rent));
         let (fee, before) = signed.map_or((0, 0), |it| (it.fee, it.costs_before.iter().sum()));
         move |proof| Finished { proof, fee: Amount(fee), earlier_cost: Amount(before), rent }
     }
@@ -229,12 +231,13 @@ impl<'a> Run<'a> {
         call: impl FnOnce(Option<&[u8]>, OnCharge<'_>) -> Result<T, Problem>,
     ) -> Result<T> {
         let Self { payer, attempt, .. } = self;
-        let (earlier, mut refused, mut costs) = (attempt.earlier(job.part), None, Vec::new());
+        let (earlier, mut refused, mut costs) =
+            (attempt.recorded_job(job.job_key), None, Vec::new());
         let mut clock = OrderClock::start();
         // The SDK continues after a refused renewal, so only the last refusal can be its error.
         let mut on_charge = |charge: Charge<'_>| {
             clock.note(&charge);
-            refused = self.count(job.part, &charge, &mut costs).err();
+            refused = self.count(job.job_key, &charge, &mut costs).err();
             refused
                 .as_ref()
                 .map_or(Ok(()), |it| Err(Problem::new(ErrorCode::Internal, &it.message)))
@@ -247,7 +250,7 @@ impl<'a> Run<'a> {
 
     /// Counts a transaction against the limits before it is sent, and a job with its proven cost once
     /// it has ended. `costs` collects those of the order.
-    fn count(&self, part: Part, charge: &Charge<'_>, costs: &mut Vec<u64>) -> Result<()> {
+    fn count(&self, job_key: JobKey, charge: &Charge<'_>, costs: &mut Vec<u64>) -> Result<()> {
         match *charge {
             Charge::Rent { tx, cost_max } => {
                 self.reservation()?.hold_rent(tx.nonce, cost_max)?;
@@ -257,13 +260,13 @@ impl<'a> Run<'a> {
             Charge::Job(SignedJob { id, tx, cost_max, record, .. }) => {
                 self.reservation()?.hold(tx.nonce, cost_max)?;
                 self.payer.metrics.signed.inc();
-                let job = Earlier {
+                let job = RecordedJob {
                     job: *id.as_bytes(),
                     costs_before: costs.clone(),
                     fee: tx.fee.0,
                     order: record.to_vec(),
                 };
-                self.attempt.commit(Line::Signed { origin: self.origin, part, job })?;
+                self.attempt.commit(Line::Signed { origin: self.origin, job_key, job })?;
             }
             Charge::Ended { job, tx } => {
                 let cost = job.cost().saturating_add(tx.fee);

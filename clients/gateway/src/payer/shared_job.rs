@@ -28,11 +28,11 @@ use serde::{Deserialize, Serialize};
 use super::files::{age, failed, files_in, if_present, read_if_present, remove_if_present};
 use super::gathering::{Company, Gathering, Running, Size};
 use super::identity::{Identity, Name};
-use super::record::{Origin, Part, Share};
+use super::record::{JobKey, Origin, Share};
 use super::requests::AGE_MAX;
 use super::run::{Planned, Run};
 use super::{Attempt, Payer, Retention};
-use crate::catalog::{Served, job_key};
+use crate::catalog::{Served, model_key};
 use crate::error::{Code, Refusal, Result};
 use crate::lock;
 use crate::options::Mode;
@@ -64,7 +64,7 @@ struct Members<'a> {
 pub(super) struct Member {
     name: Name,
     origin: Origin,
-    part: Part,
+    job_key: JobKey,
     count: usize,
     #[serde(skip)]
     requests: Vec<Request>,
@@ -168,8 +168,8 @@ impl Payer {
             };
             let Some((members, requests)) = read(&path)? else { continue };
             let mut first = 0;
-            for Member { name, origin, part, count, .. } in members.calls.iter() {
-                self.requests.restore(name, *origin, Share { part: *part, id, first })?;
+            for Member { name, origin, job_key, count, .. } in members.calls.iter() {
+                self.requests.restore(name, *origin, Share { job_key: *job_key, id, first })?;
                 first += count;
             }
             let is_stored = |job| !self.proofs.of_job(job).is_empty();
@@ -188,16 +188,16 @@ impl Payer {
         served: &Served,
         planned: &Planned<'_>,
     ) -> Result<Fate<'_>> {
-        let (part, model, requests) = (planned.part, &served.model, planned.order.requests);
-        if attempt.earlier(part).is_some() {
+        let (job_key, model, requests) = (planned.job_key, &served.model, planned.order.requests);
+        if attempt.recorded_job(job_key).is_some() {
             let mut superseded = Vec::new();
-            for Share { id, first, .. } in attempt.shares(part) {
+            for Share { id, first, .. } in attempt.shares(job_key) {
                 let job = self.requests.shared_job(id)?;
                 superseded.extend(job.into_iter().flat_map(|job| ids(job, first, requests.len())));
             }
             return Ok(Fate::Alone { superseded, _running: None });
         }
-        for share in attempt.shares(part) {
+        for share in attempt.shares(job_key) {
             if let Some(fate) = self.rejoin(attempt, model, share, requests.len())? {
                 return Ok(fate);
             }
@@ -209,17 +209,17 @@ impl Payer {
             return Ok(Fate::ALONE);
         }
         let (name, count, id) = (attempt.name().clone(), requests.len(), random()?);
-        let member = Member { name, origin, part, count, requests: requests.to_vec() };
+        let member = Member { name, origin, job_key, count, requests: requests.to_vec() };
         let run =
             |members: &[Member]| (id, self.start(attempt, id, model, members), attempt.timing());
-        match self.shared.gathering.join(job_key(model), (member, size), fuel_max, run) {
+        match self.shared.gathering.join(model_key(model), (member, size), fuel_max, run) {
             Company::Alone(running) => {
                 Ok(Fate::Alone { superseded: Vec::new(), _running: Some(running) })
             }
             Company::Shared { ending, first } => {
                 let (id, ending, timing) = &*ending;
                 attempt.set_timing(timing.clone());
-                attempt.note_share(origin, Share { part, id: *id, first });
+                attempt.note_share(origin, Share { job_key, id: *id, first });
                 self.metrics.gathered.inc_by(matches!(ending, Ok(Ending::Answered(_))).into());
                 match ending {
                     Ok(Ending::Answered(all)) => Ok(Fate::of(all[first..][..count].to_vec())),
@@ -346,14 +346,14 @@ impl Payer {
     ) -> Result<Ending> {
         (order.fuel_limit, order.priority_fee) = (Some(fuel_limit), self.limits.priority_fee);
         let secret = JobSecret(origin.salt.derive("shared job"));
-        let planned = Planned { part: Part::of(&order, &secret), order, secret, first: 0 };
+        let planned = Planned { job_key: JobKey::of(&order, &secret), order, secret, first: 0 };
         let answered = Run::new(self, attempt, origin, std::slice::from_ref(&planned), None)
             .and_then(|run| run.one(&planned, |_, finished| Ok(finished)));
         let ending = match answered {
             Ok(finished) => Ok(Ending::Answered(finished)),
             // Any member may have spoilt the job, and each now finds out by itself.
             Err(refusal) if refusal.receipt.is_some() && !refusal.is_temporary() => {
-                attempt.give_up(planned.part).map(|()| Ending::Dissolved)
+                attempt.give_up(planned.job_key).map(|()| Ending::Dissolved)
             }
             Err(refusal) if attempt.last_jobs().is_empty() => dissolve_unless_temporary(refusal),
             // The chain may still run the job, so the retries of its members must continue with it.

@@ -136,7 +136,7 @@ def test_a_prompt_is_cut_on_request_and_the_proof_says_so(gateway, auditor, trun
         ({"temperature": -1}, "temperature", "between 0 and 2"),
         ({"top_k": -2}, "top_k", "-1 for all"),
         ({"max_tokens": 0}, "max_tokens", "echo"),
-        ({"max_tokens": 2**32 - 1}, "max_tokens", "leave room for"),
+        ({"max_tokens": 2**32 - 1}, "max_tokens", "allow at most"),
         ({"top_logprobs": 2}, "top_logprobs", "logprobs: true"),
         ({"logprobs": True, "top_logprobs": 21}, "top_logprobs", "at most 20"),
         ({"truncate_prompt_tokens": 0}, "truncate_prompt_tokens", "at least 1"),

@@ -108,5 +108,5 @@ def test_the_gateway_does_not_read_the_weights_of_a_registered_model(palisade, s
 
 
 def test_an_answer_that_no_job_could_hold_is_refused(gateway):
-    with pytest.raises(openai.BadRequestError, match=r"leave room for at most \d+, not for 8192"):
+    with pytest.raises(openai.BadRequestError, match=r"allow at most \d+, not 8192"):
         gateway.openai.chat.completions.create(model=CHAT, messages=STORY, max_tokens=8192)

@@ -17,7 +17,7 @@ use super::fuel::limit_max;
 use super::recorded::RecordedJob;
 use super::{Answer, JobOrder, OrderResult, ProvenJob, Quote, Record, in_doubt};
 use crate::payments::{Payment, is_not_admitted};
-use crate::registry::{Rent, Tenancy};
+use crate::registry::{LeaseRequest, Rent};
 use crate::transport::POLL_INTERVAL;
 use crate::{Client, Input, LeaseOrder, Result, Wallet};
 
@@ -102,9 +102,10 @@ impl<'a> OpenOrder<'a> {
 
     pub(super) fn make_ready(&mut self, job_price: Amount, record: Record<'_>) -> Result<()> {
         let order = self.attempts.lease_order(&self.order, job_price);
-        let tenancy = Tenancy { wallet: self.wallet, model: self.order.model, order, job_price };
+        let request =
+            LeaseRequest { wallet: self.wallet, model: self.order.model, order, job_price };
         let started = palisade_clock::now();
-        let (paid, rent) = (self.client.make_ready(tenancy, record)?, &mut self.attempts.rent);
+        let (paid, rent) = (self.client.make_ready(request, record)?, &mut self.attempts.rent);
         self.distribution += started.elapsed();
         rent.expected = rent.expected.saturating_add(paid.expected);
         rent.max = rent.max.saturating_add(paid.max);

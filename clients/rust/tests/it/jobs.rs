@@ -208,8 +208,8 @@ fn outputs_come_from_the_first_node_that_has_the_right_ones() {
             client.result(&agreed(), &Wallet::dev("client-0").unwrap()).unwrap().blob(),
             output(&agreed().job())
         );
-        let stranger = client.result(&agreed(), &Wallet::dev("client-1").unwrap());
-        assert_eq!(stranger.unwrap_err().code, ErrorCode::AuthRole);
+        let other_client = client.result(&agreed(), &Wallet::dev("client-1").unwrap());
+        assert_eq!(other_client.unwrap_err().code, ErrorCode::AuthRole);
     }
 }
 

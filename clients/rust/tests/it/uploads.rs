@@ -83,12 +83,12 @@ fn a_file_that_has_changed_is_not_published() {
 }
 
 #[test]
-fn no_rent_is_paid_without_the_file_or_without_room_for_it() {
+fn no_rent_is_paid_without_the_file_or_without_space_for_it() {
     let net = Net::start();
     take_chunks(&net.nodes[0], |_| 1);
     let absent = Model { file: Vec::new().into(), ..large_model() };
     assert_eq!(push(&net, &absent), Err(ErrorCode::BlobMissing));
-    net.nodes[0].lie("manifests", |_, _| error(ErrorCode::BlobNoRoom));
-    assert_eq!(push(&net, &large_model()), Err(ErrorCode::BlobNoRoom));
+    net.nodes[0].lie("manifests", |_, _| error(ErrorCode::BlobNoSpace));
+    assert_eq!(push(&net, &large_model()), Err(ErrorCode::BlobNoSpace));
     assert!(net.included().is_empty());
 }

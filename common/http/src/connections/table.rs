@@ -154,7 +154,7 @@ impl ConnectionTable {
         rows.count()
     }
 
-    /// Adds a connection. Returns its id and the id of a connection to close to make room for it,
+    /// Adds a connection. Returns its id and the id of a connection to close in its place,
     /// or `None` if the new connection is refused.
     ///
     /// A network that has [`CONNECTIONS_PER_NETWORK`] connections first loses an idle or stalled
@@ -322,8 +322,9 @@ impl ConnectionTable {
     }
 
     /// Reserves memory for connection `id` until it is idle. Returns the ids of the connections to
-    /// close for that, or `None` if there is no room. Among the holders of the budget, those go that
-    /// are stalled, and then those of networks with more holders than the requester's will have.
+    /// close for that, or `None` if there is no capacity. Among the holders of the budget, those go
+    /// that are stalled, and then those of networks with more holders than the requester's will
+    /// have.
     pub(super) fn reserve(
         &mut self,
         id: u64,

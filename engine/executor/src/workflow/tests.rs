@@ -249,7 +249,7 @@ fn a_failed_load_ends_the_jobs_that_wait_for_it() {
 }
 
 #[test]
-fn the_model_that_was_used_least_recently_makes_room() {
+fn the_model_that_was_used_least_recently_is_unloaded() {
     let mut execution = warm(2);
     serve(&mut execution, Long, 101, 100);
     let steps = [
@@ -262,7 +262,7 @@ fn the_model_that_was_used_least_recently_makes_room() {
 
 /// The second model turns out larger than its file, and must not be loaded again and again.
 #[test]
-fn a_model_without_room_waits_for_its_turn() {
+fn a_model_that_does_not_fit_waits_for_its_turn() {
     let steps = [
         (run_model(1, LARGE), vec![start(1, LARGE, Full)]),
         (run_model(2, LARGE), vec![]),

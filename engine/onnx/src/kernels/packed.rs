@@ -33,7 +33,7 @@ impl AlignedRows {
     const LINE_BYTES: usize = 64;
 
     pub(crate) fn new(count: usize) -> Self {
-        // One more row makes room for the alignment.
+        // One more row allows for the alignment.
         let buffer = vec![0.0_f32; (count + 1) * PANEL_WIDTH];
         // `align_offset` may fail and return `usize::MAX`. The remainder then keeps `first` within
         // the spare row; unaligned rows are only slower.

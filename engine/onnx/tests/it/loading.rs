@@ -86,7 +86,7 @@ fn a_tied_table_is_stored_once_and_gives_the_same_values() {
         let (copies, untied) = open("copy", 1 << 30);
         assert_eq!(copies, 2);
         let expected = run(&untied, [0, 17, 499, -2]).unwrap();
-        // The second limit leaves no room to pack the table.
+        // The second limit leaves no memory to pack the table.
         for memory in [1 << 30, 600_000] {
             let (copies, tied) = open("w", memory);
             assert_eq!((copies, tied.bytes() / 500_000), (1, 1));

@@ -52,7 +52,7 @@ pub(crate) struct Job {
 }
 
 impl Job {
-    /// The limits leave room for opening the model.
+    /// The limits allow for opening the model.
     pub(crate) fn new((model, file): (ModelManifest, Vec<u8>), requests: &[Request]) -> Self {
         let share = RequestLimits::share_of(LIMITS, u32::try_from(requests.len() + 1).unwrap());
         let requests = requests.iter().map(|request| (share, request.to_bytes())).collect();

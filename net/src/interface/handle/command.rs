@@ -30,7 +30,7 @@ pub enum CommandError {
     /// for a stuck component, 69.
     #[error("network loop is stuck: {URGENT_COMMANDS_MAX} urgent commands waiting")]
     Stuck,
-    /// The queue has no room for this command now. The caller may retry later.
+    /// The queue has no capacity for this command now. The caller may retry later.
     #[error("network is busy")]
     Busy,
     #[error("network has ended")]
@@ -40,11 +40,13 @@ pub enum CommandError {
     TooLarge { len: usize, max: usize },
 }
 
-/// Checks that the queue has room for a transaction.
+/// Checks that the queue has capacity for a transaction.
 ///
 /// # Errors
 /// [`CommandError::Busy`] if at most [`URGENT_COMMANDS_RESERVED`] slots are free.
-pub(super) fn check_room_for_tx(urgent: &mpsc::Sender<UrgentCommand>) -> Result<(), CommandError> {
+pub(super) fn check_capacity_for_tx(
+    urgent: &mpsc::Sender<UrgentCommand>,
+) -> Result<(), CommandError> {
     if urgent.capacity() > URGENT_COMMANDS_RESERVED { Ok(()) } else { Err(CommandError::Busy) }
 }
 

@@ -33,7 +33,7 @@ fn upload_problem(error: BlobError) -> Problem {
             ErrorCode::ModelRefused
         }
         BlobError::UploadQuota { .. } => ErrorCode::BlobQuota,
-        BlobError::NoRoom { .. } => ErrorCode::BlobNoRoom,
+        BlobError::NoSpace { .. } => ErrorCode::BlobNoSpace,
         BlobError::Io { .. } => ErrorCode::StorageFailed,
         _ => ErrorCode::Internal,
     };

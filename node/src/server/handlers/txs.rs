@@ -69,7 +69,7 @@ pub(crate) async fn submit_job(
 fn job_problem(error: SubmitJobError) -> Problem {
     let (code, hint) = match &error {
         SubmitJobError::Submit(error) => return submit_problem(error),
-        SubmitJobError::NoRoom => return Problem::new(ErrorCode::ApiOverloaded, error),
+        SubmitJobError::NoCapacity => return Problem::new(ErrorCode::ApiOverloaded, error),
         SubmitJobError::NotAJob => (ErrorCode::ApiBadRequest, "Send it with POST /v1/tx."),
         SubmitJobError::Input(InputError::TooLong(_)) => (
             ErrorCode::ApiBodyTooLarge,

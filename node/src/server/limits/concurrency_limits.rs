@@ -2,7 +2,8 @@
 //!
 //! `dispatch` acquires a permit for the route's [`CostClass`] before it calls the handler, and
 //! releases it before the response is sent. Permits go to requests in the order of their arrival.
-//! No handler that waits for blocks or peers has one, so strangers cannot keep them for long.
+//! No handler that waits for blocks or peers has one, so unauthenticated clients cannot keep them
+//! for long.
 
 use std::time::Duration;
 
@@ -45,7 +46,7 @@ impl ConcurrencyLimits {
         route: &Route,
     ) -> Result<Option<SemaphorePermit<'_>>, Problem> {
         let semaphore = match route.class {
-            // Operators do not queue behind strangers, nor a look at memory behind reads of blocks.
+            // Operators do not wait behind public requests, nor reads from memory behind disk reads.
             _ if route.listener != ListenerKind::Public => return Ok(None),
             CostClass::Read if route.is_sync => return Ok(None),
             CostClass::Job | CostClass::Sse | CostClass::Health => return Ok(None),

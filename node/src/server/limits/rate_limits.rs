@@ -259,7 +259,7 @@ mod tests {
     #[test]
     fn admitted_transactions_earn_further_requests() {
         let limits = RateLimits::with_clock(&FakeRelativeClock::default(), false, 1);
-        let (payer, stranger) = ("192.0.2.1".parse().unwrap(), "192.0.2.2".parse().unwrap());
+        let (payer, non_payer) = ("192.0.2.1".parse().unwrap(), "192.0.2.2".parse().unwrap());
         let allowed =
             |class, client| (0..20_000).filter(|_| limits.take(class, client).is_ok()).count();
         for _ in 0..5_000 {
@@ -268,7 +268,7 @@ mod tests {
             limits.take(CostClass::Job, payer).unwrap();
             limits.take(CostClass::Job, payer).unwrap();
         }
-        assert_eq!(allowed(CostClass::Tx, stranger), 20);
+        assert_eq!(allowed(CostClass::Tx, non_payer), 20);
         assert_eq!(allowed(CostClass::Heavy, payer), 10);
         assert_eq!(allowed(CostClass::Tx, payer), CREDITS_MAX as usize - 2);
     }

@@ -35,7 +35,7 @@ use palisade_testnet::files::NetDir;
 use palisade_testnet::manifest::Manifest;
 use palisade_testnet::setup::Setup;
 
-use super::honest::connect_stranger;
+use super::honest::connect_unstaked_peer;
 use super::honest_jobs::settle_during;
 use crate::extra_node::ExtraNode;
 
@@ -74,7 +74,7 @@ fn long_net() -> Cluster {
 
 /// Waits until the first validator offers a snapshot.
 fn true_offer(net: &Cluster) -> SnapshotOffer {
-    let mut peer = connect_stranger(net, 50, "127.188.0.1");
+    let mut peer = connect_unstaked_peer(net, 50, "127.188.0.1");
     let validator = net.endpoint(NAMES[0]).peer_id.parse().unwrap();
     let offer = poll(WAIT_TIMEOUT, || {
         peer.handle.request_snapshot(validator, 0, &SnapshotRequest::Offer(CHECKPOINT)).unwrap();

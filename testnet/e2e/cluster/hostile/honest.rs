@@ -40,7 +40,7 @@ pub(crate) struct HonestNet {
 
 /// Starts a non-validator peer at the IP address `from`, and connects it to the first validator. Its
 /// identity is derived from `seed`.
-pub(crate) fn connect_stranger(cluster: &Cluster, seed: u8, from: &str) -> Node {
+pub(crate) fn connect_unstaked_peer(cluster: &Cluster, seed: u8, from: &str) -> Node {
     set_chain(cluster.endpoints().chain_id.parse().unwrap());
     let mut config = unstaked(seed, Transport::Quic);
     config.listen = vec![format!("/ip4/{from}/udp/0/quic-v1").parse().unwrap()];
@@ -122,9 +122,9 @@ impl HonestNet {
         slashes.find(|slash| slash.validator.to_text() == id)
     }
 
-    /// See [`connect_stranger`].
+    /// See [`connect_unstaked_peer`].
     pub(crate) fn connect_peer(&self, seed: u8, from: &str) -> Node {
-        connect_stranger(&self.cluster, seed, from)
+        connect_unstaked_peer(&self.cluster, seed, from)
     }
 
     /// Reads a metric of a node.

@@ -43,7 +43,7 @@
 //! | 26 | banned, then the node restarts | `net: ban_survives_restart::banned_peer_is_refused_after_a_restart` |
 //! | 27 | invented identities | `net: peer_score::tests::a_full_table_keeps_the_worst_scores`, `rate_limits::token_bucket::tests::pruning_forgets_idle_keys` |
 //! | 28 | a flood during honest voting | `net: flood::other_messages_arrive_during_a_flood` |
-//! | 29 | validators that are only registered; many peers that request public data, or never respond | `stakeless_peers::registered_validators_get_no_privileges`, `stakeless_peers::speed_peers_without_stake_get_no_privileges_and_delay_no_job` |
+//! | 29 | validators that are only registered; many peers that request public data, or never respond | `unstaked_peers::registered_validators_get_no_privileges`, `unstaked_peers::speed_peers_without_stake_get_no_privileges_and_delay_no_job` |
 //! | 30 | transactions that the next block makes unpayable | `unpayable_bursts::long_relaying_unpayable_transactions_is_not_punished` |
 //! | 31 | a validator's address announced as one's own | `false_addresses::long_false_addresses_disconnect_no_validator` |
 
@@ -63,9 +63,9 @@ mod retired_keys;
 mod rpc;
 mod small_disk;
 mod sockets;
-mod stakeless_peers;
 mod streams;
 mod unpayable_bursts;
+mod unstaked_peers;
 mod witness;
 
-pub(crate) use honest::connect_stranger;
+pub(crate) use honest::connect_unstaked_peer;

@@ -49,7 +49,7 @@ impl Drop for SmallDisk {
     }
 }
 
-/// Uploads different chunks until the node has no room. Returns how many it stored.
+/// Uploads different chunks until the node has no space. Returns how many it stored.
 fn upload_until_refused(client: &Client) -> usize {
     for number in 0..DISK_BYTES / CHUNK_BYTES {
         let chunk = format!("{number:08}").repeat(CHUNK_BYTES / 8);
@@ -60,7 +60,7 @@ fn upload_until_refused(client: &Client) -> usize {
         let response = response.unwrap();
         if response.status != 201 {
             assert_eq!(response.status, 507, "{response:?}");
-            assert_eq!(response.body["code"], "blob.no_room", "{response:?}");
+            assert_eq!(response.body["code"], "blob.no_space", "{response:?}");
             return number;
         }
     }

@@ -15,7 +15,7 @@ use palisade_protocol::units::{Amount, Height};
 use palisade_protocol::vote::VoteKind;
 
 use super::founded_chain::{FoundedChain, ticks};
-use super::honest::connect_stranger;
+use super::honest::connect_unstaked_peer;
 
 const BURSTS: u8 = 10;
 const BURST_INTERVAL: Duration = Duration::from_millis(1_500);
@@ -74,7 +74,7 @@ fn long_relaying_unpayable_transactions_is_not_punished() {
     let usual = chain.measure("before", || ());
 
     let mut attacker =
-        chain.beside("alice", || connect_stranger(&chain.cluster, 70, "127.100.0.1"));
+        chain.beside("alice", || connect_unstaked_peer(&chain.cluster, 70, "127.100.0.1"));
     let attacked = chain.measure("unpayable bursts", || {
         for (burst, _) in bursts.into_iter().zip(ticks(BURST_INTERVAL)) {
             burst.send(&mut attacker);

@@ -282,7 +282,7 @@ impl SnapshotFetch {
     }
 
     /// Handles the encoded offer or light block for `from`; `None` if the request failed. The disk has
-    /// room for a snapshot of `chunks_max` chunks. Returns the height of a snapshot to fetch.
+    /// space for a snapshot of `chunks_max` chunks. Returns the height of a snapshot to fetch.
     pub(super) fn offer_received(
         &mut self,
         peer: PeerId,
@@ -353,7 +353,7 @@ impl SnapshotFetch {
     }
 
     /// Handles the response to a request for a chunk. Returns its bytes if they are to be stored;
-    /// the caller then calls [`Self::chunk_stored`] or [`Self::make_room`].
+    /// the caller then calls [`Self::chunk_stored`] or [`Self::reclaim_space`].
     pub(super) fn chunk_received(
         &mut self,
         peer: PeerId,
@@ -392,13 +392,13 @@ impl SnapshotFetch {
             }
         }
         if self.stored.len() > STORED_MAX {
-            self.make_room();
+            self.reclaim_space();
         }
     }
 
     /// Removes the chunks that no peer lists. If there are none, gives up the largest of the
     /// downloads that have the least voting power behind them.
-    pub(super) fn make_room(&mut self) {
+    pub(super) fn reclaim_space(&mut self) {
         if self.remove_unlisted(self.stored.clone()) > 0 {
             return;
         }

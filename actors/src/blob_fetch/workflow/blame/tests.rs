@@ -73,7 +73,7 @@ fn an_input_that_a_validator_sends_slowly_or_late_is_not_blamed() {
 }
 
 #[test]
-fn a_slow_input_from_a_stranger_is_blamed_only_if_this_link_had_capacity() {
+fn a_slow_input_from_an_unstaked_peer_is_blamed_only_if_this_link_had_capacity() {
     for (bytes_per_second, inputs, chunk_ms, is_held) in
         [(8 << 20, 1, 1_500, false), (1 << 20, 1, 1_500, true), (8 << 20, 10, 200, true)]
     {
@@ -88,8 +88,8 @@ fn a_slow_input_from_a_stranger_is_blamed_only_if_this_link_had_capacity() {
 #[test]
 fn a_flood_of_missing_inputs_does_not_get_another_blamed() {
     let distant = Conduct { delay: ms(300), ..HOLDER };
-    for (validator, stranger) in [(distant, LACKS), (LACKS, distant)] {
-        let mut net = Simulation::new(&[LACKS, LACKS, validator], &[stranger]);
+    for (validator, unstaked) in [(distant, LACKS), (LACKS, distant)] {
+        let mut net = Simulation::new(&[LACKS, LACKS, validator], &[unstaked]);
         (0..200).for_each(|number| _ = net.fetch_missing(number));
         for input in (0..4).map(|seed| net.fetch_input(seed, 2)).collect::<Vec<_>>() {
             assert!(arrives(&mut net, input), "{validator:?}");

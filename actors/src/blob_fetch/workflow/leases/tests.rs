@@ -28,14 +28,14 @@ fn a_registry_full_of_models_that_nobody_serves_delays_no_other_file() {
     net.fetcher.set_leases(&models, SPACE);
     let (input, since) = (net.fetch_input(2, 4), net.now());
     assert!(is_fetched_within(&mut net, model, 2));
-    // The silent validator gets half a second before strangers are asked.
+    // The silent validator gets half a second before unstaked peers are asked.
     assert!(net.run_until_end(input, 1).is_some_and(|(at, held)| held && at - since <= ms(700)));
 }
 
 #[test]
 fn pending_models_share_a_slow_uplink() {
-    for (validator, stranger) in [(slow_holder(500), LACKS), (LACKS, slow_holder(500))] {
-        let mut net = Simulation::new(&[LACKS, validator], &[stranger]);
+    for (validator, unstaked) in [(slow_holder(500), LACKS), (LACKS, slow_holder(500))] {
+        let mut net = Simulation::new(&[LACKS, validator], &[unstaked]);
         let mut models: Vec<_> = (0..12).map(|seed| net.model(seed, 12)).collect();
         net.fetcher.set_leases(&models, SPACE);
         net.run(30);
@@ -79,8 +79,8 @@ fn a_slow_link_is_not_wasted_on_duplicates() {
 #[test]
 fn a_model_that_is_uploaded_after_its_registration_is_found() {
     let late = Conduct { has_files_from: ms(100_000), ..LACKS };
-    for (validator, stranger, holders, seconds) in [(LACKS, late, 0, 18), (late, LACKS, 1, 1)] {
-        let mut net = Simulation::new(&[LACKS, validator], &[stranger]);
+    for (validator, unstaked, holders, seconds) in [(LACKS, late, 0, 18), (late, LACKS, 1, 1)] {
+        let mut net = Simulation::new(&[LACKS, validator], &[unstaked]);
         let model = net.model(1, 2);
         net.fetcher.set_leases(&[model], SPACE);
         net.run(100);

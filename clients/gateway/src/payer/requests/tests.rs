@@ -10,7 +10,7 @@ use super::*;
 type Header = (&'static str, &'static str);
 
 const WINDOW: Duration = Duration::from_secs(3_600);
-const PART: Part = Part([1; 32]);
+const JOB_KEY: JobKey = JobKey([1; 32]);
 const PLAIN: Header = ("x-stainless-retry-count", "0");
 const MARKED: Header = ("x-stainless-retry-count", "1");
 const KEYED: Header = ("idempotency-key", "a");
@@ -43,12 +43,12 @@ impl Caller {
         let identity = Identity::of("/", &headers, b"");
         let attempt = self.requests.attempt(identity, arrived).now_or_never().unwrap();
         let origin = attempt.begin(self.retention).unwrap();
-        if attempt.earlier(PART).is_none() {
+        if attempt.recorded_job(JOB_KEY).is_none() {
             self.paid += 1;
             let job = numbered(self.paid, 0);
-            attempt.commit(Line::Signed { origin, part: PART, job }).unwrap();
+            attempt.commit(Line::Signed { origin, job_key: JOB_KEY, job }).unwrap();
         }
-        (attempt.earlier(PART).unwrap().fee, attempt)
+        (attempt.recorded_job(JOB_KEY).unwrap().fee, attempt)
     }
 
     fn receive(&mut self, header: Header, arrived: SystemTime) -> u64 {
@@ -64,8 +64,8 @@ impl Caller {
     }
 }
 
-fn numbered(number: u64, jobs_before: usize) -> Earlier {
-    Earlier { job: [0; 32], fee: number, costs_before: vec![0; jobs_before], order: Vec::new() }
+fn numbered(number: u64, jobs_before: usize) -> RecordedJob {
+    RecordedJob { job: [0; 32], fee: number, costs_before: vec![0; jobs_before], order: Vec::new() }
 }
 
 fn send_first_piece(delivery: Delivery, answer_bytes: usize) {
@@ -134,9 +134,9 @@ fn a_refunded_resubmission_keeps_the_job_before_it() {
     let (first, attempt) = caller.ask(PLAIN, now());
     let origin = attempt.begin(caller.retention).unwrap();
     for job in [numbered(7, 1), numbered(8, 1)] {
-        attempt.commit(Line::Signed { origin, part: PART, job }).unwrap();
+        attempt.commit(Line::Signed { origin, job_key: JOB_KEY, job }).unwrap();
     }
-    attempt.commit(Line::Refunded(PART)).unwrap();
+    attempt.commit(Line::Refunded(JOB_KEY)).unwrap();
     drop(attempt);
     assert_eq!(caller.receive(PLAIN, now()), first);
 }

@@ -165,7 +165,8 @@ fn conv(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         });
     }
     let as_product = group.is_product() && input.dtype() == Dtype::F32;
-    // The sliding kernel reads past the last window, so it needs a copy of the input with spare room at the end.
+    // The sliding kernel reads past the last window, so it needs a copy of the input with spare
+    // space at the end.
     let layout = WindowLayout::new(call, &window, group.channels, !as_product)?;
     call.reserve_scratch(layout.copy_elements(), input.dtype())?;
     // The number of groups, counted over all images of the batch.

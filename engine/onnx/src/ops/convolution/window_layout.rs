@@ -37,7 +37,7 @@ pub(crate) struct WindowLayout {
 impl WindowLayout {
     /// Computes the layout for `channels` channels; `window` must have at least one output element.
     /// `force_copy` is for the sliding kernel, which reads up to [`SLACK`] elements past the last
-    /// window: only a copy has that room. Reserves memory for the offsets; the caller reserves it
+    /// window: only a copy has that space. Reserves memory for the offsets; the caller reserves it
     /// for the copy.
     pub(crate) fn new(
         call: &Call<'_>,

@@ -87,7 +87,7 @@ fn normalize(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     };
     call.budget().charge(input.bytes(), READ_BYTE_MILLIFUEL)?;
     call.reserve_output(&[input.len().max(1)], Dtype::String)?;
-    // Changing the case can triple a text's bytes. Room for 4 more texts covers the buffer that
+    // Changing the case can triple a text's bytes. Space for 4 more texts covers the buffer that
     // grows while one text is converted.
     call.reserve_texts(input.len().saturating_mul(3).saturating_add(4), input)?;
     let is_stop_word = |text: &&String| match case_sensitive {

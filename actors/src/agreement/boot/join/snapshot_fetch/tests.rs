@@ -189,8 +189,8 @@ struct Joined {
     height: u64,
 }
 
-/// Runs a join on a disk with room for `room` chunks. A list is false if its tag is above 100.
-fn join(servers: &[Server], room: usize) -> Joined {
+/// Runs a join on a disk with space for `capacity` chunks. A list is false if its tag is above 100.
+fn join(servers: &[Server], capacity: usize) -> Joined {
     let mut fetch = new_fetch(&[]);
     let servers: BTreeMap<PeerId, Server> = (1..).map(peer).zip(servers.iter().copied()).collect();
     let lists = servers.values().flat_map(|server| chunks(server.tag, server.count));
@@ -208,7 +208,7 @@ fn join(servers: &[Server], room: usize) -> Joined {
                     Action::RequestOffer { peer, from } => {
                         let Server { height, tag, count, .. } = servers[&peer];
                         let offer = offer(snapshot_of(1, height, tag, count));
-                        fetch.offer_received(peer, from, Some(&offer), room / 2);
+                        fetch.offer_received(peer, from, Some(&offer), capacity / 2);
                     }
                     Action::RequestChunk { peer, hash } => {
                         in_flight.push((now + servers[&peer].delay, peer, hash));
@@ -221,7 +221,7 @@ fn join(servers: &[Server], room: usize) -> Joined {
             if let Some((_, peer, hash)) = arrived.pop() {
                 let chunk = Chunk { size: 5, bytes: contents[&hash].clone() };
                 match fetch.chunk_received(peer, hash, Ok(chunk)) {
-                    Received::Valid(_) if disk.len() >= room => fetch.make_room(),
+                    Received::Valid(_) if disk.len() >= capacity => fetch.reclaim_space(),
                     Received::Valid(_) => {
                         assert!(disk.insert(hash));
                         fetch.chunk_stored(hash);
@@ -286,7 +286,7 @@ fn a_newer_snapshot_is_awaited_only_as_long_as_it_would_save() {
     assert_eq!(join(&[HONEST, newer], usize::MAX), Joined { ticks, ..usual });
 }
 
-/// The disk has room for just the true snapshot and its state. Eight peers fill it again and again
+/// The disk has space for just the true snapshot and its state. Eight peers fill it again and again
 /// with lists that are shorter, and another lists more than the disk holds.
 #[test]
 fn false_lists_give_way_on_a_full_disk() {

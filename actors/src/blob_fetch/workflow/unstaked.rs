@@ -1,9 +1,10 @@
-//! The search for pieces among *strangers*: peers that belong to no validator. Pure.
+//! The search for pieces among *unstaked peers*: peers that belong to no validator. Pure.
 //!
-//! The node that accepted a job may be a stranger, so they must be asked. But identities are free, so
-//! any queue or round that they share can be filled with silent ones. Each stranger is therefore asked
-//! on its own schedule. What it does changes neither the requests to validators nor those to other
-//! strangers, except that a piece which it has delivered is no longer needed.
+//! The node that accepted a job may be an unstaked peer, so they must be asked. But identities are
+//! free, so any queue or round that they share can be filled with silent ones. Each unstaked peer
+//! is therefore asked on its own schedule. What it does changes neither the requests to validators
+//! nor those to other unstaked peers, except that a piece which it has delivered is no longer
+//! needed.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,13 +17,14 @@ use super::scheduling::PER_PEER_MAX;
 use super::{Fetcher, Intent, PieceKey, request_for};
 use crate::blob_fetch::Artifact;
 
-/// Number of requests that one stranger gets, from tick to tick, for artifacts that it did not have.
+/// Number of requests that one unstaked peer gets, from tick to tick, for artifacts that it did not
+/// have.
 const RETRIES_PER_TICK: usize = 2;
 
-/// The requests to one stranger for one artifact so far.
+/// The requests to one unstaked peer for one artifact so far.
 #[derive(Clone, Copy, Debug, Default)]
 struct Attempts {
-    /// Until a stranger has sent a valid piece, it is asked for only one at a time.
+    /// Until an unstaked peer has sent a valid piece, it is asked for only one at a time.
     has_served: bool,
     /// Number of pauses since the last success. Each is twice as long as the one before.
     pauses: u32,
@@ -37,16 +39,16 @@ struct Search {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Strangers {
+pub(super) struct UnstakedPeers {
     pub(super) peers: Vec<PeerId>,
     pub(super) requests: PendingRequests,
     searches: BTreeMap<Artifact, Search>,
-    /// Number of repeated requests to each stranger since the last tick.
+    /// Number of repeated requests to each unstaked peer since the last tick.
     retries: BTreeMap<PeerId, usize>,
 }
 
-impl Strangers {
-    /// Gives the validators [`LATE_AFTER`] to send the next piece before new strangers are asked.
+impl UnstakedPeers {
+    /// Gives the validators [`LATE_AFTER`] to send the next piece before new unstaked peers are asked.
     pub(super) fn wait_for_validators(&mut self, artifact: Artifact, now: Duration) {
         self.searches.entry(artifact).or_default().unserved_since = now;
     }
@@ -96,23 +98,23 @@ impl Strangers {
 }
 
 impl Fetcher {
-    /// Returns the requests that are due to one stranger or all, for one artifact or all.
-    pub(super) fn ask_strangers(
+    /// Returns the requests that are due to one unstaked peer or all, for one artifact or all.
+    pub(super) fn ask_unstaked_peers(
         &mut self,
         peer: Option<PeerId>,
         artifact: Option<Artifact>,
     ) -> Vec<Intent> {
-        let peers = peer.map_or_else(|| self.strangers.peers.clone(), |peer| vec![peer]);
+        let peers = peer.map_or_else(|| self.unstaked.peers.clone(), |peer| vec![peer]);
         let mut artifacts: Vec<Artifact> =
             artifact.map_or_else(|| self.transfers.keys().copied().collect(), |one| vec![one]);
         artifacts.retain(|artifact| self.pieces_of(artifact).next().is_some());
-        let (mut counts, mut intents) = (self.strangers.requests.count_by_piece(), Vec::new());
+        let (mut counts, mut intents) = (self.unstaked.requests.count_by_piece(), Vec::new());
         for peer in peers {
             while let Some((piece, is_retry)) = self.next_piece(&peer, &artifacts, &counts) {
-                self.strangers.requests.add(peer, piece, self.now.time);
+                self.unstaked.requests.add(peer, piece, self.now.time);
                 let count = counts.entry(piece).or_default();
                 *count = count.saturating_add(1);
-                let retries = self.strangers.retries.entry(peer).or_default();
+                let retries = self.unstaked.retries.entry(peer).or_default();
                 *retries = retries.saturating_add(usize::from(is_retry));
                 intents.push(Intent::Request(peer, request_for(&piece)));
             }
@@ -120,15 +122,16 @@ impl Fetcher {
         intents
     }
 
-    /// The next piece to request from a stranger, and whether it has denied that artifact before.
-    /// A request to another stranger does not reserve a piece; `counts` only spreads them.
+    /// The next piece to request from an unstaked peer, and whether it has denied that artifact before.
+    /// A request to another unstaked peer does not reserve a piece; `counts` only spreads them.
     fn next_piece(
         &self,
         peer: &PeerId,
         artifacts: &[Artifact],
         counts: &BTreeMap<PieceKey, usize>,
     ) -> Option<(PieceKey, bool)> {
-        let (Strangers { requests, searches, retries, .. }, now) = (&self.strangers, self.now.time);
+        let (UnstakedPeers { requests, searches, retries, .. }, now) =
+            (&self.unstaked, self.now.time);
         if requests.count_for(peer) >= PER_PEER_MAX {
             return None;
         }
@@ -142,7 +145,7 @@ impl Fetcher {
                 || now.saturating_sub(search.unserved_since) >= LATE_AFTER;
             let is_due = attempts.paused_until <= now
                 && (attempts.pauses == 0 || may_retry)
-                && requests.has_room(peer, artifact);
+                && requests.has_capacity(peer, artifact);
             // An input that is arriving goes before the search for others, which may be a flood.
             let turn = (
                 self.priority(artifact),

@@ -25,7 +25,7 @@ use palisade_sdk::npy;
 use serde_json::Value;
 use tokio::runtime::Runtime;
 
-use super::honest::connect_stranger;
+use super::honest::connect_unstaked_peer;
 use super::honest_jobs::{settle_during, settle_during_with};
 use crate::extra_node::ExtraNode;
 
@@ -36,7 +36,7 @@ const FULL_NODE_PORT: &str = "8651";
 #[test]
 fn registered_validators_get_no_privileges() {
     let net = start_net();
-    settle_during(&net, || registered_validators_are_strangers(&net));
+    settle_during(&net, || registered_validators_are_unstaked_peers(&net));
     net.assert_holds(&["supply_conserved", "slashes == 0"]);
 }
 
@@ -44,7 +44,7 @@ fn registered_validators_get_no_privileges() {
 #[ignore = "speed: a job takes at most ten more blocks"]
 fn speed_peers_without_stake_get_no_privileges_and_delay_no_job() {
     let net = start_net();
-    let (_, delay) = settle_during(&net, || registered_validators_are_strangers(&net));
+    let (_, delay) = settle_during(&net, || registered_validators_are_unstaked_peers(&net));
     delay.report();
     large_inputs_arrive_despite_floods_and_silence(&net);
     net.assert_holds(&["supply_conserved", "slashes == 0"]);
@@ -59,7 +59,7 @@ fn start_net() -> Cluster {
         funds.collect::<String>(),
         NAMES.map(|name| format!("[node.{name}]\n")).concat(),
     );
-    let net = Cluster::of_manifest("stakeless", &manifest);
+    let net = Cluster::of_manifest("unstaked", &manifest);
     net.wait("height >= 2 && agree && all(signing, validators)");
     net
 }
@@ -102,7 +102,7 @@ fn register_entries(net: &Cluster) {
 }
 
 /// An entry with 1 upal, and one with the minimum bond, present valid proofs and then misbehave.
-fn registered_validators_are_strangers(net: &Cluster) -> [Node; 2] {
+fn registered_validators_are_unstaked_peers(net: &Cluster) -> [Node; 2] {
     register_entries(net);
     let peers = || net.ask("alice", &["net", "peers"]);
     let find = |rows: &Value, node: &Node| {
@@ -111,7 +111,7 @@ fn registered_validators_are_strangers(net: &Cluster) -> [Node; 2] {
     let hellos = || requests(net, "hello", "served");
     [ENTRIES.start, ENTRIES.end - 1].map(|seed| {
         let before = hellos();
-        let node = connect_stranger(net, seed, &format!("127.187.{seed}.1"));
+        let node = connect_unstaked_peer(net, seed, &format!("127.187.{seed}.1"));
         let id = ValidatorId::derive(&chain(), &operator(seed).public().address(), 0);
         let (peer, now) = (node.handle.peer_id(), palisade_net::Clock::system().unix_ms());
         let proof = PeerProof::sign(&session_key(seed), &chain(), Role::Validator, id, peer, now);
@@ -136,7 +136,7 @@ fn requests(net: &Cluster, protocol: &str, outcome: &str) -> f64 {
     metric(&net.endpoint("alice").metrics, "p2p_requests_total", &labels)
 }
 
-/// Alice and a full node take turns to accept jobs with an input of 4 MiB. Sixteen strangers flood
+/// Alice and a full node take turns to accept jobs with an input of 4 MiB. Sixteen unstaked peers flood
 /// each of them, and four at each validator never respond.
 fn large_inputs_arrive_despite_floods_and_silence(net: &Cluster) {
     let address = |name| net.endpoint(name).p2p.parse::<Multiaddr>().unwrap();
@@ -197,7 +197,7 @@ fn large_inputs_arrive_despite_floods_and_silence(net: &Cluster) {
         silent
     });
     let served = requests(net, "blob", "served");
-    println!("{} connections of strangers; alice served {served} chunks", hosts.into_inner());
+    println!("{} connections of unstaked peers; alice served {served} chunks", hosts.into_inner());
     assert!(served > 200.0, "the flood has not reached alice: {served}");
     let _in_its_runtime = runtime.enter();
     drop(silent);

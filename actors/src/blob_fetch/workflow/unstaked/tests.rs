@@ -1,4 +1,4 @@
-//! Goal: whatever a hundred strangers do, a fetch takes as long as without them.
+//! Goal: whatever a hundred unstaked peers do, a fetch takes as long as without them.
 
 use palisade_net::FetchFailure;
 
@@ -16,26 +16,26 @@ const HOSTILE: [Conduct; 6] = [
 ];
 
 /// Returns when the search for an input has ended, and whether with all chunks.
-fn search(validators: &[Conduct], strangers: &[Conduct]) -> (Duration, bool) {
-    let mut net = Simulation::new(validators, strangers);
+fn search(validators: &[Conduct], unstaked: &[Conduct]) -> (Duration, bool) {
+    let mut net = Simulation::new(validators, unstaked);
     let input = net.fetch_input(1, 8);
     net.run_until_end(input, 60).unwrap()
 }
 
 #[test]
-fn strangers_do_not_delay_a_file_that_a_validator_or_another_stranger_has() {
+fn unstaked_peers_do_not_delay_a_file_that_a_validator_or_another_peer_has() {
     for (validators, honest) in [([LACKS, LACKS, HOLDER], LACKS), ([LACKS; 3], HOLDER)] {
         let (usual, is_held) = search(&validators, &[honest]);
         assert!(is_held && usual <= ms(200), "{usual:?}");
         for hostile in HOSTILE {
-            let strangers = [vec![hostile; 100], vec![honest]].concat();
-            assert_eq!(search(&validators, &strangers), (usual, true), "{hostile:?}");
+            let unstaked = [vec![hostile; 100], vec![honest]].concat();
+            assert_eq!(search(&validators, &unstaked), (usual, true), "{hostile:?}");
         }
     }
 }
 
 #[test]
-fn strangers_do_not_prolong_the_search_for_a_missing_file() {
+fn unstaked_peers_do_not_prolong_the_search_for_a_missing_file() {
     for hostile in &HOSTILE[..4] {
         assert_eq!(
             search(&[LACKS; 3], &[*hostile; 100]),
