@@ -67,7 +67,7 @@ impl EscrowMetrics {
             )?,
             seats_paid: registry.counter(
                 "palisade_escrow_seats_paid_total",
-                "Seats for which the operator was paid since the node started",
+                "Jobs for which the operator was paid since the node started",
             )?,
         })
     }

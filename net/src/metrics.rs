@@ -177,7 +177,7 @@ impl Metrics {
             )?,
             validator_penalties: registry.counters(
                 "palisade_p2p_validator_penalties_total",
-                "Invalid messages held against validators and sentries, which stay connected.",
+                "Invalid messages from validators and sentries, which are not banned for them.",
                 &[("reason", &Offence::ALL.map(Offence::name))],
             )?,
             gossip_copies: registry.counter(

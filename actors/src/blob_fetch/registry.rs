@@ -16,7 +16,7 @@ impl RegistryMetrics {
     pub(crate) fn new(registry: &Registry) -> Result<Self, palisade_metrics::Error> {
         let models = registry.gauges(
             "palisade_leased_models",
-            "Leased models that the chain lists this validator as holding, or that it lacks although they are ready (missing), or lacks like most others (pending)",
+            "Registered models that this validator stores, lacks although most others have them (missing), or lacks like most others (pending)",
             &[("state", &["held", "missing", "pending"])],
         )?;
         Ok(Self { models })

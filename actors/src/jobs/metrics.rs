@@ -62,13 +62,13 @@ impl JobsMetrics {
             )?,
             seats: registry.counters(
                 "palisade_seats_total",
-                "Seats of this validator, by what the chain recorded for them",
+                "Jobs assigned to this validator, by the outcome that the chain recorded",
                 &[("outcome", &["attested", "declined", "late", "missed"])],
             )?,
-model_bytes_max: registry.gauge("palisade_seats_model_limit_bytes", "Length of the longest model that the chain allows and for which this validator has memory")?,
+model_bytes_max: registry.gauge("palisade_seats_model_limit_bytes", "Size of the largest model that the chain allows and this validator has memory for")?,
             queue: registry.gauge(
                 "palisade_jobs_queue_depth",
-                "Seats of this validator that wait for files or a sandbox slot",
+                "Jobs assigned to this validator that wait for files or a sandbox slot",
             )?,
         })
     }

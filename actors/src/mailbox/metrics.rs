@@ -16,10 +16,10 @@ impl MailboxMetrics {
         let actor: &[Label<'_>] = &[("actor", &[])];
         let seconds = &[0.0001, 0.001, 0.01, 0.1, 1.0, 10.0];
         Ok(Self {
-            depth: registry.gauges("palisade_actor_mailbox_depth", "Messages waiting", actor)?,
+            depth: registry.gauges("palisade_actor_mailbox_depth", "Messages waiting in an actor's mailbox", actor)?,
             capacity: registry.gauges(
                 "palisade_actor_mailbox_capacity",
-                "Messages that may wait",
+                "Maximum number of messages in an actor's mailbox",
                 actor,
             )?,
             shed: registry.counters(
@@ -29,7 +29,7 @@ impl MailboxMetrics {
             )?,
             handle: registry.histograms(
                 "palisade_actor_handle_seconds",
-                "Time in the handler",
+                "Time that an actor took to handle a message",
                 seconds,
                 actor,
             )?,

@@ -1,8 +1,10 @@
 //! The parameters of a chain, defined by the `params!` table below.
 //!
-//! A genesis file lists them under the same names ([`Params::from_entries`]) and takes none from a
-//! preset. Values are in blocks, milliseconds, bytes, fuel (computation) or upal (money).
-//! [`Params::check`] refuses values with which a chain would not work.
+//! A genesis file must list every parameter under the same name ([`Params::from_entries`]), so
+//! changing a preset never changes an existing chain. Values are in blocks, milliseconds, bytes,
+//! fuel (computation) or upal (money). Long periods are set both in blocks and in milliseconds of
+//! block time, and end when both have passed. [`Params::check`] refuses values with which a chain
+//! would not work.
 
 mod check;
 mod prices;
@@ -19,7 +21,7 @@ use crate::units::{Amount, Fuel, TimeMs};
 byte_enum! {
     /// Who may validate, submit jobs and get the weights of models. Anybody may hold money and verify.
     Access, "not a kind of access" {
-        /// Whoever has the money.
+        /// Anybody who can pay.
         Open = 0, "open";
         /// Only members. Their validators have equal voting power.
         Members = 1, "members";
@@ -86,7 +88,7 @@ macro_rules! params {
         /// All parameters of a chain.
         #[derive(Clone, PartialEq, Eq, Debug)]
         pub struct Params {
-            /// It is not in the table, because it is not a number. The presets are open.
+            /// Who may use the chain. Both presets are open to everybody.
             pub access: Access,
             $($(#[doc = $doc])* pub $name: $type,)*
         }
@@ -134,117 +136,138 @@ macro_rules! params {
 // Each row is `name: type = network preset, local preset;`. The doc comments are also written into
 // the rules file from which a genesis is built (`genesis::founding`).
 params! {
-    /// Time from the start of one height to the start of the next, while transactions wait or jobs
-    /// run.
+    /// Time between blocks while transactions are waiting or jobs are running.
     block_interval_ms: TimeMs = 500, 100;
-    /// Block interval while no transaction waits and no job runs.
+    /// Time between blocks while the chain has nothing to do.
     idle_block_interval_ms: TimeMs = 2_000, 1_000;
-    /// Timeout for the proposal in round 0.
+    /// How long validators wait for a proposed block in the first round of consensus.
     propose_timeout_ms: TimeMs = 3_000, 500;
     /// Increase of `propose_timeout_ms` with each further round.
     propose_timeout_step_ms: TimeMs = 500, 100;
-    /// Timeout for prevotes, and for precommits, in round 0.
+    /// How long validators wait for missing prevotes or precommits in the first round.
     vote_timeout_ms: TimeMs = 1_000, 200;
     /// Increase of `vote_timeout_ms` with each further round.
     vote_timeout_step_ms: TimeMs = 500, 100;
     /// Time without progress after which a validator sends its votes again.
     rebroadcast_timeout_ms: TimeMs = 5_000, 900;
-    /// Upper bound of the timeouts above, in any round.
+    /// The longest that any of these timeouts can become, however many rounds fail.
     timeout_max_ms: TimeMs = 60_000, 10_000;
     /// Maximum size of the validator set.
     validators_max: u64 = 64_u64, 16_u64;
-    /// Minimum bond of an operator with which its validator votes and gets seats.
+    /// How much of its own stake an operator must bond, in upal, for its validator to vote and run
+    /// jobs.
     self_bond_min: Amount = Amount::pal(10_000), Amount::pal(100);
     /// Delay in blocks before a new validator can be activated, and before rotated keys are valid.
     activation_blocks: u64 = 30_u64, 5_u64;
-    /// Unbonding period in blocks. Stake is paid out once `unbonding_ms` has passed too.
+    /// How many blocks withdrawn stake stays locked, so that it can still be slashed. It is paid
+    /// out once `unbonding_ms` has passed too.
     unbonding_blocks: u64 = 907_200_u64, 100_u64;
-    /// Unbonding period in block time.
+    /// How long withdrawn stake stays locked. See `unbonding_blocks`.
     unbonding_ms: TimeMs = 1_814_400_000, 60_000;
-    /// Maximum age of evidence in blocks. Evidence expires once it also exceeds `evidence_age_ms`.
+    /// For how many blocks double signing can be reported. The evidence expires once
+    /// `evidence_age_ms` has passed too.
     evidence_age_blocks: u64 = 604_800_u64, 40_u64;
-    /// Maximum age of evidence in block time.
+    /// For how long double signing can be reported. See `evidence_age_blocks`.
     evidence_age_ms: TimeMs = 1_209_600_000, 20_000;
-    /// Blocks that a seat gets on top of one and a half times the expected time of its work. After
-    /// them it is late, if another seat has attested, and the next validator is called.
+    /// The grace period for a slow validator. Once one validator has answered a job, the others get
+    /// one and a half times the expected run time, plus this many blocks, before the job is given
+    /// to a further validator.
     seat_slack_blocks: u64 = 6_u64, 6_u64;
-    /// Blocks for which a seat waits for an input of which nothing arrives. They extend its deadline.
+    /// How many blocks a validator waits for a job's input to start arriving. This time is added to
+    /// its deadline.
     file_wait_blocks: u64 = 20_u64, 50_u64;
-    /// Blocks after a job has become final within which a late seat must show that its node runs. The
-    /// trace must be revealed within as many blocks, plus one for each validator.
+    /// The time for settling a job after its result is final. A validator that was late has this
+    /// many blocks to show that it is online. Those that answered have as many, plus one for each
+    /// validator, to reveal the trace of the run, without which they are not paid.
     reveal_blocks: u64 = 10_u64, 30_u64;
-    /// Fuel that a host is expected to execute in one block interval.
+    /// How much fuel a host is expected to execute in one block interval. The deadlines of jobs are
+    /// computed from this speed.
     fuel_per_block: Fuel = 500_000_000, 100_000_000;
-    /// Bytes of models and inputs that a host is expected to fetch in one block interval.
+    /// How many bytes of models and inputs a host is expected to download in one block interval.
     fetched_per_block: u64 = 4_u64 << 20, 1_280_u64 << 10;
-    /// The most work of a short job, in fuel: its fuel limit, and the time to fetch its input.
+    /// The most work that a job may need to count as short. Short jobs have their own queue, so
+    /// they never wait behind long ones. Work is the job's fuel limit plus the time to download its
+    /// input, converted to fuel.
     short_work_max: Fuel = 500_000_000, 250_000_000;
-    /// The longest model file of a short or long job, in bytes. A validator keeps two of this length loaded
-    /// for each of these lanes. Jobs with a longer model are large.
+    /// Jobs whose model file has more bytes than this go to the queue for large jobs. A validator
+    /// keeps up to two models of this size loaded for short jobs, and two for long jobs.
     short_model_bytes_max: u64 = 1_u64 << 30, 1_u64 << 30;
-    /// Work in open seats of short jobs up to which a validator is in first calls, in fuel for each of
-    /// its hosts. Other jobs have a capacity of their own, that of three of the largest long jobs.
+    /// How much unfinished short work a host may have before it gets no new short jobs, in fuel.
+    /// Long and large jobs have separate limits, each three times the largest long job.
     short_capacity: Fuel = 8_000_000_000, 2_000_000_000;
-    /// Maximum number of jobs that wait in each lane.
+    /// How many jobs can wait in each of the three queues: short, long and large.
     queue_jobs_max: u64 = 2_048_u64, 2_048_u64;
-    /// Block time after a model's last result within which further jobs do not pay for loading it.
+    /// How long a model counts as loaded after its last result. Jobs within this time pay no
+    /// model-loading fee, unless other models have taken its memory.
     model_warm_ms: TimeMs = 300_000, 300_000;
-    /// Total length in bytes that registered models stay below: the disk that a validator provides for them.
+    /// The limit for the total size of all registered models, in bytes. Every validator needs disk
+    /// space for that much.
     registry_bytes_max: u64 = 64_u64 << 30, 16_u64 << 30;
-    /// Rent for one GiB and one day in an empty registry, in upal. It rises as the registry fills.
+    /// The rent for storing one GiB of a model for one day, in upal, while the registry is empty.
+    /// The rent rises as the registry fills.
     rent_per_gib_day: Amount = Amount::pal(1), Amount::pal(1);
-    /// The shortest new lease in block time. Its rent pays for sending the model to all validators.
+    /// The shortest time for which a model can be registered. The rent for this time pays for
+    /// sending the model to all validators.
     lease_ms_min: TimeMs = 86_400_000, 86_400_000;
     /// The highest fuel limit that a job may have; 1000000000 is about a second of computation.
     job_fuel_max: Fuel = 600_000_000_000, 600_000_000_000;
-    /// Maximum length of a model file in bytes.
+    /// Maximum size of a model file in bytes.
     model_bytes_max: u64 = 8_u64 << 30, 8_u64 << 30;
-    /// Maximum total length of a job's inputs in bytes.
+    /// Maximum total size of a job's inputs in bytes.
     input_bytes_max: u64 = 64_u64 << 20, 64_u64 << 20;
-    /// Maximum total length of a job's outputs in bytes.
+    /// Maximum total size of a job's outputs in bytes.
     output_bytes_max: u64 = 16_u64 << 20, 16_u64 << 20;
     /// Maximum memory in bytes that the tensors of a job may take at one time, besides the model's weights.
     job_mem_bytes_max: u64 = 4_u64 << 30, 4_u64 << 30;
-    /// Fixed part of the reward of a seat, in upal.
+    /// The base fee that each validator earns for running a job, in upal.
     seat_base: Amount = 10_000, 10_000;
-    /// Reward of a seat per million units of fuel, in upal. The total is rounded up.
+    /// What each validator earns per million units of fuel that a job uses, in upal. The total is
+    /// rounded up.
     fuel_price_per_million: Amount = 10, 10;
-    /// Reward of a seat per MiB of input and output, in upal. The total is rounded up.
+    /// What each validator earns per MiB of a job's input and output, in upal. The total is rounded
+    /// up.
     byte_price_per_mib: Amount = 1_000, 1_000;
-    /// The least slash for a wrong result, in upal. Otherwise it is 5 % of the stake.
+    /// The minimum penalty for attesting a wrong result, in upal. The penalty is 5 % of the
+    /// operator's own stake if that is more.
     wrong_slash_min: Amount = Amount::pal(500), Amount::pal(5);
-    /// Blocks for which a slash is held. It is executed once `slash_hold_ms` has passed too.
+    /// How many blocks a slash is delayed, so that a vote can cancel it if a bug caused it. It is
+    /// executed once `slash_hold_ms` has passed too.
     slash_hold_blocks: u64 = 604_800_u64, 80_u64;
-    /// Block time for which a slash is held.
+    /// How long a slash is delayed. See `slash_hold_blocks`.
     slash_hold_ms: TimeMs = 1_209_600_000, 40_000;
-    /// Jail term in blocks for a wrong result.
+    /// For how many blocks a validator is jailed after attesting a wrong result.
     jail_wrong_blocks: u64 = 43_200_u64, 40_u64;
-    /// Blocks for which the state keeps the record of a job that has ended. Nodes serve its statement
-    /// for as long as they keep blocks.
+    /// For how many blocks a finished job stays in the chain's state. After that, nodes can still
+    /// prove how it ended for as long as they keep its blocks.
     job_record_blocks: u64 = 1_200_u64, 60_u64;
     /// A validator's voting power is at most this many times its operator's own bond.
     delegation_ratio_max: u64 = 20_u64, 20_u64;
-    /// The reward pool divided by this is paid for every two seconds of block time. 100000000 pays
-    /// about 15 % of the pool in a year.
+    /// Sets the block rewards: for every two seconds, the chain pays out the reward pool divided by
+    /// this number. 100000000 pays about 15 % of the pool in a year.
     reward_divisor: u64 = 100_000_000_u64, 1_000_000_u64;
-    /// A validator is jailed once it has missed half of its turns to propose for this much block time.
+    /// How long a validator may keep missing half of its turns to propose a block before it is
+    /// jailed.
     downtime_ms: TimeMs = 600_000, 600_000;
-    /// Jail term in blocks for downtime.
+    /// For how many blocks a validator is jailed for downtime.
     jail_absence_blocks: u64 = 1_800_u64, 20_u64;
-    /// Blocks within which a proposal must pass. It is rejected once `voting_ms` has passed too.
+    /// For how many blocks validators can vote on a proposal. Without enough votes, it is rejected
+    /// once `voting_ms` has passed too.
     voting_blocks: u64 = 302_400_u64, 40_u64;
-    /// The voting period in block time.
+    /// For how long validators can vote on a proposal. See `voting_blocks`.
     voting_ms: TimeMs = 604_800_000, 20_000;
-    /// Blocks for which a change of the rules waits after it has passed, and can be vetoed.
+    /// How many blocks an approved change of the rules is delayed, during which it can be vetoed.
+    /// It takes effect once `timelock_ms` has passed too.
     timelock_blocks: u64 = 86_400_u64, 20_u64;
-    /// The timelock in block time.
+    /// How long an approved change of the rules is delayed. See `timelock_blocks`.
     timelock_ms: TimeMs = 172_800_000, 10_000;
-    /// Blocks for which the guardian pauses new jobs. A proposal can pause ten times as long.
+    /// For how many blocks new jobs are refused when the guardian pauses the chain in an emergency.
+    /// Validators can vote for a pause of up to ten times as long.
     pause_blocks: u64 = 129_600_u64, 60_u64;
-    /// The guardian's pause in block time. Other pauses, and the guardian's term, have as much time for
-    /// each of their blocks.
+    /// How long the guardian's pause lasts. The ratio of this to `pause_blocks` also converts other
+    /// pauses, and the guardian's term, from blocks to time.
     pause_ms: TimeMs = 259_200_000, 30_000;
-    /// The longest term of a guardian in blocks, and the term of the one in the genesis.
+    /// The most blocks for which a guardian can be appointed. A guardian that the genesis names has
+    /// this term.
     guardian_blocks_max: u64 = 7_776_000_u64, 7_200_u64;
 }
 
@@ -274,7 +297,7 @@ impl Params {
         self.entries().into_iter().find(|(own, _)| *own == name).map(|(_, value)| value)
     }
 
-    /// These parameters with some other values, which are not checked.
+    /// Returns a copy with the given values replaced. It does not run [`Self::check`].
     ///
     /// # Errors
     /// [`ParamsError::Unknown`].
@@ -284,7 +307,7 @@ impl Params {
         Ok(params)
     }
 
-    /// The block time of a pause, or of a guardian's term, of this many blocks.
+    /// Converts the length of a pause, or of a guardian's term, from blocks to time.
     #[must_use]
     pub fn span_of(&self, blocks: u64) -> TimeMs {
         TimeMs(scale_up(blocks, self.pause_ms.0, self.pause_blocks))

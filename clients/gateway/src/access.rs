@@ -10,7 +10,7 @@ use crate::routes::Route;
 #[derive(clap::ValueEnum, Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Role {
-    /// Everything. The other tokens follow from this one, and change with it.
+    /// Everything. The other tokens are derived from this one, and change with it.
     Owner,
     /// Send requests, which the wallet pays for.
     Spend,

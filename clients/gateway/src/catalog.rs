@@ -14,7 +14,7 @@ use palisade_sdk::{Model, Transport};
 use crate::error::{Code, Refusal, Result};
 use crate::lock;
 
-/// The most listed models that stay open, and that are shown, unless `--model` names them.
+/// How many listed models are kept open and shown, besides those that `--model` names.
 const LISTINGS_MAX: usize = 256;
 
 /// An open model.

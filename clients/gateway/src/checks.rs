@@ -1,4 +1,5 @@
-//! What can be known about a request before it is paid for, from the model's manifest alone.
+//! Validates a request against the model's manifest, so that an invalid one is refused before it is
+//! paid for.
 
 use std::collections::BTreeSet;
 use std::sync::Mutex;

@@ -25,7 +25,8 @@ struct PayingAccount {
 struct ChainStatus {
     /// The newest checkpoint that follows from the validators' signatures, as `SIZE:ROOT`.
     checkpoint: String,
-    /// The most hosts that one validator has for running jobs, as a node says.
+    /// The largest capacity of any one validator, in hosts. A node reports it, and it is not
+    /// proven.
     hosts: u16,
 }
 

@@ -26,12 +26,12 @@ pub(crate) struct CohereRerankRequest {
     model: Option<String>,
     query: String,
     documents: Vec<TextOr<CohereDocument>>,
-    /// Shortens the response. The proof has all documents.
+    /// Returns only this many of the most relevant documents. The proof still covers all of them.
     #[schema(value_type = Option<usize>, minimum = 1)]
     top_n: Option<NonZeroUsize>,
     #[serde(default)]
     return_documents: bool,
-    /// Only `["text"]`.
+    /// Only `["text"]` is supported.
     rank_fields: Option<Vec<String>>,
     /// Truncates each document to so many tokens, and further if the model's context requires it.
     #[schema(value_type = Option<usize>, minimum = 1)]
@@ -41,7 +41,7 @@ pub(crate) struct CohereRerankRequest {
     #[serde(default)]
     metadata: Metadata,
     store: Option<bool>,
-    /// Has no effect.
+    /// Accepted for compatibility, and ignored.
     #[serde(rename = "priority")]
     _priority: Option<u32>,
 }
@@ -53,7 +53,7 @@ struct CohereDocument(BTreeMap<String, String>);
 
 #[derive(Serialize, ToSchema)]
 struct CohereRanking {
-    /// The first job.
+    /// The id of the job, or of the first one if there are several.
     id: String,
     results: Vec<CohereResult>,
     meta: CohereMeta,
@@ -61,7 +61,7 @@ struct CohereRanking {
 
 #[derive(Serialize, ToSchema)]
 struct CohereResult {
-    /// Names the proof that has this document.
+    /// The id of the proof that contains this document.
     id: String,
     index: usize,
     /// The sigmoid of the model's logit.
@@ -76,7 +76,7 @@ struct CohereMeta {
     warnings: Vec<String>,
 }
 
-/// Rank documents, for Cohere's first client.
+/// Rank documents with version 1 of Cohere's API.
 #[utoipa::path(post, path = "/v1/rerank", tag = "Cohere", request_body = CohereRerankRequest,
     responses((status = 200, description = "The most relevant first.", body = CohereRanking)))]
 pub(crate) fn rerank_v1(

@@ -105,7 +105,7 @@ pub(crate) struct Refusal {
     pub(crate) id: Option<RequestId>,
     /// The SDK's advice, which only Palisade's own clients get.
     pub(crate) hint: Option<String>,
-    /// Of a request that is proven to have no answer.
+    /// The receipt, if the job is proven to have ended without an answer.
     pub(crate) receipt: Option<Box<Receipt>>,
 }
 
@@ -186,7 +186,7 @@ impl Refusal {
         self.status() == 429 || self.status() >= 500
     }
 
-    /// Whether a job was paid for that gave no answer, and an equal job would end the same way.
+    /// Whether the job was charged although it failed, and a retry would fail in the same way.
     pub(crate) fn is_paid_failure(&self) -> bool {
         self.status() == 422 || (self.status() == 400 && self.receipt.is_some())
     }

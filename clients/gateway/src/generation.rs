@@ -18,7 +18,7 @@ use crate::request::HttpRequest;
 use crate::request_id::RequestId;
 use crate::{Gateway, json};
 
-/// The most tokens of an answer if the caller does not say. That for completions is OpenAI's.
+/// Default limits for the tokens of an answer. Completions have the same default as at OpenAI.
 pub(crate) const CHAT_TOKENS: u32 = 512;
 const COMPLETION_TOKENS: u32 = 16;
 
@@ -41,7 +41,7 @@ pub(crate) struct Names {
     pub(crate) truncation: &'static str,
 }
 
-/// What a call says about its answers.
+/// The generation settings of an API call.
 #[derive(Default)]
 pub(crate) struct Settings {
     pub(crate) max_tokens: Option<u32>,

@@ -1,5 +1,5 @@
-//! The health probes. Orchestrators send no token with them, so anybody can, and they must take nothing
-//! that the owner needs: no thread of their own, and no noticeable part of a node's rate limit.
+//! The health probes. They need no token, because orchestrators send none. Anybody can therefore
+//! flood them, so a probe gets no thread of its own and uses very little of a node's rate limit.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -18,7 +18,7 @@ type Text = (String, Option<String>);
 struct Prediction {
     label: String,
     score: f32,
-    /// Names the proof for this text.
+    /// The id of the proof for this text.
     id: String,
 }
 

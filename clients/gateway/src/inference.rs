@@ -41,7 +41,7 @@ struct InferenceRequest<'a> {
     parameters: InferenceParameters,
     #[serde(default, borrow)]
     inputs: Vec<RequestInput<'a>>,
-    /// All by default.
+    /// The outputs to return. The default is all.
     #[serde(default)]
     outputs: Vec<RequestOutput>,
     /// KServe's client repeats the name in the path.
@@ -54,7 +54,8 @@ struct InferenceRequest<'a> {
 struct InferenceParameters {
     #[serde(default)]
     binary_data_output: bool,
-    /// Replaces the limit that the gateway would find, and is never raised.
+    /// A fixed fuel limit instead of the gateway's estimate. The job is not retried with a higher
+    /// one.
     fuel_limit: Option<u64>,
     #[serde(default)]
     metadata: Metadata,
@@ -80,7 +81,7 @@ struct OutputParameters {
 struct InferenceResponse<'a> {
     model_name: &'a str,
     model_version: &'static str,
-    /// That of the request, or else that of the job.
+    /// The `id` of the request, or the job's id if the request had none.
     id: String,
     parameters: InferenceJob,
     outputs: Vec<ResponseOutput<'a>>,

@@ -16,7 +16,8 @@ const LARGE_LEVEL: usize = 384 << 20;
 /// Handling a body takes several times its size, so bodies stop being read sooner.
 const SMALL_BODY_BYTES_MAX: usize = 256 << 10;
 const LARGE_BODY_LEVEL: usize = 128 << 20;
-/// Handlers that wait keep their threads, and must leave some to small requests.
+/// How many handlers may wait for memory. Each blocks a thread, and small requests need threads
+/// too.
 const WAITING_MAX: usize = 128;
 const WAIT_MAX: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_millis(50);

@@ -163,11 +163,11 @@ impl Metrics {
             )?,
             signed: registry.counter(
                 "palisade_gateway_jobs_signed_total",
-                "Transactions of jobs that were signed.",
+                "Job transactions that the gateway has signed.",
             )?,
             joined: registry.counter(
                 "palisade_gateway_jobs_joined_total",
-                "Jobs that a retry did not pay again.",
+                "Existing jobs that a retry reused instead of paying again.",
             )?,
             gathered: registry.counter(
                 "palisade_gateway_requests_gathered_total",
@@ -179,16 +179,16 @@ impl Metrics {
             )?,
             rent: registry.counter(
                 "palisade_gateway_rent_upal_total",
-                "The most that the signed registrations and renewals of models can cost.",
+                "Upper bound on the rent paid to register models and renew their leases.",
             )?,
             spent: registry.gauge(
                 "palisade_gateway_spent_today_upal",
-                "Spent since midnight UTC, with what open jobs lock.",
+                "Amount spent since midnight UTC, including what unfinished jobs have in escrow.",
             )?,
-            daily_limit: registry.gauge("palisade_gateway_daily_limit_upal", "The daily limit.")?,
+            daily_limit: registry.gauge("palisade_gateway_daily_limit_upal", "The most that the gateway may spend in one day.")?,
             reserved: registry.gauge(
                 "palisade_gateway_memory_reserved_bytes",
-                "What open requests hold of the memory budget.",
+                "Memory reserved by requests in progress.",
             )?,
             job_requests,
             registry,

@@ -38,7 +38,7 @@ pub(crate) enum Mode {
 /// What a gateway serves, and how much it may spend.
 #[derive(clap::Args, Clone, Debug)]
 pub struct Options {
-    /// Address to listen on. Any but loopback needs --tls-cert or --allow-plain.
+    /// Address to listen on. Any address other than loopback needs --tls-cert or --allow-plain.
     #[arg(long, default_value = "127.0.0.1:8650", value_name = "ADDRESS")]
     pub(crate) listen: SocketAddr,
     /// Also serve /metrics here, in plain HTTP and without a token, such as 127.0.0.1:9615.
@@ -50,7 +50,8 @@ pub struct Options {
     /// PEM file with the private key of --tls-cert, mode 0600.
     #[arg(long, requires = "tls_cert", value_name = "FILE")]
     tls_key: Option<PathBuf>,
-    /// Serve plain HTTP beyond loopback, as behind a TLS proxy or in a container's own network.
+    /// Allow plain HTTP on any address, for use behind a TLS proxy or in a container's private
+    /// network.
     #[arg(long, conflicts_with = "tls_cert")]
     allow_plain: bool,
     /// File with the bearer token, mode 0600. By default one is created in the state directory.
@@ -68,17 +69,18 @@ pub struct Options {
     /// Serve every model that is imported or listed, now or later.
     #[arg(long, conflicts_with = "model")]
     all_models: bool,
-    /// The most that one request may lock, including rent, such as 0.5PAL.
+    /// The most that one request may cost, including the rent for its model, such as 0.5PAL.
     #[arg(long, default_value = "25PAL", value_name = "AMOUNT", value_parser = parse_amount)]
     request_limit: u64,
     /// The most to spend from midnight to midnight, UTC. On a local chain, 100PAL by default.
     #[arg(long, value_name = "AMOUNT", value_parser = parse_amount)]
     daily_limit: Option<u64>,
-    /// What each job pays to start before others. `auto` takes a node's suggestion, up to the job's price.
+    /// An extra fee that each job pays to move up the queue. `auto` pays what a node suggests, up
+    /// to the job's price.
     #[arg(long, default_value = "0PAL", value_name = "AMOUNT|auto")]
     priority_fee: PriorityFee,
-    /// How long a failed job's error is replayed for free, and a delivered answer to a client that marks
-    /// its request as a retry.
+    /// For how long a retry gets the earlier result for free. This applies to the error of a failed
+    /// job, and to a delivered answer if the client marks its request as a retry.
     #[arg(long, alias = "repeat-seconds", default_value_t = 120, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(..=DAY_SECONDS))]
     retry_seconds: u64,
     /// Write no inputs, answers or proofs to disk, unless a request has "store": true. Proofs then stay

@@ -82,7 +82,8 @@ pub(crate) enum Retention {
     Memory,
 }
 
-/// What the jobs of a request depend on besides the request. It is the same for all retries.
+/// The random bytes and the time from which a request's jobs are built. Retries reuse them, so that
+/// they build the same jobs.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Salt {
     random: [u8; 32],

@@ -34,7 +34,7 @@ struct ListQuery {
     until: Option<u64>,
     /// The `last_id` of the previous page.
     after: Option<String>,
-    /// From 1 to 1000; 100 by default.
+    /// The most proofs to return, from 1 to 1000. The default is 100.
     limit: Option<usize>,
 }
 
@@ -56,9 +56,9 @@ struct ProofList {
 
 #[derive(Serialize, ToSchema)]
 struct ProofEntry {
-    /// `JOB-INDEX`.
+    /// The id of the proof: the job's id, a hyphen, and the index of the request in the job.
     id: String,
-    /// Unix time in seconds.
+    /// When the proof was stored, as Unix time in seconds.
     created: u64,
     /// The root of the model.
     model: String,

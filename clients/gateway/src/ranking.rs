@@ -1,7 +1,7 @@
 //! [`Ranking`]: documents in the order of their relevance to a query, in any protocol.
 //!
-//! Only a proof with all documents shows that none was ranked higher. So they are one request, unless
-//! no job could run that.
+//! To show that no other document ranked higher, a proof must contain all of them. So the documents
+//! are sent as one request, unless that would exceed the limits of a job.
 
 use std::collections::BTreeSet;
 

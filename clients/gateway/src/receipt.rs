@@ -18,9 +18,9 @@ use crate::request_id::RequestId;
 #[derive(Clone)]
 pub(crate) struct Finished {
     pub(crate) proof: Proof,
-    /// Of the job's transaction.
+    /// The fee of the job's transaction.
     pub(crate) fee: Amount,
-    /// Of the earlier jobs, whose limits were too low.
+    /// The cost of earlier attempts whose limits were too low.
     pub(crate) earlier_cost: Amount,
     pub(crate) rent: Amount,
 }
@@ -29,7 +29,7 @@ pub(crate) struct Finished {
 #[derive(Clone, Debug, Serialize, ToSchema)]
 pub(crate) struct Receipt {
     pub(crate) job: String,
-    /// The block that has decided the job.
+    /// The height of the block in which the job ended.
     pub(crate) height: u64,
     pub(crate) status: JobStatus,
     /// Why the job has failed.
@@ -37,13 +37,14 @@ pub(crate) struct Receipt {
     /// Whether each request has a response, which may be an error.
     pub(crate) has_responses: bool,
     pub(crate) fuel: u64,
-    /// The most that the job costs. It includes the transaction's fee if this gateway has signed that.
+    /// An upper bound on the job's cost. It includes the transaction fee if this gateway signed the
+    /// job.
     pub(crate) cost: u64,
     /// What earlier attempts have cost, whose limits were too low.
     pub(crate) earlier_cost: u64,
-    /// What this request has paid to register the model, by a node's figures.
+    /// The rent that this request paid to register the model, as a node reports it.
     pub(crate) rent: u64,
-    /// The member that has asked, if the account belongs to one.
+    /// The member that submitted the job, if the account belongs to one.
     pub(crate) client_name: Option<String>,
     /// The listing by which the job has named its model.
     pub(crate) listing: Option<String>,

@@ -19,7 +19,8 @@ pub(crate) const ROWS_MAX: usize = 16_384;
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct PredictRows {
-    /// Each is an object with a value for every column, or a list in the order of the model's columns.
+    /// The rows. Each is an object with a value for every column, or a list in the order of the
+    /// model's columns.
     #[schema(value_type = Vec<Value>)]
     instances: Vec<Json>,
     /// Your own label for each row, such as a case number.
@@ -38,7 +39,7 @@ struct RowPredictions<'a> {
 
 #[derive(Serialize, ToSchema)]
 struct RowPrediction<'a> {
-    /// Names the proof of this row.
+    /// The id of the proof for this row.
     id: String,
     /// The most likely class.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -47,12 +48,12 @@ struct RowPrediction<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Object>)]
     scores: Option<IndexMap<&'a str, f32>>,
-    /// Of a model that has no classes.
+    /// The prediction of a model that has no classes, such as a regression.
     #[serde(skip_serializing_if = "Option::is_none")]
     value: Option<f32>,
 }
 
-/// Decide about rows of a table
+/// Predict rows of a table
 ///
 /// Each row has a proof of its own.
 #[utoipa::path(post, path = "/v1/models/{model}:predict", tag = "Inference protocol", request_body = PredictRows,

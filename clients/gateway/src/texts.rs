@@ -14,7 +14,7 @@ use crate::request::HttpRequest;
 /// The most texts of a call, as at OpenAI.
 const TEXTS_MAX: usize = 2048;
 
-/// What a call says about all of its texts.
+/// The settings that apply to all texts of a call.
 pub(crate) struct Texts {
     /// The field that lists them.
     pub(crate) param: &'static str,

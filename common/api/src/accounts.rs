@@ -41,7 +41,7 @@ pub struct AccountTransactionList {
     pub address: Address,
     /// Newest first.
     pub txs: Vec<AccountTransaction>,
-    /// The value of `after` for the next page.
+    /// Pass this as `after` to get the next page. Null on the last page.
     #[serde(with = "wire")]
     #[schema(required, value_type = Option<wire::Hash>)]
     pub after: Option<TxId>,
@@ -76,7 +76,7 @@ pub struct AccountTransaction {
     #[serde(with = "wire")]
     #[schema(required, value_type = Option<wire::Amount>)]
     pub amount: Option<Amount>,
-    /// Error code if it had no effect but its fee.
+    /// The error code, if the transaction failed. It then paid its fee and had no other effect.
     #[serde(deserialize_with = "Option::deserialize")]
     #[schema(required, value_type = Option<String>)]
     pub error: Option<ErrorCode>,

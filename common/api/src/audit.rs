@@ -12,7 +12,8 @@ schema_tag!(AuditAnchorsSchema = "palisade.audit-anchors/1");
 schema_tag!(AuditRecordsSchema = "palisade.audit-records/1");
 schema_tag!(AuditProofSchema = "palisade.audit-proof/1");
 
-/// The durable records of a node's audit log, which are its next anchor.
+/// The size and Merkle root of a node's audit log on disk. Its validator publishes these on the
+/// chain as the next anchor.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AuditCheckpoint {
     #[schema(inline)]
@@ -22,7 +23,8 @@ pub struct AuditCheckpoint {
     #[serde(with = "wire")]
     #[schema(value_type = wire::Hash)]
     pub root: Digest,
-    /// The gaps of the log on the chain, plus one if the node has found a gap that is not there yet.
+    /// How often the log has lost records that were anchored on the chain, including a loss that
+    /// the node has not reported yet.
     pub gaps: u32,
 }
 
@@ -90,7 +92,7 @@ pub struct AuditRecord {
     #[serde(with = "wire")]
     #[schema(value_type = wire::Hash)]
     pub body_hash: Digest,
-    /// `hash` of the record before; of the first one the chain id.
+    /// The `hash` of the previous record. For the first record it is the chain id.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Hash)]
     pub prev_hash: Digest,
@@ -107,7 +109,7 @@ pub struct AuditRecords {
     pub schema: AuditRecordsSchema,
     /// Oldest first.
     pub records: Vec<AuditRecord>,
-    /// The value of `after` for the next page.
+    /// Pass this as `after` to get the next page.
     #[serde(deserialize_with = "Option::deserialize")]
     #[schema(required)]
     pub after: Option<u64>,

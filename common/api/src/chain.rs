@@ -41,7 +41,7 @@ pub struct Chain {
     pub total: Amount,
 }
 
-/// All money, by where it is. What is burned is lost for ever.
+/// The money supply, divided by where it is held. Burned money can never be spent again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Compartments {
     #[serde(with = "wire")]

@@ -21,11 +21,11 @@ pub struct Delegation {
     #[serde(with = "wire")]
     #[schema(value_type = String)]
     pub shares: Shares,
-    /// What these are worth, before held slashes.
+    /// The value of these shares, before any pending slash is deducted.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
     pub stake: Amount,
-    /// What it can claim.
+    /// The rewards that the account can claim now.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
     pub rewards: Amount,
@@ -40,7 +40,7 @@ pub struct DelegationList {
     #[schema(inline)]
     pub schema: DelegationListSchema,
     pub delegations: Vec<Delegation>,
-    /// The value of `after` for the next page.
+    /// Pass this as `after` to get the next page.
     #[serde(with = "wire")]
     #[schema(required, value_type = Option<wire::Address>)]
     pub after: Option<Address>,

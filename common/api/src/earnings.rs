@@ -18,7 +18,8 @@ pub struct EarningList {
     pub schema: EarningListSchema,
     /// Oldest first.
     pub earnings: Vec<Earning>,
-    /// Null on the last page. For the next one, pass it with the `day_ms` of the last row as `from_ms`.
+    /// To get the next page, pass this as `after`, and the last row's `day_ms` as `from_ms`. Null
+    /// on the last page.
     #[serde(with = "wire")]
     #[schema(required, value_type = Option<wire::Hash>)]
     pub after: Option<Digest>,

@@ -132,7 +132,7 @@ const TX_REFUSED: &[ErrorCode] = &[
 ];
 
 endpoints! {
-    /// State of this node, and what keeps it from earning.
+    /// Status and health checks of this node.
     GetStatus = GET "/v1/status" -> Status in Node;
 
     /// Newest block and distribution of the money supply.
@@ -157,7 +157,7 @@ endpoints! {
         .parameter(error_code())
         .errors(&[CodeUnknown]);
 
-    /// Whatever a text names.
+    /// Search by id, address, height or name.
     ///
     /// Finds blocks by height, accounts by address, validators by their whole id, their peer id or
     /// a part of their moniker, and everything else with an id by at least its first 8 digits.
@@ -195,8 +195,8 @@ endpoints! {
 
     /// A header with its commit certificate and the validator set of the next height.
     ///
-    /// With these a client follows the changes of the validator set: more than two thirds of the
-    /// set that it trusts prove a header, and the header names the next set.
+    /// A light client uses these to follow changes of the validator set. It accepts a header that
+    /// more than two thirds of its trusted set have signed, and that header names the next set.
     GetLightBlock = GET "/v1/light-blocks/{height}" -> LightBlockResponse in Chain
         .see("transactions.md#light-blocks", "How to verify a light block")
         .parameter(height_or_latest())
@@ -204,8 +204,8 @@ endpoints! {
 
     /// A checkpoint of the history.
     ///
-    /// The newest one covers every statement that this node has returned. A false checkpoint proves
-    /// anything, so take it only from a node that you trust, over HTTPS.
+    /// The newest one covers every statement that this node has returned. A false checkpoint can
+    /// make a forged proof look valid, so take it only from a node that you trust, over HTTPS.
     GetCheckpoint = GET "/v1/history/checkpoint" in History
         .see("proof-format.md", "Checkpoints and proofs")
         .parameter(number("size", "Number of blocks that it covers; all by default."))
@@ -215,8 +215,8 @@ endpoints! {
 
     /// The inclusion path of a block in the history.
     ///
-    /// It links a proof to another checkpoint than the one that the proof names. A node that is just
-    /// behind that checkpoint waits a few seconds for it.
+    /// Use it to verify a proof against a checkpoint other than the one that the proof names. If
+    /// the node is slightly behind that checkpoint, it waits a few seconds before it responds.
     GetHistoryPath = GET "/v1/history/path" -> HistoryPathResponse in History
         .see("proof-format.md", "Checkpoints and proofs")
         .parameter(required(number("index", "Index of the block's leaf, from 0.")))
@@ -225,7 +225,8 @@ endpoints! {
 
     /// The last block of a checkpoint.
     ///
-    /// From it a client that trusts the checkpoint learns the validator set, by hashes alone.
+    /// A client that trusts the checkpoint can learn the validator set from this block, without
+    /// verifying any signature.
     GetCheckpointBlock = GET "/v1/history/block" -> CheckpointBlockResponse in History
         .see("transactions.md#light-blocks", "How to start from a checkpoint")
         .parameter(required(number("size", "Size of the checkpoint.")))
@@ -323,9 +324,10 @@ endpoints! {
 
     /// Transactions of an account, newest first.
     ///
-    /// Included transactions that its wallet has signed, or that changed its balance other than by
-    /// a fee. Those whose blocks the node has deleted are missing. While others cannot be listed,
-    /// the request fails. A page can be shorter than the limit. The last one has `after` null.
+    /// Lists the committed transactions that the account signed, or that changed its balance other
+    /// than by a fee. Transactions in pruned blocks are left out. If the node cannot list all the
+    /// others, the request fails. A page can be shorter than the limit, so continue until `after`
+    /// is null.
     ListAccountTransactions = GET "/v1/accounts/{address}/txs"
         -> AccountTransactionList in Transactions
         .parameter(in_path::<wire::Address>("address"))
@@ -345,9 +347,9 @@ endpoints! {
 
     /// Submit a signed transaction.
     ///
-    /// Sending the same bytes again changes nothing, so do that if there was no response. The model
-    /// and the input of a job must be uploaded before. Transactions of validators have further
-    /// error codes, which begin with staking, gov, report or evidence.
+    /// If you get no response, send the same bytes again: a transaction is never executed twice.
+    /// Before you submit a job, upload its model and its input. Transactions of validators have
+    /// further error codes, which begin with staking, gov, report or evidence.
     SubmitTransaction = POST "/v1/tx" -> TransactionId in Transactions
         .see("transactions.md", "Encoding of transactions")
         .bytes_body("A signed transaction, at most 32 KiB.")
@@ -375,7 +377,7 @@ endpoints! {
 
     /// Jobs, newest first.
     ///
-    /// A page can be shorter than the limit. The last one has `after` null.
+    /// A page can be shorter than the limit, so continue until `after` is null.
     ListJobs = GET "/v1/jobs" -> JobList in Jobs
         .parameter(limit())
         .parameter(after("Only jobs before this one"))
@@ -384,9 +386,9 @@ endpoints! {
 
     /// Submit a job together with its small input.
     ///
-    /// Manifest and input may have 64 KiB together. The model must be uploaded before. The node
-    /// keeps the input and sends it to the validators. Sending the same request again is harmless,
-    /// and restores an input that the node has lost by a crash within two seconds.
+    /// The manifest and the input may have up to 64 KiB together. Upload the model first. The node
+    /// stores the input and sends it to the validators. Retrying is safe, and restores the input if
+    /// the node crashed in the two seconds before it was saved.
     SubmitJob = POST "/v1/jobs" -> TransactionId in Jobs
         .see("transactions.md", "Encoding of transactions and manifests")
         .json_body::<JobSubmission>()
@@ -399,14 +401,15 @@ endpoints! {
 
     /// Price of a job with given limits.
     ///
-    /// Nothing is run.
+    /// The price is computed from the limits. The model is not run.
     EstimateJobPrice = POST "/v1/jobs/estimate" -> JobPrice in Jobs
         .json_body::<PriceRequest>()
         .errors(&[ApiBadRequest]);
 
-    /// A job with its seats and payments.
+    /// A job with its validators and payments.
     ///
-    /// 404 until a block includes the job, and again when the node has deleted its blocks.
+    /// Returns 404 until a block includes the job, and again after the node has pruned the job's
+    /// blocks.
     GetJob = GET "/v1/jobs/{id}" -> Job in Jobs
         .parameter(id_prefix())
         .errors(&[JobUnknown, BlockPruned, IdAmbiguous, Internal, CheckSync]);
@@ -418,8 +421,8 @@ endpoints! {
 
     /// The statement of a job that is final, or has ended without a result.
     ///
-    /// Statement and path are the core of the job's proof. The header of the following block
-    /// certifies them, for which the request waits a few seconds.
+    /// The statement and its path are the core of the job's proof. They are certified by the header
+    /// of the next block, so the request may wait a few seconds for that block.
     GetStatement = GET "/v1/jobs/{id}/statement" -> CertifiedStatement in Jobs
         .see("transactions.md#statements", "How to verify a statement")
         .parameter(id_prefix())
@@ -428,8 +431,9 @@ endpoints! {
 
     /// The output of a job.
     ///
-    /// Only for the job's client, through any node: the node passes the grant on to the validators
-    /// that have attested the result. Compare the output with the result root of the statement.
+    /// Only the job's client can download the output. It may ask any node, which forwards the
+    /// client's signed grant to the validators that ran the job. Verify the output against the
+    /// result root in the job's statement.
     GetOutput = GET "/v1/jobs/{id}/output" in Jobs
         .see("transactions.md#result", "Encoding of outputs")
         .parameter(in_path::<wire::Hash>("id"))
@@ -467,10 +471,11 @@ endpoints! {
 
     /// Upload a manifest, and assemble its file from the uploaded chunks.
     ///
-    /// Send the manifest, upload the chunks that are missing, and repeat until none is missing.
-    /// A chunk that occurs several times is listed, and has to be uploaded, as often. Chunks are kept
-    /// for an hour, also across a restart of the node. While the node verifies a large file, the
-    /// answer is `blob.assembling`. For a model above 8 MiB, register it first and add `lease`.
+    /// Send the manifest, upload the chunks that are missing, and repeat until none is missing. A
+    /// chunk that occurs several times in the file must be uploaded once for each occurrence.
+    /// Chunks are kept for an hour, also across a restart of the node. While the node verifies a
+    /// large file, the answer is `blob.assembling`. For a model above 8 MiB, register it first and
+    /// add `lease`.
     PutManifest = POST "/v1/blobs/manifests" -> ManifestResult in Files
         .see("transactions.md#manifests", "Encoding of manifests")
         .must_be_signed()
@@ -495,7 +500,7 @@ endpoints! {
 
     /// The lease and the holders of a model.
     ///
-    /// Every root has this document. The node does not have to store the model.
+    /// This succeeds for any root, even if the model has no lease or this node does not store it.
     GetLease = GET "/v1/models/{root}/lease" -> Lease in Files
         .parameter(in_path::<wire::Hash>("root"))
         .errors(&[ModelUnknown]);
@@ -524,7 +529,7 @@ endpoints! {
     ListSlashes = GET "/v1/slashes" -> SlashList in Validators
         .errors(&[Internal]);
 
-    /// Peers and validators in reach of this node.
+    /// Peers and validators that this node is connected to.
     GetNetwork = GET "/v1/network" -> Network in Node;
 
     /// Isolation of jobs on this node, and how runs ended.

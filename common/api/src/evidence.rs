@@ -23,7 +23,7 @@ pub struct Evidence {
     #[serde(with = "wire")]
     #[schema(value_type = u64)]
     pub height: Height,
-    /// Their round; null after the first 64 rounds.
+    /// The consensus round of the messages. Null if it was not among the first 64 rounds.
     #[serde(with = "wire")]
     #[schema(required, value_type = Option<u32>)]
     pub round: Option<Round>,
@@ -91,7 +91,7 @@ pub struct EvidenceMessages {
     #[serde(with = "wire")]
     #[schema(value_type = wire::Hex)]
     pub first: Vec<u8>,
-    /// The other one, signed with the same key.
+    /// The conflicting message, signed with the same key.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Hex)]
     pub second: Vec<u8>,

@@ -14,7 +14,8 @@ use crate::duration::format_duration;
 use crate::wire::{self, schema_tag};
 use crate::{named, printable};
 
-/// The end of a term: the first block that has reached both this height and this time.
+/// The end of a period. It ends with the first block that has reached both this height and this
+/// time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Deadline {
     #[serde(with = "wire")]
@@ -86,7 +87,8 @@ impl fmt::Display for Upgrade {
     }
 }
 
-/// Accounts of which `threshold` can together pause new jobs, once.
+/// A group of accounts that can pause new jobs once, in an emergency. At least `threshold` of them
+/// must ask for it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Guardian {
     #[serde(with = "wire")]
@@ -128,7 +130,8 @@ pub enum Action {
     /// Zero blocks end a pause.
     #[schema(title = "SetPause")]
     SetPause { blocks: u64 },
-    /// If a member has this name and another account, that one loses its wallets and its validator.
+    /// Admits a member. If the name already belongs to another account, that account loses its
+    /// wallets and its validator.
     #[schema(title = "Admit")]
     Admit {
         #[serde(with = "wire")]
@@ -251,7 +254,7 @@ pub struct Proposal {
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
     pub no: Amount,
-    /// The least `yes` that passes it.
+    /// The voting power that must vote yes for the proposal to pass.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
     pub needed: Amount,
@@ -313,7 +316,7 @@ pub struct ProposalList {
 
 schema_tag!(ProposalDetailsSchema = "palisade.proposal/1");
 
-/// A proposal, with all that can vote on it.
+/// A proposal, with the validators that can vote on it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ProposalDetails {
     #[schema(inline)]
@@ -333,7 +336,7 @@ pub struct Voter {
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
     pub power: Amount,
-    /// Null until it has voted.
+    /// Whether the validator voted yes. Null until it has voted.
     #[serde(deserialize_with = "Option::deserialize")]
     #[schema(required)]
     pub yes: Option<bool>,

@@ -24,7 +24,7 @@ pub struct CertifiedStatement {
     #[serde(with = "wire")]
     #[schema(value_type = wire::Hex)]
     pub statement: Statement,
-    /// Leads from the statement to the `history` of the light block's header.
+    /// The Merkle path from the statement to the `history` in the light block's header.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Hex)]
     pub path: StatementPath,
@@ -32,7 +32,8 @@ pub struct CertifiedStatement {
     #[serde(with = "wire")]
     #[schema(value_type = wire::Hex)]
     pub light_block: LightBlock,
-    /// Not covered by the proof. Null once the job's record has left the chain's state.
+    /// Where the job's time went. This is not covered by the proof, and is null once the job has
+    /// been removed from the chain's state.
     #[serde(deserialize_with = "Option::deserialize")]
     #[schema(required)]
     pub phases: Option<Phases>,
@@ -65,7 +66,7 @@ pub struct HistoryPathResponse {
     #[serde(with = "wire")]
     #[schema(value_type = wire::Hash)]
     pub leaf: Digest,
-    /// From the leaf upwards.
+    /// The sibling hashes on the path, from the leaf upwards.
     #[serde(with = "wire")]
     #[schema(value_type = Vec<wire::Hash>)]
     pub siblings: Vec<Digest>,
@@ -102,11 +103,11 @@ schema_tag!(StateProofSchema = "palisade.state-proof/1");
 pub struct StateProof {
     #[schema(inline)]
     pub schema: StateProofSchema,
-    /// Null if the state has no such record, which the path then proves.
+    /// The encoded record. Null if it does not exist, in which case the path proves its absence.
     #[serde(with = "wire")]
     #[schema(required, value_type = Option<wire::Hex>)]
     pub record: Option<Vec<u8>>,
-    /// Leads from the record to the `state_root` of the light block's header.
+    /// The Merkle path from the record to the `state_root` in the light block's header.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Hex)]
     pub path: Vec<u8>,

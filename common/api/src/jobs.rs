@@ -23,7 +23,10 @@ schema_tag!(JobEventsSchema = "palisade.job-events/1");
 schema_tag!(JobPriceSchema = "palisade.job-price/1");
 
 names! {
-    /// `missed`: silent for too long, or its seal was false. `dropped`: its holder attested a wrong result of another job. `overdue`: late when the job became final, and silent since. `released`: no longer needed.
+    /// How far a validator is with its run of a job. `missed`: it did not answer in time, or could
+    /// not show that it ran the model. `dropped`: it was removed for a wrong result in another job.
+    /// `overdue`: it was late when the job became final, and has not reported since. `released`:
+    /// its answer is no longer needed.
     pub enum SeatState {
         Open = "open",
         Attested = "attested",
@@ -35,7 +38,7 @@ names! {
     }
 }
 
-/// The result of a run. Two answers agree only if all members are equal.
+/// The result of a run. Two answers agree only if all their fields are equal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Answer {
     #[serde(with = "wire")]
@@ -51,7 +54,7 @@ pub struct Answer {
     #[serde(with = "wire")]
     #[schema(value_type = u64)]
     pub fuel: Fuel,
-    /// Hash of the trace, with which a seat shows that it has run the model.
+    /// Hash of the run's trace, with which a validator shows that it ran the model itself.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Hash)]
     pub trace_hash: Digest,
@@ -100,11 +103,11 @@ pub struct Job {
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
     pub attested_stake: Amount,
-    /// Stake of the validator set at the start of the job; 0 before.
+    /// Total stake of the validator set when the job started, or 0 if it has not started.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
     pub total_stake: Amount,
-    /// 2 is ONNX.
+    /// The id of the engine that runs the model. 2 is ONNX.
     pub engine: u16,
     #[serde(with = "wire")]
     #[schema(value_type = wire::Hash)]
@@ -119,11 +122,13 @@ pub struct Job {
     #[serde(with = "wire")]
     #[schema(value_type = named::Lane)]
     pub lane: Lane,
-    /// The fuel that each seat is paid for loading the model; 0 if another job has paid for that recently.
+    /// The model-loading fee that each validator is paid, in fuel. It is 0 if a recent job has
+    /// already paid for loading the model.
     #[serde(with = "wire")]
     #[schema(value_type = u64)]
     pub load_fuel: Fuel,
-    /// The part of `locked` that buys its place in the queue. It is refunded only if the job is displaced.
+    /// The part of `locked` that pays for an earlier place in the queue. It is refunded only if
+    /// another job pushes this one out of a full queue.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
     pub priority_fee: Amount,
@@ -132,11 +137,11 @@ pub struct Job {
     #[serde(with = "wire")]
     #[schema(required, value_type = Option<wire::Amount>)]
     pub cost: Option<Amount>,
-    /// The job's `max price`, locked at its submission.
+    /// The job's maximum price, which was locked in escrow when it was submitted.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
     pub locked: Amount,
-    /// Paid to seats out of what was locked.
+    /// The part of `locked` that was paid to validators.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
     pub paid: Amount,
@@ -153,11 +158,12 @@ pub struct Job {
     #[serde(with = "wire")]
     #[schema(value_type = u64)]
     pub inclusion_height: Height,
-    /// The time of that block, in milliseconds since 1970.
+    /// The time of the block that included the job, in milliseconds since 1970.
     #[serde(with = "wire")]
     #[schema(value_type = u64)]
     pub inclusion_time_ms: TimeMs,
-    /// The last height at which the job may start, or become the next to start in its lane.
+    /// The job expires if it is still queued after this height, unless validators are already being
+    /// kept free for it.
     #[serde(with = "wire")]
     #[schema(value_type = u64)]
     pub expiry: Height,
@@ -169,11 +175,11 @@ pub struct Job {
     #[serde(deserialize_with = "Option::deserialize")]
     #[schema(required)]
     pub phases: Option<Phases>,
-    /// In the order of their calls.
+    /// The validators that were assigned to the job, in the order of assignment.
     pub seats: Vec<Seat>,
 }
 
-/// The task of one validator to run a job.
+/// One validator's assignment to run a job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Seat {
     #[serde(with = "wire")]
@@ -186,13 +192,13 @@ pub struct Seat {
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
     pub stake: Amount,
-    /// Whether it was called at the start of the job. The client pays only for these seats; later
-    /// ones share what these do not earn.
+    /// Whether the validator was assigned when the job started. The client pays only for that many
+    /// validators. Replacements share what the original ones did not earn.
     pub first_call: bool,
     #[serde(with = "wire")]
     #[schema(value_type = u64)]
     pub called_height: Height,
-    /// The last height for its attestation.
+    /// The last height at which the validator can attest its answer.
     #[serde(with = "wire")]
     #[schema(value_type = u64)]
     pub deadline: Height,
@@ -200,7 +206,7 @@ pub struct Seat {
     #[serde(with = "wire")]
     #[schema(required, value_type = Option<u64>)]
     pub attested_height: Option<Height>,
-    /// What it has attested.
+    /// The answer that the validator has attested, if any.
     #[serde(deserialize_with = "Option::deserialize")]
     #[schema(required)]
     pub answer: Option<Answer>,
@@ -222,7 +228,7 @@ pub struct JobList {
     pub schema: JobListSchema,
     /// Newest first.
     pub jobs: Vec<Job>,
-    /// The value of `after` for the next page.
+    /// Pass this as `after` to get the next page. Null on the last page.
     #[serde(with = "wire")]
     #[schema(required, value_type = Option<wire::Hash>)]
     pub after: Option<JobId>,
@@ -242,7 +248,8 @@ pub struct JobEvents {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PriceRequest {
-    /// At most the parameter `job_fuel_max`. It is rounded up to a multiple of 100000.
+    /// The job's fuel limit, at most the parameter `job_fuel_max`. It is rounded up to a multiple
+    /// of 100000.
     #[serde(with = "wire")]
     #[schema(value_type = u64, minimum = 1)]
     pub fuel_limit: Fuel,
@@ -271,25 +278,25 @@ pub struct JobPrice {
     #[serde(with = "wire")]
     #[schema(value_type = u64)]
     pub fuel_limit: Fuel,
-    /// The most that one seat of such a job can cost.
+    /// The most that such a job can pay to one validator.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
     pub seat_price: Amount,
-    /// The least `max price` that such a job needs with the current validators, without a priority fee. What
-    /// the job does not use is refunded.
+    /// The lowest maximum price with which the chain accepts such a job now, without a priority
+    /// fee. What the job does not use is refunded.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
     pub max_price: Amount,
-    /// Blocks from the call of a seat to its deadline, if its validator has no other work.
+    /// How many blocks a validator gets to run the job, if it has no other work.
     pub deadline_blocks: u64,
     /// About how many blocks such a job may have to wait behind others. Add it to the expiry.
     pub queue_blocks: u64,
     #[serde(with = "wire")]
     #[schema(value_type = named::Lane)]
     pub lane: Lane,
-    /// Number of jobs that wait in that lane, at most the parameter `queue_jobs_max`.
+    /// Number of jobs that wait in the job's lane, at most the parameter `queue_jobs_max`.
     pub queued_jobs: u64,
-    /// The priority fee with which such a job outbids all that wait; 0 if no job waits.
+    /// The priority fee needed to outbid all waiting jobs, or 0 if none is waiting.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
     pub priority_fee: Amount,

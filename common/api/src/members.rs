@@ -14,7 +14,7 @@ use crate::wire::{self, schema_tag};
 schema_tag!(MemberListSchema = "palisade.members/1");
 schema_tag!(ListingListSchema = "palisade.listings/1");
 
-/// All members, and what only they may do.
+/// The members of the chain, and whether its use is restricted to them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MemberList {
     #[schema(inline)]
@@ -32,13 +32,14 @@ pub struct Member {
     #[serde(with = "wire")]
     #[schema(value_type = wire::MemberName)]
     pub name: MemberName,
-    /// It operates the member's validator, adds wallets and lists models.
+    /// The member's main account, which operates its validator, adds wallets and lists models.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Address)]
     pub account: Address,
-    /// Only a chain whose access is `members` asks for this right.
+    /// Whether the member may run a validator. This matters only if the chain's access is
+    /// `members`.
     pub may_validate: bool,
-    /// When that right ends, unless the member's validator becomes active first.
+    /// When the right to validate expires, unless the member's validator becomes active first.
     #[serde(deserialize_with = "Option::deserialize")]
     #[schema(required)]
     pub right_ends: Option<Deadline>,
@@ -49,7 +50,7 @@ pub struct Member {
     #[serde(with = "wire")]
     #[schema(value_type = Vec<wire::Address>)]
     pub wallets: Vec<Address>,
-    /// Accounts that become wallets once they accept.
+    /// Accounts that the member has invited to be its wallets, and that have not accepted yet.
     #[serde(with = "wire")]
     #[schema(value_type = Vec<wire::Address>)]
     pub offered_wallets: Vec<Address>,
@@ -95,7 +96,7 @@ pub struct ListingList {
     pub schema: ListingListSchema,
     /// In the order of their names.
     pub listings: Vec<Listing>,
-    /// The value of `from` for the next page.
+    /// Pass this as `from` to get the next page.
     #[serde(with = "wire")]
     #[schema(required, value_type = Option<wire::ListingName>)]
     pub next: Option<ListingName>,
@@ -115,7 +116,7 @@ pub struct Listing {
     #[serde(with = "wire")]
     #[schema(value_type = u64)]
     pub time_ms: TimeMs,
-    /// Whether no job can name it, because its member was expelled, or has got a new account by a vote and
-    /// has not listed it again.
+    /// Whether jobs are barred from using this name. That happens if its member was expelled, or
+    /// was given a new account by a vote and has not listed the model again.
     pub suspended: bool,
 }

@@ -29,7 +29,7 @@ pub struct Model {
     pub root: Digest,
     pub name: String,
     pub kind: ModelKind,
-    /// As its uploader gave it, if possible an SPDX expression.
+    /// The licence that the uploader has declared, if possible as an SPDX expression.
     pub licence: String,
     /// Length of the file in bytes.
     pub size: u64,
@@ -62,7 +62,7 @@ pub struct ModelList {
     pub schema: ModelListSchema,
     /// In the order of their roots.
     pub models: Vec<Model>,
-    /// The value of `after` for the next page.
+    /// Pass this as `after` to get the next page.
     #[serde(with = "wire")]
     #[schema(required, value_type = Option<wire::Hash>)]
     pub after: Option<Digest>,
@@ -75,12 +75,12 @@ pub struct ModelDetails {
     pub schema: ModelDetailsSchema,
     #[serde(flatten)]
     pub model: Model,
-    /// The manifest, from which all other members follow.
+    /// The encoded manifest, from which all other fields are derived.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Hex)]
     pub manifest: Vec<u8>,
     pub inputs: Vec<ModelInput>,
-    /// As the file declares them, which is not verified.
+    /// The outputs that the model's file declares. The node does not verify them.
     pub outputs: Vec<ModelOutput>,
 }
 
@@ -113,7 +113,7 @@ pub struct ModelInput {
     #[serde(with = "wire")]
     #[schema(value_type = named::ElementType)]
     pub dtype: Dtype,
-    /// A length, `0..N` for any length up to N, or `...` for any further axes.
+    /// The size of each axis: a number, `0..N` for any size up to N, or `...` for any further axes.
     #[serde(with = "wire")]
     #[schema(value_type = Vec<String>)]
     pub dims: Vec<DimSpec>,

@@ -39,11 +39,11 @@ macro_rules! by_name {
 by_name! {
     /// Who may validate, submit jobs and get the weights of models.
     Access = palisade_protocol::params::Access;
-    /// How the run ended, on all hosts alike.
+    /// How a run ended. Every honest validator gets the same outcome.
     Outcome = palisade_protocol::job::Outcome;
-    /// Why a host declined its seat.
+    /// Why a validator declined to run a job.
     DeclineReason = palisade_protocol::job::DeclineReason;
-    /// Short and long jobs each have their own queue, capacity and memory for models.
+    /// The size class of a job. Each lane has its own queue, capacity and memory for models.
     Lane = palisade_protocol::params::Lane;
     /// Type of the elements of a tensor.
     ElementType = palisade_protocol::tensor::Dtype;
@@ -53,6 +53,7 @@ by_name! {
     ProposalState = palisade_protocol::governance::ProposalState;
     /// Why the action of a proposal was no longer valid when it was due.
     ActionFailure = palisade_protocol::governance::ActionFailure;
-    /// After `downtime` the node releases its validator; after `wrong_result` the operator does.
+    /// Why a validator is jailed. After `downtime`, its node unjails it automatically. After
+    /// `wrong_result`, the operator has to.
     JailReason = palisade_protocol::events::JailReason;
 }

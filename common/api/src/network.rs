@@ -30,14 +30,14 @@ names! {
 }
 
 names! {
-    /// What a peer may send on gossip: everything or nothing.
+    /// Whether the node accepts gossip from a peer, or has muted it.
     pub enum PeerState {
         Open = "open",
         Muted = "muted",
     }
 }
 
-/// Peers and validators in reach of a node.
+/// The peers and validators that a node is connected to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Network {
     #[schema(inline)]
@@ -52,7 +52,7 @@ pub struct Network {
     #[serde(with = "wire")]
     #[schema(value_type = u64)]
     pub height: Height,
-    /// Height of the chain, as far as the peers are credible.
+    /// The height of the chain, estimated from what credible peers report.
     #[serde(with = "wire")]
     #[schema(value_type = u64)]
     pub highest: Height,
@@ -106,7 +106,7 @@ pub struct Peer {
     pub validator: Option<ValidatorId>,
     pub role: Role,
     pub direction: Direction,
-    /// 0, or less after offences.
+    /// The peer's reputation. It starts at 0, and falls when the peer misbehaves.
     pub score: f64,
     pub state: PeerState,
     /// Height that the peer reported last, which can be old.
@@ -116,7 +116,7 @@ pub struct Peer {
     /// Number of its messages above a rate limit.
     pub rate_limited: u64,
     pub agent: String,
-    /// Null for callers without the role of an auditor.
+    /// The peer's network address. Null unless the caller is an auditor.
     #[serde(deserialize_with = "Option::deserialize")]
     #[schema(required)]
     pub address: Option<String>,
@@ -131,7 +131,7 @@ pub struct Ban {
     #[serde(with = "wire")]
     #[schema(value_type = u64)]
     pub until: TimeMs,
-    /// Number of bans that still count.
+    /// How many recent bans count against the peer. Each makes the next one longer.
     pub level: u32,
 }
 

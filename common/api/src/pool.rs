@@ -23,16 +23,16 @@ pub struct WorkerPool {
     pub workers: Vec<Worker>,
     /// The workers that the node has refused in the last minute.
     pub refused: Vec<RefusedWorker>,
-    /// The capacity that the node declares to the chain.
+    /// The capacity that the node declares to the chain, in hosts of two worker slots each.
     pub hosts: u16,
     /// The last seats of the whole pool, including those that no worker has claimed.
     pub recent_seats: RecentSeats,
     /// Seats that no worker has claimed yet.
     pub seats_waiting: u64,
-    /// For how long the oldest of them has waited.
+    /// How long the oldest unclaimed seat has waited, in milliseconds.
     pub longest_wait_ms: u64,
     pub seats_running: u64,
-    /// Claims of a seat after its first, since the node started.
+    /// How often a seat had to be given to a worker again, since the node started.
     pub redeliveries: u64,
 }
 
@@ -42,7 +42,7 @@ pub struct Worker {
     pub name: String,
     /// The random id of the process.
     pub instance: String,
-    /// Zero while it finishes its runs before it exits.
+    /// How many jobs the worker can run at once. It is 0 while the worker shuts down.
     pub slots: u16,
     pub seats_running: u64,
     /// Number of models on its disk.

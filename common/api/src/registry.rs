@@ -11,7 +11,8 @@ schema_tag!(LeaseSchema = "palisade.lease/1");
 schema_tag!(LeaseListSchema = "palisade.leases/1");
 
 names! {
-    /// Jobs can name only a `ready` model, whose holders have more than half of the voting power. Until then a model with a lease is `pending`.
+    /// Whether jobs can use a model. A registered model is `pending` until validators with more
+    /// than half of the voting power store it, and is then `ready`.
     pub enum LeaseState {
         Unregistered = "unregistered",
         Pending = "pending",
@@ -58,10 +59,10 @@ pub struct Lease {
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
     pub total_power: Amount,
-    /// Bytes of all leases, this one included. The rent depends on them.
+    /// Total size of all registered models, including this one. The rent rises with it.
     pub registry_bytes: u64,
-    /// Length of the longest model that can become ready: validators with more than half of the voting
-    /// power have the memory for it.
+    /// Size of the largest model that can become ready, because validators with more than half of
+    /// the voting power have enough memory for it.
     pub loadable_bytes_max: u64,
 }
 
@@ -82,12 +83,12 @@ pub struct Holder {
 pub struct LeaseList {
     #[schema(inline)]
     pub schema: LeaseListSchema,
-    /// Bytes of all leases. Each counts at least 16 MiB.
+    /// Total size of all registered models. Each counts as at least 16 MiB.
     pub registry_bytes: u64,
     pub registry_bytes_max: u64,
     /// In the order of their roots.
     pub leases: Vec<Lease>,
-    /// The value of `after` for the next page.
+    /// Pass this as `after` to get the next page.
     #[serde(with = "wire")]
     #[schema(required, value_type = Option<wire::Hash>)]
     pub after: Option<Digest>,

@@ -37,13 +37,13 @@ pub struct Sandbox {
     pub unfit_because: Option<String>,
     /// Missing layers that the operator accepts.
     pub waived: Vec<SandboxLayer>,
-    /// Whether the operator drains the node.
+    /// Whether the node is draining, so that it takes no new jobs.
     pub quiet: bool,
     /// Jobs that the node can run at a time.
     pub slots: usize,
     pub running: u64,
     /// Runs since the node started, by outcome.
     pub ended: BTreeMap<String, u64>,
-    /// Those that the sandbox ended, by limit.
+    /// Runs that the sandbox has killed, by the limit that they exceeded.
     pub kills: BTreeMap<String, u64>,
 }

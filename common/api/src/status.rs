@@ -62,7 +62,7 @@ pub struct Status {
     pub can_earn: bool,
     /// Whether all checks for voting pass.
     pub votes: bool,
-    /// Whether all checks for seats in jobs pass.
+    /// Whether all checks for running jobs pass.
     pub seats: bool,
     /// Error code of the first check that fails; null if the node is healthy.
     #[serde(deserialize_with = "Option::deserialize")]
@@ -93,7 +93,8 @@ pub struct Status {
     pub governance: GovernanceStatus,
 }
 
-/// What governance asks of a node's operator. None of it keeps the node from earning now.
+/// Upgrades, pauses and proposals that the operator should know about. They do not affect the
+/// node's health.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct GovernanceStatus {
     /// The chain's version of the protocol.
@@ -104,12 +105,12 @@ pub struct GovernanceStatus {
     #[serde(deserialize_with = "Option::deserialize")]
     #[schema(required)]
     pub upgrade: Option<Upgrade>,
-    /// Whether there is such an upgrade, and the node neither runs its release nor has it in place.
+    /// Whether an upgrade is scheduled whose release the node neither runs nor has prepared.
     pub upgrade_unprepared: bool,
     #[serde(deserialize_with = "Option::deserialize")]
     #[schema(required)]
     pub paused_until: Option<Deadline>,
-    /// The open proposals on which the node's validator can vote and has not.
+    /// The open proposals on which the node's validator has yet to vote.
     pub proposals_to_vote: Vec<u64>,
 }
 

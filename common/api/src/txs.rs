@@ -48,15 +48,15 @@ pub struct Transaction {
     #[serde(with = "wire")]
     #[schema(required, value_type = Option<wire::Hash>)]
     pub job: Option<JobId>,
-    /// If the status is `unknown`: the heights at which no block has the transaction, by this node's
-    /// word. The answer says nothing about other heights.
+    /// If the status is `unknown`, the range of blocks in which the node says that it did not find
+    /// the transaction. It may still be in another block.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub covers: Option<Heights>,
 }
 
-/// The heights that an answer covers. It says nothing about others, which the node may have pruned. The range
-/// is empty if `from` is above `through`.
+/// The range of blocks that the node has searched. It may have pruned earlier ones. The range is
+/// empty if `from` is above `through`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Heights {
     #[serde(with = "wire")]

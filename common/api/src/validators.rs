@@ -40,20 +40,20 @@ pub struct Validator {
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
     pub stake: Amount,
-    /// The part of it that its node has activated.
+    /// The part of `stake` that the validator's node has activated.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
     pub active_stake: Amount,
-    /// The part of it that can be active: up to `delegation_ratio_max` times `self_bond`.
+    /// The part of `stake` that can be activated: up to `delegation_ratio_max` times `self_bond`.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
     pub eligible_stake: Amount,
-    /// The operator's part of it.
+    /// The part of `stake` that belongs to the operator.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
     pub self_bond: Amount,
-    /// Its voting power in the newest validator set, which is in force within two blocks: `active_stake`
-    /// for a member, and zero for all others.
+    /// Its voting power in the newest validator set, which is in force within two blocks:
+    /// `active_stake` if it is in that set, and otherwise zero.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
     pub power: Amount,
@@ -79,19 +79,21 @@ pub struct Validator {
     #[schema(required, value_type = Option<u64>)]
     pub jailed_until: Option<Height>,
     pub availability: Availability,
-    /// The slashes that are not executed yet. Meanwhile it gets no seat in a job.
+    /// Slashes that have not been executed yet. While there are any, the validator gets no jobs.
     pub held_slashes: Vec<HeldSlash>,
     /// Height from which its stake can be activated.
     #[serde(with = "wire")]
     #[schema(value_type = u64)]
     pub active_from: Height,
-    /// The number of hosts that its node has declared, from 1 to 256. A node without workers declares 1.
+    /// The capacity that its node has declared, from 1 to 256 hosts. A node without workers is one
+    /// host.
     pub hosts: u16,
-    /// The number by which its capacity is multiplied: `hosts`, up to the highest number that more than a third of the voting power declares.
+    /// The capacity that the chain uses when it assigns jobs: `hosts`, capped at the highest number
+    /// that more than a third of the voting power declares.
     pub counted_hosts: u16,
-    /// Seats in which it has neither attested nor given up.
+    /// Number of jobs that are assigned to the validator and still await its answer.
     pub open_seats: u32,
-    /// The work of those seats, in fuel.
+    /// The total work of its open seats, in fuel.
     #[serde(with = "wire")]
     #[schema(value_type = u64)]
     pub open_work: Fuel,
@@ -102,7 +104,7 @@ pub struct Validator {
     #[serde(with = "wire")]
     #[schema(value_type = wire::PublicKey)]
     pub session_pk: PublicKey,
-    /// Height from which on new keys replace these, if a rotation was sent.
+    /// The height at which new keys take effect, if a key rotation is pending.
     #[serde(with = "wire")]
     #[schema(required, value_type = Option<u64>)]
     pub next_keys_from: Option<Height>,
@@ -140,15 +142,15 @@ pub struct CommissionIncrease {
 /// All that a validator has ever earned.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Earnings {
-    /// From seats in jobs, for the operator.
+    /// Fees for running jobs, which go to the operator.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
     pub seats: Amount,
-    /// From blocks, for the operator.
+    /// The operator's commission on block rewards.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
     pub commission: Amount,
-    /// From blocks, for all bonded stake.
+    /// Block rewards that are shared among all who have bonded stake.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
     pub shared: Amount,
@@ -196,7 +198,7 @@ impl From<ValidatorStateDetail> for ValidatorState {
     }
 }
 
-/// Whether a validator is called to jobs early. It never changes voting power.
+/// Whether the chain may start new jobs on a validator. This does not affect its voting power.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Availability {
     pub state: AvailabilityState,
@@ -233,8 +235,8 @@ impl From<events::Availability> for Availability {
     }
 }
 
-/// A slash, which is executed when its hold ends. For a wrong result it is taken from the operator's own stake,
-/// and for double signing from the whole pool.
+/// A slash that will be executed after a waiting period. For a wrong result it is taken from the
+/// operator's own stake, and for double signing from the delegators' stake too.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct HeldSlash {
     pub offence: Offence,
@@ -312,11 +314,11 @@ pub struct Duties {
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
     pub total_power: Amount,
-    /// Next heights whose first proposer it is, as far as they are known.
+    /// The upcoming heights at which it is the first to propose a block, as far as they are known.
     #[serde(with = "wire")]
     #[schema(value_type = Vec<u64>)]
     pub proposes: Vec<Height>,
-    /// Its seats in jobs that have not ended, as far as its node still has to act in them.
+    /// The unfinished jobs in which its node still has to act.
     pub seats: Vec<PendingSeat>,
 }
 

@@ -12,7 +12,7 @@ use serde::{Deserialize, Deserializer};
 
 const FILE_BYTES_MAX: u64 = 64 << 10;
 
-/// Paths are relative to the home.
+/// The settings of a signer. Paths are relative to its home directory.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Config {
@@ -22,7 +22,7 @@ pub(crate) struct Config {
     #[serde(default, deserialize_with = "chain_id")]
     pub(crate) chain: Option<ChainId>,
     pub(crate) nodes: Vec<Identity>,
-    /// The PIN of the token, or the password of the key files.
+    /// File with the PIN of the PKCS#11 token, or with the password of the key files.
     pub(crate) secret_file: Option<PathBuf>,
     pub(crate) pkcs11: Option<TokenConfig>,
 }
@@ -30,7 +30,7 @@ pub(crate) struct Config {
 #[derive(Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct TokenConfig {
-    /// The vendor's library.
+    /// Path of the vendor's PKCS#11 library.
     pub(crate) module: PathBuf,
     /// The label of the token. Slot numbers can change with a reboot.
     pub(crate) token: String,

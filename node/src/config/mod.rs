@@ -67,11 +67,12 @@ pub struct NodeSection {
     pub moniker: String,
     /// `validator`, `sentry`, `full`, `client` or `seed`.
     pub role: NodeRole,
-    /// A recent checkpoint, as `SIZE:ROOT`. A node whose state and stored blocks do not reach it
-    /// fetches a snapshot from its peers instead of applying all blocks from genesis on, unless the chain
-    /// has no snapshot yet.
+    /// A recent checkpoint from a source that you trust, as `SIZE:ROOT`, for joining a chain
+    /// quickly. A node that is behind it downloads a snapshot of the state from its peers, if there
+    /// is one, instead of replaying all blocks.
     pub checkpoint: Option<String>,
-    /// Runs the doppelganger check on a local chain too. On all other chains it always runs.
+    /// On a local chain, checks at startup that no other host is signing with this validator's key.
+    /// On all other chains this check always runs.
     pub local_doppelganger_check: bool,
 }
 
@@ -113,32 +114,38 @@ impl NodeRole {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ApiSection {
-    /// Address of the API. Off loopback it needs `certificate` or `allow_plain`.
+    /// Address on which the API listens. Any address other than loopback needs `certificate` or
+    /// `allow_plain`.
     pub listen: SocketAddr,
-    /// PEM file with the certificate chain, relative to the home. If it is set, the API speaks TLS.
+    /// PEM file with the certificate chain, relative to the home directory. Setting it turns on
+    /// HTTPS.
     pub certificate: Option<PathBuf>,
     /// PEM file with the private key of the certificate, mode 0600.
     pub private_key: Option<PathBuf>,
-    /// Permits plaintext off loopback, for use behind a TLS proxy.
+    /// Allows plain HTTP on an address other than loopback, for use behind a TLS proxy.
     pub allow_plain: bool,
-    /// Additional accepted `Host` headers: `name`, or `name:port` unless the port is the default.
+    /// Further names under which clients reach the API, as in their `Host` header: for example
+    /// `node.example.org:8645`, or without the port if it is the default.
     pub authorities: Vec<String>,
     /// Reverse proxies whose `X-Forwarded-For` header is trusted.
     pub trusted_proxies: Vec<IpAddr>,
-    /// Public keys of wallets that may see the addresses of peers. They get no inputs.
+    /// Public keys of wallets that may see the addresses of peers and the status of workers. This
+    /// gives no access to the inputs of jobs.
     pub auditors: Vec<String>,
     /// Public keys (wallet or operator keys) that may sign write requests to `admin_listen`.
     pub operators: Vec<String>,
-    /// Address for administration over TLS. Clients need a certificate issued by the home's CA.
+    /// Address for remote administration over TLS. Clients need a certificate from this node's own
+    /// certificate authority.
     pub admin_listen: Option<SocketAddr>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct MetricsSection {
-    /// Address of `/metrics`. Off loopback, it is served over TLS with the certificate of the API.
+    /// Address of `/metrics`. Any address other than loopback uses HTTPS, with the certificate of
+    /// the API.
     pub listen: SocketAddr,
-    /// Serves plaintext off loopback instead, for use behind a TLS proxy.
+    /// Serves the metrics over plain HTTP on any address, for use behind a TLS proxy.
     pub allow_plain: bool,
 }
 
@@ -155,26 +162,26 @@ pub struct NetSection {
     /// Allows announcing and dialing private IP addresses, for chains in private networks. It is
     /// always allowed on local (development) chains.
     pub allow_private: bool,
-    /// For a validator that is not publicly reachable: its sentries, written as `persistent` peers. If
-    /// there are any, it connects only to them.
+    /// The sentries that shield this validator from the public network, in the same format as
+    /// `persistent`. If any are listed, the validator connects only to them.
     pub sentries: Vec<String>,
     /// For a sentry: peer ids of the validators behind it, which it does not announce to other peers.
     pub private_peer_ids: Vec<String>,
     /// IP addresses of peers that are exempt from per-address connection limits and IP bans. The
     /// rate limits of the API still apply to them.
     pub exempt: Vec<String>,
-    /// What this host can upload in a second, 1MiB to 2GiB. Validators get up to 60 % of it for the
-    /// files of jobs, and all peers without stake together 20 %.
+    /// The upload bandwidth of this host per second, from 1MiB to 2GiB. The node uses up to 60 % of
+    /// it to send the files of jobs to validators, and up to 20 % for all unstaked peers together.
     pub uplink: Size,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct LimitsSection {
-    /// Factor for the rate limits of transactions, from clients and peers, and of signature checks.
-    /// Raise it on hosts with many cores and for benchmarks.
+    /// Multiplies the rate limits for transactions from clients and peers, and for signature
+    /// checks. Raise it on hosts with many cores and for benchmarks.
     pub tx_factor: u32,
-    /// Factor for the rate limits of consensus messages from peers, which the node already scales
+    /// Multiplies the rate limits for consensus messages from peers, which the node already scales
     /// to the block interval. All validators of a chain need the same value. Signature checks use
     /// the larger of the two factors.
     pub consensus_factor: u32,
@@ -183,24 +190,28 @@ pub struct LimitsSection {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct KeysSection {
-    /// Password file, relative to the home, mode 0600.
+    /// File with the password of the node's keys, relative to the home directory. It must have mode
+    /// 0600.
     pub password_file: Option<PathBuf>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct SandboxSection {
-    /// Maximum number of concurrent jobs, 2 to 16. One slot is kept for short jobs. Loading a model, and
-    /// a job that ends within milliseconds, need no slot.
+    /// How many jobs can run at once, from 2 to 16. One slot is reserved for short jobs. Loading a
+    /// model takes no slot, and neither does a job that ends within milliseconds.
     pub slots: u16,
-    /// Most threads of a long job, up to 16. With 0, it gets the cores that are idle when it starts.
+    /// Maximum number of threads for one long job, up to 16. With 0, a job uses the cores that are
+    /// idle when it starts.
     pub threads: u16,
-    /// Memory for the node, its loaded models and its jobs together. With 0, that of the machine or the limit
-    /// of the container. It decides the longest model for which a validator takes seats.
+    /// How much memory the node may use, including its loaded models and running jobs. With 0, it
+    /// uses the machine's memory or the container's limit. The validator gets no jobs for models
+    /// that are too large for it.
     pub memory: Size,
-    /// Sandbox layers that may be missing: `cgroup`, `landlock-abi`, `namespaces`.
+    /// Layers of isolation without which jobs may still run, if this host lacks them: `cgroup`,
+    /// `landlock-abi`, `namespaces`.
     pub allow_degraded: Vec<String>,
-    /// First user id for jobs, used if the node runs as root.
+    /// Start of the range of user ids under which jobs run, if the node runs as root.
     pub uid_base: u32,
 }
 
@@ -209,10 +220,12 @@ pub struct SandboxSection {
 pub struct WorkersSection {
     /// Address of the NATS broker, as `HOST:PORT`; required. The host must be a name in the broker's certificate.
     pub broker: BrokerAddress,
-    /// The node's file from the first `palisade pool add`, relative to the home.
+    /// File with the node's certificate and key for the broker, relative to the home directory. The
+    /// first `palisade pool add` creates it.
     #[serde(default = "WorkersSection::default_credentials")]
     pub credentials: PathBuf,
-    /// Most hosts that the validator declares to the chain, 1 to 256. Two slots of workers count as one host.
+    /// Limits the capacity that the validator declares to the chain, and so how many jobs it gets
+    /// at once. It is a number of hosts from 1 to 256, where two worker slots count as one host.
     #[serde(default = "WorkersSection::default_hosts_max")]
     pub hosts_max: u16,
 }
@@ -242,16 +255,17 @@ pub struct StorageSection {
     /// Disk space to keep free, because a failed write stops the node. With less, the node sets its
     /// validator unavailable for jobs and writes no snapshots.
     pub reserve: Size,
-    /// How long a validator serves the output of a job that it has attested. It deletes it then, or
-    /// after ten minutes at the earliest if the disk is short.
+    /// How long clients can download the output of a job from this validator before it is deleted.
+    /// If disk space runs low, outputs are deleted sooner, but not within ten minutes.
     pub output_retention: Period,
-    /// How long blocks are kept, if they come at the chain's shortest interval. The node keeps at least
-    /// those of the maximum age of evidence and the unbonding period.
+    /// How long blocks are kept. The time is converted to a number of blocks at the chain's
+    /// shortest block interval, so an idle chain keeps them longer. The node always keeps enough
+    /// blocks to cover the maximum age of evidence plus the unbonding period.
     pub block_retention: Period,
     /// Keeps all blocks, whatever `block_retention` says.
     pub archive: bool,
-    /// Blocks between two snapshots of the state, 10 to 100000. Nodes with the same value can serve a
-    /// joining node together.
+    /// Number of blocks between snapshots of the state, from 10 to 100000. A new node can download
+    /// one snapshot from several peers if they use the same value.
     pub snapshot_interval: u64,
 }
 

@@ -107,7 +107,7 @@ impl ApiMetrics {
                 "1 if this check of `palisade status` passes",
                 &[("scope", &[]), ("check", &[])],
             )?,
-            lag: registry.gauge("palisade_consensus_height_lag", "Blocks behind the peers")?,
+            lag: registry.gauge("palisade_consensus_height_lag", "Number of blocks that this node is behind its peers")?,
             commit_age: registry.float_gauge(
                 "palisade_consensus_commit_age_seconds",
                 "Time since this node committed its last block, by the monotonic clock",
@@ -139,7 +139,7 @@ impl ApiMetrics {
             )?,
             held_slash: registry.float_gauge(
                 "palisade_validator_held_slash_upal",
-                "Held slashes of this node's validator",
+                "Stake that this node's validator will lose to pending slashes",
             )?,
             available_stake: registry.float_gauge(
                 "palisade_jobs_available_stake_ratio",
@@ -159,29 +159,29 @@ impl ApiMetrics {
                 "Jobs that the queue of a lane can hold",
             )?,
             leased_bytes: registry
-                .float_gauge("palisade_registry_leased_bytes", "Size of all leases of models")?,
+                .float_gauge("palisade_registry_leased_bytes", "Total size of registered models")?,
             registry_capacity: registry.float_gauge(
                 "palisade_registry_capacity_bytes",
-                "Limit for the size of all leases",
+                "Limit for the total size of registered models",
             )?,
             paused: registry.gauge("palisade_governance_paused", "1 while new jobs are paused")?,
             proposals_to_vote: registry.gauge(
                 "palisade_governance_proposals_to_vote",
-                "Open proposals on which this node's validator can vote and has not",
+                "Open proposals on which this node's validator has yet to vote",
             )?,
             upgrade_unprepared: registry.gauge(
                 "palisade_upgrade_unprepared",
-                "1 if this node lacks the release of that upgrade",
+                "1 if an upgrade is scheduled and this node does not have its release",
             )?,
             held_slashes: registry
-                .gauge("palisade_slashing_held", "Held slashes of all validators")?,
+                .gauge("palisade_slashing_held", "Slashes of any validator that await execution")?,
             largest_power: registry.float_gauge(
                 "palisade_staking_largest_power_ratio",
                 "Share of the voting power that the largest validator has",
             )?,
             peers_wanted: registry.gauge(
                 "palisade_p2p_peers_wanted",
-                "Fewest peers that this node has when all is well: its sentries, or up to three others",
+                "Minimum number of peers that this node should have: all its sentries, or up to three others",
             )?,
             certificate_expiry: registry.float_gauges(
                 "palisade_certificate_expiry_timestamp_seconds",

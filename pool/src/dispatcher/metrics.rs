@@ -28,24 +28,24 @@ impl Metrics {
         Ok(Self {
             workers: registry.gauge(
                 "palisade_pool_workers",
-                "Conforming worker processes heard in the last ten seconds",
+                "Worker processes that passed the engine's self-test and reported in the last ten seconds",
             )?,
-            slots: registry.gauge("palisade_pool_slots", "Slots that the workers announce")?,
+            slots: registry.gauge("palisade_pool_slots", "Jobs that all workers can run at once")?,
             recent_seats: registry.gauges(
                 "palisade_pool_worker_recent_seats",
-                "The last 20 seats of a worker process, by whether the chain has accepted its result",
+                "The last 20 jobs of a worker process, by whether the chain accepted its result",
                 &[("worker", &[]), ("process", &[]), ("outcome", &[])],
             )?,
             healthy: registry.gauges(
                 "palisade_pool_worker_healthy",
-                "0 while a worker process keeps missing its seats",
+                "0 while a worker process keeps failing to finish jobs in time, otherwise 1",
                 &[("worker", &[]), ("process", &[])],
             )?,
-            waiting: registry.gauge("palisade_pool_tickets_waiting", "Seats that wait for a worker")?,
-            running: registry.gauge("palisade_pool_seats_running", "Seats that workers hold")?,
+            waiting: registry.gauge("palisade_pool_tickets_waiting", "Jobs that wait for a worker")?,
+            running: registry.gauge("palisade_pool_seats_running", "Jobs that workers are running")?,
             oldest: registry.gauge(
                 "palisade_pool_oldest_ticket_seconds",
-                "Age of the oldest seat that waits for a worker",
+                "Age of the oldest job that waits for a worker",
             )?,
             expiry: registry.gauge(
                 "palisade_pool_certificate_expiry_timestamp_seconds",
@@ -53,9 +53,9 @@ impl Metrics {
             )?,
             redeliveries: registry.counter(
                 "palisade_pool_redeliveries_total",
-                "Claims of a seat that another worker has lost, has failed or is too slow for",
+                "Jobs handed out again because a worker was lost, failed or was too slow",
             )?,
-            claims: registry.counter("palisade_pool_claims_total", "Claims granted to workers")?,
+            claims: registry.counter("palisade_pool_claims_total", "Jobs handed to workers")?,
             results: registry
                 .counter("palisade_pool_results_total", "Results accepted from workers")?,
             refusals: registry.counters(

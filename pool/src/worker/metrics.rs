@@ -21,11 +21,11 @@ impl WorkerMetrics {
         Ok(Self {
             ready: registry.gauge(
                 "palisade_worker_ready",
-                "1 while the worker has its models and takes seats, as /readyz reports",
+                "1 while the worker has its models and accepts jobs, as /readyz reports",
             )?,
             seats: registry.counter(
                 "palisade_worker_seats_total",
-                "Seats that the worker has run to their end",
+                "Jobs that the worker has finished",
             )?,
             missing_models: registry.gauges(
                 "palisade_worker_missing_models",

@@ -42,13 +42,13 @@ fn without_column(member: &str) -> &str {
     if member.starts_with("/row/") { "" } else { member }
 }
 
-/// These may differ between the attempts at one request.
+/// The query parameters of a job. Unlike its body, they may differ between retries.
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 struct JobQuery {
-    /// `submit` returns once a node has the job, `result` waits for a submitted job, and `run` does both.
-    /// `check` costs nothing, and only refuses what the others would.
+    /// `submit` returns once a node has the job, `result` waits for a submitted job, and `run` does
+    /// both. `check` only validates the request, and costs nothing.
     #[param(inline)]
     step: Step,
     /// The most to pay in upal for rent, priority fee and all attempts, without transaction fees.
@@ -71,7 +71,7 @@ enum Step {
 struct JobRequest<'a> {
     /// The root of an opened model, or its listing.
     model: String,
-    /// One text, for whatever the model's task is. Give one of this, `request` and `requests`.
+    /// The input as a single text. Give exactly one of `text`, `request` and `requests`.
     text: Option<String>,
     /// A request as validators take it. Members that are null may be left out.
     #[serde(borrow)]
@@ -81,10 +81,12 @@ struct JobRequest<'a> {
     #[serde(borrow)]
     #[schema(value_type = Option<Vec<Object>>)]
     requests: Option<Vec<&'a RawValue>>,
-    /// The position that errors give for the first of `requests`.
+    /// Added to the index of a request in error messages, for callers that send a long list in
+    /// batches.
     #[serde(default)]
     offset: u32,
-    /// Replaces the limit that the gateway would find, and is never raised.
+    /// A fixed fuel limit instead of the gateway's estimate. The job is not retried with a higher
+    /// one.
     fuel_limit: Option<u64>,
     #[schema(inline)]
     reference: Option<TextOr<Metadata>>,
@@ -102,7 +104,7 @@ struct JobSubmitted {
     job: String,
     /// What this request has paid to register the model, in upal.
     rent: u64,
-    /// What is left of the limit for the step `result`.
+    /// The part of the price limit that is still unspent. Pass it to the step `result`.
     max_price: Option<u64>,
     /// Whether further jobs would get better fuel limits by waiting for this one.
     is_fuel_guessed: bool,

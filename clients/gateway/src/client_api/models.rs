@@ -62,9 +62,10 @@ struct ModelInput<'a> {
 pub(crate) struct LeaseRequest {
     /// The root or listing of an opened model.
     model: String,
-    /// From now; the chain's shortest lease by default.
+    /// How many days from now the lease should last. The default is the chain's shortest lease.
     days: Option<u32>,
-    /// In upal; by default 5 PAL, or 16 times the rent in an empty registry if higher.
+    /// The most rent to pay, in upal. The default is 5 PAL, or 16 times the rent in an empty
+    /// registry if that is more.
     max_rent: Option<u64>,
 }
 

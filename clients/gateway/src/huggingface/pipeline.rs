@@ -55,22 +55,24 @@ struct TextPair {
 #[derive(Default, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct PipelineParameters {
-    /// For texts: how many labels are returned. By default all.
+    /// For text classification: how many labels to return. The default is all.
     #[schema(value_type = Option<usize>, minimum = 1)]
     top_k: Option<NonZeroUsize>,
     function_to_apply: Option<ScoreFunction>,
-    /// For tokens: `none`, `simple` (the default), `first`, `average` or `max`.
+    /// For token classification: how tokens are grouped into entities. One of `none`, `simple` (the
+    /// default), `first`, `average` and `max`.
     #[schema(value_type = Option<String>)]
     aggregation_strategy: Option<Aggregation>,
-    /// For tokens: the labels that are not returned. By default `O`.
+    /// For token classification: the labels to leave out. The default is `O`.
     ignore_labels: Option<BTreeSet<String>>,
     #[serde(default)]
     truncation: bool,
-    /// The tokens that `truncation` keeps. By default the model's context.
+    /// How many tokens `truncation` keeps. The default is the model's context length.
     max_length: Option<i64>,
 }
 
-/// For texts: how scores follow from logits. By default as the model's configuration says.
+/// For text classification: the function that turns logits into scores. The default comes from the
+/// model's configuration.
 #[derive(Clone, Copy, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 enum ScoreFunction {
@@ -105,10 +107,10 @@ struct FoundEntity {
     label: EntityLabel,
     score: f32,
     word: String,
-    /// In Unicode code points.
+    /// The offset of the entity in the text, in Unicode code points.
     start: u32,
     end: u32,
-    /// Names the proof for this text.
+    /// The id of the proof for this text.
     id: String,
 }
 

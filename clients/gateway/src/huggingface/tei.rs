@@ -81,7 +81,7 @@ pub(crate) struct RerankRequest {
 
 #[derive(Serialize, ToSchema)]
 struct Rank {
-    /// Names the proof that has this text.
+    /// The id of the proof that contains this text.
     id: String,
     index: usize,
     score: f32,

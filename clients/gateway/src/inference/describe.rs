@@ -38,9 +38,9 @@ struct ModelMetadata<'a> {
 #[derive(Serialize, ToSchema)]
 struct TensorMetadata {
     name: String,
-    /// `INVALID` if the model does not declare it.
+    /// The type of the elements, or `INVALID` if the model does not declare it.
     datatype: &'static str,
-    /// -1 is a length that varies. Those of outputs are known only with a result.
+    /// The size of each axis, or -1 if it varies. The sizes of outputs are known only after a run.
     shape: Vec<i64>,
 }
 

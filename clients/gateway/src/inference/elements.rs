@@ -18,7 +18,7 @@ pub(super) fn encode(dtype: Dtype, data: &RawValue) -> Option<Vec<u8>> {
     data.deserialize_any(&mut encoder).ok().map(|()| encoder.out)
 }
 
-/// At least the length of what [`encode`] returns.
+/// An upper bound on the length of what [`encode`] returns.
 pub(super) fn encoded_bytes_max(dtype: Dtype, data: &RawValue) -> usize {
     let count = data.get().bytes().filter(|byte| *byte == b',').count() + 1;
     if dtype == Dtype::String { data.get().len() + 2 * count } else { size_of::<u64>() * count }
@@ -110,7 +110,7 @@ fn append(dtype: Dtype, value: &Value, out: &mut Vec<u8>) -> Option<()> {
 pub(super) struct Elements<'a>(pub(super) Dtype, pub(super) &'a [u8]);
 
 impl Elements<'_> {
-    /// At least the length of the array without its brackets.
+    /// An upper bound on the length of the array, without its brackets.
     pub(super) fn json_bytes_max(&self) -> usize {
         // The longest are a float of 25 characters with its comma, `false,` and `\u0000`.
         self.1.len() * if matches!(self.0, Dtype::F16 | Dtype::Bf16) { 13 } else { 7 }

@@ -44,7 +44,7 @@ struct TensorParameters {
 }
 
 impl RequestInput<'_> {
-    /// At least the bytes that the elements in `data` have in a job.
+    /// An upper bound on the size of `data` once it is encoded for a job.
     pub(super) fn data_bytes_max(&self) -> usize {
         self.data.map_or(0, |data| elements::encoded_bytes_max(self.datatype.0, data))
     }

@@ -38,17 +38,17 @@ generation_request! {
         #[schema(value_type = Object)]
         chat_template_kwargs: BTreeMap<String, Json>,
         reasoning_effort: Option<ReasoningEffort>,
-        /// Only `["text"]`.
+        /// Only `["text"]` is supported.
         modalities: Option<Vec<String>>,
-        /// Only `medium`.
+        /// Only `medium` is supported.
         verbosity: Option<String>,
-        /// Has no effect.
+        /// Accepted for compatibility, and ignored.
         #[serde(rename = "service_tier")]
         _service_tier: Option<String>,
-        /// Has no effect.
+        /// Accepted for compatibility, and ignored.
         #[serde(rename = "safety_identifier")]
         _safety_identifier: Option<String>,
-        /// Has no effect.
+        /// Accepted for compatibility, and ignored.
         #[serde(rename = "prompt_cache_key")]
         _prompt_cache_key: Option<String>,
     }

@@ -25,7 +25,7 @@ generation_request! {
         echo: bool,
         /// Returns log-probabilities, with this many of the most likely tokens: 0 to 20.
         logprobs: Option<u32>,
-        /// Only 1.
+        /// Only 1 is supported.
         best_of: Option<u32>,
     }
 }
@@ -44,7 +44,7 @@ enum Prompts {
 struct CompletionChoice {
     /// The position of its prompt in the request.
     index: usize,
-    /// Names the proof of this choice.
+    /// The id of the proof for this choice.
     id: String,
     text: String,
     logprobs: Option<CompletionLogprobs>,

@@ -27,7 +27,8 @@ pub(crate) struct EmbeddingRequest {
     input: Box<RawValue>,
     #[serde(default)]
     encoding_format: EncodingFormat,
-    /// Keeps only the first dimensions. A vector of length 1 is normalised again.
+    /// Shortens each embedding to this many dimensions. If the model normalises its embeddings, the
+    /// result is normalised again.
     dimensions: Option<usize>,
     /// Truncates each text to so many tokens, or with -1 to the model's context.
     truncate_prompt_tokens: Option<i64>,
@@ -38,7 +39,7 @@ pub(crate) struct EmbeddingRequest {
     #[serde(default)]
     metadata: Metadata,
     store: Option<bool>,
-    /// Has no effect.
+    /// Accepted for compatibility, and ignored.
     #[serde(rename = "user")]
     _user: Option<String>,
 }
@@ -48,17 +49,17 @@ pub(crate) struct EmbeddingRequest {
 enum EncodingFormat {
     #[default]
     Float,
-    /// Of the f32 in little-endian.
+    /// Base64 of the values as little-endian 32-bit floats.
     Base64,
 }
 
 #[derive(Serialize, ToSchema)]
 struct EmbeddingList {
-    /// The first job.
+    /// The id of the job, or of the first one if there are several.
     id: String,
     object: &'static str,
     model: String,
-    /// The model's root.
+    /// The model's root, which is the hash that identifies it.
     system_fingerprint: String,
     data: Vec<Embedding>,
     usage: EmbeddingUsage,
@@ -68,7 +69,7 @@ struct EmbeddingList {
 struct Embedding {
     object: &'static str,
     index: usize,
-    /// Names the proof for this text.
+    /// The id of the proof for this text.
     id: String,
     #[serde(rename = "embedding")]
     #[schema(inline)]

@@ -10,12 +10,12 @@ use crate::response::HttpResponse;
 
 #[derive(Serialize, ToSchema)]
 pub(super) struct Envelope<C> {
-    /// The job, or the first of them.
+    /// The id of the job, or of the first one if there are several.
     id: String,
     object: &'static str,
     created: u64,
     model: String,
-    /// The model's root.
+    /// The model's root, which is the hash that identifies it.
     system_fingerprint: String,
     choices: Vec<C>,
     usage: Option<CompletionUsage>,
@@ -43,7 +43,7 @@ pub(super) struct StreamOptions {
     /// Adds a last chunk with the usage and no choices.
     #[serde(default)]
     include_usage: bool,
-    /// Only false.
+    /// Only false is supported.
     pub(super) include_obfuscation: Option<bool>,
 }
 

@@ -30,7 +30,7 @@ pub(super) struct CompletionLogprobs {
     /// The most likely tokens, and the actual one.
     #[schema(value_type = Vec<Option<std::collections::BTreeMap<String, f32>>>)]
     top_logprobs: Vec<Option<IndexMap<String, f32>>>,
-    /// In characters from the start of the prompt.
+    /// The offset of each token, in characters from the start of the prompt.
     text_offset: Vec<usize>,
 }
 

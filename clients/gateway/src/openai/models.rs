@@ -20,9 +20,10 @@ struct ModelObject {
     root: String,
     /// The member's listing that the proofs of its jobs show, if any.
     listing: Option<String>,
-    /// Null for a model that takes only tensors.
+    /// What the model does, such as `embedding`. Null if it takes only tensors.
     task: Option<String>,
-    /// Null for a model that was imported from an ONNX file.
+    /// The precision of the weights, such as `int8`. Null if the model was imported from an ONNX
+    /// file.
     precision: Option<String>,
 }
 

@@ -37,11 +37,13 @@ macro_rules! generation_request {
             /// The name or the root of a served model.
             model: String,
             $($fields)*
-            /// By default up to 512 for a chat, and 16 for a completion.
+            /// The maximum number of tokens to generate. The default is up to 512 for a chat, and
+            /// 16 for a completion.
             max_tokens: Option<u32>,
             /// Another name for `max_tokens`.
             max_completion_tokens: Option<u32>,
-            /// From 0 to 2. The default is 0, which takes the most likely token.
+            /// The sampling temperature, from 0 to 2. The default is 0, which takes the most likely
+            /// token.
             temperature: Option<f64>,
             top_p: Option<f64>,
             /// Samples only from this many of the most likely tokens. 0 and -1 allow all.
@@ -67,22 +69,23 @@ macro_rules! generation_request {
             metadata: crate::metadata::Metadata,
             /// Whether the gateway keeps the proof, with its text, on disk.
             store: Option<bool>,
-            /// A stream begins when the whole answer is verified.
+            /// Sends the answer as server-sent events. They begin only when the whole answer has
+            /// been verified.
             #[serde(default)]
             stream: bool,
             #[serde(default)]
             stream_options: super::envelope::StreamOptions,
-            /// Only 1.
+            /// Only 1 is supported.
             n: Option<u32>,
-            /// Only 0.
+            /// Only 0 is supported.
             frequency_penalty: Option<f32>,
-            /// Only 0.
+            /// Only 0 is supported.
             presence_penalty: Option<f32>,
-            /// Only 1.
+            /// Only 1 is supported.
             repetition_penalty: Option<f32>,
-            /// Only empty.
+            /// Must be empty.
             logit_bias: Option<std::collections::BTreeMap<String, f32>>,
-            /// Has no effect.
+            /// Accepted for compatibility, and ignored.
             #[serde(rename = "user")]
             _user: Option<String>,
         }

@@ -71,7 +71,7 @@ pub(crate) struct ToolCall {
     #[serde(default)]
     r#type: ToolType,
     pub(crate) function: FunctionCall,
-    /// Clients send it back after a stream.
+    /// Ignored. Clients send it back after a streamed answer.
     #[serde(rename = "index", skip_serializing)]
     _index: Option<u32>,
 }

@@ -1,4 +1,5 @@
-//! [`Delivery`]: notices that an answer has been sent, after which an equal request is a new one.
+//! [`Delivery`]: records that an answer was sent. From then on, an identical request counts as new
+//! and not as a retry.
 
 /// If this is dropped, the answer was not delivered, and a retry gets it.
 #[derive(Default)]

@@ -1,7 +1,8 @@
-//! [`Gathering`]: decides which concurrent calls for a model share a job.
+//! [`Gathering`]: batches concurrent calls for the same model into one job.
 //!
-//! A call waits for company only while other jobs of its model are running, and the longer the more there
-//! are. So a lone call starts at once, and under load a few large jobs replace many small ones.
+//! A call waits for others only while jobs of its model are running, and each running job makes the
+//! wait longer. So a single call starts at once, and under load a few large jobs replace many small
+//! ones.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Condvar, Mutex, OnceLock, PoisonError};
@@ -15,7 +16,7 @@ use crate::lock;
 /// How long a group stays open for each job that is running when it opens.
 const WAIT_PER_JOB: Duration = Duration::from_millis(30);
 const WAIT_MAX: Duration = Duration::from_secs(1);
-/// Each doubling adds a hash to every proof.
+/// The most requests in a shared job. Each doubling of this number adds a hash to every proof.
 const REQUESTS_MAX: usize = 1_024;
 const INPUT_BYTES_MAX: usize = 1 << 20;
 
@@ -54,7 +55,7 @@ pub(super) enum Company<'a, M, T> {
 pub(super) struct Running<'a, M, T>(&'a Gathering<M, T>, Digest);
 
 impl Size {
-    /// Whether it leaves a job enough for another call of its size.
+    /// Whether two calls of this size fit into one job.
     pub(super) fn is_small(self, fuel_max: Fuel) -> bool {
         self.plus(self).fits(fuel_max)
     }

@@ -1,4 +1,4 @@
-//! [`Identity`]: what tells whether two HTTP requests are attempts at the same request.
+//! [`Identity`]: recognises an HTTP request as a retry of an earlier one.
 
 use palisade_http::header::{HeaderMap, HeaderValue};
 use palisade_protocol::digest::{Digest, sha256};

@@ -1,4 +1,5 @@
-//! [`JobFile`]: the one file from which the proofs of a job's requests are cut.
+//! [`JobFile`]: stores the proofs of all requests of a job in one file, with their common part only
+//! once.
 //!
 //! ```text
 //! model root ‖ count ‖ (start ‖ length ‖ hash of the reference)* ‖ job part ‖ (request part)*

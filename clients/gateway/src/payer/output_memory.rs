@@ -1,7 +1,7 @@
 //! [`OutputMemory`]: reserves memory for the responses of a call.
 //!
-//! What its requests lead one to expect is reserved before they are paid for, so that a call that is too
-//! large costs nothing. Anything beyond that is reserved before an output is read.
+//! The expected size is reserved before the job is paid, so a call that is too large costs nothing.
+//! If an output is larger than expected, the rest is reserved before it is read.
 
 use std::sync::Mutex;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
-/// More than an entry takes besides its value.
+/// An upper bound on the memory of an entry, without its value.
 const ENTRY_BYTES: usize = 512;
 
 /// A map that drops its oldest entries when it is full.

@@ -13,8 +13,9 @@ use super::identity::Identity;
 use super::{Retention, Salt, journal};
 use crate::catalog::model_key;
 
-/// Names an order of a call by its model, listing and requests. So a retry never gets the responses to
-/// other requests, even if the model was imported again or the call is now split differently.
+/// The key under which a retry finds a job that was already signed: a hash of its model, listing,
+/// secret and requests. So a retry never gets the responses to other requests, even if the model
+/// was imported again or the call is now split differently.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct JobKey(pub(super) [u8; 32]);
 
@@ -23,7 +24,7 @@ pub(super) struct JobKey(pub(super) [u8; 32]);
 pub(super) struct RecordedJob {
     pub(super) job: [u8; 32],
     pub(super) fee: u64,
-    /// What each job of the order has cost that ended before this one, with its fee.
+    /// The costs of the order's earlier jobs, including their fees.
     pub(super) costs_before: Vec<u64>,
     /// What the SDK needs to continue the order: its transactions, and no text.
     pub(super) order: Vec<u8>,
@@ -38,7 +39,7 @@ pub(super) struct Share {
     pub(super) first: usize,
 }
 
-/// What the first attempt at a request fixes for its retries.
+/// The values that a request's first attempt chose, and that its retries reuse.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Origin {
     pub(super) salt: Salt,
@@ -68,8 +69,8 @@ pub(super) enum Line {
         origin: Origin,
         share: Share,
     },
-    /// The last job of a part is proven to be refunded, so a retry needs a new one. It still gets the
-    /// responses of the jobs before that. A shared job also ends so if it has failed.
+    /// The last job with this key was refunded, or was a shared job that failed, so a retry needs a
+    /// new one. The responses of earlier jobs with this key are still used.
     Refunded(JobKey),
     Ended(End),
 }

@@ -1,8 +1,9 @@
 //! [`Requests`]: lets retries find the jobs of their request, because stock clients retry on their own.
 //!
-//! Each HTTP request is an [`Attempt`]. Attempts with the same [`Name`] take turns. The first pays, and
-//! keeps its turn until the jobs end, even if its client hangs up. The others wait without a thread, and
-//! then find those jobs in the [`Record`], unless [`Record::is_retry`] says that they ask anew.
+//! Each HTTP request is an [`Attempt`]. Attempts with the same [`Name`] take turns. The first pays,
+//! and keeps its turn until the jobs end, even if its client hangs up. The others wait without a
+//! thread, and then find those jobs in the [`Record`], unless [`Record::is_retry`] finds that they
+//! are new requests.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -219,7 +220,8 @@ impl Attempt {
         Ok(*self.origin.get_or_init(|| origin))
     }
 
-    /// Whether these parts are those of a request that has ended, for which nothing more may be signed.
+    /// Whether these jobs belong to a finished request, which is answered again without paying for
+    /// anything new.
     pub(super) fn is_replay(&self, mut job_keys: impl Iterator<Item = JobKey>) -> Result<bool> {
         let mut record = lock(&self.active.record);
         match record.end {
@@ -235,7 +237,7 @@ impl Attempt {
         lock(&self.active.record).jobs.get(&job_key)?.last().cloned()
     }
 
-    /// The last job of each part.
+    /// The newest job for each key.
     pub(super) fn last_jobs(&self) -> Vec<JobId> {
         lock(&self.active.record)
             .jobs
@@ -275,7 +277,7 @@ impl Attempt {
         }
     }
 
-    /// Frees a part from its last job, which will give no answer.
+    /// Forgets the newest job with this key, because it will give no answer.
     pub(super) fn give_up(&self, job_key: JobKey) -> Result<()> {
         self.commit(Line::Refunded(job_key))
     }

@@ -199,7 +199,7 @@ impl<'a> Run<'a> {
         sent.map_err(|refusal| self.naming(job, refusal))
     }
 
-    /// Adds the last job that was signed.
+    /// Adds the id of the last signed job to an error.
     fn naming(&self, job: &Planned<'_>, refusal: Refusal) -> Refusal {
         let signed = self.attempt.recorded_job(job.job_key).map(|signed| signed.id().into());
         Refusal { id: refusal.id.or(signed), ..refusal }

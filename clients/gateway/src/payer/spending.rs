@@ -1,9 +1,11 @@
-//! [`Spending`]: keeps what is signed within the limits of a day and of a request.
+//! [`Spending`]: enforces the spending limits for a day and for one request.
 //!
-//! A job counts with the most that it can cost from the moment it is signed, and with its real cost only
-//! once its statement is proven. A node's claim that it has rejected a job changes nothing. Amounts are kept
-//! by nonce, because the chain includes one transaction for each: a job that was truly rejected stops
-//! counting when the next one takes its nonce. Rent is never proven, so it always counts with its maximum.
+//! From the moment it is signed, a job counts with its maximum price. Its real cost replaces that
+//! once its statement is proven. Rent is never proven, so it always counts with its maximum.
+//!
+//! A node that says it has rejected a job may be lying, so that frees nothing. Instead, amounts are
+//! stored by nonce. The chain includes only one transaction for each nonce, so a rejected job stops
+//! counting when the next job reuses its nonce.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! The way of a request to its handler. Each step comes before the next, more expensive one:
+//! Takes a request to its handler. The cheapest checks come first:
 //!
 //! ```text
 //! token -> method -> role -> body, within the memory budget -> its turn among retries -> thread -> handler

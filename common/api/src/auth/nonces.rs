@@ -15,7 +15,7 @@ use super::{CLOCK_SKEW_SECONDS_MAX, LIFETIME_SECONDS, ParsedSignature, Signature
 use crate::error_code::ErrorCode;
 use crate::problem::Problem;
 
-/// Number of nonces of all keys from which on a key cannot grow beyond its [`SHARE`].
+/// Once the table has this many nonces, no key can grow beyond its [`SHARE`].
 const CROWDED: usize = 10_000;
 /// Number of nonces that a key can always have, and so its requests per second in a crowded table.
 const SHARE: usize = 64;

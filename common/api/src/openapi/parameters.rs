@@ -105,7 +105,7 @@ pub(crate) fn number(name: &str, description: &str) -> ParameterBuilder {
 }
 
 pub(crate) fn limit() -> ParameterBuilder {
-    let description = "Number of rows. 0 is changed to 1, and numbers above 100 to 100.";
+    let description = "The most rows to return. It is clamped to the range from 1 to 100.";
     query("limit", integer().default(Some(20.into())), description)
 }
 
@@ -135,7 +135,7 @@ pub(crate) fn lease() -> ParameterBuilder {
 }
 
 pub(crate) fn topics() -> ParameterBuilder {
-    let description = "Domains, joined by commas; all by default.";
+    let description = "Only events of these domains, separated by commas. The default is all.";
     query("topics", matching("^([a-z]+(,[a-z]+)*)?$"), description)
         .example(Some("jobs,chain".into()))
 }

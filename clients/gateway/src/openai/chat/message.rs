@@ -28,7 +28,7 @@ pub(super) struct ChatMessage {
     #[serde(rename = "parsed")]
     #[schema(value_type = Option<Object>)]
     _parsed: Option<IgnoredAny>,
-    /// Part of an earlier answer that models do not read.
+    /// Ignored. Clients send it back as part of an earlier answer.
     #[serde(rename = "annotations")]
     #[schema(value_type = Option<Vec<Object>>)]
     _annotations: Option<IgnoredAny>,
@@ -47,7 +47,7 @@ enum ChatRole {
 /// The parts of a message are joined without a separator.
 #[derive(Deserialize, ToSchema)]
 struct ChatPart {
-    /// Only `text`.
+    /// Only `text` is supported.
     r#type: String,
     text: Option<String>,
 }

@@ -24,11 +24,11 @@ pub(super) struct InputItem {
     arguments: Option<String>,
     #[schema(inline)]
     output: Option<TextOr<Vec<InputPart>>>,
-    /// Part of an earlier output that models do not read.
+    /// Ignored. Clients send it back as part of an earlier output.
     id: Option<String>,
-    /// Part of an earlier output that models do not read.
+    /// Ignored. Clients send it back as part of an earlier output.
     status: Option<String>,
-    /// Part of an earlier output that models do not read.
+    /// Ignored. Clients send it back as part of an earlier output.
     summary: Option<Vec<InputPart>>,
     /// The `openai` package sends back its own copy of the arguments.
     #[schema(value_type = Option<Object>)]

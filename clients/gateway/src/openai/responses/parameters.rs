@@ -26,9 +26,9 @@ pub(crate) struct ResponsesRequest {
     pub(super) input: Option<TextOr<Vec<InputItem>>>,
     /// The system message.
     pub(super) instructions: Option<String>,
-    /// By default up to 512.
+    /// The maximum number of tokens to generate. The default is up to 512.
     max_output_tokens: Option<u32>,
-    /// From 0 to 2. The default is 0, which takes the most likely token.
+    /// The sampling temperature, from 0 to 2. The default is 0, which takes the most likely token.
     #[serde(default)]
     temperature: f64,
     top_p: Option<f64>,
@@ -61,23 +61,24 @@ pub(crate) struct ResponsesRequest {
     metadata: Metadata,
     /// Whether the gateway keeps the proof, with its text, on disk.
     pub(super) store: Option<bool>,
-    /// A stream begins when the whole answer is verified.
+    /// Sends the answer as server-sent events. They begin only when the whole answer has been
+    /// verified.
     #[serde(default)]
     pub(super) stream: bool,
-    /// Only false.
+    /// Only false is supported.
     background: Option<bool>,
-    /// Only null.
+    /// Only null is supported.
     previous_response_id: Option<String>,
-    /// Only null.
+    /// Only null is supported.
     #[schema(value_type = Option<Value>)]
     conversation: Option<Json>,
-    /// Has no effect.
+    /// Accepted for compatibility, and ignored.
     user: Option<String>,
-    /// Has no effect.
+    /// Accepted for compatibility, and ignored.
     service_tier: Option<String>,
-    /// Has no effect.
+    /// Accepted for compatibility, and ignored.
     safety_identifier: Option<String>,
-    /// Has no effect.
+    /// Accepted for compatibility, and ignored.
     prompt_cache_key: Option<String>,
 }
 
@@ -92,7 +93,7 @@ struct TextOptions {
 #[serde(deny_unknown_fields)]
 struct ReasoningOptions {
     effort: Option<ReasoningEffort>,
-    /// Clients ask for a summary in order to see any reasoning. They get all of it, whatever this says.
+    /// Has no effect. The response always contains the model's whole reasoning.
     summary: Option<String>,
 }
 
