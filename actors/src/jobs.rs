@@ -1,4 +1,4 @@
-//! Serves the seats of this node's validator.
+//! Runs the jobs that the chain assigns to this node's validator. One such assignment is a *seat*.
 //!
 //! For each seat, the node fetches the model and its input, runs the model, stores the result, and
 //! attests it. [`view`] reads the seats from the chain's state, and [`workflow`] decides what to do.

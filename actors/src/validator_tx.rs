@@ -8,9 +8,9 @@ use palisade_protocol::signed::Signed;
 use palisade_protocol::tx::{KeyKind, TX_VERSION, Tx, TxBody};
 use palisade_protocol::units::{Amount, Height};
 
-/// Signs a validator transaction, which uses the session key and has nonce and fee zero. It
-/// needs no nonce, because the ledger rejects a repetition. `anchor` is left out if the
-/// transaction has no space for it.
+/// Signs a validator transaction, which uses the session key and has nonce and fee zero. It needs
+/// no nonce, because the ledger rejects a duplicate. `anchor` is left out if the transaction has no
+/// space for it.
 #[must_use]
 pub fn sign_validator_tx(
     session: &SecretKey,

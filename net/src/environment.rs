@@ -1,4 +1,4 @@
-//! What all parts of the event loop share and none of them changes.
+//! The read-only context that all parts of the event loop share.
 
 use std::time::Duration;
 

@@ -391,7 +391,7 @@ impl Gossip {
     fn charge_signer(&mut self, job: &VerifyJob) -> bool {
         let (now, topic_index) = (self.env.now(), job.topic.index());
         let is_allowed = self.signer_limits[topic_index].charge(&job.header.signer);
-        // Remember the message so that a repetition is not charged again. Votes need no entry,
+        // Remember the message so that a duplicate is not charged again. Votes need no entry,
         // because `history.slots` records them. Proposals do, because `history.slots` omits those
         // that arrive without their block.
         if is_allowed && !matches!(job.header.kind, EnvelopeKind::Prevote | EnvelopeKind::Precommit)

@@ -1,5 +1,6 @@
-//! Consequences of offences. An *offence* is something that is invalid at every height, so nobody can
-//! make an honest peer commit one. What only this node's state rules out is ignored.
+//! Penalties for peers that misbehave. An *offence* is a message that is invalid at every height,
+//! so nobody can trick an honest peer into one. A message that is invalid only in this node's
+//! current state is ignored without a penalty.
 //!
 //! Offences lower a peer's [score](crate::peers::peer_score), and can get it
 //! [banned](crate::peers::bans). A peer that exceeds a gossip rate limit is also *muted*: its gossip

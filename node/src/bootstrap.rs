@@ -1,4 +1,5 @@
-//! Asks a node on its port for peers, before there is a home: for the genesis, and for its peer id.
+//! Fetches the genesis and a peer id from an existing node, over its peer-to-peer port. A new node
+//! does this before it has a home directory.
 //!
 //! Nothing that it says has to be trusted. The caller knows the hash of the genesis, which is the chain's id.
 

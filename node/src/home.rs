@@ -1,4 +1,4 @@
-//! What only a node does with its [`Home`].
+//! Locks a node's [`Home`] and loads its configuration.
 
 use std::path::{Path, PathBuf};
 

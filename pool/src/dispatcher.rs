@@ -36,7 +36,7 @@ const INPUTS_MAX: usize = 65_536;
 #[derive(Clone, Debug)]
 pub struct Settings {
     pub broker: BrokerAddress,
-    /// The folder with the node's certificate and key.
+    /// The file with the node's certificate and key.
     pub credentials: PathBuf,
     /// The most hosts to declare, whatever the workers announce.
     pub hosts_max: u16,

@@ -1,5 +1,5 @@
-//! Runs a validator's seats on workers, so that it can use many machines and keep its keys on one that
-//! runs no model.
+//! Runs a validator's jobs on workers, so that it can use many machines and keep its keys on one
+//! that runs no model. A *seat* is the validator's assignment to one job.
 //!
 //! ```text
 //!  jobs actor ◀──▶ dispatcher ── tickets ──▶ NATS JetStream ── pull ──▶ worker ──▶ sandbox

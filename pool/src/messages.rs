@@ -147,7 +147,8 @@ pub enum Ask {
 pub struct Heartbeat {
     /// The digest of the conformance vectors on this worker; `None` if they have not given one.
     pub conformance: Option<Digest>,
-    /// Runs at once, at most [`SLOTS_MAX`]. Zero while the worker finishes its runs before it exits.
+    /// How many jobs the worker can run at once, at most [`SLOTS_MAX`]. Zero while the worker
+    /// finishes its runs before it exits.
     pub slots: u16,
     /// The memory of the worker and its sandboxes together.
     pub memory_bytes: u64,

@@ -1,4 +1,4 @@
-//! Whether this host wants seats.
+//! Whether this node can accept new jobs.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

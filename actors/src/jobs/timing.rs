@@ -16,8 +16,8 @@ use palisade_protocol::units::TimeMs;
 
 use super::view::{SeatTask, SeatView};
 
-/// The phases of a job, as the seat for which it waited longest has spent them; `None` while the job is
-/// queued or running.
+/// The phases of a finished job, taken from the validator that it waited for longest. `None` while
+/// the job is queued or running.
 #[must_use]
 pub fn phases_of(head: &JobHead) -> Option<Phases> {
     let end = head.decided_ms?;

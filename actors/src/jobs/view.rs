@@ -33,23 +33,26 @@ const REVEAL_TURN_BLOCKS: u64 = 3;
 pub struct ChainView {
     pub height: Height,
     pub validator: ValidatorId,
-    /// `None` if the validator is not active, and so cannot change it.
+    /// The validator's availability on the chain. `None` if it is not active, and so cannot change
+    /// it.
     pub availability: Option<Availability>,
     pub seats: Vec<SeatView>,
     pub block_interval: TimeMs,
     pub models: ModelChanges,
-    /// The number of hosts that run its seats, if the chain shows another.
+    /// The number of hosts to report, if it differs from the number on the chain.
     pub hosts: Option<u16>,
 }
 
-/// Where the registry is wrong about the models of this host, as far as one report can say it.
+/// Corrections to the chain's record of the models that this node stores, as many as fit into one
+/// report.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ModelChanges {
     /// Roots of stored models that do not list the validator as a holder.
     pub held: Vec<Digest>,
     /// The root of a model that lists it, but is not stored.
     pub lost: Option<Digest>,
-    /// The length of the longest model for which the host has memory, if the chain shows another.
+    /// The size of the largest model that the node can load, if it differs from the size on the
+    /// chain.
     pub bytes_max: Option<u64>,
 }
 
@@ -61,8 +64,9 @@ pub struct SeatView {
     pub order: RunOrder,
     /// The height at which the job started.
     pub started: Height,
-    /// The height at which the seat stops waiting for an input that it cannot blame. The deadline also
-    /// covers load and run, so an input that trickles in would occupy the seat for much longer, for free.
+    /// The height at which the validator gives up on an input that arrives too slowly. This is
+    /// earlier than the seat's deadline, which also allows for loading and running the model.
+    /// Otherwise a client could occupy the seat for all that time at no cost.
     pub input_due: Height,
 }
 

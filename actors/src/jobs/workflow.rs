@@ -9,8 +9,9 @@
 //!     `------------------+------------------+------------------+--> Declined
 //!       a file is missing, the host has failed, or the deadline is near
 //! ```
-//! A seat blames its job only for what the fetch of the input or the sandbox has measured. Time that
-//! has passed blames nobody, because this host may have been busy or stopped.
+//! When the validator declines a job, it blames the job only if the input was found to be missing
+//! or the sandbox stopped the model. Running out of time is never blamed on the job, because this
+//! host may have been busy or stopped.
 //!
 //! After a restart an open seat runs again, and storage answers with its first attestation.
 //!
@@ -69,7 +70,7 @@ pub struct Jobs {
 
 #[derive(Clone, Debug, Default)]
 struct Reports {
-    /// Whether there may be something to say that the newest report lacks, or a repetition is due.
+    /// Whether there may be something to say that the newest report lacks, or a retry is due.
     has_news: bool,
     is_timer_set: bool,
     /// Number of reports at the current height.

@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 use palisade_protocol::digest::TxId;
 use palisade_protocol::units::Height;
 
-/// Blocks until the first repetition. The pause then doubles up to the maximum, which is well below the
+/// Blocks until the first retry. The pause then doubles up to the maximum, which is well below the
 /// 200 blocks for which clients sign.
 const PAUSE_BLOCKS_MIN: u64 = 4;
 const PAUSE_BLOCKS_MAX: u64 = 16;

@@ -1,5 +1,6 @@
-//! Which validators have privileges in the network. Being registered gives none: a record stays in
-//! the state for ever, and costs next to nothing once its stake is withdrawn.
+//! Decides which validators have privileges in the peer-to-peer network. Being registered is not
+//! enough, because a validator's record stays in the state after its stake is withdrawn, so an
+//! attacker could cheaply create many.
 //!
 //! A validator that is jailed, or not activated yet, connects and catches up like any full node.
 

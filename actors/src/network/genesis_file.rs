@@ -1,5 +1,6 @@
-//! Serves the genesis file as a blob whose key is the chain's id, so that a newcomer needs no port but
-//! that for peers. It is read from disk, because that of a successor chain can have gigabytes.
+//! Serves the genesis file to peers, as a blob whose key is the chain's id. So a new node can join
+//! through the peer-to-peer port alone. The file is read from disk, because the genesis of a
+//! successor chain can be gigabytes in size.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt as _;

@@ -185,7 +185,8 @@ impl NodeHandle {
         self.node.window.borrow().silent_through()
     }
 
-    /// Whether the validator has got keys of another host, which may have yet to take effect.
+    /// Whether the validator has rotated to keys that another host holds, even if they are not in
+    /// effect yet.
     #[must_use]
     pub fn is_replaced(&self) -> bool {
         self.node.keys.is_replaced(&self.snapshot().state)
@@ -213,7 +214,7 @@ impl NodeHandle {
         key.map(|key| key.public())
     }
 
-    /// The validator that will sign with this node's keys from a later height on, and has others so far.
+    /// The validator that is rotating to this node's keys, until they take effect.
     #[must_use]
     pub fn validator_taken_over(&self) -> Option<ValidatorId> {
         self.node.keys.validator_taken_over(&self.snapshot().state)
@@ -262,7 +263,8 @@ impl NodeHandle {
         }
     }
 
-    /// The reasons that were set, and that of the backend.
+    /// All reasons why this node takes no jobs, including any that its sandbox or its workers
+    /// report.
     #[must_use]
     pub fn host_problems(&self) -> BTreeSet<UnavailableReason> {
         self.node.host.problems()

@@ -1,7 +1,7 @@
 //! The mailboxes of all actors, and their capacities.
 //!
-//! A mailbox without capacity for a vital message stops the node (see `MessageClass`). Messages of
-//! peers use none of this capacity: they wait in the queues of the network.
+//! The node stops if a vital message does not fit into its mailbox (see `MessageClass`). Messages
+//! of peers use none of this capacity: they wait in the queues of the network.
 
 use palisade_metrics::Registry;
 

@@ -1,5 +1,6 @@
-//! The end of a long term. Blocks come faster under load, and block time leaps after a halt, so a term
-//! lasts until both its blocks and its time have passed.
+//! The end of a long period, such as unbonding. Neither blocks nor time can measure it alone:
+//! blocks come faster under load, and block time jumps after a halt. So a period ends only when
+//! both have passed.
 
 use bincode::{Decode, Encode};
 use palisade_protocol::units::{Height, TimeMs};

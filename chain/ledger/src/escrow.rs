@@ -50,7 +50,7 @@ pub struct EscrowAmounts {
     /// Moved to the reward pool: protocol fee, reservation fee and priority fee.
     pub fee: Amount,
     pub refunded: Amount,
-    /// The price of the work of a job that is to blame for having no result.
+    /// The penalty of a job that failed through its own fault.
     pub burned: Amount,
 }
 

@@ -1,5 +1,10 @@
 //! Jobs: their records, and their phases from submission to the end.
 //!
+//! The ledger does not run models. It assigns each job to some validators, and compares the answers
+//! that they attest. One such assignment is a *seat*, and giving out seats is a *call*. The *first
+//! call* starts the job on validators with more than a third of the voting power. Later calls add
+//! validators if those decline, stay silent or disagree.
+//!
 //! ```text
 //! Queued  -> Running | Cancelled | Expired | Displaced
 //! Running -> Final       one answer has reached the threshold (palisade_protocol::attestation)
@@ -51,7 +56,7 @@ use crate::table::Record;
 /// The phase of a job; see the diagram of this module.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
 pub enum Phase {
-    /// Waits until available holders of its model with free capacity can form a first call.
+    /// Waits until enough validators that store its model are available and have capacity.
     Queued,
     Running,
     /// Has its result, and waits for the trace.
@@ -59,7 +64,7 @@ pub enum Phase {
     Settled,
     Failed(FailCode),
     Cancelled,
-    /// Could not start in time, or its price no longer covers a first call.
+    /// Could not start in time, or its price no longer pays for enough validators.
     Expired,
     /// Lost its place in the full queue to a job that ranks higher.
     Displaced,
@@ -109,8 +114,8 @@ pub struct JobHead {
     pub model_root: Digest,
     /// Length of the model's file.
     pub model_bytes: u64,
-    /// The work of loading the model that the job pays for. It is set at the start, and falls to zero if
-    /// another job has paid for that load first.
+    /// The job's model-loading fee, in fuel. It is set when the job starts, and drops to zero if
+    /// another job pays for loading the model first.
     pub load: Fuel,
     pub priority_fee: Amount,
     pub submitted: Height,
@@ -131,7 +136,7 @@ pub struct JobHead {
     /// Whether the job is running and needs further seats, for which the validators are too busy.
     pub waits_for_capacity: bool,
     pub amounts: EscrowAmounts,
-    /// In the order of their calls.
+    /// The job's seats, in the order in which they were assigned.
     pub seats: Vec<Seat>,
 }
 

@@ -35,16 +35,17 @@ use crate::state::State;
 use crate::table::Record;
 use crate::{jobs, staking};
 
-/// Its key is its name. The row is deleted when the member is expelled.
+/// A member, stored by its name. The row is deleted when the member is expelled.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct Member {
     pub version: u8,
-    /// It operates the member's validator, adds wallets, lists models, and can submit jobs.
+    /// The member's main account. It operates the member's validator, adds wallets, lists models,
+    /// and can submit jobs.
     pub account: Address,
     /// The block time of its admission with this account, or with one that it has since replaced itself. Zero
     /// for the members of a genesis.
     pub admitted_ms: TimeMs,
-    /// Only a chain with [`Access::Members`] asks for this right.
+    /// Whether the member may run a validator. This matters only with [`Access::Members`].
     pub may_validate: bool,
     /// When that right ends, unless the member's validator becomes active first.
     pub right_ends: Option<Deadline>,
@@ -219,8 +220,9 @@ pub(crate) fn expel(ctx: &mut Context, name: &MemberName) -> Result<(), Invarian
 
 /// Ends each right to validate whose validator has exited, or that has been unused for a voting period.
 ///
-/// Otherwise a member could shed a jail by registering again, and a founder could admit puppets that join
-/// the set years later. So a validator that is registered and never activated does not use the right either.
+/// Otherwise a member could escape from jail by registering a new validator, and a founder could
+/// admit sham members that join the set years later. For the same reason, registering a validator
+/// without activating it does not count as using the right.
 pub(crate) fn end_block(ctx: &mut Context) -> Result<(), InvariantBroken> {
     let (before, block) = (ctx.state.clone(), ctx.block);
     let params = before.params();

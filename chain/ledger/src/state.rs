@@ -44,7 +44,7 @@ pub struct State {
     is_local: bool,
     /// Size of the history in the genesis.
     pub(crate) inherited_blocks: u64,
-    /// Those of the genesis, with `changed_params`.
+    /// The current parameters: those of the genesis, overridden by `changed_params`.
     pub(crate) params: Arc<Params>,
     /// Table with a single row: the last block.
     pub(crate) chain: Table<ChainHead>,

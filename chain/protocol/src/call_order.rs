@@ -1,6 +1,7 @@
-//! The order in which validators are called to a job: a shuffle of the validator set, weighted by
-//! stake. It only spreads work and pay. No result depends on it, so it may be known in advance, and
-//! a job's files can be sent to its seats before the job is in a block.
+//! The order in which validators are assigned to a job: a shuffle of the validator set, weighted by
+//! stake. Its only purpose is to spread work and income. The security of a result does not depend
+//! on it, so it may be predictable, and a job's files can be sent to its validators before the job
+//! is in a block.
 //!
 //! ```text
 //! seed = TH("palisade/call/v1", chain ‖ job)
@@ -56,8 +57,8 @@ impl Iterator for CallOrder {
     }
 }
 
-/// The number of seats of the largest first call that this set allows: the one that begins with the
-/// smallest stakes.
+/// The most validators that a job can need in order to start. That is the case when those with the
+/// smallest stakes come first.
 #[must_use]
 pub fn first_call_max(set: &ValidatorSet) -> u16 {
     let mut stakes: Vec<_> = set.members().iter().map(|member| Amount(member.power)).collect();

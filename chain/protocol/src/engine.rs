@@ -31,8 +31,9 @@ pub const RUN_NS_PER_FUEL: u64 = 5;
 pub const RUN_MS_MIN: u64 = 30;
 /// Maximum number of threads of a run. They change neither its result nor its fuel.
 pub const THREADS_MAX: u16 = 16;
-/// A seat's deadline allows for this multiple of all work of its holder. With the margin of a half that
-/// every deadline has, that covers loads and runs that end only at their limit.
+/// A deadline allows this many times the expected duration of a validator's work. Together with the
+/// 50 % margin of every deadline, that is enough even if each model load and each run continues
+/// until its time limit.
 pub const DEADLINE_FACTOR: u64 = 4;
 const _: () = assert!(2 * RUN_NS_PER_FUEL <= 3 * DEADLINE_FACTOR);
 const _: () = assert!(2 * RUN_MS_MIN * 1_000_000 <= 3 * DEADLINE_FACTOR * SEAT_WORK_MIN);

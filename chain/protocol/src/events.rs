@@ -124,7 +124,7 @@ byte_enum! {
     }
 }
 
-/// Whether a validator is called to jobs early. It never changes voting power.
+/// Whether new jobs may start on a validator. This does not affect its voting power.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
 pub enum Availability {
     Available,

@@ -75,13 +75,15 @@ pub struct Upgrade {
     /// The first block under the new rules.
     pub height: Height,
     pub protocol: u32,
-    /// SHA-256 of each build of the release, to one of which a node's service switches by itself.
+    /// SHA-256 of each approved build of the release. A node's service switches automatically only
+    /// to one of these.
     pub binary_hashes: Vec<Digest>,
     /// Digest of the conformance vectors ([`crate::engine`]) from `height` on.
     pub conformance: Digest,
 }
 
-/// Accounts of which `threshold` can together pause new jobs, once.
+/// A group of accounts that can pause new jobs once, in an emergency. At least `threshold` of them
+/// must ask for it.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct Guardian {
     pub addresses: Vec<Address>,

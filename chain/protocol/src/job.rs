@@ -61,7 +61,8 @@ pub struct JobSpec {
     /// The part of `max_price` that buys an earlier place in the queue ([`priority`](crate::params::priority)).
     /// It is refunded only if another job displaces this one.
     pub priority_fee: Amount,
-    /// The last height at which the job may start, or become the next to start in its lane.
+    /// The job expires if it is still queued after this height, unless it has become the next job
+    /// of its lane.
     pub expiry: Height,
     /// A listing of the model, which the job's statement then shows.
     pub listing: Option<ListingName>,
@@ -211,7 +212,8 @@ byte_enum! {
     }
 }
 
-/// What a host has measured to be wrong with a job. Elapsed time is never such a measurement.
+/// A fault of the job itself, for which a validator declines it. Running out of time is never one,
+/// because the validator may have caused that.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Blame {
     /// Its input is not available.

@@ -76,8 +76,9 @@ impl Client {
         }
     }
 
-    /// A checkpoint takes the place of the genesis as the beginning of the client's trust. A URL is
-    /// asked for one if the trusted header has expired, or if no node's blocks lead on from it.
+    /// Starts from a trusted checkpoint instead of the genesis. If the source is a URL, the client
+    /// asks it for a checkpoint when its trusted header has expired, or when no node has the blocks
+    /// that follow that header.
     #[must_use]
     pub fn with_checkpoint(self, source: CheckpointSource) -> Self {
         let trust = Arc::new(Trust::new(self.trust.state_dir.clone(), Some(source)));

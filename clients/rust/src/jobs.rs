@@ -53,10 +53,12 @@ pub struct JobOrder<'a> {
     /// Each runs apart from the others, and gets its own response and proof. [`Client::split`] divides a
     /// list that is too long for one job.
     pub requests: &'a [Request],
-    /// Maximum computation of the job, which is rounded up to 100,000. With it, nothing is resubmitted. By
-    /// default the client chooses all limits, and resubmits the requests for which they were too low.
+    /// The most fuel that the job may use, rounded up to a multiple of 100,000. If you set it,
+    /// requests that exceed it fail. By default the client estimates all limits, and resubmits
+    /// requests for which they were too low.
     pub fuel_limit: Option<Fuel>,
-    /// Measures the fuel of tensors, unless an earlier job tells it.
+    /// Runs tensor requests locally to measure their fuel, unless that is known from an earlier
+    /// job.
     pub trial: Option<&'a dyn TrialRun>,
     /// The most that the order may cost, apart from the fees of its transactions: the model's rent,
     /// the priority fee and all attempts together. A job locks only its [`Quote::price`].

@@ -1,9 +1,9 @@
-//! Members and their listings, as a client of jobs meets them.
+//! Looks up members, and the models that they have listed by name.
 //!
-//! What a node says about either is not proven, so a lie must be cheap. A job that names a listing also
-//! names the model's root, and the chain refuses it unless the two belong together. So a false root gives no
-//! answer. It must not cost rent either: a client pays for the lease of a model that it knows only from a
-//! node's listing once one of its own jobs has proven that listing.
+//! A node's answers about these are not proven, so a false one must not cost the client much. A job
+//! names both the listing and the model's root, and the chain refuses it unless they match. So a
+//! false root cannot produce an answer. Nor can it cost rent: the client pays for the lease of a
+//! model that it knows only from a listing after one of its own jobs has proven that listing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
@@ -74,7 +74,8 @@ impl Model {
         Ok(own(&root).unwrap_or_else(registered)?.with_listing(name.clone()))
     }
 
-    /// The same model, whose jobs name this listing. The chain refuses them if it is that of another model.
+    /// Returns the model with a listing that its jobs will name. The chain refuses those jobs if
+    /// the listing belongs to another model.
     #[must_use]
     pub fn with_listing(self, name: ListingName) -> Self {
         Self { listing: Some(name), ..self }

@@ -1,5 +1,5 @@
-//! The chain's current parameters. Proposals change prices and limits, so those of the genesis do not last, and
-//! a node's word for others needs a proof.
+//! The chain's current parameters. Proposals can change prices and limits, so the client asks a
+//! node, and requires a proof for values that differ from the genesis.
 
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;

@@ -62,8 +62,9 @@ impl Client {
     /// Signs and sends a transaction, and waits until a block includes it. `body` builds the
     /// transaction body for a nonce, and may be called for several.
     ///
-    /// A node can reject a transaction and still have it included. So if an equal one was rejected
-    /// before, that is sent again instead of a new one, and trying again never pays twice.
+    /// A retry is never charged twice. A dishonest node could reject a transaction and still have
+    /// it included, so if the same payment was rejected before, its transaction is sent again
+    /// instead of a new one.
     ///
     /// # Errors
     /// `tx.in_doubt` if the transaction was sent and may still be included: do not pay again before

@@ -1,8 +1,8 @@
 //! Registers models, renews their leases, and waits until validators hold them.
 //!
-//! What a node says about a lease is not proven, so a lie must be cheap. The end of a lease counts
-//! from a verified header, the ledger charges only for time that is added, and the transaction names
-//! the most that it pays. A node that stalls is replaced by the next one.
+//! A node's answers about a lease are not proven, so a false one must not cost the client much. The
+//! end of a lease is computed from a verified header, the ledger charges only for added time, and
+//! the transaction limits the rent. If a node stalls, the client moves on to the next one.
 
 use std::collections::BTreeMap;
 use std::fs::File;

@@ -63,7 +63,7 @@ impl Transport {
         }
     }
 
-    /// An account's delegation to a validator, by the node's word.
+    /// An account's delegation to a validator, as the node reports it.
     pub fn delegation(
         &self,
         delegator: &Address,

@@ -122,8 +122,8 @@ impl fmt::Debug for Options {
 /// HTTP client for the API of nodes. Clones share the open connections and the choice of the
 /// current node.
 ///
-/// **What it returns is the word of one node.** A response is checked only for its form, and for
-/// being about what was requested. [`Client`](crate::Client) verifies results.
+/// **Its results come from one node, and are not verified.** A response is checked only for its
+/// form, and for being about what was requested. [`Client`](crate::Client) verifies results.
 ///
 /// Every request fails with the problem that the node reports, with `api.unreachable` if there is
 /// no answer, and with `api.bad_request` if the answer is malformed or lacks a field.

@@ -1,5 +1,6 @@
-//! Lets connected validators do without forwarded copies of each other's votes, proposals and
-//! reports. A signer sends these to all its peers, so the copies are almost always redundant.
+//! Avoids forwarding votes, proposals and reports between validators that are directly connected. A
+//! validator sends its own messages to all its peers, so forwarded copies are almost always
+//! redundant.
 //!
 //! 1. A validator tells the others which nodes deliver their messages to it directly ([`links`]).
 //!    They stop forwarding to it what they get from those signers themselves.

@@ -4,7 +4,7 @@
 //! |cause|consequence|
 //! |---|---|
 //! |score of -20 or less ([`crate::peers::peer_score`])|refused for 1 minute|
-//! |score of -50 or less, or the operator's command|banned for 15 minutes, four times as long for each repetition, at most a day|
+//! |score of -50 or less, or the operator's command|banned for 15 minutes, four times as long for each further ban, at most a day|
 //! |3 peers at one IP banned or refused|the IP is refused while these bans last|
 //!
 //! Peers that belong to a validator are banned only by the operator, and never refused. IPs of

@@ -1,4 +1,4 @@
-//! Chooses the peer that gives way when there are too many inbound connections. If new ones were
+//! Chooses the peer to disconnect when there are too many inbound connections. If new ones were
 //! refused instead, one attacker with many identities could occupy them all.
 
 use std::cmp::Reverse;

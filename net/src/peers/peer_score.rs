@@ -13,7 +13,7 @@ use libp2p::PeerId;
 
 use crate::peers::bans::Sanction;
 
-/// What no honest peer does, whatever its height or that of this node.
+/// Misbehaviour that an honest peer never shows, however far it is ahead of this node or behind it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Offence {
     /// A gossip or `Voteset` message that is malformed or on the wrong topic.

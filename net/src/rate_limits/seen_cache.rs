@@ -1,4 +1,4 @@
-//! Cache of the digests of verified messages, to detect repetitions that gossipsub does not detect.
+//! Cache of the digests of verified messages, to detect duplicates that gossipsub does not detect.
 //!
 //! Gossipsub recognizes a message for two minutes, but not a transaction that is repeated in
 //! another bundle (a message with several transactions). Without this cache anybody could repeat a

@@ -1,5 +1,5 @@
-//! The gossip budget that all unstaked peers share. Identities are free, so limits for each peer do
-//! not bound what they put into gossipsub's caches.
+//! The gossip budget that all unstaked peers share. An attacker can create any number of peer ids,
+//! so limits for each peer do not bound what they put into gossipsub's caches.
 //!
 //! A message is charged before gossipsub sees it, and refunded if it turns out to be new and valid.
 //! The budget's income is divided equally among IP addresses, and then among the peers of an address.

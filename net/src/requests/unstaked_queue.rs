@@ -1,8 +1,9 @@
 //! The queue in which the costly requests of unstaked peers wait for their turn.
 //!
-//! Identities are free, so a limit for each peer bounds nothing. All unstaked peers together therefore get
-//! a fixed share of the uplink. A request is charged before any work is done for it, with the size
-//! of its largest response, and the excess is refunded when the response is known.
+//! An attacker can create any number of peer ids, so a limit for each peer is not enough. All
+//! unstaked peers together therefore get a fixed share of the uplink. A request is charged before
+//! any work is done for it, with the size of its largest response, and the excess is refunded when
+//! the response is known.
 //!
 //! Full nodes and validators that are catching up are unstaked peers too. Waiting peers earn equal
 //! credit, and the one with the most left after its request goes first (fair queueing). So a flood

@@ -1,8 +1,8 @@
 //! Limits on what the connections of unstaked peers cost. The gossip filter and the
 //! [connections](super::muxer) share them.
 //!
-//! **Receiving.** Discarding gossip saves memory, but not the work of receiving it. So useless traffic
-//! is charged some time, and a peer that owes too much is not read. Flow control then slows it down.
+//! **Receiving.** Discarding gossip saves memory, but not the work of receiving it. So the node
+//! pauses reading from a peer that sends too much useless traffic. Flow control then slows it down.
 //!
 //! **Sending.** Gossipsub limits its send queues only by their number of messages, and does not show
 //! them. A peer's *backlog* is an upper bound: all that this node has gossiped since the stream to that

@@ -18,7 +18,8 @@ use crate::tls::{self, ClientRole};
 
 /// The node renews its certificate this long before it expires, as ACME clients do.
 pub const RENEWAL_DAYS: u64 = 30;
-/// Less time than this means that nothing renews a certificate by itself.
+/// A certificate that expires within this many days causes a warning, because automatic renewal
+/// would have replaced it by then.
 pub const WARNING_DAYS: u64 = 14;
 /// The values of [`Expiry::name`].
 pub const NAMES: [&str; 4] = [API, AUTHORITY, "auditor", "operator"];

@@ -1,5 +1,6 @@
-//! The heights that an answer from the chain index covers. A node that prunes, or has joined from a snapshot,
-//! must not let "not found here" read as "never happened".
+//! Tracks which heights the chain index covers. A node that prunes blocks, or has joined from a
+//! snapshot, reports this range so that clients do not mistake "not found here" for "never
+//! happened".
 
 use palisade_api::txs::Heights;
 use palisade_api::{ErrorCode, Problem};

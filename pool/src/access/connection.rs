@@ -1,4 +1,4 @@
-//! A connection to the broker that repairs itself, and says what is wrong while it cannot.
+//! A connection to the broker that reconnects by itself, and reports the cause while it is down.
 
 use std::fmt::Display;
 use std::path::{Path, PathBuf};

@@ -1,7 +1,8 @@
 //! Sends chunks of models and inputs to workers, without blocking the dispatcher on the disk.
 //!
-//! A read keeps its turn until its chunk is written to the socket. However many workers download, only a
-//! few chunks are therefore in memory, and ahead of the reply to a heartbeat.
+//! Only a few reads run at once, and each counts until its chunk is written to the socket. So
+//! however many workers download, few chunks are in memory, and few can delay the reply to a
+//! heartbeat.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! The node's end of the stream of tickets: keeps it in existence, because the broker forgets it when it
-//! restarts, and publishes into it.
+//! Publishes tickets to the broker's stream. It also recreates the stream, which the broker loses
+//! when it restarts.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! A worker's standing with its node: what its heartbeats say, and whether it is ready for seats.
+//! A worker's session with its node: the contents of its heartbeats, and whether it is ready for
+//! jobs.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,7 +1,9 @@
-//! Decides when an input counts as missing, for which its client pays. Pure.
+//! Decides when a job's input counts as missing. Its client then pays a penalty, so the node must
+//! be sure that the fault is not its own. Pure.
 //!
-//! An input can be late because of this host, its link, or the validator that has it, so elapsed time
-//! proves nothing. After the chain's `file_wait_blocks`, an input is missing only if all this holds:
+//! An input can be late because of this host, its network link, or the validator that has it, so
+//! elapsed time alone proves nothing. A peer *denies* an input when it responds that it does not
+//! have it. After the chain's `file_wait_blocks`, an input is missing only if all of this holds:
 //!
 //! 1. This node was free to take it for half of that time: its timer ran, validators responded promptly,
 //!    and its link was not busy with pieces that the input may have waited for.

@@ -1,8 +1,9 @@
 //! Chooses which leased models are fetched in the background. Pure.
 //!
-//! Anybody can register a model and never upload it, or serve it slowly. So models take short turns, and
-//! only those whose turn it is cost requests and memory. Their chunks stay in storage between turns.
-//! Each [`Class`] has places of its own, so that no number of models of one class delays the others.
+//! Anybody can register a model and never upload it, or serve it slowly. So models take short
+//! turns, and only those whose turn it is cost requests and memory. Their chunks stay in storage
+//! between turns. Each [`Class`] has its own download slots, so that no number of models of one
+//! class delays the others.
 //!
 //! ```text
 //!  registered, or a new holder --> New --a chunk came in its turn--> Served <--> Unserved

@@ -1,10 +1,9 @@
 //! The search for pieces among *unstaked peers*: peers that belong to no validator. Pure.
 //!
-//! The node that accepted a job may be an unstaked peer, so they must be asked. But identities are
-//! free, so any queue or round that they share can be filled with silent ones. Each unstaked peer
-//! is therefore asked on its own schedule. What it does changes neither the requests to validators
-//! nor those to other unstaked peers, except that a piece which it has delivered is no longer
-//! needed.
+//! The node that accepted a job may be an unstaked peer, so these peers must be asked too. But an
+//! attacker can create any number of them, and could fill a shared queue with peers that never
+//! respond. Each unstaked peer is therefore asked on its own schedule. It cannot affect the
+//! requests to any other peer, except by delivering a piece.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,8 +1,9 @@
 //! Proposals and votes. Thresholds refer to all voting power, so a low turnout passes nothing.
 //!
-//! The yes votes must reach the threshold twice. In the validator set of the submission, so that stake that is
-//! bonded later passes nothing. And in the current set, so that a founder cannot keep an old proposal and
-//! pass it alone after others have joined.
+//! The yes votes must reach the threshold in two validator sets. The first is the set at the time
+//! of submission, so that nobody can pass a proposal by bonding more stake afterwards. The second
+//! is the current set, so that a founder cannot keep an old proposal open and pass it alone after
+//! others have joined.
 //!
 //! Where only members validate, money buys no vote, so the voters simply follow the current set. Otherwise a
 //! member could propose its own expulsion to voters who are about to leave, and so block it for a voting period.
@@ -32,10 +33,11 @@ use crate::table::Record;
 
 /// With more proposals than this, each new one deletes the oldest that is closed.
 const PROPOSALS_KEPT: usize = 256;
-/// Open proposals of one validator that admit or expel. It has at most one of all other kinds.
+/// How many proposals to admit or expel members one validator may have open. Besides these it may
+/// have one other proposal open.
 const MEMBER_PROPOSALS_MAX: usize = 8;
 
-/// Its key is its number, from 1.
+/// A proposal with its votes. Proposals are stored by their number, which starts at 1.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct Proposal {
     pub version: u8,
@@ -215,7 +217,7 @@ pub(crate) fn vote(
     Ok(())
 }
 
-/// Takes each open proposal as far as its votes and its term allow, oldest first.
+/// Advances each open proposal according to its votes and its deadline, oldest first.
 pub(super) fn decide_all(ctx: &mut Context) -> Result<(), InvariantBroken> {
     use ProposalState::{Executed, Failed, Rejected, Scheduled, Vetoed, Voting};
     let (before, block) = (ctx.state.clone(), ctx.block);

@@ -1,7 +1,8 @@
-//! Calls: which validators get seats in a job, and when.
+//! Assigns validators to jobs. The parent module defines *seat* and *call*.
 //!
-//! The ledger calls the next validators in the job's [`CallOrder`] until the leading answer would reach
-//! the threshold if all open seats that are not late attested it.
+//! Each job has its own order of the validators, the [`CallOrder`]. The ledger assigns validators
+//! in that order until there are enough to make the leading answer final, assuming that all who are
+//! still working and are not late will agree with it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +29,7 @@ type Call = Vec<(ValidatorId, Amount)>;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Standing {
     Free,
-    /// It has no capacity for a first call.
+    /// It is too busy to start new jobs, but not overloaded.
     Full,
     Overloaded,
     /// It has to download the model first.
@@ -38,11 +39,12 @@ enum Standing {
     Away,
 }
 
-/// The validators from which the first calls for one model are formed.
+/// The validators on which jobs for one model can start.
 #[derive(Default)]
 pub(super) struct Candidates {
     available: BTreeSet<ValidatorId>,
-    /// Empty unless the others are too few. So builders that omit reports cannot stop all jobs.
+    /// Validators that have missed a seat and not reported since. They are used only if the others
+    /// are too few, so that block builders cannot stop all jobs by omitting reports.
     silent: BTreeSet<ValidatorId>,
 }
 
@@ -65,9 +67,9 @@ impl State {
         self.starting_set().is_some_and(|set| set.get(id).is_some())
     }
 
-    /// A validator gets no seat from a verdict until its operator releases it from jail. If its engine is
-    /// faulty or its key stolen, another seat would mean another wrong result. One that was removed must not
-    /// see another input.
+    /// Whether a validator may be assigned jobs at all. After a wrong result it gets none until its
+    /// operator releases it from jail, because a faulty engine or a stolen key would only produce
+    /// another. A validator that was removed must not see any further input.
     fn may_get_seats(&self, id: &ValidatorId) -> bool {
         self.held_slashes_of(id).next().is_none()
             && self.validators.get(id).is_some_and(|row| {
@@ -83,8 +85,8 @@ impl State {
         self.held_slashes_of(id).next().is_none().then_some(row.availability)
     }
 
-    /// Whether a validator is called before those that are not: it is in the set, available, and has no
-    /// held slash.
+    /// Whether a validator is preferred for jobs: it is in the set, is available, and has no held
+    /// slash.
     #[must_use]
     pub fn is_callable(&self, id: &ValidatorId) -> bool {
         self.is_member(id) && self.availability_for_calls(id) == Some(Availability::Available)
@@ -105,7 +107,7 @@ impl State {
         })
     }
 
-    /// Whether the holders of a model can form a first call when they have no other work.
+    /// Whether enough validators store a model to start a job, if they have no other work.
     pub(super) fn has_holders(&self, model: &Digest) -> bool {
         let (mut support, total) = (Support::default(), self.starting_power());
         self.callable_holders(model).any(|(_, stake, _)| {
@@ -130,15 +132,15 @@ impl State {
         candidates
     }
 
-    /// The first call of a job with this model that starts in the next block, if none of its validators lacks
-    /// capacity.
+    /// Predicts the validators on which a job with this model would start in the next block,
+    /// assuming that all have capacity.
     #[must_use]
     pub fn likely_seats(&self, job: &JobId, model: &Digest) -> Vec<ValidatorId> {
         let call = self.first_call(job, &self.candidates(model), |_| true);
         call.into_iter().flatten().map(|(id, _)| id).collect()
     }
 
-    /// The number of seats of the largest first call that the validator set allows.
+    /// The most validators that a job can need in order to start, with the current validator set.
     #[must_use]
     pub fn first_call_max(&self) -> u16 {
         self.starting_set().map_or(0, first_call_max)
@@ -150,8 +152,9 @@ impl State {
         self.params().price_min(spec, self.first_call_max())
     }
 
-    /// Blocks after its call at which an open seat of this job is late: the time of a job with the fuel
-    /// of the leading answer, and of its load. `None` without an attestation.
+    /// How many blocks after its assignment a validator counts as late. This is computed from the
+    /// fuel that the leading answer used and the loading of the model, so it is `None` until
+    /// somebody has answered.
     ///
     /// The holder's other work does not count. A host that is down would otherwise be waited for longer
     /// with each seat that it gets.
@@ -302,9 +305,11 @@ pub(super) fn call_further(
 
 /// Whether a job waits for the `overloaded` validators that it could call, instead of adding to their seats.
 ///
-/// A job that waits can hold up the queue. So it must wait for an honest validator, and not only for a minority
-/// that sits on its seats. And no honest validator must be known to have given up on it: a job that fails
-/// everywhere would otherwise slow the lane to the speed of the smallest validators.
+/// A waiting job can hold up the whole queue, so it waits only under two conditions. The overloaded
+/// validators must have enough voting power to include an honest one, or a minority could stall the
+/// queue by never finishing its jobs. And those that gave up on the job must be too few to be sure
+/// to include an honest one, or a job that fails everywhere would slow its lane to the speed of the
+/// smallest validators.
 fn may_wait(head: &JobHead, overloaded: Support, height: Height) -> bool {
     let given_up = head.seats.iter().filter(|seat| !seat.is_open() && seat.answer().is_none());
     overloaded.exceeds(1, 3, head.total_stake)

@@ -1,7 +1,8 @@
 //! How many seats a validator takes, and how much time it gets for them.
 //!
-//! Its [`CountedHosts`] share the work of its seats. They do not share the memory for models or the time for
-//! loads, because any host may get any seat. Nor do they share the node, which reports every seat.
+//! A validator with more hosts ([`CountedHosts`]) can take proportionally more work. Its memory for
+//! models and its time for loading them do not scale, because any host may get any job. Neither
+//! does its maximum number of seats, because one node reports them all.
 
 use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::limits::{OPEN_SEATS_MAX, SEAT_WORK_MIN};
@@ -13,11 +14,11 @@ use super::JobHead;
 use crate::staking::CountedHosts;
 use crate::state::{State, Workload};
 
-/// Open seats in one lane with which a validator is overloaded, however little work they have.
+/// A validator with this many open seats in one lane is overloaded, however small the jobs are.
 const OVERLOAD_SEATS: u32 = 2 * OPEN_SEATS_MAX;
 
-/// The work that a new seat waits for: that of the validator's open seats for each of its hosts, and at least
-/// [`SEAT_WORK_MIN`] for each seat.
+/// How much work is ahead of a new job on this validator: its unfinished work divided by its hosts,
+/// but at least [`SEAT_WORK_MIN`] for each open seat.
 fn backlog(workload: &Workload, hosts: u16) -> Fuel {
     let least = SEAT_WORK_MIN.saturating_mul(workload.open_seats.into());
     Fuel(workload.open_work.0.div_ceil(hosts.into()).max(least))
@@ -56,8 +57,9 @@ impl State {
             || backlog(&workload, hosts.of(id)) > self.params().backlog_max(lane)
     }
 
-    /// Blocks from the call of a new seat to its deadline. Every load counts, because a host may have been
-    /// restarted, or may have had no seat for a warm model yet.
+    /// How many blocks a validator gets for a new seat. The time allows for loading every model of
+    /// its open seats, even one that was used recently: this host may have restarted, or may not
+    /// have run that model yet.
     pub(super) fn seat_blocks(
         &self,
         id: &ValidatorId,

@@ -1,10 +1,13 @@
-//! What happens to jobs at the end of a block: all are judged, then the seats of validators that were
-//! found wrong are dropped, then queued jobs start, then running jobs call further seats.
+//! Advances jobs at the end of a block, in four steps. First, jobs with enough matching
+//! attestations become final. Second, validators that attested a wrong result are removed from
+//! their other jobs. Third, queued jobs start. Last, running jobs get further validators if they
+//! need them.
 //!
-//! Further calls may exceed a validator's capacity. If they came before the queue, jobs that fail on one
-//! validator after the other would keep the capacity that their first seats have freed, and nobody could outbid
-//! them. For the same reason, a job that has to wait for overloaded validators returns to its old place among
-//! the queued jobs, and not to the front.
+//! The last two steps must be in this order, because replacements may exceed a validator's
+//! capacity. If they came first, jobs that fail on one validator after another would take all
+//! capacity as it becomes free, and no priority fee could get a queued job past them. For the same
+//! reason, a job that has to wait for overloaded validators returns to its old place in the queue,
+//! and not to the front.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};

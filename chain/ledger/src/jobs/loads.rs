@@ -1,9 +1,12 @@
 //! Which jobs pay for loading their model.
 //!
-//! The ledger cannot see what hosts keep in memory, so it keeps the list that a host would: in each lane, the
-//! models with the latest results, as many as fit the lane's memory. Those with a result within
-//! `model_warm_ms` are *warm*. A job pays for a load if its model is warm neither at its start nor at its
-//! result. So one job of a burst pays, and whoever cycles through more models than fit pays every time.
+//! Loading a model takes time, so a job pays a fee for it unless the model is probably in memory
+//! already. The ledger cannot see the memory of validators. Instead it simulates their cache: for
+//! each lane it lists the most recently used models that fit into the lane's memory. A listed model
+//! is *warm* for `model_warm_ms` after its last result.
+//!
+//! A job pays the fee if its model is cold both when it starts and when it becomes final. So only
+//! one job of a burst pays, but a client that cycles through more models than fit pays every time.
 
 use bincode::{Decode, Encode};
 use palisade_protocol::codec::Canonical;
@@ -49,7 +52,7 @@ impl State {
         self.loaded_models.get(&lane).into_iter().flat_map(|row| row.models.iter().copied())
     }
 
-    /// The load that a job of this lane and model would pay if it started now; zero if the model is warm.
+    /// The model-loading fee, in fuel, of a job that starts now. It is zero if the model is warm.
     #[must_use]
     pub fn load_of(&self, lane: Lane, model: &Digest, model_bytes: u64) -> Fuel {
         let now = self.head().time_ms;
@@ -58,7 +61,7 @@ impl State {
     }
 }
 
-/// Fixes the load that a job pays which has just become final, and makes its model warm.
+/// Sets the model-loading fee of a finished job, and marks its model as warm.
 pub(super) fn record_result(ctx: &mut Context, head: &mut JobHead) {
     let (state, root) = (&ctx.state, head.model_root);
     head.load = head.load.min(state.load_of(head.lane, &root, head.model_bytes));

@@ -18,18 +18,19 @@ use crate::error::TxError;
 use crate::money::InvariantBroken;
 use crate::state::State;
 
-/// The place of a job in its queue. The lesser place starts first, and the fields count in their order.
+/// The sort key of a job in its queue. The fields are compared in order, and the job with the
+/// smallest key starts first.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub struct QueuePlace {
-    /// It is the next job of its lane, which no fee can pass.
+    /// Whether it is the next job of its lane, which no other can overtake.
     pub is_next: bool,
     /// Too few holders of its model are available to start it, so it must not keep others waiting.
     pub lacks_holders: bool,
     /// The [`priority`] that its fee buys for its work and its load; the highest is first. Without the load,
     /// tiny jobs that keep the loaders busy could hardly be outbid.
     pub priority: u64,
-    /// The height of the submission, plus the blocks of work that the client's unfinished jobs had then. So
-    /// clients with little work overtake those with much.
+    /// The height at which the job was submitted, plus the time in blocks for the client's other
+    /// unfinished jobs. So a client with one job overtakes a client with thousands.
     pub rank: Height,
 }
 
@@ -48,7 +49,8 @@ impl PartialOrd for QueuePlace {
     }
 }
 
-/// What the place of a job takes from its model. It changes while the job waits.
+/// The properties of a model that affect its jobs' places in the queue. They can change while a job
+/// waits.
 #[derive(Clone, Copy)]
 struct ModelStatus {
     lacks_holders: bool,
@@ -82,9 +84,9 @@ impl State {
         leaders.map(|(place, _)| fee_to_outbid(place, work)).max().unwrap_or(Amount::ZERO)
     }
 
-    /// The blocks that the busiest validator needs for its open seats in a lane, if it also gets a seat in
-    /// every job that waits. Clients derive a job's expiry from this, so it counts only the hosts that remain if a
-    /// third of the voting power has overstated its own.
+    /// Estimates how many blocks a new job may wait: the time that the busiest validator needs for
+    /// its open seats in this lane and for every waiting job. Clients derive a job's expiry from
+    /// this, so the estimate assumes that a third of the voting power has overstated its hosts.
     #[must_use]
     pub fn queue_blocks(&self, lane: Lane) -> u64 {
         let shared = self.hosts_declared_by(self.starting_power().share(2, 3));

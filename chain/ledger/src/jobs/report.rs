@@ -1,8 +1,8 @@
 //! The transaction `Report`: a validator's attestations, declines and traces, its models, hosts and availability.
 //!
-//! A report is free. What bounds it is that a block holds one of each validator, and that it must have
-//! an effect. An entry without one is ignored, because a node cannot know what the block before its
-//! report will contain.
+//! Reports are free, so two rules prevent spam: a block may contain only one from each validator,
+//! and each must change the state. A single entry that changes nothing is ignored instead of
+//! refused, because a node cannot know what the block before its report will contain.
 
 use palisade_protocol::attestation::{Answer, Threshold};
 use palisade_protocol::digest::{TxId, ValidatorId};
@@ -21,7 +21,7 @@ use crate::registry;
 use crate::staking::{LastReport, set_availability, set_hosts, set_model_bytes_max};
 use crate::state::State;
 
-/// Stale entries that never make a report count as padded.
+/// A report with up to this many stale entries never counts as padded.
 const STALE_ENTRIES_USUAL: usize = 8;
 
 /// Whether most entries of a report are of a kind that their seats cannot take.

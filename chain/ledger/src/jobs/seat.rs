@@ -40,9 +40,9 @@ pub enum SeatState {
     Attested(Attestation),
     Declined(DeclineReason),
     Missed,
-    /// Its holder was found to have attested a wrong result of another job.
+    /// Removed from the job, because its validator attested a wrong result in another one.
     Dropped,
-    /// The job became final without it, and its node has yet to show that it runs.
+    /// The validator was late when the job became final, and has yet to show that it is online.
     Overdue,
     /// The job was decided without it, and nothing more is expected.
     Released,

@@ -101,8 +101,9 @@ fn pay_seats(
 
 /// Ends a job in which every validator has attested or given up.
 ///
-/// If more than a third of the voting power has blamed the job, an honest validator has. What the job then
-/// pays is burned: paying it to the seats would reward declining. Mixed reasons count as the cheaper one.
+/// The client pays a penalty if more than a third of the voting power has blamed the job, because
+/// that includes an honest validator. The penalty is burned: paying it to the validators would
+/// reward them for declining. If they give different reasons, the cheaper one applies.
 pub(super) fn end_without_result(ctx: &mut Context, job: JobId) -> Result<(), InvariantBroken> {
     let head = ctx.job(job)?;
     let a_third_says = |blames: &[Blame]| {

@@ -15,7 +15,8 @@ use crate::fees;
 use crate::state::State;
 use crate::table::Record;
 
-/// Its key is its name. It is never deleted or bound to another model, even if its member is expelled.
+/// A listing, stored by its name. It is never deleted or bound to another model, even if its member
+/// is expelled.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct Listing {
     pub version: u8,
@@ -42,8 +43,9 @@ impl Listing {
 }
 
 impl State {
-    /// Whether no job can name a listing, because the present holder of its member's name has not made it.
-    /// Otherwise a member would vouch for what a thief of its key has listed, or whoever had its name before.
+    /// Whether jobs are barred from using a listing, because the member's current owner did not
+    /// create it. Otherwise a member would vouch for models that were listed with its stolen key,
+    /// or by an earlier owner of its name.
     #[must_use]
     pub fn is_suspended(&self, name: &ListingName, row: &Listing) -> bool {
         self.members.get(&name.member()).is_none_or(|member| row.time_ms <= member.admitted_ms)

@@ -1,8 +1,9 @@
-//! Anchors of validators' audit logs.
+//! Anchors of validators' audit logs. An anchor is the size and Merkle root of a log, published on
+//! the chain so that later changes to the log can be detected.
 //!
-//! An anchor is replaced either with a proof that the log has only grown, or at the price of a gap
-//! in the validator's record, which nothing removes. A log that matches the newest anchor of a
-//! validator without gaps therefore has every record that was ever anchored, whoever holds the keys.
+//! To replace its anchor, a validator must prove that the log has only grown. Otherwise the chain
+//! records a permanent *gap*. So if a validator has no gaps, a log that matches its newest anchor
+//! contains every record that was ever anchored, even if its keys were stolen.
 
 use bincode::{Decode, Encode};
 use palisade_protocol::audit::{Anchor, AnchorUpdate};

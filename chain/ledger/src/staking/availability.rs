@@ -1,8 +1,9 @@
-//! Availability: whether a validator is called to jobs early. Its node sets it with a report. The ledger marks
-//! a validator that has missed a seat as silent, until its next report is included.
+//! Availability: whether new jobs may start on a validator. Its node sets it with a report. The
+//! ledger marks a validator that has missed a seat as silent, until its next report is included.
 //!
-//! This only keeps dead hosts out of first calls. It is not a punishment, because builders can cause a miss by
-//! omitting a report. It never changes voting power, and does not need the operator's key.
+//! This only keeps new jobs away from validators that are offline. It is not a punishment, because
+//! builders can cause a miss by omitting a report. It never changes voting power, and does not need
+//! the operator's key.
 
 use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::events::{Availability, Event};

@@ -1,9 +1,10 @@
 //! Jail for downtime. A header names the round for which its block was built, so the proposers of the
 //! earlier rounds have missed a turn.
 //!
-//! Jail raises everybody else's share of the power, also that of an attacker who makes honest rounds fail.
-//! So it takes at most a tenth of the stake, and nobody of a small set. Stake that stays
-//! jailed for a whole unbonding period no longer counts, or abandoned validators would use up that budget.
+//! Jailing a validator raises everybody else's share of the voting power, including that of an
+//! attacker who makes honest rounds fail. So at most a tenth of the stake can be jailed for
+//! downtime, and nobody is jailed in a small validator set. Stake that has been jailed for a whole
+//! unbonding period no longer counts towards that tenth, or abandoned validators would use it up.
 
 use bincode::{Decode, Encode};
 use palisade_protocol::digest::ValidatorId;

@@ -1,6 +1,8 @@
-//! Every slash is held before it is executed. No rule can tell a lie from a fault of the engine, so a
-//! proposal can cancel the slash for a wrong result. That for double signing waits for the evidence against
-//! others, on which its amount depends.
+//! Every slash is *held*: it is recorded at once, and executed after a waiting period.
+//!
+//! For a wrong result, the wait lets validators cancel the slash by a vote, because no rule can
+//! tell a lie from a bug in the engine. For double signing, it leaves time for evidence against
+//! other validators, on which the amount depends.
 //!
 //! |offence|who bears it|during the hold|
 //! |---|---|---|

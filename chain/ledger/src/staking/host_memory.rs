@@ -1,8 +1,8 @@
-//! Which models a validator has memory for. Its node reports the length of the longest, and the ledger never
-//! calls it for a longer one, so it neither misses such a seat nor blames the job.
+//! Keeps jobs away from validators that lack the memory for their model. Each node reports the size
+//! of the largest model that it can load, and gets no jobs with larger ones.
 //!
-//! The claim is not checked. A validator that understates it gives up pay, as if it were drained. One that
-//! overstates it is replaced in its seats.
+//! The size is not verified. A validator that reports too little loses income. One that reports too
+//! much fails its jobs, which are then given to others.
 
 use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::params::Lane;

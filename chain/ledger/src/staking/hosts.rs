@@ -1,4 +1,5 @@
-//! How many hosts run a validator's seats. Its node declares the number, which multiplies its capacity.
+//! The capacity that validators declare. Its unit is the *host*, which is one node without workers.
+//! A validator that declares four hosts can be given four times as much work at once.
 //!
 //! The claim is not checked. A validator that understates it gives up pay. One that overstates it gets seats
 //! that it cannot finish, in which it is replaced and not paid (ADR 106).
@@ -13,19 +14,21 @@ use crate::context::Context;
 use crate::money::InvariantBroken;
 use crate::state::State;
 
-/// The hosts with which each validator counts: those that it has declared, up to the highest number that more
-/// than a third of the voting power declares. So an honest validator has at least as many.
+/// The number of hosts that the scheduler uses for each validator. It is the declared number,
+/// capped at the highest that more than a third of the voting power declares. So nobody counts with
+/// more hosts than some honest validator has.
 #[derive(Clone, Debug)]
 pub struct CountedHosts(BTreeMap<ValidatorId, u16>);
 
 impl CountedHosts {
-    /// At least 1, which is also the number of a validator outside the set.
+    /// The hosts of one validator. It is at least 1, and exactly 1 for a validator outside the set.
     #[must_use]
     pub fn of(&self, id: &ValidatorId) -> u16 {
         self.0.get(id).copied().unwrap_or(1)
     }
 
-    /// The open seats in one lane that first calls give a validator at most, whatever its hosts.
+    /// How many open seats a validator may have in one lane before it gets no new jobs, however
+    /// many hosts it has.
     pub(crate) fn open_seats_max(&self) -> u32 {
         let members = u32::try_from(self.0.len()).unwrap_or(u32::MAX);
         LANE_SEATS_MAX.div_ceil(members.max(1)).min(OPEN_SEATS_MAX)

@@ -21,7 +21,8 @@ use crate::state::State;
 /// The block time for which `reward_pool / reward_divisor` is paid, and the most that one block counts. So
 /// neither a busy chain nor a late block earns more.
 const REWARD_PERIOD_MS: u64 = 2_000;
-/// A block counts the mean interval of this many blocks before it. Its own timestamp is its builder's choice.
+/// The reward is computed from the mean interval of this many earlier blocks. The block's own
+/// timestamp is not used, because its builder chooses it.
 const REWARD_WINDOW_BLOCKS: u64 = 64;
 const _: () = assert!(REWARD_WINDOW_BLOCKS <= RECENT_BLOCKS);
 
@@ -34,7 +35,7 @@ pub struct Commission {
 }
 
 impl Commission {
-    /// That of a new validator: ten percent.
+    /// The commission of a new validator: ten percent.
     pub(super) const INITIAL: Self = Self { rate_bps: 1_000, increase: None };
 
     /// The commission in a block with this height and time.
@@ -52,11 +53,11 @@ impl Commission {
 /// All that a validator has ever earned.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub struct Earnings {
-    /// From the escrow of jobs, for the operator.
+    /// Fees for running jobs, which go to the operator.
     pub seats: Amount,
-    /// From blocks, for the operator.
+    /// The operator's commission on block rewards.
     pub commission: Amount,
-    /// From blocks, for all bonded shares.
+    /// Block rewards that are divided among all bonded shares.
     pub shared: Amount,
 }
 

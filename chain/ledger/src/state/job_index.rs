@@ -58,7 +58,8 @@ pub(crate) struct Workload {
 }
 
 impl Workload {
-    /// The counted bytes of the distinct models, and the work of loading them, with a seat of this job.
+    /// The total size and loading work of this validator's distinct models, if it also gets this
+    /// job.
     pub(crate) fn models_with(&self, head: &JobHead) -> (u64, Fuel) {
         if self.models.contains_key(&head.model_root) {
             return (self.model_bytes, self.loads);

@@ -14,7 +14,8 @@ const RESERVATION_DIVISOR: u64 = 10;
 /// The unit of `rent_per_gib_day`, in bytes times milliseconds.
 const GIB_DAY: u128 = 86_400_000 << 30;
 
-/// The parameters that price a seat. A job keeps those of its submission.
+/// The parameters that determine the price of a seat. A job keeps the prices that applied when it
+/// was submitted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct Prices {
     seat_base: Amount,
@@ -59,7 +60,8 @@ impl Params {
         times(self.fuel_price_per_million.share(unused.0, MILLION * RESERVATION_DIVISOR), seats)
     }
 
-    /// What a job with a first call of `seats` pays if it is to blame for having no result.
+    /// The penalty for a job that failed through its own fault, such as a missing input. `seats` is
+    /// the number of validators that it started with.
     #[must_use]
     pub fn blame_price(&self, spec: &JobSpec, blame: Blame, seats: u16) -> Amount {
         let fuel = match blame {
@@ -73,8 +75,8 @@ impl Params {
         self.work_of(spec).saturating_add(load_work(spec.model.file_bytes))
     }
 
-    /// The most that a seat of this job can cost: the price of its work, a load, its input and its longest
-    /// output.
+    /// The most that one seat of this job can cost: with all of its work, the loading of its model,
+    /// its input and the largest output that it allows.
     #[must_use]
     pub fn seat_price_max(&self, spec: &JobSpec) -> Amount {
         let bytes = spec.input.file_bytes.saturating_add(spec.params.out_bytes);

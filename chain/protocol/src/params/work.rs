@@ -1,4 +1,7 @@
-//! What a job occupies on a host, and how long that may take: work, lanes, capacity and deadlines.
+//! How much of a validator's capacity a job takes, and how long the validator gets to run it.
+//!
+//! Both are computed from the job's *work*: its fuel limit plus the time to download its input,
+//! converted to fuel. A *host* is the unit of capacity: one node without workers.
 
 use super::{Params, scale_up};
 use crate::codec::byte_enum;
@@ -8,7 +11,8 @@ use crate::limits::{LEASE_BYTES_MIN, LONG_FUEL_MAX, SEAT_WORK_MIN};
 use crate::units::Fuel;
 
 byte_enum! {
-    /// The queue, capacity and memory that a job uses. A job cannot take those of another lane (ADR 91).
+    /// The size class of a job. Each lane has its own queue, capacity and memory, so long jobs
+    /// cannot delay short ones (ADR 91).
     Lane, "not a lane" {
         Short = 0, "short";
         Long = 1, "long";
@@ -16,7 +20,8 @@ byte_enum! {
     }
 }
 
-/// The length with which a model counts in the registry and in the memory of a lane.
+/// The size that a model is charged for in the registry and in a lane's memory. Small models count
+/// as [`LEASE_BYTES_MIN`], which limits their number.
 #[must_use]
 pub fn counted_bytes(model_bytes: u64) -> u64 {
     model_bytes.max(LEASE_BYTES_MIN)
@@ -45,7 +50,8 @@ impl Params {
         self.work(self.job_fuel_max, self.input_bytes_max)
     }
 
-    /// A job is large by its model or its fuel limit. Any other is short if it has little work.
+    /// The lane of a job: large if its model or its fuel limit is very big, and otherwise short or
+    /// long, depending on its work.
     #[must_use]
     pub fn lane_of(&self, spec: &JobSpec) -> Lane {
         if spec.model.file_bytes > self.short_model_bytes_max || spec.fuel_limit.0 > LONG_FUEL_MAX {
@@ -65,9 +71,11 @@ impl Params {
         Some(fuel.min(self.job_fuel_max).rounded_down()).filter(|fuel| *fuel > Fuel::ZERO)
     }
 
-    /// The work in open seats of one lane, for each host, that a first call does not exceed, unless the
-    /// job is the only one. Large jobs have no more than long ones, so they wait in the queue, where a fee can
-    /// pass them, and not on a host.
+    /// How much unfinished work of one lane a host may have before it gets no new jobs. An idle
+    /// validator takes one job of any size.
+    ///
+    /// The large lane has the same limit as the long one. That keeps waiting jobs in the chain's
+    /// queue, where a job with a priority fee can overtake them.
     #[must_use]
     pub fn capacity(&self, lane: Lane) -> Fuel {
         match lane {
@@ -80,9 +88,9 @@ impl Params {
         }
     }
 
-    /// The work in open seats of one lane, for each host, above which a validator is overloaded. No more than
-    /// this extends a deadline. It exceeds the capacity, so that first calls leave capacity for
-    /// later ones.
+    /// How much unfinished work of one lane a host may have before its validator counts as
+    /// overloaded. Work beyond this does not extend deadlines. The limit is above
+    /// [`Self::capacity`], so that a busy validator can still replace one that has failed.
     #[must_use]
     pub fn backlog_max(&self, lane: Lane) -> Fuel {
         let twice = Fuel(self.capacity(lane).0.saturating_mul(2));
@@ -92,9 +100,9 @@ impl Params {
         }
     }
 
-    /// The [`counted_bytes`] of the distinct models in a validator's open seats of one lane that a first
-    /// call does not exceed: two small models, or the longest one. `host_bytes_max` is the length of the
-    /// longest model for which the validator has memory.
+    /// How much memory the models of a validator's unfinished jobs may take in one lane, in
+    /// [`counted_bytes`]: enough for two small models, or for the largest one. `host_bytes_max` is
+    /// the size of the largest model that the validator can load.
     #[must_use]
     pub fn model_memory(&self, lane: Lane, host_bytes_max: u64) -> u64 {
         let longest = counted_bytes(self.model_bytes_max.min(host_bytes_max));
@@ -116,9 +124,9 @@ impl Params {
             .saturating_add(self.seat_slack_blocks)
     }
 
-    /// Blocks from the call of a seat to its deadline. `work` is all that one host has to do in that lane,
-    /// with this seat and with the loads of the models. `download_bytes` is the length of the model if the
-    /// validator does not hold it.
+    /// How many blocks a validator gets to run a job. `work` is all that one host has to do in that
+    /// lane, including this job and the loading of models. `download_bytes` is the size of the
+    /// model if the validator still has to download it.
     #[must_use]
     pub fn deadline_blocks(&self, work: Fuel, download_bytes: u64) -> u64 {
         let at_limits = Fuel(work.0.saturating_mul(DEADLINE_FACTOR));

@@ -1,10 +1,12 @@
-//! What a remote signer may sign. It assumes that its nodes are confused or stolen.
+//! Decides what a remote signer may sign. It assumes that its nodes may be misconfigured or
+//! compromised.
 //!
 //! - Nothing is signed below the watermark, and only one message at each step.
 //! - A height belongs to the node that asked first. The watermark does not say on which block the
 //!   validator is locked: only the log of that node does.
-//! - Heights rise at a bounded rate, which stops one absurd request. It does not stop a thief on the node,
-//!   who can move the watermark days ahead within hours. Only a new key and sign-state help then.
+//! - The height may rise only at a limited rate, so that one request with an absurd height cannot
+//!   lock the key. An attacker who controls the node can still move the watermark days ahead within
+//!   hours. The only remedy then is a new key with a new sign-state.
 
 use bincode::{Decode, Encode};
 use thiserror::Error;

@@ -347,7 +347,7 @@ pub struct RegisterModel {
     pub max_rent: Amount,
 }
 
-/// Offers `wallet` to submit jobs under the member's name. Only the member's account can send it.
+/// Invites `wallet` to submit jobs under the member's name. Only the member's account can send it.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct AddWallet {
     pub wallet: Address,

@@ -1,5 +1,5 @@
-//! The report: one free transaction with all that a validator has to say about jobs in one block, so
-//! that signatures and gossip do not grow with the number of jobs.
+//! The report: a free transaction in which a validator batches all its job updates for one block.
+//! So the number of signatures and gossip messages does not grow with the number of jobs.
 
 use bincode::{Decode, Encode};
 
@@ -10,9 +10,11 @@ use crate::job::DeclineReason;
 use crate::limits::{REPORT_ENTRIES_MAX, REPORT_MODELS_MAX, SIGNED_TX_BYTES_MAX};
 use crate::units::Height;
 
-/// A report is valid if it is newer than its validator's last one in the chain, and a part of it has
-/// an effect. Its other parts are ignored. Each report of a node repeats what the chain does not show
-/// yet, so it replaces all earlier ones.
+/// A validator's attestations and other job updates.
+///
+/// A report is valid if it is newer than the validator's last one on the chain, and at least one
+/// part of it changes the state. Parts without an effect are ignored. A node repeats everything
+/// that the chain does not show yet, so each report replaces all earlier ones.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub struct Report {
     /// The last block that the node had applied. Only later blocks can include the report.
@@ -28,8 +30,8 @@ pub struct Report {
     /// The root of a model that it no longer stores. A report is free, so only one is allowed: that bounds
     /// how fast a validator can rewrite the registry by changing its mind.
     pub model_lost: Option<Digest>,
-    /// A change of the length of the longest model file for which the host has memory. The validator gets no
-    /// seat for a longer one.
+    /// The size of the largest model that the validator can load, if that has changed. It gets no
+    /// jobs with larger models.
     pub model_bytes_max: Option<u64>,
     /// A change of the number of hosts that run the validator's seats, from 1 to
     /// [`HOSTS_MAX`](crate::limits::HOSTS_MAX). It multiplies the validator's capacity.
@@ -46,8 +48,8 @@ impl Report {
         (self.seen, self.number)
     }
 
-    /// How many entries can have their times. Times get only the space of unused entries, so that they
-    /// never keep an attestation out of a report.
+    /// How many entries can carry timings. Timings use only the space of unused entries, so that
+    /// they never keep an attestation out of a report.
     #[must_use]
     pub fn times_max(&self) -> usize {
         let unused = REPORT_ENTRIES_MAX.saturating_sub(self.entries.len());

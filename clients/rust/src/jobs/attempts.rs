@@ -1,5 +1,6 @@
-//! What an order does when its first try is not enough: it sends a job again that nodes did not
-//! admit, and resubmits requests that did not fit their limits. All of that shares one price limit.
+//! Retries within one order. A job that nodes did not accept is sent again, and requests that
+//! exceeded their limits are resubmitted with higher ones. All attempts together stay within the
+//! order's price limit.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,7 +1,8 @@
 //! Wakes whoever waits for a job when a node's event stream says that it is decided.
 //!
-//! A notice is only a reason to ask for the statement. Each waiter gets at most one, and asks about its
-//! job from time to time anyway, so a stream that lies or stays silent can only cause a delay.
+//! A notice is not trusted: it only prompts the waiter to fetch the job's statement. Each waiter
+//! gets at most one, and also polls its job, so a stream that lies or stays silent can only cause a
+//! delay.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -65,8 +65,8 @@ impl FromStr for PriorityFee {
 pub struct Quote {
     pub fuel_limit: Fuel,
     pub lane: Lane,
-    /// What the job locks, including a load of its model and its priority fee. The unspent part is
-    /// refunded.
+    /// The amount that the job locks in escrow, including the model-loading fee and the priority
+    /// fee. The unspent part is refunded.
     pub price: Amount,
     pub priority_fee: Amount,
     /// The fee with which the job would start next, as a node says.

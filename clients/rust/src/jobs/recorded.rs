@@ -1,4 +1,4 @@
-//! Carries out one order. It is paid once, even if the program is killed and repeats it.
+//! Runs one order. A retry is never charged twice, even if the program was killed in between.
 
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
@@ -26,8 +26,9 @@ pub struct SignedJob<'a> {
     pub tx: &'a SignedTx,
     /// The most that the job and its transaction can cost.
     pub cost_max: Amount,
-    /// What a call that repeats the order needs: this transaction and those of the order's earlier jobs,
-    /// with the positions of their requests. It contains neither the requests nor the secret.
+    /// The bytes to store so that a retry can resume the order: this transaction and those of the
+    /// order's earlier jobs, with the positions of their requests. They contain neither the
+    /// requests nor the secret.
     pub record: &'a [u8],
     /// How long the job has waited for its model to be uploaded, registered and fetched by validators.
     pub distribution: Duration,
@@ -54,7 +55,8 @@ pub struct SentJob {
     pub id: JobId,
     /// The rent that the call has paid, computed from a node's figures.
     pub rent: Amount,
-    /// What the rent has left of the order's `max_price`. The call that continues the order uses this.
+    /// The order's `max_price` minus the rent that was paid. Use it as the limit of the call that
+    /// continues the order.
     pub max_price: Option<Amount>,
     /// Whether its fuel limit may be far off, so that further jobs should wait to learn from this one.
     pub is_fuel_guessed: bool,

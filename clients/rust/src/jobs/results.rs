@@ -196,7 +196,8 @@ impl OrderResult {
         self.results.push(result);
     }
 
-    /// One for each request, in the order's sequence. There is none if no job has an output.
+    /// The answer to each request, in the order of the requests. Empty if no job produced an
+    /// output.
     pub fn answers(&self) -> impl ExactSizeIterator<Item = Answer<'_>> {
         self.places.values().map(|&(job, index)| Answer { result: &self.results[job], index })
     }

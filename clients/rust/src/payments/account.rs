@@ -1,7 +1,7 @@
 //! Reads the nonce of an account from a state proof.
 //!
-//! A node that could name a nonce that is too high would get a signed transaction that it can reject
-//! now, and have included after the user has paid again.
+//! The nonce must be proven. By reporting one that is too high, a node could obtain a signed
+//! transaction, reject it now, and have it included after the user has paid again.
 
 use std::time::Duration;
 

@@ -31,7 +31,7 @@ pub(super) struct AccountView {
 }
 
 /// Number of blocks after its expiry for which a rejected transaction that may have been included is
-/// kept: at least 13 hours on a network. After that, an equal payment is a new one and not a retry.
+/// kept: at least 13 hours on a network. After that, the same payment counts as new, not as a retry.
 const REJECTED_BLOCKS_KEPT: u64 = 100_000;
 
 /// Number of already used nonces for which the client keeps its sent transactions. Even a node that

@@ -35,7 +35,7 @@ pub(crate) struct Payment<'a> {
 pub(crate) struct Slot<'a> {
     pub(crate) nonce: u64,
     pub(crate) height: Height,
-    /// If one of these is an equal payment, it must be used instead of a new transaction.
+    /// A retry of one of these must reuse its transaction, so that it is not charged twice.
     pub(crate) rejected: &'a [Rejected],
 }
 
@@ -92,7 +92,7 @@ impl Client {
             let payment = sign(payments.len(), slot)?;
             if rejected.extract_if(.., |earlier| earlier.tx.id == payment.tx.id).count() > 0 {
                 self.transport
-                    .progress("an equal payment was rejected before: using its transaction");
+                    .progress("retrying a rejected payment with its original transaction");
             }
             nonces.retain(|nonce| *nonce != payment.tx.nonce);
             payments.push(payment);
@@ -288,7 +288,7 @@ impl Client {
             };
             if self.offer(&payment).is_err() {
                 // A new transaction reuses its nonce. It is not marked as rejected: its sender was
-                // not told so and may still wait for it, so an equal payment is not a retry.
+                // not told so and may still wait for it, so the same payment again is not a retry.
                 sent.retain(|tx| tx.id != payment.tx.id)?;
             }
             lowest = claimed.saturating_add(1);

@@ -46,7 +46,7 @@ const REJECTED_MAX: usize = 1_024;
 const REJECTED_PREFIX: &str = "rejected ";
 
 /// A transaction whose sender was told that it was rejected. A faulty node may still have it included.
-/// It does not hold its nonce, and is sent again only for an equal payment.
+/// It does not hold its nonce, and is sent again only if the payment is retried.
 #[derive(Clone, Debug)]
 pub(crate) struct Rejected {
     pub(crate) tx: SignedTx,
@@ -180,7 +180,7 @@ impl SentDir {
     }
 
     /// Removes the rejected transactions whose nonce `tx` has taken, if `is_committed` proves that.
-    /// When an equal payment needs their fate, nodes may have pruned the block.
+    /// By the time that a retry needs their outcome, nodes may have pruned the block.
     pub(crate) fn drop_rivals(
         &self,
         chain: &ChainId,

@@ -1,5 +1,5 @@
-//! Tells the actors when the operator drains the node, and when its disk is short. They then set the
-//! validator unavailable on the chain. It keeps voting, because the chain needs a quorum.
+//! Tells the actors when the operator drains the node, and when disk space runs low. They then set
+//! the validator unavailable on the chain. It keeps voting, because the chain needs a quorum.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,7 +1,7 @@
-//! How many connections the node's listeners take, and how much memory their long bodies.
+//! Limits the connections of the node's listeners, and the memory for large HTTP bodies.
 //!
-//! Each kind of body has its own budget, so that what anybody can ask for does not starve what needs
-//! an account or a job.
+//! Each kind of body has its own budget, so that unauthenticated clients cannot starve requests
+//! that need an account or a job.
 
 use palisade_http::{Admission, Budget, CONNECTIONS_PER_NETWORK, Connections, Limits};
 use palisade_protocol::genesis::Genesis;

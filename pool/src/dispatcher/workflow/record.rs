@@ -1,4 +1,5 @@
-//! Whether a worker, or the whole pool, does its work: how many of its last seats the chain has accepted.
+//! Tracks the health of a worker, or of the whole pool, by how many of its recent results the chain
+//! has accepted.
 
 use std::collections::VecDeque;
 

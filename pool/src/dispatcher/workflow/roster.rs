@@ -1,4 +1,5 @@
-//! The workers that have been heard recently, and what the node declares to the chain because of them.
+//! Tracks the workers that have sent a heartbeat recently, and derives from them the capacity that
+//! the node declares to the chain.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,5 @@
-//! Lets a small job with a high fuel limit pass long runs, as it can on a node without workers.
+//! Lets a quick job overtake long runs even if its fuel limit is high, as it can on a node without
+//! workers.
 //!
 //! A seat that waits gets one extra ticket in the short lane. The worker runs it for a few milliseconds,
 //! and gives it back if that was not enough. The seat keeps its place in its own lane meanwhile.
