@@ -3,8 +3,6 @@
 //! The compared program is this crate's test binary with `exit 0`. A pause between two launches
 //! lets each sandbox clean up, and lets this one prepare its next process. Further measurements
 //! cover launches without pauses, launches under load, and the `palisade` binary.
-//!
-//! `--write` replaces the section of this benchmark in `docs/benchmarks.md`.
 #![forbid(unsafe_code)]
 
 mod launch_methods;
@@ -90,7 +88,4 @@ fn main() {
     page.simultaneous_launches(&load::measure(&sandbox, 100));
     page.large_parent(&load::large_parent(&sandbox, 2 << 30));
     page.print();
-    if std::env::args().any(|argument| argument == "--write") {
-        page.write();
-    }
 }

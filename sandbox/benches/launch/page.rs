@@ -1,4 +1,4 @@
-//! Builds this benchmark's section of `docs/benchmarks.md` as Markdown.
+//! Formats this benchmark's results as Markdown.
 //!
 //! `main` calls the methods of `Page` in the order of the text. Some methods format results that
 //! they are given, and the others take a measurement first.
@@ -52,7 +52,7 @@ impl Page {
         let cores = thread::available_parallelism().map_or(0, usize::from);
         let pause = PAUSE.as_millis();
         let text = format!(
-            "{HEADING}\n\nWritten by `cargo bench -p palisade-sandbox --bench launch -- --write`; not by hand. {cpu_model}, {cores} cores, \
+            "{HEADING}\n\n{cpu_model}, {cores} cores, \
              Linux {}, tier {}.\n\nOne tiny static program (`exit 0`), the same for every peer, from the request until its end is \
              known; all peers interleaved, {ROUNDS} rounds, with {pause} ms between two launches, in which ours makes the process \
              for the next job and the others' kernels clear away. Ours also collects output and counts CPU time and memory; \
@@ -260,31 +260,10 @@ impl Page {
     pub(crate) fn print(&self) {
         println!("{}", self.text);
     }
-
-    /// Replaces the section of this benchmark in the page.
-    pub(crate) fn write(&self) {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/benchmarks.md");
-        let page = std::fs::read_to_string(&path).unwrap_or_default();
-        std::fs::write(path, replace_section(&page, &self.text)).unwrap();
-    }
 }
 
 /// Formats the size of the binary, which shows whether it was built with optimisation.
 fn size_label(file: &Path) -> String {
     let bytes = std::fs::metadata(file).map_or(0, |metadata| metadata.len());
     format!("{} MiB with symbols", bytes >> 20)
-}
-
-/// `page` with the section under our heading replaced, or added at the end.
-fn replace_section(page: &str, section: &str) -> String {
-    let section = section.trim_end();
-    let Some(start) = page.find(HEADING) else {
-        return format!("{}\n\n{section}\n", page.trim_end());
-    };
-    let (before, rest) = page.split_at(start);
-    let after = rest.get(1..).and_then(|rest| rest.find("\n## "));
-    match after.and_then(|at| rest.get(at + 1..)) {
-        Some(after) => format!("{before}{section}\n{after}"),
-        None => format!("{before}{section}\n"),
-    }
 }

@@ -13,7 +13,6 @@
 //! `cargo build --release`, or set `PALISADE_BIN`.
 //!
 //! Options, after `--`:
-//! - `--write` also writes the table to `docs/benchmarks.md`.
 //! - `--beside=FILE` also measures the binary of another release. Results are comparable only if
 //!   they are from the same machine.
 //! - `--malachite=FILE` also measures Malachite's test application (see `malachite.rs`).
@@ -75,9 +74,6 @@ fn main() -> Result<()> {
         report.add_malachite(&machine::version(binary)?, &malachite);
     }
     report.print();
-    if options.write {
-        report.write()?;
-    }
     Ok(())
 }
 
@@ -148,23 +144,16 @@ struct Options {
     malachite: Option<PathBuf>,
     scale: bench_net::Scale,
     only: Option<String>,
-    write: bool,
 }
 
 impl Options {
     fn read(args: impl Iterator<Item = String>) -> Result<Self> {
-        let mut options = Self {
-            beside: None,
-            malachite: None,
-            scale: bench_net::Scale::Full,
-            only: None,
-            write: false,
-        };
+        let mut options =
+            Self { beside: None, malachite: None, scale: bench_net::Scale::Full, only: None };
         for arg in args {
             match (arg.as_str(), arg.strip_prefix("--only=")) {
                 // Cargo always passes `--bench`.
                 ("--bench", _) => {}
-                ("--write", _) => options.write = true,
                 ("--quick", _) => options.scale = bench_net::Scale::Quick,
                 (_, Some(benchmark)) if BENCHMARKS.contains(&benchmark) => {
                     options.only = Some(benchmark.to_owned())
@@ -174,16 +163,13 @@ impl Options {
                         Some(("--beside", file)) => (&mut options.beside, file),
                         Some(("--malachite", file)) => (&mut options.malachite, file),
                         _ => anyhow::bail!(
-                            "unknown argument {arg}: there are --write, --quick, --beside=FILE, --malachite=FILE and --only={}",
+                            "unknown argument {arg}: there are --quick, --beside=FILE, --malachite=FILE and --only={}",
                             BENCHMARKS.join(", --only=")
                         ),
                     };
                     *option = Some(Path::new(file).canonicalize().context(file.to_owned())?);
                 }
             }
-        }
-        if options.write && (options.only.is_some() || options.scale == bench_net::Scale::Quick) {
-            anyhow::bail!("--write needs a complete run, without --only and --quick");
         }
         let only = options.only.as_deref();
         if options.malachite.is_some() && only.is_some_and(|only| only != "unpaced") {

@@ -1,8 +1,5 @@
-//! Formats the results as a table for stdout and `docs/benchmarks.md`.
+//! Formats the results as a table.
 
-use std::path::Path;
-
-use anyhow::Result;
 use palisade_storage::paths::STATE;
 
 use crate::bench_net::Layout;
@@ -263,32 +260,5 @@ impl Report {
     #[expect(clippy::print_stdout, reason = "a benchmark prints")]
     pub(crate) fn print(&self) {
         println!("{}\n\n{}", self.machine.join("\n"), self.table());
-    }
-
-    /// Writes the section "Testnets" of `docs/benchmarks.md`, before that of the sandbox.
-    ///
-    /// # Errors
-    /// If the file cannot be written.
-    pub(crate) fn write(&self) -> Result<()> {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/benchmarks.md");
-        let old = std::fs::read_to_string(&path).unwrap_or_default();
-        let introduction = old.split("\n## ").next().unwrap_or_default();
-        let sandbox_section = old.find("## A sandbox launch").and_then(|at| old.get(at..));
-        let text = format!(
-            "{introduction}\n## Testnets\n\n\
-             Written by `cargo bench -p palisade-testnet -- --write` after `cargo build --release`; not by hand.\n\n\
-             {}\n\n\
-             The validators are processes of the release binary on one machine, over libp2p on loopback, every write to \
-             log and signing state synced to disk. Clients and the benchmark itself run on the same cores. Goals of this \
-             release: 3 times the heights at a third of the CPU of Malachite's test application; 8,900 transfers a second; \
-             150 jobs a second at 10 ms of CPU each; one job in 0.3 s, or in 2 s over slow links; idle CPU at most 1.1 % of a core. Where a goal is missed, \
-             [scaling](scaling.md#where-the-time-of-a-height-goes) says what takes the time.\n\n\
-             {}\n{}\n",
-            self.machine.join("\n\n"),
-            self.table(),
-            sandbox_section.unwrap_or_default().trim_end()
-        );
-        std::fs::write(path, text)?;
-        Ok(())
     }
 }
