@@ -137,7 +137,7 @@ fn keys(home: &Home, chain: &Chain, is_validator: bool) -> CheckRow {
 fn sign_state(home: &Home, chain: &Chain) -> CheckRow {
     let (needed, remedy) = (
         "present, and locked by the node that signs",
-        "palisade sign-state init --floor 0 for a key that has never signed; else docs/operations/host-died.md",
+        "palisade sign-state init --floor 0 for a key that has never signed; else docs/operations/recovery.md#my-host-died",
     );
     let row =
         |verdict, found: String| CheckRow::new("D3 sign-state", verdict, found, (needed, remedy));

@@ -20,12 +20,12 @@ pub fn rows(
         CheckRow::manual(
             "P2 exposure",
             "only the p2p port is reachable from outside",
-            "scan the host from another one; palisade net check; palisade net firewall",
+            "scan the host from another one; palisade config check; palisade net firewall",
         ),
         CheckRow::manual(
             "P3 backups",
             "backups contain no hot key and no sign-state; a restore was tested",
-            "palisade node backup; docs/operations/backup.md",
+            "palisade node backup; docs/operations/recovery.md",
         ),
         CheckRow::manual(
             "P4 signer",
@@ -40,7 +40,7 @@ pub fn rows(
         CheckRow::manual(
             "P6 people",
             "incident contacts answered within 30 days",
-            "page the contacts; docs/security/incidents.md",
+            "page the contacts; docs/operations/runbooks.md#incident-response",
         ),
         CheckRow::manual(
             "P7 monitoring",

@@ -11,7 +11,7 @@ pub(crate) fn show() -> Markup {
     html! {
         p { "Paths in parentheses are pages of the book, relative to " code { "docs/operations" } "." }
         @for (name, text) in sections {
-            section id=(name) { h2 { (name) } (render(text)) }
+            section id=(name.to_lowercase().replace(' ', "-")) { h2 { (name) } (render(text)) }
         }
     }
 }

@@ -101,7 +101,7 @@ pub(super) fn decrypt_keys(
             let problem = Problem::new(ErrorCode::KeyUnknown, text);
             return Err(match home.data_dir().join(SIGN_STATE).exists() {
                 true => problem
-                    .hint("If a key is lost, follow docs/operations/host-died.md.")
+                    .hint("If a key is lost, follow docs/operations/recovery.md#my-host-died.")
                     .exit(Exit::SignState),
                 false => problem.hint("palisade keys init"),
             }

@@ -1,5 +1,5 @@
-//! Goal: the commands in `docs/tutorials/found-a-network.md` start a chain. Method: run the
-//! tutorial's shell blocks in order, as one script.
+//! Goal: the rehearsal in `docs/operations/ceremony.md` starts a chain. Method: run the
+//! shell blocks of that section as one script.
 
 use std::os::unix::process::CommandExt as _;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use nix::unistd::Pid;
 use palisade_fixtures::cli::Cli;
 use palisade_fixtures::cluster::poll;
 
-const TUTORIAL: &str = include_str!("../../../docs/tutorials/found-a-network.md");
+const PAGE: &str = include_str!("../../../docs/operations/ceremony.md");
 
 /// The process group of the shell, which is killed at the end of the test.
 struct ProcessGroup(Pid);
@@ -25,7 +25,8 @@ impl Drop for ProcessGroup {
 #[ignore = "long: creates encrypted keys, and waits for the doppelganger check"]
 fn long_tutorial_commands_start_a_chain() {
     let cli = Cli::new();
-    let blocks = TUTORIAL.split("```sh\n").skip(1);
+    let (_, rehearsal) = PAGE.split_once("## Rehearse on one machine").unwrap();
+    let blocks = rehearsal.split("```sh\n").skip(1);
     let commands: String = blocks.map(|block| block.split("```").next().unwrap()).collect();
     let script = format!("set -eu\n{commands}");
     let log = std::fs::File::create(cli.path("out")).unwrap();

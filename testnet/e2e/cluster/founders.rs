@@ -1,5 +1,5 @@
 //! Goal: a chain founded by five organisations survives the loss of its bootnode, changes of IP
-//! addresses, and partitions. Method: found the chain as in `docs/tutorials/found-a-network.md`,
+//! addresses, and partitions. Method: found the chain as in `docs/operations/ceremony.md`,
 //! and run each node in its own network namespace ([`crate::hosts`]). The founders' nodes know only
 //! the DNS name of the bootnode.
 

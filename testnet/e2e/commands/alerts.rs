@@ -73,5 +73,6 @@ fn every_alert_has_a_runbook() {
         let heading = format!("\n## {anchor}\n");
         assert!(runbooks.contains(&heading), "{alert} has no section {anchor}");
     }
-    assert_eq!(runbooks.matches("\n## ").count(), alerts.len(), "a runbook without an alert");
+    let (_, of_alerts) = runbooks.split_once("\n## Incident response\n").unwrap();
+    assert_eq!(of_alerts.matches("\n## ").count(), alerts.len(), "a runbook without an alert");
 }

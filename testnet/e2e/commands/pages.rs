@@ -44,7 +44,7 @@ const ELEMENT_IDS: [(&str, &str); 18] = [
     ("/audit", "audit-rows verify verdict"),
     ("/models", "registry lease-rows model-rows"),
     ("/docs", "search routes"),
-    ("/runbooks", "halted jobs-failing"),
+    ("/runbooks", "incident-response halted jobs-failing"),
     ("/search", "search"),
     ("/search?q=%3Cb%3Enothing", "search results"),
     ("/blocks/1", "signatures transactions"),

@@ -13,7 +13,7 @@
 //! ```
 //! Production code makes all decisions of an honest node, and all randomness comes from the run's
 //! seed. Only `invariants/` reimplements rules of the ledger, in order to check their results.
-//! Violations use the names in docs/simulator.md; "I1-I7" stands for the ledger's own invariants.
+//! Violations use the names listed in `invariants`; "I1-I7" stands for the ledger's own invariants.
 //! "O2" (each certificate verifies) is also reported if the certified block itself is invalid.
 
 mod clients;

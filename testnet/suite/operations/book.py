@@ -243,7 +243,7 @@ class Operator:
         self.follow("manual-setup", "1. Run the node", INVITATION=other.host.must("palisade invite"))
 
     def checkpoint(self):
-        return self.follow("backup", "Reset", 0).strip()
+        return self.follow("recovery", "Reset", 0).strip()
 
 
 def found(site, binary, retention, rules=(), accounts=(), guardian=None, make_signer=None):

@@ -75,15 +75,15 @@ def replace_the_node(ada, dan):
 
 def run_a_new_node(ada, dan):
     dan.signer.connect()
-    dan.follow("host-died", "1. Run a new node", BACKUP="backup", CHECKPOINT=ada.checkpoint())
+    dan.follow("recovery", "1. Run a new node", BACKUP="backup", CHECKPOINT=ada.checkpoint())
 
 
 def the_node_is_lost(ada, dan):
     before = validators(ada.host)["dan"]
-    dan.follow("backup", "Back up", BACKUP="backup")
+    dan.follow("recovery", "Back up", BACKUP="backup")
     replace_the_node(ada, dan)
     assert_votes(ada)
-    dan.follow("host-died", "2. Take over")
+    dan.follow("recovery", "2. Take over")
     after = validators(ada.host)["dan"]
     assert after["consensus_pk"] == before["consensus_pk"] and after["session_pk"] != before["session_pk"]
 
@@ -129,7 +129,7 @@ def a_thief_moves_the_watermark(ada, dan):
     signer.follow("4. Name the chain", HEIGHT=height(ada.host))
     run_a_new_node(ada, dan)
     dan.host.must("rm -f takeover.unsigned takeover.signed")
-    dan.follow("host-died", "2. Take over")
+    dan.follow("recovery", "2. Take over")
     signer.wait_for_key()
     after = validators(ada.host)["dan"]
     assert after["consensus_pk"] == signer.key != before["consensus_pk"] and after["session_pk"] != before["session_pk"]

@@ -186,7 +186,7 @@ def two_crashes_do_not_pause_the_chain(ada, bob, cyd, _):
 
 
 def backup_and_restore(*founders):
-    each(founders, lambda it: it.follow("backup", "Back up", BACKUP="backup"))
+    each(founders, lambda it: it.follow("recovery", "Back up", BACKUP="backup"))
     ada = founders[0]
     names = {path.name for path in (ada.media / "backup").rglob("*")}
     assert not names & {"keys", "sign-state", "wal"}, names
@@ -203,7 +203,7 @@ def backup_and_restore(*founders):
     assert ada.host.ask("node reset")["kept"]["height"] >= tip
     assert ada.host.ask("node restore $PALISADE_HOME/data/former")["height"] >= tip
     ada.host.cut_off([])
-    ada.follow("backup", "Restore", BACKUP="backup")
+    ada.follow("recovery", "Restore", BACKUP="backup")
 
 
 def site_and_refill(ada, *others):
@@ -227,7 +227,7 @@ def wrong_release(ada, bob, *_):
     wait("the halt", lambda: "exit 73" in ada.host.run("palisade status").stdout)
     # This ends the time for which a halted node serves its metrics.
     ada.host.run("pkill --oldest --exact palisade")
-    ada.follow("backup", "After the wrong release")
+    ada.follow("recovery", "After the wrong release")
 
 
 def pay_during_an_outage(payer, node, peers):
@@ -256,8 +256,8 @@ def host_died(ada, bob, _, dan):
     assert "bob has this node's keys" in bob.host.type(wrong_host, code=5)
 
     dan.prepare_host()
-    dan.follow("host-died", "1. Run a new node", BACKUP="backup", CHECKPOINT=ada.checkpoint())
-    dan.follow("host-died", "2. Take over")
+    dan.follow("recovery", "1. Run a new node", BACKUP="backup", CHECKPOINT=ada.checkpoint())
+    dan.follow("recovery", "2. Take over")
     after = validators(ada.host)["dan"]
     assert (after["id"], after["stake"]) == (before["id"], before["stake"])
     assert after["consensus_pk"] != before["consensus_pk"]
@@ -288,7 +288,7 @@ def wiped_data_and_pruned_peers(ada, bob, cyd, _):
         systemctl start palisade
     """)
     assert "node reset --checkpoint" in cyd.host.type("palisade status --until synced", code=8)
-    cyd.follow("backup", "Reset", 1, CHECKPOINT=ada.checkpoint())
+    cyd.follow("recovery", "Reset", 1, CHECKPOINT=ada.checkpoint())
 
 
 def a_newcomer_joins_and_leaves(ada, *others):
@@ -314,11 +314,11 @@ def a_move_while_the_chain_waits(ada, bob, cyd, dan):
     wait("the survivor to know", lambda: not status(ada.host)["can_earn"], 20)
     assert fetch(ada.host, "/readyz") is None
     assert "stalled" in ada.follow("chain-stopped", "Find the cause")
-    bob.follow("moving", "1. Export")
+    bob.follow("recovery", "1. Export")
     assert bob.host.run("systemctl start palisade").returncode != 0, "the key has left"
     bob.host.power_off()
     bob.prepare_host()
-    bob.follow("moving", "2. Import")
+    bob.follow("recovery", "2. Import")
     assert "check.doppelganger" in failing(bob.host) and not status(bob.host)["signing"]
     # A copy of this home without its sign-state cannot go back to that of the export.
     bob.host.must("mkdir -m 700 copy; cp -a $PALISADE_HOME/{keys,*.toml} copy; chown -R 0 copy")
@@ -327,7 +327,7 @@ def a_move_while_the_chain_waits(ada, bob, cyd, dan):
     assert "D3 sign-state" in bob.host.run("palisade --home copy doctor").stderr
     # Three of four are up, so no block comes without the vote of the new host.
     cyd.host.power_on()
-    bob.follow("moving", "3. Clean up")
+    bob.follow("recovery", "3. Clean up")
     blocks_pass(ada.host, 3)
 
 

@@ -129,7 +129,7 @@ def every_node_is_replaced_from_a_snapshot(_users, *founders):
         operator.host.power_off()
         operator.prepare_host()
         operator.join_at(peer)
-        operator.follow("host-died", "2. Take over")
+        operator.follow("recovery", "2. Take over")
         wait_for_tiles(operator.host)
     return founders[-1]
 

@@ -15,9 +15,10 @@
 //!   members      who may do what, rights, listings, removals, refunds              N1-N5
 //!   history      statements of decided jobs, the history in headers                H1-H3
 //! ```
-//! The last column has the names under which violations are reported; docs/simulator.md describes
-//! each. This file checks I1-I8 and I10 (the ledger's own invariants), S7 and J4. E2 is reported when a check
-//! cannot find a record that it needs.
+//! The last column has the names under which violations are reported, and each module defines its own.
+//! This file checks I1-I8 and I10 (the ledger's own invariants), S7 (forged evidence in a block has no effect
+//! and pays its fee) and J4 (every job ends). E2 is reported when a check cannot find a record that it needs,
+//! and J8 when an honest node misses or declines a seat without a simulated cause.
 //!
 //! Each height is checked once, at the first node that commits it. The other nodes must then reach
 //! the same state root (invariant R).

@@ -2,8 +2,7 @@
 //! never changes. The check replays the movements of each block on its own map and compares the map
 //! with the ledger's state. A `Compartment` is any place that holds money.
 //!
-//! The replay also checks invariant I8: burned money never moves again. docs/simulator.md lists all
-//! invariants by these names.
+//! The replay also checks invariant I8: burned money never moves again.
 
 use std::collections::BTreeMap;
 

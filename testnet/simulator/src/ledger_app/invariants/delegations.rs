@@ -1,4 +1,4 @@
-//! Invariants of delegation, by their names in docs/simulator.md:
+//! Invariants of delegation:
 //!
 //! - D1: only a slash for double signing lowers the value of a share, and liable stake stays during a hold.
 //! - D2: a block pays its builder exactly its reward, at no more than the commission that was in force.

@@ -1,4 +1,4 @@
-//! Invariants of governance, by their names in docs/simulator.md:
+//! Invariants of governance:
 //!
 //! - G1: a proposal passes only with enough of the current power and, on an open chain, of the power of its
 //!   submission, and waits for its timelock.

@@ -1,4 +1,4 @@
-//! Invariants of statements and the history, by their names in docs/simulator.md:
+//! Invariants of statements and the history:
 //!
 //! - H1: a job has exactly one statement, in the block that decides it.
 //! - H2: a statement says what happened and under which names, and the job never costs more than it states.

@@ -1,4 +1,4 @@
-//! Invariants of jobs and their seats, by their names in docs/simulator.md:
+//! Invariants of jobs and their seats:
 //!
 //! - J2: calls follow the job's order and the validator set of its start, and suffice for a result.
 //! - J3: a seat changes its state only as the rules allow, and in time.

@@ -1,4 +1,4 @@
-//! Invariants of members, by their names in docs/simulator.md. The check keeps its own list of members, which
+//! Invariants of members. The check keeps its own list of members, which
 //! follows the accepted transactions and the executed proposals.
 //!
 //! - N1: a transaction is accepted only if the list allows it, so no other account validates, delegates, votes,

@@ -1,4 +1,4 @@
-//! Invariants of the queue of each lane, by their names in docs/simulator.md:
+//! Invariants of the queue of each lane:
 //!
 //! - Q1: the queue never exceeds its length, and a job is displaced only from a full queue.
 //! - Q2: no job starts while one waits that pays more for its work, or as much with an earlier rank,

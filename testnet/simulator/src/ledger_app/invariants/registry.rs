@@ -1,4 +1,4 @@
-//! Invariants of the registry of models, by their names in docs/simulator.md:
+//! Invariants of the registry of models:
 //!
 //! - K1: a registration fits the registry, has an allowed length of time, and pays its rent.
 //! - K2: a lease stays until its end, and after that exactly as long as its model has undecided jobs. One

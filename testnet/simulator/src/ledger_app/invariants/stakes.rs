@@ -1,4 +1,4 @@
-//! Invariants of stake, by their names in docs/simulator.md:
+//! Invariants of stake:
 //!
 //! - S2: honest validators lose no stake, and are never found wrong or jailed.
 //! - S3: evidence is accepted only once and only before it expires, and tombstones the offender.
