@@ -18,6 +18,7 @@ mod recent_messages;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
+use std::time::Duration;
 
 use libp2p::PeerId;
 use libp2p::gossipsub::MessageId;
@@ -50,6 +51,9 @@ const LISTS_AT_A_TIME: usize = 8;
 /// A node that has not voted for this many heights forwards everything. It would otherwise send no
 /// gossip at all, and its peers would take its connections for broken.
 const SILENT_HEIGHTS_MAX: u64 = 3;
+/// The interval between inventories while this node has no recent message, as between the blocks of an idle
+/// testnet. Peers offer a message for longer than this, so a node that has missed all of them still finds out.
+const QUIET_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The header of a vote, proposal or validator transaction. Certificates and evidence are rare, and
 /// are always forwarded.
@@ -71,6 +75,7 @@ pub(crate) struct DirectDelivery {
     repaired: HashSet<(PeerId, MessageId)>,
     /// The peers that have had an inventory since the last time that all had one.
     compared: HashSet<PeerId>,
+    compared_at: Duration,
     last_voted: Option<Height>,
 }
 
@@ -83,6 +88,7 @@ impl DirectDelivery {
             recent: RecentMessages::default(),
             repaired: HashSet::new(),
             compared: HashSet::new(),
+            compared_at: Duration::ZERO,
             last_voted: None,
         }
     }
@@ -204,7 +210,9 @@ impl DirectDelivery {
         &mut self,
         candidates: impl Iterator<Item = &'a PeerId>,
     ) -> Option<PeerId> {
-        if self.links.is_empty() {
+        let now = self.env.now();
+        let is_due = !self.recent.is_empty() || now >= self.compared_at + QUIET_INTERVAL;
+        if self.links.is_empty() || !is_due {
             return None;
         }
         let next = *candidates.min_by_key(|peer| self.compared.contains(*peer))?;
@@ -212,6 +220,7 @@ impl DirectDelivery {
             self.compared.clear();
         }
         self.compared.insert(next);
+        self.compared_at = now;
         Some(next)
     }
 

@@ -39,6 +39,10 @@ pub(super) struct RecentMessages {
 }
 
 impl RecentMessages {
+    pub(super) fn is_empty(&self) -> bool {
+        self.messages.is_empty()
+    }
+
     pub(super) fn is_full(&self) -> bool {
         self.messages.len() >= INVENTORY_MAX || self.bytes >= BYTES_MAX
     }
