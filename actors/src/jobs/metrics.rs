@@ -36,7 +36,8 @@ impl JobsMetrics {
             Ok::<_, palisade_metrics::Error>(counters)
         };
         Ok(Self {
-            submitted: registry.counter("palisade_jobs_submitted_total", "Jobs that entered the chain")?,
+            submitted: registry
+                .counter("palisade_jobs_submitted_total", "Jobs that entered the chain")?,
             contested: registry
                 .counter("palisade_jobs_contested_total", "Jobs whose attestations differed")?,
             finished: by_status(
@@ -65,7 +66,10 @@ impl JobsMetrics {
                 "Jobs assigned to this validator, by the outcome that the chain recorded",
                 &[("outcome", &["attested", "declined", "late", "missed"])],
             )?,
-model_bytes_max: registry.gauge("palisade_seats_model_limit_bytes", "Size of the largest model that the chain allows and this validator has memory for")?,
+            model_bytes_max: registry.gauge(
+                "palisade_seats_model_limit_bytes",
+                "Size of the largest model that the chain allows and this validator has memory for",
+            )?,
             queue: registry.gauge(
                 "palisade_jobs_queue_depth",
                 "Jobs assigned to this validator that wait for files or a sandbox slot",

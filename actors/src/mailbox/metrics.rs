@@ -16,7 +16,11 @@ impl MailboxMetrics {
         let actor: &[Label<'_>] = &[("actor", &[])];
         let seconds = &[0.0001, 0.001, 0.01, 0.1, 1.0, 10.0];
         Ok(Self {
-            depth: registry.gauges("palisade_actor_mailbox_depth", "Messages waiting in an actor's mailbox", actor)?,
+            depth: registry.gauges(
+                "palisade_actor_mailbox_depth",
+                "Messages waiting in an actor's mailbox",
+                actor,
+            )?,
             capacity: registry.gauges(
                 "palisade_actor_mailbox_capacity",
                 "Maximum number of messages in an actor's mailbox",

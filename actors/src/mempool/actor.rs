@@ -37,7 +37,8 @@ impl MempoolMetrics {
     pub fn new(registry: &Registry) -> Result<Self, palisade_metrics::Error> {
         let sources = [TxSource::Api, TxSource::Actor, TxSource::Peer].map(TxSource::name);
         Ok(Self {
-            waiting: registry.gauge("palisade_mempool_transactions", "Transactions waiting for a block")?,
+            waiting: registry
+                .gauge("palisade_mempool_transactions", "Transactions waiting for a block")?,
             admissions: registry.counters(
                 "palisade_mempool_admissions_total",
                 "Transactions offered to the mempool, by source and outcome",

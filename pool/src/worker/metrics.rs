@@ -23,10 +23,8 @@ impl WorkerMetrics {
                 "palisade_worker_ready",
                 "1 while the worker has its models and accepts jobs, as /readyz reports",
             )?,
-            seats: registry.counter(
-                "palisade_worker_seats_total",
-                "Jobs that the worker has finished",
-            )?,
+            seats: registry
+                .counter("palisade_worker_seats_total", "Jobs that the worker has finished")?,
             missing_models: registry.gauges(
                 "palisade_worker_missing_models",
                 "Models that the node has and this worker lacks, by reason",
