@@ -37,6 +37,7 @@ use palisade_requests::cost::JSON_BYTE_FUEL;
 use palisade_requests::{Card, ChatFeatures, FuelFormula, Head, Task};
 use palisade_runner::report::TextFacts;
 use palisade_sdk::{LICENCE_UNKNOWN, Model, ModelFile, Progress, Result};
+use palisade_terminal as terminal;
 use palisade_text::TextFiles;
 use serde_json::Value;
 use tempfile::NamedTempFile;
@@ -53,8 +54,6 @@ use crate::{Engine, Store, engine};
 
 /// Maximum size of a tokenizer or a configuration file.
 pub(crate) const TEXT_FILE_BYTES_MAX: u64 = 64 << 20;
-/// Bytes that are written between two progress messages.
-const PROGRESS_BYTES: u64 = 128 << 20;
 
 /// How the weights of a model are stored. Fewer bits change its answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -211,13 +210,14 @@ pub fn import(
         let name = export::choose(source, config, options)?;
         progress(&format!("reading {name}"));
         let file = source.onnx(&name)?;
+        let _checking = terminal::Task::new("checking the model");
         check_runnable(&file)?;
         match export::draft(&file, source, config, options, engine, progress)? {
             Some(draft) => draft,
             None => return stage_unchanged(&file, &name, source, store),
         }
     };
-    stage(draft, source, config, options, store, engine, progress)
+    stage(draft, source, config, options, store, engine)
 }
 
 /// Writes the file of a text model, and makes its manifest.
@@ -228,7 +228,6 @@ fn stage(
     options: &ImportOptions,
     store: &Store,
     engine: &dyn Engine,
-    progress: &Progress,
 ) -> Result<Staged> {
     let Draft { model, task, text, tokens_max, made } = draft;
     let width = model.graph.output[0].length(1).filter(|_| task == Task::Embedding);
@@ -251,8 +250,8 @@ fn stage(
     }
     let licence = licence::read(source)?;
 
-    let file = write(&text.files.to_head(), model, store, progress)?;
-    progress("checking and hashing the model");
+    let file = write(&text.files.to_head(), model, store)?;
+    let checking = terminal::Task::new("checking the model");
     let written = open(&file)?;
     check_runnable(&written)?;
     let mut model = Model::from_file(written, &name_of(source, config, task, &made), &licence)?;
@@ -266,7 +265,7 @@ fn stage(
         }
         Made::FromExport { other_files } => {
             files.extend(other_files);
-            progress("measuring the model's fuel");
+            checking.detail("measuring its fuel");
             card.fuel = fuel::measure(&model.manifest, &card, &*engine.load(&model)?)?;
         }
     }
@@ -288,12 +287,7 @@ fn stage_unchanged(onnx: &ModelFile, name: &str, source: &Source, store: &Store)
     Ok(Staged { model, notices: Vec::new(), files: source.files_read(), file })
 }
 
-fn write(
-    head: &[u8],
-    model: ModelProto,
-    store: &Store,
-    progress: &Progress,
-) -> Result<NamedTempFile> {
+fn write(head: &[u8], model: ModelProto, store: &Store) -> Result<NamedTempFile> {
     let total = model.file_bytes().saturating_add(head.len() as u64);
     if total > MODEL_BYTES_MAX {
         let text =
@@ -302,17 +296,11 @@ fn write(
             .hint("Choose a smaller model, or for a decoder fewer bits: --precision int4."));
     }
     let file = store.temporary_file()?;
-    let (mut writer, mut done, mut next_message) = (BufWriter::new(file.as_file()), 0, 0);
+    let (mut writer, mut done) = (BufWriter::new(file.as_file()), 0);
+    let writing = terminal::Task::bytes("writing the model", total);
     let mut write = |bytes: &[u8]| {
-        if done >= next_message {
-            progress(&format!(
-                "writing the model: {} of {} MiB",
-                done >> 20,
-                total.div_ceil(1 << 20)
-            ));
-            next_message += PROGRESS_BYTES;
-        }
         done += bytes.len() as u64;
+        writing.set(done);
         writer.write_all(bytes).map_err(|error| failed(file.path(), &error))
     };
     write(head)?;

@@ -13,6 +13,7 @@ use palisade_sdk::{Model, ModelFile, Result};
 /// # Errors
 /// `model.refused` if the engine cannot run the model.
 pub fn read_runnable(path: &Path, name: Option<&str>, licence: &str) -> Result<Model> {
+    let _task = palisade_terminal::Task::new("reading the model");
     Model::read_checked(path, name, licence, check_runnable)
 }
 

@@ -3,21 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use palisade_api::{ErrorCode, Problem};
-use palisade_clock::Deadline;
 use palisade_fs::{Access, parent_dir};
 use palisade_protocol::digest::Digest;
 use palisade_protocol::history::Checkpoint;
 use palisade_protocol::merkle::{Frontier, Subtree};
 use palisade_protocol::tiles::{CHECKPOINT_FILE, Tile};
+use palisade_terminal::Task;
 
 use crate::sources::Files;
 use crate::trust::false_proof;
 use crate::{Client, Result, Transport};
-
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// What [`Mirror::update`] has done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -101,8 +98,12 @@ impl Mirror {
         let (dir, transport) = (&self.dir, &client.transport);
         let folder = Files::Folder(dir.clone());
         let mut verified = transport.on_any_node(|node| partial_tiles(node, checkpoint))?;
-        let (mut tiles_written, mut report_at) = (0, Deadline::after(PROGRESS_INTERVAL));
-        for tile in Tile::all(checkpoint.size).filter(|it| it.level > 0 || !self.has_checked(*it)) {
+        let tiles =
+            || Tile::all(checkpoint.size).filter(|it| it.level > 0 || !self.has_checked(*it));
+        let task = Task::items("copying the history", tiles().count() as u64);
+        let mut tiles_written = 0;
+        for (done, tile) in (0..).zip(tiles()) {
+            task.set(done);
             let stored = folder.read(&tile.to_string())?;
             let is_true = |bytes: &Vec<u8>| {
                 let matches = |subtree| {
@@ -123,10 +124,6 @@ impl Mirror {
             // Each tile authenticates the full ones below it.
             if tile.level > 0 {
                 verified.insert(tile, bytes);
-            }
-            if report_at.passed() {
-                transport.progress(&format!("{tiles_written} tiles written, now at {tile}"));
-                report_at = Deadline::after(PROGRESS_INTERVAL);
             }
         }
         Ok(tiles_written)

@@ -26,9 +26,10 @@ use palisade_protocol::names::ListingName;
 use palisade_protocol::params::Params;
 use palisade_protocol::statement::JobLimits;
 use palisade_requests::{Card, OUTPUTS_MAX, Request, RequestBody, Tensor};
+use palisade_terminal::Task;
 
 use crate::jobs::count_of;
-use crate::upload::{Meter, Upload};
+use crate::upload::Upload;
 use crate::{Result, Transport};
 
 /// SPDX's expression for a licence that is not stated.
@@ -241,7 +242,7 @@ impl Model {
                 .hint(format!("Set TMPDIR to a folder with {size} bytes of free space."))
         };
         let mut file = tempfile::tempfile().map_err(not_written)?;
-        let mut meter = Meter::new(transport, "downloaded", size);
+        let task = Task::bytes("downloading the model", size);
         for (offset, expected) in (0..size).step_by(CHUNK_BYTES).zip(chunks) {
             let chunk = transport.blob(&hash, offset)?;
             if chunk.is_empty() {
@@ -251,7 +252,7 @@ impl Model {
                 return Err(wrong());
             }
             file.write_all(&chunk).map_err(not_written)?;
-            meter.advance_to(offset);
+            task.set(offset);
         }
         let file = ModelFile::from_file(file).map_err(not_written)?;
         if file.digest(drop).map_err(not_written)? != manifest.file {

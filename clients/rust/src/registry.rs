@@ -19,6 +19,7 @@ use palisade_protocol::limits::LEASE_MS_MAX;
 use palisade_protocol::params::{Params, counted_bytes};
 use palisade_protocol::tx::{RegisterModel, TxBody};
 use palisade_protocol::units::{Amount, TimeMs};
+use palisade_terminal::Task;
 
 use crate::jobs::Record;
 use crate::members::ask_to_register;
@@ -39,7 +40,6 @@ const TURNS: u32 = 18;
 /// Nodes take this much at once without a lease, and then 2 MiB a second. A larger model is therefore
 /// registered before it is uploaded.
 const UNPAID_UPLOAD_BYTES_MAX: u64 = 8 << 20;
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 /// Name of the folder in the state directory that has the lock files of registrations.
 const LOCKS_DIR: &str = "registering";
 
@@ -348,7 +348,7 @@ impl Client {
         // A prefix of the root bounds the number of files.
         let file = File::create(dir.join(format!("{:.3}.lock", model.root().to_string()))).ok()?;
         if file.try_lock().is_err() {
-            self.transport.progress("waiting for another registration by this user");
+            let _task = Task::new("waiting for another registration by this user");
             file.lock().ok()?;
         }
         Some(file)
@@ -428,7 +428,8 @@ impl Client {
         let short_turn = transport.timeouts().retry / TURNS;
         let turn = short_turn + Duration::from_secs(model.manifest.file.size >> 20);
         let (mut turns, mut turn_start) = (1, Stopwatch::start());
-        let mut report_at = Deadline::after(Duration::ZERO);
+        let mib = model.manifest.file.size.div_ceil(1 << 20);
+        let task = Task::new(format!("validators are fetching {mib} MiB"));
         loop {
             let mut patience = turn;
             let state = match transport.on_any_node(|node| node.lease(&root)) {
@@ -442,10 +443,7 @@ impl Client {
                     .map_or_else(|problem| problem.detail, |()| describe_holders(&lease)),
                 Err(problem) => problem.detail,
             };
-            if report_at.passed() {
-                transport.progress(&format!("waiting for validators to fetch the model: {state}"));
-                report_at = Deadline::after(PROGRESS_INTERVAL);
-            }
+            task.detail(&state);
             if turn_start.elapsed() < patience {
                 std::thread::sleep(POLL_INTERVAL);
             } else if turns < TURNS {
@@ -475,5 +473,5 @@ fn check_loadable(lease: &Lease, model: &Model) -> Result<()> {
 
 fn describe_holders(lease: &Lease) -> String {
     let percent = lease.held_power.share(100, lease.total_power.0.max(1)).0;
-    format!("its holders have {percent} % of the voting power, and need more than half")
+    format!("{percent} % of the voting power has the model, and over 50 % must")
 }

@@ -17,6 +17,7 @@ use palisade_protocol::tx::{
     Bond, ClaimRewards, LimitDelegation, Pause, Propose, TxBody, Unbond, Vote,
 };
 use palisade_protocol::units::{Amount, Shares};
+use palisade_terminal::Task;
 
 use crate::{Client, Inclusion, Result, Transport, Wallet, faulty_node};
 
@@ -42,6 +43,7 @@ impl Transport {
         self.wait_until_ready()?;
         let deadline = Deadline::after(self.timeouts().retry);
         let mut request = StakePreviewRequest { sender, body: body.clone(), since: None };
+        let _task = Task::new("checking that enough validators vote");
         loop {
             let preview = self.stake_preview(&request)?;
             let reasons = printable(&preview.warnings.join("; "));
@@ -56,9 +58,7 @@ impl Transport {
                 }
                 Quorum::Undecided => {}
             }
-            if request.since.replace(preview.since).is_none() {
-                self.progress("checking that enough validators vote");
-            }
+            request.since = Some(preview.since);
             std::thread::sleep(PREVIEW_INTERVAL);
         }
     }

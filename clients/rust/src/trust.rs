@@ -16,6 +16,7 @@ use palisade_protocol::block::{Block, Header};
 use palisade_protocol::history::{Checkpoint, HistoryPath};
 use palisade_protocol::light_client::{CatchUp, LightBlock, TrustError, TrustedHeader};
 use palisade_protocol::units::TimeMs;
+use palisade_terminal::Task;
 
 pub(crate) use self::cache::TRUSTED_DIR;
 use crate::transport::POLL_INTERVAL;
@@ -190,7 +191,10 @@ impl Client {
             Ok(status) => self.height_in(&status).err().unwrap_or(problem),
             Err(_) => problem,
         };
+        let mut task = None;
         while let Some(height) = self.step(|trusted| search.step(trusted)).map_err(explain)? {
+            task.get_or_insert_with(|| Task::new("verifying changes of the validators"))
+                .detail(format!("height {height}"));
             if deadline.passed() {
                 refuse!(ErrorCode::ApiTimeout, "{} took too long to send its blocks", node.url());
             }

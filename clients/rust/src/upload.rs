@@ -13,6 +13,7 @@ use palisade_api::{ErrorCode, Problem, refuse};
 use palisade_clock::Deadline;
 use palisade_protocol::digest::{Digest, sha256};
 use palisade_protocol::manifest::{CHUNK_BYTES, FileDigest};
+use palisade_terminal::Task;
 
 use crate::{ModelFile, Result, Transport, faulty_node, lock};
 
@@ -23,32 +24,6 @@ const CONNECTIONS_MAX: usize = 8;
 /// The slowest verification that the client waits for.
 const ASSEMBLY_BYTES_PER_SECOND: u64 = 8 << 20;
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
-
-/// Reports how far a transfer is, at regular intervals.
-pub(crate) struct Meter<'a> {
-    node: &'a Transport,
-    verb: &'static str,
-    size: u64,
-    report_at: Deadline,
-}
-
-impl<'a> Meter<'a> {
-    pub(crate) fn new(node: &'a Transport, verb: &'static str, size: u64) -> Self {
-        Self { node, verb, size, report_at: Deadline::after(PROGRESS_INTERVAL) }
-    }
-
-    pub(crate) fn advance_to(&mut self, offset: u64) {
-        self.report(&format!("{} of {} MiB {}", offset >> 20, self.size >> 20, self.verb));
-    }
-
-    fn report(&mut self, text: &str) {
-        if self.report_at.passed() {
-            self.node.progress(text);
-            self.report_at = Deadline::after(PROGRESS_INTERVAL);
-        }
-    }
-}
 
 /// A file with its manifest.
 pub(crate) struct Upload<'a> {
@@ -61,12 +36,12 @@ pub(crate) struct Upload<'a> {
 }
 
 /// What the connections of an upload share.
-struct Sending<'a> {
+struct Sending {
     /// Offsets and hashes of the chunks to send, last first.
     queue: Vec<(u64, Digest)>,
     sent: usize,
     failure: Option<Problem>,
-    meter: Meter<'a>,
+    task: Task,
     /// Until then, the client waits for a node that has taken chunks and is unavailable.
     patience: Deadline,
 }
@@ -101,8 +76,8 @@ impl<'a> Upload<'a> {
     /// Sends what the node lacks, and waits until it has stored the file. `node` must sign requests.
     pub(crate) fn send(&self, node: &Transport) -> Result<()> {
         let (size, chunks) = (self.digest.size, self.digest.chunks.len());
-        let (meter, patience) = (Meter::new(node, "sent", size), Deadline::after(Duration::ZERO));
-        let mut sending = Sending { queue: Vec::new(), sent: 0, failure: None, meter, patience };
+        let (task, patience) = (Task::bytes("uploading", size), Deadline::after(Duration::ZERO));
+        let mut sending = Sending { queue: Vec::new(), sent: 0, failure: None, task, patience };
         let mut connections = self.lease.map_or(1, |_| CONNECTIONS_MAX);
         let mut rounds_left = ATTEMPTS * chunks.div_ceil(MISSING_CHUNKS_MAX);
         let (mut assembly_end, mut resumptions_left) = (None, ATTEMPTS + chunks / 64);
@@ -150,7 +125,7 @@ impl<'a> Upload<'a> {
                 return Err(problem);
             }
             sending.queue.clear();
-            sending.meter.report(&format!("waiting for the node: {}", problem.detail));
+            sending.task.detail(format!("waiting for the node: {}", problem.detail));
             std::thread::sleep(RETRY_PAUSE);
         }
         if sending.sent > 0 {
@@ -173,7 +148,7 @@ impl<'a> Upload<'a> {
     fn send_queue(
         &self,
         node: &Transport,
-        sending: &mut Sending<'_>,
+        sending: &mut Sending,
         connections: usize,
     ) -> Result<()> {
         let shared = Mutex::new(&mut *sending);
@@ -190,7 +165,8 @@ impl<'a> Upload<'a> {
                 } else {
                     sending.sent += 1;
                     sending.patience = Deadline::after(node.timeouts().file);
-                    sending.meter.advance_to(offset);
+                    sending.task.set(self.digest.size.min(offset + CHUNK_BYTES as u64));
+                    sending.task.detail("");
                 }
             }
         };

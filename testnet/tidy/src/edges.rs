@@ -24,6 +24,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("clock", "protocol"),
     ("fs", ""),
     ("heap", ""),
+    ("terminal", ""),
     ("metrics", ""),
     ("ledger", "protocol"),
     ("consensus", "protocol"),
@@ -42,11 +43,14 @@ const ALLOWED: &[(&str, &str)] = &[
     ("keystore", "protocol fs clock api"),
     ("http", "clock api"),
     ("home", "protocol api keystore"),
-    ("sdk", "protocol requests proof fs clock ledger model-files api keystore"),
+    ("sdk", "protocol requests proof fs clock ledger model-files api terminal keystore"),
     ("requests", "primitives"),
     ("constraint", "requests"),
     ("text", "requests"),
-    ("models", "text requests protocol fs onnx-format model-files runner api keystore sdk"),
+    (
+        "models",
+        "text requests protocol fs onnx-format model-files runner api terminal keystore sdk",
+    ),
     (
         "gateway",
         "protocol proof clock heap requests metrics api http keystore sdk constraint models",
@@ -57,11 +61,11 @@ const ALLOWED: &[(&str, &str)] = &[
     ),
     (
         "testnet",
-        "protocol proof fs clock ledger net storage executor actors pool metrics api keystore home sdk node",
+        "protocol proof fs clock ledger net storage executor actors pool metrics api terminal keystore home sdk node",
     ),
     (
         "cli",
-        "protocol proof fs clock ledger net storage sandbox runner executor actors pool api keystore home sdk constraint models gateway heap signer-link node testnet",
+        "protocol proof fs clock ledger net storage sandbox runner executor actors pool api terminal keystore home sdk constraint models gateway heap signer-link node testnet",
     ),
     ("fixtures", "protocol proof clock ledger storage sandbox actors api keystore sdk testnet"),
     ("onnx-fixtures", "onnx onnx-format"),

@@ -16,7 +16,8 @@ use std::path::Path;
 use aws_lc_rs::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY};
 use palisade_api::{ErrorCode, Problem};
 use palisade_model_files::folder::{Folder, Links};
-use palisade_sdk::{Progress, Result};
+use palisade_sdk::Result;
+use palisade_terminal::Task;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use ureq::http::StatusCode;
@@ -29,8 +30,6 @@ use crate::store::failed;
 
 const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 const PATH: &AsciiSet = &SEGMENT.remove(b'/');
-/// Bytes between two progress messages.
-const PROGRESS_BYTES: u64 = 16 << 20;
 /// The hub lists up to 1,000 files on a page.
 const PAGES_MAX: usize = 20;
 /// A download is given up after this many requests in a row that bring it no further.
@@ -83,14 +82,14 @@ impl Listed {
     }
 
     /// Returns `file` if it has the listed contents.
-    fn verify(&self, file: File, progress: &Progress) -> io::Result<Option<HashedFile>> {
+    fn verify(&self, file: File) -> io::Result<Option<HashedFile>> {
         if file.metadata()?.len() != self.size {
             return Ok(None);
         }
         let mut blob = Context::new(&SHA1_FOR_LEGACY_USE_ONLY);
         blob.update(format!("blob {}\0", self.size).as_bytes());
         let mut blob = self.lfs.is_none().then_some(blob);
-        let hashed = HashedFile::new(file, &self.path, progress, |bytes| {
+        let hashed = HashedFile::new(file, &self.path, |bytes| {
             blob.iter_mut().for_each(|blob| blob.update(bytes));
         })?;
         let hash = match blob {
@@ -140,12 +139,7 @@ impl Repository {
     }
 
     /// Opens a file in the cache, after downloading it if it is missing or has other contents.
-    pub(super) fn fetch(
-        &self,
-        listed: &Listed,
-        bytes_max: u64,
-        progress: &Progress,
-    ) -> Result<HashedFile> {
+    pub(super) fn fetch(&self, listed: &Listed, bytes_max: u64) -> Result<HashedFile> {
         HashedFile::check_length(&listed.path, listed.size, bytes_max)?;
         let hash = listed.hash().ok_or_else(|| gated(&self.name))?;
         let (cache, folder) =
@@ -153,12 +147,12 @@ impl Repository {
         let snapshot = cache.join(format!("{folder}/snapshots/{}", self.commit));
         let cached = || {
             let file = Folder::new(&snapshot).ok()?.open(&listed.path, Links::None).ok()?;
-            listed.verify(file, progress).ok()?
+            listed.verify(file).ok()?
         };
         if let Some(file) = cached() {
             return Ok(file);
         }
-        progress(&format!("downloading {}", listed.path));
+        let task = Task::bytes(format!("downloading {}", listed.path), listed.size);
         // Another import, or `huggingface_hub`, may be downloading the same file.
         let lock_path = cache.join(format!(".locks/{folder}/{hash}.lock"));
         let lock = open_to_append(&lock_path)?;
@@ -167,7 +161,7 @@ impl Repository {
             return Ok(file);
         }
         let partial = cache.join(format!("{folder}/blobs/{hash}.incomplete"));
-        let file = self.download(listed, &partial, progress)?;
+        let file = self.download(listed, &partial, &task)?;
         let path = snapshot.join(&listed.path);
         fs::create_dir_all(palisade_fs::parent_dir(&path))
             .and_then(|()| fs::rename(&partial, &path))
@@ -176,14 +170,14 @@ impl Repository {
     }
 
     /// Completes the file at `partial` and verifies it. It is removed if its contents are wrong.
-    fn download(&self, listed: &Listed, partial: &Path, progress: &Progress) -> Result<HashedFile> {
+    fn download(&self, listed: &Listed, partial: &Path, task: &Task) -> Result<HashedFile> {
         let storage = |error| failed(partial, &error);
         let file = open_to_append(partial)?;
         let length = || file.metadata().map(|file| file.len()).map_err(storage);
         let (mut furthest, mut failures) = (length()?, 0);
         let is_resumed = furthest > 0;
         while length()? < listed.size {
-            let Err(problem) = self.append(listed, &file, progress) else { break };
+            let Err(problem) = self.append(listed, &file, task) else { break };
             failures = if length()? > furthest { 0 } else { failures + 1 };
             furthest = furthest.max(length()?);
             if problem.code != ErrorCode::ApiUnreachable || failures == ATTEMPTS {
@@ -191,20 +185,20 @@ impl Repository {
             }
         }
         file.sync_all().map_err(storage)?;
-        if let Some(file) = listed.verify(file, progress).map_err(storage)? {
+        if let Some(file) = listed.verify(file).map_err(storage)? {
             return Ok(file);
         }
         fs::remove_file(partial).map_err(storage)?;
         if is_resumed {
             // The wrong bytes may be those of the earlier download.
-            return self.download(listed, partial, progress);
+            return self.download(listed, partial, task);
         }
         let (path, commit) = (&listed.path, &self.commit);
         Err(self.hub.mismatch(&format!("a {path} whose hash is not that of commit {commit}")))
     }
 
     /// Requests the bytes that `file` lacks, and appends them.
-    fn append(&self, listed: &Listed, mut file: &File, progress: &Progress) -> Result<()> {
+    fn append(&self, listed: &Listed, mut file: &File, task: &Task) -> Result<()> {
         let (name, storage) = (&listed.path, |error| failed(&self.hub.cache, &error));
         let path =
             format!("{}/resolve/{}/{}", self.name, self.commit, utf8_percent_encode(name, PATH));
@@ -227,10 +221,7 @@ impl Repository {
             }
             file.write_all(&buffer[..count]).map_err(storage)?;
             length += count as u64;
-            if length % PROGRESS_BYTES < count as u64 {
-                let (done, total) = (length >> 20, listed.size >> 20);
-                progress(&format!("downloading {name}: {done} of {total} MiB"));
-            }
+            task.set(length);
         }
     }
 }

@@ -16,6 +16,7 @@ use palisade_model_files::folder::{Folder, FolderError, Links, open_named};
 use palisade_protocol::digest::Digest;
 use palisade_protocol::limits::MODEL_BYTES_MAX;
 use palisade_sdk::{Progress, Result};
+use palisade_terminal::Task;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
@@ -26,9 +27,8 @@ use super::hub::{self, Hub, Repository};
 const MAIN: &str = "main";
 /// Quantisation can make 4 bits of the 32 that a weight has in its file.
 const WEIGHT_FILE_BYTES_MAX: u64 = 8 * MODEL_BYTES_MAX;
-/// Bytes that are hashed at a time, and between two progress messages.
+/// Bytes that are hashed at a time.
 const BLOCK_BYTES: usize = 1 << 20;
-const PROGRESS_BYTES: u64 = 256 << 20;
 
 /// Where a model comes from.
 pub struct Source {
@@ -37,7 +37,6 @@ pub struct Source {
     files: BTreeSet<String>,
     /// They stay open, so a file that is replaced later is still the one that was hashed.
     opened: RefCell<BTreeMap<String, HashedFile>>,
-    progress: Progress,
 }
 
 /// A file that an import has read.
@@ -67,10 +66,10 @@ impl Source {
         if path.exists() && revision.is_some() {
             refused(ErrorCode::Usage, "is on this machine, and so has no --revision")
         } else if path.is_dir() {
-            Ok(Self::new(Place::Folder(path.to_owned()), files_of(path), progress))
+            Ok(Self::new(Place::Folder(path.to_owned()), files_of(path)))
         } else if let Some(name) = path.file_name().filter(|_| path.exists()) {
             let files = [name.to_string_lossy().into_owned()].into();
-            Ok(Self::new(Place::File(path.to_owned()), files, progress))
+            Ok(Self::new(Place::File(path.to_owned()), files))
         } else if hub::is_repository(text) && !text.ends_with(".onnx") {
             let (hub, revision) = (Hub::from_environment()?, revision.unwrap_or(MAIN));
             Ok(Self::of(Repository::open(hub, text, revision)?, progress))
@@ -88,11 +87,11 @@ impl Source {
     pub(super) fn of(repository: Repository, progress: &Progress) -> Self {
         progress(&format!("{} is at commit {}", repository.name, repository.commit));
         let files = repository.files.keys().cloned().collect();
-        Self::new(Place::Hub(repository), files, progress)
+        Self::new(Place::Hub(repository), files)
     }
 
-    fn new(place: Place, files: BTreeSet<String>, progress: &Progress) -> Self {
-        Self { place, files, opened: RefCell::default(), progress: progress.clone() }
+    fn new(place: Place, files: BTreeSet<String>) -> Self {
+        Self { place, files, opened: RefCell::default() }
     }
 
     /// The name of the repository, folder or file.
@@ -196,14 +195,14 @@ impl Source {
         let hash = |file: Result<File, FolderError>| {
             let file = file.map_err(|error| self.unreadable(name, &error))?;
             HashedFile::check_length(name, file.metadata().map_err(failed)?.len(), bytes_max)?;
-            HashedFile::new(file, name, &self.progress, |_| ()).map_err(failed)
+            HashedFile::new(file, name, |_| ()).map_err(failed)
         };
         let hashed = match &self.place {
             Place::Folder(path) => hash(Folder::new(path).map_err(failed)?.open(name, links)),
             Place::File(path) if self.has(name) => hash(open_named(path)),
             Place::File(path) => hash(Folder::around(path).map_err(failed)?.open(name, links)),
             Place::Hub(repository) => match repository.files.get(name) {
-                Some(listed) => repository.fetch(listed, bytes_max, &self.progress),
+                Some(listed) => repository.fetch(listed, bytes_max),
                 None => Err(failed(io::Error::other("the commit has no such file"))),
             },
         }?;
@@ -247,17 +246,11 @@ pub(super) struct HashedFile {
 
 impl HashedFile {
     /// Reads the file once. `inspect` sees the same bytes as the hash.
-    pub(super) fn new(
-        file: File,
-        name: &str,
-        progress: &Progress,
-        mut inspect: impl FnMut(&[u8]),
-    ) -> io::Result<Self> {
+    pub(super) fn new(file: File, name: &str, mut inspect: impl FnMut(&[u8])) -> io::Result<Self> {
         let (file, mut hasher) = (ModelFile::from_file(file)?, Sha256::new());
+        let task = Task::bytes(format!("hashing {name}"), file.len());
         for at in (0..file.len()).step_by(BLOCK_BYTES) {
-            if at > 0 && at % PROGRESS_BYTES == 0 {
-                progress(&format!("hashing {name}: {} of {} MiB", at >> 20, file.len() >> 20));
-            }
+            task.set(at);
             let block = file.read_at(at, BLOCK_BYTES)?;
             hasher.update(&block);
             inspect(&block);

@@ -4,6 +4,7 @@ use palisade_api::txs::{Transaction, TransactionResult, TransactionStatus};
 use palisade_api::{ErrorCode, Problem};
 use palisade_clock::Deadline;
 use palisade_protocol::digest::TxId;
+use palisade_terminal::Task;
 
 use super::tx_errors::{in_doubt, require_applied};
 use super::{Payment, found_in_block, is_not_admitted};
@@ -123,6 +124,7 @@ impl Follower {
 impl Client {
     /// Waits for the final state of a transaction.
     pub(crate) fn follow(&self, payment: &Payment<'_>) -> Result<TxOutcome> {
+        let _task = Task::new("waiting for the transaction to be in a block");
         let mut follower = Follower::new(self);
         loop {
             if let Some(outcome) = follower.step(self, payment)? {

@@ -11,6 +11,7 @@ use palisade_api::status::{Readiness, Status};
 use palisade_api::{ErrorCode, Exit, Problem, refuse};
 use palisade_clock::Deadline;
 use palisade_protocol::units::Height;
+use palisade_terminal::Task;
 
 use super::Transport;
 use crate::Result;
@@ -46,7 +47,7 @@ impl Transport {
     /// answers at all, so it is meant for callers that have not sent a transaction yet.
     pub fn wait_until_ready(&self) -> Result<()> {
         let deadline = Deadline::after(self.timeouts().retry);
-        let mut is_reported = false;
+        let mut task = None;
         loop {
             let mut errors = Vec::new();
             for node in self.each_node() {
@@ -65,10 +66,8 @@ impl Transport {
             if not_ready_index.is_none() || deadline.passed() {
                 return Err(errors.swap_remove(not_ready_index.unwrap_or(0)));
             }
-            if !std::mem::replace(&mut is_reported, true) {
-                let cause = errors.swap_remove(not_ready_index.unwrap_or(0)).detail;
-                self.progress(&format!("waiting for a node that has the newest block, or for the chain's first block: {cause}"));
-            }
+            task.get_or_insert_with(|| Task::new("waiting for a node that has the newest block"))
+                .detail(errors.swap_remove(not_ready_index.unwrap_or(0)).detail);
             std::thread::sleep(POLL_INTERVAL);
         }
     }
@@ -105,7 +104,7 @@ impl Transport {
     /// passed. Switches to the next known node while the current node is not ready.
     pub fn repeat<T>(&self, request: impl Fn() -> Result<T>) -> Result<T> {
         let deadline = Deadline::after(self.timeouts().retry);
-        let mut is_reported = false;
+        let mut task = None;
         loop {
             let node = self.pinned();
             let error = match request() {
@@ -116,9 +115,7 @@ impl Transport {
             if !is_retryable(&error, readiness.is_ok()) || deadline.passed() {
                 return Err(error);
             }
-            if !std::mem::replace(&mut is_reported, true) {
-                self.progress(&format!("waiting: {error}"));
-            }
+            task.get_or_insert_with(|| Task::new("waiting for a node")).detail(error.to_string());
             if readiness.is_err() {
                 node.leave();
             }
