@@ -59,7 +59,7 @@ x-validator: &validator
     timeout: 5s
     retries: 40
     start_period: 60s
-  # No automatic restart: exits 70 to 78 want a person first (docs/operations/exit-codes.md).
+  # No automatic restart: exits 70 to 78 want a person first (docs/reference/errors.md).
   restart: "no"
   stop_grace_period: 10s
 

@@ -11,7 +11,7 @@ use palisade_protocol::governance::Upgrade;
 use tokio::sync::watch;
 
 /// Why the process must end. The exit codes are part of the public interface
-/// (docs/operations/exit-codes.md).
+/// (docs/reference/errors.md).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum HaltReason {
     /// An actor panicked, a mailbox had no space for a message that must not be dropped, a thread

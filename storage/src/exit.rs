@@ -20,7 +20,7 @@ pub enum ExitKind {
 }
 
 impl ExitKind {
-    /// The exit code of the process, as listed in docs/operations/exit-codes.md.
+    /// The exit code of the process, as listed in docs/reference/errors.md.
     #[must_use]
     pub const fn code(self) -> u8 {
         match self {

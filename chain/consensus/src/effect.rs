@@ -147,7 +147,7 @@ pub enum Halt {
     Invariant(&'static str),
 }
 
-/// Exit codes of the process; docs/operations/exit-codes.md lists their causes.
+/// Exit codes of the process; docs/reference/errors.md lists their causes.
 mod exit_code {
     pub(super) const INVARIANT_BROKEN: u8 = 70;
     pub(super) const DOPPELGANGER: u8 = 72;

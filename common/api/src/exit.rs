@@ -1,5 +1,5 @@
 //! Exit codes of the `palisade` binary. They are a stable interface, documented in
-//! `docs/operations/exit-codes.md`.
+//! `docs/reference/errors.md`.
 //!
 //! Codes up to 10 are the results of commands. A node exits with 69 after a crash, from which a
 //! restart recovers, and with 70 to 78 after a halt, which needs the operator. The ranges are not

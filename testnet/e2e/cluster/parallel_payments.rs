@@ -1,7 +1,7 @@
 //! Goal: each payment from one key is made exactly once, even if nodes are killed. Method: ten
 //! processes pay at the same time, while the node that all of them try first is killed and
 //! restarted. A command is repeated only if its exit code allows it
-//! (`docs/operations/exit-codes.md`).
+//! (`docs/reference/errors.md`).
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
