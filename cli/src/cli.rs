@@ -11,9 +11,9 @@ use crate::cmd;
 use crate::global_options::Global;
 use crate::output::{Format, Output};
 
-/// Run ONNX models on a network of staked validators that verify each other.
+/// The parser. Its help texts are shown through [`crate::help`].
 #[derive(Parser, Debug)]
-#[command(name = "palisade", version, disable_help_subcommand = true)]
+#[command(name = "palisade", version)]
 pub(crate) struct Cli {
     #[command(flatten)]
     pub(crate) global: Global,
@@ -52,9 +52,6 @@ pub(crate) enum Command {
     Tx(WithCheckpoint<cmd::tx::TxCommand>),
     /// Inspect or report evidence of double signing.
     Evidence(WithCheckpoint<cmd::evidence::EvidenceCommand>),
-    /// List the slashes on the chain.
-    #[command(subcommand)]
-    Slash(cmd::evidence::SlashCommand),
     /// Download the proof of a job, and prepare it for its recipient.
     #[command(subcommand)]
     Proof(cmd::proof::ProofCommand),
@@ -65,7 +62,7 @@ pub(crate) enum Command {
     /// The folder gets the verifier page, the verified hashes of the history, and a signed checkpoint. It has
     /// no data of clients. It also keeps proofs verifiable when no node is left: see `verify --history`.
     Site(cmd::site::SiteArgs),
-    /// Inspect blocks, validators, parameters and checkpoints.
+    /// Inspect blocks, validators, parameters, slashes and checkpoints.
     Chain(WithCheckpoint<cmd::chain::ChainCommand>),
     #[cfg(node)]
     #[command(flatten)]
@@ -74,15 +71,15 @@ pub(crate) enum Command {
     Explain(cmd::explain::ExplainArgs),
     /// Print a completion script for a shell.
     Completions(cmd::completions::CompletionsArgs),
-    /// Write a manual page for every command.
+    /// Write a manual page for every command. The release packages contain them.
+    #[command(hide = true)]
     Man(cmd::man::ManArgs),
 }
 
 /// Whether the arguments ask for `--version` as JSON. clap reports `--version` as an error without
 /// returning the other options, so `--output` is searched in the raw arguments.
 pub(crate) fn asks_for_json_version(error: &clap::Error, args: &[OsString]) -> bool {
-    let json = |pair: &[OsString]| pair[0] == "--output" && pair[1] == "json";
-    let wants_json = args.windows(2).any(json) || args.iter().any(|arg| arg == "--output=json");
+    let wants_json = crate::usage::raw_value(args, "--output") == Some("json");
     error.kind() == clap::error::ErrorKind::DisplayVersion && wants_json
 }
 

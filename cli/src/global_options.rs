@@ -1,5 +1,5 @@
 //! Command-line options that every `palisade` command accepts. Commands read them from
-//! `Context::global`.
+//! `Context::global`, and [`crate::help`] says which command uses which.
 
 use std::path::PathBuf;
 
@@ -9,9 +9,8 @@ use crate::output::Format;
 
 /// Options of every command.
 #[derive(Args, Clone, Debug)]
-#[command(next_help_heading = "Options of every command")]
 pub(crate) struct Global {
-    /// Home directory of the node, with its configuration, keys and data.
+    /// Home directory of the client or node, with its configuration, keys and data.
     #[arg(long, global = true, value_name = "DIR")]
     pub(crate) home: Option<PathBuf>,
     /// Configuration file, instead of `node.toml` in the home directory.
@@ -33,31 +32,46 @@ pub(crate) struct Global {
     /// ends in .key.
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) cert: Option<PathBuf>,
-    /// Output format of the command.
-    #[arg(long, global = true, value_enum, default_value_t, value_name = "FMT")]
-    pub(crate) output: Format,
-    /// When to colour a node's text log; auto: on a terminal, unless NO_COLOR is set.
-    #[arg(long, global = true, value_enum, default_value_t = clap::ColorChoice::Auto)]
-    #[cfg(node)]
-    pub(crate) color: clap::ColorChoice,
-    /// Log format of a node; taken from the configuration by default.
-    #[arg(long, global = true, value_enum, value_name = "FMT")]
+    /// Format of the log. By default it is taken from the configuration.
+    #[arg(long, global = true, value_enum, value_name = "FORMAT")]
     #[cfg(node)]
     pub(crate) log_format: Option<palisade_node::config::LogFormat>,
-    /// Print no progress messages on stderr.
-    #[arg(short, long, global = true)]
-    pub(crate) quiet: bool,
-    /// Make a node log at debug level; twice for trace level.
+    /// Log at debug level. Give it twice for trace level.
     #[arg(short, long, global = true, action = clap::ArgAction::Count)]
     #[cfg(node)]
     pub(crate) verbose: u8,
     /// Name of the wallet or operator key that signs.
     #[arg(long, global = true, value_name = "NAME")]
     pub(crate) key: Option<String>,
-    /// File with the password of the key, mode 0600.
+    /// Read the password of the key from this file, which must have mode 0600.
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) password_file: Option<PathBuf>,
-    /// Name of the testnet under ./palisade-testnet to use if there is no home.
+    /// Name of the local testnet to use if there is no home directory.
     #[arg(long, global = true, value_name = "NAME", default_value = "default")]
     pub(crate) net: String,
+    /// Output format. `jsonl` prints one JSON object for each event.
+    #[arg(long, global = true, value_enum, default_value_t, value_name = "FORMAT")]
+    pub(crate) output: Format,
+    /// When to use colour. `auto` uses it on a terminal, unless NO_COLOR is set.
+    #[arg(long, global = true, value_enum, default_value_t, value_name = "WHEN")]
+    pub(crate) color: clap::ColorChoice,
+    /// Do not show progress.
+    #[arg(short, long, global = true)]
+    pub(crate) quiet: bool,
+    /// The running command, such as `job submit`.
+    #[arg(skip)]
+    pub(crate) command: Option<String>,
+}
+
+impl Global {
+    /// Called by code that depends on an option, so that tests find a command whose help lacks it.
+    pub(crate) fn debug_assert_listed(&self, option: &str) {
+        if let Some(command) = &self.command {
+            let is_option = |name: &&str| name.trim_start_matches('!') == option;
+            debug_assert!(
+                crate::help::shared_options(command).iter().any(is_option),
+                "palisade {command} uses --{option}: add it to USES in help.rs"
+            );
+        }
+    }
 }

@@ -19,6 +19,7 @@ mod client;
 mod cmd;
 mod estimate;
 mod global_options;
+mod help;
 mod lifetime;
 mod local;
 #[cfg(node)]
@@ -56,6 +57,10 @@ fn main() -> ExitCode {
     #[cfg(node)]
     if !matches!(cli.command, cli::Command::Gateway(_)) {
         palisade_node::panic::install();
+    }
+    output::set_color(cli.global.color);
+    if !cli.global.quiet {
+        palisade_terminal::show_progress();
     }
     let context = Context::new(cli.global);
     let exit = match cmd::run(cli.command, &context) {

@@ -1,11 +1,10 @@
 //! Output of commands: data on stdout, everything else on stderr.
 
 use std::fmt::Display;
-use std::io::{self, Write as _};
-use std::sync::mpsc::{RecvTimeoutError, sync_channel};
-use std::time::Duration;
+use std::io::{self, IsTerminal as _};
 
 use palisade_api::{ErrorCode, Exit, Problem};
+use palisade_terminal::{ColorChoice, Task, Text, note, notice};
 use serde::{Serialize, Serializer};
 
 /// Output format of a command.
@@ -14,7 +13,6 @@ pub(crate) enum Format {
     #[default]
     Human,
     Json,
-    /// One JSON object per line, one line per event.
     Jsonl,
 }
 
@@ -28,19 +26,27 @@ pub(crate) struct Output {
 impl Output {
     /// Prints the result of a command, as JSON or as text for people.
     pub(crate) fn document(&self, value: &impl Serialize, human: impl FnOnce() -> String) {
+        self.styled_document(value, || human().into());
+    }
+
+    /// As [`Self::document`], with colours.
+    pub(crate) fn styled_document(&self, value: &impl Serialize, human: impl FnOnce() -> Text) {
         match self.format {
-            Format::Human => self.print_line(&human()),
+            Format::Human => self.print_line(human()),
             Format::Json | Format::Jsonl => self.print_json(value),
         }
     }
 
-    /// As [`Self::document`], without sorting the members of the JSON. That would take many times the
+    /// As [`Self::styled_document`], without sorting the members of the JSON. That would take many times the
     /// memory of the text.
-    pub(crate) fn large_document(&self, value: &impl Serialize, human: impl FnOnce() -> String) {
-        let text =
-            if self.format == Format::Human { Ok(human()) } else { serde_json::to_string(value) };
+    pub(crate) fn large_document(&self, value: &impl Serialize, human: impl FnOnce() -> Text) {
+        let text = if self.format == Format::Human {
+            Ok(human())
+        } else {
+            serde_json::to_string(value).map(Text::from)
+        };
         match text {
-            Ok(text) => self.print_line(&text),
+            Ok(text) => self.print_line(text),
             Err(error) => self.exit_with(&Problem::new(ErrorCode::Internal, error)),
         }
     }
@@ -58,48 +64,45 @@ impl Output {
     /// Prints a progress message on stderr, unless `--quiet` was given.
     pub(crate) fn progress(&self, text: &str) {
         if !self.quiet {
-            print_stderr(text);
+            note(text);
         }
     }
 
-    /// Does work whose progress cannot be measured, and says at growing intervals that it continues.
+    /// Does work whose progress cannot be measured, and shows that it continues.
     pub(crate) fn while_busy<T>(&self, activity: &str, work: impl FnOnce() -> T) -> T {
-        std::thread::scope(|scope| {
-            let (_running, ended) = sync_channel::<()>(0);
-            scope.spawn(move || {
-                let (mut seconds, mut step) = (0, 2);
-                while ended.recv_timeout(Duration::from_secs(step))
-                    == Err(RecvTimeoutError::Timeout)
-                {
-                    seconds += step;
-                    step = seconds.min(30);
-                    self.progress(&format!("{activity}: {seconds} s"));
-                }
-            });
-            work()
-        })
+        let _task = Task::new(activity);
+        work()
     }
 
     /// Prints on stderr what the user has to read before confirming, even with `--quiet`.
     pub(crate) fn notice(&self, text: &str) {
-        print_stderr(text);
+        notice(text);
     }
 
-    /// Prints the problem of a failed command on stderr and returns its exit code. In every format,
-    /// the last line is the problem as JSON, for scripts.
+    /// Prints the problem of a failed command on stderr and returns its exit code.
     pub(crate) fn problem(&self, problem: &Problem) -> Exit {
-        if self.format == Format::Human {
-            print_stderr(&format!("error: {}: {}", problem.title, problem.detail));
-            print_stderr(&format!("next:  {}", problem.hint));
+        if self.format == Format::Human || io::stderr().is_terminal() {
+            notice(&format!("error: {}: {}", problem.title, problem.detail));
+            notice(&format!("next:  {}", problem.hint));
         }
-        print_stderr(&problem.to_json_line());
+        self.problem_code(problem)
+    }
+
+    /// Prints the last line of a failed command, and returns its exit code. A person at a terminal gets
+    /// the code for `palisade explain`, and a script gets the whole problem as JSON.
+    pub(crate) fn problem_code(&self, problem: &Problem) -> Exit {
+        if io::stderr().is_terminal() {
+            notice(&format!("code:  {}", problem.code));
+        } else {
+            notice(&problem.to_json_line());
+        }
         Exit::of(problem.exit_code)
     }
 
     /// Prints a line of JSON. The conversion to a `Value` puts the members in alphabetical order.
     fn print_json(&self, value: &impl Serialize) {
         match serde_json::to_value(value) {
-            Ok(value) => self.print_line(&value.to_string()),
+            Ok(value) => self.print_line(value.to_string()),
             Err(error) => self.exit_with(&Problem::new(ErrorCode::Internal, error)),
         }
     }
@@ -108,9 +111,8 @@ impl Output {
         std::process::exit(i32::from(self.problem(problem).code()))
     }
 
-    fn print_line(&self, text: &str) {
-        let text = text.trim_end_matches('\n');
-        if let Err(error) = writeln!(std::io::stdout().lock(), "{text}") {
+    fn print_line(&self, text: impl Into<Text>) {
+        if let Err(error) = palisade_terminal::print(&text.into()) {
             self.exit_on_write_error(&error);
         }
     }
@@ -141,6 +143,11 @@ pub(crate) fn from_error(error: &anyhow::Error) -> Problem {
     }
 }
 
-fn print_stderr(text: &str) {
-    drop(writeln!(std::io::stderr().lock(), "{text}"));
+/// Applies `--color` to everything that this process prints, including clap's help.
+pub(crate) fn set_color(choice: clap::ColorChoice) {
+    ColorChoice::write_global(match choice {
+        clap::ColorChoice::Auto => ColorChoice::Auto,
+        clap::ColorChoice::Always => ColorChoice::Always,
+        clap::ColorChoice::Never => ColorChoice::Never,
+    });
 }

@@ -5,38 +5,49 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use clap::{Arg, Command, CommandFactory as _};
+use clap::{Arg, Command};
 use palisade_api::{ErrorCode, Exit};
 use palisade_node::config::{Config, WorkersSection};
 use serde_json::Value;
 
-use crate::cli::Cli;
+use crate::help;
+
+/// What follows this line in a page is written by hand, and is kept.
+const END: &str = "\n<!-- End of the generated part. -->\n";
 
 #[test]
 fn commands() {
-    let mut root = Cli::command();
+    let mut root = help::command();
     root.build();
     let mut page = String::from(
         "# Commands\n\n`palisade COMMAND --help` prints the same text. Commands print data on stdout \
          and everything else on stderr; [Errors](errors.md) lists their exit codes.\n",
     );
-    page += &overview(&root);
-    page += "\n## Options of every command\n";
-    page += &argument_table(root.get_arguments().filter(|arg| arg.is_global_set()));
-    for command in subcommands(&root) {
-        page += &command_section(command, "palisade");
+    let link = |command: &&Command| format!("[`{0}`](#palisade-{0})", command.get_name());
+    let rows = help::groups(&root).map(|(title, commands)| {
+        [title.to_owned(), commands.iter().map(link).collect::<Vec<_>>().join(", ")]
+    });
+    page += &table(["purpose", "commands"], rows);
+    for (title, commands) in help::groups(&root) {
+        page += &format!("\n## {title}\n");
+        page.extend(commands.iter().map(|command| command_section(command, "palisade")));
     }
+    page += "\n## Shared options\n\nEvery command has `--output`, `--color` and `--quiet`, and lists \
+             which of the others it uses. All but `--checkpoint` can also come before the command.\n";
+    let mut shared = Command::new("").args(help::shared_arguments());
+    shared.build();
+    page += &argument_table(shared.get_arguments());
     assert_current("commands.md", &page);
 }
 
 fn subcommands(command: &Command) -> impl Iterator<Item = &Command> {
-    command.get_subcommands().filter(|sub| !sub.is_hide_set() && sub.get_name() != "help")
+    command.get_subcommands().filter(|sub| !sub.is_hide_set())
 }
 
 /// Describes a command and its subcommands. `parent` has the words before its name.
 fn command_section(command: &Command, parent: &str) -> String {
     let path = format!("{parent} {}", command.get_name());
-    let level = "#".repeat(path.split(' ').count());
+    let level = "#".repeat(path.split(' ').count() + 1);
     let about = command.get_long_about().or(command.get_about());
     let about = sentence(&about.unwrap_or_else(|| panic!("{path} has no help")).to_string());
     let mut text = format!("\n{level} {path}\n\n{}\n", escape(&about));
@@ -44,25 +55,21 @@ fn command_section(command: &Command, parent: &str) -> String {
         let usage = command.clone().render_usage().to_string();
         text += &format!("\n```text\n{}\n```\n", usage.trim_start_matches("Usage: "));
     }
-    // These are global only within their group of commands, where they are listed once.
-    let of_group =
-        |arg: &Arg| ["checkpoint", "token_file", "state_dir"].contains(&arg.get_id().as_str());
-    let is_group = parent == "palisade" || parent == "palisade proof";
-    let is_listed = |arg: &&Arg| !arg.is_global_set() || is_group && of_group(arg);
-    text += &argument_table(command.get_arguments().filter(is_listed));
+    let (shared, own): (Vec<&Arg>, Vec<&Arg>) = command
+        .get_arguments()
+        .partition(|arg| arg.get_help_heading() == Some(help::SHARED_HEADING));
+    text += &argument_table(own.into_iter());
+    let names =
+        shared.into_iter().filter_map(Arg::get_long).filter(|it| !help::OUTPUT.contains(it));
+    let names: Vec<String> = names.map(|name| format!("`--{name}`")).collect();
+    if !names.is_empty() {
+        text += &format!("\n[Shared options](#shared-options): {}.\n", names.join(", "));
+    }
     if let Some(more) = command.get_after_long_help().or(command.get_after_help()) {
         text += &format!("\n```text\n{more}\n```\n");
     }
     text.extend(subcommands(command).map(|sub| command_section(sub, &path)));
     text
-}
-
-fn overview(command: &Command) -> String {
-    let rows = subcommands(command).map(|sub| {
-        let (name, about) = (sub.get_name(), sub.get_about().unwrap_or_default());
-        [format!("[`{name}`](#palisade-{name})"), sentence(&about.to_string())]
-    });
-    table(["command", "description"], rows)
 }
 
 fn argument_table<'a>(arguments: impl Iterator<Item = &'a Arg>) -> String {
@@ -158,10 +165,11 @@ fn errors() {
     let mut page = String::from(
         "# Errors\n\nThe API and the command line report an error as the same JSON object (RFC 9457), \
          with the members `type`, `title`, `status`, `code`, `detail`, `hint` and `exit_code`. A \
-         failed command prints it as the last line of stderr. Programs should read `code` and the exit \
-         code, which are stable; the texts are for people. `palisade explain CODE` prints an entry of \
-         this page.\n\n## Exit codes\n\n[Exit codes](../operations/exit-codes.md) says when to restart \
-         a node, and what to do about a payment in doubt.\n",
+         failed command prints it as the last line of stderr, unless that is a terminal. Programs should \
+         read `code` and the exit code, which are stable; the texts are for people. `palisade explain CODE` \
+         prints an entry of this page.\n\n## Exit codes\n\nLater sections say [when to restart a \
+         node](#when-to-restart-a-node), how to read [the verdict on a proof](#the-verdict-on-a-proof), \
+         and what to do about [a payment in doubt](#a-payment-in-doubt).\n",
     );
     let exits = Exit::ALL.iter().map(|exit| [exit.code().to_string(), exit.meaning().to_owned()]);
     page += &table(["code", "meaning"], exits);
@@ -206,17 +214,18 @@ fn sentence(text: &str) -> String {
     if text.is_empty() || text.ends_with('.') { text.to_owned() } else { format!("{text}.") }
 }
 
-/// Fails unless `docs/reference/{name}` consists of a notice and `page`. With `UPDATE_DOCS=1` the
+/// Fails unless `docs/reference/{name}` has a notice and `page` before any [`END`]. With `UPDATE_DOCS=1` the
 /// file is rewritten instead.
 #[track_caller]
 fn assert_current(name: &str, page: &str) {
     let command = "UPDATE_DOCS=1 cargo test --workspace --bins reference";
-    let expected = format!("<!-- Generated by `{command}`. Do not edit. -->\n{page}");
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference").join(name);
-    if std::env::var_os("UPDATE_DOCS").is_some_and(|value| value == "1") {
-        std::fs::write(&path, &expected).unwrap();
-    }
     let found = std::fs::read_to_string(&path).unwrap_or_default();
+    let kept = found.find(END).map_or("", |start| &found[start..]);
+    let expected = format!("<!-- Generated by `{command}`. Do not edit. -->\n{page}{kept}");
+    if std::env::var_os("UPDATE_DOCS").is_some_and(|value| value == "1") {
+        return std::fs::write(&path, &expected).unwrap();
+    }
     let difference = found.lines().zip(expected.lines()).find(|(old, new)| old != new);
     let (old, new) = difference.unwrap_or_default();
     assert!(found == expected, "docs/reference/{name} is stale: {command}\n- {old}\n+ {new}");

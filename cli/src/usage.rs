@@ -1,15 +1,15 @@
-//! Reports command lines that clap rejects. `main` calls [`report`], which prints clap's message
-//! and the JSON error line that every failed command ends with.
+//! Parses the command line, and prints the help or the error if it names nothing to run.
 
 use std::ffi::OsString;
 use std::process::ExitCode;
 
 use clap::error::ErrorKind;
-use clap::{Command, CommandFactory as _, Parser as _};
+use clap::{Command, CommandFactory as _, FromArgMatches as _};
 use palisade_api::{ErrorCode, Problem};
 
 use crate::cli::Cli;
-use crate::output::{Format, Output};
+use crate::help;
+use crate::output::{Format, Output, set_color};
 
 /// Parses the command line. In `palisade verify *`, the sender of an archive chooses the arguments: a
 /// file called `--checkpoint=…` must not give trust, and an error must not repeat a name that spells
@@ -24,28 +24,58 @@ pub(crate) fn parse(args: &[OsString]) -> Result<Cli, clap::Error> {
             "a file in this folder is named like an option; verify the proof in another folder\n";
         return Err(clap::Error::raw(ErrorKind::InvalidValue, text));
     }
-    Cli::try_parse_from(args).map_err(|error| {
+    let matches = Cli::command().try_get_matches_from(args).map_err(|error| {
         let is_word = |arg: &OsString| arg.as_encoded_bytes().iter().all(u8::is_ascii_graphic);
         let may_quote = !error.use_stderr() || args.iter().skip(1).all(is_word) || !is_verify();
         if may_quote { error } else { clap::Error::new(error.kind()) }
-    })
+    })?;
+    let mut cli = Cli::from_arg_matches(&matches)?;
+    let path = std::iter::successors(matches.subcommand(), |(_, inner)| inner.subcommand());
+    cli.global.command = Some(path.map(|(name, _)| name).collect::<Vec<_>>().join(" "));
+    Ok(cli)
 }
 
-/// Prints `--help` and `--version` text on stdout. Prints errors on stderr, followed by a
-/// [`Problem`] as one JSON line, whose hint names the `--help` of the subcommand.
+/// Prints help and version on stdout. Prints an error on stderr, and ends it like that of any command.
 pub(crate) fn report(error: &clap::Error, args: &[OsString]) -> ExitCode {
-    // clap prints the human-readable message, so only the JSON line is left to print.
-    let output = Output { format: Format::Jsonl, quiet: false };
-    let printed = error.print();
-    if !error.use_stderr() {
-        if let Err(error) = printed {
-            output.exit_on_write_error(&error);
+    set_color(raw_value(args, "--color").and_then(|it| it.parse().ok()).unwrap_or_default());
+    let output = Output { format: Format::Human, quiet: false };
+    let command = command_of(args);
+    // clap returns a help text as an error.
+    let help = |flag: Option<&str>| {
+        help::command().try_get_matches_from(command.split(' ').chain(flag)).err()
+    };
+    let printed = match error.kind() {
+        _ if args.len() <= 1 => help::overview().print_help(),
+        ErrorKind::DisplayVersion => error.print(),
+        ErrorKind::DisplayHelp => {
+            let flag = if args.iter().any(|arg| arg == "-h") { "-h" } else { "--help" };
+            help(Some(flag)).as_ref().unwrap_or(error).print()
         }
-        return ExitCode::SUCCESS;
+        kind => {
+            // The message quotes arguments, so it is printed as plain text.
+            let message = error.render().to_string();
+            if kind == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand {
+                drop(help(None).as_ref().unwrap_or(error).print());
+            } else {
+                output.notice(message.trim_end());
+            }
+            let problem = Problem::new(ErrorCode::Usage, one_line(&message))
+                .hint(format!("{command} --help"));
+            return ExitCode::from(output.problem_code(&problem).code());
+        }
+    };
+    if let Err(error) = printed {
+        output.exit_on_write_error(&error);
     }
-    let problem = Problem::new(ErrorCode::Usage, one_line(&error.render().to_string()))
-        .hint(format!("{} --help", command_of(args)));
-    ExitCode::from(output.problem(&problem).code())
+    ExitCode::SUCCESS
+}
+
+/// The value of an option in a command line that clap has not parsed to its end.
+pub(crate) fn raw_value<'a>(args: &'a [OsString], option: &str) -> Option<&'a str> {
+    args.iter().enumerate().find_map(|(index, arg)| match arg.to_str()?.strip_prefix(option)? {
+        "" => args.get(index + 1)?.to_str(),
+        rest => rest.strip_prefix('='),
+    })
 }
 
 /// The error message in one line, including indented lines such as the list of missing arguments.
@@ -62,7 +92,7 @@ fn one_line(text: &str) -> String {
 
 /// The command that the arguments name, such as `palisade job submit`.
 fn command_of(args: &[OsString]) -> String {
-    let mut root = Cli::command();
+    let mut root = Cli::command().disable_help_subcommand(true);
     root.build();
     let mut command = &root;
     let mut names = vec![root.get_name().to_owned()];
@@ -70,6 +100,9 @@ fn command_of(args: &[OsString]) -> String {
     while let Some(word) = words.next() {
         if word == "--" {
             break;
+        }
+        if word == "help" {
+            continue;
         }
         if word.starts_with('-') {
             if takes_value(command, word) {
@@ -129,6 +162,7 @@ mod tests {
             ("palisade testnet fault murder bob", "palisade testnet fault"),
             ("palisade account transfer job list", "palisade account transfer"),
             ("palisade testnet wait --timeout", "palisade testnet wait"),
+            ("palisade help job list", "palisade job list"),
             ("palisade -- job", "palisade"),
         ] {
             let args: Vec<OsString> = line.split(' ').map(OsString::from).collect();

@@ -73,16 +73,6 @@ impl CheckRow {
     fn manual(check: &str, needed: &str, remedy: &str) -> Self {
         Self::new(check, Verdict::Manual, "cannot be checked by a program", (needed, remedy))
     }
-
-    /// Formats the row as text, with requirement and remedy if the check did not pass.
-    pub fn to_text(&self) -> String {
-        let line = format!("{:<9} {:<18} {}", self.verdict.name(), self.check, self.found);
-        if self.verdict == Verdict::Pass {
-            return line;
-        }
-        let (needed, remedy) = (&self.needed, &self.remedy);
-        format!("{line}\n{:>10}needed: {needed}\n{:>10}remedy: {remedy}", "", "")
-    }
 }
 
 impl From<palisade_sandbox::HostCheck> for CheckRow {

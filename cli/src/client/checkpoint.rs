@@ -7,9 +7,8 @@ use clap::{Args, Subcommand};
 
 #[derive(Args, Debug)]
 pub(crate) struct CheckpointArg {
-    /// A recent checkpoint from somebody you trust, or the address of a source you trust (HTTPS, or
-    /// loopback); PALISADE_CHECKPOINT by default. Needed when the validators that this machine last
-    /// verified are too old to follow.
+    /// A recent checkpoint from somebody you trust, or the URL of a site or node that you trust. You need
+    /// one if this machine has not used the chain for a long time. The default is $PALISADE_CHECKPOINT.
     #[arg(long, global = true, value_name = "SIZE:ROOT|URL")]
     checkpoint: Option<String>,
 }

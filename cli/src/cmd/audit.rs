@@ -48,7 +48,7 @@ pub(crate) struct VerifyArgs {
     /// else the one with the signer's peer id.
     #[arg(long, value_name = "ID")]
     validator: Option<String>,
-    /// Number of gaps that were investigated already. They are printed, but are no failure.
+    /// Number of gaps that were investigated already. They are printed, but do not fail the check.
     #[arg(long, value_name = "COUNT", default_value_t = 0)]
     known_gaps: u32,
 }
@@ -122,7 +122,8 @@ pub(crate) fn run(context: &Context, AuditCommand::Verify(args): &AuditCommand) 
         Err(error) => Err(format!("{}; name a node with --api", from_error(&error).detail)),
     };
     expected.anchor = on_chain.as_ref().ok().and_then(|found| found.anchor);
-    let verdict = verify_with_retries(&dir, &expected)?;
+    let verdict =
+        context.output.while_busy("checking the log", || verify_with_retries(&dir, &expected))?;
     let signer = verdict.signer.or(owner.signer);
     let finding = verdict.fault.map(broken).or_else(|| {
         let found = on_chain.as_ref().ok()?;

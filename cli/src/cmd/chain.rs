@@ -7,7 +7,7 @@ use palisade_api::amount::format_pal;
 use palisade_api::blocks::Block;
 use palisade_api::chain::ChainParams;
 use palisade_api::duration::{format_blocks, format_duration};
-use palisade_api::validators::{Validator, ValidatorState};
+use palisade_api::evidence::Slash;
 use palisade_api::{ErrorCode, Exit, printable, refuse};
 use palisade_home::Chain;
 use palisade_protocol::digest::ChainId;
@@ -18,6 +18,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::Context;
+use super::stake::validator_lines;
 use crate::client::node_client::NodeClient;
 use crate::output::from_error;
 
@@ -33,14 +34,16 @@ pub(crate) enum ChainCommand {
         /// as a height.
         block: Option<String>,
     },
-    /// Derive a checkpoint by following the validators' signatures, through any node.
+    /// Print a checkpoint for verifying proofs. It is checked against the validators' signatures.
     Checkpoint {
         /// Number of blocks that it covers; by default all that the newest header covers.
         #[arg(long, value_name = "N")]
         size: Option<u64>,
     },
-    /// List all validators with state and stake.
+    /// List the validators with their state, stake, commission and last vote.
     Validators,
+    /// List the penalties that were taken from validators' stake.
+    Slashes,
 }
 
 pub(crate) fn run(context: &Context, command: &ChainCommand) -> Result<Exit> {
@@ -62,7 +65,12 @@ pub(crate) fn run(context: &Context, command: &ChainCommand) -> Result<Exit> {
         }
         ChainCommand::Validators => {
             let list = node.transport.validators()?;
-            output.document(&list, || list_lines(&list.validators, validator_line));
+            output.document(&list, || list_lines(&list.validators, validator_lines));
+        }
+        ChainCommand::Slashes => {
+            let list = node.transport.slashes()?;
+            context.note_pruning(list.covers);
+            output.document(&list, || list_lines(&list.slashes, slash_line));
         }
     }
     Ok(Exit::Ok)
@@ -208,16 +216,7 @@ pub(crate) fn labelled_lines(lines: &[(&str, String)]) -> String {
     list_lines(lines, |(label, value)| format!("{label:<16} {}", printable(value)))
 }
 
-fn validator_line(row: &Validator) -> String {
-    let (name, stake) = (row.label(), format_pal(row.stake.0));
-    let calls = match (row.state, row.held_slashes.is_empty()) {
-        (ValidatorState::Active, true) => row.availability.state.name(),
-        (_, true) => "",
-        (_, false) => "held_slash",
-    };
-    let (state, id) = (row.state, row.id.to_text());
-    let vote =
-        row.last_vote.map_or_else(|| "no recent vote".to_owned(), |at| format!("voted at {at}"));
-    let line = format!("{name:<16} {state:<11} {calls:<14} {stake:>14} {id} {vote}");
-    if row.power < row.stake { format!("{line}; {} voting", format_pal(row.power.0)) } else { line }
+fn slash_line(row: &Slash) -> String {
+    let (amount, validator) = (format_pal(row.amount.0), row.validator.to_text());
+    format!("{:>8} {:<16} {amount:>14} {validator}", row.height.0, row.offence)
 }

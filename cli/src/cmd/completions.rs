@@ -1,13 +1,11 @@
 //! `palisade completions`: prints a shell completion script.
 
 use anyhow::Result;
-use clap::CommandFactory as _;
 use clap_complete::Shell;
 use palisade_api::Exit;
 use serde::Serialize;
 
 use super::Context;
-use crate::cli::Cli;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct CompletionsArgs {
@@ -25,7 +23,7 @@ struct Completions<'a> {
 
 pub(crate) fn run(context: &Context, args: &CompletionsArgs) -> Result<Exit> {
     let mut script = Vec::new();
-    clap_complete::generate(args.shell, &mut Cli::command(), "palisade", &mut script);
+    clap_complete::generate(args.shell, &mut crate::help::command(), "palisade", &mut script);
     let script = String::from_utf8(script)?;
     let document = Completions {
         schema: "palisade.completions/1",

@@ -14,7 +14,7 @@ use super::Context;
 pub(crate) enum ConfigCommand {
     /// Print a commented file with every default.
     Default,
-    /// Check the configuration file, environment variables and chain together.
+    /// Check that the settings are valid, and suit the node's role and its chain.
     Check,
     /// Print the effective configuration.
     Show {
@@ -39,6 +39,7 @@ struct Settings<'a> {
     file: Option<String>,
     config: &'a Config,
     origins: &'a [Origin],
+    warnings: Vec<&'static str>,
 }
 
 pub(crate) fn run(context: &Context, command: &ConfigCommand) -> Result<Exit> {
@@ -56,7 +57,7 @@ pub(crate) fn run(context: &Context, command: &ConfigCommand) -> Result<Exit> {
                     text.push_str(&format!("# {} from {}\n", origin.key, origin.from));
                 }
             }
-            context.output.document(&settings(&loaded), || text);
+            context.output.document(&settings(context, &loaded), || text);
         }
     }
     Ok(Exit::Ok)
@@ -71,19 +72,24 @@ fn check(context: &Context) -> Result<()> {
         refuse!(ErrorCode::HomeMissing, "{}: no configuration", root.display());
     }
     Certificate::open(&context.home, &loaded.config.api)?;
-    context.output.document(&settings(&loaded), || match &loaded.file {
-        Some(file) => format!("ok: {}", file.display()),
-        None => "ok: no file, all defaults".to_owned(),
+    let settings = settings(context, &loaded);
+    context.output.document(&settings, || {
+        let warnings = settings.warnings.iter().map(|warning| format!("warning: {warning}\n"));
+        let file = settings.file.as_deref().unwrap_or("no file, all defaults");
+        format!("{}ok: {file}", warnings.collect::<String>())
     });
     Ok(())
 }
 
-fn settings(loaded: &LoadedConfig) -> Settings<'_> {
+fn settings<'a>(context: &Context, loaded: &'a LoadedConfig) -> Settings<'a> {
+    // An invalid genesis has been reported already, so an error means that there is none yet.
+    let chain = context.home.chain().ok();
     Settings {
         schema: SCHEMA,
         ok: true,
         file: loaded.file.as_ref().map(|path| path.display().to_string()),
         config: &loaded.config,
         origins: &loaded.origins,
+        warnings: loaded.config.warnings(chain.as_ref().map(|chain| &chain.genesis)),
     }
 }

@@ -10,6 +10,7 @@ use palisade_api::{ErrorCode, Exit, Problem};
 use palisade_executor::POOL_TIER;
 use palisade_node::doctor::{CheckRow, Verdict, deployment, host, pool, production, signer};
 use palisade_node::home::NodeHome as _;
+use palisade_terminal::{BAD, GOOD, Task, Text, WARNING};
 use serde::Serialize;
 
 use super::Context;
@@ -57,8 +58,24 @@ struct ReportRow<'a> {
     ok: bool,
 }
 
+fn append_row(text: Text, row: &CheckRow) -> Text {
+    let style = match row.verdict {
+        Verdict::Pass => GOOD,
+        Verdict::Waived | Verdict::Degraded | Verdict::Manual => WARNING,
+        Verdict::Fail => BAD,
+    };
+    let text = text
+        .styled(style, format!("{:<9}", row.verdict.name()))
+        .plain(format!(" {:<18} {}\n", row.check, row.found));
+    if row.verdict == Verdict::Pass {
+        return text;
+    }
+    text.plain(format!("{0:10}needed: {1}\n{0:10}remedy: {2}\n", "", row.needed, row.remedy))
+}
+
 /// Runs the checks of the chosen profile on this host and home.
 pub(crate) fn run(context: &Context, args: &DoctorArgs) -> Result<Exit> {
+    let task = Task::new("checking this host");
     let load = || context.home.load_config(context.global.config.as_deref());
     let config = (!args.sandbox).then(load).transpose()?.map(|loaded| loaded.config);
     let runs_models = config.as_ref().is_none_or(|config| config.workers.is_none());
@@ -121,9 +138,8 @@ pub(crate) fn run(context: &Context, args: &DoctorArgs) -> Result<Exit> {
         tier: if runs_models { tier } else { POOL_TIER.to_owned() },
         checks: checks.collect(),
     };
-    context
-        .output
-        .document(&document, || rows.iter().map(CheckRow::to_text).collect::<Vec<_>>().join("\n"));
+    drop(task);
+    context.output.styled_document(&document, || rows.iter().fold(Text::default(), append_row));
     if failed.is_empty() {
         return Ok(Exit::Ok);
     }

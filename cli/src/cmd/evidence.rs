@@ -1,11 +1,10 @@
-//! `palisade evidence …` and `palisade slash list`: evidence of equivocation and its penalties.
+//! `palisade evidence …`: evidence that a validator has signed twice.
 
 use std::path::PathBuf;
 
 use anyhow::Result;
 use clap::Subcommand;
-use palisade_api::amount::format_pal;
-use palisade_api::evidence::{Evidence, Slash};
+use palisade_api::evidence::Evidence;
 use palisade_api::{ErrorCode, Exit, Problem};
 use palisade_protocol::envelope::EnvelopeError;
 use palisade_protocol::evidence::{Equivocation, EquivocationError, EvidenceKind};
@@ -33,12 +32,6 @@ pub(crate) enum EvidenceCommand {
         /// File with the second signed message, in either form.
         second: PathBuf,
     },
-}
-
-#[derive(Subcommand, Debug)]
-pub(crate) enum SlashCommand {
-    /// List all slashes on the chain.
-    List,
 }
 
 pub(crate) fn run(context: &Context, command: &EvidenceCommand) -> Result<Exit> {
@@ -74,20 +67,6 @@ pub(crate) fn run(context: &Context, command: &EvidenceCommand) -> Result<Exit> 
         }
     }
     Ok(Exit::Ok)
-}
-
-/// Runs `palisade slash list`.
-pub(crate) fn slashes(context: &Context, command: &SlashCommand) -> Result<Exit> {
-    let SlashCommand::List = command;
-    let list = context.node_client()?.transport.slashes()?;
-    context.note_pruning(list.covers);
-    context.output.document(&list, || list_lines(&list.slashes, slash_line));
-    Ok(Exit::Ok)
-}
-
-fn slash_line(row: &Slash) -> String {
-    let (amount, validator) = (format_pal(row.amount.0), row.validator.to_text());
-    format!("{:>8} {:<16} {amount:>14} {validator}", row.height.0, row.offence)
 }
 
 fn evidence_line(row: &Evidence) -> String {

@@ -65,7 +65,7 @@ pub(crate) enum GenesisCommand {
         /// Initial balance of an account, such as pal1...=5000PAL; can be repeated.
         #[arg(long, value_name = "ADDRESS=AMOUNT", value_parser = parse_account)]
         fund: Vec<GenesisAccount>,
-        /// The money from which blocks are paid; by default ten minimum bonds.
+        /// The amount set aside for block rewards; by default ten minimum bonds.
         #[arg(long, value_name = "AMOUNT", value_parser = parse_amount)]
         reward_pool: Option<u64>,
         /// File to write the rules to.

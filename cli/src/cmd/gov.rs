@@ -24,7 +24,7 @@ const SCHEMA: &str = "palisade.gov-tx/1";
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum GovCommand {
-    /// Open a vote of the validators. Signed with the operator's key.
+    /// Propose a change, on which the validators then vote. Signed with the operator's key.
     ///
     /// If the same action is already proposed, this is a yes vote on that proposal.
     #[command(subcommand)]
@@ -33,10 +33,10 @@ pub(crate) enum GovCommand {
     Vote {
         /// Number of the proposal.
         id: u64,
-        /// More than half of the power voting no vetoes a proposal in its timelock.
+        /// Your vote. Until a passed proposal applies, over half of the voting power can veto it with no.
         #[arg(value_parser = ["yes", "no"])]
         choice: String,
-        /// Do not ask for confirmation, which a vote for an admission with a warning needs.
+        /// Do not ask for confirmation if there is a warning about the proposed member.
         #[arg(long)]
         yes: bool,
         #[command(flatten)]

@@ -27,6 +27,7 @@ use palisade_protocol::params::Access;
 use palisade_protocol::tx::{RegisterValidator, Registrant, TxBody};
 use palisade_protocol::units::Amount;
 use palisade_sdk::Wallet;
+use palisade_terminal::Task;
 use serde::Serialize;
 
 use self::obstacle::Obstacle;
@@ -148,6 +149,7 @@ impl Newcomer<'_> {
         let (output, transport) = (self.context.output, &self.node.transport);
         let mut operator = operator;
         let (mut reported, mut has_shown_members) = (String::new(), false);
+        let mut syncing = None;
         loop {
             let status = self.node.status()?;
             if status.validator.is_some() {
@@ -155,7 +157,8 @@ impl Newcomer<'_> {
             }
             status::check_fit_to_register(&status)?;
             let key = operator.as_ref().ok_or_else(no_operator_key)?;
-            let waiting = if matches!(status.sync, SyncStatus::Synced { .. }) {
+            if matches!(status.sync, SyncStatus::Synced { .. }) {
+                syncing = None;
                 if !std::mem::replace(&mut has_shown_members, true) {
                     output.progress(&describe_members(&transport.members()?));
                 }
@@ -168,19 +171,19 @@ impl Newcomer<'_> {
                     Some(Obstacle::OtherHost) => return Err(Obstacle::OtherHost.problem().into()),
                     Some(obstacle) => {
                         let text = format!("waiting: {}", obstacle.problem().detail);
-                        if text != reported && obstacle.needs_vote() {
-                            self.apply(key)?;
+                        if text != reported {
+                            if obstacle.needs_vote() {
+                                self.apply(key)?;
+                            }
+                            output.progress(&printable(&text));
+                            reported = text;
                         }
-                        text
                     }
                 }
             } else {
                 let sync = status.checks.iter().find(|check| check.check == "sync");
-                format!("waiting for blocks: {}", sync.map_or("", |check| &check.detail))
-            };
-            if waiting != reported {
-                output.progress(&printable(&waiting));
-                reported = waiting;
+                let task = syncing.get_or_insert_with(|| Task::new("waiting for blocks"));
+                task.detail(printable(sync.map_or("", |check| &check.detail)));
             }
             std::thread::sleep(POLL_INTERVAL);
         }

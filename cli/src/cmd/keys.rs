@@ -65,16 +65,8 @@ pub(crate) enum KeysCommand {
         #[cfg(node)]
         unused: bool,
     },
-    /// List the home's keys.
+    /// List the home's keys with their addresses or public keys.
     List,
-    /// Show public key and address of a key.
-    Show {
-        /// Name of the key, as `keys list` prints it.
-        name: String,
-        /// Role of the key, if several roles have a key of this name.
-        #[arg(long, value_enum)]
-        role: Option<KeyRole>,
-    },
     /// Change the password of one key. The keys that a node signs with must share one password.
     Passwd {
         /// Name of the key, as `keys list` prints it.
@@ -183,13 +175,6 @@ pub(crate) fn run(context: &Context, command: &KeysCommand) -> Result<Exit> {
             save_key(context, *role, name, &key, None)
         }
         KeysCommand::List => list(context),
-        KeysCommand::Show { name, role } => {
-            let key_file = find(context, name, *role)?;
-            let document = key_document(&key_file, None)?;
-            let line = to_line(&key_file)?;
-            context.output.document(&document, || line);
-            Ok(Exit::Ok)
-        }
         KeysCommand::Passwd { name, role, new_password_file } => {
             let key_file = find(context, name, *role)?;
             change_password(context, &key_file, new_password_file.as_deref())

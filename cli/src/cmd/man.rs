@@ -3,12 +3,11 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
-use clap::{Command, CommandFactory as _};
+use clap::Command;
 use palisade_api::{ErrorCode, Exit, Problem};
 use serde::Serialize;
 
 use super::Context;
-use crate::cli::Cli;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct ManArgs {
@@ -27,7 +26,7 @@ struct ManPages<'a> {
 pub(crate) fn run(context: &Context, args: &ManArgs) -> Result<Exit> {
     let dir = &args.dir;
     std::fs::create_dir_all(dir).map_err(|error| write_problem(dir, &error))?;
-    let mut command = Cli::command();
+    let mut command = crate::help::command();
     command.build();
     let mut pages = Vec::new();
     write_pages(dir, command, &mut pages)?;

@@ -57,7 +57,7 @@ pub(crate) enum MemberCommand {
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum WalletCommand {
-    /// Offer an account to become a wallet. Signed with the member's account.
+    /// Invite an account to become a wallet of this member. Signed with the member's account.
     Add {
         /// Address of the wallet.
         address: String,

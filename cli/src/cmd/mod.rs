@@ -134,6 +134,7 @@ impl Context {
 
     /// Creates a client for the node that the options or the home select.
     pub(crate) fn node_client(&self) -> Result<NodeClient> {
+        self.global.debug_assert_listed("api");
         Ok(NodeClient::new(&self.global, &self.home)?.with_checkpoint(self.checkpoint.clone()))
     }
 }
@@ -153,7 +154,6 @@ pub(crate) fn run(command: Command, context: &Context) -> Result<Exit> {
         Command::Faucet(args) => account::faucet(context, &args),
         Command::Tx(group) => run_group(context, &group, tx::run),
         Command::Evidence(group) => run_group(context, &group, evidence::run),
-        Command::Slash(command) => evidence::slashes(context, &command),
         Command::Proof(command) => proof::run(context, &command),
         Command::Verify(args) => verify::run(context, &args),
         Command::Site(args) => site::run(context, &args),

@@ -1,4 +1,4 @@
-//! `palisade net …` prints peers, bans and firewall rules, and checks the network settings;
+//! `palisade net …` prints peers, bans and firewall rules;
 //! `palisade drain` stops the node from taking jobs.
 
 use std::net::IpAddr;
@@ -12,8 +12,8 @@ use palisade_api::status::{Status, SyncStatus};
 use palisade_api::{ErrorCode, Exit, Problem, printable};
 use palisade_clock::timestamp::rfc3339;
 use palisade_net::{JsonPeerStore, PeerStore as _};
-use palisade_node::config::NodeRole;
 use palisade_node::firewall::{self, Firewall, ServicePort, Subnet};
+use palisade_terminal::Task;
 use serde::Serialize;
 
 use super::Context;
@@ -25,12 +25,8 @@ const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum NetCommand {
-    /// List the peers of this node.
+    /// List the peers of this node, and those that it has banned.
     Peers,
-    /// List banned peers, with the end of each ban.
-    Bans,
-    /// Check that the network settings suit the role of this node.
-    Check,
     /// Print firewall rules for this node: palisade net firewall | nft -f -
     Firewall(FirewallArgs),
 }
@@ -46,7 +42,7 @@ pub(crate) struct FirewallArgs {
     /// Port of another service that stays open, such as tcp/22 for SSH; repeat for more.
     #[arg(long, value_name = "PROTOCOL/PORT", requires = "lockdown")]
     keep: Vec<ServicePort>,
-    /// For a broker on this host: address or subnet of workers, which alone may reach it; repeat for more.
+    /// Address or subnet of the workers that may reach a broker on this host. Can be repeated.
     #[arg(long = "worker", value_name = "CIDR", conflicts_with = "bans")]
     workers: Vec<Subnet>,
     /// Print only the commands that update the banned addresses in rules that are already loaded.
@@ -78,9 +74,7 @@ pub(crate) struct DrainArgs {
 
 pub(crate) fn run(context: &Context, command: &NetCommand) -> Result<Exit> {
     match command {
-        NetCommand::Peers => print_peers(context, |list| list_lines(&list.peers, peer_line)),
-        NetCommand::Bans => print_peers(context, |list| list_lines(&list.bans, ban_line)),
-        NetCommand::Check => check(context),
+        NetCommand::Peers => print_peers(context),
         NetCommand::Firewall(args) if args.bans => print_banned_addresses(context),
         NetCommand::Firewall(args) => print_firewall(context, args),
     }
@@ -91,16 +85,21 @@ fn peer_line(Peer { peer_id, role, direction, score, state, .. }: &Peer) -> Stri
 }
 
 fn ban_line(Ban { peer_id, until, reason, .. }: &Ban) -> String {
-    format!("{:<54} until {} {}", printable(peer_id), rfc3339(until.0 / 1_000), printable(reason))
+    format!(
+        "\n{:<54} banned until {} {}",
+        printable(peer_id),
+        rfc3339(until.0 / 1_000),
+        printable(reason)
+    )
 }
 
-/// Prints the running node's response to `GET /v1/peers`; `to_text` selects peers or bans.
-fn print_peers(context: &Context, to_text: fn(&PeerList) -> String) -> Result<Exit> {
+/// Prints the running node's response to `GET /v1/peers`.
+fn print_peers(context: &Context) -> Result<Exit> {
     // Prefer the admin API, because anonymous callers see no addresses. If the local admin socket
     // fails, fall back to the public API; if an explicit `--admin-api` fails, report the error.
     let is_remote = context.global.admin_api.is_some();
     let has_socket = context.global.api.is_none() && context.home.admin_socket().exists();
-    let list = match (is_remote || has_socket).then(|| admin::get(context, "/v1/peers")) {
+    let list: PeerList = match (is_remote || has_socket).then(|| admin::get(context, "/v1/peers")) {
         Some(peers) if is_remote || peers.is_ok() => peers?,
         _ => {
             let node = context.node_client()?;
@@ -109,30 +108,8 @@ fn print_peers(context: &Context, to_text: fn(&PeerList) -> String) -> Result<Ex
             node.transport.peers()?
         }
     };
-    context.output.document(&list, || to_text(&list));
-    Ok(Exit::Ok)
-}
-
-#[derive(Serialize)]
-struct NetCheck<'a> {
-    schema: &'static str,
-    ok: bool,
-    role: NodeRole,
-    warnings: &'a [&'a str],
-}
-
-fn check(context: &Context) -> Result<Exit> {
-    let config = context.checked_config()?.config;
-    // `checked_config` has already failed if the genesis file is invalid, so an error here means
-    // that there is none yet.
-    let chain = context.home.chain().ok();
-    let warnings = config.warnings(chain.as_ref().map(|chain| &chain.genesis));
-    let role = config.node.role;
-    let document = NetCheck { schema: "palisade.net-check/1", ok: true, role, warnings: &warnings };
-    context.output.document(&document, || {
-        let lines = warnings.iter().map(|warning| format!("warning: {warning}"));
-        let result = format!("ok: the settings suit a {role:?}").to_lowercase();
-        lines.chain([result]).collect::<Vec<_>>().join("\n")
+    context.output.document(&list, || {
+        list_lines(&list.peers, peer_line) + &list.bans.iter().map(ban_line).collect::<String>()
     });
     Ok(Exit::Ok)
 }
@@ -220,9 +197,7 @@ fn change_drain(context: &Context, args: &DrainArgs) -> Result<Drain> {
     let ask = || admin::post::<Drain>(context, None, "/v1/admin/quiesce", &request);
     let mut state = ask()?;
     let must_wait = |state: &Drain| request.on && !args.no_wait && state.quiet && !state.drained;
-    if must_wait(&state) {
-        context.output.progress("waiting until the chain shows it and the open seats have ended");
-    }
+    let _task = Task::new("waiting for the node to finish its jobs");
     while must_wait(&state) {
         let status: Status = admin::get(context, "/v1/admin/status")?;
         if let SyncStatus::Stalled { reason, .. } = status.sync {

@@ -3,7 +3,6 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use anyhow::Result;
 use clap::Subcommand;
@@ -21,13 +20,11 @@ use palisade_sdk::CheckpointSource;
 use palisade_storage::maintenance::{self, StoppedData};
 use palisade_storage::paths::{HISTORY, SIGN_STATE};
 use palisade_storage::{HomeLock, history};
+use palisade_terminal::Task;
 use serde::Serialize;
 
 use super::Context;
 use super::init::fetch_checkpoint;
-
-/// Time between two reports on the progress of a copy.
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum NodeCommand {
@@ -124,7 +121,7 @@ fn back_up(context: &Context, backup: &Home) -> Result<Exit> {
     }
     file::private_dir(backup.root())?;
     let copied =
-        maintenance::back_up(&context.home.data_dir(), &backup.data_dir(), &mut progress(context));
+        maintenance::back_up(&context.home.data_dir(), &backup.data_dir(), &mut progress());
     let bytes = copied.map_err(|error| Problem::from_storage_error(&error))?;
     if let Some(config) = &loaded.file {
         copy_config(config, backup)?;
@@ -153,7 +150,7 @@ fn restore(context: &Context, backup: &Home) -> Result<Exit> {
         copy_config(&backup.config_file(), home)?;
     }
     let (data, kept) = remove_chain_data(context, &chain, &lock)?;
-    let restored = data.restore(&backup.data_dir(), &mut progress(context));
+    let restored = data.restore(&backup.data_dir(), &mut progress());
     let height =
         restored.map_err(|error| Problem::from_storage_error(&error))?.unwrap_or_default().0;
     let next = match (home.peer_id()?, data.dir.join(SIGN_STATE).exists()) {
@@ -213,14 +210,10 @@ fn copy_config(from: &Path, to: &Home) -> Result<()> {
     Ok(file::write_private(&to.config_file(), &text)?)
 }
 
-pub(super) fn progress(context: &Context) -> impl FnMut(u64) {
-    let mut reported = palisade_clock::now();
-    move |bytes| {
-        if reported.elapsed() >= PROGRESS_INTERVAL {
-            context.output.progress(&format!("{} MiB copied", bytes >> 20));
-            reported = palisade_clock::now();
-        }
-    }
+/// Shows how many bytes have been copied, until the function is dropped.
+pub(super) fn progress() -> impl FnMut(u64) {
+    let task = Task::new("working on the chain's data");
+    move |bytes| task.detail(format!("{} MiB copied", bytes >> 20))
 }
 
 fn print_checkpoint(context: &Context) -> Result<Exit> {

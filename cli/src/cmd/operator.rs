@@ -19,25 +19,25 @@ pub(crate) enum OperatorCommand {
     /// Creates the keys and the genesis, starts the node, and prints an invitation. It can be interrupted and
     /// repeated.
     Found(found::FoundArgs),
-    /// Print the line with which a newcomer joins this node's chain.
+    /// Print an invitation with which others can join this chain.
     Invite(invite::InviteArgs),
     /// Make this host a validator of the chain to which you are invited.
     ///
     /// Creates the keys, starts the node, and prints your application. It bonds the stake once the members
     /// have voted and the money is there. It can be interrupted and repeated.
     Join(join::JoinArgs),
-    /// Create the genesis of a new chain, or of the successor to a stopped one.
+    /// Create the genesis file of a new or a restarted chain.
     #[command(subcommand)]
     Genesis(genesis::GenesisCommand),
     /// Run a node, and back up, restore or reset its data.
     #[command(subcommand)]
     Node(node::NodeCommand),
-    /// Run the models of a validator's jobs, as a member of its pool.
+    /// Run a validator's jobs on this host, as one of its workers.
     ///
-    /// A worker needs no home directory and has no key of the chain. After SIGTERM or SIGINT it finishes its jobs
+    /// A worker needs no home directory and cannot sign transactions. After SIGTERM or SIGINT it finishes its jobs
     /// and exits. A second signal stops it at once, and other workers take over.
     Worker(worker::WorkerArgs),
-    /// Show sync, validator and sandbox status.
+    /// Show whether the node is in sync and able to earn.
     Status(status::StatusArgs),
     /// Check liveness or readiness and report it as an exit code.
     Health(status::HealthArgs),
@@ -49,10 +49,10 @@ pub(crate) enum OperatorCommand {
     /// Inspect or create the record that prevents double signing.
     #[command(subcommand)]
     SignState(sign_state::SignStateCommand),
-    /// Connect this node to a remote signer that holds its consensus key.
+    /// Keep the consensus key in a remote signer.
     #[command(subcommand)]
     Signer(signer::SignerCommand),
-    /// Register this node as a validator, and manage its stake and keys.
+    /// Register a validator, and manage its stake and keys.
     Validator(WithCheckpoint<validator::ValidatorCommand>),
     /// Try the next release, and prepare this host to switch to it.
     #[command(subcommand)]
@@ -60,24 +60,25 @@ pub(crate) enum OperatorCommand {
     /// Check that the audit log was not changed.
     #[command(subcommand)]
     Audit(audit::AuditCommand),
-    /// Inspect peers and network settings, or generate firewall rules.
+    /// List peers and bans, or generate firewall rules.
     #[command(subcommand)]
     Net(net::NetCommand),
     /// Issue TLS certificates for the node's API and its administrators.
     #[command(subcommand)]
     Certs(certs::CertsCommand),
-    /// Issue and revoke the credentials of a validator's broker and workers.
+    /// Add and remove a validator's workers.
     Pool(pool::PoolArgs),
-    /// Run a program in the sandbox, attack the sandbox, or print its rules.
+    /// Try out the sandbox that runs jobs, or print its rules.
     #[command(subcommand)]
     Sandbox(sandbox::SandboxCommand),
-    /// Take no new jobs, and wait until the node can be stopped. It keeps voting meanwhile.
-    #[command(alias = "quiesce")]
+    /// Take no new jobs, and wait until the node can be stopped.
+    ///
+    /// The node keeps voting meanwhile.
     Drain(net::DrainArgs),
-    /// Run local clusters of real node processes.
+    /// Start and manage a test network on this machine.
     #[command(subcommand)]
     Testnet(palisade_testnet::cli::TestnetCommand),
-    /// Start a testnet and check eight properties of it, in about a minute.
+    /// Watch a testnet handle jobs, faults and cheating validators.
     Demo(palisade_testnet::cli::DemoCommand),
 }
 
@@ -111,6 +112,7 @@ pub(super) fn run(command: OperatorCommand, context: &Context) -> Result<Exit> {
 impl Context {
     /// Loads the configuration and checks it, also against the home's chain if there is one.
     pub(crate) fn checked_config(&self) -> Result<LoadedConfig> {
+        self.global.debug_assert_listed("config");
         let loaded = self.home.load_config(self.global.config.as_deref())?;
         let has_chain = self.home.genesis_file().exists();
         let chain = has_chain.then(|| self.home.chain()).transpose()?;

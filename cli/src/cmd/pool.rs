@@ -29,7 +29,7 @@ pub(crate) struct PoolArgs {
 
 #[derive(Subcommand, Debug)]
 enum PoolCommand {
-    /// Write the one file that a worker, or a group of replicas, needs.
+    /// Create the credentials file for a worker, or for a group of identical workers.
     ///
     /// Give --broker for the first worker. The command then creates the pool, and adds it to node.toml. Under
     /// systemd, it also starts the broker, and drains and restarts the node.
@@ -60,7 +60,7 @@ enum PoolCommand {
         #[command(flatten)]
         options: BrokerOptions,
     },
-    /// List the members of the pool, and when their certificates expire.
+    /// List the node, broker and workers, and when their certificates expire.
     List,
 }
 

@@ -34,7 +34,7 @@ pub(crate) enum ProofCommand {
         /// File to write the copy to.
         #[arg(long, value_name = "FILE")]
         to: PathBuf,
-        /// The half that the copy lacks.
+        /// The part to leave out of the copy.
         #[arg(long, value_enum, default_value = "request")]
         withhold: Half,
     },

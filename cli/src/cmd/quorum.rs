@@ -13,7 +13,9 @@ use palisade_api::validators::{Validator, ValidatorList};
 use palisade_api::{ErrorCode, printable, refuse};
 use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::units::{Amount, Height};
+use palisade_terminal::Task;
 
+#[cfg(node)]
 use super::Context;
 #[cfg(node)]
 use crate::admin;
@@ -76,24 +78,24 @@ pub(super) fn check_stop(context: &Context) -> Result<()> {
             "warning: other validators are drained too, and the chain stops if all of them are off",
         );
     }
-    observe(context, fetch, |row| row.id != own)
+    observe(fetch, |row| row.id != own)
 }
 
 /// Fails if the chain would stop without the votes of this validator.
 #[cfg(node)]
-pub(super) fn check_without(context: &Context, node: &NodeClient, id: ValidatorId) -> Result<()> {
+pub(super) fn check_without(node: &NodeClient, id: ValidatorId) -> Result<()> {
     let fetch = || Ok((node.status()?, node.transport.validators()?));
-    observe(context, fetch, |row| row.id != id)
+    observe(fetch, |row| row.id != id)
 }
 
 /// Fails if the chain would stop once this validator has left the set, so that its power no longer counts.
-pub(super) fn check_removal(context: &Context, node: &NodeClient, id: ValidatorId) -> Result<()> {
+pub(super) fn check_removal(node: &NodeClient, id: ValidatorId) -> Result<()> {
     let fetch = || {
         let (status, mut list) = (node.status()?, node.transport.validators()?);
         list.validators.retain(|row| row.id != id);
         Ok((status, list))
     };
-    observe(context, fetch, |_| true)
+    observe(fetch, |_| true)
 }
 
 #[cfg(node)]
@@ -104,11 +106,10 @@ fn has_quorum_with(rows: &[Validator], runs: impl Fn(&Validator) -> bool) -> boo
 }
 
 fn observe(
-    context: &Context,
     fetch: impl Fn() -> Result<(Status, ValidatorList)>,
     runs: impl Fn(&Validator) -> bool,
 ) -> Result<()> {
-    context.output.progress("checking that enough other validators vote");
+    let _task = Task::new("checking that enough other validators vote");
     let since = fetch()?.0.height.next();
     loop {
         let (status, list) = fetch()?;

@@ -26,7 +26,7 @@ use super::Context;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum SignStateCommand {
-    /// Show the last-signed watermark and the number of recent attestations.
+    /// Show the last height and round that were signed, and the number of recent attestations.
     Show,
     /// Create a sign-state that forbids signing up to a given height.
     Init {

@@ -30,7 +30,7 @@ pub(crate) enum SignerCommand {
         #[arg(long, value_name = "HEX")]
         identity: Identity,
     },
-    /// Ask the signer for its keys and its watermark.
+    /// Show the keys of the signer, and the last height that it has signed.
     Status,
 }
 

@@ -25,8 +25,6 @@ const SCHEMA: &str = "palisade.stake/1";
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum StakeCommand {
-    /// List the validators with their commission, stake and missed turns.
-    Validators,
     /// Delegate stake. It shares the validator's block rewards, and any slash for double signing.
     Bond {
         /// Id of the validator, palval1...; on a local chain also its moniker.
@@ -78,15 +76,9 @@ pub(crate) fn run(context: &Context, command: &StakeCommand) -> Result<Exit> {
     let node = &context.node_client()?;
     let delegator = |args| Sender::with_role(context, node, args, KeyRole::Wallet);
     match command {
-        StakeCommand::Validators => {
-            let mut list = node.transport.validators()?;
-            list.validators.sort_by_key(|row| std::cmp::Reverse(row.stake));
-            context.output.document(&list, || list_lines(&list.validators, offer_lines));
-            Ok(Exit::Ok)
-        }
         StakeCommand::Bond { validator, amount, force, sender } => {
             let row = find_validator(node, validator)?;
-            context.output.progress(&offer_lines(&row));
+            context.output.progress(&validator_lines(&row));
             let params = node.chain()?.genesis.params;
             context.output.progress(&format!(
                 "a slash for double signing reaches this stake too; unbonding takes at least {}",
@@ -127,7 +119,7 @@ pub(super) fn find_validator(node: &NodeClient, name: &str) -> Result<Validator>
     match rows.pop() {
         Some(row) if rows.is_empty() && node.chain()?.genesis.is_local() => Ok(row),
         _ => Err(Problem::new(ErrorCode::ValidatorUnknown, name)
-            .hint("Give its id, because anybody can take any moniker: palisade stake validators.")
+            .hint("Give its id, because anybody can take any moniker: palisade chain validators.")
             .into()),
     }
 }
@@ -186,14 +178,21 @@ fn heading(row: &Validator) -> String {
     )
 }
 
-fn offer_lines(row: &Validator) -> String {
+pub(super) fn validator_lines(row: &Validator) -> String {
     let [stake, own, power] = [row.stake, row.self_bond, row.power].map(|it| format_pal(it.0));
     let limit = row
         .delegation_limit
         .map(|limit| format!("; delegation limit {}", format_pal(limit.0)))
         .unwrap_or_default();
+    let vote =
+        row.last_vote.map_or_else(|| "no recent vote".to_owned(), |at| format!("voted at {at}"));
+    let jobs = match row.state {
+        ValidatorState::Active => format!("; for jobs: {}", row.availability.state),
+        _ => String::new(),
+    };
     format!(
-        "{}\n  stake {stake} ({power} voting, {own} the operator's){limit}; {} of its last 20 turns missed",
+        "{}\n  stake {stake} ({power} voting, {own} the operator's){limit}\n  \
+         {vote}; {} of its last 20 turns missed{jobs}",
         heading(row),
         row.missed_turns
     )

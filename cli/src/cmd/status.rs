@@ -14,6 +14,7 @@ use palisade_node::doctor::{self, Verdict};
 use palisade_node::home::NodeHome as _;
 use palisade_node::run::HaltFile;
 use palisade_sdk::{faulty_node, parse_response};
+use palisade_terminal::{GOOD, Task, Text, WARNING};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -39,7 +40,7 @@ pub(crate) struct StatusArgs {
     /// Print the status again at every new height; --check then has no effect.
     #[arg(long)]
     watch: bool,
-    /// Wait until the node is synced, or can earn. Exit with code 8 if it needs a person for that.
+    /// Wait until the node is synced, or can earn. Exit with code 8 if the operator has to act first.
     #[arg(long, value_enum, value_name = "STATE", conflicts_with_all = ["check", "watch"])]
     until: Option<Goal>,
 }
@@ -90,7 +91,7 @@ pub(crate) fn run(context: &Context, args: &StatusArgs) -> Result<Exit> {
                 .hint("palisade status --until synced")
                 .into());
         }
-        context.output.progress(text);
+        let _task = Task::new(text);
         while context.home.is_starting() {
             std::thread::sleep(WATCH_INTERVAL);
         }
@@ -110,12 +111,19 @@ pub(crate) fn run(context: &Context, args: &StatusArgs) -> Result<Exit> {
     if args.check || !is_home_of_client(context) {
         check_has_started(context)?;
     }
-    context.output.document(&status, || format_status(&status, args.why));
+    print_status(context, &status, args.why);
     warn_of_expiry(context);
     Ok(match args.check && !is_healthy(&status) {
         true => context.output.problem(&first_failing_check(status.reason, &status.checks)),
         false => Exit::Ok,
     })
+}
+
+fn print_status(context: &Context, status: &Status, why: bool) {
+    let style = if is_healthy(status) { GOOD } else { WARNING };
+    context
+        .output
+        .styled_document(status, || Text::with_headline(style, &format_status(status, why)));
 }
 
 fn is_validator(status: &Status) -> bool {
@@ -227,13 +235,13 @@ pub(super) fn print_when_earning(context: &Context, node: &NodeClient) -> Result
 
 fn print_reached(context: &Context, status: Option<Status>, why: bool) -> Exit {
     let Some(status) = status else { return Exit::Unavailable };
-    context.output.document(&status, || format_status(&status, why));
+    print_status(context, &status, why);
     Exit::Ok
 }
 
 /// Returns the first status that meets the goal. If the node halts, prints why and returns `None`.
 fn wait_until(context: &Context, node: &NodeClient, goal: Goal) -> Result<Option<Status>> {
-    let mut reported = None;
+    let mut waiting: Option<(Option<ErrorCode>, Task)> = None;
     loop {
         if print_halt(context).is_some() {
             return Ok(None);
@@ -256,13 +264,10 @@ fn wait_until(context: &Context, node: &NodeClient, goal: Goal) -> Result<Option
         if needs_person(obstacle) {
             return Err(first_failing_check(obstacle.code, &status.checks).into());
         }
-        if reported != obstacle.code {
-            context.output.progress(&printable(&format!(
-                "waiting for {}: {}",
-                obstacle.check, obstacle.detail
-            )));
-            reported = obstacle.code;
-        }
+        waiting.take_if(|(code, _)| *code != obstacle.code);
+        let start = || Task::new(format!("waiting for {}", printable(&obstacle.check)));
+        let (_, task) = waiting.get_or_insert_with(|| (obstacle.code, start()));
+        task.detail(printable(&obstacle.detail));
         std::thread::sleep(WATCH_INTERVAL);
     }
 }

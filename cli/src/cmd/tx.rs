@@ -31,11 +31,6 @@ pub(crate) enum TxCommand {
     },
     /// Show a transaction that was written with --unsigned, and sign it. Needs no network.
     Sign(unsigned::SignArgs),
-    /// Check a signed transaction against the current state without sending it.
-    Simulate {
-        /// File with the signed transaction, binary or hexadecimal.
-        file: PathBuf,
-    },
     /// Send a signed transaction.
     Send {
         /// File with the signed transaction, binary or hexadecimal, or with several on a line each.
@@ -43,6 +38,9 @@ pub(crate) enum TxCommand {
         /// Wait until it is included; the exit code tells whether it took effect.
         #[arg(long)]
         wait: bool,
+        /// Only check a single transaction against the current state, and do not send it.
+        #[arg(long, conflicts_with_all = ["wait", "force"])]
+        dry_run: bool,
         #[command(flatten)]
         force: ForceArgs,
     },
@@ -59,14 +57,14 @@ pub(crate) fn run(context: &Context, command: &TxCommand) -> Result<Exit> {
             check_id(id, ErrorCode::TxUnknown)?;
             print_tx(context, &node.client(&node.chain()?).resume(id)?);
         }
-        TxCommand::Simulate { file } => {
+        TxCommand::Send { file, dry_run: true, .. } => {
             let (node, bytes) = (context.node_client()?, read_tx(file)?);
             let simulation = node.client(&node.chain()?).simulate(&bytes)?;
             context
                 .output
                 .document(&simulation, || format!("{} would be admitted now", simulation.id));
         }
-        TxCommand::Send { file, wait, force } => {
+        TxCommand::Send { file, wait, force, dry_run: false } => {
             let node = context.node_client()?;
             let txs = split_lines(file).map_or_else(|| read_tx(file).map(|tx| vec![tx]), Ok)?;
             for signed in txs.iter().filter_map(|bytes| Signed::<Tx>::from_bytes(bytes).ok()) {

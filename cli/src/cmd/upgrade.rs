@@ -37,10 +37,10 @@ pub(crate) enum UpgradeCommand {
     /// The release reads the configuration, loads a snapshot and executes the blocks after it. It then executes
     /// empty blocks by its own protocol. The copy is made in TMPDIR, and deleted afterwards.
     Try {
-        /// The new binary, which is run as your user. Without it, this binary tries itself.
+        /// The new binary, which is run as your user. By default this binary is tried.
         file: Option<PathBuf>,
     },
-    /// Install the prepared binary if the node has stopped for it. The unit runs this before each start.
+    /// Install the prepared binary if the node has stopped for it. The systemd unit runs this before each start.
     ///
     /// The old binary is kept as palisade.previous. Exits with 74 if the node needs a binary that is not in place.
     Switch,
@@ -122,7 +122,7 @@ fn try_release(context: &Context, file: Option<&Path>) -> Result<Exit> {
 
 fn try_itself(context: &Context) -> Result<Tried> {
     let (config, scratch) = (context.checked_config()?.config, TempDir::new()?);
-    let trial = trial::run(&context.home, &config, scratch.path(), &mut progress(context))?;
+    let trial = trial::run(&context.home, &config, scratch.path(), &mut progress())?;
     Ok(Tried {
         schema: "palisade.upgrade-trial/1".to_owned(),
         sha256: own_hash()?.to_string(),

@@ -12,7 +12,6 @@ mod rerun;
 mod text;
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use anyhow::Result;
 use palisade_api::{ErrorCode, Exit, Problem};
@@ -24,6 +23,7 @@ use palisade_sdk::requests::JSON_BYTES_MAX;
 use palisade_sdk::{
     CheckpointSource, HistorySource, Tls, Verifier, inconclusive, npy, read_array, read_proof_file,
 };
+use palisade_terminal::{BAD, GOOD, Style, Text, WARNING};
 use serde::Serialize;
 
 use self::folder::Folder;
@@ -32,12 +32,11 @@ use self::page::Page;
 use self::rerun::{NotReproduced, Rerun};
 use super::Context;
 use crate::lifetime::on_end_of_stdin;
-use crate::output::{Format, Output};
 
 #[derive(clap::Args, Debug)]
 #[command(
     after_help = "Exit code: 0 if it is proven that a confirmed model gave the answer, 8 if false, and 10 \
-                  otherwise. A model is confirmed by your --model, or if another member than the sender \
+                  otherwise. A model is confirmed by your --model, or if a member other than the sender \
                   has listed it. A folder gets its worst verdict."
 )]
 pub(crate) struct VerifyArgs {
@@ -52,14 +51,14 @@ pub(crate) struct VerifyArgs {
     /// Id of the job or request that the proof must be for.
     #[arg(long, value_name = "JOB[-INDEX]", value_parser = parse_id)]
     job: Option<(JobId, Option<u32>)>,
-    /// Text that the model must have got, exactly and completely. Repeat it for a pair, for documents or
+    /// Text that the model must have received, exactly and completely. Repeat it for a pair, for documents or
     /// for the messages of a chat.
     #[arg(long)]
     text: Vec<String>,
     /// As --text, from a UTF-8 file. A line break at its end is not part of the text.
     #[arg(long, value_name = "FILE")]
     text_file: Vec<PathBuf>,
-    /// Tensor that the model must have got, as a .npy file; repeat for each. The name can be omitted if
+    /// Tensor that the model must have received, as a .npy file; repeat for each. The name can be omitted if
     /// the request has one tensor.
     #[arg(long, value_name = "[NAME=]FILE")]
     input: Vec<String>,
@@ -93,12 +92,9 @@ impl SourceArgs {
         if self.exit_with_stdin {
             on_end_of_stdin(|| std::process::exit(Exit::Unavailable.code().into()));
         }
-        let (authority, output) = (context.global.ca.clone(), context.output);
+        let authority = context.global.ca.clone();
         let tls = Tls { system_roots: authority.is_none(), authority, client_certificate: None };
-        let mut verifier = Verifier {
-            progress: Some(Arc::new(move |text| output.progress(text))),
-            ..Verifier::default()
-        };
+        let mut verifier = Verifier::default();
         for text in &self.checkpoint {
             verifier.checkpoints.push(text.parse::<CheckpointSource>()?.with_tls(tls.clone()));
         }
@@ -176,13 +172,18 @@ pub(crate) fn run(context: &Context, args: &VerifyArgs) -> Result<Exit> {
     } else {
         let findings = check(read(&args.file)?)?;
         context.output.large_document(&findings.document(), || {
-            text::describe(Page::for_terminal(), &findings, &verifier.checkpoints)
+            let text = text::describe(Page::for_terminal(), &findings, &verifier.checkpoints);
+            Text::with_headline(verdict_style(findings.problem()), &text)
         });
         findings.problem()
     };
-    // The text has given the reason and the next command, so only the line for scripts is left.
-    let for_scripts = Output { format: Format::Json, ..context.output };
-    Ok(problem.map_or(Exit::Ok, |problem| for_scripts.problem(&problem)))
+    // The text has given the reason and the next command.
+    Ok(problem.map_or(Exit::Ok, |problem| context.output.problem_code(&problem)))
+}
+
+/// A verdict is green only if the command succeeds.
+fn verdict_style(problem: Option<Problem>) -> Style {
+    problem.map_or(GOOD, |it| if it.code == ErrorCode::ProofFalse { BAD } else { WARNING })
 }
 
 fn examine(

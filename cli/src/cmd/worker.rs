@@ -35,7 +35,7 @@ pub(crate) struct WorkerArgs {
     /// Concurrent jobs, 2 to 16; by default one for each core, and one that is kept for short jobs.
     #[arg(long, env = "PALISADE_WORKER_SLOTS", value_name = "N")]
     slots: Option<u16>,
-    /// Most threads of a long job, up to 16; by default the cores that are idle when it starts.
+    /// Maximum number of threads for a long job, up to 16; by default the cores that are idle when it starts.
     #[arg(long, env = "PALISADE_WORKER_THREADS", value_name = "N")]
     threads: Option<u16>,
     /// Memory for the worker, its loaded models and its jobs; by default that of the container or machine.

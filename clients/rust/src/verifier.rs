@@ -1,7 +1,6 @@
 //! [`Verifier`]: checks a proof that somebody else has sent. It uses only the sources that it is
 //! given, writes nothing and remembers nothing, so one file cannot change the verdict on another.
 
-use std::fmt;
 use std::path::Path;
 use std::time::Duration;
 
@@ -11,29 +10,23 @@ use palisade_keystore::file::read_user_file;
 use palisade_proof::report::Proven;
 use palisade_proof::{Expected, Failure, PROOF_BYTES_MAX, Proof, Report, Trusted, Verdict};
 use palisade_protocol::history::{Checkpoint, HistoryPath};
+use palisade_terminal::Task;
 
 use crate::transport::POLL_INTERVAL;
-use crate::{CheckpointSource, HistorySource, Progress, Result};
+use crate::{CheckpointSource, HistorySource, Result};
 
 /// A trusted URL that is at most this many blocks behind a proof gets [`LAG_TIMEOUT`] to catch up.
 const LAG_BLOCKS_MAX: u64 = 10;
 const LAG_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What the recipient of a proof trusts and expects.
-#[derive(Clone, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Verifier {
     /// All must be consistent with each other. Each URL must answer, and include the job.
     pub checkpoints: Vec<CheckpointSource>,
     /// Asked in turn for the path to a checkpoint, before the URLs among `checkpoints`.
     pub histories: Vec<HistorySource>,
     pub expected: Expected,
-    pub progress: Option<Progress>,
-}
-
-impl fmt::Debug for Verifier {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Verifier").field("checkpoints", &self.checkpoints).finish_non_exhaustive()
-    }
 }
 
 /// The verdict on a proof, and why sources have failed.
@@ -120,7 +113,7 @@ impl Verifier {
         if let Some(checkpoint) = source.literal() {
             return Ok(checkpoint);
         }
-        self.progress.iter().for_each(|show| show(&format!("asking {source} for its checkpoint")));
+        let _task = Task::new(format!("asking {source} for its checkpoint"));
         let mut deadline = None;
         loop {
             let checkpoint = source.fetch()?;
@@ -141,7 +134,7 @@ impl Verifier {
     ) -> Option<HistoryPath> {
         let trusted = self.checkpoints.iter().flat_map(CheckpointSource::servers);
         self.histories.iter().chain(trusted).find_map(|source| {
-            self.progress.iter().for_each(|show| show(&format!("asking {source} for a path")));
+            let _task = Task::new(format!("asking {source} for a path"));
             source.path(index, checkpoint).map_err(|problem| errors.push(problem)).ok()
         })
     }

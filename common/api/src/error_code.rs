@@ -146,7 +146,7 @@ registry! {
         CheckMemory "check.memory" 503 CheckFailed "This host has too little memory for a model" "A validator gets no seats for that model, and still serves smaller ones. Add memory, or raise the container's limit or `sandbox.memory` in node.toml; palisade doctor shows the longest model that fits.";
         CheckModels "check.models" 503 CheckFailed "This processor cannot run models" "Use ARM64, or x86-64 with AVX2 and FMA (palisade doctor); the node still votes.";
         CheckNotAdmitted "check.not_admitted" 503 CheckFailed "The operator is not a member that may validate" "palisade join INVITATION prints the application. Send it to the members, who vote with palisade member admit.";
-        CheckPeers "check.peers" 503 CheckFailed "Too few peers" "palisade net check examines net.listen and net.persistent of node.toml.";
+        CheckPeers "check.peers" 503 CheckFailed "Too few peers" "palisade config check examines net.listen and net.persistent of node.toml.";
         CheckPruned "check.pruned" 503 CheckFailed "The peers no longer have the blocks that this node needs" "Waiting does not help. Get a recent checkpoint from somebody you trust (palisade chain checkpoint), stop the node, run palisade node reset --checkpoint SIZE:ROOT, and start it.";
         CheckQuiesce "check.quiesce" 503 CheckFailed "The node is drained: it takes no new jobs" "palisade drain --off";
         CheckRegistered "check.registered" 503 CheckFailed "No validator is registered with this node's keys" "palisade join INVITATION registers a new one, or palisade validator join if its key is offline; palisade validator takeover moves yours here from a host that is lost.";
@@ -154,7 +154,7 @@ registry! {
         CheckReplaced "check.replaced" 503 CheckFailed "Another host has taken over this validator" "Stop this node once the new keys are in effect (palisade validator status). If you have not done this, the operator key is stolen.";
         CheckRightEnded "check.right_ended" 503 CheckFailed "The member's right to validate has ended" "The validators must vote again: palisade join INVITATION prints the application. A node that was registered before needs a home with new keys, and the operator's key: palisade keys import --role operator.";
         CheckSandbox "check.sandbox" 503 CheckFailed "The sandbox is not available" "palisade doctor --sandbox";
-        CheckSentries "check.sentries" 503 CheckFailed "This validator gets nothing from its sentries" "Run palisade status on each sentry. If they are healthy, compare net.sentries here with their addresses and their net.private_peer_ids; palisade net check.";
+        CheckSentries "check.sentries" 503 CheckFailed "This validator gets nothing from its sentries" "Run palisade status on each sentry. If they are healthy, compare net.sentries here with their addresses and their net.private_peer_ids; palisade config check.";
         CheckSigner "check.signer" 503 CheckFailed "The remote signer does not sign" "palisade signer status on the node's host names the cause and the remedy, and so does signer_failed in the node's log. The node keeps following the chain. After a break-in at the node, you need a new signer home and key: docs/operations/signer.md#after-a-break-in.";
         CheckSignerAhead "check.signer_ahead" 503 CheckFailed "The watermark taken from the signer is far ahead of the chain" "A thief on an earlier node may have moved it. Never lower it. Set up a new signer home and key, and a new home for this node with palisade init: docs/operations/signer.md#after-a-break-in.";
         CheckSigning "check.signing" 503 CheckFailed "This validator is not signing blocks" "If no other check of palisade status --why fails, the node signs again within 20 blocks; otherwise fix that check.";
@@ -191,10 +191,10 @@ registry! {
         GovUnknown "gov.unknown" 404 NotFound "Unknown proposal" "palisade gov list";
         HaltDivergence "halt.divergence" 500 Diverged "This node's state differs from the chain's" "Install the release that the other validators run, then palisade node run: it rebuilds its state.";
         HaltDoppelganger "halt.doppelganger" 500 Doppelganger "Another host signs with this validator's key" "Find that host, and stop it before you start this one. If you cannot, follow docs/operations/host-died.md. run/halt.json has the evidence. Do not delete the sign-state.";
-        HaltFork "halt.fork" 500 Fork "Two blocks of one height are both certified" "Do not restart. Tell the other operators, and follow docs/operations/exit-codes.md. run/halt.json has the evidence. Do not delete the sign-state.";
+        HaltFork "halt.fork" 500 Fork "Two blocks of one height are both certified" "Do not restart. Tell the other operators, and follow docs/reference/errors.md. run/halt.json has the evidence. Do not delete the sign-state.";
         HaltInvariant "halt.invariant" 500 Invariant "A rule of the ledger or of consensus is broken" "This is a bug: report it with the log. run/halt.json has the evidence. Do not delete the sign-state.";
-        HaltOwnEvidence "halt.own_evidence" 500 OwnEvidence "This validator's key has signed twice" "Stop every host that has the key, and follow docs/operations/exit-codes.md. run/halt.json has the evidence. Do not delete the sign-state.";
-        HaltSignState "halt.sign_state" 500 SignState "The sign-state forbids this node to sign" "docs/operations/exit-codes.md says what to do. run/halt.json has the evidence. Do not delete the sign-state.";
+        HaltOwnEvidence "halt.own_evidence" 500 OwnEvidence "This validator's key has signed twice" "Stop every host that has the key, and follow docs/reference/errors.md. run/halt.json has the evidence. Do not delete the sign-state.";
+        HaltSignState "halt.sign_state" 500 SignState "The sign-state forbids this node to sign" "docs/reference/errors.md says what to do. run/halt.json has the evidence. Do not delete the sign-state.";
         HaltStuck "halt.stuck" 500 Panic "A part of the node has crashed or is stuck" "A restart recovers: palisade node run. If it happens again, report it with the log.";
         HistoryMissing "history.missing" 404 Unavailable "The node does not have this part of the history yet" "It fetches the tiles from its peers; palisade status shows how many are missing. Try again later, or ask another node or a mirror.";
         HistoryUnknown "history.unknown" 404 NotFound "The node's history has not reached this size" "palisade status shows the node's newest checkpoint. If the node is behind, wait or ask another one.";
@@ -278,9 +278,9 @@ registry! {
         StakingAlreadyOperator "staking.already_operator" 422 Rejected "This account operates a validator already" "palisade validator takeover moves it to this host; palisade validator bond AMOUNT adds to its stake.";
         StakingBadCommission "staking.bad_commission" 422 Rejected "The commission is too high" "palisade validator commission takes 0 to 100 percent.";
         StakingChangeTooSmall "staking.change_too_small" 422 Rejected "The change of stake is too small" "Bond or unbond more, or all: palisade stake unbond VALIDATOR --all.";
-        StakingDelegationLimit "staking.delegation_limit" 422 Rejected "The validator does not accept this much delegation" "Bond less, or choose another validator: palisade stake validators.";
-        StakingEarnsNothing "staking.earns_nothing" 409 Rejected "This stake would earn nothing" "Nothing was paid. Choose an active validator (palisade stake validators), or add --force.";
-        StakingGone "staking.gone" 422 Rejected "The validator has left" "To delegate, choose another: palisade stake validators. Its operator can return from a home with new keys: palisade --home NEW init, palisade keys new, then palisade validator join.";
+        StakingDelegationLimit "staking.delegation_limit" 422 Rejected "The validator does not accept this much delegation" "Bond less, or choose another validator: palisade chain validators.";
+        StakingEarnsNothing "staking.earns_nothing" 409 Rejected "This stake would earn nothing" "Nothing was paid. Choose an active validator (palisade chain validators), or add --force.";
+        StakingGone "staking.gone" 422 Rejected "The validator has left" "To delegate, choose another: palisade chain validators. Its operator can return from a home with new keys: palisade --home NEW init, palisade keys new, then palisade validator join.";
         StakingJailed "staking.jailed" 422 Rejected "The jail period has not ended" "palisade validator status shows when it ends.";
         StakingKeySerial "staking.key_serial" 422 Rejected "The validator's keys have changed" "Another host has rotated them: palisade validator status shows the current keys.";
         StakingKeyTaken "staking.key_taken" 422 Rejected "One of these keys was registered before" "A key can be registered only once. Create a home with new keys: palisade --home NEW init, palisade keys new, then palisade validator join; the operator's key can be the same.";
@@ -292,7 +292,7 @@ registry! {
         StakingTombstoned "staking.tombstoned" 422 Rejected "The validator is tombstoned for double signing" "It cannot return. palisade validator status; its remaining stake is paid out after the unbonding period.";
         StakingTooManyRotations "staking.too_many_rotations" 422 Rejected "Too many rotations of keys within an unbonding period" "Wait for the height in the detail; palisade status shows the current height.";
         StakingTooManyUnbonding "staking.too_many_unbonding" 422 Rejected "Too much is unbonding already" "Wait until the oldest entry is paid out: palisade stake show.";
-        StakingUnknownValidator "staking.unknown_validator" 422 Rejected "Unknown validator" "palisade stake validators";
+        StakingUnknownValidator "staking.unknown_validator" 422 Rejected "Unknown validator" "palisade chain validators";
         StorageDenied "storage.denied" 500 Storage "Missing permission for files in the home" "If the node was ever started as root, its files belong to root: run chown -R USER HOME as root, then palisade node run.";
         StorageFailed "storage.failed" 500 Storage "A file cannot be read or written" "The detail names it and the cause. If it is a damaged file of the node: palisade node reset, which keeps the keys and the sign-state.";
         TestnetConfig "testnet.config" 422 Config "Invalid manifest or option" "See the detail; palisade testnet COMMAND --help.";
@@ -306,9 +306,9 @@ registry! {
         TxExpired "tx.expired" 422 Rejected "The transaction has expired" "Sign it again; palisade status shows the current height.";
         TxFeeTooLow "tx.fee_too_low" 422 Rejected "The fee is too low" "The detail names the minimum; palisade account transfer and other commands compute it.";
         TxInDoubt "tx.in_doubt" 503 InDoubt "A transaction was sent, but it is unknown whether a block includes it" "Do not pay again before checking it: palisade tx show ID --wait.";
-        TxInapplicable "tx.inapplicable" 422 Rejected "The ledger rejects this transaction in its current state" "The detail names the rule; palisade tx simulate tries it without sending.";
+        TxInapplicable "tx.inapplicable" 422 Rejected "The ledger rejects this transaction in its current state" "The detail names the rule; palisade tx send --dry-run tries it without sending.";
         TxInsufficientBalance "tx.insufficient_balance" 422 Rejected "The balance is too low" "palisade account show; on local chains palisade faucet.";
-        TxMalformed "tx.malformed" 400 Rejected "Malformed transaction" "Send the canonical encoding of a signed transaction; palisade tx simulate FILE checks it.";
+        TxMalformed "tx.malformed" 400 Rejected "Malformed transaction" "Send the canonical encoding of a signed transaction; palisade tx send --dry-run FILE checks it.";
         TxNonceGap "tx.nonce_gap" 422 Rejected "The nonce is too far ahead" "palisade account show prints the next nonce.";
         TxStaleNonce "tx.stale_nonce" 422 Rejected "The nonce was used before" "palisade account show prints the next nonce.";
         TxTooLong "tx.too_long" 422 Rejected "The transaction is too long" "The detail names the limit.";

@@ -30,7 +30,7 @@ pub(crate) fn show(network: &Network, list: &PeerList, names: &Names) -> Markup 
         ]
     });
     let no_peers = html! {
-        "No peers: " code { "palisade net check" } " says whether the settings allow any."
+        "No peers: " code { "palisade config check" } " says whether the settings allow any."
     };
     let bans = list.bans.iter().map(|ban| {
         [

@@ -34,7 +34,7 @@ fn an_operator_joins_and_leaves_from_another_host() {
         net.cli.run(&[&home_args[..], args].concat())
     };
 
-    let operator = run_as_operator(&["keys", "show", "main"]).document;
+    let operator = run_as_operator(&["keys", "list"]).document["keys"][0].take();
     let address = text(&operator["address"]);
     net.ask("alice", &["account", "transfer", address, "200PAL"]);
     let is_paid =

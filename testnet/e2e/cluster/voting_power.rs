@@ -75,7 +75,7 @@ fn a_validator_outside_a_full_set_is_waiting_and_its_delegators_are_told() {
     let operator = |args: &[&str]| {
         net.cli.run(&[&["--home", "desk", "--password-file", "password"], args].concat())
     };
-    let key = operator(&["keys", "show", "main"]).document;
+    let key = operator(&["keys", "list"]).document["keys"][0].take();
     let address = text(&key["address"]);
     net.ask("alice", &["account", "transfer", address, "200PAL"]);
     let is_paid = || operator(&["account", "show", address]).document["balance"] == "200000000";

@@ -1,39 +1,26 @@
-//! Goal: every command has a help text, usage errors point to it, and `explain` describes error
-//! codes. Method: discover the commands by walking the `--help` output.
+//! Goal: a command's help lists the options that it uses, usage errors point to it, and `explain`
+//! describes error codes.
 
-use palisade_fixtures::command::{assert_fails, run, stdout};
-
-/// The names in the `Commands:` section of a help text.
-fn subcommands(help: &str) -> Vec<String> {
-    let section = help.lines().skip_while(|line| *line != "Commands:").skip(1);
-    let rows = section.take_while(|line| line.starts_with("  "));
-    let names = rows
-        .filter(|line| !line.starts_with("   "))
-        .filter_map(|line| line.split_whitespace().next());
-    names.map(str::to_owned).collect()
-}
+use palisade_fixtures::command::{assert_fails, run, run_line, stdout};
 
 #[test]
-fn every_subcommand_has_help() {
+fn a_command_lists_only_its_options_and_accepts_all_shared_ones() {
     let dir = tempfile::tempdir().unwrap();
-    let mut pending = vec![Vec::new()];
-    let mut command_count = 0;
-    while let Some(path) = pending.pop() {
-        let mut args: Vec<&str> = path.iter().map(String::as_str).collect();
-        args.push("--help");
-        let output = run(dir.path(), &args);
-        let help = stdout(&output);
-        assert_eq!(output.status.code(), Some(0), "{path:?}");
-        assert!(
-            help.lines().next().is_some_and(|line| !line.is_empty() && !line.starts_with("Usage")),
-            "{path:?}: {help}"
-        );
-        command_count += 1;
-        for command in subcommands(&help) {
-            pending.push(path.iter().cloned().chain([command]).collect());
-        }
+    for (command, expected) in [
+        ("explain", "--output"),
+        ("model import", "--output"),
+        ("chain show", "--home --api --output"),
+        ("account transfer", "--home --api --key --checkpoint --output"),
+        ("node run", "--home --log-format --output"),
+    ] {
+        let help = stdout(&run_line(dir.path(), &format!("--home h {command} --help")));
+        let mut listed =
+            vec!["--home", "--api", "--key", "--checkpoint", "--log-format", "--output"];
+        listed.retain(|option| help.contains(&format!("{option} <")));
+        assert_eq!(listed.join(" "), expected, "{help}");
+        assert_eq!(stdout(&run_line(dir.path(), &format!("help {command}"))), help);
     }
-    assert!(command_count > 60, "{command_count} commands");
+    assert!(run_line(dir.path(), "--home h --key k explain usage --api x").status.success());
 }
 
 #[test]

@@ -14,7 +14,7 @@ fn every_shell_has_completions() {
         let output = run(dir.path(), &["completions", shell]);
         assert_eq!(output.status.code(), Some(0), "{shell}");
         let script = stdout(&output);
-        for word in ["testnet", "if-missing", "byzantine", "drain"] {
+        for word in ["testnet", "password-file", "byzantine", "drain"] {
             assert!(script.contains(word), "{shell} does not complete {word}");
         }
     }
@@ -45,7 +45,7 @@ fn every_command_has_a_manual_page() {
     }
     let page =
         std::fs::read_to_string(dir.path().join("pages/man1/palisade-job-submit.1")).unwrap();
-    assert!(page.contains("watch"), "{page}");
+    assert!(page.contains("password") && !page.contains("verbose"), "{page}");
     let hidden = dir.path().join("pages/man1/palisade-__runner.1");
     assert!(!hidden.exists(), "a hidden mode is documented");
     std::fs::write(dir.path().join("file"), "").unwrap();

@@ -112,8 +112,8 @@ fn incomplete_answers_and_answers_about_something_else_are_errors() {
         ("chain validators", "/v1/validators", "/validators", Value::Null, "validators"),
         ("validator status", "/v1/validators/", "/id", other_validator, "different validator"),
         ("validator status", "/v1/status", "/validator", json!("../status"), "malformed"),
-        ("slash list", "/v1/slashes", "/slashes", Value::Null, "slashes"),
-        ("net bans", "/v1/peers", "/bans", Value::Null, "bans"),
+        ("chain slashes", "/v1/slashes", "/slashes", Value::Null, "slashes"),
+        ("net peers", "/v1/peers", "/bans", Value::Null, "bans"),
     ];
     for (line, path, pointer, value, expected) in cases {
         let honest = ask(&node, &proxy(&node, path, |_| {}), line.trim_end_matches(" --check"));
@@ -164,7 +164,7 @@ fn text_from_a_node_cannot_control_the_terminal() {
         ("chain params", "/v1/chain/params", "/params", json!({TEXT: 1})),
         ("chain validators", "/v1/validators", "/validators/0/moniker", json!(TEXT)),
         ("validator status", "/v1/validators/", "/peer_id", json!(TEXT)),
-        ("net bans", "/v1/peers", "/bans", ban),
+        ("net peers", "/v1/peers", "/bans", ban),
     ] {
         let url = proxy(&node, path, move |answer| {
             *answer.pointer_mut(pointer).unwrap() = value.clone();

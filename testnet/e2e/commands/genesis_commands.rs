@@ -198,7 +198,7 @@ fn summary_names_the_start_and_the_next_command() {
     assert!(public.contains("no block comes before it"), "{public}");
 }
 
-/// Goal: `init` and `net check` warn if the node listens only on loopback and can never have peers.
+/// Goal: `init` and `config check` warn if the node listens only on loopback and can never have peers.
 #[test]
 fn loopback_only_listener_is_warned_about() {
     let dir = tempfile::tempdir().unwrap();
@@ -218,7 +218,7 @@ fn loopback_only_listener_is_warned_about() {
         assert_eq!(output.status.code(), Some(0), "{output:?}");
         let has_warning = String::from_utf8_lossy(&output.stderr).contains("net.listen");
         assert_eq!(has_warning, warned, "{net}");
-        let checked = run_line(dir.path(), &format!("--home {home} net check"));
+        let checked = run_line(dir.path(), &format!("--home {home} config check"));
         let has_warning = stdout(&checked).contains("net.listen");
         assert_eq!(has_warning, warned, "{net}");
     }

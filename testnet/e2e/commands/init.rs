@@ -70,7 +70,7 @@ fn isolated_nodes_are_warned() {
     assert_eq!(made.status.code(), Some(0));
     let printed = String::from_utf8_lossy(&made.stderr);
     assert!(printed.contains("warning") && printed.contains("net.listen"), "{printed}");
-    let checked = run(dir.path(), &["--home", "h", "net", "check"]);
+    let checked = run(dir.path(), &["--home", "h", "config", "check"]);
     let printed = stdout(&checked);
     assert!(printed.contains("net.listen") && printed.contains("ok: "), "{printed}");
 }

@@ -37,6 +37,7 @@ mod request_signatures;
 mod roles;
 mod sandbox_run;
 mod stdout_full;
+mod terminal;
 mod testnet_disk_full;
 mod testnet_init;
 mod testnet_names;

@@ -15,6 +15,8 @@ use palisade_sdk_fixtures::fake_node::{FakeNode, SharedChain};
 use serde::Deserialize;
 use serde_json::Value;
 
+use crate::terminal::{GREEN, RED, Terminal};
+
 const VECTORS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../chain/proof/tests/vectors");
 
 #[derive(Deserialize)]
@@ -211,6 +213,18 @@ fn a_folder_gets_its_worst_verdict_and_counts_each_job_once() {
         assert_contains(&text, &format!("| {name}\\u{{a}}Acme.json\n"));
     }
     assert_fails(&run_line(dir.path(), "verify . --extract out"), "usage", 2);
+}
+
+#[test]
+fn only_a_conclusive_verdict_is_green() {
+    let dir = tempfile::tempdir().unwrap();
+    let conclusive = cases().into_iter().find(|case| case.report["conclusive"] == true).unwrap();
+    let refuted = cases().into_iter().find(|case| case.report["verdict"] == "false").unwrap();
+    let colours = [conclusive, refuted, case("no-checkpoint")].map(|case| {
+        let text = Terminal::start(case.command(dir.path()), &[]).finish();
+        (text.contains(GREEN), text.contains(RED))
+    });
+    assert_eq!(colours, [(true, false), (false, true), (false, false)]);
 }
 
 #[test]

@@ -67,8 +67,8 @@ pub(super) fn adopt(context: &Context, file: &Path, hash: &ChainId) -> Result<Ex
     // A node cannot join at a checkpoint of the old chain.
     let config =
         loaded.config.node.checkpoint.is_some().then(|| edit_config(&loaded, None)).transpose()?;
-    let Adoption { old_data, missing_tiles } = StoppedChain::open(&context.home, &loaded.config)?
-        .adopt(&successor, &mut progress(context))?;
+    let Adoption { old_data, missing_tiles } =
+        StoppedChain::open(&context.home, &loaded.config)?.adopt(&successor, &mut progress())?;
     if missing_tiles > 0 {
         context.output.progress(&format!(
             "warning: {missing_tiles} tiles of the history are missing; the node will ask its peers"

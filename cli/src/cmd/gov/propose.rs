@@ -24,7 +24,7 @@ const TEXT_BYTES_MAX: u64 = 16 << 20;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum ProposeCommand {
-    /// Change parameters, each to between half and double. Needs more than 2/3, and has a timelock.
+    /// Change parameters. Each can at most be halved or doubled. Needs over 2/3 of the voting power, and applies after a delay.
     Params {
         /// New values in the units of `palisade chain params`, such as seat_base=15000.
         #[arg(required = true, value_name = "NAME=VALUE", value_parser = parse_change)]
@@ -32,7 +32,7 @@ pub(crate) enum ProposeCommand {
         #[command(flatten)]
         args: ProposeArgs,
     },
-    /// Schedule an upgrade. Needs more than 2/3, and has a timelock.
+    /// Schedule an upgrade. Needs over 2/3 of the voting power, and applies after a delay.
     ///
     /// `upgrade describe` of the new binary prints its values.
     Upgrade {
@@ -51,9 +51,9 @@ pub(crate) enum ProposeCommand {
         #[command(flatten)]
         args: ProposeArgs,
     },
-    /// Name the guardian, which can pause new jobs once. Needs more than 2/3, and has a timelock.
+    /// Name the guardian, which can pause new jobs once. Needs over 2/3 of the voting power, and applies after a delay.
     Guardian {
-        /// Its two to seven accounts.
+        /// The two to seven accounts that make up the guardian.
         #[arg(required = true, value_name = "ADDRESS")]
         addresses: Vec<String>,
         /// How many of them must ask for a pause.
@@ -65,9 +65,9 @@ pub(crate) enum ProposeCommand {
         #[command(flatten)]
         args: ProposeArgs,
     },
-    /// Cancel the pending upgrade. Needs more than 1/2.
+    /// Cancel the pending upgrade. Needs over half of the voting power.
     CancelUpgrade(ProposeArgs),
-    /// Cancel the held slashes for wrong results. Needs more than 1/2.
+    /// Cancel pending slashes for wrong results. Needs over half of the voting power.
     CancelSlashes {
         /// Ids of the validators.
         #[arg(required = true, value_name = "VALIDATOR")]
@@ -77,13 +77,13 @@ pub(crate) enum ProposeCommand {
     },
     /// Pause new jobs. This replaces the end of a current pause, also with an earlier one.
     Pause {
-        /// Its length from when it passes; by default pause_blocks, and at most ten times that.
+        /// Length of the pause in blocks. The default is pause_blocks, and the maximum is ten times that.
         #[arg(long)]
         blocks: Option<u64>,
         #[command(flatten)]
         args: ProposeArgs,
     },
-    /// End the pause. Needs more than 1/2.
+    /// End the pause. Needs over half of the voting power.
     Resume(ProposeArgs),
 }
 

@@ -68,7 +68,7 @@ pub(super) fn configure(
         NodeRole::Validator => "palisade keys init, then palisade node run",
         NodeRole::Sentry => {
             "palisade keys new --role peer; name its validators in net.private_peer_ids of node.toml, then \
-                 palisade net check"
+                 palisade config check"
         }
         NodeRole::Client => "palisade keys new --role wallet, or --role peer to run a node",
         _ => "palisade keys new --role peer, then palisade node run",

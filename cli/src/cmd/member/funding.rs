@@ -20,6 +20,7 @@ use palisade_protocol::governance::ProposalState;
 use palisade_protocol::signed::Signed;
 use palisade_protocol::tx::{ACCOUNT_FEE, Transfer, Tx, TxBody};
 use palisade_protocol::units::{Amount, Height};
+use palisade_terminal::Task;
 
 use super::application::Application;
 use super::vote::{Ballot, not_passed};
@@ -108,6 +109,7 @@ impl<'a> Funding<'a> {
             "the vote has passed; members take turns to pay, so this takes up to {}",
             format_blocks(turns.count.saturating_mul(TURN_BLOCKS), &chain.genesis.params)
         ));
+        let _task = Task::new("waiting for the applicant to be paid");
         let mut sent: Option<(TxId, Tx, Amount)> = None;
         loop {
             // The order matters. The balance that is read last includes all payments up to this height,

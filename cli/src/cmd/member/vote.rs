@@ -116,7 +116,7 @@ pub(super) fn admit(context: &Context, node: &NodeClient, args: &AdmitArgs) -> R
         context.confirm(args.vote.yes)?;
     }
     if has_to_vote {
-        check_quorum(context, node, leaving, &args.vote)?;
+        check_quorum(node, leaving, &args.vote)?;
         if sender.wallet().is_none() {
             return ballot.write_unsigned(&sender);
         }
@@ -149,7 +149,7 @@ pub(super) fn expel(context: &Context, node: &NodeClient, args: &ExpelArgs) -> R
             warning.iter().for_each(|text| context.output.notice(&format!("warning: {text}")));
         }
         context.confirm(args.vote.yes)?;
-        check_quorum(context, node, member.validator, &args.vote)?;
+        check_quorum(node, member.validator, &args.vote)?;
         if sender.wallet().is_none() {
             return ballot.write_unsigned(&sender);
         }
@@ -158,12 +158,7 @@ pub(super) fn expel(context: &Context, node: &NodeClient, args: &ExpelArgs) -> R
     ballot.report(context, name, Amount::ZERO)
 }
 
-fn check_quorum(
-    context: &Context,
-    node: &NodeClient,
-    leaving: Option<ValidatorId>,
-    args: &VoteArgs,
-) -> Result<()> {
+fn check_quorum(node: &NodeClient, leaving: Option<ValidatorId>, args: &VoteArgs) -> Result<()> {
     let Some(id) = leaving else {
         return Ok(());
     };
@@ -171,7 +166,7 @@ fn check_quorum(
         let problem = Problem::new(ErrorCode::GovBadAction, "it would remove the only validator");
         return Err(problem.hint("Admit another one first: palisade invite.").into());
     }
-    if args.force { Ok(()) } else { quorum::check_removal(context, node, id) }
+    if args.force { Ok(()) } else { quorum::check_removal(node, id) }
 }
 
 /// The number of validators with voting power, without this one.

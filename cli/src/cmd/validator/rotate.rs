@@ -84,7 +84,7 @@ pub(super) fn take_over(
     if !keeps_consensus_key && row.last_vote >= Some(node.status()?.height.previous()) {
         context.output.progress("warning: the old host still votes");
         if !force {
-            quorum::check_without(context, node, row.id)?;
+            quorum::check_without(node, row.id)?;
         }
     }
     let peer = |_: &Registrant| Ok(TxBody::ChangePeer(ChangePeer { peer_id: own.peer_id.clone() }));

@@ -10,10 +10,11 @@ use anyhow::Result;
 use palisade_api::{ErrorCode, Problem};
 use palisade_sdk::proof::report::{Proven, Warning};
 use palisade_sdk::proof::{Failure, Proof, Report, Verdict, escape};
+use palisade_terminal::{Task, Text};
 use serde::Serialize;
 
 use super::page::Page;
-use super::{Document, Findings, read, text};
+use super::{Document, Findings, read, text, verdict_style};
 
 /// The findings for each file, by its escaped name.
 #[derive(Default)]
@@ -51,7 +52,10 @@ impl Folder {
         mut check: impl FnMut(Result<Proof, Failure>) -> Result<Findings>,
     ) -> Result<Self> {
         let (mut folder, mut requests) = (Self::default(), BTreeSet::new());
-        for path in json_files(dir)? {
+        let paths = json_files(dir)?;
+        let task = Task::items("verifying proofs", paths.len() as u64);
+        for (done, path) in (0..).zip(paths) {
+            task.set(done);
             // Reading a named pipe would never end.
             let findings =
                 check(if path.is_file() { read(&path)? } else { Err(Failure::NotAProof) })?;
@@ -103,7 +107,7 @@ impl Folder {
         }
     }
 
-    pub(super) fn describe(&self, mut page: Page) -> String {
+    pub(super) fn describe(&self, mut page: Page) -> Text {
         page.line(text::LEGEND);
         for (index, (name, findings)) in self.proofs.iter().enumerate() {
             page.heading(&format!("==== Proof {} of {}", index + 1, self.proofs.len()));
@@ -134,8 +138,8 @@ impl Folder {
                 &format!("In {count} of {}: {}", self.proofs.len(), warning.text()),
             );
         }
-        page.heading(&self.summary().headline);
-        page.finish()
+        Text::from(page.finish() + "\n")
+            .styled(verdict_style(self.problem()), self.summary().headline)
     }
 
     /// The error of the first file with the worst verdict.

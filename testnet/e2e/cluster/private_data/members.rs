@@ -370,7 +370,7 @@ fn a_validator_that_is_admitted_later_gets_the_models() {
     let as_operator = |args: &[&str]| {
         net.cli.json(&[&["--home", "desk", "--password-file", "password"], args].concat())
     };
-    let account = text(&as_operator(&["keys", "show", "main"])["address"]).to_owned();
+    let account = text(&as_operator(&["keys", "list"])["keys"][0]["address"]).to_owned();
     let (name, may_validate) = ("eve.example".parse().unwrap(), true);
     pass(&net, Action::Admit { name, account: account.parse().unwrap(), may_validate }, &["alice"]);
     let client = Client::new(&net, "client-0");
