@@ -18,6 +18,8 @@
 //! All deadlines are heights, and the ledger acts on them at the end of a block, so nobody has to claim
 //! a payment or refund.
 //!
+//! `SCHEDULING.md`, in the folder of this crate, gives an overview of capacity, calls and deadlines.
+//!
 //! Reading order: `submit`, `queue`, `lifecycle`, `calls`, `capacity`, `report`, `settlement`, `loads`.
 
 mod calls;

@@ -8,8 +8,8 @@ import sys
 
 from harness import ROOT
 
-# The fixtures have started these programs, on free ports.
-STARTED = re.compile(r"^(palisade testnet (up|down)\b.*|palisade gateway( &)?)$", re.M)
+# The fixtures have started a testnet and a gateway, on free ports.
+STARTED = re.compile(r"^palisade testnet (up|down)\b.*$", re.M)
 
 
 def blocks(page, language):
@@ -26,6 +26,7 @@ def follow(page, palisade, gateway):
     if not examples.exists():
         examples.symlink_to(ROOT / "examples")
     script = STARTED.sub("", "".join(blocks(page, "sh")))
+    script = script.replace("$(palisade testnet env)", f"export OPENAI_BASE_URL={gateway.url}/v1 OPENAI_API_KEY={gateway.token}")
     script = script.replace("http://127.0.0.1:8650", gateway.url).replace("http://127.0.0.1:8645", palisade.net.api())
     path = f"{palisade.program.parent}:{pathlib.Path(sys.executable).parent}:{os.environ['PATH']}"
     env = os.environ | {"PATH": path}
