@@ -29,6 +29,7 @@ pub(crate) struct CohereRerankRequest {
     /// Returns only this many of the most relevant documents. The proof still covers all of them.
     #[schema(value_type = Option<usize>, minimum = 1)]
     top_n: Option<NonZeroUsize>,
+    /// Repeats each document in its result.
     #[serde(default)]
     return_documents: bool,
     /// Only `["text"]` is supported.
@@ -40,6 +41,7 @@ pub(crate) struct CohereRerankRequest {
     max_chunks_per_doc: Option<u32>,
     #[serde(default)]
     metadata: Metadata,
+    /// Whether the gateway keeps the proofs, with their texts, on disk.
     store: Option<bool>,
     /// Accepted for compatibility, and ignored.
     #[serde(rename = "priority")]

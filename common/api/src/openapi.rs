@@ -3,6 +3,7 @@
 //! Nodes serve it at `/openapi.json`. `docs/reference/openapi.json` is a copy, which a test keeps
 //! equal; `UPDATE_DOCS=1` makes the test rewrite it.
 
+mod examples;
 pub(crate) mod operation;
 pub(crate) mod parameters;
 
@@ -12,6 +13,7 @@ use utoipa::openapi::security::{ApiKey, ApiKeyValue, SecurityScheme};
 use utoipa::openapi::{Components, Info, License, OpenApi, Paths, Server};
 
 use crate::endpoints::{self, Method};
+pub use examples::add_examples;
 use operation::{Operation, SIGNATURE_SCHEME, Tag, external_docs};
 
 /// A route as the document lists it.
@@ -68,5 +70,6 @@ fn document() -> OpenApi {
     document.servers = Some(vec![server]);
     document.tags = Some(Tag::ALL.map(Tag::describe).into());
     document.external_docs = Some(external_docs("transactions.md", encodings));
+    add_examples(&mut document, include_str!("openapi/examples.json"));
     document
 }

@@ -31,6 +31,7 @@ pub(crate) struct PipelineRequest {
     parameters: PipelineParameters,
     #[serde(default)]
     metadata: Metadata,
+    /// Whether the gateway keeps the proofs, with their texts, on disk.
     store: Option<bool>,
     #[serde(rename = "options")]
     _options: Option<PipelineOptions>,
@@ -58,6 +59,7 @@ struct PipelineParameters {
     /// For text classification: how many labels to return. The default is all.
     #[schema(value_type = Option<usize>, minimum = 1)]
     top_k: Option<NonZeroUsize>,
+    /// For texts: how scores are computed from the proven logits. By default as the model does.
     function_to_apply: Option<ScoreFunction>,
     /// For token classification: how tokens are grouped into entities. One of `none`, `simple` (the
     /// default), `first`, `average` and `max`.
@@ -65,6 +67,7 @@ struct PipelineParameters {
     aggregation_strategy: Option<Aggregation>,
     /// For token classification: the labels to leave out. The default is `O`.
     ignore_labels: Option<BTreeSet<String>>,
+    /// Shortens a text that exceeds the model's context. Otherwise it is refused.
     #[serde(default)]
     truncation: bool,
     /// How many tokens `truncation` keeps. The default is the model's context length.

@@ -29,6 +29,7 @@ pub(crate) struct PredictRequest {
     /// Returns the logits.
     #[serde(default)]
     raw_scores: bool,
+    /// Shortens a text that exceeds the model's context. Otherwise it is refused.
     #[serde(default)]
     truncate: bool,
     /// The end from which tokens are removed: `right` or `left`.
@@ -37,6 +38,7 @@ pub(crate) struct PredictRequest {
     truncation_direction: Side,
     #[serde(default)]
     metadata: Metadata,
+    /// Whether the gateway keeps the proofs, with their texts, on disk.
     store: Option<bool>,
 }
 
@@ -66,8 +68,10 @@ pub(crate) struct RerankRequest {
     /// Returns the logits, and not their sigmoid.
     #[serde(default)]
     raw_scores: bool,
+    /// Repeats each text in its result.
     #[serde(default)]
     return_text: bool,
+    /// Shortens a text that exceeds the model's context. Otherwise it is refused.
     #[serde(default)]
     truncate: bool,
     /// The end from which tokens are removed: `right` or `left`.
@@ -76,6 +80,7 @@ pub(crate) struct RerankRequest {
     truncation_direction: Side,
     #[serde(default)]
     metadata: Metadata,
+    /// Whether the gateway keeps the proofs, with their texts, on disk.
     store: Option<bool>,
 }
 

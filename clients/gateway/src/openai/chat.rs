@@ -32,6 +32,7 @@ generation_request! {
         #[serde(default)]
         tools: Vec<Tool>,
         tool_choice: Option<ToolChoice>,
+        /// With false, the answer has at most one call.
         parallel_tool_calls: Option<bool>,
         /// Variables for the model's chat template, such as `enable_thinking`.
         #[serde(default)]

@@ -38,6 +38,7 @@ pub(crate) struct EmbeddingRequest {
     truncation_side: Side,
     #[serde(default)]
     metadata: Metadata,
+    /// Whether the gateway keeps the proofs, with their texts, on disk.
     store: Option<bool>,
     /// Accepted for compatibility, and ignored.
     #[serde(rename = "user")]

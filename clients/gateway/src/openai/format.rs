@@ -50,6 +50,7 @@ pub(super) struct StructuredOutputs {
     /// A JSON schema, or a string that contains one.
     #[schema(value_type = Option<Value>)]
     pub(super) json: Option<Json>,
+    /// The answer is any JSON object.
     pub(super) json_object: Option<bool>,
 }
 

@@ -45,9 +45,11 @@ macro_rules! generation_request {
             /// The sampling temperature, from 0 to 2. The default is 0, which takes the most likely
             /// token.
             temperature: Option<f64>,
+            /// Samples only from the most likely tokens that together have this probability, after `top_k`.
             top_p: Option<f64>,
             /// Samples only from this many of the most likely tokens. 0 and -1 allow all.
             top_k: Option<i64>,
+            /// The same seed gives the same sample. Its lowest 32 bits count. By default it is random.
             seed: Option<i64>,
             /// The answer ends before the first of these texts, or at a control token of that name.
             #[serde(default)]

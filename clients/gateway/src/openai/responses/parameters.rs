@@ -31,9 +31,11 @@ pub(crate) struct ResponsesRequest {
     /// The sampling temperature, from 0 to 2. The default is 0, which takes the most likely token.
     #[serde(default)]
     temperature: f64,
+    /// Samples only from the most likely tokens that together have this probability, after `top_k`.
     top_p: Option<f64>,
     /// Samples only from this many of the most likely tokens. 0 and -1 allow all.
     top_k: Option<i64>,
+    /// The same seed gives the same sample. Its lowest 32 bits count. By default it is random.
     seed: Option<i64>,
     #[serde(default)]
     text: TextOptions,
@@ -44,6 +46,7 @@ pub(crate) struct ResponsesRequest {
     #[serde(default = "auto")]
     #[schema(inline)]
     tool_choice: TextOr<FunctionChoice>,
+    /// With false, the answer has at most one call.
     #[serde(default = "enabled")]
     parallel_tool_calls: bool,
     /// Variables for the model's chat template, such as `enable_thinking`.
