@@ -57,6 +57,8 @@ impl Role {
             "/v1/proofs/{id}" => &[Self::Read],
             // It fetches the answer of any job of the wallet.
             "/client/results" => &[Self::Owner],
+            // It affects the requests of all other callers.
+            "/client/fault" => &[Self::Owner],
             _ => &[Self::Spend],
         }
     }

@@ -23,6 +23,7 @@ mod checks;
 mod client_api;
 mod cohere;
 mod error;
+mod faults;
 mod fields;
 mod generation;
 mod health;
@@ -59,6 +60,7 @@ use palisade_sdk::{Client, Wallet};
 pub use crate::access::Role;
 use crate::catalog::Catalog;
 use crate::checks::Checks;
+use crate::faults::Faults;
 use crate::metrics::Metrics;
 pub use crate::metrics::metric_families;
 use crate::options::Mode;
@@ -74,6 +76,7 @@ struct Gateway {
     checks: Checks,
     trials: Trials,
     payer: Payer,
+    faults: Faults,
     metrics: Metrics,
     mode: Mode,
 }
@@ -102,8 +105,8 @@ pub fn serve(
     let catalog = Catalog::open(models, client.transport())?;
     let payer =
         Payer::open(client, wallet, &options.state_dir(), limits, options.mode, metrics.clone())?;
-    let (checks, trials) = (Checks::default(), Trials::new(engine));
-    let gateway = Gateway { catalog, checks, trials, payer, metrics, mode: options.mode };
+    let (checks, trials, faults) = (Checks::default(), Trials::new(engine), Faults::default());
+    let gateway = Gateway { catalog, checks, trials, payer, faults, metrics, mode: options.mode };
     server::run(gateway, options, &token, tls, announce)
 }
 

@@ -4,6 +4,7 @@
 mod audit_trail;
 mod call;
 mod delivery;
+mod fault;
 mod files;
 mod folders;
 mod gathering;

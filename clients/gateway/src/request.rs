@@ -1,12 +1,14 @@
 //! [`HttpRequest`]: what a handler knows about an HTTP request besides its body.
 
 use std::net::IpAddr;
+use std::sync::OnceLock;
 
 use palisade_http::header::HeaderMap;
 use serde::de::DeserializeOwned;
 
 use crate::access::Role;
 use crate::error::{Refusal, Result};
+use crate::faults::Fault;
 use crate::memory::Reservation;
 use crate::payer::{Attempt, Delivery};
 use crate::timing::Timing;
@@ -14,6 +16,8 @@ use crate::timing::Timing;
 pub(crate) struct HttpRequest {
     pub(crate) role: Role,
     pub(crate) address: Option<IpAddr>,
+    /// The fault that a test has injected, once the request is about to be paid.
+    pub(crate) fault: OnceLock<Option<Fault>>,
     headers: HeaderMap,
     /// The parameters in the route's pattern, with their values.
     path: Vec<(String, String)>,
@@ -33,7 +37,7 @@ impl HttpRequest {
         let (headers, query) =
             (http.headers.clone(), http.uri.query().unwrap_or_default().to_owned());
         let address = http.peer.address.map(|address| address.ip());
-        Self { role, address, headers, path, query, attempt, memory }
+        Self { role, address, fault: OnceLock::new(), headers, path, query, attempt, memory }
     }
 
     pub(crate) fn header(&self, name: &str) -> Option<&str> {

@@ -10,8 +10,8 @@ use crate::protocol::Protocol::{self, Client, Cohere, HuggingFace, Inference, Op
 use crate::request::HttpRequest;
 use crate::response::HttpResponse;
 use crate::{
-    Gateway, client_api, cohere, huggingface, inference, json, metrics, openai, openapi, proofs,
-    tables,
+    Gateway, client_api, cohere, faults, huggingface, inference, json, metrics, openai, openapi,
+    proofs, tables,
 };
 
 /// The first route that matches is taken. The name of a model may contain slashes.
@@ -44,6 +44,7 @@ pub(crate) fn all() -> Vec<Route> {
         Route::post("/client/leases", "client", Client, client_api::models::push_model),
         Route::tensors("/client/jobs", "jobs", Client, client_api::jobs::submit_or_run),
         Route::post("/client/results", "client", Client, client_api::jobs::fetch_result),
+        Route::post("/client/fault", "client", Client, faults::set_fault),
         Route::get("/v1/proofs", "proofs", OpenAi, proofs::list_proofs),
         Route::get("/v1/proofs/{id}", "proofs", OpenAi, proofs::get_proof),
         Route::delete("/v1/proofs/{id}", "proofs", OpenAi, proofs::delete_proof),

@@ -145,6 +145,12 @@ impl ConnectionHandle {
         open.table.set_client(self.id, client);
     }
 
+    /// Closes the connection without a response. The handler's future is dropped while it awaits this.
+    pub async fn close(&self) {
+        self.connections.lock().close([self.id]);
+        std::future::pending::<()>().await;
+    }
+
     /// Reports that another part of the response was handed to the socket.
     pub fn sending(&self) {
         self.set(Activity::Sending);

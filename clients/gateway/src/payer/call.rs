@@ -18,6 +18,7 @@ use super::{Retention, Salt};
 use crate::Gateway;
 use crate::catalog::Served;
 use crate::error::{Refusal, Result};
+use crate::faults::Fault;
 use crate::fields::Fields;
 use crate::metadata::with_header_reference;
 use crate::receipt::Finished;
@@ -79,6 +80,7 @@ impl<'a> Call<'a> {
         let Self { gateway: Gateway { payer, .. }, http, served, fields, origin, .. } = *self;
         let requests = with_header_reference(http, requests)?;
         let (orders, memory) = self.prepare(&requests)?;
+        self.inject_fault(&orders, |_| true)?;
         let read = |at, finished: Finished| {
             let response = finished.answer(at, fields)?;
             Ok(Answer { id: RequestId::of(&finished.proof), response })
@@ -110,6 +112,7 @@ impl<'a> Call<'a> {
     /// A response may be an error.
     pub(crate) fn prove(&self, requests: &[Request]) -> Result<Vec<Finished>> {
         let (orders, memory) = self.prepare(requests)?;
+        self.inject_fault(&orders, |_| true)?;
         self.start(&orders, memory)?.all(&orders, |_, finished| Ok(finished))
     }
 
@@ -137,12 +140,24 @@ impl<'a> Call<'a> {
     pub(crate) fn send(&self, requests: &[Request]) -> Result<SentJob> {
         self.http.attempt().leave_open();
         let (orders, memory) = self.prepare(requests)?;
+        self.inject_fault(&orders, |fault| !fault.concerns_result())?;
         self.start(&orders, memory)?.send(&orders[0])
     }
 
     /// Whether an earlier attempt has signed a job for these requests.
     pub(crate) fn is_signed(&self, requests: &[Request]) -> Result<bool> {
         Ok(self.http.attempt().recorded_job(self.split(requests)?[0].job_key).is_some())
+    }
+
+    /// Fails if a test has asked for a fault that `applies` to this call.
+    fn inject_fault(&self, orders: &[Planned<'_>], applies: fn(&Fault) -> bool) -> Result<()> {
+        let (Gateway { payer, faults, .. }, attempt) = (self.gateway, self.http.attempt());
+        let fault = *self.http.fault.get_or_init(|| faults.take(applies));
+        let (Some(fault), Some(first)) = (fault, orders.first()) else { return Ok(()) };
+        payer.inject(fault, attempt, first, || {
+            let run = Run::new(payer, attempt, self.origin, orders, None)?;
+            Ok(run.all(orders, |_, finished| Ok(finished))?.remove(0))
+        })
     }
 
     fn prepare<'r>(

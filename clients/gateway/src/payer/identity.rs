@@ -39,6 +39,12 @@ impl Identity {
         Self { name, content, is_marked_retry }
     }
 
+    /// Keeps the requests of one test of an application apart from equal ones of other tests.
+    pub(crate) fn within_test(mut self, test_id: Option<[u8; 8]>) -> Self {
+        self.name.0.extend(test_id.map(hex::encode));
+        self
+    }
+
     /// The gateway's own request for a job that several calls share.
     pub(super) fn of_shared_job(id: [u8; 32]) -> Self {
         let content = Digest(id);

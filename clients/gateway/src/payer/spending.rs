@@ -109,6 +109,11 @@ impl Spending {
 
     fn check_daily(&self, state: &State, amount: Amount) -> Result<()> {
         let free = self.limit.saturating_sub(state.spent).saturating_sub(state.reserved);
+        self.check_free(amount, free)
+    }
+
+    /// Refuses an amount that exceeds what is `free` of the daily limit.
+    pub(super) fn check_free(&self, amount: Amount, free: Amount) -> Result<()> {
         if amount <= free {
             return Ok(());
         }

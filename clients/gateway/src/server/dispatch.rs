@@ -15,6 +15,7 @@ use super::router::{self, Target};
 use crate::Gateway;
 use crate::access::{Role, Tokens};
 use crate::error::{Code, Refusal, Result};
+use crate::faults::Fault;
 use crate::health::{self, Readiness};
 use crate::memory::{Memory, Reservation};
 use crate::metrics::{self, OpenRequest};
@@ -43,6 +44,7 @@ struct Unsent {
     delivery: Delivery,
     memory: Option<Reservation>,
     server_timing: Option<String>,
+    fault: Option<Fault>,
 }
 
 /// Logs a refusal if it concerns the operator, and puts it in the form of a protocol.
@@ -101,6 +103,15 @@ impl Shared {
         let mut unsent = Unsent::default();
         let open = OpenRequest::new(&self.gateway.metrics, name, started);
         let answer = self.answer(&http, body, &target, &mut unsent).await;
+        match unsent.fault {
+            Some(Fault::Timeout) => self.gateway.faults.end_of_timeout().await,
+            Some(Fault::AnswerLost) => {
+                // When a proxy loses an answer, the gateway believes that it was delivered.
+                std::mem::take(&mut unsent.delivery).confirm();
+                http.connection.close().await;
+            }
+            _ => {}
+        }
         if let Some(open) = open {
             open.finish(answer.as_ref().err());
         }
@@ -189,7 +200,8 @@ impl Shared {
             place.map_err(|_| Refusal::busy(format!("{REQUESTS_MAX} requests are open")))?;
         let attempt = match http.method {
             Method::POST => {
-                Some(gateway.payer.attempt(Identity::of(&target.path, &http.headers, &body)).await)
+                let identity = Identity::of(&target.path, &http.headers, &body);
+                Some(gateway.payer.attempt(identity.within_test(gateway.faults.test_id())).await)
             }
             _ => None,
         };
@@ -200,9 +212,10 @@ impl Shared {
             let result = handler(&gateway, &request, body);
             let histogram = &gateway.metrics.phase_seconds;
             let server_timing = request.timing().map(|it| it.report(arrived.elapsed(), histogram));
+            let fault = request.fault.get().copied().flatten();
             let (delivery, memory) = request.finish(result.as_ref().err());
             memory.set(result.as_ref().map_or(0, |response| response.body.len()));
-            (result, Unsent { delivery, memory: Some(memory), server_timing })
+            (result, Unsent { delivery, memory: Some(memory), server_timing, fault })
         });
         let panicked = |_| Refusal::new(Code::Internal, "the gateway's log has the cause");
         let (result, left) = handled.await.map_err(panicked)?;
