@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from contextlib import suppress
 from decimal import Decimal
+from typing import SupportsIndex
 
 UPAL_PER_PAL = 1_000_000
 
@@ -11,13 +12,21 @@ UPAL_PER_PAL = 1_000_000
 class Amount(int):
     """An amount in upal, shown in PAL: `Amount(1_500_000)` is 1.5 PAL."""
 
+    def __new__(cls, upal: SupportsIndex) -> Amount:
+        # `int` would round 0.5 down to nothing.
+        if not isinstance(upal, SupportsIndex):
+            raise TypeError(
+                f"Amount takes a whole number of upal; for PAL, use Amount.pal({upal!r})"
+            )
+        return super().__new__(cls, upal)
+
     @classmethod
     def pal(cls, pal: str | float | Decimal) -> Amount:
         """Converts PAL; raises `ValueError` for a fraction of an upal, or for no number."""
         with suppress(ArithmeticError, ValueError):
-            upal = Decimal(str(pal)) * UPAL_PER_PAL
+            upal = Decimal(str(pal).upper().removesuffix("PAL")) * UPAL_PER_PAL
             if upal == int(upal):
-                return cls(upal)
+                return cls(int(upal))
         raise ValueError(f"{pal} is no number of PAL with six decimals at most, such as 1.5")
 
     def __repr__(self) -> str:

@@ -11,13 +11,14 @@ from pathlib import Path
 from typing import Any
 
 from palisade.amount import Amount
-from palisade.arguments import PathLike, count, upal
+from palisade.arguments import Money, PathLike, authority, count, existing_file, http_address, upal
 from palisade.batch import Batch, Group
 from palisade.deadline import Deadline
 from palisade.errors import PalisadeError, UnavailableError
 from palisade.gateway import Gateway, PrivateGateway, RunningGateway
 from palisade.jobs import Job, Jobs, PriorityFee, Terms
 from palisade.models import Inputs, Model, ModelSource, Registration, open_model
+from palisade.process import run_command
 from palisade.requests import each_input
 from palisade.results import Result
 
@@ -57,20 +58,22 @@ class Client:
         password: str | None = None,
         ca: PathLike | None = None,
     ) -> None:
-        if not Path(chain).is_file():
-            hint = "Give the path of the network's genesis.toml, from a source that you trust."
-            raise PalisadeError("file.unreadable", f"chain: there is no file {chain}", hint)
+        given = url if isinstance(url, list | tuple) and url else [url]
+        urls = [http_address(each, "https://node.example:8645") for each in given]
+        chain = existing_file("chain", chain, "genesis.toml, from a source that you trust")
+        if wallet is not None:
+            wallet = existing_file("wallet", wallet, "a key file from `palisade keys new`")
         if not isinstance(password, str | None):
             raise PalisadeError("usage", "password must be the password itself, as a string")
         if wallet is not None and password is None and sys.stdin and sys.stdin.isatty():
             password = getpass.getpass(f"Password of {wallet}: ")
         values = {
-            "api": url if isinstance(url, str) else ",".join(url),
+            "api": ",".join(urls),
             "genesis": chain,
             "wallet": wallet,
             "key": account,
             "checkpoint": checkpoint,
-            "ca": ca,
+            "ca": authority(ca),
         }
         options = [f"--{name}={value}" for name, value in values.items() if value is not None]
         directory = Path.cwd()
@@ -80,10 +83,14 @@ class Client:
     def testnet(
         cls, name: str = "default", account: str = "client-0", *, directory: PathLike = "."
     ) -> Client:
-        """Uses the testnet that `palisade testnet up` runs in `directory`."""
-        nets = Path(directory, "palisade-testnet").absolute()
+        """Uses the testnet that `palisade testnet up` runs in `directory` or one of its parents."""
+        here = Path(directory).absolute()
 
         def start() -> Gateway:
+            nets = here / "palisade-testnet"
+            if here.is_dir() and not nets.exists():
+                found = run_command("testnet", "endpoints", f"--name={name}", cwd=here)
+                nets = Path(found["folder"]).parent
             if not (nets / name / "endpoints.json").exists():
                 detail = f"no testnet named {name!r} runs in {nets.parent}"
                 hint = "Start one with `palisade testnet up --detach`, or pass its directory=."
@@ -109,7 +116,7 @@ class Client:
         *,
         outputs: Sequence[str] = (),
         fuel_limit: int | None = None,
-        max_price: int | None = None,
+        max_price: Money | None = None,
         priority_fee: PriorityFee = None,
         reference: str | None = None,
         timeout: float | None = None,
@@ -119,7 +126,7 @@ class Client:
         deadline, jobs = Deadline(timeout), self._jobs()
         terms = Terms(outputs, fuel_limit, max_price, priority_fee, reference, options)
         model = open_model(jobs.gateway, model, deadline)
-        with jobs.borrow(terms.order(model, inputs)) as job:
+        with jobs.borrow(terms.order(model, inputs)) as job, job._explaining():
             job._submit(deadline)
             return job._result(deadline)
 
@@ -130,7 +137,7 @@ class Client:
         *,
         outputs: Sequence[str] = (),
         fuel_limit: int | None = None,
-        max_price: int | None = None,
+        max_price: Money | None = None,
         priority_fee: PriorityFee = None,
         reference: str | None = None,
         timeout: float | None = None,
@@ -152,9 +159,10 @@ class Client:
         For other models, `inputs` are arrays by name, or the array of a model with one input.
         `outputs` are the names of those to return, by default all.
 
-        `fuel_limit` bounds the computation; by default the gateway chooses it. `max_price` limits,
-        in upal, the rent and all attempts together, without transaction fees. `priority_fee` buys a
-        better place in the queue: upal, or "auto" for what a node suggests.
+        `fuel_limit` bounds the computation; by default the gateway chooses it. `max_price` limits
+        the rent and all attempts together, without transaction fees. `priority_fee` buys a better
+        place in the queue, and "auto" pays what a node suggests. Write amounts as "0.5 PAL"; an
+        `int` counts upal, which are millionths of a PAL.
 
         `reference` is your own label, such as a case number. The model does not read it, but the
         validators see it, and so does the reader of a proof that is saved with its input.
@@ -179,7 +187,7 @@ class Client:
         references: Iterable[str] | None = None,
         outputs: Sequence[str] = (),
         fuel_limit: int | None = None,
-        max_price: int | None = None,
+        max_price: Money | None = None,
         priority_fee: PriorityFee = None,
         reference: str | None = None,
         timeout: float | None = None,
@@ -226,20 +234,20 @@ class Client:
         model: ModelSource,
         *,
         days: int | None = None,
-        max_rent: int | None = None,
+        max_rent: Money | None = None,
         timeout: float | None = None,
     ) -> Registration:
         """Registers a model ahead of its jobs, and waits until the validators have it.
 
         The lease then lasts `days` from now, by default the chain's shortest time. Only time that
-        is added is paid for, so it is safe to repeat this. `max_rent` is in upal; the default is
+        is added is paid for, so it is safe to repeat this. The default of `max_rent` is
         the higher of 5 PAL and 16 times the rent in an empty registry.
         """
         deadline, gateway = Deadline(timeout), self._jobs().gateway
         model = open_model(gateway, model, deadline)
         body = {
             "model": model._selector,
-            "days": None if days is None else count("days", days),
+            "days": None if days is None else count("days", days, bits=32),
             "max_rent": None if max_rent is None else upal("max_rent", max_rent),
         }
         lease = gateway.call("leases", body, deadline, "the validators to fetch the model")
@@ -250,6 +258,9 @@ class Client:
 
         `JOB-INDEX` chooses one of several requests of a job.
         """
+        if not isinstance(identifier, str):
+            detail = f"this {type(identifier).__name__} is not the id of a job"
+            raise PalisadeError("usage", detail, "Give job.id or result.proof.id.")
         return Job(self._jobs().gateway, None, identifier)
 
     def checkpoint(self, *, timeout: float | None = None) -> str:

@@ -13,6 +13,10 @@ if TYPE_CHECKING:
 # For these codes, the binary's own hints name options of the command line.
 _HINTS = {
     "api.unreachable": "Check that the node runs, and its address. A retry does not pay again.",
+    "job.price_limit": 'Nothing was sent. Raise max_price, as in "0.5 PAL"; an int counts upal.',
+    "model.rent_too_high": 'Allow it with client.push(model, max_rent="10 PAL"), or your amount.',
+    "config.invalid": "Check that file. chain= takes the network's genesis.toml.",
+    "key.unknown": 'Give wallet=FILE, or the name of a key, such as a testnet\'s "client-1".',
     "key.password": "The password is missing or wrong. Pass it as password=, without a line end.",
 }
 

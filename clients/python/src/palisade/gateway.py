@@ -13,16 +13,16 @@ import sys
 import tempfile
 import uuid
 from abc import ABC, abstractmethod
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import Future, wait
-from contextlib import closing
+from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
 from typing import IO, Any
 from urllib.parse import urlsplit
 
-from palisade.arguments import PathLike
+from palisade.arguments import PathLike, authority, http_address
 from palisade.deadline import Deadline, in_background
 from palisade.errors import PalisadeError, QueueFullError, UnavailableError, UnprovenError
 from palisade.process import Process
@@ -62,6 +62,8 @@ class Gateway(ABC):
     def __init__(self) -> None:
         self.id = uuid.uuid4()
         self.is_closed = False
+        self.waits_for_nodes = True
+        """Whether a job's request is repeated for a while if no node can be reached."""
 
     @abstractmethod
     def request(self, path: str, body: bytes | None, headers: Mapping[str, str]) -> Response:
@@ -91,25 +93,39 @@ class RunningGateway(Gateway):
 
     def __init__(self, url: str, token: str, ca: PathLike | None = None) -> None:
         super().__init__()
-        self._url, self._token = urlsplit(url.rstrip("/")), token.strip()
-        if self._url.scheme not in ("http", "https") or not self._url.hostname:
-            raise PalisadeError("usage", f"{url!r} is not an address like http://127.0.0.1:8650")
-        if not (self._token.isascii() and self._token.isprintable()):
+        self._url, ca = urlsplit(http_address(url, "http://127.0.0.1:8650")), authority(ca)
+        self._token = token.strip() if isinstance(token, str) else ""
+        if not (self._token and self._token.isascii() and self._token.isprintable()):
             raise PalisadeError("usage", "that is no token", "`palisade gateway token` prints it.")
         self._tls = ssl.create_default_context(cafile=ca) if self._url.scheme == "https" else None
 
     def request(self, path: str, body: bytes | None, headers: Mapping[str, str]) -> Response:
+        with self._exchange(f"client/{path}", body, headers) as response:
+            return _read(response)
+
+    def proof(self, identifier: str) -> bytes:
+        """Returns a proof file that the gateway has stored, with its request."""
+        with self._exchange(f"v1/proofs/{identifier}?input=true", None, {}) as response:
+            if response.status != 200:
+                error = json.load(response)["error"]
+                raise PalisadeError(error["code"], error["message"])
+            return response.read(_RESPONSE_BYTES_MAX)
+
+    @contextmanager
+    def _exchange(
+        self, path: str, body: bytes | None, headers: Mapping[str, str]
+    ) -> Iterator[http.client.HTTPResponse]:
         self.check_open()
         headers = {**headers, "Authorization": f"Bearer {self._token}"}
         method = "GET" if body is None else "POST"
         try:
             with closing(self._connect()) as connection:
-                connection.request(method, f"{self._url.path}/client/{path}", body, headers)
+                connection.request(method, f"{self._url.path}/{path}", body, headers)
                 with connection.getresponse() as response:
-                    return _read(response)
+                    yield response
         except (OSError, ValueError, http.client.HTTPException) as error:
             detail = f"no answer from a gateway at {self._url.geturl()}: {error}"
-            hint = "Give the address of `palisade gateway` with its scheme, and without /v1."
+            hint = "Give the address of `palisade gateway`, not of a node, and check that it runs."
             if isinstance(error, ssl.SSLCertVerificationError):
                 hint = "Pass the authority that has signed the gateway's certificate as ca=."
             raise UnavailableError("gateway.unreachable", detail, hint) from None

@@ -11,11 +11,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import Any, Literal
+from typing import Any
 from urllib.parse import urlencode
 
 from palisade import tensors
-from palisade.arguments import count, upal
+from palisade.arguments import Money, count, upal
 from palisade.deadline import Deadline, in_background
 from palisade.errors import JobError, PalisadeError
 from palisade.gateway import Gateway, PrivateGateway, Response
@@ -23,7 +23,7 @@ from palisade.models import Inputs, Model, arrays_for
 from palisade.requests import is_worded, worded_request
 from palisade.results import Outcome, Result, read_outcomes
 
-PriorityFee = int | Literal["auto"] | None
+PriorityFee = Money | None
 _UNFINISHED_MAX = 1_024
 # How long a request is repeated while no node takes connections, as during a restart.
 _RECONNECT_SECONDS = 10
@@ -48,7 +48,7 @@ class Terms:
         self,
         outputs: Sequence[str],
         fuel_limit: int | None,
-        max_price: int | None,
+        max_price: Money | None,
         priority_fee: PriorityFee,
         reference: str | None,
         options: Mapping[str, Any],
@@ -186,7 +186,7 @@ class Job:
         return outcomes
 
     def _request(self, step: str) -> Response:
-        give_up = time.monotonic() + _RECONNECT_SECONDS
+        give_up = time.monotonic() + (_RECONNECT_SECONDS if self._gateway.waits_for_nodes else 0)
         response = self._request_once(step)
         while response.document.get("code") == "api.unreachable" and time.monotonic() < give_up:
             time.sleep(_RECONNECT_PAUSE_SECONDS)

@@ -16,13 +16,13 @@ import numpy as np
 from numpy.typing import ArrayLike
 
 from palisade.amount import Amount
-from palisade.arguments import PathLike
+from palisade.arguments import PathLike, absolute
 from palisade.deadline import Deadline
 from palisade.errors import PalisadeError, printable
 from palisade.gateway import Gateway
 from palisade.tensors import DTYPES, Array
 
-_NAME = re.compile(r"[a-z0-9][\w.-]*(/[a-z0-9][\w.-]*)?(?<!\.onnx)", re.ASCII | re.IGNORECASE)
+NAME = re.compile(r"[a-z0-9][\w.-]*(/[a-z0-9][\w.-]*)?(?<!\.onnx)", re.ASCII | re.IGNORECASE)
 
 
 class Serializable(Protocol):
@@ -54,6 +54,8 @@ class Input:
 
     def convert(self, value: ArrayLike) -> Array:
         """Lists and numbers get this input's type. An array must have it, or it is a ValueError."""
+        if self.dtype != object and isinstance(value, str | bytes | os.PathLike | None):
+            raise ValueError(f"{self.name} is {value!r:.80}, not an array; np.load reads a file")
         array = np.asarray(value)
         is_typed = isinstance(value, np.ndarray | np.generic)
         if self.dtype == object:
@@ -124,6 +126,9 @@ def open_model(gateway: Gateway, source: ModelSource, deadline: Deadline) -> Mod
             raise PalisadeError("model.refused", detail, "Open it again with client.model.")
         return model
     with name_or_path(source) as place:
+        if isinstance(place, Path) and place.is_dir():
+            hint = f"Run `palisade model import {place}`, and give the name that it prints."
+            raise PalisadeError("model.refused", f"{place} is a folder", hint)
         body = {"name": place} if isinstance(place, str) else {"path": str(place)}
         found = gateway.call("models", body, deadline, "the gateway to start and open the model")
     inputs = tuple(
@@ -144,10 +149,15 @@ def name_or_path(source: ModelSource) -> Iterator[str | Path]:
     """
     if isinstance(source, Model):
         yield source.root
-    elif isinstance(source, str) and _NAME.fullmatch(source):
+    elif isinstance(source, str) and NAME.fullmatch(source):
         yield source
     elif isinstance(source, str | os.PathLike):
-        yield Path(source).absolute()
+        path = absolute(source)
+        if not (source and os.path.exists(path)):  # noqa: PTH110
+            detail = f"{str(source)!r:.200} is neither a file nor the name of a model"
+            hint = "Give an ONNX file, or a name from `palisade model import OWNER/NAME`."
+            raise PalisadeError("file.unreadable", detail, hint)
+        yield path
     elif isinstance(source, bytes) or hasattr(source, "SerializeToString"):
         with tempfile.TemporaryDirectory(prefix="palisade-") as folder:
             path = Path(folder, "model.onnx")

@@ -48,7 +48,11 @@ class Process:
     """
 
     def __init__(
-        self, arguments: Sequence[str], cwd: Path | None = None, pass_fds: Sequence[int] = ()
+        self,
+        arguments: Sequence[str],
+        cwd: Path | None = None,
+        pass_fds: Sequence[int] = (),
+        stop_seconds: float = _STOP_SECONDS,
     ) -> None:
         try:
             child = subprocess.Popen(  # noqa: S603
@@ -66,7 +70,7 @@ class Process:
         assert child.stdin and child.stdout and child.stderr  # noqa: S101, PT018
         _STDIN_PIPES.add(child.stdin)
         self.parent = os.getpid()
-        self.stop = weakref.finalize(self, _stop, child, child.stdin, self.parent)
+        self.stop = weakref.finalize(self, _stop, child, child.stdin, self.parent, stop_seconds)
         """Ends the command. Garbage collection and the program's exit do so too."""
         self.document = in_background(partial(_read_document, child.stdout))
         """The JSON that the command prints, or `None` if it prints none."""
@@ -74,12 +78,23 @@ class Process:
         """Once the command has ended: its error, or `None` if it has succeeded."""
 
 
-def _stop(child: subprocess.Popen[bytes], stdin: IO[bytes], parent: int) -> None:
+def run_command(*arguments: str, cwd: Path | None = None) -> Any:
+    """Returns the JSON that a command of `palisade` prints, or raises its error."""
+    process = Process(arguments, cwd)
+    try:
+        if failure := process.failure.result():
+            raise failure
+        return process.document.result()
+    finally:
+        process.stop()
+
+
+def _stop(child: subprocess.Popen[bytes], stdin: IO[bytes], parent: int, seconds: float) -> None:
     if os.getpid() != parent:
         return
     stdin.close()
     try:
-        child.wait(_STOP_SECONDS)
+        child.wait(seconds)
     except subprocess.TimeoutExpired:
         child.kill()
         child.wait()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import tempfile
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack
@@ -14,7 +15,7 @@ from typing import Any
 import numpy as np
 
 from palisade import tensors
-from palisade.arguments import PathLike
+from palisade.arguments import PathLike, absolute, authority
 from palisade.deadline import Deadline
 from palisade.errors import FalseProofError, PalisadeError, UndecidedProofError, printable
 from palisade.models import Inputs, ModelSource, name_or_path
@@ -158,8 +159,11 @@ def _run(arguments: Sequence[str], folder: Path, deadline: Deadline) -> dict[str
 
 def _proof_path(file: PathLike | bytes, folder: Path) -> str:
     """The path is absolute, so that the name of a sender's file cannot be taken for an option."""
+    if isinstance(file, str | os.PathLike) and not re.match(r'\s*{\s*"', str(file)):
+        return str(absolute(file))
     if not isinstance(file, bytes):
-        return str(Path(file).absolute())
+        detail = f"this {type(file).__name__} is neither the path nor the bytes of a proof file"
+        raise PalisadeError("usage", detail, "Give a path, or result.proof.to_bytes().")
     (folder / "proof.json").write_bytes(file)
     return str(folder / "proof.json")
 
@@ -167,12 +171,12 @@ def _proof_path(file: PathLike | bytes, folder: Path) -> str:
 def _sources(
     checkpoint: str | Sequence[str], history: PathLike | Sequence[PathLike], ca: PathLike | None
 ) -> Iterator[str]:
-    for source in [checkpoint] if isinstance(checkpoint, str) else checkpoint:
+    for source in [checkpoint] if isinstance(checkpoint, str) else checkpoint or ():
         yield f"--checkpoint={source}"
-    for place in [history] if isinstance(history, str | os.PathLike) else history:
-        yield f"--history={place if '://' in str(place) else Path(place).absolute()}"
+    for place in [history] if isinstance(history, str | os.PathLike) else history or ():
+        yield f"--history={place if '://' in str(place) else absolute(place)}"
     if ca is not None:
-        yield f"--ca={Path(ca).absolute()}"
+        yield f"--ca={authority(ca)}"
 
 
 def _expected_inputs(inputs: Inputs, folder: Path) -> Iterator[str]:

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Any
 
+import numpy as np
+
 from palisade.arguments import count
 from palisade.errors import PalisadeError
 from palisade.models import Model
@@ -32,7 +34,7 @@ def worded_request(model: Model, inputs: Any, options: Mapping[str, Any]) -> dic
 
 def each_input(model: Model, inputs: Iterable[Any]) -> Iterable[Any]:
     """Iterating a DataFrame would give the names of its columns."""
-    if isinstance(inputs, str | Mapping):
+    if isinstance(inputs, str | bytes | Mapping) or not np.iterable(inputs):
         detail = "map takes a DataFrame, or a list of texts, rows or arrays"
         raise PalisadeError("usage", detail, "For one, use client.run.")
     if is_frame(inputs) and model.task != "table":

@@ -10,7 +10,7 @@ from typing import Any, Literal
 
 from palisade import tensors
 from palisade.amount import Amount
-from palisade.arguments import PathLike
+from palisade.arguments import PathLike, absolute
 from palisade.errors import JobError, PalisadeError, printable
 from palisade.gateway import Response, split_json
 from palisade.tensors import Array
@@ -71,7 +71,13 @@ class JobProof:
 
     def save(self, path: PathLike, *, with_input: bool = False) -> None:
         """Writes `to_bytes` to a file that only its owner can read. Raises `OSError`."""
-        with tempfile.TemporaryDirectory(dir=Path(path).parent) as folder:
+        path = absolute(path)
+        # Otherwise the error would name the temporary file.
+        if not path.parent.is_dir():
+            raise FileNotFoundError(f"there is no folder {path.parent}")
+        if path.is_dir():
+            raise IsADirectoryError(f"{path} is a folder; give a file, such as proof.json")
+        with tempfile.TemporaryDirectory(dir=path.parent) as folder:
             file = Path(folder, "proof")
             file.write_bytes(self.to_bytes(with_input=with_input))
             file.chmod(0o600)

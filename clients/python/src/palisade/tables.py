@@ -16,8 +16,8 @@ import numpy as np
 
 from palisade.arguments import PathLike
 from palisade.errors import PalisadeError
-from palisade.models import Model, name_or_path
-from palisade.process import Process
+from palisade.models import NAME, Model
+from palisade.process import run_command
 from palisade.rows import rows_of
 from palisade.tensors import Array
 
@@ -57,10 +57,9 @@ def import_model(
         hint = "Install this package with its extra, as ./clients/python[tables]."
         raise PalisadeError("package.missing", f"import_model needs {', '.join(absent)}", hint)
     stem = name.rpartition("/")[2]
-    with name_or_path(name) as place:
-        if place != name or len(stem) > 64:
-            hint = "Use up to 64 letters, digits, dots, dashes and underscores, such as loan-v7."
-            raise PalisadeError("input.refused", f"{name!r} is not a name for a model", hint)
+    if not NAME.fullmatch(name) or len(stem) > 64:
+        hint = "Use up to 64 letters, digits, dots, dashes and underscores, such as loan-v7."
+        raise PalisadeError("input.refused", f"{name!r} is not a name for a model", hint)
     if not 0 <= max_differing <= 1:
         detail = f"max_differing is {max_differing}"
         raise PalisadeError("input.refused", detail, "Give a share from 0 to 1, such as 0.01.")
@@ -149,7 +148,7 @@ class _Export:
 
     def store(self, name: str) -> str:
         """Imports the file under a name, and returns its root."""
-        return str(_command("model", "import", str(self.path), f"--name={name}")["root"])
+        return str(run_command("model", "import", str(self.path), f"--name={name}")["root"])
 
     def _card(self, setup_fuel: int, row_fuel: int) -> str:
         columns = [column.card() for column in self.table.columns]
@@ -188,7 +187,7 @@ class _Export:
             requests.write_text(
                 "".join(json.dumps({"task": "table", "row": it}) + "\n" for it in rows)
             )
-            report = _command("model", "run", str(self.path), f"--requests={requests}")
+            report = run_command("model", "run", str(self.path), f"--requests={requests}")
             fuel += int(report["fuel"])
             for result in report["results"]:
                 response = result.get("response") or {}
@@ -228,16 +227,6 @@ class _Export:
             f"{show(actual[at], int(actual[at].argmax()))}"
             for at, row in zip(rows.tolist(), self._rows(matrix[rows]), strict=True)
         }
-
-
-def _command(*arguments: str) -> Any:
-    process = Process(arguments)
-    try:
-        if failure := process.failure.result():
-            raise failure
-        return process.document.result()
-    finally:
-        process.stop()
 
 
 def _judge(differing: Mapping[int, str], count: int, what: str, max_differing: float) -> None:
