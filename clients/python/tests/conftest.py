@@ -10,6 +10,8 @@ import pytest
 from palisade import Client
 from support import ECHO, EXAMPLES, PACKAGE, REPOSITORY, Net
 
+pytest_plugins = ["pytest_palisade"]
+
 
 @pytest.fixture(scope="session", autouse=True)
 def _environment(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
@@ -17,7 +19,7 @@ def _environment(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
         built = next(REPOSITORY.glob("target/*/debug/palisade"), "palisade")
         patch.setenv("PALISADE", os.environ.get("PALISADE", str(built)))
         patch.setenv("PYTHONPATH", str(PACKAGE / "src"))
-        for name in ("XDG_STATE_HOME", "XDG_DATA_HOME"):
+        for name in ("XDG_STATE_HOME", "XDG_DATA_HOME", "XDG_CACHE_HOME"):
             patch.setenv(name, str(tmp_path_factory.mktemp("home")))
         for name in ("PALISADE_HOME", "PALISADE_CHECKPOINT"):
             patch.delenv(name, raising=False)
@@ -25,25 +27,20 @@ def _environment(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
 
 
 @pytest.fixture(scope="session")
-def shared_net(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Net]:
-    net = Net(tmp_path_factory.mktemp("net"))
-    (net.directory / "examples").symlink_to(EXAMPLES)
-    try:
-        net.up()
+def palisade_session_net(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Net]:
+    with Net(tmp_path_factory.mktemp("net")) as net:
+        (net.directory / "examples").symlink_to(EXAMPLES)
         net.run("model", "push", ECHO)
         yield net
-    finally:
-        net.run("testnet", "down", "--purge")
 
 
 @pytest.fixture
-def net(shared_net: Net, monkeypatch: pytest.MonkeyPatch) -> Net:
+def net(palisade_net: Net, monkeypatch: pytest.MonkeyPatch) -> Net:
     """The shared testnet, in the working directory."""
-    monkeypatch.chdir(shared_net.directory)
-    return shared_net
+    monkeypatch.chdir(palisade_net.directory)
+    return palisade_net
 
 
 @pytest.fixture
-def client(net: Net) -> Iterator[Client]:
-    with Client.testnet(directory=net.directory) as client:
-        yield client
+def client(net: Net, palisade_client: Client) -> Client:  # noqa: ARG001
+    return palisade_client

@@ -15,7 +15,8 @@ from urllib.request import urlopen
 
 import numpy as np
 
-from palisade.process import find_binary
+from palisade.process import find_binary, run_command
+from palisade.testing import Network
 
 PACKAGE = Path(__file__).resolve().parents[1]
 REPOSITORY = PACKAGE.parents[1]
@@ -25,24 +26,15 @@ IMAGES = [np.load(EXAMPLES / f"digits/samples/digit-{number:02}.npy") for number
 LABELS = [int(word) for word in (EXAMPLES / "digits/samples/labels.txt").read_text().split()[1::2]]
 
 
-class Net:
-    """A testnet with fast blocks, in a directory of its own."""
+class Net(Network):
+    """The plugin's network with four nodes and fast blocks, and ways to look into it."""
 
-    def __init__(self, directory: Path) -> None:
-        self.directory = directory
-        self.genesis = directory / "palisade-testnet/default/genesis.toml"
+    def __init__(self, directory: Path, *options: str) -> None:
+        super().__init__(directory, "--block-time=200ms", *options)
+        self.url = str(self.nodes[0]["api"])
 
     def run(self, *arguments: object) -> Any:
-        """Returns the document that a command of `palisade` prints."""
-        command = [str(part) for part in (find_binary(), "--output=json", *arguments)]
-        done = subprocess.run(command, cwd=self.directory, capture_output=True, check=False)
-        assert done.returncode == 0, done.stderr.decode()
-        return json.loads(done.stdout)
-
-    def up(self, *options: str) -> None:
-        self.run("testnet", "up", "--detach", "--block-time=200ms", *options)
-        self.nodes = json.loads(self.genesis.with_name("endpoints.json").read_text())["nodes"]
-        self.url: str = self.nodes[0]["api"]
+        return run_command(*map(str, arguments), cwd=self.directory)
 
     def read(self, path: str) -> bytes:
         with urlopen(self.url + path, timeout=60) as response:
@@ -75,7 +67,7 @@ class Net:
             try:
                 assert process.stdout
                 started = json.loads(process.stdout.readline())
-                yield started["url"], Path(started["token_file"]).read_text()
+                yield started["url"], (self.directory / started["token_file"]).read_text()
             finally:
                 process.kill()
 

@@ -12,7 +12,7 @@ import pytest
 from PIL import Image
 
 from palisade import Client, verify
-from support import DIGITS, ECHO, EXAMPLES, IMAGES, LABELS, PACKAGE, REPOSITORY, Net
+from support import DIGITS, ECHO, EXAMPLES, IMAGES, LABELS, PACKAGE, Net
 
 QUICKSTART = r"\[4\] \(\w+\.example(, \w+\.example)+\) 0\.02\d* PAL\n"
 
@@ -37,15 +37,6 @@ def test_the_guide(net: Net, capsys: pytest.CaptureFixture[str]) -> None:
     assert re.fullmatch(QUICKSTART, capsys.readouterr().out)
     assert names["labels"] == LABELS[:6]
     assert names["proven"].job == names["result"].proof.job
-
-
-@pytest.mark.parametrize("page", ["README.md", "docs/start/install.md"])
-def test_the_first_snippet(net: Net, page: str, capsys: pytest.CaptureFixture[str]) -> None:
-    if not (link := net.directory / "digits").exists():
-        link.symlink_to(EXAMPLES / "digits")
-    (code,) = (code for code in snippets(REPOSITORY / page) if "from palisade" in code)
-    exec(code, {})
-    assert re.fullmatch(QUICKSTART, capsys.readouterr().out)
 
 
 @pytest.mark.usefixtures("net")

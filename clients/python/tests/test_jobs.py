@@ -12,7 +12,7 @@ import onnx
 import pytest
 from onnx import helper, numpy_helper
 
-from palisade import Client, JobError, MapError, PalisadeError, Result, verify
+from palisade import Amount, Client, JobError, MapError, PalisadeError, Result, verify
 from support import DIGITS, ECHO, EXAMPLES, IMAGES, LABELS, Net
 
 
@@ -84,6 +84,8 @@ def test_the_last_of_many_outputs_is_chosen(client: Client) -> None:
 def test_mistakes_are_named_and_cost_nothing(net: Net, client: Client) -> None:
     unknown = model_of([helper.make_node("Nope", ["x"], ["y"])], {"x": 1})
     wrong: Any = 0.5
+    unset: Any = None
+    result: Any = client.run(ECHO, [1])
     mistakes: list[tuple[Callable[[], object], str]] = [
         (lambda: client.run("missing.onnx", [1]), r"missing.onnx.*\(file.unreadable\)"),
         (lambda: client.run("missing", [1]), "palisade model import"),
@@ -95,8 +97,19 @@ def test_mistakes_are_named_and_cost_nothing(net: Net, client: Client) -> None:
         (lambda: client.run(ECHO, {"z": [1]}), r"takes x float32\[N\]"),
         (lambda: client.run(ECHO, [1], outputs=["z"]), 'unknown output "z"'),
         (lambda: client.run(ECHO, [1], outputs="y"), "must be a list"),
-        (lambda: client.run(ECHO, [1], max_price=wrong), "Amount.pal"),
-        (lambda: client.run(ECHO, [1], max_price=5), "job.price_limit"),
+        (lambda: client.run(ECHO, [1], max_price=wrong), 'Write max_price="0.5 PAL"'),
+        (lambda: client.run(ECHO, [1], max_price="2"), 'Write max_price="2 PAL"'),
+        (lambda: client.run(ECHO, [1], max_price="0,5 PAL"), "not an amount"),
+        (lambda: client.run(ECHO, [1], max_price=10**30), "not an amount"),
+        (lambda: client.run(ECHO, [1], max_price=5), "an int counts upal"),
+        (lambda: client.run(ECHO, [1], max_price="0.002 PAL"), "0.002 PAL.*job.price_limit"),
+        (lambda: client.run(ECHO, [1], max_price="7upal"), "0.000007 PAL.*job.price_limit"),
+        (lambda: client.run(ECHO, [1], maxprice=5), "maxprice: is not supported"),
+        (lambda: client.run(ECHO, [1], priority_fee=True), "not an amount"),
+        (
+            lambda: client.run(ECHO, [1], priority_fee="900000 PAL"),
+            r"900000\.\d+ PAL.*tx.insufficient_balance",
+        ),
         (lambda: client.run(ECHO, [1], priority_fee=-1), "not an amount"),
         (lambda: client.run(ECHO, [1], fuel_limit=1 << 60), "fuel limit"),
         (lambda: client.run(ECHO, [1], reference=wrong), "is a string"),
@@ -107,6 +120,22 @@ def test_mistakes_are_named_and_cost_nothing(net: Net, client: Client) -> None:
         (lambda: client.push(ECHO, days=100_000), "model.lease_too_long"),
         (lambda: client.push(ECHO, days=20, max_rent=1), "model.rent_too_high"),
         (lambda: client.job("17").result(), "64 hexadecimal digits"),
+        (lambda: client.job(result), "result.proof.id"),
+        (lambda: client.push(ECHO, days=10**12), "days=1000000000000 is too large"),
+        (lambda: client.map(ECHO, wrong), "For one, use client.run"),
+        (lambda: client.run(ECHO, "x.npy"), "np.load reads a file"),
+        (lambda: client.run("see you soon", "echo"), "neither a file nor the name"),
+        (lambda: client.run(EXAMPLES / "demo/tiny-chat", "Hi"), "model import .*tiny-chat"),
+        (lambda: Client("localhost:8645", chain=net.genesis), "with its scheme"),
+        (lambda: Client(f"{net.url}/v1", chain=net.genesis), "ends in /v1"),
+        (lambda: Client(net.url, chain=unset), "chain: there is no file"),
+        (lambda: Client(net.url, chain=ECHO).address, "takes the network's genesis.toml"),
+        (lambda: Client(net.url, '{"secret": 1}', chain=net.genesis), "no file of that name"),
+        (lambda: Client.testnet(account="client0").address, "client-1"),
+        (lambda: Client.gateway("http://host:port", "token"), "not an address"),
+        (lambda: Client.gateway(net.gateway_url, unset), "palisade gateway token"),
+        (lambda: Client.gateway("https://host", "token", ca="no.pem"), "ca: there is no file"),
+        (lambda: verify(result), "result.proof.to_bytes"),
     ]
     before = net.balance(client.address)
     for call, words in mistakes:
@@ -114,6 +143,10 @@ def test_mistakes_are_named_and_cost_nothing(net: Net, client: Client) -> None:
             call()
         assert type(caught.value) is PalisadeError, words
     assert net.balance(client.address) == before
+    with pytest.raises(TypeError, match=r"Amount.pal\(0.5\)"):
+        Amount(wrong)
+    with pytest.raises(OSError, match=f"no folder {Path.home()}/no-such-folder$"):
+        result.proof.save("~/no-such-folder/proof.json")
 
 
 def test_map_keeps_the_order_and_can_join_inputs(client: Client) -> None:

@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 
 from palisade import Client, Job, MapError, PalisadeError, UnavailableError, verify
-from palisade.process import find_binary
+from palisade.process import find_binary, run_command
 from support import ECHO, Net, Program, children_of, parent_of, wait_until
 
 TIMEOUT = 0.5
@@ -200,22 +200,24 @@ def test_a_killed_gateway_leaves_no_files(tmp_path: Path, monkeypatch: pytest.Mo
 def test_clients_work_with_a_fresh_testnet(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
     monkeypatch.chdir(tmp_path)
-    net = Net(tmp_path)
+    up = ["testnet", "up", "--detach", "--nodes=1", "--no-gateway"]
     try:
-        net.up("--nodes=1")
+        run_command(*up)
         existing = Client.testnet()
         model = existing.model(ECHO)
         existing.run(model, [1])
         lost = existing.submit(model, [2])
-        net.run("testnet", "down")
-        net.up("--nodes=1", "--fresh")
+        run_command("testnet", "down")
+        run_command(*up, "--fresh")
         with pytest.raises(UnavailableError, match="the testnet was deleted or replaced"):
             lost.result(timeout=10)
+        (tmp_path / "src/app").mkdir(parents=True)
+        monkeypatch.chdir("src/app")
         with Client.testnet() as new:
             assert new.run(ECHO, [3], timeout=120).rent > 0
         assert existing.run(model, [4], timeout=120).outputs["y"] == 4
     finally:
-        net.run("testnet", "down", "--purge")
+        run_command("testnet", "down", "--purge")
     with pytest.raises(UnavailableError, match="palisade testnet up --detach"):
         Client.testnet()
 

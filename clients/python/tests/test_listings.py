@@ -22,17 +22,13 @@ AUDITOR = "--key=client-1"
 @pytest.fixture(scope="module")
 def members(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Net]:
     """audit.example has listed two models, and registered one. Nobody has imported them."""
-    net = Net(tmp_path_factory.mktemp("members"))
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("XDG_DATA_HOME", str(tmp_path_factory.mktemp("data")))
-        try:
-            net.up("--access=members")
+        with Net(tmp_path_factory.mktemp("members"), "--access=members") as net:
             net.run(AUDITOR, "model", "publish", DIGITS, "digits", "--yes")
             net.run(AUDITOR, "model", "publish", ECHO, "audit.example/echo", "--yes")
             net.run(AUDITOR, "model", "push", DIGITS)
             yield net
-        finally:
-            net.run("testnet", "down", "--purge")
 
 
 def error_of(net: Net, *arguments: object) -> Any:
@@ -45,7 +41,7 @@ def error_of(net: Net, *arguments: object) -> Any:
 
 
 def test_a_wallet_asks_a_model_whose_file_it_lacks(members: Net) -> None:
-    with Client.testnet(account="client-2", directory=members.directory) as client:
+    with members.client("client-2") as client:
         results = client.map(LISTING, IMAGES[:2])
         by_root = client.run(client.model(LISTING).root, IMAGES[0])
     assert [result.outputs["label"][0] for result in results] == LABELS[:2]
@@ -69,7 +65,7 @@ def test_a_listed_model_without_a_lease_needs_its_file(
     members: Net, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("XDG_DATA_HOME", str(tmp_path))
-    with Client.testnet(directory=members.directory) as client:
+    with members.client() as client:
         with pytest.raises(PalisadeError, match=r"Ask audit\.example to run palisade model push"):
             client.run("audit.example/echo", [1])
         members.run("model", "import", ECHO)
@@ -79,7 +75,7 @@ def test_a_listed_model_without_a_lease_needs_its_file(
 
 
 def test_a_non_member_pays_nothing(members: Net) -> None:
-    with Client.testnet(account="faucet", directory=members.directory) as client:
+    with members.client("faucet") as client:
         with pytest.raises(PalisadeError) as raised:
             client.run(LISTING, IMAGES[0])
         assert raised.value.code == "member.required"
@@ -109,6 +105,6 @@ def test_only_a_members_account_lists_and_only_once(members: Net) -> None:
         ("usage", (*publish, LISTING, "copy")),
     ]:
         assert error_of(members, *arguments, "--yes") == code
-    assert error_of(members, *publish, ECHO, "unconfirmed") == "api.bad_request"
+    assert error_of(members, *publish, ECHO, "unconfirmed") == "usage"
     listings = members.run("model", "listings")["listings"]
     assert [each["name"] for each in listings] == [LISTING, "audit.example/echo"]

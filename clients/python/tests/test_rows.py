@@ -35,9 +35,9 @@ ROW = {"age": 41, "income": 52_000, "housing": "rent"}
 
 
 @pytest.fixture(scope="module")
-def model(shared_net: Net) -> Model:
+def model(palisade_session_net: Net) -> Model:
     imported = import_model(ORIGINAL, sample=FRAME[:200], name="rows")
-    shared_net.run("model", "push", "rows")
+    palisade_session_net.run("model", "push", "rows")
     return imported
 
 

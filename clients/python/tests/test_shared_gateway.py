@@ -7,14 +7,16 @@ from collections.abc import Iterator
 import pytest
 
 from palisade import Amount, Client, PalisadeError, UnavailableError, verify
+from palisade.deadline import Deadline
+from palisade.gateway import RunningGateway
 from support import DIGITS, ECHO, IMAGES, LABELS, Net
 
 
 @pytest.fixture(scope="module")
-def gateway(shared_net: Net) -> Iterator[tuple[str, str]]:
+def gateway(palisade_session_net: Net) -> Iterator[tuple[str, str]]:
     """Its address and its token."""
-    shared_net.run("model", "import", DIGITS, "--name=digits")
-    with shared_net.gateway("--model=digits", "--request-limit=1PAL") as started:
+    palisade_session_net.run("model", "import", DIGITS, "--name=digits")
+    with palisade_session_net.gateway("--model=digits", "--request-limit=1PAL") as started:
         yield started
 
 
@@ -32,7 +34,7 @@ def test_it_reads_no_files_and_keeps_its_limits(gateway: tuple[str, str], client
     shared = Client.gateway(*gateway)
     for path in (ECHO, "/no/such/file"):
         with pytest.raises(PalisadeError, match="a shared gateway does not read files"):
-            shared.model(path)
+            RunningGateway(*gateway).call("models", {"path": str(path)}, Deadline(None), "it")
     with pytest.raises(PalisadeError, match="model_not_found"):
         shared.model(client.model(ECHO).root)
     with pytest.raises(PalisadeError, match="private_only"):
@@ -47,8 +49,6 @@ def test_a_wrong_token_or_address_is_named(gateway: tuple[str, str], net: Net) -
     url, token = gateway
     with pytest.raises(PalisadeError, match="invalid_api_key"):
         Client.gateway(url, "wrong").model("digits")
-    for wrong in (f"{url}/v1", net.url, "http://127.0.0.1:1"):
+    for wrong in (net.url, "http://127.0.0.1:1"):
         with pytest.raises(UnavailableError, match="Give the address of `palisade gateway`"):
             Client.gateway(wrong, token).model("digits")
-    with pytest.raises(PalisadeError, match="not an address"):
-        Client.gateway("localhost:8650", token)

@@ -68,12 +68,8 @@ def counts(metrics: str, name: str) -> Counter[str]:
 
 @pytest.fixture(scope="module")
 def history(tmp_path_factory: pytest.TempPathFactory) -> Iterator[History]:
-    net = Net(tmp_path_factory.mktemp("status"))
-    try:
-        net.up()
+    with Net(tmp_path_factory.mktemp("status")) as net:
         yield run_jobs(net)
-    finally:
-        net.run("testnet", "down", "--purge")
 
 
 def run_jobs(net: Net) -> History:

@@ -26,15 +26,15 @@ Roots = dict[str, str]
 
 
 @pytest.fixture(scope="module")
-def roots(shared_net: Net, tmp_path_factory: pytest.TempPathFactory) -> Roots:
+def roots(palisade_session_net: Net, tmp_path_factory: pytest.TempPathFactory) -> Roots:
     """Another user registers these models. They have a token for each letter, and read 64."""
     sources = {"generation": "chat", "classification": "classifier", "embedding": "classifier"}
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("XDG_DATA_HOME", str(tmp_path_factory.mktemp("publisher")))
         for task, source in sources.items():
             folder = EXAMPLES / f"demo/tiny-{source}"
-            shared_net.run("model", "import", folder, f"--task={task}", f"--name={task}")
-        return {task: shared_net.run("model", "push", task)["root"] for task in sources}
+            palisade_session_net.run("model", "import", folder, f"--task={task}", f"--name={task}")
+        return {task: palisade_session_net.run("model", "push", task)["root"] for task in sources}
 
 
 def verified(result: Result | JobError, **expected: Any) -> Verified:
