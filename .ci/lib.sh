@@ -61,7 +61,7 @@ need_machines() {
 # What deploy/release builds and tests the packages with.
 need_packaging() {
     docker version >/dev/null 2>&1 || cannot_run "no Docker engine answers"
-    [ -e "$tools/debian/root.tar" ] || cannot_run "the Debian system is missing; see .ci/run setup"
+    [ -e "$tools/debian/python.tar" ] || cannot_run "the Debian systems are missing; see .ci/run setup"
     need dh lintian
     need_python
 }
@@ -168,5 +168,5 @@ integration_tests() {
 start_testnet() {
     cd "$work"
     testnet_is_up=yes
-    "$palisade" testnet up --detach "$@" >/dev/null
+    "$palisade" testnet up --detach --no-gateway "$@" >/dev/null
 }

@@ -1,14 +1,14 @@
 #!/usr/bin/env bash
-# Installs the files of a release as docs/start/install.md says, and uses them:
+# Installs the files of a release as docs/start/quickstart.md says, and uses them:
 #
 #   deploy/release/check.sh DIST DEBIAN
 #
-# DIST is the output of release.sh, and DEBIAN a tar file of a Debian system with the package's
-# dependencies. The package is installed only in a container of it. `.ci/run packages` calls this script.
+# DIST is the output of release.sh. DEBIAN is a folder with two Debian systems for containers: root.tar has the
+# Debian package's dependencies, and python.tar has Python. `.ci/run packages` calls this script.
 set -euo pipefail
 shopt -s inherit_errexit
 dist=$(realpath "${1:?which release}")
-debian=$(realpath "${2:?which Debian system}")
+debian=$(realpath "${2:?which Debian systems}")
 cd "$(dirname "$0")/../.."
 root=$PWD
 
@@ -32,12 +32,12 @@ trap clean_up EXIT
 step() { printf -- '-- %s\n' "$*"; }
 fail() { printf 'FAILED: %s\n' "$*" >&2 && exit 1; }
 
-# Prints the blocks in one language of a section of the install page.
+# Prints the blocks in one language of a section of the quickstart.
 documented() {
-    awk -v heading="## $1" -v fence="\`\`\`$2" '
-        /^## / { in_section = $0 == heading }
+    awk -v heading="### $1" -v fence="\`\`\`$2" '
+        /^##+ / { in_section = $0 == heading }
         /^```/ { in_block = $0 == fence; next }
-        in_section && in_block' "$root/docs/start/install.md" | grep . || fail "the install page has no $2 under \"$1\""
+        in_section && in_block' "$root/docs/start/quickstart.md" | grep . || fail "the quickstart has no $2 under \"$1\""
 }
 
 same_binary() {
@@ -67,19 +67,25 @@ install -Dm644 "$root/.ci/requirements.txt" .ci/requirements.txt
 python3 -m pip download --quiet --constraint .ci/requirements.txt --dest "$work/dependencies" ./*.whl
 export PIP_NO_INDEX=1 PIP_FIND_LINKS=$work/dependencies
 documented "The wheel" sh >steps.sh
-documented "The wheel" python >example.py
+cat >>steps.sh <<'END'
+palisade testnet up --detach
+python example.py
+END
+cat >example.py <<'END'
+import numpy as np
+from palisade import Client
+
+digits = ".venv/share/palisade/digits"
+print(Client.testnet().run(f"{digits}/digits.onnx", np.load(f"{digits}/samples/digit-00.npy")).outputs["label"])
+END
 start=$SECONDS
 bash -e steps.sh >log 2>&1 || fail "the documented steps: $(<log)"
 seconds=$((SECONDS - start))
-grep 'output label .* = 4$' log || fail "no answer: $(<log)"
-[ -s proof.json ] || fail "no proof: $(<log)"
+grep '^\[4\]' log || fail "no answer: $(<log)"
 echo "$seconds s"
 [ $seconds -le $ANSWER_SECONDS_MAX ] || fail "that is more than $ANSWER_SECONDS_MAX s"
-.venv/bin/python example.py | grep '^\[4\]' || fail "the documented Python gave no answer"
 same_binary .venv/bin
 cmp "$dist/verify.html" .venv/share/palisade/verify.html
-api=$(.venv/bin/palisade --output json testnet endpoints | python3 -c 'import json, sys; print(json.load(sys.stdin)["api"])')
-.venv/bin/palisade verify proof.json --model digits/digits.onnx --checkpoint "$api" >log 2>&1 || fail "not proven: $(<log)"
 
 # It takes the longest, and so runs beside all that is not timed.
 lintian --allow-root --fail-on error,warning "$dist"/*.deb >"$work/lintian" 2>&1 &
@@ -90,6 +96,9 @@ step "pure wheel: the same answer with a binary from elsewhere"
 [ ! -e .venv/bin/palisade ] || fail "the pure wheel has a binary"
 PALISADE=$dist/palisade .venv/bin/python example.py | grep '^\[4\]' || fail "the pure wheel gave no answer"
 "$dist/palisade" testnet down >/dev/null
+
+step "wheel: the two first commands and an application's tests, in a container"
+"$root/deploy/release/check-wheel.sh" "$dist"/*x86_64.whl "$debian/python.tar"
 
 step "archive"
 enter_with archive "$dist/palisade-$version"-*-linux.tar.gz
@@ -119,7 +128,7 @@ cp /usr/bin/palisade /tmp
 dpkg --purge palisade
 test ! -e /usr/bin/palisade
 END
-docker import "$debian" "$name" >/dev/null
+docker import "$debian/root.tar" "$name" >/dev/null
 docker run --name "$name" --network none --volume "$PWD:/release:ro" --workdir /release "$name" \
     timeout 120 bash -ex steps.sh >log 2>&1 || fail "in the container: $(tail -40 log)"
 docker cp "$name:/tmp/palisade" . >/dev/null
