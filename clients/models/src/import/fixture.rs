@@ -14,6 +14,10 @@ use tempfile::TempDir;
 
 use crate::{Engine as _, ImportOptions, InProcess, Source, Store, engine, import};
 
+/// The message of every test that pins what a recipe produces.
+pub(crate) const FROZEN: &str = "recipe 1 is frozen, because proofs name the roots that it gives. \
+    A change needs a new recipe (ADR 92), not a new value in this test. Only a new family adds values.";
+
 const TOKENIZER: &str = r###"{
   "added_tokens": [],
   "pre_tokenizer": {"type": "Whitespace"},

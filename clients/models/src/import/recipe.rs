@@ -1,7 +1,8 @@
 //! Builds a text model from `config.json` and safetensors.
 //!
 //! The root of such a model follows from its [`Origin`], so an auditor can derive it again.
-//! Whatever changes a root needs a new [`RECIPE`], and released ones must stay selectable.
+//! Recipe 1 is frozen: whatever changes a root needs a new [`RECIPE`], and the earlier ones must
+//! stay selectable.
 
 use palisade_api::{ErrorCode, Problem};
 use palisade_protocol::manifest::Origin;

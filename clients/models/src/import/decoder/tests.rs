@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::family::FAMILIES;
 use super::*;
-use crate::import::fixture::{Fixture, ask, ints, quiet};
+use crate::import::fixture::{FROZEN, Fixture, ask, ints, quiet};
 use crate::{ImportOptions, InProcess, Store, import};
 
 const VOCABULARY: usize = 21;
@@ -79,8 +79,9 @@ fn fixture(config: &Value) -> Fixture {
 }
 
 fn imported(config: &Value, task: Task, precision: Precision) -> Model {
-    let (task, precision) = (Some(task), Some(precision));
-    fixture(config).import(&ImportOptions { task, precision, ..ImportOptions::default() }).unwrap()
+    let (task, precision, recipe) = (Some(task), Some(precision), Some(1));
+    let options = ImportOptions { task, precision, recipe, ..ImportOptions::default() };
+    fixture(config).import(&options).unwrap()
 }
 
 fn text(length: usize) -> String {
@@ -114,7 +115,6 @@ fn scores(generated: Generated) -> Vec<ScoredToken> {
         .collect()
 }
 
-/// A root that changes needs a new recipe.
 #[test]
 fn each_family_has_its_golden_roots() {
     let scalings = [
@@ -126,6 +126,7 @@ fn each_family_has_its_golden_roots() {
         Value::Null,
         json!({"type": "linear", "factor": 8}),
     ];
+    assert_eq!(scalings.len(), FAMILIES.len(), "every family needs pinned roots");
     let mut roots = String::new();
     for (family, scaling) in FAMILIES.iter().map(|family| family.model_type).zip(scalings) {
         let config = config(family, json!({"rope_scaling": scaling}));
@@ -136,7 +137,7 @@ fn each_family_has_its_golden_roots() {
             roots += &format!("{root} {family} {task} {precision}\n");
         }
     }
-    assert!(roots == include_str!("roots.txt"), "the roots are now:\n{roots}");
+    assert!(roots == include_str!("roots.txt"), "{FROZEN} The roots are now:\n{roots}");
 }
 
 #[test]

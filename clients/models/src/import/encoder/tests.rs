@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::family::FAMILIES;
 use super::*;
-use crate::import::fixture::{Fixture, ask, ints, run, safetensors_of};
+use crate::import::fixture::{FROZEN, Fixture, ask, ints, run, safetensors_of};
 use crate::{Engine as _, ImportOptions, InProcess, Precision, trial_answer};
 
 type Tensors = Vec<(String, Vec<usize>)>;
@@ -116,11 +116,12 @@ fn run_rows(model: &Model, lengths: &[usize]) -> (Tensor, u64) {
 }
 
 /// Goal: auditors can derive the roots of released models for ever, and every processor computes the
-/// same bits. A change of a root needs a new recipe, not a new value here.
+/// same bits.
 #[test]
 fn recipe_1_keeps_the_roots_and_bits_of_encoders() {
+    let options = ImportOptions { recipe: Some(1), ..ImportOptions::default() };
     let digests = |name: &str, fixtures: &[Fixture]| {
-        let models: Vec<_> = fixtures.iter().map(|fixture| import(fixture).unwrap()).collect();
+        let models: Vec<_> = fixtures.iter().map(|one| one.import(&options).unwrap()).collect();
         let roots: Vec<u8> = models.iter().flat_map(|one| one.root().0).collect();
         let bits: Vec<u8> =
             models.iter().flat_map(|one| run_rows(one, &[5, 19]).0.elements).collect();
@@ -140,7 +141,7 @@ fn recipe_1_keeps_the_roots_and_bits_of_encoders() {
         "mpnet: roots 244203de6a5ff1a9, bits 754a0d9575278a55",
         "modules: roots b913f157fb012b35, bits 475c259cff50ec03",
     ];
-    assert_eq!(found, expected);
+    assert_eq!(found, expected, "{FROZEN} Other bits alone mean that the engine has changed.");
 }
 
 #[test]

@@ -6,10 +6,12 @@ use std::path::PathBuf;
 use std::sync::{Arc, mpsc};
 
 use palisade_protocol::digest::sha256;
+use serde_json::json;
 use tempfile::TempDir;
 
 use super::*;
-use crate::Source;
+use crate::import::fixture::{FROZEN, quiet, safetensors_of};
+use crate::{ImportOptions, InProcess, Pooling, Source, import};
 
 const COMMIT: &str = "0123456789abcdef0123456789abcdef01234567";
 /// The contents of both files, and what `git hash-object` prints for them.
@@ -196,4 +198,67 @@ fn a_gated_repository_says_how_to_get_access() {
     for name in ["small", "masked"] {
         assert!(hub.read(name).unwrap_err().detail.contains("must grant you access"));
     }
+}
+
+/// The files of a tiny chat model with a licence.
+fn chat_model() -> [(&'static str, Vec<u8>); 6] {
+    let config = json!({
+        "model_type": "llama", "architectures": ["LlamaForCausalLM"], "vocab_size": 4,
+        "hidden_size": 4, "intermediate_size": 4, "num_hidden_layers": 1, "num_attention_heads": 1,
+        "max_position_embeddings": 64, "tie_word_embeddings": true,
+    });
+    let attention = ["q", "k", "v", "o"].map(|name| format!("layers.0.self_attn.{name}_proj"));
+    let mlp = ["gate", "up", "down"].map(|name| format!("layers.0.mlp.{name}_proj"));
+    let matrices = attention.into_iter().chain(mlp).chain(["embed_tokens".to_owned()]);
+    let mut tensors =
+        Vec::from_iter(matrices.map(|name| (format!("model.{name}.weight"), vec![4, 4])));
+    let norms = ["norm", "layers.0.input_layernorm", "layers.0.post_attention_layernorm"];
+    tensors.extend(norms.map(|name| (format!("model.{name}.weight"), vec![4])));
+    let tokenizer = r#"{"added_tokens": [{"id": 3, "content": "</s>", "special": true,
+        "single_word": false, "lstrip": false, "rstrip": false, "normalized": false}],
+        "decoder": {"type": "ByteLevel"},
+        "model": {"type": "BPE", "vocab": {"a": 0, "b": 1, "c": 2}, "merges": []}}"#;
+    let settings = r#"{"eos_token": "</s>",
+        "chat_template": "{% for m in messages %}{{ m.content }}{{ eos_token }}{% endfor %}"}"#;
+    [
+        ("README.md", "---\nlicense: apache-2.0\n---\n".into()),
+        ("config.json", config.to_string().into()),
+        ("generation_config.json", r#"{"eos_token_id": [3]}"#.into()),
+        ("model.safetensors", safetensors_of(&tensors)),
+        ("tokenizer.json", tokenizer.into()),
+        ("tokenizer_config.json", settings.into()),
+    ]
+}
+
+/// The tests of the families import bare folders. The root of a published model also covers its
+/// repository, commit, licence, chat template and end tokens, and the options of the import.
+#[test]
+fn recipe_1_keeps_the_roots_of_a_published_model() {
+    let fake = FakeHub::new(honest);
+    std::fs::create_dir_all(fake.cached("")).unwrap();
+    let usual = || ImportOptions { recipe: Some(1), ..ImportOptions::default() };
+    let roots = [
+        usual(),
+        ImportOptions { no_chat_template: true, tokens_max: Some(9), ..usual() },
+        ImportOptions { pooling: Some(Pooling::Mean), tokens_max: Some(9), ..usual() },
+    ]
+    .map(|options| {
+        let files = BTreeMap::from(chat_model().map(|(path, bytes)| {
+            std::fs::write(fake.cached(path), &bytes).unwrap();
+            let lfs = json!({"oid": sha256(&bytes).to_string()});
+            let file =
+                json!({"type": "file", "path": path, "size": bytes.len(), "oid": "", "lfs": lfs});
+            (path.to_owned(), serde_json::from_value(file).unwrap())
+        }));
+        let hub = Hub::new(&fake.url, fake.cache.path().into(), None).unwrap();
+        let repository = Repository { name: "a/b".into(), commit: COMMIT.into(), files, hub };
+        let (source, store) = (Source::of(repository, &quiet()), Store::at(fake.cache.path()));
+        import(&source, &options, &store, &InProcess, &quiet()).unwrap().model.root().to_string()
+    });
+    let expected = [
+        "6bbaea270331bbe7c79e529a3243a007ba7e5f70e47b9fc7f8e242eb9c820840",
+        "a024cdbfa8b8e4af0034982063e13be0b22bfbc4003ff2a28aafaabd196bb239",
+        "95bc5d64e388784d045d90eab74e523e2979344012371be0a5929bde939efb2e",
+    ];
+    assert_eq!(roots, expected, "{FROZEN}");
 }

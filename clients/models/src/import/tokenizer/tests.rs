@@ -7,6 +7,7 @@ use palisade_sdk::Progress;
 use palisade_text::{TextFiles, TextSettings};
 
 use super::*;
+use crate::import::fixture::FROZEN;
 
 type File = (&'static str, &'static str);
 
@@ -42,7 +43,7 @@ fn every_class_keeps_its_bytes_and_has_a_vocabulary() {
             .unwrap();
     }
     let golden = "2d29559516db45722b38eaa5ab2c7ce1b4bccd1e3f6025d26b30ae667604d207";
-    assert_eq!(sha256(all.concat().as_bytes()).to_string(), golden);
+    assert_eq!(sha256(all.concat().as_bytes()).to_string(), golden, "{FROZEN}");
 }
 
 /// SmolLM2 names the class of GPT-2, which would drop its step for digits.
