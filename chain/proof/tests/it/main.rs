@@ -3,5 +3,6 @@
 mod chain;
 mod hostile;
 mod jobs;
+mod releases;
 mod requests;
 mod vectors;
