@@ -20,9 +20,10 @@ const LOG_FORMAT_VARIABLE: &str = "PALISADE_WORKER_LOG_FORMAT";
 #[derive(Args, Debug)]
 pub(crate) struct WorkerArgs {
     /// The file from `palisade pool add`, with the broker's address and the worker's certificate and key.
+    /// It needs mode 0600, or 0440 as a mounted secret.
     #[arg(long, env = "PALISADE_WORKER_CREDENTIALS", value_name = "FILE")]
     credentials: PathBuf,
-    /// Address of the broker, if this host reaches it at another one than the file names.
+    /// Address of the broker, to use instead of the one in the credentials file.
     #[arg(long, env = "PALISADE_WORKER_BROKER", value_name = "HOST:PORT")]
     broker: Option<BrokerAddress>,
     /// Directory for models, which no other worker may use; by default ~/.cache/palisade/worker.
@@ -32,7 +33,7 @@ pub(crate) struct WorkerArgs {
     #[arg(long, env = "PALISADE_WORKER_CACHE_SIZE", value_name = "SIZE")]
     #[arg(default_value_t = StorageSection::default().blobs)]
     cache_size: Size,
-    /// Concurrent jobs, 2 to 16; by default one for each core, and one that is kept for short jobs.
+    /// How many jobs can run at once, 2 to 16; by default one for each core, plus one for short jobs.
     #[arg(long, env = "PALISADE_WORKER_SLOTS", value_name = "N")]
     slots: Option<u16>,
     /// Maximum number of threads for a long job, up to 16; by default the cores that are idle when it starts.
@@ -44,7 +45,7 @@ pub(crate) struct WorkerArgs {
     /// Address at which to serve /metrics, /livez and /readyz in plain HTTP, such as 127.0.0.1:9616.
     #[arg(long, env = "PALISADE_WORKER_METRICS", value_name = "ADDR")]
     metrics: Option<SocketAddr>,
-    /// Sandbox layers that may be missing: cgroup, landlock-abi, namespaces.
+    /// Layers of isolation without which jobs may still run: cgroup, landlock-abi, namespaces.
     #[arg(
         long,
         env = "PALISADE_WORKER_ALLOW_DEGRADED",

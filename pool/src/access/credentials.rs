@@ -2,6 +2,7 @@
 //! follow, in PEM, the member's key, its certificate and the certificate of the authority.
 
 use std::error::Error;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -17,6 +18,9 @@ use super::{AccessError, BrokerAddress, Member};
 
 pub(super) const BROKER_PREFIX: &str = "broker: ";
 const PEM_BYTES_MAX: u64 = 64 << 10;
+/// The mode of a Kubernetes secret or a systemd credential. Root owns such a file, and the service
+/// reads it through its group or an access control list.
+const MOUNTED_SECRET_MODE: u32 = 0o440;
 
 /// What a certificate states. Times are in seconds since 1970.
 pub(super) struct CertificateInfo {
@@ -56,11 +60,19 @@ pub(super) struct Credentials {
 }
 
 impl Credentials {
-    /// Reads the file. Modes and links are not checked, because Kubernetes and systemd choose them.
+    /// Reads the file, and refuses it if other users have access to it. Symbolic links are followed,
+    /// because Kubernetes mounts secrets with them.
     pub(super) fn load(file: &Path) -> Result<Self, AccessError> {
         let unusable = |cause| AccessError::Credentials { file: file.to_owned(), cause };
         let bytes = read_limited(file, PEM_BYTES_MAX).map_err(|it| unusable(it.detail))?;
-        Self::parse(file, &Zeroizing::new(bytes)).map_err(|error| unusable(error.to_string()))
+        let credentials = Self::parse(file, &Zeroizing::new(bytes))
+            .map_err(|error| unusable(error.to_string()))?;
+        let metadata = file.metadata().map_err(|error| unusable(error.to_string()))?;
+        let mode = metadata.permissions().mode() & 0o777;
+        if mode & 0o077 != 0 && mode != MOUNTED_SECRET_MODE {
+            return Err(AccessError::Exposed { file: file.to_owned(), mode });
+        }
+        Ok(credentials)
     }
 
     /// Errors of the parsers are replaced, because they could quote a line of the key.

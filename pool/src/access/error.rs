@@ -15,6 +15,11 @@ pub enum AccessError {
     )]
     Credentials { file: PathBuf, cause: String },
     #[error(
+        "other users have access to the private key in {file} (mode {mode:04o}); run chmod 600 \
+         {file}, or mount the secret with mode 0440"
+    )]
+    Exposed { file: PathBuf, mode: u32 },
+    #[error(
         "{file} holds the certificate of {found}; give the node the pool's file node.pem, and start a \
          worker with its file workers/NAME.pem"
     )]

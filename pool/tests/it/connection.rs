@@ -1,7 +1,9 @@
 //! Each fault of a connection has a message with its remedy, and ends without a restart.
 
+use std::fs::Permissions;
 use std::io::Write as _;
 use std::net::TcpListener;
+use std::os::unix::fs::{PermissionsExt as _, symlink};
 
 use nix::sys::signal::Signal;
 use palisade_pool::access::{AccessError, BrokerSettings, Connection, Member, x509};
@@ -52,6 +54,24 @@ fn wrong_credentials_and_addresses_name_their_remedy() {
 
     expire_node(&pool);
     assert_message(&pool, "node", "expired on", "palisade pool renew");
+}
+
+#[test]
+fn a_worker_refuses_credentials_that_other_users_can_read() {
+    let (pool, runtime) = (Pool::new(), Runtime::new().unwrap());
+    let (file, link) = (pool.file("workers/a"), pool.file("mounted"));
+    symlink(&file, &link).unwrap();
+    let error_with = |mode| {
+        std::fs::set_permissions(&file, Permissions::from_mode(mode)).unwrap();
+        runtime.block_on(async { Connection::worker(None, &link).await.err() })
+    };
+    for mode in [0o644, 0o640, 0o444, 0o602] {
+        let message = error_with(mode).unwrap().to_string();
+        assert!(message.contains(&format!("(mode 0{mode:o}); run chmod 600")), "{message}");
+    }
+    for mode in [0o600, 0o400, 0o440] {
+        assert!(error_with(mode).is_none(), "{mode:o}");
+    }
 }
 
 #[test]
