@@ -23,6 +23,11 @@ pub(crate) struct Cli {
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Command {
+    /// Get a model's verified answer from the network.
+    ///
+    /// Imports and registers the model if necessary, pays for a job, verifies the answer, and saves its
+    /// proof. On an open chain, the model becomes public.
+    Run(Box<cmd::job::run::RunArgs>),
     /// Create the home directory of a client or a node.
     Init(cmd::init::InitArgs),
     /// Create, import and export keys.

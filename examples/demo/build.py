@@ -24,9 +24,11 @@ PRODUCTS = 6
 WIDTH, CONTEXT = 8, 64
 
 
-def save(name, nodes, inputs, outputs, weights=()):
+def save(name, nodes, inputs, outputs, weights=(), card=None):
     graph = helper.make_graph(nodes, name, inputs, outputs, list(weights))
     model = helper.make_model(graph, opset_imports=[helper.make_opsetid("", 17)], ir_version=8)
+    if card:
+        helper.set_model_props(model, {"palisade.card": json.dumps(card)})
     onnx.checker.check_model(model)
     onnx.save(model, HERE / f"{name}.onnx")
 
@@ -34,6 +36,19 @@ def save(name, nodes, inputs, outputs, weights=()):
 def echo():
     value = lambda name: helper.make_tensor_value_info(name, TensorProto.FLOAT, ["N"])
     save("echo", [helper.make_node("Identity", ["x"], ["y"], "echo")], [value("x")], [value("y")])
+
+
+def table():
+    """A model of tables that says which of the columns `a` and `b` is greater."""
+    nodes = [
+        helper.make_node("Cast", ["row"], ["logits"], "narrow", to=TensorProto.FLOAT),
+        helper.make_node("Softmax", ["logits"], ["scores"], "compare"),
+    ]
+    columns = [{"name": name, "type": "number", "missing": False} for name in "ab"]
+    fuel = {"setup": 250_000, "terms": [{"coefficient": 10_000, "factors": []}]}
+    card = {"task": "table", "table": {"columns": columns, "labels": ["a", "b"]}, "fuel": fuel}
+    value = lambda name, kind: [helper.make_tensor_value_info(name, kind, ["N", 2])]
+    save("table", nodes, value("row", TensorProto.DOUBLE), value("scores", TensorProto.FLOAT), card=card)
 
 
 def wide():
@@ -164,6 +179,7 @@ def main():
     tiny_classifier()
     tiny_chat()
     echo()
+    table()
     spin()
     wide()
     fragment()

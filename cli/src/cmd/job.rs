@@ -1,10 +1,11 @@
 //! `palisade job …`: submits jobs, follows them and prints their results.
 
 pub(crate) mod answer;
-pub(super) mod inputs;
+mod inputs;
 pub(super) mod outputs;
 mod probe;
 pub(super) mod requests;
+pub(crate) mod run;
 mod story;
 mod submit;
 mod text;
@@ -18,12 +19,16 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use palisade_api::events::Event;
 use palisade_api::jobs::{Job, JobStatus, PaymentState};
 use palisade_api::{ErrorCode, Exit, Problem};
+use palisade_home::Chain;
 use palisade_protocol::digest::{JobId, ValidatorId};
 use palisade_protocol::statement::Statement;
 use palisade_protocol::tx::{CancelJob, TxBody};
-use palisade_sdk::{Conclusion, Transport};
+use palisade_sdk::{
+    Client, Conclusion, EndedJob, JobOrder, OrderResult, SubmittedJob, Transport, Wallet,
+};
 use serde::Serialize;
 
+use self::submit::Submission;
 pub(crate) use self::submit::SubmitArgs;
 use self::text::{Names, false_seals, format_job};
 use super::Context;
@@ -39,8 +44,6 @@ pub(crate) enum JobCommand {
     /// Submit a job. Only nodes that handle it see requests and answers. On an open chain, the model becomes
     /// public.
     Submit {
-        #[command(flatten)]
-        args: Box<SubmitArgs>,
         /// Wait for the result (implied by --output-dir and --proof). Ctrl-C detaches; the job continues.
         #[arg(long)]
         watch: bool,
@@ -48,6 +51,8 @@ pub(crate) enum JobCommand {
         /// `proof fetch --saved-input`. Without it or --watch, no proof can show the requests.
         #[arg(long, value_name = "FILE")]
         save_input: Option<PathBuf>,
+        #[command(flatten)]
+        args: Box<SubmitArgs>,
         #[command(flatten)]
         save: SaveArgs,
     },
@@ -92,12 +97,13 @@ pub(crate) struct JobArg {
 
 /// Files to write when a watched job has ended.
 #[derive(clap::Args, Debug)]
+#[command(next_help_heading = "Files")]
 pub(crate) struct SaveArgs {
     /// Directory to write output tensors (.npy) and proofs to.
     #[arg(long, value_name = "DIR")]
     output_dir: Option<PathBuf>,
     /// File for the proof of a single request; by default proof.json in --output-dir or the current
-    /// directory. If that is taken, or there are several requests, each proof is named after its request.
+    /// directory. If that is taken, the proof is named after its job. Several proofs get a folder.
     #[arg(long, value_name = "FILE")]
     proof: Option<PathBuf>,
     /// Verify the result, but do not save its proof.
@@ -106,6 +112,16 @@ pub(crate) struct SaveArgs {
 }
 
 impl SaveArgs {
+    /// Fails before a job is paid for if its outputs or its proof could not be stored.
+    fn check_writable(&self) -> Result<()> {
+        self.output_dir.as_deref().map(outputs::create_writable_dir).transpose()?;
+        if let Some(file) = &self.proof {
+            outputs::create_writable_dir(palisade_fs::parent_dir(file))?;
+            files::check_replaceable(file, None)?;
+        }
+        Ok(())
+    }
+
     fn check_count(&self, requests: usize) -> Result<(), Problem> {
         if self.proof.is_some() && requests > 1 {
             let text =
@@ -116,22 +132,13 @@ impl SaveArgs {
     }
 }
 
-impl JobCommand {
-    /// The directory that this command writes outputs to, if any.
-    fn output_dir(&self) -> Option<&Path> {
-        match self {
-            Self::Submit { save, .. } | Self::Watch { save, .. } => save.output_dir.as_deref(),
-            _ => None,
-        }
-    }
-}
-
 pub(crate) fn run(context: &Context, command: &JobCommand) -> Result<Exit> {
-    // Fail before a job is paid for if its outputs or its proof could not be stored.
-    command.output_dir().map(outputs::create_writable_dir).transpose()?;
-    if let JobCommand::Submit { save: SaveArgs { proof: Some(file), .. }, .. } = command {
-        outputs::create_writable_dir(palisade_fs::parent_dir(file))?;
-        files::check_replaceable(file, None)?;
+    match command {
+        JobCommand::Submit { save, .. } => save.check_writable()?,
+        JobCommand::Watch { save: SaveArgs { output_dir: Some(dir), .. }, .. } => {
+            outputs::create_writable_dir(dir)?;
+        }
+        _ => {}
     }
     let node = context.node_client()?;
     match command {
@@ -165,8 +172,7 @@ pub(crate) fn run(context: &Context, command: &JobCommand) -> Result<Exit> {
     }
 }
 
-/// Submits a job. With `watch`, waits for it, and for further ones with the requests whose limits
-/// were too low.
+/// Submits a job, and with `watch` waits for its answers.
 fn submit(
     context: &Context,
     node: &NodeClient,
@@ -175,50 +181,98 @@ fn submit(
     watch: Option<&SaveArgs>,
 ) -> Result<Exit> {
     let chain = node.chain()?;
-    let submission = submit::Submission::read(context, node, &chain, args)?;
-    let (client, wallet, order) = (node.client(&chain), node.wallet(&chain)?, submission.order());
-    watch.map(|save| save.check_count(order.requests.len())).transpose()?;
-    client.check_access(wallet.address())?;
-    submission.quote(&client)?;
-    if order.model.listing.is_none() {
-        suggest_listing(context, &node.transport, &order.model.root());
+    let submission = Submission::read(context, node, &chain, args)?;
+    let JobOrder { model, requests, .. } = submission.order();
+    watch.map(|save| save.check_count(requests.len())).transpose()?;
+    let payer = Payer::new(node, &chain, &submission)?;
+    if model.listing.is_none() {
+        suggest_listing(context, &node.transport, &model.root());
     }
-    let mut job = client.submit(&wallet, &order)?;
-    loop {
-        let (id, document) = (job.id, submission.document(&job));
+    let mut keep_input = |job: &SubmittedJob| {
         // The job is paid for, so the command must not fail here.
         if let Some(Err(error)) = save_input.map(|to| files::save_input(to, &job.input)) {
             context.output.progress(&format!("warning: input not saved: {error:#}"));
         }
-        let Some(save) = watch else {
-            context.output.document(&document, || format!("{id}\nnext: palisade job watch {id}"));
-            return Ok(Exit::Ok);
-        };
-        context.output.event(&document, &format!("submitted {id}"));
-        let in_doubt = |error| job.in_doubt(crate::output::from_error(&error));
-        let ended = watch::wait(context, &client, id).map_err(in_doubt)?;
-        // An output that cannot be fetched is paid for. Without one, an error is that of the next job.
-        let explain =
-            |problem| if ended.proven().has_outputs() { job.in_doubt(problem) } else { problem };
-        match client.conclude(&wallet, &order, &job, ended.proven()).map_err(explain)? {
-            Conclusion::Resubmitted(next) => {
-                // Of several requests, the first job has answered some, so its input is kept.
-                save_input = save_input.filter(|_| order.requests.len() == 1);
-                job = *next;
-            }
-            Conclusion::Ended(result) => {
-                let summary = watch::Summary::of_order(&ended, &result);
-                summary.report(context, node, save).map_err(in_doubt)?;
-                return summary.exit(result.require_answers());
+        // Of several requests, the first job answers some, so a later job must not replace its input.
+        save_input = save_input.filter(|_| requests.len() == 1);
+    };
+    let job = payer.submit()?;
+    let Some(save) = watch else {
+        keep_input(&job);
+        let text = || format!("{0}\nnext: palisade job watch {0}", job.id);
+        context.output.document(&submission.document(&job), text);
+        return Ok(Exit::Ok);
+    };
+    let announce = |job: &SubmittedJob| {
+        keep_input(job);
+        context.output.event(&submission.document(job), &format!("submitted {}", job.id));
+    };
+    let (job, ended, result) =
+        payer.finish(context, job, announce, |report, line| context.output.event(report, line))?;
+    let summary = watch::Summary::of_order(&ended, &result);
+    summary.report(context, node, save).map_err(|error| in_doubt(&job, &error))?;
+    summary.exit(result.require_answers())
+}
+
+/// An order that has been checked and priced, with the wallet that pays for it.
+struct Payer<'a> {
+    client: Client,
+    wallet: Wallet,
+    order: JobOrder<'a>,
+}
+
+impl<'a> Payer<'a> {
+    fn new(node: &NodeClient, chain: &Chain, submission: &'a Submission<'_>) -> Result<Self> {
+        let (client, wallet) = (node.client(chain), node.wallet(chain)?);
+        client.check_access(wallet.address())?;
+        submission.quote(&client)?;
+        Ok(Self { client, wallet, order: submission.order() })
+    }
+
+    fn submit(&self) -> Result<SubmittedJob, Problem> {
+        self.client.submit(&self.wallet, &self.order)
+    }
+
+    /// Waits for a job, and for further ones with the requests whose limits were too low. Returns the last
+    /// job, its end, and the answers of all.
+    fn finish(
+        &self,
+        context: &Context,
+        mut job: SubmittedJob,
+        mut on_submitted: impl FnMut(&SubmittedJob),
+        on_status: impl Fn(&Job, &str),
+    ) -> Result<(SubmittedJob, EndedJob, OrderResult)> {
+        let Self { client, wallet, order } = self;
+        loop {
+            on_submitted(&job);
+            let ended = watch::wait(context, client, job.id, &on_status)
+                .map_err(|error| in_doubt(&job, &error))?;
+            // An output that cannot be fetched is paid for. Without one, an error is that of the next job.
+            let explain = |problem| {
+                if ended.proven().has_outputs() { job.in_doubt(problem) } else { problem }
+            };
+            match client.conclude(wallet, order, &job, ended.proven()).map_err(explain)? {
+                Conclusion::Resubmitted(next) => job = *next,
+                Conclusion::Ended(result) => return Ok((job, ended, *result)),
             }
         }
     }
 }
 
+fn in_doubt(job: &SubmittedJob, error: &anyhow::Error) -> Problem {
+    job.in_doubt(crate::output::from_error(error))
+}
+
 impl JobArg {
     /// The full id of the job. The node is asked if the argument is only a prefix.
     pub(crate) fn full_id(&self, transport: &Transport) -> Result<JobId> {
-        Ok(self.job.parse().or_else(|_| transport.job(&self.job).map(|job| job.id))?)
+        Ok(self.digits().parse().or_else(|_| transport.job(self.digits()).map(|job| job.id))?)
+    }
+
+    /// Answers and proofs have the id `JOB-INDEX`, which stands for its job here.
+    fn digits(&self) -> &str {
+        let request = self.job.split_once('-').filter(|(_, index)| index.parse::<u32>().is_ok());
+        request.map_or(&self.job, |(job, _)| job)
     }
 }
 
@@ -239,7 +293,7 @@ struct ShownJob {
 impl ShownJob {
     /// Fetches a job, and its statement if there is one yet. Fails if they contradict each other.
     fn fetch(node: &NodeClient, job: &JobArg) -> Result<Self> {
-        let job = node.transport.job(&job.job)?;
+        let job = node.transport.job(job.digits())?;
         let ended = match node.chain() {
             Ok(chain) => node.client(&chain).confirm(&job)?,
             Err(_) => None,

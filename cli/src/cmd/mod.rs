@@ -77,7 +77,7 @@ use std::path::Path;
 
 use anyhow::Result;
 use palisade_api::txs::Heights;
-use palisade_api::{ErrorCode, Exit, refuse};
+use palisade_api::{ErrorCode, Exit, Problem, refuse};
 use palisade_home::Home;
 use palisade_sdk::CheckpointSource;
 
@@ -114,13 +114,15 @@ impl Context {
             return Ok(());
         }
         if !std::io::stdin().is_terminal() {
-            refuse!(ErrorCode::ApiBadRequest, "not a terminal: confirm with --yes");
+            let problem = Problem::new(ErrorCode::Usage, "there is no terminal to ask on");
+            return Err(problem.hint("Repeat the command, and confirm with --yes.").into());
         }
         self.output.notice("type yes to continue:");
         let mut line = String::new();
         std::io::stdin().read_line(&mut line)?;
         if line.trim() != "yes" {
-            refuse!(ErrorCode::ApiBadRequest, "not confirmed; nothing was done");
+            let problem = Problem::new(ErrorCode::Usage, "not confirmed; nothing was done");
+            return Err(problem.hint("Repeat the command, and type the whole word yes.").into());
         }
         Ok(())
     }
@@ -142,6 +144,7 @@ impl Context {
 /// Runs a command and returns its exit code.
 pub(crate) fn run(command: Command, context: &Context) -> Result<Exit> {
     match command {
+        Command::Run(args) => job::run::run(context, &args),
         Command::Init(args) => init::run(context, &args),
         Command::Keys(command) => keys::run(context, &command),
         Command::Stake(group) => run_group(context, &group, stake::run),

@@ -5,17 +5,19 @@ mod import;
 pub(super) mod listings;
 mod registry;
 mod run;
+mod source;
 
 use anyhow::Result;
 use clap::Subcommand;
 use palisade_api::models::ModelDetails;
 use palisade_api::registry::Lease;
-use palisade_api::{Exit, printable};
+use palisade_api::{ErrorCode, Exit, printable};
 use palisade_models::Store;
 use palisade_sdk::Model;
 use serde::Serialize;
 
 use self::card::CardDocument;
+pub(super) use self::source::{MODEL_HELP, open};
 use super::Context;
 
 #[derive(Subcommand, Debug)]
@@ -43,7 +45,7 @@ pub(crate) enum ModelCommand {
     List,
     /// Show task, inputs, outputs, licence, origin, lease and holders of a model.
     Show {
-        /// Name of an imported model, a member's listing, or the root of a model that the node stores.
+        /// An .onnx file, the name of an imported model, a member's listing, or the root of a model that the node stores.
         model: String,
     },
 }
@@ -77,39 +79,38 @@ pub(crate) fn run(context: &Context, command: &ModelCommand) -> Result<Exit> {
     Ok(Exit::Ok)
 }
 
-/// Reads an ONNX file, and says so if that will take seconds.
-pub(super) fn read_file(
-    context: &Context,
-    path: &str,
-    name: Option<&str>,
-    licence: &str,
-) -> palisade_sdk::Result<Model> {
-    if let Ok(mib @ 512..) = std::fs::metadata(path).map(|file| file.len() >> 20) {
-        context.output.progress(&format!("hashing {mib} MiB"));
-    }
-    palisade_models::read_runnable(path.as_ref(), name, licence)
-}
-
-/// The imported model with this name or root, if there is one.
-pub(super) fn imported(name: &str) -> Option<palisade_sdk::Result<Model>> {
-    let store = Store::of_user();
-    let root = store.root_of(name).ok().filter(|root| store.contains(root))?;
-    Some(store.load(&root))
+/// Reads and hashes an ONNX file.
+fn read_file(path: &str, name: Option<&str>, licence: &str) -> palisade_sdk::Result<Model> {
+    palisade_models::read_runnable(path.as_ref(), name, licence).map_err(|problem| {
+        if path.ends_with(".onnx") || problem.code != ErrorCode::ModelRefused {
+            return problem;
+        }
+        problem.hint(format!(
+            "{} was taken for the model, which comes before its input. Give an .onnx file, or the folder \
+             that has config.json and the weights.",
+            printable(path)
+        ))
+    })
 }
 
 fn show(context: &Context, name: &str) -> Result<()> {
     let (store, node) = (Store::of_user(), context.node_client());
-    let root = match name.parse() {
-        Ok(listing) => {
+    let is_file = name.ends_with(".onnx");
+    let file = is_file.then(|| read_file(name, None, palisade_sdk::LICENCE_UNKNOWN)).transpose()?;
+    let root = match (&file, name.parse()) {
+        (Some(model), _) => model.root(),
+        (None, Ok(listing)) => {
             let root = Model::root_of_listing(&context.node_client()?.transport, &listing)?;
             context.output.progress(&format!("the node says that {listing} is this model:"));
             root
         }
-        Err(_) => store.root_of(name)?,
+        (None, Err(_)) => store.root_of(name)?,
     };
     // An imported model is shown without a node too.
     let lease = node.as_ref().ok().and_then(|node| node.transport.lease(&root).ok());
-    let manifest = if store.contains(&root) {
+    let manifest = if let Some(model) = file {
+        Some(model.manifest)
+    } else if store.contains(&root) {
         Some(store.manifest(&root)?)
     } else if lease.as_ref().is_some_and(|lease| lease.size.is_some()) {
         palisade_sdk::optional(Model::find(&node?.transport, &root))?

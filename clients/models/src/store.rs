@@ -147,7 +147,7 @@ impl Store {
         let entry = |file: fs::DirEntry| {
             let name = percent_decode_str(file.file_name().to_str()?).decode_utf8().ok()?.into();
             let name: String = name;
-            Some(Entry { root: self.root_of(&name).ok()?, name })
+            Some(Entry { root: self.stored_root(&name)?, name })
         };
         let mut entries: Vec<Entry> = files.filter_map(entry).collect();
         entries.sort_by(|a, b| a.name.cmp(&b.name));
@@ -159,11 +159,28 @@ impl Store {
     /// # Errors
     /// `model.unknown` if no model was imported under this name.
     pub fn root_of(&self, name: &str) -> Result<Digest> {
-        let stored = || {
-            Self::check_name(name).ok()?;
-            fs::read_to_string(self.name_file(name)).ok()?.trim().parse().ok()
+        name.parse().ok().or_else(|| self.stored_root(name)).ok_or_else(|| {
+            match self.similar_name(name) {
+                Some(similar) => unknown(name).hint(format!("Did you mean {similar}?")),
+                None => unknown(name),
+            }
+        })
+    }
+
+    fn stored_root(&self, name: &str) -> Option<Digest> {
+        Self::check_name(name).ok()?;
+        fs::read_to_string(self.name_file(name)).ok()?.trim().parse().ok()
+    }
+
+    /// The imported name that differs from this one by a slip of the keyboard, or by its owner.
+    fn similar_name(&self, name: &str) -> Option<String> {
+        Self::check_name(name).ok()?;
+        let distance = |known: &String| {
+            let short = known.rsplit('/').next().unwrap_or(known);
+            strsim::osa_distance(name, known).min(strsim::osa_distance(name, short))
         };
-        name.parse().ok().or_else(stored).ok_or_else(|| unknown(name))
+        let nearest = self.list().into_iter().map(|entry| entry.name).min_by_key(distance);
+        nearest.filter(|known| distance(known) <= name.len() / 4)
     }
 
     #[must_use]
@@ -228,9 +245,9 @@ fn damaged(path: &Path) -> Problem {
 fn unknown(name: &str) -> Problem {
     Problem::new(ErrorCode::ModelUnknown, format!("no model {name:?} is imported on this machine"))
         .hint(
-            "palisade model import SOURCE imports one, and palisade model names lists those that \
-             are. A model on a node is selected by its whole root or by a member's listing (palisade \
-             model listings), because anybody can upload under any name.",
+            "palisade model import OWNER/NAME imports one from Hugging Face, and palisade model names \
+             lists your imports. A model on the network needs its whole root, or its listing: palisade model \
+             listings.",
         )
 }
 

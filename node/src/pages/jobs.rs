@@ -66,8 +66,7 @@ pub(super) fn none_yet() -> Markup {
     html! {
         "No recent job: "
         code {
-            "palisade job submit --model examples/digits/digits.onnx "
-            "--input examples/digits/samples/digit-00.npy"
+            "palisade run examples/digits/digits.onnx examples/digits/samples/digit-00.npy"
         }
         " runs one."
     }

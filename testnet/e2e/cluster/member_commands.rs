@@ -61,7 +61,7 @@ fn members_admit_an_applicant_and_fund_it_once() {
 
     let impostor =
         at(&net, "alice", &["member", "admit", text(&apply("bob.example")["application"])]);
-    assert_contains(&impostor.assert_error(2, "api.bad_request"), "confirm with --yes");
+    assert_contains(&impostor.assert_error(2, "usage"), "confirm with --yes");
     assert_contains(&impostor.stderr, "bob.example is ALREADY A MEMBER");
     let forged = line.replace("eve.example", "ava.example");
     let refused = at(&net, "alice", &["member", "admit", &forged, "--yes"]);
@@ -142,7 +142,7 @@ fn an_expulsion_needs_a_quorum_of_those_who_stay() {
     wait_for_all(&net, "alice");
     let id = parse::<ProposalList>(&net.ask("bob", &["gov", "list"])).proposals[0].id.to_string();
     let unconfirmed = at(&net, "bob", &["gov", "vote", &id, "yes"]);
-    assert_contains(&unconfirmed.assert_error(2, "api.bad_request"), "confirm with --yes");
+    assert_contains(&unconfirmed.assert_error(2, "usage"), "confirm with --yes");
     assert_contains(&unconfirmed.stderr, "was EXPELLED by proposal");
 
     // A successor has the members that remain, and one that is left out no longer validates.

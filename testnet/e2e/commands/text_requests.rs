@@ -97,10 +97,10 @@ fn nothing_that_a_user_asks_for_is_ignored() {
     for (options, why) in [
         ("--text=a --choice=b", "--choice is for generation"),
         ("--text=a --document=b", "--document is for reranking"),
-        ("--requests=lines", "line 2 of --requests: unknown field `piar`"),
+        ("--requests=lines", "object 1 of --requests: unknown field `piar`"),
         ("--requests=lines --truncate", "cannot be used with"),
         ("--requests=lines --text=a", "cannot be used with"),
-        ("--truncate", "there is no request"),
+        ("--truncate", "there is no input"),
     ] {
         let output = run_line(dir.path(), &format!("model run tiny-classifier {options}"));
         assert_contains(&problem(&output).detail, why);

@@ -1,17 +1,18 @@
-//! Shows responses in words or as JSON, for `job watch`, `job submit` and `model run`.
+//! Shows responses in words or as JSON: briefly for `run`, and in full for `job` and `model run`.
 //!
-//! A model chooses its labels and its text. They are escaped, and generated text comes after `|`, so that
-//! it cannot pose as a line of this program.
+//! A model chooses its labels and its text, so they are escaped. In the full form, generated text comes
+//! after `|`, so that it cannot pose as a line of this program.
 
 use std::path::Path;
 
 use anyhow::Result;
 use palisade_api::{Problem, printable};
 use palisade_protocol::digest::JobId;
-use palisade_sdk::Response;
 use palisade_sdk::requests::{
-    Choice, End, Entity, Generated, InputUsage, Label, Rank, RequestError,
+    Activation, Choice, End, Entity, Generated, InputUsage, Label, Rank, RequestBody, RequestError,
+    Tensor,
 };
+use palisade_sdk::{Request, Response};
 use serde::Serialize;
 
 use super::outputs::{self, OutputDocument};
@@ -85,6 +86,50 @@ pub(in crate::cmd) fn with_advice(problem: Problem, error: Option<&RequestError>
     }
 }
 
+/// The answer alone: the label that applies, the generated text, or the documents in their order.
+pub(super) fn brief(
+    request: &Request,
+    response: &Response,
+    tensor: impl Fn(&Tensor) -> String,
+) -> Vec<String> {
+    let likely = |label: &str, score| format!("{} {}", printable(label), percent(score));
+    let mut lines = match (response, &request.body) {
+        (Response::Tensors { tensors, .. }, _) => tensors.iter().map(tensor).collect(),
+        (Response::Embedding { tensors, .. }, _) => tensors.iter().map(outputs::to_list).collect(),
+        // Without an activation, the scores are not probabilities.
+        (Response::Classification { labels, activation, .. }, _)
+            if *activation != Activation::Identity =>
+        {
+            // After a sigmoid, several labels can apply.
+            let count = labels.iter().filter(|one| one.score > 0.5).count().max(1);
+            labels.iter().take(count).map(|one| likely(&one.label, one.score)).collect()
+        }
+        (Response::Table { labels, value: None }, _) => {
+            Vec::from_iter(labels.first().map(|one| likely(&one.label, one.score)))
+        }
+        (Response::Reranking { ranking, .. }, RequestBody::Reranking { documents, .. }) => {
+            let line = |rank: &Rank| {
+                let document = printable(documents.get(rank.index as usize)?);
+                Some(format!("{:>6}  {document:.100}", percent(rank.score)))
+            };
+            ranking.iter().filter_map(line).collect()
+        }
+        (Response::Generation(generated), _) if generated.tool_calls.is_empty() => {
+            let line = |line: &str| Vec::from_iter(line.split('\t').map(printable)).join("\t");
+            let remark = cut_off(generated).map(|remark| format!("({remark})"));
+            generated.text.split('\n').map(line).chain(remark).collect()
+        }
+        _ => words(response),
+    };
+    lines.extend(response.input().and_then(unread).map(|remark| format!("({remark})")));
+    lines
+}
+
+/// A probability is never rounded up to certainty.
+fn percent(score: f32) -> String {
+    format!("{:.1} %", if score < 1.0 { (score * 100.0).min(99.9) } else { 100.0 })
+}
+
 fn words(response: &Response) -> Vec<String> {
     let scored = |score: f32, text: &str| format!("{score:.4}  {}", printable(text));
     match response {
@@ -120,18 +165,22 @@ fn generation(generated: &Generated) -> Vec<String> {
     let quoted = |margin: &str, text: &str| -> Vec<String> {
         text.split('\n').map(|line| format!("{margin}| {}", printable(line))).collect()
     };
-    let Generated { text, reasoning_content, tool_calls, choices, tokens, .. } = generated;
+    let Generated { text, reasoning_content, tool_calls, choices, .. } = generated;
     let mut lines =
         reasoning_content.as_ref().map_or_else(Vec::new, |text| quoted("thinks ", text));
     lines.extend(quoted("", text));
     let calls = tool_calls.iter().map(|call| format!("calls {} {}", call.name, call.arguments));
     lines.extend(calls.chain(choices.iter().map(choice)).map(|line| printable(&line)));
-    lines.extend(match generated.end {
+    lines.extend(cut_off(generated));
+    lines
+}
+
+fn cut_off(Generated { end, tokens, .. }: &Generated) -> Option<String> {
+    match end {
         End::Complete | End::Stop(_) => None,
         End::MaxTokens => Some(format!("cut off at the limit of {tokens} tokens")),
         End::ContextFull => Some("cut off, because the model's context is full".to_owned()),
-    });
-    lines
+    }
 }
 
 fn choice(Choice { member, allowed, chosen, probability, at_least, .. }: &Choice) -> String {
@@ -156,7 +205,31 @@ fn unread(input: &InputUsage) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::{from_value, json};
+
     use super::*;
+
+    #[test]
+    fn a_brief_answer_has_the_labels_that_apply_or_the_ranked_documents() {
+        let request = json!({"task": "reranking", "query": "q", "documents": ["a", "b\n"]});
+        let (request, input) = (from_value(request).unwrap(), InputUsage::default());
+        let shown = |response| brief(&request, &response, outputs::to_text).join("|");
+        for (activation, scores, expected) in [
+            (Activation::Softmax, [0.9999, 0.0001], "x 99.9 %"),
+            (Activation::Sigmoid, [0.8, 0.7], "x 80.0 %|x 70.0 %"),
+            (Activation::Sigmoid, [0.02, 0.01], "x 2.0 %"),
+            (Activation::Identity, [4.5, -1.0], "4.5000  x|-1.0000  x"),
+        ] {
+            let labels = scores.map(|score| Label { label: "x".to_owned(), score, logit: 0.0 });
+            let (labels, input) = (labels.into(), input.clone());
+            assert_eq!(shown(Response::Classification { labels, activation, input }), expected);
+        }
+        let ranking = [(1, 0.9), (0, 0.05)].map(|(index, score)| Rank { index, score, logit: 0.0 });
+        assert_eq!(
+            shown(Response::Reranking { ranking: ranking.into(), input }),
+            r"90.0 %  b\n| 5.0 %  a"
+        );
+    }
 
     #[test]
     fn generated_text_cannot_pose_as_a_line_of_the_program() {

@@ -1,28 +1,225 @@
-//! Reads the `.npy` files of `--input` as the tensors of a request.
+//! Decides what an `INPUT` argument is, and reads it.
+//!
+//! A wrong guess costs money or discloses a file. So an argument that looks like a file name is never sent
+//! as a text, and only a file with a known extension is read.
 
+use std::io::{IsTerminal as _, Read as _};
 use std::path::{Path, PathBuf};
 
-use palisade_api::Problem;
-use palisade_protocol::tensor::Tensor;
-use palisade_sdk::{Model, read_array};
+use palisade_api::{ErrorCode, Problem, printable, refuse};
+use palisade_keystore::file::read_user_file;
+use palisade_protocol::limits::INPUT_BYTES_MAX;
+use palisade_sdk::requests::{Column, ColumnKind, Json, Row, Table};
+use palisade_sdk::{Result, npy, read_array};
 
-/// Reads the `[NAME=]FILE` arguments and checks them against the model's inputs.
-pub(in crate::cmd) fn read(model: &Model, files: &[String]) -> Result<Vec<Tensor>, Problem> {
-    let mut arrays = Vec::new();
-    for text in files {
-        let (name, path) = name_and_path(text);
-        arrays.push((name, read_array(&path)?));
-    }
-    let lacks_names =
-        model.manifest.inputs.len() > 1 && arrays.iter().any(|(name, _)| name.is_none());
-    model.tensors(arrays).map_err(|mut problem| {
-        if lacks_names {
-            problem
-                .detail
-                .push_str("; with several inputs, each needs its name: --input NAME=FILE");
+const EXTENSIONS: [&str; 5] = ["csv", "json", "jsonl", "npy", "txt"];
+const STDIN: &str = "standard input";
+
+/// The contents of one argument.
+pub(super) enum Input {
+    Text(String),
+    Json(Document),
+    Csv(Document),
+    /// From standard input: a text, or CSV if the model or `--column` calls for that.
+    Piped(Document),
+    /// With the name of the model's input, if the user has given one.
+    Array(Option<String>, npy::Array),
+}
+
+pub(super) struct Document {
+    /// Where it comes from, for error messages.
+    pub(super) place: String,
+    pub(super) text: String,
+}
+
+impl Input {
+    pub(super) fn read(argument: &str) -> Result<Self> {
+        if argument == "-" {
+            return Self::from_stdin();
         }
-        problem
-    })
+        if is_json(argument) {
+            return Document::new("INPUT", argument.into()).map(Self::Json);
+        }
+        let path = Path::new(argument);
+        let file = || Document::read(argument, path);
+        match extension(argument).as_deref() {
+            Some("npy") => Self::array(argument),
+            Some("csv") if path.exists() => file().map(Self::Csv),
+            Some("json" | "jsonl") if path.exists() => file().map(Self::Json),
+            Some("txt") if path.exists() => Ok(Self::Text(file()?.into_text())),
+            _ => check_is_text(argument).map(|()| Self::Text(argument.to_owned())),
+        }
+    }
+
+    /// Reads `FILE` or `NAME=FILE` as a `.npy` file.
+    pub(super) fn array(argument: &str) -> Result<Self> {
+        let (name, path) = name_and_path(argument);
+        Ok(Self::Array(name, read_array(&path)?))
+    }
+
+    fn from_stdin() -> Result<Self> {
+        let bytes = read_stdin()?;
+        if bytes.starts_with(b"\x93NUMPY") {
+            let array = npy::read(&bytes).map_err(|error| malformed(STDIN, error))?;
+            return Ok(Self::Array(None, array));
+        }
+        let document = Document::new(STDIN, bytes)?;
+        Ok(if is_json(&document.text) { Self::Json(document) } else { Self::Piped(document) })
+    }
+}
+
+impl Document {
+    /// Reads a file, or standard input if the path is `-`.
+    pub(super) fn read(place: &str, path: &Path) -> Result<Self> {
+        if path == Path::new("-") {
+            return Self::new(place, read_stdin()?);
+        }
+        Self::new(place, read_user_file(path, INPUT_BYTES_MAX, ErrorCode::InputRefused)?)
+    }
+
+    fn new(place: &str, bytes: Vec<u8>) -> Result<Self> {
+        let text =
+            String::from_utf8(bytes).map_err(|_| malformed(place, "it is not UTF-8 text"))?;
+        // Spreadsheets begin their files with a byte order mark.
+        let text = text.trim_start_matches('\u{feff}').to_owned();
+        if text.trim().is_empty() {
+            return Err(malformed(place, "it is empty"));
+        }
+        Ok(Self { place: place.to_owned(), text })
+    }
+
+    /// Without the line break at its end, which `verify --text-file` ignores too.
+    pub(super) fn into_text(self) -> String {
+        let text = self.text.strip_suffix('\n').unwrap_or(&self.text);
+        text.strip_suffix('\r').unwrap_or(text).to_owned()
+    }
+
+    /// The texts of a CSV file: those in `column`, or else in the only column or the one named `text`.
+    pub(super) fn texts(&self, column: Option<&str>) -> Result<Vec<String>> {
+        let (header, records) = self.records()?;
+        let position = match (column, header.len()) {
+            (None, 1) => 0,
+            _ => self.position(&header, column.unwrap_or("text")).map_err(|problem| {
+                problem.hint("Name the column that has the texts: --column NAME")
+            })?,
+        };
+        Ok(records.iter().map(|record| record[position].to_owned()).collect())
+    }
+
+    /// The rows of a CSV file. Columns that the model does not read, such as ids, are not sent.
+    pub(super) fn rows(&self, table: &Table) -> Result<Vec<Row>> {
+        let (header, records) = self.records()?;
+        let positions = table.columns.iter().map(|column| self.position(&header, &column.name));
+        let positions = positions.collect::<Result<Vec<_>>>()?;
+        let row = |(record, number): (&csv::StringRecord, u32)| {
+            let cells = table.columns.iter().zip(&positions);
+            let row: Row = cells
+                .map(|(column, at)| (column.name.clone(), cell(column, &record[*at])))
+                .collect();
+            match table.encode(&row) {
+                Ok(_) => Ok(row),
+                Err(why) => Err(malformed(&format!("row {number} of {}", self.place), why)),
+            }
+        };
+        records.iter().zip(1..).map(row).collect()
+    }
+
+    /// The header and the other records, which all have its length.
+    fn records(&self) -> Result<(csv::StringRecord, Vec<csv::StringRecord>)> {
+        let mut reader = csv::Reader::from_reader(self.text.as_bytes());
+        let failed = |error| malformed(&self.place, error);
+        let header = reader.headers().map_err(failed)?.clone();
+        let records = reader.records().collect::<Result<Vec<_>, _>>().map_err(failed)?;
+        if records.is_empty() {
+            return Err(malformed(&self.place, "no row follows the line that names the columns"));
+        }
+        Ok((header, records))
+    }
+
+    fn position(&self, header: &csv::StringRecord, name: &str) -> Result<usize> {
+        header.iter().position(|column| column.trim() == name).ok_or_else(|| {
+            let (place, found) = (&self.place, format!("{:?}", Vec::from_iter(header)));
+            let text = format!("{place} has no column {name:?}, only {found:.400}");
+            Problem::new(ErrorCode::InputRefused, text).hint(
+                "Its first line must name the columns, separated by commas. palisade model show \
+                 MODEL lists them.",
+            )
+        })
+    }
+}
+
+/// CSV has no types, so the column decides whether `3` is a number or the name of a category.
+fn cell(column: &Column, text: &str) -> Json {
+    let mut categories = column.categories().iter();
+    let is_named = |it: &&Json| it.as_str().is_some_and(|name| name == text || name == text.trim());
+    if let Some(category) = categories.find(is_named) {
+        return category.clone();
+    }
+    match (text.trim().to_ascii_lowercase().as_str(), &column.kind) {
+        ("", _) => Json::Null,
+        ("true", _) | ("1", ColumnKind::Boolean) => Json::Bool(true),
+        ("false", _) | ("0", ColumnKind::Boolean) => Json::Bool(false),
+        (number, _) => number.parse().map_or_else(|_| Json::String(text.to_owned()), Json::Number),
+    }
+}
+
+/// Whether a text begins as an object or a list of objects does.
+fn is_json(text: &str) -> bool {
+    text.trim_start().trim_start_matches('[').trim_start().starts_with('{')
+}
+
+fn extension(argument: &str) -> Option<String> {
+    let extension = Path::new(argument).extension()?.to_str()?;
+    let is_plausible = extension.starts_with(|c: char| c.is_ascii_alphabetic())
+        && extension.bytes().all(|byte| byte.is_ascii_alphanumeric());
+    is_plausible.then(|| extension.to_ascii_lowercase())
+}
+
+fn check_is_text(argument: &str) -> Result<()> {
+    const OR_TEXT: &str = "To send these very words, put --text before them.";
+    if argument.trim().is_empty() {
+        return Err(malformed("INPUT", "it is empty"));
+    }
+    if Path::new(argument).exists() {
+        let text =
+            format!("{argument} exists, but is not a .csv, .json, .jsonl, .npy or .txt file");
+        let hint = format!("To send the text in a file, write - < FILE. {OR_TEXT}");
+        return Err(Problem::new(ErrorCode::InputRefused, text).hint(hint));
+    }
+    let mut completed = EXTENSIONS.iter().map(|extension| format!("{argument}.{extension}"));
+    let advice = match completed.find(|file| Path::new(file).exists()) {
+        Some(file) => format!("Did you mean {}?", printable(&file)),
+        None if looks_like_path(argument) => "Check the path.".to_owned(),
+        None => return Ok(()),
+    };
+    let text = format!("{argument:.200} looks like the name of a file, but does not exist");
+    Err(Problem::new(ErrorCode::FileUnreadable, text).hint(format!("{advice} {OR_TEXT}")))
+}
+
+fn looks_like_path(argument: &str) -> bool {
+    let extension = extension(argument);
+    if argument.contains(char::is_whitespace) {
+        return ["./", "../", "~/"].iter().any(|start| argument.starts_with(start))
+            || extension.is_some_and(|extension| EXTENSIONS.contains(&extension.as_str()));
+    }
+    argument.contains('/') || extension.is_some()
+}
+
+fn read_stdin() -> Result<Vec<u8>> {
+    let (stdin, mut bytes) = (std::io::stdin(), Vec::new());
+    if stdin.is_terminal() {
+        palisade_terminal::notice("type the input, and end it with Ctrl-D");
+    }
+    let read = stdin.take(INPUT_BYTES_MAX + 1).read_to_end(&mut bytes);
+    if read.map_err(|error| malformed(STDIN, error))? as u64 > INPUT_BYTES_MAX {
+        refuse!(ErrorCode::InputRefused, "{STDIN} is longer than {INPUT_BYTES_MAX} bytes");
+    }
+    Ok(bytes)
+}
+
+pub(super) fn malformed(place: &str, why: impl std::fmt::Display) -> Problem {
+    Problem::new(ErrorCode::InputRefused, format!("{place}: {why}"))
+        .hint("Correct it. palisade run --help describes the kinds of input.")
 }
 
 /// Parses `FILE` or `NAME=FILE`. Both parts can contain `=`, so the file system decides: a text
@@ -43,30 +240,32 @@ fn name_and_path(text: &str) -> (Option<String>, PathBuf) {
 
 #[cfg(test)]
 mod tests {
-    use palisade_protocol::manifest::{DimSpec, InputSpec};
-
     use super::*;
-    use crate::cmd::job::probe;
 
     #[test]
-    fn several_inputs_need_names() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("x.npy").display().to_string();
-        let header = "{'descr': '|u1', 'fortran_order': False, 'shape': (1,), }";
-        let length = u8::try_from(header.len()).unwrap();
-        let file = [&b"\x93NUMPY\x01\0"[..], &[length, 0], header.as_bytes(), &[7]].concat();
-        std::fs::write(&path, file).unwrap();
-        let mut model = probe::model("spin");
-        model.manifest.inputs = ["x", "y"]
-            .map(|name| InputSpec {
-                name: name.to_owned(),
-                dtype: palisade_protocol::tensor::Dtype::U8,
-                dims: vec![DimSpec::Fixed(1)],
-            })
-            .to_vec();
-        let refused = read(&model, &[path.clone(), path.clone()]).unwrap_err();
-        assert!(refused.detail.ends_with("--input NAME=FILE"), "{}", refused.detail);
-        assert!(read(&model, &[format!("x={path}"), format!("y={path}")]).is_ok());
+    fn file_names_are_told_from_texts() {
+        for text in ["Great", "Great.", "3.5", "Good...", "It is 50/50, see example.org", "很好。"]
+        {
+            assert!(!looks_like_path(text), "{text}");
+        }
+        for path in ["a.csv", "a.cvs", "data/a", "my reviews.CSV", "./my reviews", "x.parquet"] {
+            assert!(looks_like_path(path), "{path}");
+        }
+    }
+
+    #[test]
+    fn the_column_decides_the_type_of_a_cell() {
+        let table = r#"{"labels": [], "columns": [
+            {"name": "n", "type": "number", "missing": true},
+            {"name": "b", "type": "boolean", "missing": false},
+            {"name": "c", "type": "category", "categories": ["1", 2, "a, b"], "missing": false}]}"#;
+        let file = "\u{feff}c,id,b,n\r\n1,7,1,1\r\n2,8,False,\r\n\"a, b\",9,TRUE, -0.5\r\n";
+        let rows =
+            Document::new("", file.into()).unwrap().rows(&serde_json::from_str(table).unwrap());
+        assert_eq!(
+            serde_json::to_string(&rows.unwrap()).unwrap(),
+            r#"[{"n":1,"b":true,"c":"1"},{"n":null,"b":false,"c":2},{"n":-0.5,"b":true,"c":"a, b"}]"#
+        );
     }
 
     #[test]

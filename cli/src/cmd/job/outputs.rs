@@ -136,12 +136,21 @@ pub(in crate::cmd) fn to_text(output: &Tensor) -> String {
 
 /// As [`to_text`], for a command that has `--output-dir`. `file` is where the output was written.
 pub(in crate::cmd) fn to_text_with_file(output: &Tensor, file: Option<&str>) -> String {
-    let text = to_text(output);
     match file {
-        Some(path) => format!("{text}\n  written to {path}"),
-        None if is_too_long(output) => format!("{text}: use --output-dir"),
-        None => text,
+        Some(path) => format!("{}\n  written to {path}", to_text(output)),
+        None => to_text_with_advice(output, "use --output-dir"),
     }
+}
+
+/// As [`to_text`], with advice on how to get an output that is too long to print.
+pub(super) fn to_text_with_advice(output: &Tensor, advice: &str) -> String {
+    let text = to_text(output);
+    if is_too_long(output) { format!("{text}: {advice}") } else { text }
+}
+
+/// All elements as a list, such as `[0.5, -1.0]`.
+pub(super) fn to_list(output: &Tensor) -> String {
+    format!("[{}]", Vec::from_iter(elements(output).iter().map(Element::to_string)).join(", "))
 }
 
 fn is_too_long(output: &Tensor) -> bool {

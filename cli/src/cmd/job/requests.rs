@@ -1,47 +1,47 @@
-//! The options with which `job submit`, `job estimate` and `model run` take their requests.
+//! The arguments with which `run`, `job submit`, `job estimate` and `model run` take their requests.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::ArgGroup;
-use palisade_api::{ErrorCode, Problem, printable, refuse};
+use palisade_api::{ErrorCode, Problem, printable};
 use palisade_keystore::file::read_user_file;
-use palisade_protocol::limits::{INPUT_BYTES_MAX, REQUESTS_MAX};
+use palisade_protocol::limits::REQUESTS_MAX;
 use palisade_sdk::requests::{
-    Aggregation, Card, Format, Generation, JSON_BYTES_MAX, Message, Prompt, RequestBody, Role, Row,
-    Side, Task, Truncate,
+    Aggregation, Card, Format, Generation, JSON_BYTES_MAX, Json, Message, Prompt, RequestBody,
+    Role, Row, Side, Task, Truncate,
 };
-use palisade_sdk::{Model, Request, Result};
+use palisade_sdk::{Model, Request, Result, npy};
 use serde::de::DeserializeOwned;
 
-use super::inputs;
+use super::inputs::{Document, Input, malformed};
 
 const MAX_TOKENS_DEFAULT: u32 = 128;
-const TAKES_ROWS: &str = "this model takes a row of a table: give it with --row";
-const HINT: &str = "palisade model show MODEL names its task, and palisade model run --help the \
+const HINT: &str = "palisade model show MODEL says what it takes, and palisade run --help lists the \
                     options for each task.";
 
 #[derive(clap::Args, Debug)]
-#[command(group(ArgGroup::new("kind").args(["text", "prompt", "row", "requests", "input"])))]
+#[command(group(ArgGroup::new("kind").args(["inputs", "text", "prompt", "requests", "input"])))]
 pub(crate) struct RequestArgs {
-    /// Text to classify or embed, the query for a reranker, or a message to a language model. Repeat it
-    /// for several requests.
+    /// A text in quotes; a row or a request as JSON; a .csv, .json, .jsonl or .txt file; a tensor as
+    /// [NAME=]FILE.npy; or - for standard input. Each text or row gets its own answer. A reranker takes the
+    /// query and then the documents.
+    #[arg(value_name = "INPUT")]
+    inputs: Vec<String>,
+    /// Instead of INPUT: a text, even if it looks like JSON or a file name. Use this in scripts that pass on
+    /// texts of others. Can be repeated.
     #[arg(long, value_name = "TEXT")]
     text: Vec<String>,
-    /// Text for a language model to continue, without its chat template. Repeat it for several requests.
+    /// Instead of INPUT: a text for a language model to continue, without its chat template. Can be repeated.
     #[arg(long, value_name = "TEXT")]
     prompt: Vec<String>,
-    /// Row for a model of tables, such as '{"age": 41, "housing": "rent"}'. Repeat it for several
-    /// requests.
-    #[arg(long, value_name = "JSON")]
-    row: Vec<String>,
-    /// File with one request for a model of texts or tables on each line, as JSON; - is standard input.
-    #[arg(long, value_name = "FILE")]
+    /// Instead of INPUT: a file of rows or requests as JSON, whatever its name.
+    #[arg(long, value_name = "FILE", hide_short_help = true)]
     requests: Option<PathBuf>,
-    /// Tensor as a .npy file, FILE or NAME=FILE; repeat for each input of the model.
-    #[arg(long, value_name = "[NAME=]FILE")]
+    /// Instead of INPUT: a tensor in the format of .npy, whatever the file's name. Can be repeated.
+    #[arg(long, value_name = "[NAME=]FILE", hide_short_help = true)]
     input: Vec<String>,
     /// Name of an output tensor to return; repeat for each. By default all outputs of the model.
-    #[arg(long, value_name = "NAME", conflicts_with_all = ["text", "prompt", "row", "requests"])]
+    #[arg(long, value_name = "NAME")]
     output_name: Vec<String>,
     /// Your own label, such as a case number. Proofs show it, and the model does not read it.
     #[arg(long, value_name = "TEXT")]
@@ -50,10 +50,14 @@ pub(crate) struct RequestArgs {
     options: TextOptions,
 }
 
-/// What applies to each `--text` or `--prompt`.
-#[derive(clap::Args, Debug)]
-#[group(multiple = true, conflicts_with_all = ["row", "requests", "input"])]
+/// What applies to each text.
+#[derive(clap::Args, Debug, Default, PartialEq)]
+#[group(multiple = true, conflicts_with_all = ["requests", "input"])]
+#[command(next_help_heading = "Texts")]
 struct TextOptions {
+    /// The column of a CSV file that has the texts; by default the only one, or the one named text.
+    #[arg(long, value_name = "NAME")]
+    column: Option<String>,
     /// The second text for a classifier of pairs, such as a hypothesis.
     #[arg(long, value_name = "TEXT")]
     text_pair: Option<String>,
@@ -82,27 +86,21 @@ struct TextOptions {
 }
 
 impl RequestArgs {
-    /// The requests, checked against the model's manifest. Its file is not needed.
-    pub(in crate::cmd) fn read(&self, model: &Model) -> Result<Vec<Request>> {
-        let card = model.card();
-        let mut requests = match (&self.requests, &card) {
-            (Some(path), _) => read_lines(path)?,
-            _ if !self.row.is_empty() => {
-                let row = |json: &String| parse::<Row>(json.as_bytes(), "--row").map(Request::from);
-                self.row.iter().map(row).collect::<Result<_>>()?
-            }
-            (None, Some(card)) if card.task == Task::Table => return Err(refused(TAKES_ROWS)),
-            (None, Some(card)) if self.input.is_empty() => self.of_texts(card)?,
-            _ if self.text.is_empty() && self.prompt.is_empty() => {
-                let (tensors, outputs) =
-                    (inputs::read(model, &self.input)?, self.output_name.clone());
-                vec![RequestBody::Tensors { tensors, outputs }.into()]
-            }
-            _ => return Err(refused("this model takes no text: give it tensors with --input")),
-        };
-        if requests.is_empty() {
-            return Err(refused("there is no request: give a --text, or a line of --requests"));
-        }
+    /// Reads the inputs, opens the model, and checks the requests against its manifest. The inputs come
+    /// first, because opening a model can mean a long download.
+    pub(in crate::cmd) fn read(
+        &self,
+        open_model: impl FnOnce() -> anyhow::Result<Model>,
+    ) -> anyhow::Result<(Model, Vec<Request>)> {
+        let texts = self.text.iter().chain(&self.prompt).map(|text| Ok(Input::Text(text.clone())));
+        let json = self.requests.iter().map(|path| Document::read("--requests", path));
+        let inputs = (self.inputs.iter().map(|argument| Input::read(argument)))
+            .chain(texts)
+            .chain(json.map(|document| document.map(Input::Json)))
+            .chain(self.input.iter().map(|argument| Input::array(argument)))
+            .collect::<Result<_>>()?;
+        let model = open_model()?;
+        let (card, mut requests) = (model.card(), self.of_inputs(&model, inputs)?);
         let reads_date = card.and_then(|card| card.chat).is_some_and(|chat| chat.reads_date);
         for request in &mut requests {
             request.reference = request.reference.take().or_else(|| self.reference.clone());
@@ -116,11 +114,72 @@ impl RequestArgs {
             }
         }
         model.check_requests(&requests)?;
-        Ok(requests)
+        Ok((model, requests))
     }
 
-    fn of_texts(&self, card: &Card) -> Result<Vec<Request>> {
+    fn of_inputs(&self, model: &Model, inputs: Vec<Input>) -> Result<Vec<Request>> {
+        let (card, column) = (model.card(), self.options.column.as_deref());
+        let task = card.as_ref().map_or(Task::Tensors, |card| card.task);
+        let table = card.as_ref().and_then(|card| card.table.as_ref());
+        let (mut texts, mut arrays, mut requests) = (Vec::new(), Vec::new(), Vec::new());
+        for input in inputs {
+            match (input, table) {
+                (Input::Array(name, array), None) => arrays.push((name, array)),
+                _ if task == Task::Tensors => return Err(wrong_kind(task)),
+                (Input::Json(json), _) => requests.extend(read_json(&json, task)?),
+                (Input::Csv(csv) | Input::Piped(csv), Some(table)) => {
+                    requests.extend(csv.rows(table)?.into_iter().map(Request::from));
+                }
+                (_, Some(_)) => return Err(wrong_kind(task)),
+                (Input::Text(text), _) => texts.push(text),
+                (Input::Piped(text), _) if column.is_none() => texts.push(text.into_text()),
+                (Input::Csv(csv) | Input::Piped(csv), _) => texts.extend(csv.texts(column)?),
+            }
+        }
+        let has_tensors = !arrays.is_empty() || task == Task::Tensors;
+        match (card.filter(|_| !texts.is_empty()), has_tensors, !requests.is_empty()) {
+            (None, false, false) => Err(refused(&format!("there is no input; {}", takes(task)))),
+            (_, false, _) if !self.output_name.is_empty() => {
+                Err(refused("--output-name is only for tensors"))
+            }
+            (None, ..) if self.options != TextOptions::default() => {
+                Err(refused("the options for texts cannot be used with rows, requests or tensors"))
+            }
+            (Some(card), false, false) => self.of_texts(&card, texts),
+            (None, true, false) => self.of_arrays(model, arrays),
+            (None, false, true) => Ok(requests),
+            _ => Err(refused("give either texts, or JSON, or tensors")),
+        }
+    }
+
+    /// One request, or one for each array if the model has only one input.
+    fn of_arrays(
+        &self,
+        model: &Model,
+        arrays: Vec<(Option<String>, npy::Array)>,
+    ) -> Result<Vec<Request>> {
+        let request = |arrays| -> Result<Request> {
+            let (tensors, outputs) = (model.tensors(arrays)?, self.output_name.clone());
+            Ok(RequestBody::Tensors { tensors, outputs }.into())
+        };
+        if model.manifest.inputs.len() == 1 && self.inputs.len() > 1 {
+            return arrays.into_iter().map(|array| request(vec![array])).collect();
+        }
+        Ok(vec![request(arrays)?])
+    }
+
+    fn of_texts(&self, card: &Card, mut texts: Vec<String>) -> Result<Vec<Request>> {
         self.check_task(card.task)?;
+        let mut documents = self.options.document.clone();
+        if card.task == Task::Reranking && documents.is_empty() && !self.inputs.is_empty() {
+            documents = texts.split_off(1);
+        }
+        if texts.len() > 1 && texts == self.inputs && !texts.concat().contains(char::is_whitespace)
+        {
+            let text = format!("each of the {} words would be a request of its own", texts.len());
+            return Err(Problem::new(ErrorCode::Usage, text)
+                .hint("Put the text in quotes. To send single words, put --text before each."));
+        }
         let format = match (&self.options.schema, &self.options.choice[..]) {
             (Some(path), _) => {
                 let file = read_user_file(path, JSON_BYTES_MAX as u64, ErrorCode::InputRefused)?;
@@ -129,8 +188,8 @@ impl RequestArgs {
             (None, []) => None,
             (None, choices) => Some(Format::Choices(choices.to_vec())),
         };
-        let texts = self.text.iter().chain(&self.prompt).cloned();
-        texts.map(|text| Ok(self.body(card, text, format.clone())?.into())).collect()
+        let request = |text| self.body(card, text, &documents, format.clone()).map(Request::from);
+        texts.into_iter().map(request).collect()
     }
 
     /// An option that the task would ignore is a mistake.
@@ -156,15 +215,18 @@ impl RequestArgs {
         Ok(())
     }
 
-    fn body(&self, card: &Card, text: String, format: Option<Format>) -> Result<RequestBody> {
+    fn body(
+        &self,
+        card: &Card,
+        text: String,
+        documents: &[String],
+        format: Option<Format>,
+    ) -> Result<RequestBody> {
         let options = &self.options;
         let truncate =
             options.truncate.then_some(Truncate { tokens: card.tokens_max, side: Side::Right });
         Ok(match card.task {
-            Task::Tensors => {
-                return Err(refused("this model takes tensors: give them with --input"));
-            }
-            Task::Table => return Err(refused(TAKES_ROWS)),
+            Task::Tensors | Task::Table => return Err(wrong_kind(card.task)),
             Task::Embedding => RequestBody::Embedding { text, truncate },
             Task::Classification => {
                 RequestBody::Classification { text, pair: options.text_pair.clone(), truncate }
@@ -174,11 +236,9 @@ impl RequestArgs {
                 aggregation: Aggregation::Simple,
                 truncate,
             },
-            Task::Reranking if options.document.is_empty() => {
-                return Err(refused("a reranker needs documents: add --document"));
-            }
+            Task::Reranking if documents.is_empty() => return Err(wrong_kind(card.task)),
             Task::Reranking => {
-                let documents = options.document.clone();
+                let documents = documents.to_vec();
                 RequestBody::Reranking { query: text, documents, truncate, document_tokens: None }
             }
             Task::Generation => RequestBody::Generation(Box::new(Generation {
@@ -203,26 +263,53 @@ impl RequestArgs {
     }
 }
 
-/// Reads the file of `--requests`. Empty lines are skipped.
-fn read_lines(path: &Path) -> Result<Vec<Request>> {
-    let path = if path == Path::new("-") { Path::new("/dev/stdin") } else { path };
-    let file = read_user_file(path, INPUT_BYTES_MAX, ErrorCode::InputRefused)?;
-    let lines = file.split(|byte| *byte == b'\n').zip(1_u64..);
+/// Reads objects that follow each other, as in JSON Lines, or that are in a list.
+fn read_json(Document { place, text }: &Document, task: Task) -> Result<Vec<Request>> {
     let mut requests = Vec::new();
-    for (line, number) in lines.filter(|(line, _)| !line.trim_ascii().is_empty()) {
-        if line.len() > JSON_BYTES_MAX || requests.len() == REQUESTS_MAX as usize {
-            refuse!(
-                ErrorCode::InputRefused,
-                "line {number}: a job has up to {REQUESTS_MAX} requests of {JSON_BYTES_MAX} bytes"
-            );
+    for value in serde_json::Deserializer::from_str(text).into_iter::<Json>() {
+        let value =
+            value.map_err(|error| malformed(place, format_args!("invalid JSON: {error}")))?;
+        for object in value.as_array().unwrap_or(std::slice::from_ref(&value)) {
+            if requests.len() == REQUESTS_MAX as usize {
+                return Err(malformed(
+                    place,
+                    format_args!("a job has up to {REQUESTS_MAX} requests"),
+                ));
+            }
+            let place = format!("object {} of {place}", requests.len() + 1);
+            let (json, is_request) = (object.to_string(), object.get("task").is_some());
+            // A table may have a column named `task`, but no value of a row is an object.
+            let request: Request = if task == Task::Table
+                && object.get("row").and_then(Json::as_object).is_none()
+            {
+                parse::<Row>(json.as_bytes(), &place)?.into()
+            } else if is_request {
+                parse(json.as_bytes(), &place)?
+            } else {
+                return Err(refused(&format!("{place} has no \"task\"; {}", takes(task))).hint(
+                    "docs/reference/requests.md describes requests. To send JSON as a text, put --text before it.",
+                ));
+            };
+            if request.body.task() == Task::Tensors {
+                return Err(refused(&format!("{place}: give tensors as .npy files")));
+            }
+            requests.push(request);
         }
-        let request: Request = parse(line, &format!("line {number} of --requests"))?;
-        if request.body.task() == Task::Tensors {
-            return Err(refused(&format!("line {number}: give tensors with --input")));
-        }
-        requests.push(request);
     }
     Ok(requests)
+}
+
+const fn takes(task: Task) -> &'static str {
+    match task {
+        Task::Tensors => "this model takes tensors, as .npy files that numpy.save writes",
+        Task::Table => "this model takes rows, as a .csv file or as JSON like '{\"age\": 41}'",
+        Task::Reranking => "this model takes a query and then documents, each in quotes",
+        _ => "this model takes a text",
+    }
+}
+
+fn wrong_kind(task: Task) -> Problem {
+    refused(takes(task))
 }
 
 fn parse<T: DeserializeOwned>(json: &[u8], place: &str) -> Result<T> {

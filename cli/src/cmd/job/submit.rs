@@ -10,14 +10,13 @@ use anyhow::Result;
 use palisade_api::amount::{format_pal, parse_amount};
 use palisade_api::{ErrorCode, Exit, Problem, printable, refuse};
 use palisade_home::Chain;
-use palisade_models::Store;
 use palisade_protocol::engine::{ENGINE_ONNX, ENGINE_PROBE};
+use palisade_protocol::manifest::ModelKind;
 use palisade_protocol::params::{Access, Params};
 use palisade_protocol::units::{Amount, Fuel};
 use palisade_sdk::requests::{Task, Tensor};
 use palisade_sdk::{
-    Client, JobOrder, LICENCE_UNKNOWN, Model, PriorityFee, Quote, Request, SubmittedJob, Transport,
-    TrialRun,
+    Client, JobOrder, Model, PriorityFee, Quote, Request, SubmittedJob, Transport, TrialRun,
 };
 use serde::Serialize;
 
@@ -35,45 +34,49 @@ const HELP: &str = "palisade job submit --help";
 /// Arguments of `job estimate` and `job submit`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct SubmitArgs {
-    /// An .onnx file or the name of an imported model, which `submit` uploads; the root of a registered
-    /// model; or a member's listing such as audit.example/toxic-bert, which the proof then shows.
-    #[arg(long, required_unless_present = "probe_attack")]
+    #[arg(long, required_unless_present = "probe_attack", help = model::MODEL_HELP)]
     model: Option<String>,
-    #[command(flatten)]
-    requests: RequestArgs,
-    /// Maximum fuel that the job may use, rounded up to 100000; by default from the model's card, or
-    /// from a trial run on this machine.
-    #[arg(long)]
-    fuel_limit: Option<u64>,
-    /// The most to spend on the job, its priority fee, retries and the model's rent, such as 1.5PAL or
-    /// 300000upal.
-    #[arg(long, value_name = "AMOUNT", value_parser = parse_amount)]
-    max_price: Option<u64>,
-    /// Fee for starting before other queued jobs; none by default. `auto` takes the node's suggestion,
-    /// within --max-price or else up to the job's own price.
-    #[arg(long, value_name = "AMOUNT|auto")]
-    priority_fee: Option<PriorityFee>,
-    /// Number of blocks after which a job that has not started expires, unless it is the next to start;
-    /// by default 500 plus the estimated wait for queued jobs.
-    #[arg(long)]
-    expiry: Option<u64>,
-    /// Do not run tensors on this machine first. Texts never are.
-    #[arg(long)]
-    no_estimate: bool,
     /// Engine to use; `probe` simulates a compromised runner, on local chains only.
     #[arg(long, hide = true, default_value = "onnx")]
     engine: String,
     /// Name of the attack that the compromised runner tries.
     #[arg(long, hide = true)]
     probe_attack: Option<String>,
+    #[command(flatten)]
+    order: OrderArgs,
+}
+
+/// What a job asks, and what it may cost.
+#[derive(clap::Args, Debug)]
+pub(super) struct OrderArgs {
+    #[command(flatten)]
+    pub(super) requests: RequestArgs,
+    /// Maximum fuel that the job may use, rounded up to 100000; by default from the model's card, or
+    /// from a trial run on this machine.
+    #[arg(long, help_heading = "Cost")]
+    fuel_limit: Option<u64>,
+    /// The most to spend on the job, its priority fee, retries and the model's rent, such as 1.5PAL or
+    /// 300000upal.
+    #[arg(long, value_name = "AMOUNT", value_parser = parse_amount, help_heading = "Cost")]
+    max_price: Option<u64>,
+    /// Fee for starting before other queued jobs; none by default. `auto` takes the node's suggestion,
+    /// within --max-price or else up to the job's own price.
+    #[arg(long, value_name = "AMOUNT|auto", help_heading = "Cost")]
+    priority_fee: Option<PriorityFee>,
+    /// Number of blocks after which a job that has not started expires, unless it is the next to start;
+    /// by default 500 plus the estimated wait for queued jobs.
+    #[arg(long, help_heading = "Cost")]
+    expiry: Option<u64>,
+    /// Do not run tensors on this machine first. Texts never are.
+    #[arg(long, help_heading = "Cost")]
+    no_estimate: bool,
 }
 
 /// The job that the arguments describe.
 pub(super) struct Submission<'a> {
     context: &'a Context,
-    args: &'a SubmitArgs,
+    args: &'a OrderArgs,
     transport: Transport,
-    engine: u16,
     model: Model,
     requests: Vec<Request>,
     /// Whether the job is first run on this machine, which needs the model's file or a node that sends it.
@@ -119,7 +122,7 @@ pub(super) fn estimate(context: &Context, node: &NodeClient, args: &SubmitArgs) 
     let quote = match (submission.quote(&client), submission.estimate.get()) {
         // A run that fails has a price too.
         (Err(problem), Some(run)) if problem.code == ErrorCode::JobHopeless => {
-            let limit = args.fuel_limit.map_or(run.fuel.max(Fuel(1)), Fuel);
+            let limit = args.order.fuel_limit.map_or(run.fuel.max(Fuel(1)), Fuel);
             client.quote(&submission.order().with_fuel_limit(limit))?
         }
         (quote, _) => quote?,
@@ -138,26 +141,39 @@ impl<'a> Submission<'a> {
         chain: &Chain,
         args: &'a SubmitArgs,
     ) -> Result<Self> {
-        let (engine, model, requests) = if args.engine == "probe" || args.probe_attack.is_some() {
+        let (model, requests) = if args.engine == "probe" || args.probe_attack.is_some() {
             // Every job has a request, although the probe reads none.
-            (ENGINE_PROBE, read_probe(chain, args)?, vec![Vec::<Tensor>::new().into()])
+            (read_probe(chain, args)?, vec![Vec::<Tensor>::new().into()])
+        } else if args.engine == "onnx" {
+            let name = args.model.as_deref().unwrap_or_default();
+            args.order.requests.read(|| model::open(context, name, Some(&node.transport)))?
         } else {
-            let model = read_model(context, node, args)?;
-            let requests = args.requests.read(&model)?;
-            let name = printable(&model.manifest.name);
-            context.output.progress(&format!("model {name} ({} bytes)", model.manifest.file.size));
-            (ENGINE_ONNX, model, requests)
+            let text = format!("--engine {}: this release has only onnx", args.engine);
+            return Err(Problem::new(ErrorCode::Usage, text).hint(HELP).into());
         };
+        let name = printable(&model.manifest.name);
+        context.output.progress(&format!("model {name} ({} bytes)", model.manifest.file.size));
+        Ok(Self::new(context, node, chain, &args.order, model, requests))
+    }
+
+    pub(super) fn new(
+        context: &'a Context,
+        node: &NodeClient,
+        chain: &Chain,
+        args: &'a OrderArgs,
+        model: Model,
+        requests: Vec<Request>,
+    ) -> Self {
         let transport = node.transport.clone();
         let has_tensors = requests.iter().any(|it: &Request| it.body.task() == Task::Tensors);
         let can_download =
             || chain.genesis.params.access == Access::Open && !model.is_file_missing_at(&transport);
-        let has_trial = engine == ENGINE_ONNX
+        let has_trial = model.manifest.kind == ModelKind::Onnx
             && has_tensors
             && !args.no_estimate
             && (!model.file.is_empty() || can_download());
         let estimate = OnceLock::new();
-        Ok(Self { context, args, transport, engine, model, requests, has_trial, estimate })
+        Self { context, args, transport, model, requests, has_trial, estimate }
     }
 
     pub(super) fn order(&self) -> JobOrder<'_> {
@@ -198,7 +214,10 @@ impl<'a> Submission<'a> {
             schema: "palisade.job-estimate/1",
             model: self.model.root().to_string(),
             listing: self.model.listing.as_ref().map(ToString::to_string),
-            engine: self.engine,
+            engine: match self.model.manifest.kind {
+                ModelKind::Onnx => ENGINE_ONNX,
+                ModelKind::Probe => ENGINE_PROBE,
+            },
             fuel_limit: quote.fuel_limit.0,
             lane: quote.lane.name(),
             max_price: quote.price.to_string(),
@@ -258,23 +277,6 @@ fn format_quote(quote: &Quote, run: Option<&Estimate>) -> String {
         }),
     ];
     lines.into_iter().flatten().collect::<Vec<_>>().join("\n")
-}
-
-fn read_model(context: &Context, node: &NodeClient, args: &SubmitArgs) -> Result<Model, Problem> {
-    if args.engine != "onnx" {
-        let text = format!("--engine {}: this release has only onnx", args.engine);
-        return Err(Problem::new(ErrorCode::Usage, text).hint(HELP));
-    }
-    let name_or_file = args.model.as_deref().unwrap_or_default();
-    if name_or_file.ends_with(".onnx") {
-        return model::read_file(context, name_or_file, None, LICENCE_UNKNOWN);
-    }
-    if let Ok(listing) = name_or_file.parse() {
-        return Store::of_user().load_listed(&node.transport, &listing);
-    }
-    let registered =
-        || Model::registered(&node.transport, &Store::of_user().root_of(name_or_file)?);
-    model::imported(name_or_file).unwrap_or_else(registered)
 }
 
 fn read_probe(chain: &Chain, args: &SubmitArgs) -> Result<Model, Problem> {

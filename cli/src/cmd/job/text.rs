@@ -118,16 +118,21 @@ pub(super) fn format_list(jobs: &[Job]) -> String {
     }
 }
 
-/// Who stands behind the final answer, and who has contradicted it. `proven` are the attesters of the job's
-/// statement. Anybody can choose a moniker that looks like a member's name, so one is marked among them.
-pub(super) fn attesters_line(job: &Job, proven: Option<&[Attester]>) -> Option<String> {
-    let answer = job.answer?;
+/// Anybody can choose a moniker that looks like a member's name, so a moniker is marked as such.
+pub(super) fn attester_names(job: &Job, attesters: &[Attester]) -> String {
     let name = |attester: &Attester| match &attester.name {
         Some(name) => name.to_string(),
         None => format!("{:?} (not a member)", name_of(job, &attester.validator)),
     };
+    join(&attesters.iter().map(name).collect::<Vec<_>>())
+}
+
+/// Who stands behind the final answer, and who has contradicted it. `proven` are the attesters of the job's
+/// statement.
+pub(super) fn attesters_line(job: &Job, proven: Option<&[Attester]>) -> Option<String> {
+    let answer = job.answer?;
     let attesters = match proven {
-        Some(attesters) => join(&attesters.iter().map(name).collect::<Vec<_>>()),
+        Some(attesters) => attester_names(job, attesters),
         None => holders(job, |seat| seat.answer == Some(answer)),
     };
     let mut line = format!("attested by {attesters}, with {}", attested_share(job));

@@ -13,6 +13,7 @@ use palisade_protocol::digest::JobId;
 use palisade_protocol::units::Amount;
 use palisade_sdk::proof::Proof;
 use palisade_sdk::{Answer, Client, EndedJob, JobResult, OrderResult, ProvenJob};
+use palisade_terminal::Task;
 use serde::Serialize;
 use signal_hook::consts::SIGINT;
 use signal_hook::iterator::Signals;
@@ -27,9 +28,9 @@ use crate::cmd::proof::{files, public_proof};
 
 /// The output of `job watch`. The id also appears under the two keys of `job submit`.
 #[derive(Serialize)]
-struct WatchDocument<'a> {
+pub(super) struct WatchDocument {
     #[serde(flatten)]
-    report: &'a Job,
+    report: Job,
     /// Replaces the member of `report`, because it is serialised later.
     schema: &'static str,
     job: String,
@@ -67,6 +68,20 @@ pub(super) struct Summary<'a> {
     earlier: Amount,
 }
 
+/// The files that were written for a job, and the document that names them.
+pub(super) struct Saved {
+    pub(super) document: WatchDocument,
+    proofs: Vec<Option<SavedProof>>,
+}
+
+impl Saved {
+    /// The only proof, or the folder with all of them.
+    pub(super) fn proof_location(&self) -> Option<&Path> {
+        let first = Path::new(&self.proofs.iter().flatten().next()?.path);
+        if self.proofs.len() == 1 { Some(first) } else { first.parent() }
+    }
+}
+
 struct SavedProof {
     path: String,
     description: String,
@@ -82,7 +97,7 @@ pub(super) fn run(
 ) -> Result<Exit> {
     let chain = node.chain()?;
     let client = node.client(&chain);
-    let job = &wait(context, &client, id)?;
+    let job = &wait(context, &client, id, |report, line| context.output.event(report, line))?;
     let proven = job.proven();
     // Anybody may watch a job, but only its client gets the outputs.
     let result = match proven.has_outputs().then(|| node.client_key(&chain, proven)).transpose()? {
@@ -97,14 +112,21 @@ pub(super) fn run(
     summary.exit(result.as_ref().map_or(Ok(()), JobResult::require_answers))
 }
 
-/// Prints a job's progress until its end is proven.
-pub(super) fn wait(context: &Context, client: &Client, id: JobId) -> Result<EndedJob> {
+/// Waits until the end of a job is proven. `on_status` gets each change, with a line that describes it.
+pub(super) fn wait(
+    context: &Context,
+    client: &Client,
+    id: JobId,
+    on_status: impl Fn(&Job, &str),
+) -> Result<EndedJob> {
     print_command_on_interrupt(context, id);
+    let task = Task::new("waiting for the job");
     let mut last_line = String::new();
     let job = client.wait(&id, |report| {
         let line = status_line(report);
         if line != last_line {
-            context.output.event(report, &line);
+            task.detail(&line);
+            on_status(report, &line);
             last_line = line;
         }
     })?;
@@ -131,7 +153,7 @@ fn print_command_on_interrupt(context: &Context, id: JobId) {
     };
     std::thread::spawn(move || {
         if let Some(signal) = signals.forever().next() {
-            output.progress(&format!("\nnext: palisade job watch {}", watched().unwrap_or(id)));
+            output.notice(&format!("\nnext: palisade job watch {}", watched().unwrap_or(id)));
             drop(emulate_default_handler(signal));
         }
     });
@@ -163,6 +185,18 @@ impl<'a> Summary<'a> {
         node: &NodeClient,
         save: &SaveArgs,
     ) -> Result<()> {
+        let Saved { document, proofs } = self.save(context, node, save)?;
+        context.output.document(&document, || self.to_text(&document, &proofs));
+        Ok(())
+    }
+
+    pub(super) fn save(
+        &self,
+        context: &Context,
+        node: &NodeClient,
+        save: &SaveArgs,
+    ) -> Result<Saved> {
+        let _task = Task::new("saving the results");
         let (proven, id) = (self.job.proven(), self.job.proven().job().to_string());
         // Proofs are written first, because only this process can put the requests into them.
         let saved = if save.no_proof { Vec::new() } else { self.save_proofs(context, node, save) };
@@ -178,7 +212,7 @@ impl<'a> Summary<'a> {
         let attesters = proven.statement().attesters.iter();
         let document = WatchDocument {
             // A node can understate the cost of a settled job, so the statement's is shown.
-            report: &Job { cost: Some(proven.cost()), ..self.job.report().clone() },
+            report: Job { cost: Some(proven.cost()), ..self.job.report().clone() },
             schema: "palisade.job-watch/1",
             job: id.clone(),
             job_id: id,
@@ -194,8 +228,7 @@ impl<'a> Summary<'a> {
             results,
             proof: path(0).filter(|_| saved.len() == 1),
         };
-        context.output.document(&document, || self.to_text(&document, &saved));
-        Ok(())
+        Ok(Saved { document, proofs: saved })
     }
 
     /// One entry for each answer, or without answers one for the job. A proof that was not saved does not
@@ -206,7 +239,12 @@ impl<'a> Summary<'a> {
         node: &NodeClient,
         save: &SaveArgs,
     ) -> Vec<Option<SavedProof>> {
-        let dir = save.output_dir.clone().unwrap_or_default();
+        let mut dir = save.output_dir.clone().unwrap_or_default();
+        if let ([first, _, ..], None) = (&self.answers[..], &save.output_dir) {
+            dir.push(format!("proofs-{:.12}", first.id()));
+            // If this fails, so does each write, which is reported.
+            drop(std::fs::create_dir(&dir));
+        }
         let write = |proof: Result<Proof, Problem>, file: Option<&Path>| {
             let saved = proof.map_err(Into::into).and_then(|proof| files::save(proof, file, &dir));
             let warn =
@@ -226,7 +264,7 @@ impl<'a> Summary<'a> {
         }
     }
 
-    fn to_text(&self, document: &WatchDocument<'_>, saved: &[Option<SavedProof>]) -> String {
+    fn to_text(&self, document: &WatchDocument, saved: &[Option<SavedProof>]) -> String {
         let (WatchDocument { report, results, .. }, proven) = (document, self.job.proven());
         let description = |index: usize| match saved.get(index) {
             Some(Some(proof)) => proof.description.clone(),

@@ -77,13 +77,13 @@ impl CardDocument {
         rows
     }
 
-    /// The options with which a command sends the model a request.
-    pub(super) const fn example_options(&self) -> &'static str {
+    /// What `palisade run` takes after the model.
+    pub(super) const fn example_input(&self) -> &'static str {
         match self.task {
-            Task::Tensors => "--input FILE.npy",
-            Task::Reranking => "--text QUERY --document TEXT",
-            Task::Table => "--row JSON",
-            _ => "--text TEXT",
+            Task::Tensors => "FILE.npy",
+            Task::Reranking => "QUERY DOCUMENT...",
+            Task::Table => "FILE.csv",
+            _ => "TEXT",
         }
     }
 }

@@ -110,7 +110,7 @@ impl ImportArgs {
 
 /// The output of `model import`.
 #[derive(Serialize)]
-struct ImportDocument<'a> {
+pub(super) struct ImportDocument<'a> {
     schema: &'static str,
     name: &'a str,
     root: String,
@@ -168,7 +168,7 @@ impl ImportDocument<'_> {
             Task::Table => format!("/v1/models/{name}:predict"),
         };
         lines.push(format!("the gateway serves it at POST {route}"));
-        lines.join("\n") + "\nnext: palisade gateway"
+        lines.join("\n") + &format!("\nnext: palisade run {name} {}", card.example_input())
     }
 }
 
@@ -203,10 +203,23 @@ pub(super) fn import(context: &Context, args: &ImportArgs) -> Result<Exit> {
     let progress: Progress = Arc::new(move |text: &str| output.progress(&printable(text)));
     let source = Source::open(&args.source, args.revision.as_deref(), &progress)?;
     let name = &args.name.clone().unwrap_or_else(|| source.default_name());
+    let document = import_as(context, &source, name, &args.options(), &progress)?;
+    output.document(&document, || document.to_text());
+    Ok(Exit::Ok)
+}
+
+/// Imports a model, tries it, and stores it under `name`.
+pub(super) fn import_as<'a>(
+    context: &Context,
+    source: &'a Source,
+    name: &'a str,
+    options: &ImportOptions,
+    progress: &Progress,
+) -> Result<ImportDocument<'a>> {
     Store::check_name(name)?;
-    let store = Store::of_user();
+    let (store, output) = (Store::of_user(), context.output);
     let engine = LocalEngine::new(output);
-    let staged = palisade_models::import(&source, &args.options(), &store, &engine, &progress)?;
+    let staged = palisade_models::import(source, options, &store, &engine, progress)?;
     for notice in &staged.notices {
         output.notice(&printable(notice));
     }
@@ -231,8 +244,7 @@ pub(super) fn import(context: &Context, args: &ImportArgs) -> Result<Exit> {
     if let Some(before) = before {
         output.notice(&format!("{name} stood for {before} until now"));
     }
-    output.document(&document, || document.to_text());
-    Ok(Exit::Ok)
+    Ok(document)
 }
 
 /// A text model's answer in one line, so that nobody pays to publish a model that cannot answer. `None`,

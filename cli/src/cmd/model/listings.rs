@@ -47,7 +47,7 @@ struct PublishDocument<'a> {
 }
 
 pub(super) fn publish(context: &Context, args: &PublishArgs) -> Result<Exit> {
-    let root = own_root(context, &args.model)?;
+    let root = own_root(&args.model)?;
     let node = context.node_client()?;
     let members = node.transport.members()?;
     let sender =
@@ -97,9 +97,9 @@ pub(super) fn publish(context: &Context, args: &PublishArgs) -> Result<Exit> {
 }
 
 /// A listing cannot be taken back, so its root never comes from a node.
-fn own_root(context: &Context, model: &str) -> Result<Digest, Problem> {
+fn own_root(model: &str) -> Result<Digest, Problem> {
     if model.ends_with(".onnx") {
-        return Ok(super::read_file(context, model, None, LICENCE_UNKNOWN)?.root());
+        return Ok(super::read_file(model, None, LICENCE_UNKNOWN)?.root());
     }
     if model.parse::<ListingName>().is_ok() {
         let text = format!("{model} is a listing, and only a node would say which model that is");
@@ -122,7 +122,7 @@ fn next_step(transport: &Transport, model: &str, name: &ListingName, root: &Dige
     if has_file && transport.lease(root).is_ok_and(|it| it.state == LeaseState::Unregistered) {
         format!("palisade model push {model}, so that others can use it")
     } else {
-        format!("palisade job submit --model {name}")
+        format!("palisade run {name} INPUT")
     }
 }
 

@@ -8,6 +8,7 @@ use palisade_api::amount::{format_pal, parse_amount};
 use palisade_api::models::{Model, ModelListSchema};
 use palisade_api::printable;
 use palisade_api::registry::{Lease, LeaseList, LeaseState};
+use palisade_models::Store;
 use palisade_protocol::units::Amount;
 use palisade_sdk::{LICENCE_UNKNOWN, LeaseOrder, Registration};
 use serde::Serialize;
@@ -19,7 +20,8 @@ const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct PushArgs {
-    /// ONNX file with any external data in FILE.data or FILE_data, or the name of an imported model.
+    /// An .onnx file, the name of an imported model, a folder, or a model on Hugging Face (OWNER/NAME).
+    #[arg(value_name = "MODEL")]
     file: String,
     /// Label of an ONNX file, which is part of its root; the file name by default.
     #[arg(long)]
@@ -63,9 +65,14 @@ struct ListDocument<'a> {
 }
 
 pub(super) fn push(context: &Context, args: &PushArgs) -> Result<()> {
-    let read = || super::read_file(context, &args.file, args.name.as_deref(), &args.licence);
-    let model = super::imported(&args.file).unwrap_or_else(read)?;
     let node = context.node_client()?;
+    let model = if std::path::Path::new(&args.file).is_file()
+        && Store::of_user().root_of(&args.file).is_err()
+    {
+        super::read_file(&args.file, args.name.as_deref(), &args.licence)?
+    } else {
+        super::open(context, &args.file, None)?
+    };
     let chain = node.chain()?;
     let (client, wallet) = (node.client(&chain), node.wallet(&chain)?);
     let order = LeaseOrder {
@@ -86,11 +93,11 @@ pub(super) fn push(context: &Context, args: &PushArgs) -> Result<()> {
     };
     context.output.document(&document, || {
         format!(
-            "{root}  {}\nrent {}\n{}\nnext: palisade job submit --model {root} {}",
+            "{root}  {}\nrent {}\n{}\nnext: palisade run {root} {}",
             printable(name),
             format_pal(rent.0),
             describe(&lease),
-            CardDocument::of(&model.manifest).example_options()
+            CardDocument::of(&model.manifest).example_input()
         )
     });
     Ok(())

@@ -8,7 +8,7 @@ use palisade_api::amount::format_pal;
 use palisade_api::{ErrorCode, Exit, Problem, refuse};
 use palisade_protocol::params::Params;
 use palisade_sdk::requests::Task;
-use palisade_sdk::{LICENCE_UNKNOWN, Model, Request, Response};
+use palisade_sdk::{Model, Request, Response};
 use serde::Serialize;
 
 use crate::cmd::Context;
@@ -19,13 +19,14 @@ use crate::estimate::{self, Estimate};
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct RunArgs {
-    /// ONNX file with any external data in FILE.data or FILE_data, or the name of an imported model.
+    /// An .onnx file, the name of an imported model, a folder, or a model on Hugging Face (OWNER/NAME).
+    #[arg(value_name = "MODEL")]
     file: String,
-    #[command(flatten)]
-    requests: RequestArgs,
     /// Directory for output tensors as .npy files.
     #[arg(long, value_name = "DIR")]
     output_dir: Option<PathBuf>,
+    #[command(flatten)]
+    requests: RequestArgs,
 }
 
 /// The output of `model run`.
@@ -50,9 +51,8 @@ struct RunDocument {
 pub(super) fn run(context: &Context, args: &RunArgs) -> Result<Exit> {
     let dir = args.output_dir.as_deref();
     dir.map(outputs::create_writable_dir).transpose()?;
-    let read = || super::read_file(context, &args.file, None, LICENCE_UNKNOWN);
-    let model = super::imported(&args.file).unwrap_or_else(read)?;
-    let (requests, params) = (args.requests.read(&model)?, Params::network());
+    let (model, requests) = args.requests.read(|| super::open(context, &args.file, None))?;
+    let params = Params::network();
     let estimate = estimate::run(context, &model, &requests, &params)?;
     let count = estimate.responses.len();
     if count == 0 {

@@ -74,7 +74,10 @@ impl Source {
             let (hub, revision) = (Hub::from_environment()?, revision.unwrap_or(MAIN));
             Ok(Self::of(Repository::open(hub, text, revision)?, progress))
         } else {
-            refused(ErrorCode::ModelUnknown, "is no file, no folder, and no OWNER/NAME")
+            refused(
+                ErrorCode::ModelUnknown,
+                "is neither a file, nor a folder, nor a name on Hugging Face (OWNER/NAME)",
+            )
         }
     }
 
@@ -136,7 +139,8 @@ impl Source {
         self.opened.borrow().iter().map(describe).collect()
     }
 
-    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
+    /// The paths of its files, whether an import needs them or not.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
         self.files.iter().map(String::as_str)
     }
 
