@@ -204,6 +204,9 @@ impl NodeClient {
             let problem = Problem::new(ErrorCode::KeyUnknown, text);
             return Err(match role {
                 KeyRole::Operator => problem.hint(OPERATOR_KEY_HINT).into(),
+                KeyRole::Wallet if is_local => problem
+                    .hint("Name a development account such as client-1, or a key of palisade keys list.")
+                    .into(),
                 _ => problem.into(),
             });
         };

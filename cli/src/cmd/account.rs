@@ -10,6 +10,7 @@ use palisade_api::txs::TransactionResult;
 use palisade_api::{ErrorCode, Exit, Problem, refuse};
 use palisade_keystore::dev;
 use palisade_protocol::digest::{Address, TxId};
+use palisade_protocol::text::TextError;
 use palisade_protocol::tx::{Transfer, TxBody};
 use palisade_protocol::units::Amount;
 use palisade_sdk::{Inclusion, SignedTx};
@@ -46,7 +47,7 @@ pub(crate) enum AccountCommand {
         /// Address of the recipient, or a development account such as client-1.
         to: String,
         /// Amount, such as 1.5PAL or 1500000upal.
-        #[arg(value_parser = parse_amount)]
+        #[arg(value_parser = parse_positive_amount, allow_negative_numbers = true)]
         amount: u64,
         #[command(flatten)]
         sender: SenderArgs,
@@ -57,6 +58,16 @@ pub(crate) enum AccountCommand {
 pub(crate) struct FaucetArgs {
     /// Address to fund; your own account by default.
     account: Option<String>,
+}
+
+fn parse_positive_amount(text: &str) -> Result<u64, String> {
+    match parse_amount(text) {
+        Ok(0) => Err("the amount must be more than zero".to_owned()),
+        Err(_) if text.parse::<Address>().is_ok() || dev::wallet_index(text).is_some() => {
+            Err("the recipient comes first, and then the amount".to_owned())
+        }
+        parsed => parsed,
+    }
 }
 
 pub(crate) fn run(context: &Context, command: &AccountCommand) -> Result<Exit> {
@@ -88,7 +99,15 @@ pub(crate) fn address_of(node: &NodeClient, account: Option<&str>) -> Result<Add
         return Ok(dev::wallet(index)?.public().address());
     }
     account.parse().map_err(|error| {
-        Problem::new(ErrorCode::AccountMalformed, format!("{account}: {error}")).into()
+        let why = match error {
+            TextError::Prefix { .. } => format!("is not the address of an account: {error}"),
+            _ if account.starts_with("pal1") => "is mistyped or incomplete".to_owned(),
+            _ if parse_amount(account).is_ok() => {
+                "is an amount, but an account belongs here".to_owned()
+            }
+            _ => "is neither an address nor a development account such as client-1".to_owned(),
+        };
+        Problem::new(ErrorCode::AccountMalformed, format!("{account} {why}")).into()
     })
 }
 

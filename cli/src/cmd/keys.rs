@@ -167,10 +167,12 @@ pub(crate) fn run(context: &Context, command: &KeysCommand) -> Result<Exit> {
                 (Some(path), _, _) => import::from_mnemonic(path, *role, *index)?,
                 (_, Some(path), _) => import::from_keystore(context, path)?,
                 (_, _, Some(path)) => import::from_private_key(path, *role)?,
-                (None, None, None) => refuse!(
-                    ErrorCode::ApiBadRequest,
-                    "give --mnemonic-file, --keystore or --private-key-file"
-                ),
+                (None, None, None) => {
+                    let problem = Problem::new(ErrorCode::Usage, "there is nothing to import");
+                    return Err(problem
+                        .hint("Add --mnemonic-file, --keystore or --private-key-file.")
+                        .into());
+                }
             };
             save_key(context, *role, name, &key, None)
         }
@@ -232,7 +234,11 @@ fn find(context: &Context, name: &str, role: Option<KeyRole>) -> Result<KeyFile>
             refuse!(ErrorCode::KeyAmbiguous, "several roles have a key {name}: add --role")
         }
         (None, _) => {
-            refuse!(ErrorCode::KeyUnknown, "{name} in {}", context.home.keys_dir().display())
+            refuse!(
+                ErrorCode::KeyUnknown,
+                "no key named {name} in {}",
+                context.home.keys_dir().display()
+            )
         }
     }
 }

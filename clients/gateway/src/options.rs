@@ -39,10 +39,10 @@ pub(crate) enum Mode {
 #[derive(clap::Args, Clone, Debug)]
 pub struct Options {
     /// Address to listen on. Any address other than loopback needs --tls-cert or --allow-plain.
-    #[arg(long, default_value = "127.0.0.1:8650", value_name = "ADDRESS")]
+    #[arg(long, default_value = "127.0.0.1:8650", value_name = "ADDRESS", value_parser = parse_address)]
     pub(crate) listen: SocketAddr,
     /// Also serve /metrics here, in plain HTTP and without a token, such as 127.0.0.1:9615.
-    #[arg(long, value_name = "ADDRESS")]
+    #[arg(long, value_name = "ADDRESS", value_parser = parse_address)]
     pub(crate) metrics: Option<SocketAddr>,
     /// PEM file with the certificate to serve HTTPS with.
     #[arg(long, requires = "tls_key", value_name = "FILE")]
@@ -181,6 +181,10 @@ impl Options {
             .map(Some)
             .map_err(|error| invalid(cert, &error))
     }
+}
+
+fn parse_address(text: &str) -> Result<SocketAddr, &'static str> {
+    text.parse().map_err(|_| "write an IP address and a port, such as 127.0.0.1:8650")
 }
 
 /// The error for an option that has a default only on local chains.

@@ -154,12 +154,11 @@ impl Client {
         model.check_size(&params)?;
         let (span, max) = (order.span(&params).0, LEASE_MS_MAX);
         if span > max {
-            refuse!(
-                ErrorCode::ModelLeaseTooLong,
-                "a lease can last at most {} hours, not {}",
-                max / 3_600_000,
-                span.div_ceil(3_600_000)
-            );
+            let (max, days) = (max / 86_400_000, span.div_ceil(86_400_000));
+            let text = format!("a lease can last at most {max} days, not {days}");
+            return Err(Problem::new(ErrorCode::ModelLeaseTooLong, text).hint(format!(
+                "Take the longest, and renew it later: palisade model push MODEL --days {max}"
+            )));
         }
         // Somebody else may have taken a pending lease long ago. It can then be dropped at any moment, with all
         // the time that was added to it.
@@ -371,12 +370,11 @@ impl Client {
             let needed = rent.expected.saturating_add(job_price);
             let balance = node.account(&account)?.balance;
             if balance <= needed {
-                refuse!(
-                    ErrorCode::TxInsufficientBalance,
-                    "{account} has {}, but needs {} including the model's rent, and fees",
-                    format_pal(balance.0),
-                    format_pal(needed.0)
-                );
+                let purpose = match job_price {
+                    Amount::ZERO => "the model's lease",
+                    _ => "the job with the model's rent",
+                };
+                return Err(self.lacks_funds(&account, balance, purpose, needed));
             }
         }
         if lease.state != LeaseState::Ready {
@@ -428,8 +426,7 @@ impl Client {
         let short_turn = transport.timeouts().retry / TURNS;
         let turn = short_turn + Duration::from_secs(model.manifest.file.size >> 20);
         let (mut turns, mut turn_start) = (1, Stopwatch::start());
-        let mib = model.manifest.file.size.div_ceil(1 << 20);
-        let task = Task::new(format!("validators are fetching {mib} MiB"));
+        let task = Task::bytes("validators are fetching the model", model.manifest.file.size);
         loop {
             let mut patience = turn;
             let state = match transport.on_any_node(|node| node.lease(&root)) {
@@ -439,8 +436,11 @@ impl Client {
                     patience = short_turn;
                     "it has no lease".to_owned()
                 }
-                Ok(lease) => check_loadable(&lease, model)
-                    .map_or_else(|problem| problem.detail, |()| describe_holders(&lease)),
+                Ok(lease) => {
+                    task.set(lease.fetched_bytes.unwrap_or(0));
+                    check_loadable(&lease, model)
+                        .map_or_else(|problem| problem.detail, |()| describe_holders(&lease))
+                }
                 Err(problem) => problem.detail,
             };
             task.detail(&state);
@@ -473,5 +473,5 @@ fn check_loadable(lease: &Lease, model: &Model) -> Result<()> {
 
 fn describe_holders(lease: &Lease) -> String {
     let percent = lease.held_power.share(100, lease.total_power.0.max(1)).0;
-    format!("{percent} % of the voting power has the model, and over 50 % must")
+    format!("{percent} % of the voting power has all of it")
 }

@@ -25,16 +25,19 @@ pub fn format_rate(bps: u16) -> String {
 /// Parses an amount such as `12`, `12 PAL`, `1.5PAL` or `100upal`. A number without a unit is in
 /// PAL. The result is in upal.
 pub fn parse_amount(text: &str) -> Result<u64, String> {
-    let text = text.trim();
-    if let Some(upal) = text.strip_suffix("upal") {
-        return upal.trim().parse().map_err(|_| format!("{text:?} is not an amount"));
+    let (text, lower) = (text.trim(), text.trim().to_ascii_lowercase());
+    let invalid = |advice| format!("{text:?} is not an amount: {advice}");
+    if let Some(upal) = lower.strip_suffix("upal") {
+        return upal.trim().parse().map_err(|_| invalid("upal are whole numbers, as in 1500upal"));
     }
-    let number = text.strip_suffix("PAL").unwrap_or(text).trim();
+    let number = lower.strip_suffix("pal").unwrap_or(&lower).trim();
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
     let is_digits = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
-    let is_bad_fraction = number.contains('.') && !is_digits(fraction);
-    if !is_digits(whole) || fraction.len() > DECIMALS || is_bad_fraction {
-        return Err(format!("{text:?} is not an amount: write 1.5PAL or 1500000upal"));
+    if !is_digits(whole) || (number.contains('.') && !is_digits(fraction)) {
+        return Err(invalid("write 1.5PAL or 1500000upal"));
+    }
+    if fraction.len() > DECIMALS {
+        return Err(invalid("PAL has at most six decimal places"));
     }
     let padded = format!("{fraction:0<DECIMALS$}");
     let amount = (|| {
@@ -51,7 +54,7 @@ mod tests {
     #[test]
     fn amounts_are_parsed_and_formatted() {
         assert_eq!(parse_amount("1.5PAL"), Ok(1_500_000));
-        assert_eq!(parse_amount("10 PAL"), Ok(10_000_000));
+        assert_eq!(parse_amount("10 pal"), Ok(10_000_000));
         assert_eq!(parse_amount("7upal"), Ok(7));
         assert_eq!(parse_amount("3"), Ok(3_000_000));
         for bad in ["", "x", "1.", ".5", "1.0000001", "-1", "1e3", "99999999999999999999"] {

@@ -180,7 +180,7 @@ registry! {
         FaucetEmpty "faucet.empty" 503 Unavailable "The faucet is empty or not configured on this node" "Use another node of the testnet: palisade faucet --api URL.";
         FaucetLocalOnly "faucet.local_only" 403 Refused "Only local chains have a faucet" "Ask another account for a transfer: palisade account transfer.";
         FileExists "file.exists" 409 Rejected "The file already exists" "Give another name, or move the file away; nothing was changed.";
-        FileUnreadable "file.unreadable" 404 NotFound "A file cannot be read or written" "The detail names it: check the path and its permissions.";
+        FileUnreadable "file.unreadable" 404 NotFound "A file cannot be read or written" "Check the path and its permissions.";
         GenesisEntry "genesis.entry" 422 Config "Invalid genesis entry for this chain" "Ask the founder who made it for a new entry: palisade genesis entry RULES --self-bond AMOUNT.";
         GovBadAction "gov.bad_action" 422 Rejected "The proposal is invalid" "palisade chain params shows the current values and limits, and palisade gov status the upgrade and the pause.";
         GovNotActive "gov.not_active" 422 Rejected "This validator cannot propose" "palisade validator status shows why it is not in the set. Any other operator can propose instead.";
@@ -190,7 +190,7 @@ registry! {
         GovProposalOpen "gov.proposal_open" 422 Rejected "The validator has too many open proposals" "palisade gov show ID says when it closes. Any other operator can propose meanwhile.";
         GovUnknown "gov.unknown" 404 NotFound "Unknown proposal" "palisade gov list";
         HaltDivergence "halt.divergence" 500 Diverged "This node's state differs from the chain's" "Install the release that the other validators run, then palisade node run: it rebuilds its state.";
-        HaltDoppelganger "halt.doppelganger" 500 Doppelganger "Another host signs with this validator's key" "Find that host, and stop it before you start this one. If you cannot, follow docs/operations/host-died.md. run/halt.json has the evidence. Do not delete the sign-state.";
+        HaltDoppelganger "halt.doppelganger" 500 Doppelganger "Another host signs with this validator's key" "Find that host, and stop it before you start this one. If you cannot, follow docs/operations/recovery.md#my-host-died. run/halt.json has the evidence. Do not delete the sign-state.";
         HaltFork "halt.fork" 500 Fork "Two blocks of one height are both certified" "Do not restart. Tell the other operators, and follow docs/reference/errors.md. run/halt.json has the evidence. Do not delete the sign-state.";
         HaltInvariant "halt.invariant" 500 Invariant "A rule of the ledger or of consensus is broken" "This is a bug: report it with the log. run/halt.json has the evidence. Do not delete the sign-state.";
         HaltOwnEvidence "halt.own_evidence" 500 OwnEvidence "This validator's key has signed twice" "Stop every host that has the key, and follow docs/reference/errors.md. run/halt.json has the evidence. Do not delete the sign-state.";
@@ -201,7 +201,7 @@ registry! {
         HomeExists "home.exists" 409 Rejected "The home directory already exists" "Select another with palisade --home HOME; nothing was changed.";
         HomeMissing "home.missing" 404 NotFound "The home directory does not exist" "palisade join INVITATION for a validator, or palisade init --chain GENESIS --genesis-hash HEX --role client for a home that runs no node.";
         IdAmbiguous "id.ambiguous" 409 NotFound "Several ids begin with these digits" "Give more digits: palisade job list.";
-        InputRefused "input.refused" 422 Rejected "The input does not fit the model" "`palisade model show MODEL` shows its task, and the names, types and shapes of its inputs. For tensors, save arrays with numpy.save and give one --input [NAME=]FILE each.";
+        InputRefused "input.refused" 422 Rejected "The input does not fit the model" "`palisade model show MODEL` shows its task, and the names, types and shapes of its inputs. For tensors, save arrays with numpy.save and give each as FILE.npy, or as NAME=FILE.npy if the model has several inputs.";
         Internal "internal" 500 Unexpected "Unexpected error" "This is a bug: report it with the request id and the log.";
         JobBlobMissing "job.blob_missing" 422 Rejected "The node does not store the job's input" "Upload the input to the node that gets the job, as `palisade job submit` does.";
         JobFailed "job.failed" 422 JobFailed "The job failed, and its requests have no responses" "palisade job show JOB";
@@ -269,7 +269,7 @@ registry! {
         SignStateExists "sign_state.exists" 409 SignState "The sign-state already exists" "It is never overwritten: palisade sign-state show.";
         SignStateExported "sign_state.exported" 409 SignState "The export is not newer than this node's sign-state" "Export on the host that had the key last, then palisade keys import; add --unused only if no other host has used the key since it left this one.";
         SignStateMalformed "sign_state.malformed" 422 Refused "Malformed export of a consensus key" "Export it again on its former host: palisade keys export NAME --role consensus --to FILE.";
-        SignStateMissing "sign_state.missing" 409 SignState "The consensus key has no sign-state" "For a key that has never signed: palisade sign-state init --floor 0. If the sign-state was lost, follow docs/operations/host-died.md.";
+        SignStateMissing "sign_state.missing" 409 SignState "The consensus key has no sign-state" "For a key that has never signed: palisade sign-state init --floor 0. If the sign-state was lost, follow docs/operations/recovery.md#my-host-died.";
         SignStateOtherKey "sign_state.other_key" 409 SignState "The sign-state belongs to another consensus key" "palisade keys list and palisade sign-state show name the keys; nothing was changed.";
         SignerRefused "signer.refused" 409 Refused "The signer refuses" "Run palisade-signer check on its host, and read its log. palisade signer status shows what it has signed last.";
         SignerToken "signer.token" 503 Unavailable "The signer cannot use its PKCS#11 token" "Check that the device is connected, and [pkcs11] in signer.toml. palisade-signer check tries it on the signer's host, and palisade signer status from the node.";

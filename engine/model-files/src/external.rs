@@ -54,6 +54,10 @@ impl ExternalDataError {
             Self::Unreadable { .. } | Self::TooShort(_) => {
                 Some("Put the complete data file beside the model, as a file and not as a link.")
             }
+            Self::Model(_) => Some(
+                "Give a complete .onnx file (after git clone, run git lfs pull), or the folder that has \
+                 config.json and the weights. docs/reference/models.md says how to export other models.",
+            ),
             Self::Io(_) => Some("Set TMPDIR to a folder with enough free space for the model."),
             _ => None,
         }

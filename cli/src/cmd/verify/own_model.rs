@@ -29,6 +29,10 @@ impl OwnModel {
             return Ok(Self::Listing(listing));
         }
         if Store::check_name(text).is_err() {
+            if Path::new(text).is_dir() {
+                return Err(Problem::new(ErrorCode::Usage, "--model names a folder")
+                    .hint("Give the name that the model gets from palisade model import FOLDER."));
+            }
             return read_runnable(Path::new(text), None, LICENCE_UNKNOWN).map(Self::File);
         }
         let store = store()?;

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use palisade_api::ErrorCode;
 use palisade_keystore::format::random;
 use palisade_protocol::digest::JobId;
 use palisade_protocol::job::{JobSecret, JobSpec, input_proof};
@@ -118,9 +119,16 @@ impl<'a> OpenOrder<'a> {
         let files = self.files(spec.limits())?;
         if !files.input.is_small() {
             // The node that takes the upload becomes the current one, and so gets the transaction.
-            client.transport.on_any_ready_node(|node| {
+            let uploaded = client.transport.on_any_ready_node(|node| {
                 client.height_in(&node.check_ready()?)?;
                 client.upload_large_input(node, &files)
+            });
+            // Nodes take uploads only from accounts with a balance.
+            uploaded.map_err(|problem| match problem.code {
+                ErrorCode::AuthRole => {
+                    client.shortfall(&account, "the job", quote.price).unwrap_or(problem)
+                }
+                _ => problem,
             })?;
         }
         if self.order.expiry_blocks.is_some() {

@@ -55,7 +55,7 @@ impl FromStr for PriorityFee {
             "auto" => Ok(Self::Auto),
             _ => parse_amount(text)
                 .map(|upal| Self::Fixed(Amount(upal)))
-                .map_err(|error| Problem::new(ErrorCode::Usage, error)),
+                .map_err(|error| Problem::new(ErrorCode::Usage, format!("{error}, or auto"))),
         }
     }
 }
@@ -116,7 +116,7 @@ impl Client {
                 let (price, budget) = (format_pal(price.0), format_pal(budget.0));
                 refuse!(
                     ErrorCode::JobPriceLimit,
-                    "this job locks {price}, but the limit leaves {budget}"
+                    "this job may cost up to {price}, but the limit leaves {budget}"
                 );
             }
         }

@@ -15,7 +15,7 @@ use super::account::VIEW_BLOCKS;
 use super::decisions::{AccountView, SendError, after_send_error, free_nonces, is_retryable};
 use super::sent_txs::{Rejected, SentTxs};
 use super::signed_tx::SignedTx;
-use super::tx_errors::{in_doubt, refused};
+use super::tx_errors::in_doubt;
 use crate::jobs::JobFiles;
 use crate::transport::POLL_INTERVAL;
 use crate::{Client, Result, Transport, Wallet, lock};
@@ -116,7 +116,7 @@ impl Client {
             sent.reject(rejected.map(|(payment, _)| payment.to_rejected()).collect()).is_ok();
         let outcome = |(payment, answer): (Payment<'a>, _)| match answer {
             Ok(is_accepted) => Ok(Sent { payment, is_accepted }),
-            Err(error) if is_marked => Err(refused(&payment.tx, error)),
+            Err(error) if is_marked => Err(self.refused(&payment.tx, error)),
             // The transaction is not marked as rejected, so the next command resends it.
             Err(error) => Err(in_doubt(&payment.tx.id, Some(payment.tx.valid_until), &error)),
         };
@@ -136,7 +136,7 @@ impl Client {
         };
         sent.forget_view();
         Err(match sent.reject(vec![payment.to_rejected()]) {
-            Ok(()) => refused(tx, error),
+            Ok(()) => self.refused(tx, error),
             Err(_) => in_doubt(&tx.id, Some(tx.valid_until), &error),
         })
     }

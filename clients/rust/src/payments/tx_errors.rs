@@ -1,14 +1,16 @@
 //! Errors that `payments` reports after it has sent a transaction. Each names the transaction and
 //! says whether the sender may have been charged, so that the user does not pay twice.
 
+use palisade_api::amount::format_pal;
 use palisade_api::txs::{Transaction, TransactionResult};
 use palisade_api::{ErrorCode, Problem, printable};
-use palisade_protocol::digest::TxId;
-use palisade_protocol::units::Height;
+use palisade_protocol::digest::{Address, TxId};
+use palisade_protocol::tx::TxBody;
+use palisade_protocol::units::{Amount, Height};
 
 use super::Inclusion;
 use super::signed_tx::SignedTx;
-use crate::Result;
+use crate::{Client, Result};
 
 /// The error for a sent transaction whose outcome is unknown: it may be in a block already, or be
 /// included later. `until` is the last height at which it is valid, if known.
@@ -47,14 +49,56 @@ pub fn unknown_tx(answer: &Transaction) -> Problem {
     if covers_all { not_found(answer) } else { unproven(answer) }
 }
 
-/// The error for a transaction that a node has rejected.
-pub(super) fn refused(tx: &SignedTx, problem: Problem) -> Problem {
-    let (reason, id, until) = (&problem.detail, tx.id, tx.valid_until);
-    let detail = format!(
-        "{reason}; transaction {id} paid nothing, unless the node's answer is false and it is in \
-         a block up to height {until}"
-    );
-    Problem { detail, ..problem }
+impl Client {
+    /// The error for a transaction that nodes have rejected. A node could lie and have it included all the
+    /// same, so the message does not promise that nothing was paid. A retry is safe in either case, because
+    /// the client keeps the transaction on file.
+    pub(super) fn refused(&self, tx: &SignedTx, problem: Problem) -> Problem {
+        // A node names only the first amount that the balance does not cover, which may be the fee.
+        let need = match tx.body().filter(|_| problem.code == ErrorCode::TxInsufficientBalance) {
+            Some(TxBody::SubmitJob(job)) => Some(("the job", job.spec.max_price)),
+            Some(TxBody::Transfer(transfer)) => Some(("the transfer", transfer.amount)),
+            _ => None,
+        };
+        let shortfall = need.and_then(|(purpose, amount)| {
+            self.shortfall(
+                &tx.signer.address(),
+                &format!("{purpose} with its fee"),
+                amount.saturating_add(tx.fee),
+            )
+        });
+        shortfall.unwrap_or_else(|| {
+            let detail = format!("{}; transaction {} was rejected", problem.detail, tx.id);
+            Problem { detail, ..problem }
+        })
+    }
+
+    /// [`Self::lacks_funds`], if a node says that the account has less than `needed`.
+    pub(crate) fn shortfall(
+        &self,
+        account: &Address,
+        purpose: &str,
+        needed: Amount,
+    ) -> Option<Problem> {
+        let balance = self.transport.account(account).ok()?.balance;
+        (balance < needed).then(|| self.lacks_funds(account, balance, purpose, needed))
+    }
+
+    pub(crate) fn lacks_funds(
+        &self,
+        account: &Address,
+        balance: Amount,
+        purpose: &str,
+        needed: Amount,
+    ) -> Problem {
+        let (balance, needed) = (format_pal(balance.0), format_pal(needed.0));
+        let detail = format!("{purpose} needs {needed}, but the account {account} has {balance}");
+        Problem::new(ErrorCode::TxInsufficientBalance, detail).hint(if self.genesis.is_local() {
+            format!("palisade faucet {account}")
+        } else {
+            format!("Have somebody send PAL to it: palisade account transfer {account} AMOUNT")
+        })
+    }
 }
 
 /// The error for a transaction that is proven to have expired without being included.

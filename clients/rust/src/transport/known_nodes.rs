@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
 
 use palisade_api::{ErrorCode, Problem};
+use ureq::http::Uri;
 
 /// URLs of nodes. Requests go to the current node until a caller leaves it.
 #[derive(Debug)]
@@ -19,13 +20,16 @@ impl KnownNodes {
     /// Starts with the first node as the current one.
     ///
     /// # Errors
-    /// If `urls` is empty, or a URL does not start with `http://` or `https://`.
+    /// If `urls` is empty, or a URL is not a valid one of HTTP or HTTPS.
     pub(super) fn new(urls: &[impl AsRef<str>]) -> Result<Self, Problem> {
         let urls = urls.iter().map(|url| url.as_ref().trim_end_matches('/').to_owned());
         let urls: Vec<String> = urls.collect();
-        let is_url = |url: &String| url.starts_with("http://") || url.starts_with("https://");
-        if urls.is_empty() || !urls.iter().all(is_url) {
-            return Err(Problem::new(ErrorCode::ApiAddress, urls.join(",")));
+        if urls.is_empty() {
+            return Err(Problem::new(ErrorCode::ApiAddress, "no URL is given"));
+        }
+        for url in &urls {
+            check_url(url)
+                .map_err(|why| Problem::new(ErrorCode::ApiAddress, format!("{url:?} {why}")))?;
         }
         Ok(Self { urls, current: AtomicUsize::new(0), ids: Mutex::default() })
     }
@@ -72,6 +76,20 @@ impl KnownNodes {
             .current
             .compare_exchange(position, next, Ordering::Relaxed, Ordering::Relaxed)
             .is_ok();
+    }
+}
+
+fn check_url(url: &str) -> Result<(), &'static str> {
+    if !url.starts_with("http://") && !url.starts_with("https://") {
+        return Err("does not begin with http:// or https://");
+    }
+    let uri: Uri = url.parse().map_err(|_| "is malformed")?;
+    // ureq would connect to the default port instead of an invalid one.
+    match uri.authority() {
+        Some(it) if it.port().is_none() && !it.as_str().ends_with(it.host()) => {
+            Err("has an invalid port")
+        }
+        _ => Ok(()),
     }
 }
 

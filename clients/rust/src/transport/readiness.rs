@@ -14,6 +14,7 @@ use palisade_protocol::units::Height;
 use palisade_terminal::Task;
 
 use super::Transport;
+use super::response::not_a_node;
 use crate::Result;
 use crate::payments::is_retryable;
 
@@ -30,6 +31,10 @@ impl Transport {
             match serde_json::from_slice(&body) {
                 Ok(Readiness { failing, .. }) => {
                     refuse!(ErrorCode::ApiNotReady, "{url} fails checks {failing:?}")
+                }
+                // Waiting does not help against a wrong address.
+                Err(_) if matches!(status, 401 | 404) => {
+                    return Err(not_a_node(ErrorCode::ApiUnreachable, url, status));
                 }
                 Err(_) => refuse!(ErrorCode::ApiNotReady, "{url} responded with status {status}"),
             }

@@ -65,6 +65,9 @@ pub fn faulty_node(detail: impl std::fmt::Display) -> Problem {
 /// may not send one.
 pub(super) fn parse_problem(status: u16, bytes: &[u8], node: &str) -> Problem {
     if let Ok(problem) = serde_json::from_slice::<Problem>(bytes) {
+        if problem.code == ErrorCode::ApiNotFound && node.ends_with("/v1") {
+            return not_a_node(ErrorCode::ApiAddress, node, status);
+        }
         return Problem {
             status: problem.status,
             title: printable(&problem.title),
@@ -75,11 +78,20 @@ pub(super) fn parse_problem(status: u16, bytes: &[u8], node: &str) -> Problem {
     // The body is not a problem document, so it comes from a proxy. After 429 or 5xx, the node may
     // still have received the request. `api.unreachable` makes callers treat a transaction as
     // possibly accepted, whereas `api.bad_request` is a final rejection.
-    let code = match status {
-        429 | 500.. => ErrorCode::ApiUnreachable,
-        _ => ErrorCode::ApiBadRequest,
-    };
-    Problem::new(code, format!("{node} responded with status {status}"))
+    match status {
+        429 | 500.. => Problem::new(
+            ErrorCode::ApiUnreachable,
+            format!("{node} responded with status {status}"),
+        ),
+        _ => not_a_node(ErrorCode::ApiBadRequest, node, status),
+    }
+}
+
+/// The error for an answer from something else than a node, such as a gateway or a proxy.
+pub(super) fn not_a_node(code: ErrorCode, url: &str, status: u16) -> Problem {
+    let problem = Problem::new(code, format!("{url} responded with status {status}"));
+    Problem { title: "This is not the API of a node".to_owned(), ..problem }
+        .hint("Name a node, not a gateway, and leave out /v1: palisade --api http://127.0.0.1:8645")
 }
 
 #[cfg(test)]

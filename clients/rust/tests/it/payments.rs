@@ -351,7 +351,7 @@ fn a_rejection_names_the_transaction_and_frees_its_nonce() {
     net.nodes[0].state().rejection_code = Some(ErrorCode::TxInsufficientBalance);
     let problem = net.pay(&client).unwrap_err();
     assert_eq!((problem.code, problem.exit_code), (ErrorCode::TxInsufficientBalance, 5));
-    let expected = " paid nothing, unless the node's answer is false and it is in a block";
+    let expected = " was rejected";
     assert!(problem.detail.contains(expected), "{}", problem.detail);
     assert_eq!(net.pay(&client).unwrap().nonce, 0);
     assert_eq!(net.included().len(), 1);

@@ -104,7 +104,9 @@ impl Hub {
             (_, Some("GatedRepo")) => Err(gated(&url)),
             (status @ (401 | 403 | 404), _) => Err(Problem::new(
                 ErrorCode::ModelUnknown,
-                format!("{url}: status {status}"),
+                format!(
+                    "Hugging Face has no such model, or it is private ({url}: status {status})"
+                ),
             )
             .hint(
                 "Check the name and the revision. A private or gated repository needs HF_TOKEN.",
