@@ -1,0 +1,56 @@
+//! Goal: an ordinary mistake gets a message that says what is wrong or what to do, and costs nothing.
+//! Method: each line of `data/mistakes.txt` has a command, its error code, and parts of its message.
+
+use std::fs;
+
+use palisade_fixtures::command::{assert_contains, palisade, problem, run_line, stdout};
+use palisade_fixtures::node::Node;
+use palisade_fixtures::paths::example;
+
+#[test]
+fn mistakes_are_explained_and_cost_nothing() {
+    let node = Node::start();
+    let (dir, api) = (node.dir.path(), format!("http://{}", node.api));
+    std::os::unix::fs::symlink(example("demo"), dir.join("demo")).unwrap();
+    for (name, contents) in [
+        ("posts.csv", "id,body\n1,hello\n"),
+        ("rows.csv", "a,b\n1,2\n3,many\n"),
+        ("semicolons.csv", "a;b\n1;2\n"),
+        ("ragged.csv", "a,b\n1\n"),
+        ("header.csv", "a,b\n"),
+        ("posts.xlsx", "PK"),
+        ("long.txt", &"a ".repeat(40_000)),
+        ("pointer.onnx", "version https://git-lfs.github.com/spec/v1\n"),
+    ] {
+        fs::write(dir.join(name), contents).unwrap();
+    }
+    for line in ["model import demo/tiny-classifier --name=posts", "model push posts"] {
+        assert!(node.client(&Vec::from_iter(line.split(' '))).status.success(), "{line}");
+    }
+    let account = || stdout(&node.client(&["account", "txs"])).matches("\"kind\"").count();
+    assert_eq!(account(), 1);
+
+    let mut failures = Vec::new();
+    for line in include_str!("data/mistakes.txt").replace("NODE", &api).lines() {
+        let [command, code, parts @ ..] = &Vec::from_iter(line.split(" | "))[..] else {
+            assert!(line.is_empty() || line.starts_with('#'), "{line}");
+            continue;
+        };
+        let output = palisade(dir)
+            .env("HF_ENDPOINT", &api)
+            .arg("--home=client")
+            .args((!command.contains("--api")).then(|| format!("--api={api}")))
+            .args(command.split(' '))
+            .output()
+            .unwrap();
+        assert!(!output.status.success(), "{command}");
+        let found = problem(&output);
+        let message = format!("{found} {}", found.hint);
+        if found.code.as_str() != *code || !parts.iter().all(|part| message.contains(part)) {
+            failures.push(format!("{line}\n    {}: {message}", found.code));
+        }
+    }
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+    assert_eq!(account(), 1);
+    assert_contains(&problem(&run_line(dir, "run some/model hello")).hint, "palisade testnet up");
+}
