@@ -82,6 +82,11 @@ impl Budgets {
 }
 
 impl ApiState {
+    /// Whether `testnet up --listen` has opened this node to containers and other hosts.
+    pub(crate) fn is_open_testnet(&self) -> bool {
+        self.plaintext_exposed && self.chain.genesis.is_local()
+    }
+
     /// An immutable view of the ledger after the newest committed block.
     pub(crate) fn snapshot(&self) -> Arc<ChainSnapshot> {
         self.node.snapshot()

@@ -28,7 +28,7 @@ use super::access::authorization::{
 };
 use super::access::roles::{Caller, Role};
 use super::access::signature::{self, RequestSignature, header};
-use super::access::{browser, client_address};
+use super::access::{browser, client_address, host_names};
 use super::api_state::ApiState;
 use super::limits::body;
 use super::limits::connections::{RESPONSES, SIGNED_BODIES, UNSIGNED_BODIES};
@@ -299,7 +299,11 @@ fn check_host(
         format!("127.0.0.1:{port}"),
         format!("[::1]:{port}"),
     ];
-    if names.contains(&host) || shared.config.api.lists_authority(&host) {
+    let is_name_of_testnet = || {
+        shared.chain.genesis.is_local() && host_names::needs_no_dns(&host)
+            || shared.is_open_testnet() && host_names::is_private(&host)
+    };
+    if names.contains(&host) || shared.config.api.lists_authority(&host) || is_name_of_testnet() {
         return Ok(host);
     }
     Err(Problem::new(ErrorCode::ApiHost, format!("Host {host:?} is not this server")))

@@ -3,5 +3,6 @@
 pub(super) mod authorization;
 pub(super) mod browser;
 pub(super) mod client_address;
+pub(super) mod host_names;
 pub(super) mod roles;
 pub(super) mod signature;

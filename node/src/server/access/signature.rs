@@ -75,7 +75,8 @@ pub(crate) fn check_authority(
 ) -> Result<(), Problem> {
     let is_loopback = host.starts_with("localhost:")
         || host.parse::<SocketAddr>().is_ok_and(|host| host.ip().to_canonical().is_loopback());
-    let is_remote = client.is_some_and(|client| !client.is_loopback());
+    // Requests to the published port of a testnet's container come from another address too.
+    let is_remote = client.is_some_and(|client| !client.is_loopback()) && !shared.is_open_testnet();
     if is_loopback && is_remote && !shared.config.api.lists_authority(host) {
         let text = format!("the request is signed for {host}, and comes from another host");
         return Err(Problem::new(ErrorCode::ApiHost, text));
