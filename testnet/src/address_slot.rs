@@ -1,9 +1,11 @@
 //! Allocates loopback addresses, so that several testnets can run at the same time. Each testnet
-//! has a slot, a number from 77 to 99, and its node `i` listens on `127.<slot>.<i>.1`. A lock file
+//! has a slot, a number from 77 to 179, and its node `i` listens on `127.<slot>.<i>.1`. A lock file
 //! in the temporary directory reserves the slot while the testnet runs.
 
 use std::collections::BTreeSet;
 use std::fs::File;
+use std::io::ErrorKind;
+use std::net::{Ipv4Addr, UdpSocket};
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
@@ -14,9 +16,10 @@ use serde::Deserialize;
 use crate::error;
 use crate::files::NetDir;
 use crate::lock;
+use crate::setup::P2P_PORT;
 
 /// The range of all slots.
-pub const SLOTS: RangeInclusive<u8> = 77..=99;
+pub const SLOTS: RangeInclusive<u8> = 77..=179;
 
 /// A locked slot, released when it is dropped.
 #[derive(Debug)]
@@ -110,9 +113,16 @@ fn slots_of_other_nets(dir: &NetDir) -> BTreeSet<u8> {
 fn lock_slot(number: u8) -> Result<Option<File>> {
     let path = lock_path(number);
     match lock::try_lock(&path) {
-        Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => Ok(None),
-        locked => locked.map_err(|error| lock_error(&path, &error)),
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => Ok(None),
+        Err(error) => Err(lock_error(&path, &error)),
+        Ok(lock) => Ok(lock.filter(|_| !has_listener(number))),
     }
+}
+
+/// Detects a testnet that was started with another `TMPDIR`, and therefore has other lock files.
+fn has_listener(number: u8) -> bool {
+    let bound = UdpSocket::bind((Ipv4Addr::new(127, number, 1, 1), P2P_PORT));
+    bound.is_err_and(|error| error.kind() == ErrorKind::AddrInUse)
 }
 
 fn lock_path(number: u8) -> PathBuf {

@@ -1,6 +1,7 @@
 //! Command line arguments of `palisade testnet …`. [`TestnetCommand::run`] dispatches to the
 //! implementations in `crate::cmd`.
 
+use std::net::Ipv4Addr;
 use std::path::PathBuf;
 
 use anyhow::Result;
@@ -13,7 +14,6 @@ pub use crate::demo::DemoCommand;
 #[cfg(not(feature = "byzantine"))]
 pub use crate::demo_unavailable::DemoCommand;
 use crate::manifest::Access;
-use crate::terminal::print_progress;
 
 /// How results are printed. stdout carries data only.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -39,7 +39,7 @@ impl Context {
     /// Prints a progress message on stderr, unless `--quiet` was given.
     pub(crate) fn progress(&self, text: &str) {
         if !self.quiet {
-            print_progress(text);
+            palisade_terminal::note(text);
         }
     }
 }
@@ -47,7 +47,7 @@ impl Context {
 /// Number of nodes without `--nodes` and `--file`.
 pub(crate) const DEFAULT_NODES: usize = 4;
 
-/// Selects a testnet below `./palisade-testnet`.
+/// Selects a testnet in the nearest folder `palisade-testnet`.
 #[derive(Debug, Clone, Args)]
 pub struct NetArgs {
     /// Name of the testnet, as given to `testnet up --name`.
@@ -58,11 +58,9 @@ pub struct NetArgs {
 /// Commands to run a local cluster of real node processes, inject faults and check conditions.
 #[derive(Debug, Clone, Subcommand)]
 pub enum TestnetCommand {
-    /// Start a testnet, by default with four validators. An existing one is resumed.
+    /// Start four validators and a gateway. An existing testnet is resumed.
     Up(UpArgs),
-    /// Write the files of a testnet without starting it.
-    Init(InitArgs),
-    /// Stop all nodes of a testnet.
+    /// Stop a testnet, and keep its data.
     Down {
         #[command(flatten)]
         net_args: NetArgs,
@@ -70,7 +68,7 @@ pub enum TestnetCommand {
         #[arg(long)]
         purge: bool,
     },
-    /// Show heights, agreement, jobs and the state of every node, broker and worker.
+    /// Show the state and the address of each node and of the gateway.
     Status {
         #[command(flatten)]
         net_args: NetArgs,
@@ -78,7 +76,15 @@ pub enum TestnetCommand {
         #[arg(long)]
         watch: bool,
     },
+    /// List your running testnets, in all folders.
+    List,
+    /// Print the variables for OpenAI's clients: eval "$(palisade testnet env)".
+    Env {
+        #[command(flatten)]
+        net_args: NetArgs,
+    },
     /// Print the addresses of all nodes.
+    #[command(hide = true)]
     Endpoints {
         #[command(flatten)]
         net_args: NetArgs,
@@ -88,7 +94,7 @@ pub enum TestnetCommand {
         #[command(flatten)]
         net_args: NetArgs,
     },
-    /// Print the logs of the nodes, brokers and workers.
+    /// Print the logs of the nodes, the gateway, brokers and workers.
     Logs(LogsArgs),
     /// Wait until an expression is true, or fail with exit code 4.
     Wait {
@@ -101,6 +107,7 @@ pub enum TestnetCommand {
         timeout: String,
     },
     /// Check expressions; exit with code 8 if one is not true.
+    #[command(hide = true)]
     Assert {
         #[command(flatten)]
         net_args: NetArgs,
@@ -112,6 +119,7 @@ pub enum TestnetCommand {
         timeout: String,
     },
     /// Submit jobs from the development account client-0.
+    #[command(hide = true)]
     Submit(SubmitArgs),
     /// Switch a node to byzantine behaviour, or back to normal.
     Byzantine {
@@ -125,8 +133,10 @@ pub enum TestnetCommand {
         #[arg(long, default_value_t = 0)]
         from_height: u64,
     },
-    /// Inject faults into the processes of nodes, or into their links after `testnet up --netns`.
+    /// Kill, pause or restart a process, or disturb the links between nodes.
     Fault(FaultArgs),
+    /// Write the files of a testnet without starting it, for nodes in containers.
+    Init(InitArgs),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize)]
@@ -156,10 +166,10 @@ pub enum FaultKind {
 pub struct FaultArgs {
     #[command(flatten)]
     pub net_args: NetArgs,
-    /// Fault to inject.
+    /// Fault to inject. Those of links need `testnet up --netns`.
     pub kind: FaultKind,
     /// Names of the nodes, such as `alice bob`; `heal` without names applies to all nodes. Faults of
-    /// processes also apply to brokers and workers, such as `alice-broker` and `alice-worker-1`.
+    /// processes also apply to `gateway`, `alice-broker`, `alice-worker-1` and so on.
     pub nodes: Vec<String>,
     /// Latency for `delay`, such as `80ms`, or packet loss for `loss`, such as `5%`.
     #[arg(long)]
@@ -184,9 +194,13 @@ pub struct UpArgs {
     /// which `nats-server` must be installed. By default, nodes run models themselves.
     #[arg(long, value_name = "COUNT", conflicts_with = "file")]
     pub workers: Option<u8>,
-    /// Time between blocks, such as `500ms`; by default 100 ms under load and 1 s when idle.
+    /// Time between blocks, such as `500ms`; by default 100 ms while there is work.
     #[arg(long, value_name = "TIME", conflicts_with = "file")]
     pub block_time: Option<String>,
+    /// Time between blocks while there is no work; by default --block-time, or else 30 s. Choose `1s` to
+    /// try faults, votes or stake, whose periods are counted in blocks.
+    #[arg(long, value_name = "TIME", conflicts_with = "file")]
+    pub idle_block_time: Option<String>,
     /// Who may validate, submit jobs and get weights; open by default.
     #[arg(long, value_enum, conflicts_with = "file")]
     pub access: Option<Access>,
@@ -194,13 +208,26 @@ pub struct UpArgs {
     #[arg(long)]
     pub fresh: bool,
     /// Return when the testnet is ready, and keep it running in the background.
-    #[arg(long)]
+    #[arg(short, long)]
     pub detach: bool,
-    /// API port of the first node; 8645 or any free one by default.
+    /// For tests: start a new testnet in this folder on free ports, and delete it when stdin ends.
+    #[arg(long, conflicts_with_all = ["detach", "fresh"])]
+    pub temporary: bool,
+    /// Serve the gateway and the first node at this address instead of 127.0.0.1, such as 0.0.0.0
+    /// for containers. Whoever reaches it can run models on this machine.
+    #[arg(long, value_name = "IP")]
+    pub listen: Option<Ipv4Addr>,
+    /// Start no gateway.
     #[arg(long)]
+    pub no_gateway: bool,
+    /// Port of the gateway; 8650 or any free one by default.
+    #[arg(long, value_name = "PORT", conflicts_with = "no_gateway")]
+    pub gateway_port: Option<u16>,
+    /// API port of the first node; 8645 or any free one by default.
+    #[arg(long, value_name = "PORT")]
     pub api_port: Option<u16>,
     /// Metrics port of the first node; 9464 or any free one by default.
-    #[arg(long)]
+    #[arg(long, hide = true)]
     pub metrics_port: Option<u16>,
     /// Give every node a network namespace of its own, so that `testnet fault` can cut and slow
     /// their links. Needs root. The setting persists until `--fresh`.
@@ -208,7 +235,7 @@ pub struct UpArgs {
     pub netns: bool,
     /// Make validators run the doppelganger check when they restart, as on a chain that is not local.
     /// The setting persists until `--fresh`.
-    #[arg(long)]
+    #[arg(long, hide = true)]
     pub doppelganger_check: bool,
     /// Write a Prometheus configuration for the nodes, and print how to use it. Each later `up`
     /// without `--fresh` updates their addresses in it.
@@ -258,7 +285,7 @@ pub struct InitArgs {
     pub if_missing: bool,
     /// Genesis time in milliseconds since 1970; now by default. With --keys dev, the same time
     /// gives the same genesis.
-    #[arg(long)]
+    #[arg(long, hide = true)]
     pub genesis_time_ms: Option<u64>,
 }
 
@@ -275,7 +302,7 @@ pub enum KeysFrom {
 pub struct LogsArgs {
     #[command(flatten)]
     pub net_args: NetArgs,
-    /// Name of a node, broker or worker; all by default.
+    /// Name of a node, broker or worker, or `gateway`; all by default.
     pub node: Option<String>,
     /// Keep printing new lines until interrupted.
     #[arg(short, long)]
@@ -318,6 +345,8 @@ impl TestnetCommand {
             Self::Init(args) => cmd::init::run(&args, context),
             Self::Down { net_args, purge } => cmd::down::run(&net_args, purge, context),
             Self::Status { net_args, watch } => cmd::status::run(&net_args, watch, context),
+            Self::List => cmd::list::run(context),
+            Self::Env { net_args } => cmd::files::env(&net_args, context),
             Self::Endpoints { net_args } => cmd::files::endpoints(&net_args, context),
             Self::Accounts { net_args } => cmd::files::accounts(&net_args, context),
             Self::Logs(args) => cmd::logs::run(&args, context),

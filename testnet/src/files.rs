@@ -12,20 +12,38 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::error;
-use crate::supervisor::PoolProcessReport;
+use crate::supervisor::{GatewayReport, PoolProcessReport, running_pid};
 
-/// The folder of one testnet, `./palisade-testnet/<name>/`.
+/// The folder of one testnet, `palisade-testnet/<name>/`.
 #[derive(Debug, Clone)]
 pub struct NetDir(PathBuf);
 
 impl NetDir {
-    /// The folder of the testnet with this name, below the working directory.
+    /// The folder of the testnet with this name, below the working directory or one of its parents.
     ///
     /// # Errors
     /// A [`Problem`] with exit code 78 if the name is not a plain folder name.
     pub fn of(name: &str) -> Result<Self, Problem> {
         check_name("--name", name)?;
+        Ok(Self(palisade_sdk::testnet::find(name)))
+    }
+
+    /// As [`Self::of`], but always below the working directory.
+    pub(crate) fn here(name: &str) -> Result<Self, Problem> {
+        check_name("--name", name)?;
         Ok(Self(Path::new(NETS).join(name)))
+    }
+
+    /// The endpoints of the testnet, or an error if it is not running.
+    pub(crate) fn endpoints(&self) -> Result<Endpoints> {
+        // A killed supervisor leaves a stale `endpoints.json`.
+        let found = if running_pid(self)?.is_some() { self.read("endpoints.json")? } else { None };
+        found.ok_or_else(|| {
+            let detail = format!("testnet `{}` is not running", self.name());
+            let hint = "`palisade testnet up --detach` starts it, and `palisade testnet list` shows \
+                        those of other folders";
+            error::unavailable(detail, hint).into()
+        })
     }
 
     /// The folder at this path.
@@ -127,6 +145,9 @@ pub struct Endpoints {
     pub supervisor_pid: u32,
     /// Base URL of the first node's API.
     pub api: String,
+    /// Absolute path of the testnet's folder.
+    pub folder: String,
+    pub gateway: Option<GatewayReport>,
     pub nodes: Vec<Endpoint>,
     /// Brokers and workers. Their states are as old as [`Endpoint::pid`].
     pub pool_processes: Vec<PoolProcessReport>,
@@ -188,7 +209,7 @@ mod tests {
     #[test]
     fn only_plain_folder_names_are_accepted() {
         for good in ["default", "a", "Net_2-b", "9", &"x".repeat(NET_NAME_BYTES_MAX)] {
-            let dir = NetDir::of(good).unwrap();
+            let dir = NetDir::here(good).unwrap();
             assert_eq!(dir.path().parent(), Some(Path::new(NETS)), "{good}");
         }
         let long = "x".repeat(NET_NAME_BYTES_MAX + 1);

@@ -1,13 +1,13 @@
 //! Local testnets of real node processes, with fault injection and checks.
 //!
 //! ```text
-//!   cli ─ cmd/…            palisade testnet up|down|status|wait|assert|submit|byzantine|fault
+//!   cli ─ cmd/…            palisade testnet up|down|status|list|env|wait|byzantine|fault|…
 //!   demo/…                 palisade demo: eight checks
 //!        │
 //!   net_lock               lock for creating, starting and removing a testnet
 //!   net ─ view ─ expect    access to a testnet; its state; expressions about the state
 //!        │
-//!   supervisor             parent process of all nodes, brokers and workers; injects link faults
+//!   supervisor             parent process of nodes, gateway, brokers and workers; injects link faults
 //!   setup ─ manifest       files that are written before the nodes start
 //!   byzantine/…, flooder   faulty nodes and peers
 //! ```

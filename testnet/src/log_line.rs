@@ -28,7 +28,8 @@ pub(crate) fn is_event(line: &str, event: &str) -> bool {
 pub(crate) fn time(line: &str) -> Option<TimeMs> {
     match serde_json::from_str::<LogLine>(line) {
         Ok(line) => parse_time(&line.timestamp?),
-        Err(_) => broker_time(line),
+        // A line of the gateway begins with its time.
+        Err(_) => broker_time(line).or_else(|| parse_time(line.split(' ').next()?)),
     }
 }
 
@@ -64,6 +65,7 @@ mod tests {
     fn only_valid_times_are_parsed() {
         assert_eq!(time(LINE), Some(TimeMs(1_790_000_000_123)));
         assert_eq!(time("[7] 2026/09/21 14:13:20.123456 [INF] Server is ready"), time(LINE));
+        assert_eq!(time("2026-09-21T14:13:20.123456Z  INFO request"), time(LINE));
         for (text, expected) in [
             ("1970-01-01T00:00:00Z", 0),
             ("2000-02-29T00:00:00.5Z", 951_782_400_500),

@@ -18,7 +18,7 @@ use palisade_protocol::units::Amount;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use crate::plan::Isolation;
+use crate::plan::{GATEWAY, Isolation};
 use crate::quantity::{amount, duration_ms};
 
 pub use self::params::{Access, Preset};
@@ -264,6 +264,9 @@ impl Manifest {
                 return Err(invalid_value(format!("node.{name:?}"), reason));
             }
         }
+        if self.node.contains_key(GATEWAY) {
+            return Err(invalid_value("node.gateway", "the testnet's gateway has this name"));
+        }
         self.check_order()
     }
 
@@ -411,6 +414,7 @@ mod tests {
                 .contains("genesis.fund.client-0: `x` is not an amount")
         );
         assert!(error_for("client-0 =", "client-O =").contains("did you mean `client-0`"));
+        assert!(error_for("[node.bob]", "[node.gateway]").contains("gateway has this name"));
         for name in ["Bob", "b/b", "-bob", "bob-", &"b".repeat(33)] {
             let error = error_for("[node.bob]", &format!("[node.{name:?}]"));
             assert!(error.contains("1 to 32 characters of a-z"), "{error}");

@@ -11,26 +11,35 @@ use crate::supervisor::{PoolProcessReport, PoolRole};
 const RULES: &str = include_str!("../../deploy/prometheus/alerts.yml");
 /// The node to whose page of runbooks the shipped rules link.
 const RULES_NODE: &str = "http://127.0.0.1:8645";
-/// Content of `prometheus.yml`. It scrapes what [`write_targets`] lists, and a gateway if there is one.
+/// Content of `prometheus.yml`. It scrapes what [`write_targets`] lists.
 const CONFIG: &str = "# Written by `palisade testnet up --monitoring`.
 global: { scrape_interval: 5s, evaluation_interval: 5s }
 rule_files: [alerts.yml]
 scrape_configs:
   - { job_name: palisade, file_sd_configs: [{ files: [targets.json] }] }
-  # palisade gateway --metrics 127.0.0.1:9615
+";
+/// The last job of [`CONFIG`], for the testnet's gateway.
+const OWN_GATEWAY: &str = "  - job_name: palisade-gateway
+    authorization: { credentials_file: ../nodes/gateway/token }
+    file_sd_configs: [{ files: [gateway.json] }]
+";
+/// The last job if the user starts the gateway.
+const OTHER_GATEWAY: &str = "  # palisade gateway --metrics 127.0.0.1:9615
   - { job_name: palisade-gateway, static_configs: [{ targets: ['127.0.0.1:9615'] }] }
 ";
 
 /// Writes the configuration and the alert rules into the folder of a testnet. Returns the command
-/// that starts Prometheus with them. The alerts link to the runbooks of the node at the URL `api`.
+/// that starts Prometheus with them. The alerts link to the runbooks of the first node.
 ///
 /// # Errors
 /// A [`Problem`] with the path if a file cannot be written.
-pub(crate) fn write_prometheus_config(dir: &NetDir, api: &str) -> Result<String> {
+pub(crate) fn write_prometheus_config(dir: &NetDir, endpoints: &Endpoints) -> Result<String> {
     let folder = dir.file("monitoring");
     let config = folder.join("prometheus.yml");
-    let rules = RULES.replace(RULES_NODE, api);
-    for (path, text) in [(&config, CONFIG), (&folder.join("alerts.yml"), rules.as_str())] {
+    let rules = RULES.replace(RULES_NODE, &endpoints.api);
+    let gateway = if endpoints.gateway.is_some() { OWN_GATEWAY } else { OTHER_GATEWAY };
+    for (path, text) in [(&config, [CONFIG, gateway].concat()), (&folder.join("alerts.yml"), rules)]
+    {
         write_atomically(path, text.as_bytes()).map_err(error::from_io)?;
     }
     Ok(format!(
@@ -49,6 +58,11 @@ pub(crate) fn write_targets(dir: &NetDir, endpoints: &Endpoints) -> Result<()> {
     if !dir.file("monitoring").exists() {
         return Ok(());
     }
+    let gateway = endpoints.gateway.as_ref().map(|gateway| TargetGroup {
+        labels: Labels { instance: &gateway.name, job: "palisade-gateway" },
+        targets: [gateway.url.trim_start_matches("http://").to_owned()],
+    });
+    dir.write("monitoring/gateway.json", &gateway.as_slice()).map_err(error::from_io)?;
     let workers = endpoints.pool_processes.iter().filter(|member| member.role == PoolRole::Worker);
     let targets: Vec<TargetGroup<'_>> =
         endpoints.nodes.iter().map(target).chain(workers.map(worker_target)).collect();
@@ -107,6 +121,8 @@ mod tests {
             chain_id: String::new(),
             supervisor_pid: 1,
             api: String::new(),
+            folder: String::new(),
+            gateway: None,
             nodes: vec![node],
             pool_processes: Vec::new(),
         }
@@ -119,7 +135,7 @@ mod tests {
         write_targets(&dir, &endpoints("http://127.0.0.1:9464/metrics")).unwrap();
         assert!(!dir.file("monitoring").exists(), "monitoring is off");
 
-        let command = write_prometheus_config(&dir, "http://127.0.0.1:1").unwrap();
+        let command = write_prometheus_config(&dir, &endpoints("")).unwrap();
         let path = dir.file("monitoring").join("prometheus.yml");
         assert!(command.contains(&format!("--config.file={} ", path.display())));
         let labels = json!({ "instance": "alice", "job": "palisade" });

@@ -7,6 +7,7 @@ use std::fs::File;
 use std::io::Read as _;
 use std::net::SocketAddr;
 use std::os::unix::process::CommandExt;
+use std::path::{Component, Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
@@ -15,6 +16,7 @@ use palisade_api::Problem;
 use palisade_api::status::Readiness;
 use palisade_clock::poll;
 use palisade_sdk::{Options, Timeouts, Transport};
+use palisade_terminal::Task;
 
 use crate::error;
 use crate::files::{Endpoints, NetDir};
@@ -85,6 +87,7 @@ impl Net {
     /// timeout does not stop the supervisor, so the testnet may still come up afterwards.
     pub fn start(&mut self, lifetime: Lifetime) -> Result<Endpoints> {
         self.require_down()?;
+        let _task = Task::new("starting the testnet");
         self.dir.remove("endpoints.json");
         let mut child = self.spawn_supervisor(lifetime).map_err(error::from_io)?;
         let endpoints = poll(self.plan.scaled(UP_TIMEOUT), || match child.try_wait() {
@@ -102,7 +105,7 @@ impl Net {
     ///
     /// # Errors
     /// A [`Problem`] with the process id of its supervisor.
-    pub(crate) fn require_down(&self) -> Result<()> {
+    fn require_down(&self) -> Result<()> {
         let Some(pid) = self.supervisor()? else {
             return Ok(());
         };
@@ -115,7 +118,13 @@ impl Net {
         let log = self.dir.file("supervisor.log");
         let log = File::create(&log).with_context(|| format!("cannot write {}", log.display()))?;
         let mut command = Command::new(crate::palisade::OWN_BINARY);
-        command.arg0("palisade").arg(palisade_node::modes::SUPERVISOR_MODE).arg(self.dir.path());
+        // The working directory may be a subfolder of the project, which can be moved or deleted.
+        let parts = || self.dir.path().components();
+        let is_parent = |part: &Component<'_>| *part == Component::ParentDir;
+        command
+            .current_dir(Path::new(".").join(parts().take_while(is_parent).collect::<PathBuf>()));
+        command.arg0("palisade").arg(palisade_node::modes::SUPERVISOR_MODE);
+        command.arg(parts().skip_while(is_parent).collect::<PathBuf>());
         if lifetime == Lifetime::WithParent {
             command.arg("--tied").arg(std::process::id().to_string());
         }
@@ -269,7 +278,7 @@ fn sandbox_tier(worker: SocketAddr) -> Option<String> {
 /// The error for a folder without a testnet.
 #[must_use]
 pub(crate) fn no_net_error(dir: &NetDir) -> Problem {
-    let hint = "`palisade testnet up` creates one";
+    let hint = "`palisade testnet up` creates one, and `palisade testnet list` shows those of other folders";
     error::not_found(format!("no testnet in {}", dir.path().display()), hint)
 }
 
@@ -289,6 +298,7 @@ pub(crate) fn stop_net(dir: &NetDir) -> Result<bool> {
     if running_pid(dir)?.is_none() {
         return Ok(false);
     }
+    let _task = Task::new("stopping the testnet");
     // The supervisor can exit before it responds, so check only its lock.
     let response = send_request(dir, &Request::Down);
     let ended = poll(DOWN_TIMEOUT, || running_pid(dir).ok().filter(Option::is_none));

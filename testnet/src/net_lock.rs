@@ -64,6 +64,11 @@ impl NetLock {
         };
         // The pid is only for error messages, so a failed write is ignored.
         drop(lock::write_holder(&mut lock, &std::process::id().to_string()));
+        // Keeps the testnets out of the user's repository. They work without it.
+        let ignore_file = path.with_file_name(".gitignore");
+        if !ignore_file.exists() {
+            drop(fs::write(ignore_file, "*\n"));
+        }
         Ok(Self { dir: dir.clone(), _lock: lock })
     }
 

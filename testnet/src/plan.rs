@@ -1,7 +1,7 @@
 //! The plan of a testnet, which tells the supervisor what to run. [`crate::setup`] writes it.
 //! When `testnet up` resumes a testnet, it can change the ports, the mode and the addresses.
 
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -12,6 +12,9 @@ use crate::error;
 
 /// Number of processes for which the timeouts of starting and stopping are chosen.
 const PROCESSES_PER_TIMEOUT: usize = 16;
+
+/// Name of the gateway's process, which no node may have.
+pub(crate) const GATEWAY: &str = "gateway";
 
 /// The content of `plan.json`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,10 +27,8 @@ pub struct Plan {
     /// from `testnet init --addr`. The nodes of such a testnet are started by other means, such as
     /// Docker Compose; `testnet up` refuses it.
     pub slot: u8,
-    /// Required API port of the first node. If `None`, 8645 is tried first, then any free port.
-    pub api_port: Option<u16>,
-    /// Required metrics port of the first node. If `None`, 9464 is tried first, then any free port.
-    pub metrics_port: Option<u16>,
+    #[serde(default)]
+    pub listeners: Listeners,
     /// How the nodes are separated from each other and from the host.
     #[serde(default)]
     pub mode: Isolation,
@@ -36,6 +37,18 @@ pub struct Plan {
     pub delays: Vec<LinkDelay>,
     /// The nodes, in manifest order.
     pub nodes: Vec<PlannedNode>,
+}
+
+/// Where applications reach a testnet. Each start chooses this anew. For a port of `None`, the usual
+/// port is tried first and then any free one; 0 stands for any free port.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Listeners {
+    /// Address of the gateway and of the first node's API; loopback by default.
+    pub ip: Option<Ipv4Addr>,
+    pub api_port: Option<u16>,
+    pub metrics_port: Option<u16>,
+    pub gateway_port: Option<u16>,
+    pub has_gateway: bool,
 }
 
 /// How the nodes of a testnet are separated from each other and from the host.
@@ -113,10 +126,15 @@ impl Plan {
         self.nodes.iter().map(|node| node.name.clone()).collect()
     }
 
-    /// The names of all nodes, then those of their brokers and workers.
+    /// The names of all nodes, then those of their brokers and workers, and of the gateway.
     pub(crate) fn process_names(&self) -> Vec<String> {
         let pools = self.nodes.iter().filter_map(|node| node.pool.as_ref());
-        self.names().into_iter().chain(pools.flat_map(PlannedPool::names).cloned()).collect()
+        let gateway = self.listeners.has_gateway.then(|| GATEWAY.to_owned());
+        self.names()
+            .into_iter()
+            .chain(pools.flat_map(PlannedPool::names).cloned())
+            .chain(gateway)
+            .collect()
     }
 
     /// Checks that a node, broker or worker has this name.

@@ -18,7 +18,7 @@ use crate::home::{HomeSpec, KeySource, NodeKeys, write_client, write_error, writ
 use crate::manifest::Manifest;
 use crate::members::{AUDITOR, BANK, genesis_members};
 use crate::net_namespace::NetNamespace;
-use crate::plan::{Isolation, Plan, PlannedNode, PlannedPool};
+use crate::plan::{Isolation, Listeners, Plan, PlannedNode, PlannedPool};
 use crate::pool::{broker_at, find_broker, write_pool};
 
 /// Balance of every funded client at genesis.
@@ -58,10 +58,7 @@ pub struct Setup<'a> {
     pub genesis_time: TimeMs,
     /// Sandbox layers that may be missing on the host.
     pub allow_degraded: &'a [String],
-    /// Required API port of the first node, if any.
-    pub api_port: Option<u16>,
-    /// Required metrics port of the first node, if any.
-    pub metrics_port: Option<u16>,
+    pub listeners: Listeners,
 }
 
 /// A client with a random key.
@@ -104,8 +101,7 @@ impl<'a> Setup<'a> {
             client: None,
             genesis_time: palisade_clock::wall(),
             allow_degraded: &[],
-            api_port: None,
-            metrics_port: None,
+            listeners: Listeners::default(),
         }
     }
 
@@ -366,8 +362,7 @@ impl<'a> Setup<'a> {
                 Addresses::Slot(slot) => slot,
                 Addresses::Given(_) => 0,
             },
-            api_port: self.api_port,
-            metrics_port: self.metrics_port,
+            listeners: self.listeners,
             mode: self.manifest.mode,
             delays: self.manifest.link_delays()?,
             nodes: nodes.iter().map(planned).collect(),

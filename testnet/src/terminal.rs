@@ -1,9 +1,9 @@
-//! Prints data on stdout and progress on stderr. Unlike `println!`, it does not panic if that
-//! fails.
+//! Prints data on stdout. Unlike `println!`, it does not panic if that fails.
 
-use std::io::{self, Write as _};
+use std::io;
 
 use anyhow::Result;
+use palisade_terminal::Text;
 
 use crate::error;
 
@@ -12,7 +12,11 @@ use crate::error;
 /// # Errors
 /// If writing to stdout fails. A closed pipe is not an error.
 pub(crate) fn print_data(text: &str) -> Result<()> {
-    ignore_closed_pipe(writeln!(io::stdout().lock(), "{text}"))
+    print_styled(&Text::from(text))
+}
+
+pub(crate) fn print_styled(text: &Text) -> Result<()> {
+    ignore_closed_pipe(palisade_terminal::print(text))
 }
 
 fn ignore_closed_pipe(written: io::Result<()>) -> Result<()> {
@@ -22,11 +26,6 @@ fn ignore_closed_pipe(written: io::Result<()>) -> Result<()> {
         }
         _ => Ok(()),
     }
-}
-
-/// Prints a progress message. Errors are ignored.
-pub(crate) fn print_progress(text: &str) {
-    drop(writeln!(io::stderr().lock(), "{text}"));
 }
 
 #[cfg(test)]

@@ -95,7 +95,7 @@ def palisade(tmp_path_factory):
         return json.loads(done.stdout or "null")
 
     try:
-        run("testnet", "up", "--name", "browser", "--detach")
+        run("testnet", "up", "--name", "browser", "--idle-block-time", "1s", "--detach", "--no-gateway")
         yield run
     finally:
         run("testnet", "down", "--name", "browser")

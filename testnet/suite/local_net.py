@@ -74,8 +74,8 @@ class LocalNet:
 
 
 @contextlib.contextmanager
-def running(program, *options):
-    """Starts a testnet with these options of `testnet up`, and stops it at the end."""
+def started(program, *options):
+    """Starts a testnet with exactly these options of `testnet up`, and stops it at the end."""
     with tempfile.TemporaryDirectory() as folder:
         net = LocalNet(program.resolve(), pathlib.Path(folder))
         net.palisade("testnet", "up", "--detach", *options)
@@ -83,3 +83,8 @@ def running(program, *options):
             yield net
         finally:
             net.palisade("testnet", "down")
+
+
+def running(program, *options):
+    """As `started`, for a script that needs no gateway or starts its own."""
+    return started(program, "--no-gateway", *options)

@@ -1,10 +1,10 @@
 //! Determines the nodes and the chain that a client command uses, from its options, the node's home
 //! directory or a local testnet. The genesis is always read from a local file, never from a node.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use anyhow::Result;
-use palisade_api::{ErrorCode, refuse};
+use palisade_api::{ErrorCode, Problem, refuse};
 use palisade_home::{Chain, Home};
 use palisade_keystore::file::read_user_file;
 use palisade_sdk::CheckpointSource;
@@ -36,9 +36,12 @@ pub(super) fn known_nodes(global: &Global, home: &Home) -> Result<Vec<String>> {
         refuse!(ErrorCode::HomeMissing, "{} does not exist", home.root().display());
     }
     let dir = testnet_dir(global)?;
-    let endpoints = dir.join("endpoints.json");
-    if !endpoints.exists() {
-        refuse!(ErrorCode::ApiUnreachable, "no --api, no home and no {}", endpoints.display());
+    if !dir.join("endpoints.json").exists() {
+        let detail =
+            format!("no testnet runs in {}, and there is no --api and no home", dir.display());
+        let hint = "Start one with `palisade testnet up --detach`, or select a node with --api. \
+                    `palisade testnet list` shows the testnets of other folders.";
+        return Err(Problem::new(ErrorCode::ApiUnreachable, detail).hint(hint).into());
     }
     Ok(palisade_sdk::testnet::node_urls(&dir)?)
 }
@@ -75,8 +78,8 @@ pub(super) fn default_source(global: &Global, home: &Home) -> Option<CheckpointS
 }
 
 /// The folder of the testnet that `--net` names. A name that is a path is rejected, so that the
-/// folder is always inside `./palisade-testnet`.
+/// folder is always inside `palisade-testnet`.
 fn testnet_dir(global: &Global) -> Result<PathBuf> {
     check_name("--net", &global.net)?;
-    Ok(Path::new(NETS).join(&global.net))
+    Ok(palisade_sdk::testnet::find(&global.net))
 }

@@ -14,6 +14,7 @@ use palisade_gateway::Started;
 use palisade_home::Chain;
 use palisade_keystore::file;
 use palisade_sdk::Timeouts;
+use palisade_sdk::testnet::{GATEWAY_TOKEN_FILE, gateway_url};
 use serde::Serialize;
 use tempfile::TempDir;
 
@@ -84,12 +85,28 @@ pub(crate) fn run(context: &Context, args: &GatewayArgs) -> Result<Exit> {
     match args.command {
         None => serve(&context.with_checkpoint(&args.checkpoint)?, args)?,
         Some(GatewayCommand::Token { role }) => {
-            let token = role.token(&args.options.token()?);
+            let token = role.token(&options(context, args).token()?);
             let document = TokenDocument { schema: "palisade.gateway-token/1", token: &token };
             context.output.document(&document, || token.clone());
         }
     }
     Ok(Exit::Ok)
+}
+
+/// The URL and the token file of the gateway of the testnet that this command would use.
+fn gateway_of_testnet(context: &Context, args: &GatewayArgs) -> Option<(String, PathBuf)> {
+    let genesis = genesis_file(&context.global, &context.home).ok();
+    let dir = genesis.as_deref().filter(|_| args.genesis.is_none())?.parent()?;
+    Some((gateway_url(dir)?, std::path::absolute(dir.join(GATEWAY_TOKEN_FILE)).ok()?))
+}
+
+/// A second gateway of a testnet shares the token of the first, so that `gateway token` suits both.
+fn options(context: &Context, args: &GatewayArgs) -> palisade_gateway::Options {
+    let mut options = args.options.clone();
+    if let Some((_, token_file)) = gateway_of_testnet(context, args) {
+        options.default_to_token(token_file);
+    }
+    options
 }
 
 fn serve(context: &Context, args: &GatewayArgs) -> Result<()> {
@@ -106,15 +123,35 @@ fn serve(context: &Context, args: &GatewayArgs) -> Result<()> {
         None => node.chain().map(|chain| (node.client(&chain), chain))?,
         Some(path) => Chain::read(path).map(|chain| (node.client_of_other_chain(&chain), chain))?,
     };
-    exit_with_testnet(context, args, state_dir.clone())?;
+    let mut options =
+        state_dir.as_ref().map_or_else(|| options(context, args), |dir| args.options.private(dir));
+    #[cfg(node)]
+    let socket = super::node::inherited_sockets().api.filter(|_| !args.private);
+    #[cfg(not(node))]
+    let socket = None;
+    match socket {
+        // The supervisor that has passed the socket also stops the gateway.
+        Some(socket) => options.listen_on(socket)?,
+        None => exit_with_testnet(context, args, state_dir)?,
+    }
     let wallet = match &args.wallet {
         None => node.wallet(&chain)?,
         Some(path) => node.open(&file::load(path)?, chain.genesis.is_local())?,
     };
     let announce = |started: &Started| print_start(context.output, started);
-    let options = state_dir.map_or_else(|| args.options.clone(), |dir| args.options.private(&dir));
     let engine = Box::new(LocalEngine::new(context.output));
-    Ok(palisade_gateway::serve(&options, client, wallet, &announce, engine)?)
+    let served = palisade_gateway::serve(&options, client, wallet, &announce, engine);
+    Ok(served.map_err(|problem| match gateway_of_testnet(context, args) {
+        Some((url, _)) if problem.code == ErrorCode::PortTaken => {
+            let hint = format!(
+                "The testnet already has a gateway at {url}, and `palisade testnet env` prints its \
+                 settings. Do you need a second one? {}",
+                problem.hint
+            );
+            problem.hint(hint)
+        }
+        _ => problem,
+    })?)
 }
 
 fn temporary_state() -> Result<TempDir, Problem> {

@@ -74,6 +74,11 @@ pub(crate) fn take_sockets() {
     }
 }
 
+/// What [`take_sockets`] has found. A second call returns no sockets.
+pub(super) fn inherited_sockets() -> InheritedSockets {
+    INHERITED_SOCKETS.lock().ok().and_then(|mut sockets| sockets.take()).unwrap_or_default()
+}
+
 pub(crate) fn run(context: &Context, command: &NodeCommand) -> Result<Exit> {
     match command {
         NodeCommand::Run { die_with } => run_node(context, *die_with),
@@ -89,8 +94,6 @@ pub(crate) fn run(context: &Context, command: &NodeCommand) -> Result<Exit> {
 fn run_node(context: &Context, die_with: Option<u32>) -> Result<Exit> {
     // Limit the freed memory that the allocator retains. A failure only costs memory.
     let _succeeded = palisade_heap::keep_small();
-    let sockets =
-        INHERITED_SOCKETS.lock().ok().and_then(|mut sockets| sockets.take()).unwrap_or_default();
     let global = &context.global;
     let options = RunOptions {
         config_file: global.config.clone(),
@@ -98,7 +101,7 @@ fn run_node(context: &Context, die_with: Option<u32>) -> Result<Exit> {
         log_format: global.log_format,
         color: global.color,
         verbose: global.verbose,
-        inherited_sockets: sockets,
+        inherited_sockets: inherited_sockets(),
         die_with,
         profiles: byzantine_profiles,
     };

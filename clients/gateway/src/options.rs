@@ -1,6 +1,6 @@
 //! The options of `palisade gateway`, except those that choose the nodes and the wallet.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -93,6 +93,8 @@ pub struct Options {
     keep_days: u32,
     #[arg(skip)]
     pub(crate) mode: Mode,
+    #[arg(skip)]
+    pub(crate) socket: Option<Arc<TcpListener>>,
 }
 
 impl Options {
@@ -110,6 +112,23 @@ impl Options {
             no_store: true,
             mode: Mode::Private,
             ..self.clone()
+        }
+    }
+
+    /// Uses a socket that the parent process has bound, instead of `--listen`.
+    ///
+    /// # Errors
+    /// If the socket has no address.
+    pub fn listen_on(&mut self, socket: TcpListener) -> std::io::Result<()> {
+        self.listen = socket.local_addr()?;
+        self.socket = Some(Arc::new(socket));
+        Ok(())
+    }
+
+    /// Uses the token in this file, unless the options say where the token is.
+    pub fn default_to_token(&mut self, file: PathBuf) {
+        if self.state_dir.is_none() {
+            self.token_file.get_or_insert(file);
         }
     }
 

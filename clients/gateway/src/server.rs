@@ -56,13 +56,16 @@ pub(crate) fn run(
     tls: Option<ServerConfig>,
     announce: &dyn Fn(&Started),
 ) -> Result<(), Problem> {
-    let socket = bind(options.listen, "--listen")?;
+    let internal = |error: io::Error| Problem::new(ErrorCode::Internal, error);
+    let socket = match &options.socket {
+        Some(socket) => socket.try_clone().map_err(internal)?,
+        None => bind(options.listen, "--listen")?,
+    };
     let metrics_socket = options.metrics.map(|address| bind(address, "--metrics")).transpose()?;
     let gateway = Arc::new(gateway);
     let (for_sweeper, for_follower) = (gateway.clone(), gateway.clone());
     std::thread::spawn(move || for_sweeper.payer.sweep_for_ever());
     std::thread::spawn(move || for_follower.payer.catch_up_for_ever());
-    let internal = |error: io::Error| Problem::new(ErrorCode::Internal, error);
     let runtime = tokio::runtime::Builder::new_current_thread()
         .max_blocking_threads(CONNECTIONS_MAX)
         .enable_all()

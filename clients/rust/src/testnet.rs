@@ -1,6 +1,7 @@
 //! Finds the nodes and the genesis of a local testnet, which `palisade testnet up` has started.
 
-use std::path::Path;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
 
 use palisade_api::{ErrorCode, Problem, refuse};
 use palisade_keystore::file::{read_genesis_file, read_user_file};
@@ -9,8 +10,12 @@ use serde::Deserialize;
 
 use crate::{CheckpointSource, Client, Options, Result, Transport};
 
-/// The folder, below the working directory, that has a folder for each testnet.
+/// The folder of a project that has a folder for each testnet.
 pub const NETS: &str = "palisade-testnet";
+/// The file with the token of a testnet's gateway, relative to the testnet's folder.
+pub const GATEWAY_TOKEN_FILE: &str = "nodes/gateway/token";
+/// The mode bits of a folder such as `/tmp`: sticky, and writable by all.
+const SHARED_FOLDER_MODE: u32 = 0o1002;
 /// Maximum length of a testnet's name, which is part of paths and messages.
 pub const NET_NAME_BYTES_MAX: usize = 64;
 /// Maximum size of `endpoints.json`.
@@ -20,11 +25,41 @@ const ENDPOINTS_BYTES_MAX: u64 = 1 << 20;
 #[derive(Deserialize)]
 struct Endpoints {
     nodes: Vec<Endpoint>,
+    gateway: Option<Gateway>,
+}
+
+#[derive(Deserialize)]
+struct Gateway {
+    url: String,
 }
 
 #[derive(Deserialize)]
 struct Endpoint {
     api: String,
+}
+
+/// The folder of the testnet with this name, relative to the working directory. It need not exist.
+///
+/// It is in the nearest [`NETS`] of the working directory or its parents, or else in a new one here.
+/// A testnet decides where requests go and which answers are believed, so the search ends without a
+/// result at another user's [`NETS`], and at a shared folder such as `/tmp`.
+#[must_use]
+pub fn find(name: &str) -> PathBuf {
+    let user = nix::unistd::geteuid().as_raw();
+    let levels = std::env::current_dir().ok().and_then(|start| levels_to_nets(&start, user));
+    std::iter::repeat_n("..", levels.unwrap_or(0)).chain([NETS, name]).collect()
+}
+
+fn levels_to_nets(start: &Path, user: u32) -> Option<usize> {
+    for (levels, folder) in start.ancestors().enumerate() {
+        if folder.metadata().ok()?.mode() & SHARED_FOLDER_MODE == SHARED_FOLDER_MODE {
+            return None;
+        }
+        if let Ok(nets) = folder.join(NETS).symlink_metadata() {
+            return (nets.uid() == user).then_some(levels);
+        }
+    }
+    None
 }
 
 /// Checks that a name is a plain folder name. `flag` is the argument to name in the error.
@@ -57,13 +92,13 @@ fn suggest_name(name: &str) -> String {
 }
 
 impl Client {
-    /// A client for the testnet of this name in the working directory. The name is `default` unless
+    /// A client for the testnet of this name, which [`find`] locates. The name is `default` unless
     /// the testnet was started with `--name`.
     ///
     /// # Errors
     /// `api.unreachable` if there is no such testnet.
     pub fn testnet(name: &str) -> Result<Self> {
-        Self::testnet_at(&Path::new(NETS).join(name))
+        Self::testnet_at(&find(name))
     }
 
     /// A client for the testnet in the folder `dir`, whose nodes are also its checkpoint source.
@@ -97,16 +132,40 @@ pub fn node_urls(dir: &Path) -> Result<Vec<String>> {
     }
     let bytes = read_user_file(&path, ENDPOINTS_BYTES_MAX, ErrorCode::ApiUnreachable)?;
     match serde_json::from_slice(&bytes) {
-        Ok(Endpoints { nodes }) if !nodes.is_empty() => {
+        Ok(Endpoints { nodes, .. }) if !nodes.is_empty() => {
             Ok(nodes.into_iter().map(|node| node.api).collect())
         }
         _ => refuse!(ErrorCode::ApiUnreachable, "{} lists no API URL", path.display()),
     }
 }
 
+/// The URL of the gateway that runs with the testnet in the folder `dir`, if one does.
+#[must_use]
+pub fn gateway_url(dir: &Path) -> Option<String> {
+    let path = dir.join("endpoints.json");
+    let bytes = read_user_file(&path, ENDPOINTS_BYTES_MAX, ErrorCode::ApiUnreachable).ok()?;
+    Some(serde_json::from_slice::<Endpoints>(&bytes).ok()?.gateway?.url)
+}
+
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::PermissionsExt as _;
+
     use super::*;
+
+    #[test]
+    fn only_the_users_own_testnets_are_found_in_parents() {
+        let top = tempfile::tempdir().unwrap();
+        let (start, user) = (top.path().join("a/b"), nix::unistd::geteuid().as_raw());
+        std::fs::create_dir_all(&start).unwrap();
+        std::fs::create_dir(top.path().join(NETS)).unwrap();
+        assert_eq!(levels_to_nets(&start, user), Some(2));
+        assert_eq!(levels_to_nets(&start, user + 1), None);
+        std::fs::set_permissions(top.path(), std::fs::Permissions::from_mode(0o1777)).unwrap();
+        assert_eq!(levels_to_nets(&start, user), None);
+        std::fs::create_dir(top.path().join("a").join(NETS)).unwrap();
+        assert_eq!(levels_to_nets(&start, user), Some(1));
+    }
 
     #[test]
     fn all_nodes_of_a_testnet_are_known() {

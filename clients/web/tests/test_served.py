@@ -62,7 +62,7 @@ def testnet(palisade, tmp_path):
         return json.loads(done.stdout or "null")
 
     try:
-        run("testnet", "up", "--detach")
+        run("testnet", "up", "--detach", "--no-gateway")
         yield run
     finally:
         run("testnet", "down")

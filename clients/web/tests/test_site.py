@@ -76,7 +76,7 @@ def member(palisade, tmp_path_factory):
     """Its site began before the jobs, and has followed the chain past its first full tile."""
     member = Member(palisade, tmp_path_factory.mktemp("member"))
     try:
-        member.run("testnet", "up", "--detach", "--block-time", "200ms")
+        member.run("testnet", "up", "--detach", "--no-gateway", "--block-time", "200ms")
         member.run(*member.publish, "--origin", ORIGIN)
         member.first_note = (member.site / "checkpoint").read_text()
         with member.watching():

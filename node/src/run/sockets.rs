@@ -16,7 +16,7 @@ use crate::port_holder::Transport;
 /// Sockets that systemd or the supervisor of a testnet has bound for this node.
 #[derive(Debug, Default)]
 pub struct InheritedSockets {
-    api: Option<TcpListener>,
+    pub api: Option<TcpListener>,
     metrics: Option<TcpListener>,
 }
 

@@ -123,7 +123,7 @@ impl BenchNet {
         let net = Self { binary: binary.to_owned(), dir };
         let manifest = net.dir.path().join("net.toml");
         std::fs::write(&manifest, layout.manifest(genesis))?;
-        let mut args = vec!["testnet", "up", "--detach", "--name", "bench", "-f"];
+        let mut args = vec!["testnet", "up", "--detach", "--no-gateway", "--name", "bench", "-f"];
         args.push(manifest.to_str().context("not a path of text")?);
         for account in fund {
             args.extend(["--fund", account]);
@@ -137,7 +137,14 @@ impl BenchNet {
                 let text = std::fs::read_to_string(&file)?;
                 std::fs::write(&file, merged(&text, node_toml)?)?;
             }
-            net.run::<IgnoredAny>(&["testnet", "up", "--detach", "--name", "bench"])?;
+            net.run::<IgnoredAny>(&[
+                "testnet",
+                "up",
+                "--detach",
+                "--no-gateway",
+                "--name",
+                "bench",
+            ])?;
         }
         Ok(net)
     }

@@ -32,7 +32,7 @@ fn warnings_without_namespaces(allow_degraded: Option<&str>, then: &str) -> Vec<
         "unshare --user --map-root-user bash -ec '
             echo 0 > /proc/sys/user/max_user_namespaces
             trap \"palisade testnet down\" EXIT
-            palisade testnet up --nodes 1 --detach
+            palisade testnet up --nodes 1 --detach --no-gateway
             {then}'"
     ));
     script.env_remove(ALLOW_DEGRADED).envs(allow_degraded.map(|names| (ALLOW_DEGRADED, names)));

@@ -25,20 +25,24 @@ fn damaged_testnet_can_be_used_and_stopped() {
     assert_eq!(net.testnet("down", &[])["was_up"], false);
 }
 
-/// If two commands create a testnet of the same name at once, one succeeds and the other reports
-/// that the name is taken.
+/// If two commands create a testnet of the same name at once, one starts it. The other reports that
+/// the name is in use, or finds the testnet running.
 fn create_twice_concurrently() -> Cluster {
     let mut net = Cluster::planned("damage");
     let up = || {
-        let mut command = net.cli.command(&["testnet", "up", "--detach", "--name", "damage"]);
+        let mut command =
+            net.cli.command(&["testnet", "up", "--detach", "--no-gateway", "--name", "damage"]);
         let command = command.stdout(Stdio::piped()).stderr(Stdio::piped());
         command.spawn().unwrap()
     };
     let both = [up(), up()].map(|child| CommandOutput::from(child.wait_with_output().unwrap()));
     let (succeeded, failed): (Vec<CommandOutput>, Vec<CommandOutput>) =
         both.into_iter().partition(|output| output.code == 0);
-    assert_eq!((succeeded.len(), failed.len()), (1, 1), "{succeeded:?} {failed:?}");
-    failed[0].assert_error(4, "testnet.unavailable");
+    match (&succeeded[..], &failed[..]) {
+        ([first, second], []) => assert_eq!(first.document, second.document),
+        ([_], [other]) => drop(other.assert_error(4, "testnet.unavailable")),
+        _ => panic!("{failed:?}"),
+    }
     net.endpoints = Some(parse(&succeeded[0].document));
     net.wait("height >= 2 && agree");
     net

@@ -235,7 +235,7 @@ fn occupied_port_is_reported_with_its_process() {
     let cli = Cli::new();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port().to_string();
-    for flag in ["--api-port", "--metrics-port"] {
+    for flag in ["--api-port", "--metrics-port", "--gateway-port"] {
         let output =
             cli.run(&["testnet", "up", "--detach", "--name", "taken", "--fresh", flag, &port]);
         let message = output.assert_error(4, "testnet.unavailable");
@@ -246,20 +246,21 @@ fn occupied_port_is_reported_with_its_process() {
     }
 }
 
-/// Unknown names, invalid arguments and a second `up` are rejected without harm to a running
-/// testnet.
+/// Unknown names and invalid arguments are rejected without harm to a running testnet.
 #[test]
-fn invalid_names_and_a_second_up_are_rejected() {
+fn invalid_names_and_arguments_are_rejected() {
     let net = Cluster::up("names");
-    let pid = net.endpoints().supervisor_pid.to_string();
     assert_eq!(net.try_testnet("fault", &["murder", "bob"]).code, 2);
     let (config, unavailable) = ((78, "testnet.config"), (4, "testnet.unavailable"));
     let not_found = (3, "testnet.not_found");
     let node_list = "alice, bob, carol, mallory";
     // Subcommand, arguments, expected exit code and error code, and text that the error must
     // contain.
-    let cases: [(&str, &[&str], _, &str); 11] = [
-        ("up", &["--detach"], unavailable, &pid),
+    let cases: [(&str, &[&str], _, &str); 14] = [
+        ("up", &["--detach", "--block-time", "1s"], config, "--fresh"),
+        ("up", &["--detach", "--listen", "192.0.2.77"], config, "0.0.0.0"),
+        ("up", &["--temporary"], config, "would be deleted"),
+        ("env", &[], unavailable, "--no-gateway"),
         ("byzantine", &["mallory", "double-vot"], config, "`double-vote`"),
         ("byzantine", &["malory", "flood"], not_found, "mallory"),
         ("fault", &["kill", "dave"], not_found, node_list),

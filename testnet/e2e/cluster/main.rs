@@ -19,6 +19,7 @@ mod byzantine_slow_files;
 mod commits;
 mod crash;
 mod damage;
+mod development;
 mod evidence;
 mod extra_node;
 mod first_use;

@@ -34,7 +34,7 @@ const SIZES: [&str; 3] = ["64k", "4m", "1g"];
 /// options, because they name user ids that the namespace does not map.
 const SCRIPT: &str = r#"
 up() {
-    "$PALISADE" --output json testnet up --detach --name small --nodes 1 "$@" >out 2>err
+    "$PALISADE" --output json testnet up --detach --no-gateway --name small --nodes 1 "$@" >out 2>err
     echo "$? $(tail -n 1 err)"
 }
 resize() {

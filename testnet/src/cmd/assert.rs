@@ -52,9 +52,13 @@ pub(crate) fn wait(
     let expr = parse_expression(&net, expression)?;
     // Fail immediately if the testnet is not running, instead of reporting a timeout.
     net.nodes()?;
-    if !wait_until_true(&net, &expr, timeout) {
+    let task = palisade_terminal::Task::new("waiting for the condition");
+    let holds = wait_until_true(&net, &expr, timeout);
+    drop(task);
+    if !holds {
         let detail = format!("`{expression}` did not hold within {} s", timeout.as_secs_f64());
-        let hint = "`palisade testnet status` shows the state of the testnet";
+        let hint = "`palisade testnet status` shows the state of the testnet. If you wait for blocks, \
+                    create it with `--idle-block-time 1s`";
         return Err(Problem::new(ErrorCode::TestnetTimeout, detail).hint(hint).into());
     }
     let document = WaitDocument {

@@ -1,27 +1,44 @@
-//! `testnet endpoints` and `testnet accounts`: print the addresses of the nodes and the development
-//! accounts, from `endpoints.json` and `accounts.json` in the folder of the testnet.
+//! `testnet env`, `endpoints` and `accounts`, which print what the files of a testnet contain.
 
 use anyhow::Result;
 
 use super::print_document;
 use crate::cli::{Context, NetArgs};
 use crate::error;
-use crate::files::{Accounts, Endpoints, NetDir};
-use crate::supervisor::{PoolProcessReport, PoolRole, running_pid};
+use crate::files::{Accounts, NetDir};
+use crate::supervisor::{GatewayReport, PoolProcessReport, PoolRole};
 
-pub(crate) fn endpoints(net_args: &NetArgs, context: &Context) -> Result<()> {
-    let dir = NetDir::of(&net_args.name)?;
-    // A killed supervisor leaves a stale `endpoints.json`, so check that it is still running.
-    let found: Option<Endpoints> = match running_pid(&dir)? {
-        Some(_) => dir.read("endpoints.json")?,
-        None => None,
-    };
-    let endpoints = found.ok_or_else(|| {
+pub(crate) fn env(net_args: &NetArgs, context: &Context) -> Result<()> {
+    let gateway = NetDir::of(&net_args.name)?.endpoints()?.gateway.ok_or_else(|| {
         error::unavailable(
-            format!("testnet `{}` is not running", net_args.name),
-            "`palisade testnet up` starts it",
+            format!("testnet `{}` runs without a gateway", net_args.name),
+            "run `palisade testnet down`, then `palisade testnet up` without --no-gateway",
         )
     })?;
+    let document = std::collections::BTreeMap::from(variables(&gateway));
+    print_document(context, &document, || exports(&gateway).join("\n"))
+}
+
+fn variables(gateway: &GatewayReport) -> [(&'static str, String); 2] {
+    [
+        ("OPENAI_BASE_URL", format!("{}/v1", gateway.url)),
+        ("OPENAI_API_KEY", gateway.token.0.clone()),
+    ]
+}
+
+/// The shell commands that point OpenAI's clients at the gateway.
+pub(super) fn exports(gateway: &GatewayReport) -> [String; 2] {
+    variables(gateway).map(|(name, value)| {
+        if value.bytes().all(|byte| byte.is_ascii_alphanumeric() || b":/.".contains(&byte)) {
+            format!("export {name}={value}")
+        } else {
+            format!("export {name}='{}'", value.replace('\'', r"'\''"))
+        }
+    })
+}
+
+pub(crate) fn endpoints(net_args: &NetArgs, context: &Context) -> Result<()> {
+    let endpoints = NetDir::of(&net_args.name)?.endpoints()?;
     print_document(context, &endpoints, || {
         let row = |node: &crate::files::Endpoint| {
             format!("{:<8} {}  {}  {}", node.name, node.api, node.metrics, node.p2p)
@@ -32,7 +49,7 @@ pub(crate) fn endpoints(net_args: &NetArgs, context: &Context) -> Result<()> {
 }
 
 /// The name of a broker with its address, or of a worker with the URL of its metrics.
-pub(super) fn pool_row(member: &PoolProcessReport) -> String {
+fn pool_row(member: &PoolProcessReport) -> String {
     match member.role {
         PoolRole::Broker => format!("{:<17} {}", member.name, member.address),
         PoolRole::Worker => format!("{:<17} http://{}/metrics", member.name, member.address),

@@ -4,7 +4,9 @@ pub(crate) mod assert;
 pub(crate) mod down;
 pub(crate) mod fault;
 pub(crate) mod files;
+mod foreground;
 pub(crate) mod init;
+pub(crate) mod list;
 pub(crate) mod logs;
 pub(crate) mod status;
 pub(crate) mod submit;
@@ -29,8 +31,7 @@ fn print_document(
 ) -> Result<()> {
     print_data(&match context.output {
         Output::Human => human(),
-        Output::Json => serde_json::to_string_pretty(document)?,
-        Output::JsonLines => serde_json::to_string(document)?,
+        Output::Json | Output::JsonLines => serde_json::to_string(document)?,
     })
 }
 

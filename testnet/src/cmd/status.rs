@@ -11,19 +11,20 @@ use crate::cli::{Context, NetArgs};
 use crate::expect::{NetView, TermValue};
 use crate::files::NetDir;
 use crate::net::Net;
-use crate::supervisor::{NodeState, PoolProcessReport, Request, last_problem};
+use crate::supervisor::{GatewayReport, NodeState, PoolProcessReport, Request, last_problem};
 
 /// The document of `testnet status`, schema `palisade.testnet-status/1`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(crate) struct StatusReport {
+struct StatusReport {
     schema: String,
     /// Lowest height of the running honest nodes; `None` if one of them does not answer.
-    pub(crate) height: Option<u64>,
+    height: Option<u64>,
     /// Value of the expression `agree`; `None` if a node does not answer.
     agree: Option<bool>,
     jobs: JobCounts,
     slashes: Option<u64>,
     nodes: Vec<NodeRow>,
+    gateway: Option<GatewayReport>,
     /// Brokers and workers.
     pool_processes: Vec<PoolProcessReport>,
 }
@@ -41,6 +42,8 @@ struct NodeRow {
     name: String,
     state: NodeState,
     pid: Option<u32>,
+    /// Base URL of the API and the explorer.
+    api: String,
     /// URL of the metrics.
     metrics: String,
     height: Option<u64>,
@@ -69,8 +72,7 @@ impl NodeRow {
 }
 
 impl StatusReport {
-    /// The summary line that `testnet up` keeps updating.
-    pub(crate) fn summary_line(&self) -> String {
+    fn summary_line(&self) -> String {
         let number = |value: Option<u64>| value.map_or("?".to_owned(), |value| value.to_string());
         let signing = self.nodes.iter().filter(|node| node.signing == Some(true)).count();
         format!(
@@ -88,7 +90,7 @@ impl StatusReport {
 
 /// Queries the supervisor and the nodes. The totals are terms of the expression language
 /// ([`crate::expect`]), such as `height` and `jobs(failed)`.
-pub(crate) fn collect_status(net: &Net) -> Result<StatusReport> {
+fn collect_status(net: &Net) -> Result<StatusReport> {
     let view = net.view()?;
     let count = |name: &str, argument: &str| {
         let arguments = if argument.is_empty() { vec![] } else { vec![argument.to_owned()] };
@@ -107,6 +109,7 @@ pub(crate) fn collect_status(net: &Net) -> Result<StatusReport> {
             name: node.name,
             state: node.state,
             pid: node.pid,
+            api: node.api,
             metrics: node.metrics,
             height: status.as_ref().map(|status| status.height.0),
             block_id: status.as_ref().map(|status| status.block_id.to_string()),
@@ -120,6 +123,7 @@ pub(crate) fn collect_status(net: &Net) -> Result<StatusReport> {
     Ok(StatusReport {
         schema: "palisade.testnet-status/1".into(),
         nodes: rows.collect(),
+        gateway: processes.gateway,
         pool_processes: processes.pool_processes,
         height: count("height", ""),
         agree: match view.call("agree", &[]) {
@@ -162,10 +166,10 @@ fn table(status: &StatusReport) -> String {
     for node in &status.nodes {
         let height = node.height.map_or("-".to_owned(), |height| height.to_string());
         let state = node.state.name();
-        let block = node.block_id.as_deref().and_then(|id| id.get(..12)).unwrap_or("-");
         text.push_str(&format!(
-            "  {:<8} {state:<8} height {height:<6} block {block:<12} restarts {} {}\n",
+            "  {:<8} {state:<8} {:<23} height {height:<6} restarts {} {}\n",
             node.name,
+            node.api,
             node.restarts,
             node.remarks()
         ));
@@ -176,6 +180,9 @@ fn table(status: &StatusReport) -> String {
             text.extend(member.exit_code.map(|code| format!(" exit {code}")));
             text.push('\n');
         }
+    }
+    if let Some(GatewayReport { name, state, url, .. }) = &status.gateway {
+        text.push_str(&format!("  {name:<8} {:<8} {url}", state.name()));
     }
     text.trim_end().to_owned()
 }
@@ -189,6 +196,7 @@ mod tests {
             name: "bob".into(),
             state: NodeState::Halted,
             pid: None,
+            api: String::new(),
             metrics: String::new(),
             height: None,
             block_id: None,

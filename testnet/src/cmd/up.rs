@@ -1,14 +1,18 @@
-//! `testnet up`: creates or resumes a testnet and starts its nodes.
+//! `testnet up`: creates or resumes a testnet and starts whichever of its processes do not run.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::net::TcpListener;
 use std::time::Duration;
 
 use anyhow::Result;
-use palisade_clock::Stopwatch;
+use palisade_clock::{Stopwatch, poll};
 use palisade_protocol::digest::Address;
+use palisade_protocol::genesis::{Genesis, is_local_name};
 use palisade_protocol::units::Amount;
+use palisade_terminal::{COMMAND, DIM, GOOD, Text};
 
+use super::files::exports;
+use super::foreground::{Stop, print_jobs};
+use super::list::supervised_folders;
 use super::{manifest_of, print_document};
 use crate::address_slot::{AddressSlot, SLOTS};
 use crate::cli::{Context, DEFAULT_NODES, Output, UpArgs};
@@ -19,37 +23,78 @@ use crate::monitoring::{write_prometheus_config, write_targets};
 use crate::net::{Lifetime, Net};
 use crate::net_lock::NetLock;
 use crate::net_namespace::NetNamespace;
-use crate::plan::Isolation;
+use crate::plan::{Isolation, Listeners};
 use crate::relocation::update_addresses;
 use crate::setup::Setup;
+use crate::supervisor::{Fault, Request, Token};
+use crate::terminal::print_styled;
 
 /// `testnet up` warns about more nodes than this, because they can overload a machine with two cores.
 const NODES_WARN_ABOVE: usize = 7;
+/// How long to wait for a supervisor that another command has started to become ready, or to end.
+const SUPERVISOR_TIMEOUT: Duration = Duration::from_secs(10);
+/// Empty blocks are nearly all that an idle testnet writes to the disk (ADR 45).
+const IDLE_BLOCK_TIME: &str = "30s";
+const EXAMPLE_JOB: &str =
+    "distilbert/distilbert-base-uncased-finetuned-sst-2-english \"Terrible service, never again.\"";
 
 pub(crate) fn run(args: &UpArgs, context: &Context) -> Result<()> {
     let clock = Stopwatch::start();
     let request = UpRequest::read(args)?;
     let net_lock = NetLock::acquire(&request.dir)?;
     let mut net = prepare(&request, &net_lock, context)?;
-    let lifetime = if args.detach { Lifetime::Detached } else { Lifetime::WithParent };
-    let endpoints = net.start(lifetime)?;
+    let (endpoints, state) = if net.supervisor()?.is_some() {
+        (start_ended_processes(&net, context)?, "already running".to_owned())
+    } else {
+        let lifetime = if args.detach { Lifetime::Detached } else { Lifetime::WithParent };
+        (net.start(lifetime)?, format!("ready after {:.1} s", clock.seconds()))
+    };
     drop(net_lock);
     if let Some(warning) = net.sandbox_warning() {
         context.progress(&warning);
     }
-    context.progress(&format!("first block on every node after {:.1} s", clock.seconds()));
+    if let Some(ip) = net.plan.listeners.ip.filter(|ip| !ip.is_loopback()) {
+        context.progress(&format!(
+            "warning: listening on {ip}. Whoever reaches it can run models on this machine and read \
+             the results of jobs."
+        ));
+    }
     if args.monitoring {
-        let command = write_prometheus_config(&net.dir, &endpoints.api)?;
+        let command = write_prometheus_config(&net.dir, &endpoints)?;
         context.progress(&format!("to monitor the testnet: {command}"));
-        context.progress("it also scrapes: palisade gateway --metrics 127.0.0.1:9615");
     }
     // Updates the scrape targets if this or an earlier `up --monitoring` configured Prometheus.
     write_targets(&net.dir, &endpoints)?;
-    print_document(context, &endpoints, || describe(&net, &endpoints))?;
-    if args.detach {
-        return Ok(());
+    // Whoever has read the addresses may submit a job or send a signal at once.
+    let stop = (!args.detach).then(Stop::on_signals).transpose()?;
+    if context.output == Output::Human {
+        if !args.detach {
+            print_jobs(&endpoints)?;
+        }
+        print_styled(&banner(args, &endpoints, &state))?;
+    } else {
+        print_document(context, &endpoints, String::new)?;
     }
-    watch(&net, context)
+    let Some(stop) = stop else { return Ok(()) };
+    if args.temporary {
+        stop.also_on_end_of_stdin();
+    }
+    stop.wait(&net, endpoints.supervisor_pid)?;
+    if args.temporary && net.dir.path().exists() && net.supervisor()?.is_none() {
+        NetLock::acquire(&net.dir)?.remove_net()?;
+        palisade_sdk::forget_chain(&net.plan.chain_id.parse()?);
+    }
+    context.progress(&format!("testnet {} stopped", args.net_args.name));
+    Ok(())
+}
+
+fn start_ended_processes(net: &Net, context: &Context) -> Result<Endpoints> {
+    let status = net.request(&Request::Status)?;
+    for (name, ..) in status.processes().filter(|(_, state, _)| state.has_ended()) {
+        context.progress(&format!("starting {name} again"));
+        net.request(&Request::Fault { kind: Fault::Resume, nodes: vec![name.clone()] })?;
+    }
+    poll(SUPERVISOR_TIMEOUT, || net.dir.endpoints().ok()).map_or_else(|| net.dir.endpoints(), Ok)
 }
 
 /// The validated arguments. They are checked completely before any file is changed.
@@ -63,9 +108,10 @@ struct UpRequest<'a> {
 impl<'a> UpRequest<'a> {
     fn read(args: &'a UpArgs) -> Result<Self> {
         let fund = args.fund.iter().map(|text| parse_funding(text));
+        let name = &args.net_args.name;
         let mut request = Self {
             args,
-            dir: NetDir::of(&args.net_args.name)?,
+            dir: if args.temporary { NetDir::here(name) } else { NetDir::of(name) }?,
             manifest: manifest(args)?,
             fund: fund.collect::<Result<_>>()?,
         };
@@ -73,7 +119,40 @@ impl<'a> UpRequest<'a> {
             request.manifest.mode = Isolation::Netns;
         }
         request.manifest.doppelganger_check |= args.doppelganger_check;
+        if args.temporary && args.file.is_none() {
+            // Testnets that start in the same millisecond would otherwise have the same chain id.
+            request.manifest.seed = std::process::id().into();
+        }
+        if let Some(ip) = args.listen {
+            TcpListener::bind((ip, 0)).map_err(|error| {
+                let hint = "name an address of this machine, or 0.0.0.0 for all of them";
+                error::config(format!("--listen {ip}: {error}"), hint)
+            })?;
+        }
         Ok(request)
+    }
+
+    /// The listeners that the options ask for, and otherwise those of `base`.
+    fn listeners(&self, base: Listeners) -> Listeners {
+        let (args, any_port) = (self.args, self.args.temporary.then_some(0));
+        Listeners {
+            ip: args.listen.or(base.ip),
+            api_port: args.api_port.or(base.api_port).or(any_port),
+            metrics_port: args.metrics_port.or(base.metrics_port).or(any_port),
+            gateway_port: args.gateway_port.or(base.gateway_port).or(any_port),
+            has_gateway: !args.no_gateway && (base.has_gateway || args.gateway_port.is_some()),
+        }
+    }
+
+    /// Whether the existing testnet was created with this manifest and these funds.
+    fn matches_genesis(&self) -> bool {
+        let read = |name| std::fs::read_to_string(self.dir.file(name)).unwrap_or_default();
+        let has_funds = |genesis: Genesis| {
+            let funded = || genesis.accounts.iter().map(|it| (it.address, it.balance));
+            self.fund.iter().all(|wanted| funded().any(|found| found == *wanted))
+        };
+        Manifest::parse(&read("manifest.toml")).is_ok_and(|found| found == self.manifest)
+            && Genesis::parse(read("genesis.toml").as_bytes()).is_ok_and(has_funds)
     }
 
     fn setup(&self, slot: u8) -> Setup<'_> {
@@ -81,8 +160,7 @@ impl<'a> UpRequest<'a> {
         Setup {
             fund: &self.fund,
             allow_degraded: &self.args.allow_degraded,
-            api_port: self.args.api_port,
-            metrics_port: self.args.metrics_port,
+            listeners: self.listeners(Listeners { has_gateway: true, ..Listeners::default() }),
             ..Setup::local(name, &self.dir, &self.manifest, slot)
         }
     }
@@ -91,13 +169,20 @@ impl<'a> UpRequest<'a> {
 /// Opens the existing testnet, or creates a new one.
 fn prepare(request: &UpRequest<'_>, net_lock: &NetLock, context: &Context) -> Result<Net> {
     if !request.args.fresh && request.dir.file("plan.json").exists() {
-        return resume(request.args, &request.dir, context);
+        return resume(request, context);
     }
     // Validate the setup before any file is changed. Any address slot will do for that.
     request.setup(*SLOTS.start()).check()?;
+    // Applications keep their settings when the chain is replaced.
+    let token = Token::read(&request.dir);
     if request.args.fresh {
         net_lock.remove_net()?;
     }
+    net_lock.require_empty()?;
+    // A testnet whose folder has just been deleted may still have the usual ports.
+    let folder =
+        palisade_fs::parent_dir(request.dir.path()).canonicalize()?.join(request.dir.name());
+    poll(SUPERVISOR_TIMEOUT, || supervised_folders().all(|other| other != folder).then_some(()));
     let nodes = request.manifest.node.len();
     if nodes > NODES_WARN_ABOVE {
         let block_ms = request.manifest.params()?.block_interval_ms.0;
@@ -108,19 +193,29 @@ fn prepare(request: &UpRequest<'_>, net_lock: &NetLock, context: &Context) -> Re
     }
     context.progress(&format!("new testnet in {}", request.dir.path().display()));
     let slot = AddressSlot::allocate(&request.dir)?;
-    net_lock.create_net(&request.setup(slot.number()))
+    let net = net_lock.create_net(&request.setup(slot.number()))?;
+    token.map(|token| token.save(&net.dir)).transpose()?;
+    Ok(net)
 }
 
-/// Opens a stopped testnet for a new start. Rejects options that apply only to a new testnet.
-/// The ports of an earlier start are forgotten, whereas `--netns` stays in effect.
-fn resume(args: &UpArgs, dir: &NetDir, context: &Context) -> Result<Net> {
+/// Opens an existing testnet, and rejects options that would need a new one. A running testnet is
+/// stopped if the options ask for other addresses. A stopped one forgets the addresses of its last
+/// start, whereas `--netns` stays in effect.
+fn resume(request: &UpRequest<'_>, context: &Context) -> Result<Net> {
+    let UpRequest { args, dir, .. } = request;
+    if args.temporary {
+        let detail = format!("--temporary: {} exists, and would be deleted", dir.path().display());
+        return Err(error::config(detail, "use an empty folder, or another --name").into());
+    }
     let mut net = Net::open(dir.clone())?;
     // An explicit `--nodes 4` looks the same as the default, so it does not count as a change.
     let changes_nodes = args.nodes != DEFAULT_NODES && args.nodes != net.plan.nodes.len();
-    let changes_genesis = args.file.is_some()
+    let describes_genesis = args.file.is_some()
         || args.block_time.is_some()
+        || args.idle_block_time.is_some()
         || args.access.is_some()
         || !args.fund.is_empty();
+    let changes_genesis = describes_genesis && !request.matches_genesis();
     let changes_workers = args.workers.is_some_and(|count| {
         let mut pools = net.plan.nodes.iter().map(|node| node.pool.as_ref());
         pools.any(|pool| pool.is_none_or(|pool| pool.workers.len() != usize::from(count)))
@@ -132,13 +227,23 @@ fn resume(args: &UpArgs, dir: &NetDir, context: &Context) -> Result<Net> {
         );
         return Err(error::config(detail, "`--fresh` replaces the testnet").into());
     }
-    net.require_down()?;
-    context.progress(&format!("resuming testnet in {}", dir.path().display()));
-    net.plan.api_port = args.api_port;
-    net.plan.metrics_port = args.metrics_port;
+    let before = net.plan.clone();
     if args.netns {
         NetNamespace::check_permission()?;
         net.plan.mode = Isolation::Netns;
+    }
+    if net.supervisor()?.is_some() {
+        net.plan.listeners = request.listeners(before.listeners);
+        if net.plan == before {
+            return Ok(net);
+        }
+        context.progress("restarting the testnet with the new options");
+        net.stop()?;
+    } else {
+        context.progress(&format!("resuming testnet in {}", dir.path().display()));
+        // The gateway pays from a development account, which only local chains have.
+        let has_gateway = is_local_name(&net.plan.chain_name);
+        net.plan.listeners = request.listeners(Listeners { has_gateway, ..Listeners::default() });
     }
     update_addresses(&mut net)?;
     Ok(net)
@@ -151,12 +256,15 @@ fn manifest(args: &UpArgs) -> Result<Manifest> {
     }
     let mut manifest = manifest_of(&default_names(args.nodes)?, "palisade-local-1", args.workers)?;
     manifest.access = args.access.unwrap_or_default();
-    if let Some(time) = &args.block_time {
-        let time = toml::Value::String(time.clone());
-        manifest.genesis.params.insert("block_time".to_owned(), time);
+    let busy = args.block_time.as_deref();
+    let idle = args.idle_block_time.as_deref().or(busy).unwrap_or(IDLE_BLOCK_TIME);
+    for (key, time) in [("block_time", busy), ("idle_block_time", Some(idle))] {
+        let Some(time) = time else { continue };
+        manifest.genesis.params.insert(key.to_owned(), time.into());
         manifest.params().map_err(|error| {
-            let detail = format!("--block-time: {error}");
-            error::config(detail, "use a duration, as in `--block-time 500ms`")
+            let option = format!("--{}", key.replace('_', "-"));
+            let hint = format!("use a duration, as in `{option} 500ms`");
+            error::config(format!("{option}: {error}"), hint)
         })?;
     }
     Ok(manifest)
@@ -198,45 +306,25 @@ fn parse_funding(text: &str) -> Result<(Address, Amount)> {
     })
 }
 
-fn describe(net: &Net, endpoints: &Endpoints) -> String {
-    let mut text = format!(
-        "net {}   chain {}   {}\n",
-        endpoints.name, endpoints.chain_name, endpoints.chain_id
-    );
-    for node in &endpoints.nodes {
-        text.push_str(&format!("  {:<8} API {}   {}\n", node.name, node.api, node.validator));
+fn banner(args: &UpArgs, endpoints: &Endpoints, state: &str) -> Text {
+    let name = &args.net_args.name;
+    let option = |flag| if name == "default" { String::new() } else { format!(" {flag} {name}") };
+    let mut text = Text::default()
+        .styled(GOOD, format!("Testnet {name} is {state}."))
+        .plain(" Its keys are public: use it only for development.\n")
+        .plain(format!("\n  explorer  {}", endpoints.api));
+    if let Some(gateway) = &endpoints.gateway {
+        text = text
+            .plain(format!("\n  gateway   {}\n\nFor OpenAI's clients:\n  ", gateway.url))
+            .styled(COMMAND, exports(gateway).join("\n  "));
     }
-    for member in &endpoints.pool_processes {
-        text.push_str(&format!("  {}\n", super::files::pool_row(member)));
-    }
-    text.push_str(&format!("explorer: {}/\n", endpoints.api));
-    text.push_str(&format!(
-        "proofs:   palisade verify FILE --model MODEL --checkpoint {0}   (or open {0}/verify)\n",
-        endpoints.api
-    ));
-    let accounts = net.dir.file("accounts.json");
-    text.push_str(&format!("accounts: {}\n", accounts.display()));
-    text.push_str("DEV ONLY — publicly known keys");
-    text
-}
-
-/// Prints a summary line for each new height until interrupted, then stops the testnet.
-fn watch(net: &Net, context: &Context) -> Result<()> {
-    let stop = Arc::new(AtomicBool::new(false));
-    for signal in [signal_hook::consts::SIGINT, signal_hook::consts::SIGTERM] {
-        signal_hook::flag::register(signal, Arc::clone(&stop))?;
-    }
-    context.progress("running; press Ctrl-C to stop");
-    let mut last = None;
-    while !stop.load(Ordering::Relaxed) && net.supervisor()?.is_some() {
-        let report = super::status::collect_status(net)?;
-        if last.as_ref() != Some(&report.height) {
-            last = Some(report.height);
-            if context.output == Output::Human {
-                context.progress(&report.summary_line());
-            }
-        }
-        std::thread::park_timeout(Duration::from_millis(250));
-    }
-    net.stop()
+    let last_line = if args.detach {
+        format!("`palisade testnet down{}` stops it.", option("--name"))
+    } else {
+        "Jobs appear below. Ctrl-C stops the testnet.".to_owned()
+    };
+    text.plain(if args.detach { "\n\nNext:\n  " } else { "\n\nNext, in another terminal:\n  " })
+        .styled(COMMAND, format!("palisade run{} {EXAMPLE_JOB}", option("--net")))
+        .plain("\n\n")
+        .styled(DIM, &last_line)
 }

@@ -26,7 +26,7 @@ use serde_json::Value;
 use crate::address_slot::AddressSlot;
 use crate::cli::{Context, Output};
 use crate::error;
-use crate::files::{NETS, NetDir};
+use crate::files::NetDir;
 use crate::manifest::Manifest;
 use crate::net::Lifetime;
 use crate::net_lock::NetLock;
@@ -174,7 +174,7 @@ impl DemoCommand {
             chain_id: String::new(),
             seed: manifest().seed,
             duration_s: 0.0,
-            artefacts: format!("{NETS}/{NET_NAME}"),
+            artefacts: palisade_sdk::testnet::find(NET_NAME).display().to_string(),
             kept: self.keep,
             error: None,
         }

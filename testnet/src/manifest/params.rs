@@ -87,6 +87,7 @@ impl Manifest {
         if self.node.len() > NODES_AT_PRESET_PACE {
             self.adapt_to_many_nodes(&mut params);
         }
+        self.adapt_to_idle_interval(&mut params);
         if !is_local_name(&self.chain_name) {
             // Clients of such a chain need a new checkpoint after each unbonding period without use.
             params.unbonding_ms = Params::network().unbonding_ms;
@@ -140,12 +141,16 @@ impl Manifest {
         raise(&mut params.propose_timeout_ms, 2 * block_ms);
         raise(&mut params.rebroadcast_timeout_ms, 4 * block_ms);
         raise(&mut params.timeout_max_ms, 8 * block_ms);
-        // These two periods must span as many idle blocks as in the local preset.
-        let (local, idle_ms) = (Params::local(), params.idle_block_interval_ms.0);
-        let stretched =
-            |time: TimeMs| time.0.saturating_mul(idle_ms) / local.idle_block_interval_ms.0;
-        raise(&mut params.evidence_age_ms, stretched(local.evidence_age_ms));
-        raise(&mut params.unbonding_ms, stretched(local.unbonding_ms));
+    }
+
+    /// Lets the periods for evidence and unbonding span as many idle blocks as they do in the preset.
+    fn adapt_to_idle_interval(&self, params: &mut Params) {
+        let configured = self.genesis.params.get("idle_block_time").and_then(param_value);
+        let idle_ms = configured.unwrap_or(params.idle_block_interval_ms.0);
+        let preset_ms = self.genesis.preset.params().idle_block_interval_ms.0;
+        for period in [&mut params.evidence_age_ms, &mut params.unbonding_ms] {
+            period.0 = period.0.max(period.0.saturating_mul(idle_ms) / preset_ms);
+        }
     }
 
     /// Returns the preset, adapted to `block_time` by [`Params::with_block_interval`], which scales
@@ -186,6 +191,18 @@ mod tests {
             }
         }
         assert!(default_names(nodes_max() + 1).is_err());
+    }
+
+    #[test]
+    fn a_long_idle_interval_is_valid_and_keeps_the_pace_of_jobs() {
+        for count in [1, 4, nodes_max()] {
+            let mut manifest = with_nodes(count);
+            let busy = manifest.params().unwrap().block_interval_ms;
+            manifest.genesis.params.insert("idle_block_time".into(), "20s".into());
+            let params = manifest.params().unwrap();
+            assert_eq!(params.block_interval_ms, busy);
+            assert_eq!(params.idle_block_interval_ms, TimeMs(20_000));
+        }
     }
 
     #[test]

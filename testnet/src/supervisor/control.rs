@@ -14,13 +14,14 @@ use anyhow::{Context, Result, bail};
 use palisade_clock::poll;
 use serde::{Deserialize, Serialize};
 
+use super::gateway::GatewayReport;
 use super::links::LinkFault;
 use super::process::NodeState;
 use crate::files::NetDir;
 use crate::lock;
 
 const SOCKET: &str = "supervisor.sock";
-const LOCK: &str = "supervisor.lock";
+pub(super) const LOCK: &str = "supervisor.lock";
 /// Maximum length of a request or response.
 const LINE_BYTES_MAX: u64 = 1 << 20;
 /// Timeout for a response. The supervisor stops and starts nodes before it responds.
@@ -131,14 +132,18 @@ pub struct Response {
     pub nodes: Vec<NodeReport>,
     /// State of all brokers and workers after the request.
     pub pool_processes: Vec<PoolProcessReport>,
+    pub gateway: Option<GatewayReport>,
 }
 
 impl Response {
-    /// Name, state and number of restarts of every node, broker and worker.
+    /// Name, state and number of restarts of every process.
     pub(crate) fn processes(&self) -> impl Iterator<Item = (&String, NodeState, u32)> {
         let nodes = self.nodes.iter().map(|node| (&node.name, node.state, node.restarts));
         let members = self.pool_processes.iter();
-        nodes.chain(members.map(|member| (&member.name, member.state, member.restarts)))
+        let gateway = self.gateway.iter().map(|it| (&it.name, it.state, it.restarts));
+        nodes
+            .chain(members.map(|member| (&member.name, member.state, member.restarts)))
+            .chain(gateway)
     }
 }
 

@@ -1,6 +1,9 @@
 //! Main loop of the supervisor: starts and watches the nodes, and responds to requests.
 
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::io::ErrorKind;
+use std::net::{Ipv4Addr, TcpListener};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
@@ -9,25 +12,28 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use palisade_clock::Deadline;
+use palisade_fs::Access;
 use palisade_node::port_holder::Transport;
 
 use super::control::{
-    PendingRequest, PoolProcessReport, PoolRole, Request, Response, acquire_lock, listen,
+    LOCK, PendingRequest, PoolProcessReport, PoolRole, Request, Response, acquire_lock, listen,
 };
+use super::gateway::GatewayProcess;
 use super::links::Links;
 use super::node::{NodeProcess, STOP_TIMEOUT, due_nodes};
 use super::pool::PoolProcess;
-use super::process::{NodeState, stop};
-use super::{node_failure, relay};
+use super::process::{NodeState, Process, stop};
+use super::{node_failure, relay, shared_models};
 use crate::address_slot::AddressSlot;
 use crate::error;
 use crate::files::{Endpoint, Endpoints, NetDir};
 use crate::net::{self, Net};
-use crate::plan::{Isolation, Plan};
+use crate::plan::{GATEWAY, Isolation, Plan};
 use crate::relocation::update_addresses;
 use crate::view::LiveView;
 
 const API_PORT: u16 = 8645;
+const GATEWAY_PORT: u16 = 8650;
 const METRICS_PORT: u16 = 9464;
 /// Interval between two checks for ended processes.
 const WATCH_INTERVAL: Duration = Duration::from_millis(50);
@@ -43,7 +49,8 @@ pub fn supervise(dir: &NetDir, tied_to: Option<u32>) -> Result<()> {
     if let Some(parent) = tied_to {
         palisade_node::run::exit_with_parent(parent)?;
     }
-    let _lock = acquire_lock(dir)?;
+    let lock = acquire_lock(dir)?;
+    let (folder, lock_inode) = (std::path::absolute(dir.path())?, lock.metadata()?.ino());
     let plan: Plan =
         dir.read("plan.json")?.context("no plan.json: `palisade testnet up` creates it")?;
     let mut net = Net { dir: dir.clone(), plan };
@@ -63,8 +70,24 @@ pub fn supervise(dir: &NetDir, tied_to: Option<u32>) -> Result<()> {
         Isolation::Process => None,
         Isolation::Netns => Some(isolate(&plan, &mut nodes)?),
     };
-    let mut net = SupervisedNet { dir: dir.clone(), nodes, links, plan, ready: false };
+    shared_models::spawn(dir, &plan)?;
+    let gateway =
+        plan.listeners.has_gateway.then(|| open_gateway(dir, &plan, &nodes)).transpose()?;
+    let mut net = SupervisedNet {
+        dir: dir.clone(),
+        folder,
+        lock_inode,
+        gateway,
+        nodes,
+        links,
+        plan,
+        ready: false,
+    };
     let result = net.run(&requests, &stop);
+    if net.is_folder_gone() {
+        // An orderly stop would write files, perhaps into a new testnet at the same path.
+        return net.processes_mut().try_for_each(Process::kill);
+    }
     let ended = net.stop();
     dir.remove("endpoints.json");
     dir.remove("supervisor.sock");
@@ -84,8 +107,13 @@ fn isolate(plan: &Plan, nodes: &mut [NodeProcess]) -> Result<Links> {
 
 struct SupervisedNet {
     dir: NetDir,
+    /// The absolute path of `dir` at the start.
+    folder: PathBuf,
+    /// The lock file stays open, so no new file can get its inode.
+    lock_inode: u64,
     plan: Plan,
     nodes: Vec<NodeProcess>,
+    gateway: Option<GatewayProcess>,
     /// Links on which faults can be injected; `None` if the nodes use the host's network.
     links: Option<Links>,
     /// Whether every started node has had its first block and its workers, and `endpoints.json` is written.
@@ -101,7 +129,7 @@ impl SupervisedNet {
             }
         }
         let deadline = Deadline::after(self.plan.scaled(READY_TIMEOUT));
-        while !stop.load(Ordering::Relaxed) {
+        while !stop.load(Ordering::Relaxed) && !self.is_folder_gone() {
             match requests.recv_timeout(WATCH_INTERVAL) {
                 Ok((Request::Down, reply)) => {
                     let result = self.stop();
@@ -125,9 +153,22 @@ impl SupervisedNet {
         Ok(())
     }
 
+    fn is_folder_gone(&self) -> bool {
+        match self.folder.join(LOCK).metadata() {
+            Ok(lock) => lock.ino() != self.lock_inode,
+            Err(error) => matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory),
+        }
+    }
+
+    fn processes_mut(&mut self) -> impl Iterator<Item = &mut Process> {
+        let gateway = self.gateway.iter_mut().map(|gateway| &mut gateway.process);
+        self.nodes.iter_mut().flat_map(NodeProcess::processes_mut).chain(gateway)
+    }
+
     fn response(&self, result: Result<()>) -> Response {
         Response {
             error: result.err().map(|error| error::describe(&error)),
+            gateway: self.gateway.as_ref().map(GatewayProcess::report),
             nodes: self.nodes.iter().map(NodeProcess::report).collect(),
             pool_processes: self.pool_processes(),
         }
@@ -140,12 +181,12 @@ impl SupervisedNet {
     /// Reaps ended processes, applies byzantine profiles, and starts the waiting nodes whose
     /// `start_at` the testnet has reached.
     fn check_processes(&mut self) -> Result<()> {
-        for node in &mut self.nodes {
-            for process in node.processes_mut() {
-                if process.reap()? {
-                    tracing::info!(node = %process.name, state = ?process.state(), "node_ended");
-                }
+        for process in self.processes_mut() {
+            if process.reap()? {
+                tracing::info!(node = %process.name, state = ?process.state(), "node_ended");
             }
+        }
+        for node in &mut self.nodes {
             if node.state() == NodeState::Running {
                 node.apply_profile(&self.dir);
             }
@@ -166,11 +207,9 @@ impl SupervisedNet {
 
     /// Writes `endpoints.json` once the testnet can run jobs.
     fn publish_when_ready(&mut self, deadline: &Deadline) -> Result<()> {
-        for process in self.nodes.iter_mut().flat_map(NodeProcess::processes_mut) {
-            if process.state() != NodeState::Waiting && !process.is_alive() {
-                let (name, exit_code) = (&process.name, process.exit_code());
-                return Err(node_failure::startup_failure(&self.dir, name, exit_code).into());
-            }
+        let ended = self.processes_mut().find(|process| process.state().has_ended());
+        if let Some((name, exit_code)) = ended.map(|it| (it.name.clone(), it.exit_code())) {
+            return Err(node_failure::startup_failure(&self.dir, &name, exit_code).into());
         }
         let seconds = self.plan.scaled(READY_TIMEOUT).as_secs();
         let mut started = self.nodes.iter().filter(|node| node.state() != NodeState::Waiting);
@@ -178,9 +217,14 @@ impl SupervisedNet {
             node_failure::no_first_block(&self.dir, seconds)
         } else if let Some(node) = started.find(|node| !self.has_its_workers(node)) {
             node_failure::missing_workers(&node.plan.name, seconds)
+        } else if let Some(gateway) = &mut self.gateway
+            && !gateway.start_and_probe(&self.dir)?
+        {
+            let detail = format!("the gateway did not answer within {seconds} s");
+            error::unavailable(detail, "`palisade testnet logs gateway` shows its log")
         } else {
             self.ready = true;
-            return self.dir.write("endpoints.json", &self.endpoints());
+            return self.write_endpoints();
         };
         if deadline.passed() { Err(problem.into()) } else { Ok(()) }
     }
@@ -192,6 +236,14 @@ impl SupervisedNet {
         count == 0
             || LiveView::new(&self.dir, &self.plan, vec![node.report()], &[])
                 .has_workers(&node.plan.name, count as u64)
+    }
+
+    fn write_endpoints(&self) -> Result<()> {
+        let path = self.dir.file("endpoints.json");
+        // The file has the gateway's token.
+        let access = if self.gateway.is_some() { Access::Private } else { Access::Shared };
+        palisade_fs::replace_unsynced(&path, &serde_json::to_vec_pretty(&self.endpoints())?, access)
+            .with_context(|| format!("cannot write {}", path.display()))
     }
 
     fn endpoints(&self) -> Endpoints {
@@ -212,6 +264,8 @@ impl SupervisedNet {
             chain_id: self.plan.chain_id.clone(),
             supervisor_pid: std::process::id(),
             api: self.nodes.first().map(NodeProcess::api_url).unwrap_or_default(),
+            folder: self.folder.display().to_string(),
+            gateway: self.gateway.as_ref().map(GatewayProcess::report),
             nodes: self.nodes.iter().map(endpoint).collect(),
             pool_processes: self.pool_processes(),
         }
@@ -230,9 +284,14 @@ impl SupervisedNet {
         for node in &mut self.nodes {
             nodes.iter().try_for_each(|name| node.inject(*kind, name, &self.dir))?;
         }
+        if let Some(gateway) = &mut self.gateway
+            && nodes.iter().any(|name| name == GATEWAY)
+        {
+            gateway.inject(*kind, &self.dir)?;
+        }
         if self.ready {
             // The file contains the process IDs, which the fault may have changed.
-            self.dir.write("endpoints.json", &self.endpoints())?;
+            self.write_endpoints()?;
         }
         Ok(())
     }
@@ -243,8 +302,7 @@ impl SupervisedNet {
         let members = self.nodes.iter_mut().flat_map(|node| &mut node.pool);
         let workers = members.filter(|member| member.role == PoolRole::Worker);
         stop(&mut workers.map(|worker| &mut worker.process).collect::<Vec<_>>(), timeout)?;
-        let processes = self.nodes.iter_mut().flat_map(NodeProcess::processes_mut);
-        stop(&mut processes.collect::<Vec<_>>(), timeout)
+        stop(&mut self.processes_mut().collect::<Vec<_>>(), timeout)
     }
 }
 
@@ -261,28 +319,41 @@ fn open_sockets(plan: &Plan) -> Result<Vec<NodeProcess>> {
         // Only the first node gets well-known ports. For port 0, the kernel picks a free port.
         let (api, metrics) = if index == 0 {
             (
-                bind_preferred("--api-port", plan.api_port, API_PORT)?,
-                bind_preferred("--metrics-port", plan.metrics_port, METRICS_PORT)?,
+                bind_preferred("--api-port", plan.listeners.ip, plan.listeners.api_port, API_PORT)?,
+                bind_preferred("--metrics-port", None, plan.listeners.metrics_port, METRICS_PORT)?,
             )
         } else {
-            (bind(0)?, bind(0)?)
+            (bind(None, 0)?, bind(None, 0)?)
         };
         nodes.push(NodeProcess::new(node, api, metrics)?);
     }
     Ok(nodes)
 }
 
-fn bind(port: u16) -> std::io::Result<TcpListener> {
-    TcpListener::bind(SocketAddr::from((Ipv4Addr::LOCALHOST, port)))
+fn open_gateway(dir: &NetDir, plan: &Plan, nodes: &[NodeProcess]) -> Result<GatewayProcess> {
+    let listeners = plan.listeners;
+    let socket =
+        bind_preferred("--gateway-port", listeners.ip, listeners.gateway_port, GATEWAY_PORT)?;
+    let started = nodes.iter().filter(|node| node.plan.start_at.is_none());
+    GatewayProcess::new(dir, socket, started.map(NodeProcess::api_url).collect())
+}
+
+fn bind(ip: Option<Ipv4Addr>, port: u16) -> std::io::Result<TcpListener> {
+    TcpListener::bind((ip.unwrap_or(Ipv4Addr::LOCALHOST), port))
 }
 
 /// Binds the `requested` port; an error names the command line `flag` that set it. Without a
 /// requested port, binds `default_port` or, if that is taken, any free port.
-fn bind_preferred(flag: &str, requested: Option<u16>, default_port: u16) -> Result<TcpListener> {
+fn bind_preferred(
+    flag: &str,
+    ip: Option<Ipv4Addr>,
+    requested: Option<u16>,
+    default_port: u16,
+) -> Result<TcpListener> {
     match requested {
-        Some(port) => bind(port).map_err(|error| {
+        Some(port) => bind(ip, port).map_err(|error| {
             let detail = match error.kind() {
-                std::io::ErrorKind::AddrInUse => {
+                ErrorKind::AddrInUse => {
                     palisade_node::port_holder::describe_taken(Transport::Tcp, port)
                 }
                 _ => format!("port {port}: {error}"),
@@ -290,6 +361,6 @@ fn bind_preferred(flag: &str, requested: Option<u16>, default_port: u16) -> Resu
             let hint = format!("stop the process that uses it, or choose another {flag}");
             error::unavailable(detail, hint).into()
         }),
-        None => Ok(bind(default_port).or_else(|_| bind(0))?),
+        None => Ok(bind(ip, default_port).or_else(|_| bind(ip, 0))?),
     }
 }

@@ -10,7 +10,8 @@
 //! The supervisor is the parent process of every node. It runs until it is told to stop, and
 //! restarts a node only on request. If it is killed, a parent-death signal kills the nodes. That
 //! signal is bound to the parent *thread*, so nodes are spawned only from the main thread. All of
-//! this also applies to brokers and workers.
+//! this also applies to brokers, workers and the gateway. If the testnet's folder is deleted or
+//! moved, the supervisor kills them all and ends.
 //!
 //! With `mode = "netns"` in the manifest, each node has its own network namespace, and the
 //! supervisor relays all datagrams between them, so that it can inject link faults.
@@ -19,6 +20,7 @@
 
 mod control;
 mod failure;
+mod gateway;
 mod links;
 mod main_loop;
 mod node;
@@ -26,10 +28,12 @@ mod node_failure;
 mod pool;
 mod process;
 mod relay;
+mod shared_models;
 
 pub use control::{Fault, NodeReport, PoolProcessReport, PoolRole, Request, Response};
 pub(crate) use control::{running_pid, send_to_supervisor};
 pub use failure::SupervisorFailure;
+pub use gateway::{GatewayReport, Token};
 pub use links::LinkFault;
 pub(crate) use links::delay_ms;
 pub use main_loop::supervise;

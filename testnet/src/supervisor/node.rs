@@ -1,7 +1,7 @@
 //! The processes of one node of the plan: the node itself, and its broker and workers if it has a pool.
 
 use std::iter::once;
-use std::net::TcpListener;
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::process::CommandExt;
 use std::process::Command;
@@ -12,7 +12,7 @@ use command_fds::{CommandFdExt, FdMapping};
 
 use super::control::{Fault, NodeReport};
 use super::pool::PoolProcess;
-use super::process::{NodeState, Process, stop};
+use super::process::{NodeState, Process};
 use crate::files::NetDir;
 use crate::net_namespace::NetNamespace;
 use crate::plan::PlannedNode;
@@ -95,13 +95,9 @@ impl NodeProcess {
         let Some(process) = self.processes_mut().find(|process| process.name == name) else {
             return Ok(());
         };
-        match fault {
-            Fault::Kill => return process.kill(),
-            Fault::Pause => return process.pause(),
-            Fault::Resume if process.is_alive() => return process.resume(),
-            Fault::Resume | Fault::Restart => process.restarts += 1,
+        if !process.inject(fault)? {
+            return Ok(());
         }
-        stop(&mut [process], STOP_TIMEOUT)?;
         match self.pool.iter_mut().find(|member| member.process.name == name) {
             Some(member) => member.start(dir, self.namespace.as_ref()),
             None => self.start(dir),
@@ -150,7 +146,15 @@ pub(super) fn due_nodes(
 }
 
 fn url(socket: &TcpListener, path: &str) -> String {
-    socket.local_addr().map_or_else(|_| String::new(), |address| format!("http://{address}{path}"))
+    socket.local_addr().map_or_else(|_| String::new(), |address| local_url(address) + path)
+}
+
+/// The URL at which programs on this host reach a listener.
+pub(super) fn local_url(mut address: SocketAddr) -> String {
+    if address.ip().is_unspecified() {
+        address.set_ip(Ipv4Addr::LOCALHOST.into());
+    }
+    format!("http://{address}")
 }
 
 #[cfg(test)]

@@ -127,7 +127,7 @@ impl PoolProcess {
 }
 
 /// A command whose process the kernel kills when the supervisor ends. See [`exec_tied`].
-fn tied_command(program: &Path, name: &str) -> Command {
+pub(super) fn tied_command(program: &Path, name: &str) -> Command {
     let mut command = Command::new(OWN_BINARY);
     command.arg(TIED_MODE).arg(std::process::id().to_string()).arg(program).arg(name);
     command

@@ -12,6 +12,8 @@ use palisade_clock::Deadline;
 use serde::{Deserialize, Serialize};
 use signal_hook::consts::SIGKILL;
 
+use super::control::Fault;
+use super::node::STOP_TIMEOUT;
 use crate::files::NetDir;
 use crate::net_namespace::NetNamespace;
 
@@ -33,6 +35,10 @@ pub enum NodeState {
 }
 
 impl NodeState {
+    pub(crate) const fn has_ended(self) -> bool {
+        matches!(self, Self::Killed | Self::Stopped | Self::Halted)
+    }
+
     /// The name in JSON documents.
     #[must_use]
     pub const fn name(self) -> &'static str {
@@ -110,6 +116,21 @@ impl Process {
         Ok(())
     }
 
+    /// Injects a fault. Returns whether the caller must now start the process again.
+    pub(super) fn inject(&mut self, fault: Fault) -> Result<bool> {
+        match fault {
+            Fault::Kill => self.kill()?,
+            Fault::Pause => self.pause()?,
+            Fault::Resume if self.is_alive() => self.resume()?,
+            Fault::Resume | Fault::Restart => {
+                self.restarts += 1;
+                stop(&mut [self], STOP_TIMEOUT)?;
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     pub(super) fn kill(&mut self) -> Result<()> {
         if let Some(mut child) = self.child.take() {
             child.kill()?;
@@ -119,7 +140,7 @@ impl Process {
         Ok(())
     }
 
-    pub(super) fn pause(&mut self) -> Result<()> {
+    fn pause(&mut self) -> Result<()> {
         self.signal(Signal::SIGSTOP)?;
         if self.is_alive() {
             self.state = NodeState::Paused;
@@ -127,7 +148,7 @@ impl Process {
         Ok(())
     }
 
-    pub(super) fn resume(&mut self) -> Result<()> {
+    fn resume(&mut self) -> Result<()> {
         self.signal(Signal::SIGCONT)?;
         if self.is_alive() {
             self.state = NodeState::Running;

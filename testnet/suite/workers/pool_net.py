@@ -70,7 +70,7 @@ class PoolNet(LocalNet):
 
     def start(self, manifest):
         (self.folder / "net.toml").write_text(f'chain_name = "palisade-local-1"\n{manifest}')
-        self.palisade("testnet", "up", "--detach", "-f", "net.toml")
+        self.palisade("testnet", "up", "--detach", "--no-gateway", "-f", "net.toml")
         return self
 
     def client(self, account="client-0"):

@@ -15,7 +15,7 @@ from pool_net import PROGRAM, TIMEOUT_SECONDS, WORKERS, fetch
 
 
 def test_the_page_of_the_book(new_net, tmp_path):
-    page = (ROOT / "docs/start/testnet-workers.md").read_text()
+    page = (ROOT / "docs/start/testnet.md").read_text().split("\n## Workers\n")[1]
     script = "".join(re.findall(r"^```sh\n(.*?)^```", page, re.M | re.S))
     (tmp_path / "palisade").symlink_to(PROGRAM)
     environment = os.environ | {"PATH": f"{tmp_path}:{os.environ['PATH']}"}
@@ -39,7 +39,7 @@ def test_a_testnet_resumes_at_other_addresses_without_its_revoked_worker(pair):
         # Another testnet may really have taken the addresses.
         with contextlib.suppress(BlockingIOError):
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        after = pair.json("testnet", "up", "--detach", "--monitoring")["pool_processes"]
+        after = pair.json("testnet", "up", "--detach", "--no-gateway", "--monitoring")["pool_processes"]
     assert after[0]["address"] != before[0]["address"]
     assert [row["state"] for row in after] == ["running", "running", "waiting"]
     pair.palisade("testnet", "submit", "--watch")

@@ -61,7 +61,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ),
     (
         "testnet",
-        "protocol proof fs clock ledger net storage executor actors pool metrics api terminal keystore home sdk node",
+        "protocol proof fs clock ledger net storage executor actors pool metrics api terminal keystore home sdk models node",
     ),
     (
         "cli",

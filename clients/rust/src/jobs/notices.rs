@@ -157,7 +157,7 @@ impl Reader {
     /// Reads from one node after the other, until the stream is no longer needed.
     fn run(&self, mut node: Transport, mut after: Height) -> Option<()> {
         loop {
-            if let Ok(lines) = node.client_events(&self.account, after) {
+            if let Ok(lines) = node.events(&format!("client={}", self.account), (after, u32::MAX)) {
                 self.update(None, |stream| stream.has_failed = false)?;
                 for event in lines {
                     // The connection may end in the middle of a block.

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use palisade_api::endpoints::{Endpoint as _, StreamEvents};
 use palisade_api::events::Event;
-use palisade_protocol::digest::Address;
 use palisade_protocol::units::Height;
 
 use super::Transport;
@@ -18,16 +17,16 @@ const SILENCE_MAX: Duration = Duration::from_secs(35);
 const LINE_BYTES_MAX: u64 = 16 << 10;
 
 impl Transport {
-    /// Opens the stream of events about the jobs of `client`, from the block after `height` on. It
-    /// has an item for each line, so that the caller can stop at any of them: `None` for a line that
-    /// is not an event. It ends with the connection.
-    pub(crate) fn client_events(
+    /// Opens the stream of events that match a query such as `topics=jobs`, after the event with
+    /// this height and index. It has an item for each line, so that the caller can stop at any of
+    /// them: `None` for a line that is not an event. It ends with the connection.
+    pub fn events(
         &self,
-        client: &Address,
-        height: Height,
+        query: &str,
+        (height, index): (Height, u32),
     ) -> Result<impl Iterator<Item = Option<Event>> + use<>> {
-        let url = format!("{}{}?client={client}", self.url(), StreamEvents::PATH);
-        let request = self.agent.get(url).header("last-event-id", format!("{height}-{}", u32::MAX));
+        let url = format!("{}{}?{query}", self.url(), StreamEvents::PATH);
+        let request = self.agent.get(url).header("last-event-id", format!("{height}-{index}"));
         let request = request
             .config()
             .timeout_recv_response(Some(self.timeouts().answer))

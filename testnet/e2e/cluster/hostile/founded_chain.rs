@@ -1,7 +1,7 @@
 //! A chain as its founders would run it, for attacks that a local testnet hides: four validators and
 //! an unstaked full node, with the network preset and round trips of 80 ms.
 //!
-//! The homes are made with the commands of `docs/tutorials/found-a-network.md`. The testnet's
+//! The homes are made with the commands of `docs/operations/ceremony.md`. The testnet's
 //! supervisor runs each node in a network namespace of its own, which needs root. Its relay keeps
 //! source addresses, and is the only way from one node to another, whatever discovery finds.
 
@@ -102,7 +102,8 @@ impl FoundedChain {
     pub(super) fn start(funds: &[(Address, Amount)]) -> Self {
         let mut cluster = Cluster::planned(NET_NAME);
         found(&cluster, funds);
-        let mut up = cluster.cli.command(&["testnet", "up", "--detach", "--name", NET_NAME]);
+        let mut up =
+            cluster.cli.command(&["testnet", "up", "--detach", "--no-gateway", "--name", NET_NAME]);
         // All other settings have their defaults.
         up.env("PALISADE__KEYS__PASSWORD_FILE", cluster.file("password"));
         up.env("PALISADE__NET__ALLOW_PRIVATE", "true").env("PALISADE__STORAGE__RESERVE", "64MiB");
@@ -288,8 +289,7 @@ fn plan(cluster: &Cluster, dir: &NetDir) -> Plan {
         chain_name: genesis.chain_name.clone(),
         chain_id: genesis.chain_id.to_string(),
         slot,
-        api_port: None,
-        metrics_port: None,
+        listeners: palisade_testnet::plan::Listeners::default(),
         mode: Isolation::Netns,
         delays: names.iter().flat_map(|from| names.iter().map(|to| link(from, to))).collect(),
         nodes: names.iter().zip(1..).map(node).collect(),
