@@ -3,7 +3,7 @@
 use std::io::{BufRead as _, BufReader};
 use std::net::TcpListener;
 use std::path::PathBuf;
-use std::sync::{Arc, mpsc};
+use std::sync::mpsc;
 
 use palisade_protocol::digest::sha256;
 use serde_json::json;
@@ -81,8 +81,7 @@ impl FakeHub {
 
     fn open(&self, revision: &str) -> Result<Source> {
         let hub = Hub::new(&self.url, self.cache.path().into(), Some("secret".to_owned()))?;
-        let quiet: Progress = Arc::new(|_| ());
-        Ok(Source::of(Repository::open(hub, "a/b", revision)?, &quiet))
+        Ok(Source::of(Repository::open(hub, "a/b", revision)?, &quiet()))
     }
 
     fn read(&self, name: &str) -> Result<String> {
