@@ -64,6 +64,10 @@ pub struct Lease {
     /// Size of the largest model that can become ready, because validators with more than half of
     /// the voting power have enough memory for it.
     pub loadable_bytes_max: u64,
+    /// An estimate of how many bytes of the file each other validator has fetched, from what this node has
+    /// sent. Only present while the lease is pending, and not in lists.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fetched_bytes: Option<u64>,
 }
 
 /// A validator that stores a model.

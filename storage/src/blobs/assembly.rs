@@ -297,7 +297,13 @@ impl BlobStore {
             catalog.add_manifest(
                 class,
                 root,
-                Manifest { file, length, sender, written: palisade_clock::steady_wall() },
+                Manifest {
+                    file,
+                    length,
+                    sender,
+                    written: palisade_clock::steady_wall(),
+                    served_bytes: 0,
+                },
             );
             renamed
                 .inspect_err(|_| catalog.remove(Key::Manifest(class, root)))

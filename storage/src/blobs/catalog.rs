@@ -38,6 +38,8 @@ pub(super) struct Manifest {
     /// `None` after a restart.
     pub(super) sender: Option<Sender>,
     pub(super) written: TimeMs,
+    /// See [`BlobStore::served_bytes`](super::BlobStore::served_bytes).
+    pub(super) served_bytes: u64,
 }
 
 #[derive(Clone, Debug)]

@@ -205,13 +205,24 @@ impl BlobStore {
     pub fn model_chunk(&self, key: Digest, offset: u64) -> Result<FileChunk, BlobError> {
         let root = self.catalog().root_of_file(BlobClass::Model, key);
         match (root, offset) {
-            (Some(root), _) => self.chunk(BlobClass::Model, root, offset),
+            (Some(root), _) => self.chunk(BlobClass::Model, root, offset).inspect(|chunk| {
+                if let Some(manifest) = self.catalog().manifests.get_mut(&(BlobClass::Model, root))
+                {
+                    manifest.served_bytes += chunk.bytes.len() as u64;
+                }
+            }),
             (None, 0) => {
                 let bytes = self.manifest(BlobClass::Model, key)?;
                 Ok(FileChunk { size: bytes.len() as u64, bytes })
             }
             (None, _) => Err(BlobError::Missing { key }),
         }
+    }
+
+    /// How many bytes of a model's file [`Self::model_chunk`] has read since the store was opened.
+    #[must_use]
+    pub fn served_bytes(&self, root: Digest) -> u64 {
+        self.catalog().manifests.get(&(BlobClass::Model, root)).map_or(0, |it| it.served_bytes)
     }
 
     fn file_of(&self, class: BlobClass, root: Digest) -> Result<Arc<FileDigest>, BlobError> {
@@ -289,7 +300,11 @@ fn load(layout: &Layout, class: BlobClass, catalog: &mut Catalog) -> io::Result<
             let (CheckedManifest { root, file, length, .. }, written) =
                 (manifest, written_at(&metadata)?);
             found.push((written, root, file.sha256));
-            catalog.add_manifest(class, root, Manifest { file, length, sender: None, written });
+            catalog.add_manifest(
+                class,
+                root,
+                Manifest { file, length, sender: None, written, served_bytes: 0 },
+            );
         }
     }
     found.sort_unstable();

@@ -97,12 +97,13 @@ fn a_read_error_does_not_delete_a_file() {
 fn chunk_offsets_must_be_aligned_and_within_the_file() {
     let dir = tempfile::tempdir().unwrap();
     let (store, bytes) = (open(dir.path()), noise(4, CHUNK_BYTES + 10));
-    upload_model(&store, client(1), &bytes);
+    let root = upload_model(&store, client(1), &bytes);
     let read = |offset| store.model_chunk(sha256(&bytes), offset);
     assert_eq!(read(CHUNK_BYTES as u64).unwrap().bytes, bytes[CHUNK_BYTES..]);
     for offset in [1, CHUNK_BYTES as u64 - 1, 2 * CHUNK_BYTES as u64, u64::MAX] {
         assert!(matches!(read(offset), Err(BlobError::Offset { .. })), "{offset}");
     }
+    assert_eq!(store.served_bytes(root), 10);
 }
 
 #[test]

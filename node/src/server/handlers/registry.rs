@@ -1,4 +1,4 @@
-//! Routes for the registry of models. They read the ledger, and so do not depend on what this node stores.
+//! Routes for the registry of models. They read the ledger, and so also know models that this node lacks.
 
 use std::sync::Arc;
 
@@ -13,7 +13,14 @@ use crate::server::request::ApiRequest;
 
 /// `GET /v1/models/{root}/lease`: the lease and the holders of a model.
 pub(crate) fn show(shared: &Arc<ApiState>, request: &ApiRequest) -> Result<Lease, Problem> {
-    Ok(api_lease(&shared.snapshot().state, request.parse_param(0, ErrorCode::ModelUnknown)?))
+    let (snapshot, root) = (shared.snapshot(), request.parse_param(0, ErrorCode::ModelUnknown)?);
+    let mut lease = api_lease(&snapshot.state, root);
+    if lease.state == LeaseState::Pending {
+        let others = snapshot.next_validator_set().len().saturating_sub(1).max(1) as u64;
+        let served = shared.node.storage().blobs().served_bytes(root);
+        lease.fetched_bytes = lease.size.map(|size| size.min(served / others));
+    }
+    Ok(lease)
 }
 
 /// `GET /v1/leases`: a page of the registry, ordered by root.
@@ -58,6 +65,7 @@ pub(super) fn api_lease(state: &State, root: Digest) -> Lease {
         held_power: row.map(|row| state.held_power(row)).unwrap_or_default(),
         total_power: state.starting_power(),
         loadable_bytes_max: state.loadable_bytes_max(),
+        fetched_bytes: None,
         registry_bytes: state.registry_bytes(),
     }
 }
