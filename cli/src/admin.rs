@@ -50,7 +50,7 @@ pub(crate) fn false_response(detail: impl std::fmt::Display) -> Problem {
 /// A client for the admin listener that `--admin-api` names; `None` without that option.
 fn remote_node(context: &Context) -> Result<Option<NodeClient>> {
     let global = &context.global;
-    global.debug_assert_listed("admin-api");
+    global.check_help_lists("admin-api");
     if global.admin_api.is_none() {
         return Ok(None);
     }

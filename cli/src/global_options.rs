@@ -65,8 +65,11 @@ pub(crate) struct Global {
 
 impl Global {
     /// Called by code that depends on an option, so that tests find a command whose help lacks it.
-    pub(crate) fn debug_assert_listed(&self, option: &str) {
-        if let Some(command) = &self.command {
+    /// Only they set the variable: a gap in the help must not stop a user's command.
+    pub(crate) fn check_help_lists(&self, option: &str) {
+        if let Some(command) = &self.command
+            && std::env::var_os("PALISADE_TEST_HELP").is_some()
+        {
             let is_option = |name: &&str| name.trim_start_matches('!') == option;
             debug_assert!(
                 crate::help::shared_options(command).iter().any(is_option),

@@ -180,7 +180,7 @@ impl NodeClient {
     /// Finds the home's only key file of a role, or the one that `--key` names; `None` if there is
     /// none.
     fn find_key(&self, role: KeyRole) -> Result<Option<file::KeyFile>> {
-        self.global.debug_assert_listed("key");
+        self.global.check_help_lists("key");
         let key_name = self.global.key.as_deref();
         let mut matching = file::list(&self.home.keys_dir())?;
         matching.retain(|key_file| {
@@ -265,7 +265,7 @@ pub(crate) fn decrypt(key: &file::KeyFile, global: &Global, home: &Home) -> Resu
 
 /// The file from `--password-file`, else the one in the home's configuration.
 fn password_file(global: &Global, home: &Home) -> Result<Option<PathBuf>> {
-    global.debug_assert_listed("password-file");
+    global.check_help_lists("password-file");
     if global.password_file.is_some() || !home.config_file().exists() {
         return Ok(global.password_file.clone());
     }

@@ -136,7 +136,7 @@ impl Context {
 
     /// Creates a client for the node that the options or the home select.
     pub(crate) fn node_client(&self) -> Result<NodeClient> {
-        self.global.debug_assert_listed("api");
+        self.global.check_help_lists("api");
         Ok(NodeClient::new(&self.global, &self.home)?.with_checkpoint(self.checkpoint.clone()))
     }
 }

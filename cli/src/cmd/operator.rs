@@ -112,7 +112,7 @@ pub(super) fn run(command: OperatorCommand, context: &Context) -> Result<Exit> {
 impl Context {
     /// Loads the configuration and checks it, also against the home's chain if there is one.
     pub(crate) fn checked_config(&self) -> Result<LoadedConfig> {
-        self.global.debug_assert_listed("config");
+        self.global.check_help_lists("config");
         let loaded = self.home.load_config(self.global.config.as_deref())?;
         let has_chain = self.home.genesis_file().exists();
         let chain = has_chain.then(|| self.home.chain()).transpose()?;
