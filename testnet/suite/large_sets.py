@@ -120,7 +120,10 @@ def run_jobs(client):
 
 def measure(program, size, given):
     """Yields the name of each load, its number of settled jobs, its block interval in ms, and its costs."""
-    pace = ["--block-time", given.block_time] if given.block_time else []
+    # The default of 30 s between empty blocks would make this take long. No idle interval may be shorter than the
+    # busy one, which grows with the number of nodes.
+    idle = f"{max(1000, 2 * size * size)}ms"
+    pace = ["--block-time", given.block_time] if given.block_time else ["--idle-block-time", idle]
     with local_net.running(program, "--nodes", str(size), *pace) as net:
         nodes = net.endpoints()
         (genesis,) = net.folder.glob("*/*/genesis.toml")

@@ -27,7 +27,7 @@ PRECOMMIT = 2
 def own(palisade, listener, tmp_path, monkeypatch):
     """The command line in the folder of another testnet. It does not share its trusted header with the gateway."""
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
-    with local_net.running(palisade.program) as net:
+    with local_net.running(palisade.program, "--idle-block-time", "1s") as net:
         own = Palisade(palisade.program, net.folder, XDG_STATE_HOME=tmp_path / "operator")
         own.net = net
         listener.client, listener.lie = httpx.Client(base_url=net.api(), timeout=60), truth
