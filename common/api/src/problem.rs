@@ -105,7 +105,7 @@ fn storage_hint(detail: &str) -> Option<&'static str> {
         ),
         (
             &["Input/output error", "Read-only file system", "Structure needs cleaning"],
-            "The disk or its file system is failing: read the kernel's log (dmesg). To replace it, follow docs/operations/host-died.md.",
+            "The disk or its file system is failing: read the kernel's log (dmesg). To replace it, follow docs/operations/recovery.md#my-host-died.",
         ),
         (&["Too many open files"], "Raise the limit of open files; palisade doctor shows it."),
     ];
