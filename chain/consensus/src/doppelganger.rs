@@ -35,11 +35,12 @@ pub(crate) struct DoppelgangerCheck {
     /// Sequence number of the current quiet-minute timer. It is stored in the `round` field of the
     /// timer's id, so that a replaced timer is ignored.
     timer_number: Round,
+    has_had_peer: bool,
 }
 
 impl DoppelgangerCheck {
     pub(crate) const fn new() -> Self {
-        Self { heights_left: HEIGHTS_OBSERVED, timer_number: Round::ZERO }
+        Self { heights_left: HEIGHTS_OBSERVED, timer_number: Round::ZERO, has_had_peer: false }
     }
 }
 
@@ -98,6 +99,20 @@ impl Machine {
 }
 
 impl Host {
+    /// Restarts the quiet minute, because the node could not see commits while it had no peer.
+    ///
+    /// A validator that can commit alone does so only once. It may well have no other peer, and then
+    /// anybody could keep its chain from starting by connecting once a minute.
+    pub(crate) fn on_first_peer(&mut self) {
+        let Some(check) = self.doppelganger_check.as_mut() else {
+            return;
+        };
+        let has_had_peer = std::mem::replace(&mut check.has_had_peer, true);
+        if !has_had_peer || !self.is_quorum_alone() {
+            self.restart_quiet_minute();
+        }
+    }
+
     /// Restarts the timer of the quiet minute. Does nothing unless a check is running.
     pub(crate) fn restart_quiet_minute(&mut self) {
         let Some(check) = self.doppelganger_check.as_mut() else {

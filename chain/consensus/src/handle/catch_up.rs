@@ -22,9 +22,7 @@ impl Machine {
         let is_first_peer = !self.host.sync.has_peers();
         self.host.sync.record_tip(peer, tip);
         if is_first_peer {
-            // The doppelganger check ends after a minute without commits. A node without peers
-            // could not see any, so the time until now does not count.
-            self.host.restart_quiet_minute();
+            self.host.on_first_peer();
         }
         if self.host.is_silent() || tip > self.host.height {
             self.request_decided_blocks();

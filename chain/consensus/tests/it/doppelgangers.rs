@@ -2,7 +2,7 @@
 //! have decided ten heights, or until a minute has passed without a commit. It halts if it sees a
 //! message that another host has signed with its key.
 
-use palisade_consensus::{Halt, Outgoing};
+use palisade_consensus::{Halt, Input, Outgoing};
 use palisade_protocol::digest::{BlockId, sha256};
 use palisade_protocol::signed::Signed;
 use palisade_protocol::signing::SignPoint;
@@ -151,4 +151,20 @@ fn lone_validator_starts_after_a_minute() {
     world.run_for(59_000);
     assert_eq!(world.tip(0), Height(0));
     assert!(world.run_until(20_000, |w| w.tip(0) >= Height(3)));
+}
+
+/// Goal: a peer that comes and goes delays the only validator of a chain once, and not for ever.
+#[test]
+fn visiting_peer_cannot_keep_a_lone_validator_from_starting() {
+    let faults = Faults { set: |_| members(1), ..Faults::default() };
+    let mut world = World::new(1, 83, faults);
+    world.nodes[0].doppelganger_check = true;
+    world.boot_all();
+    for _ in 0..2 {
+        world.run_for(40_000);
+        assert_eq!(world.tip(0), Height(0));
+        world.step(0, Input::Status { peer: peer(1), tip: Height(0) });
+        world.step(0, Input::PeerDisconnected(peer(1)));
+    }
+    assert!(world.run_until(40_000, |w| w.tip(0) >= Height(3)));
 }
