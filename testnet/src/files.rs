@@ -160,6 +160,8 @@ pub struct Endpoint {
     /// Process id, if the node ran when the file was written: at startup, and after each injected
     /// process fault. A crash or a start at `start_at` does not update it.
     pub pid: Option<u32>,
+    /// Whether it was running then, and not paused. Clients prefer such nodes.
+    pub running: bool,
     /// Validator id, starting with `palval1`.
     pub validator: String,
     pub peer_id: String,

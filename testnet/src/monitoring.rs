@@ -107,6 +107,7 @@ mod tests {
         let node = Endpoint {
             name: "alice".to_owned(),
             pid: None,
+            running: false,
             validator: String::new(),
             peer_id: String::new(),
             api: String::new(),

@@ -29,13 +29,12 @@ const NET_ENTRIES: [&str; 18] = [
     "genesis.toml",
     "byzantine.json",
     "manifest.toml",
+    "model.link",
     "models",
     "monitoring",
     "nodes",
     "plan.json",
     "proof.json",
-    // Written by the demo of earlier releases.
-    "secret.txt",
     "supervisor.lock",
     "supervisor.log",
     "supervisor.sock",
@@ -88,6 +87,15 @@ impl NetLock {
             return Err(error::unavailable(detail, hint).into());
         }
         Err(self.not_a_net_error(&entries).into())
+    }
+
+    /// Whether the folder has nothing but what nodes wrote in the instant after their testnet was deleted.
+    pub(crate) fn has_only_leftovers(&self) -> bool {
+        let is_leftover = |node: std::io::Result<fs::DirEntry>| {
+            node.is_ok_and(|node| !node.path().join("keys").exists())
+        };
+        self.entries().is_ok_and(|entries| entries == ["nodes"])
+            && fs::read_dir(self.dir.file("nodes")).is_ok_and(|mut nodes| nodes.all(is_leftover))
     }
 
     /// Stops the testnet if it runs, and removes its folder.
@@ -235,10 +243,19 @@ mod tests {
         net_lock.remove_net().unwrap();
     }
 
+    #[test]
+    fn a_node_that_has_its_keys_is_no_leftover() {
+        let (_folder, net_lock) = locked_folder(&[]);
+        fs::create_dir_all(net_lock.dir.home("alice").join("data/history")).unwrap();
+        assert!(net_lock.has_only_leftovers());
+        fs::create_dir_all(net_lock.dir.home("bob").join("keys")).unwrap();
+        assert!(!net_lock.has_only_leftovers());
+    }
+
     /// Interrupts the removal before each entry. `a-new-file` is not in [`NET_ENTRIES`].
     #[test]
     fn interrupted_removal_can_be_repeated() {
-        let entries = ["a-new-file", "nodes", "plan.json", "secret.txt"];
+        let entries = ["a-new-file", "nodes", "plan.json", "supervisor.log"];
         for removed in 0..=entries.len() {
             let (_folder, net_lock) = locked_folder(&entries);
             let to_remove = entries_to_remove(net_lock.dir.path()).unwrap();

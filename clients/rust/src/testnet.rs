@@ -36,6 +36,8 @@ struct Gateway {
 #[derive(Deserialize)]
 struct Endpoint {
     api: String,
+    #[serde(default)]
+    running: bool,
 }
 
 /// The folder of the testnet with this name, relative to the working directory. It need not exist.
@@ -121,7 +123,7 @@ impl Client {
     }
 }
 
-/// URLs of all nodes of the testnet in the folder `dir`, in the order of its `endpoints.json`.
+/// URLs of all nodes of the testnet in the folder `dir`. Killed and paused ones come last.
 ///
 /// # Errors
 /// `api.unreachable` if that file is missing or lists no node.
@@ -132,7 +134,8 @@ pub fn node_urls(dir: &Path) -> Result<Vec<String>> {
     }
     let bytes = read_user_file(&path, ENDPOINTS_BYTES_MAX, ErrorCode::ApiUnreachable)?;
     match serde_json::from_slice(&bytes) {
-        Ok(Endpoints { nodes, .. }) if !nodes.is_empty() => {
+        Ok(Endpoints { mut nodes, .. }) if !nodes.is_empty() => {
+            nodes.sort_by_key(|node| !node.running);
             Ok(nodes.into_iter().map(|node| node.api).collect())
         }
         _ => refuse!(ErrorCode::ApiUnreachable, "{} lists no API URL", path.display()),
@@ -176,6 +179,9 @@ mod tests {
         };
         let found = nodes(r#"{"nodes": [{"api": "http://a"}, {"api": "http://b"}]}"#);
         assert_eq!(found.unwrap(), ["http://a", "http://b"]);
+        let found =
+            nodes(r#"{"nodes": [{"api": "a", "running": false}, {"api": "b", "running": true}]}"#);
+        assert_eq!(found.unwrap(), ["b", "a"]);
         for wrong in ["", "{}", r#"{"nodes": []}"#] {
             assert_eq!(nodes(wrong).unwrap_err().code, ErrorCode::ApiUnreachable);
         }

@@ -181,6 +181,9 @@ fn a_testnet_is_listed_until_its_folder_is_deleted() {
     poll(WAIT_TIMEOUT, || running(&processes).is_empty().then_some(()))
         .unwrap_or_else(|| panic!("still there: {:?}", running(&processes)));
     assert!(!is_listed());
+
+    fs::create_dir_all(cli.path("palisade-testnet/default/nodes/alice/data")).unwrap();
+    assert_ne!(up(&cli, &[]).chain_id, net.chain_id);
 }
 
 #[test]

@@ -158,6 +158,9 @@ pub(crate) fn run(net_args: &NetArgs, watch: bool, context: &Context) -> Result<
 
 fn table(status: &StatusReport) -> String {
     let agree = match status.agree {
+        Some(true) if status.nodes.iter().any(|node| node.state != NodeState::Running) => {
+            "the running nodes agree; they make blocks only with over two thirds of the voting power"
+        }
         Some(true) => "all nodes agree",
         Some(false) => "NODES DISAGREE",
         None => "agreement unknown: a node does not answer",

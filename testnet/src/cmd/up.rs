@@ -26,7 +26,7 @@ use crate::net_namespace::NetNamespace;
 use crate::plan::{Isolation, Listeners};
 use crate::relocation::update_addresses;
 use crate::setup::Setup;
-use crate::supervisor::{Fault, Request, Token};
+use crate::supervisor::{Fault, NodeState, Request, Token};
 use crate::terminal::print_styled;
 
 /// `testnet up` warns about more nodes than this, because they can overload a machine with two cores.
@@ -44,7 +44,7 @@ pub(crate) fn run(args: &UpArgs, context: &Context) -> Result<()> {
     let net_lock = NetLock::acquire(&request.dir)?;
     let mut net = prepare(&request, &net_lock, context)?;
     let (endpoints, state) = if net.supervisor()?.is_some() {
-        (start_ended_processes(&net, context)?, "already running".to_owned())
+        (resume_processes(&net, context)?, "already running".to_owned())
     } else {
         let lifetime = if args.detach { Lifetime::Detached } else { Lifetime::WithParent };
         (net.start(lifetime)?, format!("ready after {:.1} s", clock.seconds()))
@@ -88,10 +88,12 @@ pub(crate) fn run(args: &UpArgs, context: &Context) -> Result<()> {
     Ok(())
 }
 
-fn start_ended_processes(net: &Net, context: &Context) -> Result<Endpoints> {
+fn resume_processes(net: &Net, context: &Context) -> Result<Endpoints> {
     let status = net.request(&Request::Status)?;
-    for (name, ..) in status.processes().filter(|(_, state, _)| state.has_ended()) {
-        context.progress(&format!("starting {name} again"));
+    for (name, ..) in
+        status.processes().filter(|(_, state, _)| state.has_ended() || *state == NodeState::Paused)
+    {
+        context.progress(&format!("resuming {name}"));
         net.request(&Request::Fault { kind: Fault::Resume, nodes: vec![name.clone()] })?;
     }
     poll(SUPERVISOR_TIMEOUT, || net.dir.endpoints().ok()).map_or_else(|| net.dir.endpoints(), Ok)
@@ -178,11 +180,14 @@ fn prepare(request: &UpRequest<'_>, net_lock: &NetLock, context: &Context) -> Re
     if request.args.fresh {
         net_lock.remove_net()?;
     }
-    net_lock.require_empty()?;
     // A testnet whose folder has just been deleted may still have the usual ports.
     let folder =
         palisade_fs::parent_dir(request.dir.path()).canonicalize()?.join(request.dir.name());
     poll(SUPERVISOR_TIMEOUT, || supervised_folders().all(|other| other != folder).then_some(()));
+    if net_lock.has_only_leftovers() {
+        net_lock.remove_net()?;
+    }
+    net_lock.require_empty()?;
     let nodes = request.manifest.node.len();
     if nodes > NODES_WARN_ABOVE {
         let block_ms = request.manifest.params()?.block_interval_ms.0;

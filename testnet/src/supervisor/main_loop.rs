@@ -250,6 +250,7 @@ impl SupervisedNet {
         let endpoint = |node: &NodeProcess| Endpoint {
             name: node.plan.name.clone(),
             pid: node.report().pid,
+            running: node.state() == NodeState::Running,
             validator: node.plan.validator.clone(),
             peer_id: node.plan.peer_id.clone(),
             api: node.api_url(),
