@@ -45,7 +45,7 @@ pub(crate) struct VerifyArgs {
     #[command(flatten)]
     sources: SourceArgs,
     /// Model that the job must have run: a listing such as audit.example/toxic-bert, a name that you have
-    /// imported, your own .onnx file, or a root.
+    /// imported, your own .onnx file or ./FOLDER, or a root.
     #[arg(long, value_name = "LISTING|NAME|FILE|ROOT")]
     model: Option<String>,
     /// Id of the job or request that the proof must be for.
@@ -142,7 +142,7 @@ enum Conclusion<'a> {
 
 pub(crate) fn run(context: &Context, args: &VerifyArgs) -> Result<Exit> {
     let mut verifier = args.sources.verifier(context)?;
-    let model = args.model.as_deref().map(OwnModel::find).transpose()?;
+    let model = args.model.as_deref().map(|text| OwnModel::find(context, text)).transpose()?;
     args.extract.as_deref().map(extract::check_empty).transpose()?;
     let files = args.text_file.iter().map(|path| read_text(path));
     let texts: Vec<String> =

@@ -53,9 +53,9 @@ fn a_folder_is_imported_once_and_each_answer_keeps_its_proof() {
     let second = run(&node, &["model", "-"], b"pears\n");
     assert_eq!(stored.metadata().unwrap().ino(), inode);
     let (_, name) = second[1].split_once(" PAL · run by alice.example · ").unwrap();
-    for (proof, asked) in [("proof.json", "red apples"), (name, "pears")] {
+    for (proof, model, asked) in [("proof.json", root, "red apples"), (name, "./model", "pears")] {
         let checkpoint = format!("--checkpoint=http://{}", node.api);
-        let args = ["verify", proof, &checkpoint, "--model", root, "--text", asked];
+        let args = ["verify", proof, &checkpoint, "--model", model, "--text", asked];
         let output = palisade(dir).args(args).output().unwrap();
         assert!(output.status.success(), "{output:?}");
     }

@@ -1,5 +1,7 @@
 //! `palisade model publish` and `palisade model listings`: the names that members bind to models.
 
+use std::path::Path;
+
 use anyhow::Result;
 use palisade_api::amount::format_pal;
 use palisade_api::members::{Listing, ListingList, ListingListSchema};
@@ -22,7 +24,7 @@ const SCHEMA: &str = "palisade.model-publish/1";
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct PublishArgs {
-    /// Name of an imported model, an .onnx file, or a root.
+    /// Name of an imported model, a folder, an .onnx file, or a root.
     model: String,
     /// Name of the listing, such as toxic-bert, or with your member's name audit.example/toxic-bert.
     name: String,
@@ -47,7 +49,7 @@ struct PublishDocument<'a> {
 }
 
 pub(super) fn publish(context: &Context, args: &PublishArgs) -> Result<Exit> {
-    let root = own_root(&args.model)?;
+    let root = own_root(context, &args.model)?;
     let node = context.node_client()?;
     let members = node.transport.members()?;
     let sender =
@@ -97,16 +99,20 @@ pub(super) fn publish(context: &Context, args: &PublishArgs) -> Result<Exit> {
 }
 
 /// A listing cannot be taken back, so its root never comes from a node.
-fn own_root(model: &str) -> Result<Digest, Problem> {
+fn own_root(context: &Context, model: &str) -> Result<Digest> {
     if model.ends_with(".onnx") {
         return Ok(super::read_file(model, None, LICENCE_UNKNOWN)?.root());
     }
     if model.parse::<ListingName>().is_ok() {
         let text = format!("{model} is a listing, and only a node would say which model that is");
         return Err(Problem::new(ErrorCode::Usage, text)
-            .hint("Import the model that you vouch for: palisade model import SOURCE"));
+            .hint("Import the model that you vouch for: palisade model import SOURCE")
+            .into());
     }
-    Store::of_user().root_of(model)
+    match Store::of_user().root_of(model) {
+        Err(_) if Path::new(model).is_dir() => Ok(super::open(context, model, None)?.root()),
+        root => Ok(root?),
+    }
 }
 
 fn full_name(member: &MemberName, name: &str) -> Result<ListingName, Problem> {

@@ -11,6 +11,8 @@ use palisade_protocol::names::ListingName;
 use palisade_sdk::proof::ExpectedModel;
 use palisade_sdk::{LICENCE_UNKNOWN, Model};
 
+use crate::cmd::{Context, model};
+
 pub(super) enum OwnModel {
     Root(Digest),
     Listing(ListingName),
@@ -21,7 +23,7 @@ pub(super) enum OwnModel {
 impl OwnModel {
     /// The text alone decides what it is. Otherwise a sender's file in the working directory could
     /// pose as a root, a listing or an import.
-    pub(super) fn find(text: &str) -> Result<Self, Problem> {
+    pub(super) fn find(context: &Context, text: &str) -> anyhow::Result<Self> {
         if let Ok(root) = text.parse() {
             return Ok(Self::Root(root));
         }
@@ -30,13 +32,13 @@ impl OwnModel {
         }
         if Store::check_name(text).is_err() {
             if Path::new(text).is_dir() {
-                return Err(Problem::new(ErrorCode::Usage, "--model names a folder")
-                    .hint("Give the name that the model gets from palisade model import FOLDER."));
+                store()?;
+                return model::open(context, text, None).map(Self::File);
             }
-            return read_runnable(Path::new(text), None, LICENCE_UNKNOWN).map(Self::File);
+            return Ok(Self::File(read_runnable(Path::new(text), None, LICENCE_UNKNOWN)?));
         }
         let store = store()?;
-        store.manifest(&store.root_of(text)?).map(Self::Imported)
+        Ok(Self::Imported(store.manifest(&store.root_of(text)?)?))
     }
 
     pub(super) fn expected(&self) -> ExpectedModel {
