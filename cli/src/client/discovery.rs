@@ -57,7 +57,10 @@ pub(crate) fn genesis_file(global: &Global, home: &Home) -> Result<PathBuf> {
     match [home.genesis_file(), testnet_genesis].into_iter().find(|path| path.exists()) {
         Some(path) => Ok(path),
         None => {
-            refuse!(ErrorCode::HomeMissing, "no genesis in {} or ./{NETS}", home.root().display())
+            let detail = format!("no genesis in {} or ./{NETS}", home.root().display());
+            let hint = "A client needs the chain's genesis file, because it trusts no node: \
+                        palisade init --role client --chain FILE --genesis-hash HEX";
+            Err(Problem::new(ErrorCode::HomeMissing, detail).hint(hint).into())
         }
     }
 }

@@ -138,7 +138,10 @@ impl RequestArgs {
         }
         let has_tensors = !arrays.is_empty() || task == Task::Tensors;
         match (card.filter(|_| !texts.is_empty()), has_tensors, !requests.is_empty()) {
-            (None, false, false) => Err(refused(&format!("there is no input; {}", takes(task)))),
+            (None, false, false) => Err(refused(&format!(
+                "there is no input; {}. `-` reads standard input",
+                takes(task)
+            ))),
             (_, false, _) if !self.output_name.is_empty() => {
                 Err(refused("--output-name is only for tensors"))
             }

@@ -36,6 +36,11 @@ impl Transport {
                 Err(_) if matches!(status, 401 | 404) => {
                     return Err(not_a_node(ErrorCode::ApiUnreachable, url, status));
                 }
+                Err(_) if status == 421 => {
+                    let detail = format!("the node does not accept {url} as its address");
+                    let hint = ErrorCode::ApiHost.info().hint;
+                    return Err(Problem::new(ErrorCode::ApiUnreachable, detail).hint(hint));
+                }
                 Err(_) => refuse!(ErrorCode::ApiNotReady, "{url} responded with status {status}"),
             }
         }
