@@ -109,7 +109,7 @@ def main():
 
     with tempfile.TemporaryDirectory() as work:
         os.chdir(work)
-        net = palisade("up", "--detach", "--no-gateway")
+        net = palisade("up", "--detach", "--no-gateway", "--idle-block-time", "1s")
         try:
             palisade("submit", "--watch")
             palisade("byzantine", "mallory", "double-vote")

@@ -24,7 +24,7 @@ def work(tmp_path_factory):
 
 @pytest.fixture(scope="session")
 def net(work):
-    with local_net.running(pathlib.Path(os.environ["PALISADE"])) as net:
+    with local_net.running(pathlib.Path(os.environ["PALISADE"]), "--idle-block-time", "1s") as net:
         (genesis,) = net.folder.glob("*/*/genesis.toml")
         (work / "genesis.toml").write_bytes(genesis.read_bytes())
         net.chain = net.json("status")["chain_id"]
