@@ -43,6 +43,7 @@ use crate::timing::SERVER_TIMING;
     crate::client_api::models::push_model,
     crate::client_api::jobs::submit_or_run,
     crate::client_api::jobs::fetch_result,
+    crate::faults::set_fault,
     crate::proofs::list_proofs,
     crate::proofs::get_proof,
     crate::proofs::delete_proof,
@@ -57,6 +58,14 @@ struct Handlers;
 #[openapi(
     info(title = "Palisade gateway", version = "1"),
     security(("token" = [])),
+    tags(
+        (name = "OpenAI", description = "Chats, completions and embeddings"),
+        (name = "Hugging Face", description = "Labels, entities and rankings"),
+        (name = "Cohere", description = "Rankings"),
+        (name = "Inference protocol", description = "Tensors, and rows of a table"),
+        (name = "Gateway", description = "Proofs and metrics"),
+        (name = "Python package", description = "For the Python client of the same release"),
+    ),
     components(schemas(OpenAiError, InferenceError, HuggingFaceError, CohereError, ClientError)),
 )]
 struct Common;
@@ -77,6 +86,7 @@ fn document() -> openapi::OpenApi {
             complete(operation, &route);
         }
     }
+    palisade_api::openapi::add_examples(&mut document, include_str!("openapi/examples.json"));
     document
 }
 
