@@ -13,6 +13,7 @@ use palisade_clock::poll;
 use palisade_fixtures::cli::{Cli, CommandOutput, arg, list, parse};
 use palisade_fixtures::cluster::WAIT_TIMEOUT;
 use palisade_fixtures::http::{connect_from, http_exchange};
+use palisade_fixtures::node::{Node, client};
 use palisade_fixtures::paths::example;
 use palisade_testnet::files::Endpoints;
 use palisade_testnet::net_namespace::NetNamespace;
@@ -114,6 +115,30 @@ fn the_foreground_shows_the_jobs_of_gateway_and_commands() {
     assert!(foreground.wait().unwrap().success());
     cli.run(&["testnet", "env"]).assert_error(4, "testnet.unavailable");
     assert_eq!(up(&cli, &["--fresh"]).gateway.unwrap().token, gateway.token);
+}
+
+/// Signatures cover `Host`, so a node that accepted another's address would accept requests that were
+/// signed for that node and passed on by it.
+#[test]
+fn a_real_chain_accepts_only_its_own_address() {
+    let cli = Cli::new();
+    let init = "testnet init -d net --nodes 1 --keys random --chain-name aurora-1";
+    cli.json(&Vec::from_iter(init.split(' ')));
+    let dir = tempfile::tempdir().unwrap();
+    fs::rename(cli.path("net"), dir.path().join("net")).unwrap();
+    let free_ports = [
+        ("PALISADE__NET__LISTEN", r#"["/ip4/127.0.0.1/tcp/0"]"#),
+        ("PALISADE__API__LISTEN", "127.0.0.1:0"),
+        ("PALISADE__METRICS__LISTEN", "127.0.0.1:0"),
+    ];
+    let node = Node::start_in(dir, &free_ports);
+    assert_statuses(&node.api, [421; 4]);
+    let hosts = [node.api.as_str(), "127.0.0.1:9000", "192.0.2.1:8645"];
+    assert_eq!(hosts.map(|host| status_of(&node.api, "/v1/status", host)), [200, 421, 421]);
+
+    let mut command = client(node.dir.path(), &forward(&node.api));
+    let output = command.args(["run", "posts", "hello"]).output().unwrap();
+    assert!(String::from_utf8_lossy(&output.stderr).contains("api.authorities"), "{output:?}");
 }
 
 #[test]

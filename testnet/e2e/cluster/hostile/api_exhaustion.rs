@@ -216,10 +216,12 @@ fn a_signed_request_is_accepted_by_one_node(net: &HonestNet, client: &Client) {
     let renamed = for_alice.replace(&node_id(&alice), &node_id(&bob));
     assert!(send(&bob, &renamed).1.contains("auth.bad_signature"));
     assert_eq!(send(&alice, &sign(&alice, &format!("127.0.0.1:{}", port(&alice)))).0, 200);
-    // Alice announces the id of bob, and passes on what her client signs.
-    let obtained = sign(&bob, &alice);
+    // Alice announces the id of bob, and passes on what her client signs. The client knows her by name,
+    // because a local chain takes any IP address for that of a forwarded port.
+    let name = "alice.example:8645";
+    let obtained = sign(&bob, name);
     assert!(send(&bob, &obtained).1.contains("api.host"));
-    assert!(send(&bob, &obtained.replace(&alice, &bob)).1.contains("auth.bad_signature"));
+    assert!(send(&bob, &obtained.replace(name, &bob)).1.contains("auth.bad_signature"));
 }
 
 #[test]
