@@ -7,7 +7,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use palisade_api::status::{Readiness, Status};
+use palisade_api::status::{Readiness, Status, SyncStatus};
 use palisade_api::{ErrorCode, Exit, Problem, refuse};
 use palisade_clock::Deadline;
 use palisade_protocol::units::Height;
@@ -30,6 +30,7 @@ impl Transport {
         if status != 200 {
             match serde_json::from_slice(&body) {
                 Ok(Readiness { failing, .. }) => {
+                    self.check_not_stalled()?;
                     refuse!(ErrorCode::ApiNotReady, "{url} fails checks {failing:?}")
                 }
                 // Waiting does not help against a wrong address.
@@ -51,6 +52,19 @@ impl Transport {
             refuse!(ErrorCode::ApiNotReady, "{url} is at height {height} of {known}");
         }
         Ok(status)
+    }
+
+    /// Fails with `api.not_ready` if the current node reports that the chain has stopped. A node that does
+    /// not answer reports nothing.
+    pub fn check_not_stalled(&self) -> Result<()> {
+        let Ok(Status { sync: SyncStatus::Stalled { reason, .. }, .. }) =
+            self.clone().impatient().status()
+        else {
+            return Ok(());
+        };
+        let detail = format!("{} reports that the chain has stopped: {reason}", self.url());
+        Err(Problem::new(ErrorCode::ApiNotReady, detail)
+            .hint(ErrorCode::CheckCommitAge.info().hint))
     }
 
     /// Waits until a known node is ready, and makes it the current node. Fails at once if no node
