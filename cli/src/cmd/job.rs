@@ -31,6 +31,7 @@ use serde::Serialize;
 use self::submit::Submission;
 pub(crate) use self::submit::SubmitArgs;
 use self::text::{Names, false_seals, format_job};
+use self::watch::{Watched, WatchedInput};
 use super::Context;
 use super::account::IncludedTx;
 use super::model::listings::suggest_listing;
@@ -48,7 +49,7 @@ pub(crate) enum JobCommand {
         #[arg(long)]
         watch: bool,
         /// Write the input with the job's secret to this file as soon as the job is submitted, for
-        /// `proof fetch --saved-input`. Without it or --watch, no proof can show the requests.
+        /// `job watch --saved-input`. Without it or --watch, no proof can show the requests.
         #[arg(long, value_name = "FILE")]
         save_input: Option<PathBuf>,
         #[command(flatten)]
@@ -60,6 +61,10 @@ pub(crate) enum JobCommand {
     Watch {
         #[command(flatten)]
         job: JobArg,
+        /// File of `job submit --save-input` or of an interrupted command, with which proofs disclose the
+        /// requests too.
+        #[arg(long, value_name = "FILE")]
+        saved_input: Option<PathBuf>,
         #[command(flatten)]
         save: SaveArgs,
     },
@@ -122,6 +127,16 @@ impl SaveArgs {
         Ok(())
     }
 
+    fn watched(&self, job: &SubmittedJob) -> Watched {
+        let beside_proof = self.proof.as_deref().and_then(Path::parent);
+        let dir = self.output_dir.as_deref().or(beside_proof).unwrap_or(Path::new(""));
+        let input = match self.no_proof {
+            true => WatchedInput::None,
+            false => WatchedInput::Unsaved(job.input.clone(), dir.to_owned()),
+        };
+        Watched { id: job.id, input }
+    }
+
     fn check_count(&self, requests: usize) -> Result<(), Problem> {
         if self.proof.is_some() && requests > 1 {
             let text =
@@ -147,8 +162,8 @@ pub(crate) fn run(context: &Context, command: &JobCommand) -> Result<Exit> {
             let is_watched = *watch || save.output_dir.is_some() || save.proof.is_some();
             submit(context, &node, args, save_input.as_deref(), is_watched.then_some(save))
         }
-        JobCommand::Watch { job, save } => {
-            watch::run(context, &node, job.full_id(&node.transport)?, save)
+        JobCommand::Watch { job, saved_input, save } => {
+            watch::run(context, &node, job.full_id(&node.transport)?, saved_input.as_deref(), save)
         }
         JobCommand::Show(job) => {
             let job = ShownJob::fetch(&node, job)?;
@@ -184,7 +199,7 @@ fn submit(
     let submission = Submission::read(context, node, &chain, args)?;
     let JobOrder { model, requests, .. } = submission.order();
     watch.map(|save| save.check_count(requests.len())).transpose()?;
-    let payer = Payer::new(node, &chain, &submission)?;
+    let payer = Payer::new(context, node, &chain, &submission)?;
     if model.listing.is_none() {
         suggest_listing(context, &node.transport, &model.root());
     }
@@ -207,8 +222,8 @@ fn submit(
         keep_input(job);
         context.output.event(&submission.document(job), &format!("submitted {}", job.id));
     };
-    let (job, ended, result) =
-        payer.finish(context, job, announce, |report, line| context.output.event(report, line))?;
+    let (job, ended, result) = payer
+        .finish(context, job, save, announce, |report, line| context.output.event(report, line))?;
     let summary = watch::Summary::of_order(&ended, &result);
     summary.report(context, node, save).map_err(|error| in_doubt(&job, &error))?;
     summary.exit(result.require_answers())
@@ -222,10 +237,16 @@ struct Payer<'a> {
 }
 
 impl<'a> Payer<'a> {
-    fn new(node: &NodeClient, chain: &Chain, submission: &'a Submission<'_>) -> Result<Self> {
+    fn new(
+        context: &Context,
+        node: &NodeClient,
+        chain: &Chain,
+        submission: &'a Submission<'_>,
+    ) -> Result<Self> {
         let (client, wallet) = (node.client(chain), node.wallet(chain)?);
         client.check_access(wallet.address())?;
         submission.quote(&client)?;
+        watch::warn_if_chain_stops(context, &node.transport);
         Ok(Self { client, wallet, order: submission.order() })
     }
 
@@ -239,13 +260,14 @@ impl<'a> Payer<'a> {
         &self,
         context: &Context,
         mut job: SubmittedJob,
+        save: &SaveArgs,
         mut on_submitted: impl FnMut(&SubmittedJob),
         on_status: impl Fn(&Job, &str),
     ) -> Result<(SubmittedJob, EndedJob, OrderResult)> {
         let Self { client, wallet, order } = self;
         loop {
             on_submitted(&job);
-            let ended = watch::wait(context, client, job.id, &on_status)
+            let ended = watch::wait(context, client, save.watched(&job), &on_status)
                 .map_err(|error| in_doubt(&job, &error))?;
             // An output that cannot be fetched is paid for. Without one, an error is that of the next job.
             let explain = |problem| {

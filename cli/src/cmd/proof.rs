@@ -131,10 +131,7 @@ fn fetch(context: &Context, args: &FetchArgs) -> Result<(Proof, PathBuf)> {
             public_proof(&node, &job)
         }
         Some(result) => {
-            let result = match &args.saved_input {
-                Some(path) => files::with_saved_input(result?, path)?,
-                None => result?,
-            };
+            let result = files::with_saved_input(result?, args.saved_input.as_deref())?;
             let answer = result.answers().nth(index.unwrap_or(0) as usize).ok_or_else(|| {
                 let last = result.answers().len() - 1;
                 Problem::new(

@@ -2,9 +2,13 @@
 //! example jobs with one lie. The command must fail for that reason, print no result and leave the
 //! working directory as it was.
 
+use std::io::{BufRead as _, BufReader};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
-use std::process::Output;
+use std::process::{Command, Output, Stdio};
 
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use palisade_api::ErrorCode;
 use palisade_api::history::CertifiedStatement;
 use palisade_fixtures::command::{assert_contains, assert_fails, palisade, problem, stdout};
@@ -46,10 +50,15 @@ impl Setup {
         self.dir.path().join(name)
     }
 
-    fn run(&self, args: &[&str]) -> Output {
+    fn command(&self, args: &[&str]) -> Command {
         let mut command = palisade(self.dir.path());
         command.current_dir(self.path("work")).args(["--home", "../home", "--api", &self.node.url]);
-        command.args(args).output().unwrap()
+        command.args(args);
+        command
+    }
+
+    fn run(&self, args: &[&str]) -> Output {
+        self.command(args).output().unwrap()
     }
 
     /// Runs a command that must succeed, and returns its document.
@@ -125,6 +134,43 @@ fn a_submitted_job_can_be_shown_with_the_saved_proof() {
     let verdict = stdout(&setup.run(&verify));
     assert_contains(&verdict, "Proven on a test chain");
     assert_contains(&verdict, "with 50.0 % of the voting power");
+}
+
+/// Goal: `run` says why it waits, and Ctrl-C loses nothing that was paid for. Method: one node claims that the
+/// chain has stopped before the job's end, and another then tells the truth.
+#[test]
+fn a_run_on_a_stopped_chain_warns_and_can_be_continued() {
+    let mut setup = Setup::new();
+    let stalled = json!({"state": "stalled", "reason": "too few validators vote", "lag": 0});
+    setup.node.edit("palisade.status/1", move |status| status["sync"] = stalled.clone());
+    setup.node.edit("palisade.job/1", |job| job["status"] = json!("running"));
+    setup.node.lie("/statement", |_, _| fake_node::problem(ErrorCode::JobNotDecided));
+    let [model, input] =
+        ["demo/echo.onnx", "demo/echo-x.npy"].map(|name| example_file(name).display().to_string());
+    let run = ["run", &model, "--input", &input, "--no-estimate", "--fuel-limit", "1000"];
+    let mut child = setup.command(&run).stderr(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(child.stderr.take().unwrap()).lines().map(Result::unwrap);
+    let mut missing = vec!["waiting for the job", "the chain has stopped: too few validators vote"];
+    for line in lines.by_ref().take(8) {
+        missing.retain(|part| !line.contains(part));
+        if missing.is_empty() {
+            break;
+        }
+    }
+    kill(Pid::from_raw(child.id().try_into().unwrap()), Signal::SIGINT).unwrap();
+    let next =
+        lines.filter_map(|line| Some(line.strip_prefix("next: palisade ")?.to_owned())).last();
+    child.wait().unwrap();
+    assert!(missing.is_empty(), "{missing:?}");
+
+    let next = next.unwrap();
+    let watch: Vec<&str> = next.split(' ').collect();
+    let ["job", "watch", _, "--saved-input", file] = watch[..] else { panic!("{next}") };
+    let mode = setup.path("work").join(file).metadata().unwrap().permissions().mode();
+    assert_eq!(mode & 0o777, 0o600);
+    let chain = setup.node.state().chain.clone();
+    setup.node = FakeNode::start(&chain);
+    assert_contains(&stdout(&setup.run(&watch)), "it discloses request and response");
 }
 
 #[test]

@@ -49,9 +49,9 @@ pub(crate) fn run(context: &Context, args: &RunArgs) -> Result<Exit> {
     })?;
     save.check_count(requests.len())?;
     let submission = Submission::new(context, &node, &chain, &args.order, model, requests);
-    let payer = Payer::new(&node, &chain, &submission)?;
+    let payer = Payer::new(context, &node, &chain, &submission)?;
     let started = Stopwatch::start();
-    let (job, ended, result) = payer.finish(context, payer.submit()?, |_| (), |_, _| ())?;
+    let (job, ended, result) = payer.finish(context, payer.submit()?, save, |_| (), |_, _| ())?;
     let time = started.elapsed();
     result.require_outputs()?;
     let summary = Summary::of_order(&ended, &result);

@@ -2,17 +2,18 @@
 //! the node's word. When the job is decided, its statement and outputs are verified, and only then is
 //! a summary printed or a file written.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
 
 use anyhow::Result;
 use palisade_api::amount::format_pal;
 use palisade_api::jobs::{Job, JobStatus};
-use palisade_api::{ErrorCode, Exit, Problem};
+use palisade_api::{ErrorCode, Exit, Problem, printable};
 use palisade_protocol::digest::JobId;
 use palisade_protocol::units::Amount;
 use palisade_sdk::proof::Proof;
-use palisade_sdk::{Answer, Client, EndedJob, JobResult, OrderResult, ProvenJob};
+use palisade_sdk::{Answer, Client, EndedJob, Input, JobResult, OrderResult, ProvenJob, Transport};
 use palisade_terminal::Task;
 use serde::Serialize;
 use signal_hook::consts::SIGINT;
@@ -25,6 +26,10 @@ use super::text::{Names, asked_line, attesters_line, cost_line, status_line};
 use crate::client::node_client::NodeClient;
 use crate::cmd::Context;
 use crate::cmd::proof::{files, public_proof};
+use crate::output::Output;
+
+/// How often a waiting command asks whether the chain has stopped.
+const STALL_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The output of `job watch`. The id also appears under the two keys of `job submit`.
 #[derive(Serialize)]
@@ -88,20 +93,60 @@ struct SavedProof {
     verify_command: String,
 }
 
+/// The job that a command waits for, with what a later `job watch` needs to finish the command's work.
+pub(super) struct Watched {
+    pub(super) id: JobId,
+    pub(super) input: WatchedInput,
+}
+
+/// Where the job's input is. It has a secret, without which no proof can show the requests.
+pub(super) enum WatchedInput {
+    None,
+    Saved(PathBuf),
+    /// Only this process has it. An interrupted command saves it in the folder.
+    Unsaved(Input, PathBuf),
+}
+
+impl Watched {
+    /// Saves the input if necessary, and returns the command that continues the wait.
+    fn hand_over(&self, output: &Output) -> String {
+        let command = format!("palisade job watch {}", self.id);
+        let file = match &self.input {
+            WatchedInput::None => return command,
+            WatchedInput::Saved(file) => file.clone(),
+            WatchedInput::Unsaved(input, dir) => {
+                let file = dir.join(format!("input-{:.12}.bin", self.id));
+                if let Err(error) = files::save_input(&file, input) {
+                    output.notice(&format!("warning: input not saved: {error}"));
+                    return command;
+                }
+                file
+            }
+        };
+        format!("{command} --saved-input {}", printable(&file.to_string_lossy()))
+    }
+}
+
 /// Runs `job watch`.
 pub(super) fn run(
     context: &Context,
     node: &NodeClient,
     id: JobId,
+    saved_input: Option<&Path>,
     save: &SaveArgs,
 ) -> Result<Exit> {
     let chain = node.chain()?;
     let client = node.client(&chain);
-    let job = &wait(context, &client, id, |report, line| context.output.event(report, line))?;
+    warn_if_chain_stops(context, &node.transport);
+    let input = saved_input.map_or(WatchedInput::None, |file| WatchedInput::Saved(file.into()));
+    let watched = Watched { id, input };
+    let job = &wait(context, &client, watched, |report, line| context.output.event(report, line))?;
     let proven = job.proven();
     // Anybody may watch a job, but only its client gets the outputs.
     let result = match proven.has_outputs().then(|| node.client_key(&chain, proven)).transpose()? {
-        Some(Some(wallet)) => Some(client.result(proven, &wallet)?),
+        Some(Some(wallet)) => {
+            Some(files::with_saved_input(client.result(proven, &wallet)?, saved_input)?)
+        }
         Some(None) if save.output_dir.is_some() => return Err(not_the_client(proven).into()),
         _ => None,
     };
@@ -116,10 +161,11 @@ pub(super) fn run(
 pub(super) fn wait(
     context: &Context,
     client: &Client,
-    id: JobId,
+    watched: Watched,
     on_status: impl Fn(&Job, &str),
 ) -> Result<EndedJob> {
-    print_command_on_interrupt(context, id);
+    let id = watched.id;
+    hand_over_on_interrupt(context, watched);
     let task = Task::new("waiting for the job");
     let mut last_line = String::new();
     let job = client.wait(&id, |report| {
@@ -140,11 +186,25 @@ fn not_the_client(proven: &ProvenJob) -> Problem {
         .hint("Run the command in the home that has this wallet: palisade --home HOME --key NAME")
 }
 
+/// Warns once if the chain stops before this process ends. A job makes no progress then, and does not expire.
+pub(super) fn warn_if_chain_stops(context: &Context, transport: &Transport) {
+    let (output, transport) = (context.output, transport.clone());
+    std::thread::spawn(move || {
+        loop {
+            std::thread::sleep(STALL_CHECK_INTERVAL);
+            if let Err(problem) = transport.check_not_stalled() {
+                let detail = printable(&problem.detail);
+                return output.progress(&format!("warning: {detail}\nnext: {}", problem.hint));
+            }
+        }
+    });
+}
+
 /// Makes Ctrl-C print the command that resumes watching the job, before it ends this process.
-fn print_command_on_interrupt(context: &Context, id: JobId) {
-    static WATCHED: Mutex<Option<JobId>> = Mutex::new(None);
+fn hand_over_on_interrupt(context: &Context, job: Watched) {
+    static WATCHED: Mutex<Option<Watched>> = Mutex::new(None);
     let watched = || WATCHED.lock().unwrap_or_else(PoisonError::into_inner);
-    if watched().replace(id).is_some() {
+    if watched().replace(job).is_some() {
         return;
     }
     let output = context.output;
@@ -153,7 +213,9 @@ fn print_command_on_interrupt(context: &Context, id: JobId) {
     };
     std::thread::spawn(move || {
         if let Some(signal) = signals.forever().next() {
-            output.notice(&format!("\nnext: palisade job watch {}", watched().unwrap_or(id)));
+            if let Some(job) = &*watched() {
+                output.notice(&format!("\nnext: {}", job.hand_over(&output)));
+            }
             drop(emulate_default_handler(signal));
         }
     });

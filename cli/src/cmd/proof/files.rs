@@ -103,11 +103,17 @@ pub(in crate::cmd) fn save_input(path: &Path, input: &Input) -> Result<(), Probl
     write_private(path, &input.bundle)
 }
 
-/// Adds the input in a file of [`save_input`].
-pub(super) fn with_saved_input(result: JobResult, path: &Path) -> Result<JobResult, Problem> {
+/// Adds the input in a file of [`save_input`], if there is one.
+pub(in crate::cmd) fn with_saved_input(
+    result: JobResult,
+    path: Option<&Path>,
+) -> Result<JobResult, Problem> {
+    let Some(path) = path else {
+        return Ok(result);
+    };
     let bundle = read_user_file(path, INPUT_BYTES_MAX, ErrorCode::InputRefused)?;
     result.with_input(Input::from_bundle(bundle)).map_err(|_| {
         Problem::new(ErrorCode::InputRefused, format!("{} is not this job's input", path.display()))
-            .hint("Give the file that palisade job submit --save-input wrote for this job.")
+            .hint("Give the file that --save-input or an interrupted command wrote for this job.")
     })
 }
