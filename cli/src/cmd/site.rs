@@ -80,6 +80,13 @@ pub(crate) fn run(context: &Context, args: &SiteArgs) -> Result<Exit> {
     let (client, output) = (node.client(&node.chain()?), context.output);
     let default_key = || context.home.keys_dir().join("site.key");
     let mut site = Site::open(args, &args.key_file.clone().unwrap_or_else(default_key))?;
+    if let Some(published) = site.other_published_key() {
+        output.notice(&format!(
+            "warning: the site was signed with another key, {}. Those who follow it will reject its \
+             checkpoints until they have the new one",
+            palisade_api::printable(&published)
+        ));
+    }
     if args.watch {
         return Err(site.watch(context, &client).into());
     }
@@ -103,6 +110,14 @@ impl Site {
         let record = key_file.with_added_extension("checkpoint");
         let mirror = Mirror::new(dir, read_record(&record)?);
         Ok(Self { dir: dir.clone(), key, record, mirror, _lock: lock })
+    }
+
+    /// The verifier key in the folder, if the next update is going to replace it.
+    fn other_published_key(&self) -> Option<String> {
+        let path = self.dir.join(VERIFIER_KEY_FILE);
+        let file = read_user_file(&path, FILE_BYTES_MAX, ErrorCode::FileUnreadable).ok()?;
+        let published = String::from_utf8_lossy(&file).trim_end().to_owned();
+        (published != self.key.verifier_key()).then_some(published)
     }
 
     fn update(&mut self, client: &Client) -> Result<Document, Problem> {

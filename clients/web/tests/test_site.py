@@ -178,6 +178,16 @@ def test_go_accepts_the_checkpoint_and_the_tiles(member, served, tmp_path):
     assert "invalid signature" in monitor()
 
 
+def test_a_new_key_for_an_old_site_is_announced(member, served, tmp_path):
+    copy, _ = served
+    old = (copy / "verifier-key.txt").read_text().strip()
+    update = ["site", copy, "--origin", ORIGIN, "--key-file", tmp_path / "new.key"]
+    first, second = member.attempt(*update), member.attempt(*update)
+    assert (first.returncode, second.returncode) == (0, 0)
+    assert f"warning: the site was signed with another key, {old}" in first.stderr.decode()
+    assert not second.stderr
+
+
 def test_the_key_stays_private_and_never_contradicts_itself(member, tmp_path):
     assert member.key.stat().st_mode & 0o777 == 0o600
     names = sorted(path.name for path in member.site.iterdir())
