@@ -7,8 +7,6 @@ The testnets of all binaries run at the same time, so that they are compared und
 
 import argparse
 import contextlib
-import json
-import os
 import pathlib
 import statistics
 import time
@@ -23,16 +21,13 @@ PAUSE_SECONDS = 7.3
 
 def usage(net):
     """Seconds of CPU time and bytes written to the disk so far, by the supervisor and all its descendants."""
-    (endpoints,) = net.folder.glob("*/*/endpoints.json")
-    stats, family = local_net.process_stats(), [json.loads(endpoints.read_text())["supervisor_pid"]]
-    ticks = written = 0
-    while family:
-        pid = family.pop()
-        ticks += sum(map(int, stats[pid][11:15]))
-        counters = dict(line.split(": ") for line in pathlib.Path(f"/proc/{pid}/io").read_text().splitlines())
-        written += int(counters["write_bytes"])
-        family += [child for child, stat in stats.items() if int(stat[1]) == pid]
-    return ticks / os.sysconf("SC_CLK_TCK"), written
+    seconds = local_net.cpu_seconds_by_process([net.description()["supervisor_pid"]])
+    return sum(seconds.values()), sum(map(bytes_written, seconds))
+
+
+def bytes_written(pid):
+    counters = dict(line.split(": ") for line in pathlib.Path(f"/proc/{pid}/io").read_text().splitlines())
+    return int(counters["write_bytes"])
 
 
 def job_seconds(net):

@@ -26,6 +26,17 @@ def process_stats():
     return {pid: stat[1] for pid, stat in stats.items() if stat}
 
 
+def cpu_seconds_by_process(ancestors):
+    """The CPU time so far of these processes and of each descendant. It includes their children that have ended."""
+    stats, family, seconds = process_stats(), list(ancestors), {}
+    while family:
+        pid = family.pop()
+        # The fields 14 to 17 of proc_pid_stat(5).
+        seconds[pid] = sum(map(int, stats[pid][11:15])) / os.sysconf("SC_CLK_TCK")
+        family += [child for child, stat in stats.items() if int(stat[1]) == pid]
+    return seconds
+
+
 class LocalNet:
     """Four validators of one binary."""
 
@@ -42,9 +53,12 @@ class LocalNet:
     def json(self, *args):
         return json.loads(self.palisade("--output", "json", *args))
 
-    def endpoints(self):
+    def description(self):
         (file,) = self.folder.glob("*/*/endpoints.json")
-        return json.loads(file.read_text())["nodes"]
+        return json.loads(file.read_text())
+
+    def endpoints(self):
+        return self.description()["nodes"]
 
     def nodes(self):
         """The process ids of the nodes."""
@@ -56,16 +70,8 @@ class LocalNet:
 
     def cpu_seconds(self):
         """The CPU time of all nodes, brokers and workers, their launchers, and all sandboxed processes so far."""
-        stats = process_stats()
-        (file,) = self.folder.glob("*/*/endpoints.json")
-        pools = json.loads(file.read_text()).get("pool_processes", [])
-        family, ticks = self.nodes() + [process["pid"] for process in pools], 0
-        while family:
-            pid = family.pop()
-            # The fields 14 to 17 of proc_pid_stat(5): its own time, and that of the children that have ended.
-            ticks += sum(map(int, stats[pid][11:15]))
-            family += [child for child, stat in stats.items() if int(stat[1]) == pid]
-        return ticks / os.sysconf("SC_CLK_TCK")
+        pools = self.description().get("pool_processes", [])
+        return sum(cpu_seconds_by_process(self.nodes() + [process["pid"] for process in pools]).values())
 
     def peak_mib(self):
         """The most memory that any node has had."""
