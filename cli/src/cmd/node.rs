@@ -34,7 +34,7 @@ pub(crate) enum NodeCommand {
         #[arg(long, value_name = "PID", hide = true)]
         die_with: Option<u32>,
     },
-    /// Copy what is safe to restore: genesis, configuration, blocks, snapshots and history. The node may be running.
+    /// Copy what is safe to restore: genesis, configuration, blocks, snapshots, history and audit log. The node may be running.
     ///
     /// The backup has neither keys nor the sign-state, so it cannot lead to double signing.
     Backup {

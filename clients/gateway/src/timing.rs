@@ -1,6 +1,6 @@
 //! [`Timing`]: where the time of a request went, for the header `Server-Timing` and the metrics.
 //!
-//! To the phases of a job it adds three that only the gateway sees (docs/run/gateway.md).
+//! To the phases of a job it adds three that only the gateway sees (docs/run/production.md).
 
 use std::time::{Duration, Instant};
 
