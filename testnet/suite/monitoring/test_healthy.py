@@ -51,7 +51,8 @@ def test_the_link_of_every_alert_opens_its_runbook(net):
     groups = yaml.safe_load((net.folder / MONITORING / "alerts.yml").read_text())["groups"]
     links = [rule["annotations"]["runbook_url"].split("#") for group in groups for rule in group["rules"]]
     (url,) = {url for url, _ in links}
-    assert re.findall('<section id="(.*?)"', get(url).text) == [anchor for _, anchor in links]
+    sections = re.findall('<section id="(.*?)"', get(url).text)
+    assert sections == ["incident-response", *(anchor for _, anchor in links)]
 
 
 def test_every_panel_has_data_and_no_alert_fires(net, start_gateway):
