@@ -55,7 +55,7 @@ step "checksums and bill of materials"
 (cd "$dist" && sha256sum --check --quiet SHA256SUMS)
 [ "$(wc -l <"$dist/SHA256SUMS")" = "$(find "$dist" -type f ! -name SHA256SUMS | wc -l)" ] || fail "a file has no checksum"
 cmp "$dist/verify.html" clients/web/verify.html
-for crate in libp2p tokenizers glibc; do
+for crate in libp2p minijinja glibc; do
     grep -q "\"name\": \"$crate\"" "$dist"/*.cdx.json || fail "the bill of materials lacks $crate"
 done
 if grep -q '"name": "proptest"' "$dist"/*.cdx.json; then fail "the bill of materials has a crate for tests"; fi
