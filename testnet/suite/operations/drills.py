@@ -213,6 +213,7 @@ def site_and_refill(ada, *others):
     first = fetch(ada.host, "/v1/history/checkpoint?size=1")
     ada.host.must("systemctl stop palisade; rm -r $PALISADE_HOME/data/history")
     ada.host.must("systemctl start palisade")
+    wait("the node to miss its tiles", lambda: status(ada.host).get("missing_tiles"))
     ada.follow("history", "Refill from a folder", SITE="site")
     wait("all tiles", lambda: status(ada.host).get("missing_tiles") == 0)
     assert first and fetch(ada.host, "/v1/history/checkpoint?size=1") == first
