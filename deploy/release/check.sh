@@ -69,13 +69,15 @@ export PIP_NO_INDEX=1 PIP_FIND_LINKS=$work/dependencies
 documented "The wheel" sh >steps.sh
 cat >>steps.sh <<'END'
 palisade testnet up --detach
-python example.py
+python example.py .venv/share/palisade/digits
 END
 cat >example.py <<'END'
+import sys
+
 import numpy as np
 from palisade import Client
 
-digits = ".venv/share/palisade/digits"
+digits = sys.argv[1]
 print(Client.testnet().run(f"{digits}/digits.onnx", np.load(f"{digits}/samples/digit-00.npy")).outputs["label"])
 END
 start=$SECONDS
@@ -94,7 +96,8 @@ lintian=$!
 step "pure wheel: the same answer with a binary from elsewhere"
 .venv/bin/pip install --quiet --force-reinstall --no-deps "$dist"/*-py3-none-any.whl
 [ ! -e .venv/bin/palisade ] || fail "the pure wheel has a binary"
-PALISADE=$dist/palisade .venv/bin/python example.py | grep '^\[4\]' || fail "the pure wheel gave no answer"
+PALISADE=$dist/palisade .venv/bin/python example.py "$root/examples/digits" | grep '^\[4\]' ||
+    fail "the pure wheel gave no answer"
 "$dist/palisade" testnet down >/dev/null
 
 step "wheel: the two first commands and an application's tests, in a container"
