@@ -99,6 +99,7 @@ step "pure wheel: the same answer with a binary from elsewhere"
 PALISADE=$dist/palisade .venv/bin/python example.py "$root/examples/digits" | grep '^\[4\]' ||
     fail "the pure wheel gave no answer"
 "$dist/palisade" testnet down >/dev/null
+unset PIP_NO_INDEX PIP_FIND_LINKS
 
 step "wheel: the two first commands and an application's tests, in a container"
 "$root/deploy/release/check-wheel.sh" "$dist"/*x86_64.whl "$debian/python.tar"
