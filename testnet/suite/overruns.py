@@ -8,9 +8,11 @@ deadlines, and a stream of short ones. PALISADE is the release binary.
 """
 
 import argparse
+import contextlib
 import os
 import pathlib
 import statistics
+import tempfile
 import time
 
 import local_net
@@ -24,6 +26,13 @@ HONEST_FUEL = [None, 10_000_000_000]
 ROUNDS = 5
 MORE_BLOCKS_MAX = 10
 TIMEOUT_SECONDS = 300
+# A job is blamed only once it has used up its CPU time. The usual deadlines expect a core for each run, but here
+# all validators share the cores.
+MANIFEST = """
+chain_name = "palisade-local-1"
+genesis = { seat_slack_blocks = 480 }
+node = { alice = {}, bob = {}, carol = {}, mallory = {} }
+"""
 
 
 def spin(net, fuel):
@@ -67,7 +76,11 @@ def main():
     parser.add_argument("--long", type=int, default=1_000_000_000, help="fuel limit of the long hostile job")
     given = parser.parse_args()
     os.environ["PALISADE"] = str(given.palisade.resolve())
-    with local_net.running(given.palisade) as net, Client.testnet(directory=net.folder) as client:
+    with contextlib.ExitStack() as stack:
+        manifest = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory()), "net.toml")
+        manifest.write_text(MANIFEST)
+        net = stack.enter_context(local_net.running(given.palisade, "-f", manifest))
+        client = stack.enter_context(Client.testnet(directory=net.folder))
         usual = honest_jobs(net, client, lambda: None)
         describe("usual", *usual)
         # With two, every validator has one early.
