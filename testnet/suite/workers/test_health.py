@@ -174,11 +174,9 @@ def test_leases_work_with_both_formats_of_acknowledgements(newer_broker, pair, i
     reconfigure_broker(pair, lambda text: f"{text}\nfeature_flags {{ js_ack_fc_v2: {is_on} }}\n")
     pair.wait_for_log("alice-broker", "js_ack_fc_v2 (")
     with Load(pair):
-        # A worker can lose a lease while it reconnects to the restarted broker.
-        redeliveries = pair.metric("redeliveries_total")
         with job_in_progress(pair) as worker:
             # Six seconds, in which a lease that is not renewed would pass to the other worker.
             pair.wait_for_blocks(24)
-            assert pair.metric("redeliveries_total") == redeliveries
+            assert pair.metric("redeliveries_total") == 0
             pair.fault("kill", worker["name"])
     assert "Violation" not in pair.palisade("testnet", "logs", "alice-broker")
