@@ -40,8 +40,9 @@ fn long_tutorial_commands_start_a_chain() {
     assert!(exit_status.is_some_and(|status| status.success()), "{exit_status:?}: {}", logs());
     let out = read("out");
     for founder in ["ada", "bob", "cyd"] {
-        let is_active = |line: &str| line.starts_with(founder) && line.contains("active");
-        assert!(out.lines().any(is_active), "{founder}: {out}");
+        let heading = format!("{founder} palval1");
+        let state = out.lines().skip_while(|line| !line.starts_with(&heading)).nth(1);
+        assert!(state.is_some_and(|line| line.contains("is active")), "{founder}: {out}");
     }
     assert!(out.contains("synced"), "{out}");
 }
