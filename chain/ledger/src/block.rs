@@ -122,7 +122,7 @@ impl State {
         if !self.is_local() {
             return INVARIANT_CHECK_BLOCKS;
         }
-        let blocks = self.accounts.len().max(self.delegations.len()).div_ceil(LOCAL_CHECK_ACCOUNTS);
+        let blocks = self.accounts.len().max(self.deposits.len()).div_ceil(LOCAL_CHECK_ACCOUNTS);
         let blocks = u64::try_from(blocks).unwrap_or(INVARIANT_CHECK_BLOCKS);
         blocks.clamp(1, INVARIANT_CHECK_BLOCKS)
     }
@@ -171,7 +171,7 @@ fn end_block(
     governance::end_block(ctx)?;
     members::end_block(ctx)?;
     jobs::end_block(ctx)?;
-    registry::end_block(ctx);
+    registry::end_block(ctx)?;
     staking::execute_held_slashes(ctx)?;
     staking::pay_matured(ctx)?;
     evidence::remove_expired(ctx);

@@ -6,7 +6,7 @@ use palisade_protocol::evidence::EquivocationError;
 use palisade_protocol::history::Checkpoint;
 use palisade_protocol::names::{ListingName, MemberName};
 use palisade_protocol::tx::TxDecodeError;
-use palisade_protocol::units::{Amount, Height, Round, Shares, TimeMs};
+use palisade_protocol::units::{Amount, Height, Round, TimeMs};
 use thiserror::Error;
 
 use crate::money::InvariantBroken;
@@ -64,25 +64,21 @@ tx_errors! {
 
     AlreadyOperator { validator: ValidatorId } = "staking.already_operator", "this account already operates validator {validator}";
     NotOperator = "staking.not_operator", "this account operates no validator";
-    OperatorTaken { address: Address } = "staking.operator_taken", "{address} is an operator already, or has stake in this validator";
+    OperatorTaken { address: Address } = "staking.operator_taken", "{address} is an operator already";
     KeyTaken = "staking.key_taken", "one of the keys is already registered";
     BadPossession = "staking.bad_possession", "a possession proof does not verify";
     BadMoniker = "staking.bad_moniker", "the moniker must have 1 to 32 bytes and no control characters";
     BadPeerId = "staking.bad_peer_id", "the peer id is not base58 text";
     BelowMinBond { bonded: Amount, needed: Amount } = "staking.below_min_bond", "the bond of {bonded} upal is below the minimum of {needed}";
-    UnknownValidator = "staking.unknown_validator", "no validator has this id";
-    NotBonded { bonded: Shares, asked: Shares } = "staking.not_bonded", "cannot unbond {asked} shares: this account has {bonded} bonded to the validator";
-    DelegationLimit { amount: Amount, accepted: Amount } = "staking.delegation_limit", "the validator accepts {accepted} upal of further delegation, not {amount}";
-    NoRewards = "staking.no_rewards", "this account has no rewards to claim from the validator";
-    BadCommission { rate_bps: u16 } = "staking.bad_commission", "a commission is at most 10000 basis points, not {rate_bps}";
+    NotBonded { bonded: Amount, asked: Amount } = "staking.not_bonded", "cannot unbond {asked} upal: the validator has a bond of {bonded}";
     BondChangeTooSmall { amount: Amount, min: Amount } = "staking.change_too_small", "a bond must change by at least {min} upal, not {amount}, unless all stake is unbonded";
-    TooManyUnbonding { entries: usize } = "staking.too_many_unbonding", "the delegation already has {entries} pending unbondings";
-    NotJailed = "staking.not_jailed", "the validator is not jailed";
+    TooManyUnbonding { entries: usize } = "staking.too_many_unbonding", "the validator already has {entries} pending unbondings";
     Jailed { until: Height } = "staking.jailed", "jailed until {until}";
     Tombstoned = "staking.tombstoned", "the validator double-signed and is tombstoned";
     Exited = "staking.gone", "the validator has exited";
     StaleHeartbeat { height: Height, oldest: Height } = "staking.stale_heartbeat", "the heartbeat's block {height} is not known or older than {oldest}";
     AlreadyActive = "staking.already_active", "all bonded stake is already active";
+    ModelsMissing { count: usize } = "staking.models_missing", "the validator becomes active once it holds the chain's models, of which it lacks {count}";
     BadHeartbeat = "staking.bad_heartbeat", "a heartbeat does not verify";
     NoNewKey = "staking.no_new_key", "the rotation contains no new key";
     KeySerial { found: u32, expected: u32 } = "staking.key_serial", "the new keys have serial number {found}, expected {expected}";
@@ -99,8 +95,7 @@ tx_errors! {
 
     MembersOnly { address: Address } = "member.required", "only members may use this chain, and {address} is neither the account nor a wallet of one";
     NoRightToValidate { address: Address } = "member.may_not_validate", "{address} is not the account of a member that may register a validator";
-    DelegationRefused = "member.no_delegation", "on this chain all validators have equal power, and only an operator can bond to its validator";
-    NotMemberAccount = "member.not_account", "only the account of a member can add or remove other wallets";
+    NotMemberAccount = "member.not_account", "only the account of a member can do this, not one of its wallets";
     AlreadyMember { address: Address, member: MemberName } = "member.address_taken", "{address} already belongs to {member}";
     TooManyWallets { max: usize } = "member.too_many_wallets", "a member has at most {max} wallets, including those that have not accepted yet";
     NoOffer { member: MemberName } = "member.no_offer", "{member} has not added this account as a wallet";
@@ -109,6 +104,7 @@ tx_errors! {
     Listed { listing: ListingName, model: Digest } = "listing.taken", "{listing} is bound to model {model} for ever";
     UnknownListing { listing: ListingName } = "listing.unknown", "no model is listed as {listing}";
     Suspended { listing: ListingName } = "listing.suspended", "{listing} is suspended, because its member was expelled or has got a new account by a vote";
+    Withdrawn { listing: ListingName } = "listing.withdrawn", "{listing} is withdrawn, because its member no longer keeps a deposit on the model";
 
     UnknownEngine { engine: u16 } = "job.unknown_engine", "engine {engine} is not available on this chain";
     BadParams { what: &'static str } = "job.bad_params", "{what}";
@@ -120,13 +116,13 @@ tx_errors! {
     NotQueued = "job.not_queued", "the job has left the queue, or is the next to start";
     QueueFull { lane: &'static str, fee: Amount } = "job.queue_full", "the queue of {lane} jobs is full; a priority fee of {fee} upal would outbid its last job";
 
-    ModelNotRegistered { model: Digest } = "model.not_registered", "model {model} is not registered, or its lease has ended";
-    ModelNotReady { model: Digest, percent: u64 } = "model.not_ready", "validators with {percent} % of the voting power hold model {model}; jobs need more than half";
+    ModelNotRegistered { model: Digest } = "model.not_registered", "model {model} is not registered: it was never pushed, was removed, or was dropped for lack of use";
+    ModelNotReady { model: Digest, percent: u64, needed: &'static str } = "model.not_ready", "validators with {percent} % of the voting power hold model {model}; jobs need more than {needed}";
     ModelLength { bytes: u64, max: u64 } = "model.bad_length", "a model file must have 1 to {max} bytes, not {bytes}";
-    ModelTooLargeForHosts { bytes: u64, max: u64 } = "model.too_large_for_hosts", "the model has {bytes} bytes, but validators with more than half of the voting power have memory only for models of {max}";
-    LeaseTooLong { until: TimeMs, latest: TimeMs } = "model.lease_too_long", "the lease would end at block time {until}, but must end by {latest}";
+    ModelTooLargeForHosts { bytes: u64, max: u64 } = "model.too_large_for_hosts", "the model has {bytes} bytes, but too few validators have memory for models of more than {max}";
     RegistryFull { bytes: u64, free: u64 } = "model.registry_full", "the model counts {bytes} bytes, and the registry has only {free} left";
-    RentTooHigh { rent: Amount, max: Amount } = "model.rent_too_high", "the rent is {rent} upal, above the limit of {max}";
+    ModelPriceTooHigh { price: Amount, max: Amount } = "model.price_too_high", "fee and deposit are {price} upal together, above the limit of {max}";
+    NoDeposit { model: Digest } = "model.no_deposit", "the sender has no deposit on model {model}, or the validators have not confirmed it yet";
 
     BadReport = "report.malformed", "the report has too many entries, times or models, a number of hosts outside 1 to 256, or entries that are not in ascending order of their jobs";
     ReportAhead { seen: Height, height: Height } = "report.ahead", "a report that has seen block {seen} cannot be in block {height}";

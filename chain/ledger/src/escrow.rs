@@ -16,20 +16,22 @@ use crate::layout::SingletonKey;
 use crate::money::{Compartment, InvariantBroken, Reason};
 use crate::table::Record;
 
-/// Money that belongs to no account, validator or job.
+/// Money that belongs to no account, validator, job or deposit.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub struct Pools {
     pub version: u8,
     /// All money. Set by genesis; no money is ever minted.
     pub supply: Amount,
-    /// Pays the builders of blocks. The genesis funds it, and it receives the fees of jobs and the rent of models.
+    /// Pays the builders of blocks. The genesis funds it, and it receives the fees of jobs and models.
     pub reward_pool: Amount,
+    /// What proposals can grant to members. Nothing is paid into it after the genesis.
+    pub treasury: Amount,
     /// All money burned since genesis; never decreases (I8).
     pub burned: Amount,
 }
 
 impl Canonical for Pools {
-    const BYTES_MAX: usize = 32;
+    const BYTES_MAX: usize = 40;
 }
 
 impl Record for Pools {

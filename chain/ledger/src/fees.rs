@@ -3,9 +3,9 @@
 //! |fee|amount|receiver|
 //! |---|---|---|
 //! |transaction|at least [`fee_min`](palisade_protocol::signed::Signed::fee_min)|half is burned, half is added to the block's reward|
-//! |storage, for rows that may stay for ever|[`ACCOUNT_FEE`](palisade_protocol::tx::ACCOUNT_FEE) for a new account, for a wallet and for each voter of a proposal, [`DELEGATION_FEE`](palisade_protocol::tx::DELEGATION_FEE) for a new delegation, [`VALIDATOR_FEE`](palisade_protocol::tx::VALIDATOR_FEE) for a registration, a change of keys or a payout address, [`LISTING_FEE`](palisade_protocol::tx::LISTING_FEE) for a listing|burned|
+//! |storage, for rows that may stay for ever|[`ACCOUNT_FEE`](palisade_protocol::tx::ACCOUNT_FEE) for a new account, for a wallet and for each voter of a proposal, [`VALIDATOR_FEE`](palisade_protocol::tx::VALIDATOR_FEE) for a registration, a change of keys or a payout address, [`LISTING_FEE`](palisade_protocol::tx::LISTING_FEE) for a listing|burned|
 //! |protocol, out of what a job pays|2 % ([`crate::escrow`])|reward pool|
-//! |reservation and priority, out of what a job pays; rent of a model|[`palisade_protocol::params`]|reward pool|
+//! |reservation and priority, out of what a job pays; the fee for pushing a model|[`palisade_protocol::params`]|reward pool|
 //!
 //! Transactions signed with a session key are free, and so is evidence that is accepted.
 //!
@@ -36,7 +36,7 @@ pub(crate) fn charge(
     if fee == Amount::ZERO {
         return Ok(());
     }
-    ctx.move_money(from, Compartment::Burned, half, Reason::Fee)?;
+    ctx.move_money(from.clone(), Compartment::Burned, half, Reason::Fee)?;
     ctx.move_money(from, Compartment::RewardPool, fee.saturating_sub(half), Reason::Fee)?;
     ctx.emit(Event::Burned { amount: half, job: None, tx: Some(tx) });
     Ok(())

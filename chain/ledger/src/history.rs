@@ -93,7 +93,7 @@ fn statement(ctx: &Context, job: JobId, conformance: Digest) -> Result<Statement
             fuel: answer.fuel,
         }),
         cost_max: head.cost(),
-        is_contested: head.is_contested(),
+        is_contested: head.is_contested,
         attesters: head.attesters().map(attester).collect(),
         total_power: head.total_stake.0,
     })

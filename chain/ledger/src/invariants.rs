@@ -6,15 +6,15 @@
 //! - I2: no compartment is negative; amounts are unsigned and their arithmetic is checked.
 //! - I3: an ended job holds no money.
 //! - I4: the amounts of a job add up to its locked price.
-//! - I5: the shares of a pool's delegations and unbonding entries add up to its totals.
-//! - I6: a validator's unclaimed rewards cover all claims against it.
-//! - I7: the attesters of a final answer hold more than a third of the voting power, and more than half if
-//!   another answer has that much too.
+//! - I5: no validator has more active stake than its bond allows.
+//! - I6: every registered model has a deposit, and every deposit a registered model.
+//! - I7: the attesters of a final answer reach the threshold of the chain's access. On an open chain they
+//!   hold more than half of the voting power if another answer has a third too.
 //! - I8: burned money never decreases, because no money moves out of that compartment.
 //! - I9: money moves only by `Context::move_money`, with source, target and reason.
 //! - I10: the history has one leaf for each block, after those that the genesis has inherited.
 
-use palisade_protocol::units::{Amount, Shares};
+use palisade_protocol::units::Amount;
 
 use crate::money::InvariantBroken;
 use crate::state::State;
@@ -30,12 +30,18 @@ impl State {
     /// [`InvariantBroken`] if the sum does not fit.
     pub fn total_money(&self) -> Result<Amount, InvariantBroken> {
         let pools = self.pools();
-        let mut sum = add(pools.reward_pool, pools.burned)?;
+        let mut sum = add(add(pools.reward_pool, pools.treasury)?, pools.burned)?;
         for (_, row) in self.accounts.iter() {
             sum = add(sum, row.balance)?;
         }
         for (_, row) in self.validators.iter() {
-            sum = add(add(sum, row.pool.tokens)?, row.pool.unclaimed)?;
+            sum = add(sum, row.bond)?;
+        }
+        for (_, row) in self.unbonding.iter() {
+            sum = add(sum, row.amount)?;
+        }
+        for (_, row) in self.deposits.iter() {
+            sum = add(sum, row.amount)?;
         }
         for (_, row) in self.jobs.iter() {
             sum = add(sum, row.amounts.held)?;
@@ -61,7 +67,8 @@ impl State {
             )));
         }
         self.check_jobs()?;
-        self.check_stakes()
+        self.check_stakes()?;
+        self.check_deposits()
     }
 
     fn check_jobs(&self) -> Result<(), InvariantBroken> {
@@ -87,27 +94,20 @@ impl State {
 
     fn check_stakes(&self) -> Result<(), InvariantBroken> {
         for (id, row) in self.validators.iter() {
-            let pool = &row.pool;
-            let (mut count, mut bonded, mut all, mut claims) =
-                (0_u64, Shares::ZERO, Shares::ZERO, Amount::ZERO);
-            for (_, delegation) in self.delegations_to(*id, None) {
-                count = count.saturating_add(1);
-                bonded = bonded.saturating_add(delegation.shares);
-                all = all.saturating_add(self.slashable_shares(*id, delegation));
-                claims = claims.saturating_add(pool.rewards_of(delegation));
+            if row.active_stake > self.params().eligible_stake(row.bond) {
+                let active = row.active_stake;
+                let bond = row.bond;
+                return Err(InvariantBroken(format!("I5: {id} has {active} active, of {bond}")));
             }
-            let own = self.delegation(*id, row.operator).shares;
-            if (count, bonded, all, own)
-                != (pool.delegations, pool.bonded_shares, pool.shares(), pool.own_shares)
-            {
-                return Err(InvariantBroken(format!("I5: the shares of {id} do not add up")));
-            }
-            if claims > pool.unclaimed {
-                return Err(InvariantBroken(format!(
-                    "I6: {id} owes rewards of {claims}, and has {}",
-                    pool.unclaimed
-                )));
-            }
+        }
+        Ok(())
+    }
+
+    fn check_deposits(&self) -> Result<(), InvariantBroken> {
+        let mut roots: Vec<_> = self.deposits.iter().map(|((root, _), _)| root).collect();
+        roots.dedup();
+        if !roots.into_iter().eq(self.models.iter().map(|(root, _)| root)) {
+            return Err(InvariantBroken("I6: the deposits are not those of the models".to_owned()));
         }
         Ok(())
     }

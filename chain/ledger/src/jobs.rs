@@ -2,13 +2,14 @@
 //!
 //! The ledger does not run models. It assigns each job to some validators, and compares the answers
 //! that they attest. One such assignment is a *seat*, and giving out seats is a *call*. The *first
-//! call* starts the job on validators with more than a third of the voting power. Later calls add
+//! call* starts the job on validators with enough voting power to make its result final: more than a
+//! third on an open chain, and more than two thirds where only members validate. Later calls add
 //! validators if those decline, stay silent or disagree.
 //!
 //! ```text
 //! Queued  -> Running | Cancelled | Expired | Displaced
 //! Running -> Final       one answer has reached the threshold (palisade_protocol::attestation)
-//!                        or nobody is left to call, and exactly one answer has more than a third
+//!                        or, on an open chain, nobody is left to call and exactly one answer has a third
 //!         -> Failed      every validator has attested or given up without such an answer; or an upgrade
 //! Final   -> Settled     the seats are paid
 //! ```
@@ -39,10 +40,11 @@ use palisade_protocol::attestation::{Answer, Support, Threshold};
 use palisade_protocol::codec::Canonical;
 use palisade_protocol::digest::{Address, Digest, JobId, TxId, ValidatorId};
 use palisade_protocol::events::FailCode;
+use palisade_protocol::fault_injection::InjectedFault;
 use palisade_protocol::job::JobSpec;
 use palisade_protocol::limits::VALIDATORS_MAX;
 use palisade_protocol::names::MemberName;
-use palisade_protocol::params::{Lane, Prices};
+use palisade_protocol::params::{Access, Lane, Prices};
 use palisade_protocol::units::{Amount, Fuel, Height, TimeMs};
 
 pub(crate) use lifecycle::{drop_open_seats, end_block};
@@ -109,7 +111,10 @@ pub struct JobHead {
     pub phase: Phase,
     /// The final answer; set exactly in `Final` and `Settled`.
     pub answer: Option<Answer>,
-    pub threshold: Threshold,
+    /// That of the chain, from which the job's [threshold](Self::threshold) follows.
+    pub access: Access,
+    /// Whether two attestations have differed.
+    pub is_contested: bool,
     /// Work of each seat ([`Params::work_of`](palisade_protocol::params::Params::work_of)).
     pub work: Fuel,
     pub lane: Lane,
@@ -165,10 +170,13 @@ impl JobHead {
         self.seats.first().map(|seat| seat.called)
     }
 
-    /// Whether two attestations have differed.
+    /// The share of the voting power that an answer has to exceed now.
     #[must_use]
-    pub fn is_contested(&self) -> bool {
-        self.threshold == Threshold::Half
+    pub fn threshold(&self) -> Threshold {
+        if InjectedFault::FinalByThird.is_active() {
+            return Threshold::Third;
+        }
+        if self.is_contested { self.access.contested_threshold() } else { self.access.threshold() }
     }
 
     /// The seat of a validator, which has at most one in a job.
@@ -195,6 +203,16 @@ impl JobHead {
         tally
     }
 
+    /// The validators that have attested, in one group for each answer.
+    #[must_use]
+    pub fn sides(&self) -> Vec<Vec<ValidatorId>> {
+        let side = |answer: Answer| {
+            let seats = self.seats.iter().filter(|seat| seat.answer() == Some(answer));
+            seats.map(|seat| seat.validator).collect()
+        };
+        self.tally().into_keys().map(side).collect()
+    }
+
     /// The attested answer with the most stake.
     #[must_use]
     pub fn leading(&self) -> Option<(Answer, Support)> {
@@ -208,7 +226,7 @@ impl JobHead {
         let mut supported = self
             .tally()
             .into_iter()
-            .filter(|(_, by)| by.reaches(Threshold::Third, self.total_stake));
+            .filter(|(_, by)| by.reaches(self.access.threshold(), self.total_stake));
         let (answer, _) = supported.next()?;
         supported.next().is_none().then_some(answer)
     }
@@ -221,7 +239,7 @@ impl JobHead {
             return self.answer.is_none();
         }
         let support = Support::of(self.attesters().map(|seat| seat.stake));
-        support.reaches(self.threshold, self.total_stake)
+        support.reaches(self.threshold(), self.total_stake)
             || self.answer.is_some() && self.answer == self.sole_supported_answer()
     }
 

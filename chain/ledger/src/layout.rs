@@ -13,8 +13,7 @@
 //! ||3|validator 32, height 8|[`SigningKeys`](crate::staking::SigningKeys)|
 //! ||4|validator 32, height 8, offence 1|[`HeldSlash`](crate::staking::HeldSlash)|
 //! ||5|validator 32|[`Payout`](crate::staking::Payout)|
-//! ||6|validator 32, address 20|[`Delegation`](crate::staking::Delegation)|
-//! ||7|–|[`ProposerPriorities`](crate::staking::ProposerPriorities)|
+//! ||6|–|[`ProposerPriorities`](crate::staking::ProposerPriorities)|
 //! |3 escrow|0|–|[`Pools`](crate::escrow::Pools)|
 //! |4 jobs|0|job 32|[`JobHead`](crate::jobs::JobHead)|
 //! ||1|job 32|[`JobRequest`](crate::jobs::JobRequest)|
@@ -22,8 +21,9 @@
 //! ||1|–|[`ChangedParams`](crate::governance::ChangedParams)|
 //! ||2|number 8|[`Proposal`](crate::governance::Proposal)|
 //! |6 evidence|0|evidence 32|[`EvidenceRecord`](crate::evidence::EvidenceRecord)|
-//! |7 models|0|model root 32|[`Lease`](crate::registry::Lease)|
+//! |7 models|0|model root 32|[`RegisteredModel`](crate::registry::RegisteredModel)|
 //! ||1|lane 1|[`LoadedModels`](crate::jobs::LoadedModels)|
+//! ||2|model root 32, then 0 and address 20, or 1 and name|[`Deposit`](crate::registry::Deposit)|
 //! |8 members|0|name|[`Member`](crate::members::Member)|
 //! ||1|name|[`Listing`](crate::members::Listing)|
 //!
@@ -36,6 +36,7 @@ use palisade_protocol::names::{ListingName, MemberName};
 use palisade_protocol::params::Lane;
 use palisade_protocol::units::Height;
 
+use crate::registry::Depositor;
 use crate::table::Key;
 
 /// The key of a table with a single row.
@@ -135,6 +136,34 @@ impl<K: Key> Key for (ValidatorId, K) {
     }
 }
 
+/// The root of a model, and the owner of a deposit on it.
+pub(crate) type DepositKey = (Digest, Depositor);
+
+impl Key for DepositKey {
+    fn write(&self, out: &mut Vec<u8>) {
+        self.0.write(out);
+        match &self.1 {
+            Depositor::Account(address) => {
+                out.push(0);
+                address.write(out);
+            }
+            Depositor::Member(name) => {
+                out.push(1);
+                name.write(out);
+            }
+        }
+    }
+    fn read(bytes: &[u8]) -> Option<Self> {
+        let (root, rest) = bytes.split_at_checked(32)?;
+        let depositor = match rest.split_first()? {
+            (0, address) => Depositor::Account(Address::read(address)?),
+            (1, name) => Depositor::Member(MemberName::read(name)?),
+            _ => return None,
+        };
+        Some((Digest::read(root)?, depositor))
+    }
+}
+
 /// Validator, and the height from which the row is valid.
 pub(crate) type PeriodKey = (ValidatorId, Height);
 
@@ -149,12 +178,12 @@ impl Key for SlashKey {
             Offence::DoubleVote => 0,
             Offence::DoubleProposal => 1,
             Offence::WrongResult => 2,
+            Offence::FalseSeal => 3,
         });
     }
     fn read(bytes: &[u8]) -> Option<Self> {
         let (offence, rest) = bytes.split_last()?;
         let (validator, height) = PeriodKey::read(rest)?;
-        let offences = [Offence::DoubleVote, Offence::DoubleProposal, Offence::WrongResult];
-        Some((validator, height, *offences.get(usize::from(*offence))?))
+        Some((validator, height, *Offence::ALL.get(usize::from(*offence))?))
     }
 }

@@ -5,7 +5,7 @@
 //! [`Access`] is `Members`, nobody else may validate, register a model or submit a job, however much money
 //! they have. On an open chain, names are all that membership gives.
 //!
-//! A proposal admits or expels a member. Everything else a member does by itself.
+//! A proposal admits or expels a member, or grants it money from the treasury. Everything else a member does by itself.
 //!
 //! Reading order: this file, `wallets`, `listings`.
 
@@ -20,7 +20,7 @@ use palisade_protocol::genesis::Genesis;
 use palisade_protocol::limits::WALLETS_MAX;
 use palisade_protocol::names::MemberName;
 use palisade_protocol::params::Access;
-use palisade_protocol::units::TimeMs;
+use palisade_protocol::units::{Amount, TimeMs};
 
 pub use listings::Listing;
 pub(crate) use listings::list_model;
@@ -29,11 +29,11 @@ pub(crate) use wallets::{accept_wallet, add_wallet, remove_wallet};
 use crate::context::Context;
 use crate::deadline::Deadline;
 use crate::error::TxError;
-use crate::money::InvariantBroken;
+use crate::money::{Compartment, InvariantBroken, Reason};
 use crate::staking::{Exit, Validator};
 use crate::state::State;
 use crate::table::Record;
-use crate::{jobs, staking};
+use crate::{jobs, registry, staking};
 
 /// A member, stored by its name. The row is deleted when the member is expelled.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
@@ -114,7 +114,7 @@ impl State {
     }
 
     /// The member that has this account. Wallets do not count.
-    fn member_with_account(&self, account: &Address) -> Option<(MemberName, Member)> {
+    pub(crate) fn member_with_account(&self, account: &Address) -> Option<(MemberName, Member)> {
         let name = self.name_of(account)?;
         let row = self.members.get(name).filter(|row| row.account == *account)?;
         Some((name.clone(), row.clone()))
@@ -213,8 +213,25 @@ pub(crate) fn expel(ctx: &mut Context, name: &MemberName) -> Result<(), Invarian
         staking::remove_validator(ctx, validator)?;
     }
     jobs::refund_queued_jobs(ctx, name)?;
+    registry::remove_deposits_of(ctx, name);
     ctx.state.remove_member(name);
     ctx.emit(Event::Expelled { member: name.clone() });
+    Ok(())
+}
+
+/// Pays a member from the treasury, which must have that much.
+pub(crate) fn grant(
+    ctx: &mut Context,
+    name: &MemberName,
+    amount: Amount,
+) -> Result<(), InvariantBroken> {
+    if amount == Amount::ZERO {
+        return Ok(());
+    }
+    let row = ctx.state.members.get(name);
+    let to = row.ok_or_else(|| InvariantBroken(format!("member {name} is missing")))?.account;
+    ctx.move_money(Compartment::Treasury, Compartment::Balance(to), amount, Reason::Grant)?;
+    ctx.emit(Event::Granted { member: name.clone(), to, amount });
     Ok(())
 }
 
@@ -232,8 +249,7 @@ pub(crate) fn end_block(ctx: &mut Context) -> Result<(), InvariantBroken> {
         let validator = row.validator.and_then(|id| before.validators.get(&id));
         let has_exited = validator.is_some_and(|validator| validator.exit.is_some());
         let is_used = validator.is_some_and(|validator| {
-            validator.is_active(params.self_bond_min)
-                || validator.jail.is_some_and(|jail| block.height < jail.until)
+            validator.is_active() || validator.jail.is_some_and(|jail| block.height < jail.until)
         });
         let can_end = row.may_validate && rights_can_end;
         let right_ends = (can_end && !is_used).then(|| {

@@ -1,24 +1,27 @@
 //! Money: the compartments that hold it, and `move_money`, the only function that moves it. Every
 //! movement has a source and a target, so the supply is constant (`invariants.rs`).
 
-use palisade_protocol::digest::{Address, JobId, ValidatorId};
+use palisade_protocol::digest::{Address, Digest, JobId, ValidatorId};
 use palisade_protocol::units::Amount;
 use thiserror::Error;
 
 use crate::account::Account;
 use crate::context::Context;
 use crate::layout::SingletonKey;
+use crate::registry::Depositor;
 
 /// A part of the state that holds money. The sum of all compartments is the supply.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Compartment {
     Balance(Address),
-    /// The tokens of a validator's pool, bonded and unbonding.
-    Stake(ValidatorId),
-    /// Rewards that the delegators of a validator have not claimed.
-    Unclaimed(ValidatorId),
+    Bond(ValidatorId),
+    /// The [`Unbonding`](crate::staking::Unbonding) entry with this number.
+    Unbonding(ValidatorId, u64),
     Escrow(JobId),
+    /// A deposit on the model with this root.
+    Deposit(Digest, Depositor),
     RewardPool,
+    Treasury,
     Burned,
 }
 
@@ -29,11 +32,10 @@ pub enum Reason {
     /// Fee of a transaction; see `fees` for its receivers.
     Fee,
     Bond,
-    /// The delegators' part of the reward of a block.
+    /// Stake that begins its unbonding period.
+    Unbond,
+    /// The reward of a block.
     Reward,
-    /// The operator's part of it.
-    Commission,
-    Claim,
     /// Payment of withdrawn stake after the unbonding period.
     Matured,
     /// The price of a job, moved into escrow.
@@ -44,8 +46,12 @@ pub enum Reason {
     /// For fuel that a job has reserved and not used.
     ReservationFee,
     PriorityFee,
-    /// For the lease of a model.
-    Rent,
+    /// For sending a model to the validators.
+    ModelFee,
+    Deposit,
+    DepositReturn,
+    /// Paid from the treasury to a member.
+    Grant,
     Refund,
     /// Burned for a job that is to blame for having no result.
     WastedWork,
@@ -56,7 +62,7 @@ pub enum Reason {
 }
 
 /// One movement of money during a block.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Move {
     pub from: Compartment,
     pub to: Compartment,
@@ -85,9 +91,9 @@ impl Context {
         if amount == Amount::ZERO || from == to {
             return Ok(());
         }
-        self.change(from, |held| held.checked_sub(amount))
+        self.change(&from, |held| held.checked_sub(amount))
             .ok_or_else(|| InvariantBroken(format!("{from:?} lacks {amount} for {reason:?}")))?;
-        self.change(to, |held| held.checked_add(amount)).ok_or_else(|| {
+        self.change(&to, |held| held.checked_add(amount)).ok_or_else(|| {
             InvariantBroken(format!("{to:?} cannot take {amount} for {reason:?}"))
         })?;
         self.moves.push(Move { from, to, amount, reason });
@@ -97,19 +103,25 @@ impl Context {
     /// Changes the amount in a compartment; `None` if it does not exist or `update` fails.
     fn change(
         &mut self,
-        compartment: Compartment,
+        compartment: &Compartment,
         update: impl FnOnce(Amount) -> Option<Amount>,
     ) -> Option<()> {
         let state = &mut self.state;
-        let held = match compartment {
+        let held = match *compartment {
             Compartment::Balance(address) => {
                 if !state.accounts.contains(&address) {
                     state.accounts.put(address, Account::EMPTY);
                 }
                 &mut state.accounts.get_mut(&address)?.balance
             }
-            Compartment::Stake(id) => &mut state.validators.get_mut(&id)?.pool.tokens,
-            Compartment::Unclaimed(id) => &mut state.validators.get_mut(&id)?.pool.unclaimed,
+            Compartment::Bond(id) => &mut state.validators.get_mut(&id)?.bond,
+            Compartment::Unbonding(id, number) => {
+                &mut state.unbonding.get_mut(&(id, number))?.amount
+            }
+            Compartment::Deposit(model, ref depositor) => {
+                &mut state.deposits.get_mut(&(model, depositor.clone()))?.amount
+            }
+            Compartment::Treasury => &mut state.pools.get_mut(&SingletonKey)?.treasury,
             Compartment::Escrow(job) => &mut state.jobs.get_mut(&job)?.amounts.held,
             Compartment::RewardPool => &mut state.pools.get_mut(&SingletonKey)?.reward_pool,
             Compartment::Burned => &mut state.pools.get_mut(&SingletonKey)?.burned,

@@ -1,68 +1,78 @@
 //! The registry of models. A model is sent to the validators once, before its jobs, so that no job waits
-//! or pays for a download.
+//! or pays for a download. It is stored for as long as somebody keeps a [`Deposit`] on it.
 //!
 //! ```text
-//! unregistered -> pending        RegisterModel pays the rent of a lease
-//! pending     <-> ready          holders with the memory for it have more than half of the voting power
-//! pending      -> unregistered   the model has never been ready, and the time for its upload is over
-//! any          -> unregistered   the lease has ended, and so have the model's jobs
+//! unregistered -> pending        RegisterModel locks the first deposit
+//! pending     <-> ready          enough holders have the memory for it
+//! any          -> unregistered   its last deposit is returned
 //! ```
-//! Hostile validators have less than a third, so an honest one holds every ready model and can supply the
-//! others. Holding earns nothing, so nothing is gained by a false report.
+//! The ledger returns all deposits by itself if a model does not become ready in time, or if nobody has
+//! listed it and it has had no job for `model_idle_ms`.
+//!
+//! Enough holders are more than half of the voting power on an open chain. Hostile validators have less
+//! than a third, so an honest one holds every ready model and can supply the others. Where only members
+//! validate, they are more than two thirds, as many as a job needs. Holding earns nothing, so nothing is
+//! gained by a false report.
+
+mod deposits;
 
 use bincode::{Decode, Encode};
 use palisade_protocol::attestation::Support;
 use palisade_protocol::codec::Canonical;
-use palisade_protocol::digest::{Address, Digest, ValidatorId};
+use palisade_protocol::digest::{Digest, ValidatorId};
 use palisade_protocol::events::Event;
-use palisade_protocol::fault_injection::InjectedFault;
-use palisade_protocol::limits::{LEASE_MS_MAX, VALIDATORS_MAX};
+use palisade_protocol::genesis::GenesisModel;
+use palisade_protocol::limits::VALIDATORS_MAX;
 use palisade_protocol::manifest::ManifestRef;
-use palisade_protocol::params::counted_bytes;
-use palisade_protocol::tx::RegisterModel;
+use palisade_protocol::params::{Access, ModelPrice, counted_bytes};
 use palisade_protocol::units::{Amount, TimeMs};
 
-use crate::account::check_balance;
+pub use deposits::{Deposit, DepositState, Depositor};
+pub(crate) use deposits::{confirm_claim, record_listing, register, remove, remove_deposits_of};
+
 use crate::context::Context;
 use crate::error::TxError;
-use crate::money::{Compartment, Reason};
+use crate::money::InvariantBroken;
 use crate::state::State;
 use crate::table::Record;
 
-/// The time that a new model has to become ready, besides a second for each MiB.
+/// The time that a new model has to become ready is this, and [`UPLOAD_MS_PER_MIB`] more.
 const UPLOAD_BASE_MS: u64 = 3_600_000;
+const UPLOAD_MS_PER_MIB: u64 = 1_000;
+/// Number of deposits of unused models that a block returns. Any number of accounts can have one on a model.
+const RETURNS_MAX: usize = 256;
 
 /// A registered model. Its key is the model's root, which covers the length of the file, so a registration
 /// with a false length is that of another model.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
-pub struct Lease {
+pub struct RegisteredModel {
     pub version: u8,
     pub model: ManifestRef,
-    /// The block time from which no further job is accepted.
-    pub until: TimeMs,
-    /// The block time at which the lease is dropped, unless the model has become ready. A renewal does not
-    /// change it. `None` once the model has been ready, and for the leases of a genesis.
+    /// The block time of its last job or deposit.
+    pub used_ms: TimeMs,
+    /// The block time at which it is dropped, unless it has become ready. Each new deposit
+    /// renews it. `None` once the model has been ready, and for the models of a genesis.
     pub ready_by: Option<TimeMs>,
     /// The validators that have reported that they store the file, in ascending order. Some may have left
-    /// the set since.
+    /// the set since, or not have entered it yet.
     pub holders: Vec<ValidatorId>,
 }
 
-impl Canonical for Lease {
+impl Canonical for RegisteredModel {
     const BYTES_MAX: usize = 80 + VALIDATORS_MAX * 32;
 }
 
-impl Record for Lease {
+impl Record for RegisteredModel {
     type Key = Digest;
     const MODULE: u8 = 7;
     const KIND: u8 = 0;
 }
 
-impl Lease {
-    /// A lease without holders.
+impl RegisteredModel {
+    /// A model without holders.
     #[must_use]
-    pub const fn new(model: ManifestRef, until: TimeMs) -> Self {
-        Self { version: 1, model, until, ready_by: None, holders: Vec::new() }
+    pub const fn new(model: ManifestRef, used_ms: TimeMs) -> Self {
+        Self { version: 1, model, used_ms, ready_by: None, holders: Vec::new() }
     }
 
     #[must_use]
@@ -71,126 +81,176 @@ impl Lease {
     }
 }
 
+/// The block time by which the validators must have a file that is pushed now.
+fn upload_deadline(now: TimeMs, file_bytes: u64) -> TimeMs {
+    let transfer_ms = file_bytes.saturating_mul(UPLOAD_MS_PER_MIB).div_ceil(1 << 20);
+    now.saturating_add(TimeMs(UPLOAD_BASE_MS.saturating_add(transfer_ms)))
+}
+
 impl State {
+    pub(crate) fn add_genesis_model(&mut self, inherited: &GenesisModel) {
+        self.put_model(RegisteredModel::new(inherited.model, inherited.used_ms));
+        for deposit in &inherited.deposits {
+            self.add_genesis_deposit(inherited.model.model_root(), deposit);
+        }
+    }
+
     /// The voting power in the next block of those holders of a model that have the memory for it.
     #[must_use]
-    pub fn held_power(&self, lease: &Lease) -> Amount {
-        let (set, bytes) = (self.starting_set(), lease.model.file_bytes);
-        let holders = lease.holders.iter().filter(|id| self.has_memory_for(id, bytes));
-        let holders = holders.filter_map(|id| set?.get(id));
-        Support::of(holders.map(|member| Amount(member.power))).stake
+    pub fn held_power(&self, row: &RegisteredModel) -> Amount {
+        let able = row.holders.iter().filter(|id| self.has_memory_for(id, row.model.file_bytes));
+        self.power_of(able)
     }
 
-    /// Whether jobs may name the model with this root, at the time of the last block.
+    /// The voting power of these validators in the next block.
+    fn power_of<'a>(&self, validators: impl Iterator<Item = &'a ValidatorId>) -> Amount {
+        let set = self.starting_set();
+        let members = validators.filter_map(|id| set?.get(id));
+        Support::of(members.map(|member| Amount(member.power))).stake
+    }
+
+    /// The voting power that the holders of a ready model exceed.
+    #[must_use]
+    pub fn readiness_power(&self) -> Amount {
+        self.params().access.contested_threshold().of(self.starting_power())
+    }
+
+    /// Whether jobs may name the model with this root.
     #[must_use]
     pub fn is_ready(&self, model: &Digest) -> bool {
-        self.check_ready(*model, self.head().time_ms).is_ok()
+        self.check_ready(*model).is_ok()
     }
 
-    pub(crate) fn check_ready(&self, model: Digest, now: TimeMs) -> Result<(), TxError> {
-        let lease = self.leases.get(&model).filter(|lease| now < lease.until);
-        let lease = lease.ok_or(TxError::ModelNotRegistered { model })?;
-        let (held, total) = (self.held_power(lease), self.starting_power());
-        if held <= total.share(1, 2) {
-            self.check_loadable(lease.model.file_bytes)?;
-            return Err(TxError::ModelNotReady { model, percent: held.share(100, total.0).0 });
+    /// Whether all deposits on a registered model were removed, so that it is stored only until its open
+    /// jobs have ended.
+    #[must_use]
+    pub fn is_being_removed(&self, model: &Digest) -> bool {
+        self.deposits_on(*model).all(|(_, deposit)| deposit.is_removed())
+    }
+
+    pub(crate) fn check_ready(&self, model: Digest) -> Result<(), TxError> {
+        let row = self.models.get(&model).filter(|_| !self.is_being_removed(&model));
+        let row = row.ok_or(TxError::ModelNotRegistered { model })?;
+        let held = self.held_power(row);
+        if held <= self.readiness_power() {
+            self.check_loadable(row.model.file_bytes)?;
+            let percent = held.share(100, self.starting_power().0).0;
+            let needed = self.params().access.contested_threshold().in_words();
+            return Err(TxError::ModelNotReady { model, percent, needed });
         }
         Ok(())
     }
-}
 
-/// Creates or extends a lease. A registration that adds no time succeeds without rent, because clients that
-/// use a model for the first time cannot know of each other.
-pub(crate) fn register(
-    ctx: &mut Context,
-    payer: Address,
-    body: &RegisterModel,
-) -> Result<(), TxError> {
-    let (state, now) = (&ctx.state, ctx.block.time_ms);
-    state.check_client(payer)?;
-    let (params, model, bytes) = (state.params(), body.model.model_root(), body.model.file_bytes);
-    if bytes == 0 || bytes > params.model_bytes_max {
-        return Err(TxError::ModelLength { bytes, max: params.model_bytes_max });
+    /// What a new deposit on this model costs in the next block. A model that is stored already costs the
+    /// same as if it were the newest, because this deposit may outlast the others.
+    ///
+    /// # Errors
+    /// [`TxError::RegistryFull`].
+    pub fn model_price(&self, model: &ManifestRef) -> Result<ModelPrice, TxError> {
+        let bytes = counted_bytes(model.file_bytes);
+        let own = if self.models.contains(&model.model_root()) { bytes } else { 0 };
+        let others = self.registry_bytes().saturating_sub(own);
+        let validators = self.starting_set().map_or(0, |set| set.len());
+        let free = self.params().registry_bytes_max.saturating_sub(others);
+        let price = self.params().model_price(others, bytes, validators);
+        price.ok_or(TxError::RegistryFull { bytes, free })
     }
-    let latest = now.saturating_add(TimeMs(LEASE_MS_MAX));
-    if body.until > latest {
-        return Err(TxError::LeaseTooLong { until: body.until, latest });
+
+    /// The block time at which a model is dropped unless it gets a job; `None` if it is listed.
+    #[must_use]
+    pub fn idle_deadline(&self, root: &Digest, row: &RegisteredModel) -> Option<TimeMs> {
+        let deadline = row.used_ms.saturating_add(self.params().model_idle_ms);
+        (!self.is_listed(root)).then_some(deadline)
     }
-    let old = state.leases.get(&model);
-    let (from, until) = match old.filter(|lease| now < lease.until) {
-        Some(lease) if body.until <= lease.until => return Ok(()),
-        Some(lease) => (lease.until, body.until),
-        None => {
-            // Its sender would pay for a model that no job can use.
-            state.check_not_paused()?;
-            state.check_loadable(bytes)?;
-            (now, body.until.max(now.saturating_add(params.lease_ms_min)))
+
+    /// Whether the chain records which models this validator holds. Where only members validate, it does
+    /// so from the registration on, because a newcomer gets the models before it gets voting power.
+    ///
+    /// In both cases these are at most `validators_max`, which bounds the rows that list them.
+    #[must_use]
+    pub fn may_hold_models(&self, id: &ValidatorId) -> bool {
+        match self.params().access {
+            Access::Open => self.is_member(id),
+            Access::Members => self.validators.get(id).is_some_and(|row| row.exit.is_none()),
         }
-    };
-    let others = state.registry_bytes().saturating_sub(old.map_or(0, |_| counted_bytes(bytes)));
-    let rent = params.rent(others, bytes, until.saturating_sub(from)).ok_or_else(|| {
-        let free = params.registry_bytes_max.saturating_sub(others);
-        TxError::RegistryFull { bytes: counted_bytes(bytes), free }
-    })?;
-    if rent > body.max_rent {
-        return Err(TxError::RentTooHigh { rent, max: body.max_rent });
     }
-    check_balance(ctx, payer, rent)?;
-    let upload_ms = UPLOAD_BASE_MS.saturating_add(bytes.saturating_mul(1_000).div_ceil(1 << 20));
-    let ready_by = Some(now.saturating_add(TimeMs(upload_ms)));
-    let lease = match old {
-        Some(old) => Lease { until, ..old.clone() },
-        None => Lease { ready_by, ..Lease::new(body.model, until) },
-    };
-    ctx.state.put_lease(lease);
-    ctx.move_money(Compartment::Balance(payer), Compartment::RewardPool, rent, Reason::Rent)?;
-    ctx.emit(Event::ModelRegistered { model, payer, until, rent });
-    Ok(())
+
+    /// Adds a validator to a sorted list, and drops those that [may not hold models](Self::may_hold_models)
+    /// any more. One that returns reports again.
+    fn add_to_reporters(&self, reporters: &mut Vec<ValidatorId>, validator: ValidatorId) {
+        reporters.retain(|id| self.may_hold_models(id));
+        reporters.push(validator);
+        reporters.sort_unstable();
+    }
 }
 
-/// Records that a member of the set stores a model. Returns whether that had an effect.
+/// Restarts the time after which an unlisted model is dropped.
+pub(crate) fn record_use(ctx: &mut Context, model: &Digest) {
+    let now = ctx.block.time_ms;
+    if let Some(row) = ctx.state.models.get_mut(model) {
+        row.used_ms = now;
+    }
+}
+
+/// Records that a validator stores a model. Returns whether that had an effect.
 pub(crate) fn add_holder(ctx: &mut Context, validator: ValidatorId, model: Digest) -> bool {
     let state = &ctx.state;
-    let lease = state.leases.get(&model).filter(|lease| !lease.is_held_by(&validator));
-    let Some(mut lease) = lease.filter(|_| state.is_member(&validator)).cloned() else {
+    let row = state.models.get(&model).filter(|row| !row.is_held_by(&validator));
+    let Some(mut row) = row.filter(|_| state.may_hold_models(&validator)).cloned() else {
         return false;
     };
-    // This bounds the row by the size of a set. A validator that returns reports again.
-    lease.holders.retain(|holder| state.is_member(holder));
-    lease.holders.push(validator);
-    lease.holders.sort_unstable();
-    ctx.state.put_lease(lease);
+    state.add_to_reporters(&mut row.holders, validator);
+    ctx.state.put_model(row);
     ctx.emit(Event::ModelHeld { model, validator });
     true
 }
 
-/// Records that a member of the set no longer stores a model. Returns whether that had an effect.
+/// Records that a validator no longer stores a model. Returns whether that had an effect.
 pub(crate) fn remove_holder(ctx: &mut Context, validator: ValidatorId, model: Digest) -> bool {
-    let lease = ctx.state.leases.get(&model).filter(|lease| lease.is_held_by(&validator));
-    let Some(mut lease) = lease.filter(|_| ctx.state.is_member(&validator)).cloned() else {
+    let row = ctx.state.models.get(&model).filter(|row| row.is_held_by(&validator));
+    let Some(mut row) = row.filter(|_| ctx.state.may_hold_models(&validator)).cloned() else {
         return false;
     };
-    lease.holders.retain(|holder| *holder != validator);
-    ctx.state.put_lease(lease);
+    row.holders.retain(|holder| *holder != validator);
+    ctx.state.put_model(row);
     ctx.emit(Event::ModelLost { model, validator });
     true
 }
 
-/// Notes which models have become ready. Removes the leases that have ended or have missed their
-/// [`Lease::ready_by`], unless jobs still need their models.
-pub(crate) fn end_block(ctx: &mut Context) {
-    let (now, half) = (ctx.block.time_ms, ctx.state.starting_power().share(1, 2));
-    for (&model, lease) in ctx.state.leases.clone().iter() {
-        let has_jobs = |state: &State| state.has_undecided_jobs(&model);
-        let mut ready_by = lease.ready_by;
-        if ready_by.is_some() && (has_jobs(&ctx.state) || ctx.state.held_power(lease) > half) {
-            ready_by = None;
-            ctx.state.put_lease(Lease { ready_by, ..lease.clone() });
+/// Confirms and returns deposits, notes which models have become ready, and drops the unused ones.
+pub(crate) fn end_block(ctx: &mut Context) -> Result<(), InvariantBroken> {
+    deposits::settle_all(ctx)?;
+    let now = ctx.block.time_ms;
+    let readiness_power = ctx.state.readiness_power();
+    let idle_ms = ctx.state.params().model_idle_ms;
+    let mut returns_left = RETURNS_MAX;
+    for (root, row) in ctx.state.models.clone().iter() {
+        // A model with a job was ready when that was submitted, even if a holder has left in the same block.
+        let has_jobs = |state: &State| state.has_undecided_jobs(root);
+        let is_unused = match row.ready_by {
+            Some(_) if has_jobs(&ctx.state) || ctx.state.held_power(row) > readiness_power => {
+                ctx.state.put_model(RegisteredModel { ready_by: None, ..row.clone() });
+                false
+            }
+            Some(deadline) => deadline <= now,
+            None => row.used_ms.saturating_add(idle_ms) <= now && !ctx.state.is_listed(root),
+        };
+        if is_unused && !has_jobs(&ctx.state) {
+            let owners = ctx.state.deposits_on(*root).take(returns_left);
+            for depositor in owners.map(|(owner, _)| owner.clone()).collect::<Vec<_>>() {
+                deposits::give_back(ctx, (*root, depositor))?;
+                returns_left = returns_left.saturating_sub(1);
+            }
+            drop_if_unpaid(ctx, *root);
         }
-        let is_over = lease.until <= now || ready_by.is_some_and(|time| time <= now);
-        if is_over && (!has_jobs(&ctx.state) || InjectedFault::EarlyLeaseEnd.is_active()) {
-            ctx.state.remove_lease(model);
-            ctx.emit(Event::LeaseEnded { model });
-        }
+    }
+    Ok(())
+}
+
+/// Drops a model whose last deposit has been returned.
+fn drop_if_unpaid(ctx: &mut Context, model: Digest) {
+    if ctx.state.deposits_on(model).next().is_none() {
+        ctx.state.remove_model(model);
+        ctx.emit(Event::ModelDropped { model });
     }
 }

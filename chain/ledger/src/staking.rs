@@ -3,9 +3,10 @@
 //! ```text
 //! registered -> active        Activate transaction
 //! active    <-> waiting       `validators_max` others have more active stake, or no longer
-//! active     -> jailed        slash for a wrong result | downtime
-//! jailed     -> active        Unjail transaction | Activate transaction
-//! any        -> gone          all of the operator's stake unbonded
+//! active     -> jailed        downtime
+//! jailed     -> active        Activate transaction
+//! active     -> bond_too_low  on an open chain, slashes have left less than half of the minimum bond
+//! any        -> gone          all of its bond is withdrawn
 //! any        -> tombstoned    double signing
 //! any        -> gone          its member is expelled, or loses the right to validate
 //! ```
@@ -13,12 +14,13 @@
 //! with a heartbeat: a signature over a recent block. Withdrawn stake is paid out after
 //! the unbonding period and stays slashable until then.
 //!
-//! Jobs change voting power only through a slash whose hold has ended. Otherwise an attacker could
+//! Jobs change voting power only through a slash whose hold has ended, and where only members validate
+//! not at all. Otherwise an attacker could
 //! raise its share by omitting transactions, or with a bug of the engine.
 //!
-//! No rule iterates over delegators: their stake is shares of one [`Pool`] for each validator.
+//! A validator's stake is its operator's bond. Nobody else can add to it.
 //!
-//! Reading order: `registration`, `pool`, `bonding`, `activation`, `validator_set`, `rewards`, `rotation`,
+//! Reading order: `registration`, `bonding`, `activation`, `validator_set`, `rewards`, `rotation`,
 //! `availability`, `slashing`, `held_slash`, `jail`, `downtime`, `payout`, `operator`, `anchors`,
 //! `preview`, `founders`.
 
@@ -34,7 +36,6 @@ mod hosts;
 mod jail;
 mod operator;
 mod payout;
-mod pool;
 mod preview;
 mod registration;
 mod rewards;
@@ -45,11 +46,11 @@ mod validator_set;
 use bincode::{Decode, Encode};
 use palisade_protocol::codec::Canonical;
 use palisade_protocol::digest::{Address, ValidatorId};
-use palisade_protocol::events::{Availability, JailReason};
+use palisade_protocol::events::Availability;
 use palisade_protocol::keys::PublicKey;
 use palisade_protocol::limits::{MONIKER_BYTES_MAX, PEER_ID_BYTES_MAX};
 use palisade_protocol::names::MemberName;
-use palisade_protocol::params::Params;
+use palisade_protocol::params::Access;
 use palisade_protocol::units::{Amount, Height};
 
 pub(crate) use activation::activate;
@@ -57,26 +58,25 @@ pub(crate) use anchors::update_anchor;
 pub use anchors::{AnchoredLog, AuditGap};
 pub(crate) use availability::{mark_silent, set_availability};
 pub use bonding::Unbonding;
-pub(crate) use bonding::{bond, limit_delegation, pay_matured, unbond};
+pub(crate) use bonding::{bond, pay_matured, unbond};
 pub use downtime::Turns;
 pub(crate) use downtime::record_turns;
 pub use held_slash::{Cause, HeldSlash};
 pub(crate) use held_slash::{
-    cancel_slashes, execute_held_slashes, hold_double_signing, hold_wrong_result,
+    cancel_slashes, execute_held_slashes, hold_double_signing, hold_job_slash,
 };
 pub(crate) use host_memory::set_model_bytes_max;
 pub use hosts::CountedHosts;
 pub(crate) use hosts::set_hosts;
 pub use jail::{Exit, Jail};
-pub(crate) use jail::{remove_validator, tombstone, unjail};
+pub(crate) use jail::{remove_validator, tombstone};
 pub(crate) use operator::replace_operator;
 pub use payout::Payout;
 pub(crate) use payout::set_payout;
-pub use pool::{Delegation, Pool};
 pub use preview::StakePreview;
 pub(crate) use registration::{change_peer, operated_validator, register};
-pub use rewards::{Commission, Earnings};
-pub(crate) use rewards::{claim_rewards, reward_builder, set_commission};
+pub use rewards::Earnings;
+pub(crate) use rewards::reward_builder;
 pub use rotation::{SigningKeys, new_keys_valid_from};
 pub(crate) use rotation::{apply_rotations, rotate};
 pub use slashing::DoubleSigning;
@@ -102,12 +102,11 @@ pub struct Validator {
     pub session_pk: PublicKey,
     /// libp2p peer id of its node.
     pub peer_id: String,
-    pub pool: Pool,
-    pub commission: Commission,
-    /// The most that delegators can together bond to it.
-    pub delegation_limit: Option<Amount>,
+    /// Its stake, without what is [unbonding](Unbonding).
+    pub bond: Amount,
     pub earnings: Earnings,
-    /// The part of the bonded stake that the last heartbeat has activated. It determines voting power.
+    /// The [eligible stake](palisade_protocol::params::Params::eligible_stake) that the last heartbeat has
+    /// activated, less what it has lost since. It determines voting power.
     pub active_stake: Amount,
     /// The next heartbeat must sign a block of this height or later.
     pub active_from: Height,
@@ -160,9 +159,7 @@ impl Validator {
             consensus_pk,
             session_pk,
             peer_id: peer_id.to_owned(),
-            pool: Pool::default(),
-            commission: Commission::INITIAL,
-            delegation_limit: None,
+            bond: Amount::ZERO,
             earnings: Earnings::default(),
             active_stake: Amount::ZERO,
             active_from: Height::ZERO,
@@ -178,43 +175,11 @@ impl Validator {
         }
     }
 
-    /// The bonded stake of its operator and its delegators.
+    /// Whether it has active stake and is neither jailed nor exited. Of these validators, the
+    /// `validators_max` with the most stake vote and get seats.
     #[must_use]
-    pub fn bonded(&self) -> Amount {
-        self.pool.value(self.pool.bonded_shares)
-    }
-
-    /// The bonded stake of its operator.
-    #[must_use]
-    pub fn self_bond(&self) -> Amount {
-        self.pool.value(self.pool.own_shares)
-    }
-
-    /// The stake that a heartbeat activates; see [`Params::eligible_stake`].
-    #[must_use]
-    pub fn eligible_stake(&self, params: &Params) -> Amount {
-        params.eligible_stake(self.bonded(), self.self_bond())
-    }
-
-    /// Whether it has enough active stake and is neither jailed nor exited. Of these validators,
-    /// the `validators_max` with the most stake vote and get seats.
-    #[must_use]
-    pub fn is_active(&self, self_bond_min: Amount) -> bool {
-        self.exit.is_none() && self.jail.is_none() && self.active_stake >= self_bond_min
-    }
-
-    /// Whether a heartbeat that signs the block of this height would activate more of its stake, or
-    /// release it from jail.
-    #[must_use]
-    pub fn awaits_heartbeat(&self, height: Height, params: &Params) -> bool {
-        let voting = match self.jail {
-            None => self.active_stake,
-            Some(Jail { reason: JailReason::Downtime, until, .. }) if until <= height => {
-                Amount::ZERO
-            }
-            Some(_) => return false,
-        };
-        self.exit.is_none() && self.active_from <= height && self.eligible_stake(params) > voting
+    pub fn is_active(&self) -> bool {
+        self.exit.is_none() && self.jail.is_none() && self.active_stake > Amount::ZERO
     }
 }
 
@@ -222,15 +187,27 @@ impl State {
     /// Name of a validator's state in metrics and JSON.
     #[must_use]
     pub fn state_name(&self, id: &ValidatorId, row: &Validator) -> &'static str {
-        let self_bond_min = self.params().self_bond_min;
         match (row.exit, row.jail) {
             (Some(Exit::Tombstoned(_)), _) => "tombstoned",
             (Some(Exit::Gone | Exit::Removed), _) => "gone",
             (None, Some(_)) => "jailed",
-            (None, None) if row.self_bond() < self_bond_min => "below_min_bond",
-            (None, None) if row.active_stake < self_bond_min => "activating",
+            (None, None) if self.params().eligible_stake(row.bond) == Amount::ZERO => {
+                "bond_too_low"
+            }
+            (None, None) if row.active_stake == Amount::ZERO => "activating",
             (None, None) if self.scheduled_power(id) == Amount::ZERO => "waiting",
             (None, None) => "active",
+        }
+    }
+
+    /// Whether the chain takes a validator's reports about its availability, memory and hosts. On an open
+    /// chain it must be active, or it could send free transactions without a stake. A member's validator
+    /// reports before that, so that it enters the set ready for jobs.
+    #[must_use]
+    pub fn takes_host_reports(&self, row: &Validator) -> bool {
+        match self.params().access {
+            Access::Open => row.is_active(),
+            Access::Members => row.exit.is_none(),
         }
     }
 }

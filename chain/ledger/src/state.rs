@@ -28,10 +28,10 @@ use crate::jobs::{JobHead, JobRequest, LoadedModels};
 use crate::layout::SingletonKey;
 use crate::members::{Listing, Member};
 use crate::money::InvariantBroken;
-use crate::registry::Lease;
+use crate::registry::{Deposit, RegisteredModel};
 use crate::root::{Proof, Tree};
 use crate::staking::{
-    Delegation, HeldSlash, Payout, Power, ProposerPriorities, SigningKeys, Unbonding, Validator,
+    HeldSlash, Payout, Power, ProposerPriorities, SigningKeys, Unbonding, Validator,
 };
 use crate::table::{LeafChange, Record, Table, leaf_key};
 use index::Index;
@@ -64,11 +64,9 @@ pub struct State {
     pub held_slashes: Table<HeldSlash>,
     /// Payout addresses of the validators that have set one.
     pub payouts: Table<Payout>,
-    /// The shares of each account, the operator included, by validator and address.
-    pub delegations: Table<Delegation>,
     /// Table with a single row.
     pub priorities: Table<ProposerPriorities>,
-    /// Table with a single row: supply, reward pool and burned money.
+    /// Table with a single row: supply, reward pool, treasury and burned money.
     pub(crate) pools: Table<Pools>,
     /// The part of each job that changes, such as its phase and seats.
     pub jobs: Table<JobHead>,
@@ -81,8 +79,10 @@ pub struct State {
     /// Accepted evidence that has not expired.
     pub evidence: Table<EvidenceRecord>,
     /// The registered models, by root.
-    pub leases: Table<Lease>,
+    pub models: Table<RegisteredModel>,
     pub(crate) loaded_models: Table<LoadedModels>,
+    /// By the root of their model, and their owner.
+    pub deposits: Table<Deposit>,
     /// By name.
     pub members: Table<Member>,
     /// By name, so those of one member are adjacent.
@@ -99,7 +99,6 @@ impl State {
             is_local: genesis.is_local(),
             inherited_blocks: genesis.history.size(),
             params: Arc::new(genesis.params.clone()),
-            delegations: Table::default(),
             priorities: Table::default(),
             governance: Table::default(),
             changed_params: Table::default(),
@@ -118,7 +117,8 @@ impl State {
             held_slashes: Table::default(),
             payouts: Table::default(),
             evidence: Table::default(),
-            leases: Table::default(),
+            models: Table::default(),
+            deposits: Table::default(),
             loaded_models: Table::default(),
             members: Table::default(),
             listings: Table::default(),
@@ -135,8 +135,14 @@ impl State {
     pub fn genesis(genesis: &Genesis) -> Result<Self, GenesisError> {
         let mut state = Self::empty(genesis);
         let supply = genesis.supply()?;
-        let (reward_pool, burned) = (genesis.reward_pool, Amount::ZERO);
-        state.pools.put(SingletonKey, Pools { version: 1, supply, reward_pool, burned });
+        let pools = Pools {
+            version: 1,
+            supply,
+            reward_pool: genesis.reward_pool,
+            treasury: genesis.treasury,
+            burned: Amount::ZERO,
+        };
+        state.pools.put(SingletonKey, pools);
         state.governance.put(SingletonKey, Governance::of(genesis));
         state.changed_params.put(SingletonKey, ChangedParams { version: 1, values: Vec::new() });
         for account in &genesis.accounts {
@@ -147,8 +153,8 @@ impl State {
             state.add_founder(validator);
         }
         state.add_genesis_members(genesis);
-        for lease in &genesis.leases {
-            state.put_lease(Lease::new(lease.model, lease.until));
+        for model in &genesis.models {
+            state.add_genesis_model(model);
         }
         state.init_validator_sets(Height(1));
         state.init_chain_head(genesis.time_ms);
@@ -212,7 +218,7 @@ impl State {
         self.head().height
     }
 
-    /// Supply, reward pool and burned money.
+    /// Supply, reward pool, treasury and burned money.
     #[must_use]
     pub fn pools(&self) -> Pools {
         self.pools.get(&SingletonKey).cloned().unwrap_or_default()
@@ -289,7 +295,6 @@ impl State {
         self.signing_keys.drain_changes(&mut changes)?;
         self.held_slashes.drain_changes(&mut changes)?;
         self.payouts.drain_changes(&mut changes)?;
-        self.delegations.drain_changes(&mut changes)?;
         self.priorities.drain_changes(&mut changes)?;
         self.pools.drain_changes(&mut changes)?;
         self.jobs.drain_changes(&mut changes)?;
@@ -298,8 +303,9 @@ impl State {
         self.changed_params.drain_changes(&mut changes)?;
         self.proposals.drain_changes(&mut changes)?;
         self.evidence.drain_changes(&mut changes)?;
-        self.leases.drain_changes(&mut changes)?;
+        self.models.drain_changes(&mut changes)?;
         self.loaded_models.drain_changes(&mut changes)?;
+        self.deposits.drain_changes(&mut changes)?;
         self.members.drain_changes(&mut changes)?;
         self.listings.drain_changes(&mut changes)?;
         let updates = changes.iter().map(|change| (change.key.as_slice(), change.value.as_deref()));

@@ -6,14 +6,16 @@
 //! |---|---|
 //! | balance | stays |
 //! | escrow of an open job | refunded to its client |
-//! | stake of the operator and the delegators of a validator that continues | stays bonded, with the same voting power |
-//! | other bonded stake, unbonding stake and unclaimed rewards | in the owner's balance |
-//! | held slash | executed as at the end of its hold, but without jail |
-//! | reward pool | stays |
+//! | bond of a validator that continues | stays bonded, as far as it has voting power |
+//! | other bonded and unbonding stake | in the operator's balance |
+//! | held slash | executed as at the end of its hold |
+//! | active deposit on a model | stays |
+//! | unconfirmed or removed deposit | returned |
+//! | reward pool, treasury | stay |
 //! | burned money | gone |
 //!
-//! Only members of the last validator set continue. They keep their commission, delegation limit and payout
-//! address. Models keep their leases, and validators report again which of them they hold. The proposers' round
+//! Only members of the last validator set continue. They keep their payout address. Models with an active
+//! deposit stay registered, and validators report again which of them they hold. The proposers' round
 //! robin starts with equal priorities, as in every genesis.
 //!
 //! Members keep their names, wallets and listings. One whose validator does not continue loses the right to validate.
@@ -27,17 +29,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use palisade_protocol::digest::{Address, ValidatorId};
+use palisade_protocol::digest::{Address, Digest, ValidatorId};
 use palisade_protocol::engine::CONFORMANCE_DIGEST;
 use palisade_protocol::genesis::{
-    Genesis, GenesisAccount, GenesisLease, GenesisListing, GenesisMember, GenesisPool,
+    Genesis, GenesisAccount, GenesisDeposit, GenesisListing, GenesisMember, GenesisModel,
     GenesisValidator,
 };
-use palisade_protocol::limits::SUPPLY_MAX;
+use palisade_protocol::params::Access;
 use palisade_protocol::units::{Amount, TimeMs};
 
 use crate::PROTOCOL_VERSION;
 use crate::money::InvariantBroken;
+use crate::registry::Depositor;
 use crate::staking::Validator;
 use crate::state::State;
 
@@ -60,11 +63,14 @@ impl State {
         let founders: BTreeMap<ValidatorId, GenesisValidator> = members
             .filter_map(|(id, _)| {
                 let row = state.validators.get(&id)?;
-                row.is_active(self.params().self_bond_min).then(|| (id, state.founder(id, row)))
+                row.is_active().then(|| (id, state.founder(id, row)))
             })
             .collect();
-        let leases =
-            self.leases.iter().map(|(_, row)| GenesisLease { model: row.model, until: row.until });
+        let models = self.models.iter().map(|(root, row)| GenesisModel {
+            model: row.model,
+            used_ms: row.used_ms,
+            deposits: self.successor_deposits(*root),
+        });
         let listings = self.listings.iter().map(|(name, row)| GenesisListing {
             name: name.clone(),
             model: row.model,
@@ -77,11 +83,12 @@ impl State {
             time_ms: head.time_ms,
             accounts: state.successor_accounts(&founders),
             validators: founders.into_values().collect(),
-            leases: leases.filter(|lease| lease.until > head.time_ms).collect(),
+            models: models.filter(|model| !model.deposits.is_empty()).collect(),
             protocol: PROTOCOL_VERSION,
             conformance: CONFORMANCE_DIGEST,
             history: self.history().clone(),
             reward_pool: state.pools().reward_pool,
+            treasury: state.pools().treasury,
             params: self.params().clone(),
             guardian: None,
             ..predecessor.clone()
@@ -110,7 +117,21 @@ impl State {
         members.collect()
     }
 
-    /// The balances, with all money that does not stay bonded to one of the `founders`.
+    fn successor_deposits(&self, model: Digest) -> Vec<GenesisDeposit> {
+        let active = self.deposits_on(model).filter(|(_, row)| row.is_active());
+        let deposits = active.map(|(depositor, row)| GenesisDeposit {
+            member: match depositor {
+                Depositor::Account(_) => None,
+                Depositor::Member(name) => Some(name.clone()),
+            },
+            payer: row.payer,
+            amount: row.amount,
+            listed_ms: row.listed_ms(),
+        });
+        deposits.collect()
+    }
+
+    /// The balances, with all money that stays neither in a deposit nor bonded to one of the `founders`.
     fn successor_accounts(
         &self,
         founders: &BTreeMap<ValidatorId, GenesisValidator>,
@@ -125,38 +146,22 @@ impl State {
         for (_, job) in self.jobs.iter() {
             pay(job.client, job.amounts.held);
         }
-        for (id, Validator { pool, operator, .. }) in self.validators.iter() {
-            for (delegator, delegation) in self.delegations_to(*id, None) {
-                let mut released = self.slashable_shares(*id, delegation);
-                if founders.contains_key(id) {
-                    released = released.saturating_sub(delegation.shares);
-                }
-                pay(delegator, pool.value(released));
-                let payout = self.payout_of(id).filter(|_| delegator == *operator);
-                pay(payout.unwrap_or(delegator), pool.rewards_of(delegation));
-            }
+        for (id, row) in self.validators.iter() {
+            let stays = founders.get(id).map_or(Amount::ZERO, |founder| founder.self_bond);
+            pay(row.operator, self.slashable_stake(id).saturating_sub(stays));
+        }
+        for ((_, depositor), deposit) in self.unsettled_deposits() {
+            pay(self.recipient_of(depositor, deposit), deposit.amount);
         }
         let funded = balances.into_iter().filter(|(_, balance)| *balance > Amount::ZERO);
         funded.map(|(address, balance)| GenesisAccount { address, balance }).collect()
     }
 
     fn founder(&self, id: ValidatorId, row: &Validator) -> GenesisValidator {
-        let delegations: Vec<(Address, Amount)> = self
-            .delegations_to(id, None)
-            .map(|(delegator, delegation)| (delegator, row.pool.value(delegation.shares)))
-            .filter(|(delegator, stake)| *delegator != row.operator && *stake > Amount::ZERO)
-            .collect();
-        // Each stake is rounded down, so their sum can be a few upal less than the pool's.
-        let bonded =
-            delegations.iter().fold(row.self_bond(), |sum, (_, stake)| sum.saturating_add(*stake));
-        let pool = GenesisPool {
-            power: row.active_stake.min(self.params().eligible_stake(bonded, row.self_bond())),
-            // A pending increase is dropped, because delegators could not leave while the chain stood still.
-            commission_bps: row.commission.at(self.height(), self.head().time_ms).rate_bps,
-            payout: self.payout_of(&id).unwrap_or(row.operator),
-            // TOML's integers are signed, and no operator may make the file unreadable.
-            delegation_limit: row.delegation_limit.filter(|limit| limit.0 < SUPPLY_MAX),
-            delegations,
+        let self_bond = match self.params().access {
+            // A genesis gives power to the whole bond, and stake that was not activated must not get any.
+            Access::Open => row.active_stake,
+            Access::Members => row.bond,
         };
         GenesisValidator {
             moniker: row.moniker.clone(),
@@ -164,8 +169,8 @@ impl State {
             consensus_pk: row.consensus_pk,
             session_pk: row.session_pk,
             peer_id: row.peer_id.clone(),
-            self_bond: row.self_bond(),
-            pool: Some(pool),
+            self_bond,
+            payout: self.payouts.get(&id).map(|payout| payout.to),
         }
     }
 }

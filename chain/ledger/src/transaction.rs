@@ -164,8 +164,8 @@ fn affected_accounts<'a>(sender: TxSender, moves: impl Iterator<Item = &'a Move>
         TxSender::Session { .. } => Vec::new(),
     };
     let moves = moves.filter(|moved| moved.reason != Reason::Fee);
-    for compartment in moves.flat_map(|moved| [moved.from, moved.to]) {
-        if let Compartment::Balance(address) = compartment
+    for compartment in moves.flat_map(|moved| [&moved.from, &moved.to]) {
+        if let Compartment::Balance(address) = *compartment
             && !accounts.contains(&address)
         {
             accounts.push(address);
@@ -184,9 +184,8 @@ fn apply(ctx: &mut Context, sender: TxSender, tx: &Tx, id: TxId) -> Result<(), T
     match &tx.body {
         TxBody::Transfer(body) => account::transfer(ctx, account, body, id),
         TxBody::RegisterValidator(body) => staking::register(ctx, account, (tx.nonce, id), body),
-        TxBody::Bond(body) => staking::bond(ctx, account, body, id),
+        TxBody::Bond(body) => staking::bond(ctx, account, body),
         TxBody::Unbond(body) => staking::unbond(ctx, account, body),
-        TxBody::Unjail(body) => staking::unjail(ctx, account, body),
         TxBody::SubmitJob(body) => jobs::submit(ctx, account, tx.nonce, body, id),
         TxBody::CancelJob(body) => jobs::cancel(ctx, account, body),
         TxBody::Report(body) => jobs::report(ctx, validator?, body, id),
@@ -195,9 +194,6 @@ fn apply(ctx: &mut Context, sender: TxSender, tx: &Tx, id: TxId) -> Result<(), T
         TxBody::RotateKey(body) => staking::rotate(ctx, account, (tx.nonce, id), body),
         TxBody::ChangePeer(body) => staking::change_peer(ctx, account, body),
         TxBody::SetPayout(body) => staking::set_payout(ctx, account, body, id),
-        TxBody::ClaimRewards(body) => staking::claim_rewards(ctx, account, body),
-        TxBody::SetCommission(body) => staking::set_commission(ctx, account, body),
-        TxBody::LimitDelegation(body) => staking::limit_delegation(ctx, account, body),
         TxBody::ReplaceOperator(body) => {
             staking::replace_operator(ctx, account, (tx.nonce, id), body)
         }
@@ -205,6 +201,7 @@ fn apply(ctx: &mut Context, sender: TxSender, tx: &Tx, id: TxId) -> Result<(), T
         TxBody::Vote(body) => governance::vote(ctx, account, body),
         TxBody::Pause(_) => governance::request_pause(ctx, account),
         TxBody::RegisterModel(body) => registry::register(ctx, account, body),
+        TxBody::RemoveModel(body) => registry::remove(ctx, account, body),
         TxBody::AddWallet(body) => members::add_wallet(ctx, account, body, id),
         TxBody::AcceptWallet(body) => members::accept_wallet(ctx, account, body),
         TxBody::RemoveWallet(body) => members::remove_wallet(ctx, account, body),

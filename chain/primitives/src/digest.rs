@@ -269,7 +269,7 @@ tags! {
     Possession = "palisade/possession/v1";
     /// An application for membership. It is checked by the members who vote, and never reaches the chain.
     Application = "palisade/application/v1";
-    /// Proof that a validator's node is running, required for activation and unjailing.
+    /// Proof that a validator's node is running, required for activation, also after a jail term.
     Heartbeat = "palisade/heartbeat/v1";
     /// Seed of the order in which validators are called to a job.
     Call = "palisade/call/v1";
@@ -303,6 +303,8 @@ tags! {
     Input = "palisade/input/v1";
     /// Proof that a client has the bytes of an input.
     InputProof = "palisade/input-proof/v1";
+    /// Proof that a depositor has the file of a model.
+    FileProof = "palisade/file-proof/v1";
     Vote = "palisade/vote/v1";
     Proposal = "palisade/proposal/v1";
     /// Certificates relayed by a validator.

@@ -38,7 +38,7 @@ const _: () = assert!(VOTE_ENVELOPE_BYTES == 154);
 // An envelope must fit a gossip message, which has at most 48 KiB (`PAYLOAD_BYTES_MAX` in `net`).
 const _: () = assert!(PAYLOAD_BYTES_MAX + ENVELOPE_HEADER_BYTES + 64 <= 48 << 10);
 
-/// Length of a genesis file. That of a successor chain lists all accounts and delegations, in less than twice
+/// Length of a genesis file. That of a successor chain lists all accounts and deposits, in less than twice
 /// the bytes that they take in a snapshot. So every state that fits a snapshot has a successor.
 pub const GENESIS_BYTES_MAX: u64 = 8 << 30;
 /// Length of a chain's name.
@@ -77,7 +77,7 @@ pub const JOB_EXPIRY_BLOCKS_MAX: u64 = 10_000;
 /// Number of entries of a validator's report: as many as fit a transaction.
 pub const REPORT_ENTRIES_MAX: usize = 220;
 /// Number of models that one report can declare as held.
-pub const REPORT_MODELS_MAX: usize = 16;
+pub const REPORT_MODELS_MAX: usize = 12;
 /// Number of hosts that a validator can declare.
 pub const HOSTS_MAX: u16 = 256;
 /// Number of a validator's open seats in one lane that first calls do not exceed, however many hosts it has.
@@ -89,9 +89,7 @@ pub const OPEN_SEATS_MAX: u32 = 2_048;
 pub const LANE_SEATS_MAX: u32 = 8_192;
 /// A smaller model counts as this long in the registry and in the memory of a lane, which bounds the number
 /// of models in both.
-pub const LEASE_BYTES_MIN: u64 = 16 << 20;
-/// How far ahead a lease may end, in block time: 30 days.
-pub const LEASE_MS_MAX: u64 = 30 * 86_400_000;
+pub const COUNTED_BYTES_MIN: u64 = 16 << 20;
 /// The fuel of an answer and the fuel limit of a job are multiples of this, so that the public number says
 /// little about the data.
 pub const FUEL_STEP: u64 = 100_000;
@@ -125,10 +123,8 @@ const _: () = assert!(2 * EVIDENCE_MESSAGE_BYTES_MAX + 1_024 <= SIGNED_TX_BYTES_
 /// Validator transactions are free, so a longer proof would only be padding.
 pub const ANCHOR_PROOF_HASHES_MAX: usize = 33;
 
-/// Number of unbonding entries of one delegation that have not matured.
+/// Number of unbonding entries of one validator that have not matured.
 pub const UNBONDING_ENTRIES_MAX: usize = 8;
-/// A commission of 100 %, in basis points.
-pub const COMMISSION_BPS_MAX: u16 = 10_000;
 /// Lower bound of a guardian's number of addresses, and of its threshold.
 pub const GUARDIANS_MIN: usize = 2;
 /// Number of a guardian's addresses.

@@ -78,10 +78,6 @@ quantity! {
     Amount(u64)
 }
 quantity! {
-    /// A part of a validator's pool of stake. A share is worth one upal until the validator is slashed.
-    Shares(u64)
-}
-quantity! {
     /// Computational cost of running a model, like gas. One unit is about a nanosecond on the
     /// reference host (ADR 47).
     Fuel(u64)

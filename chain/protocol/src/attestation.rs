@@ -1,12 +1,14 @@
 //! Attestations: what validators state about the result of a job, and when that result is final.
 //!
-//! An answer is final when validators with more than a third of the voting power have attested it. If
-//! anybody has attested something else, it needs more than half for as long as more validators can
-//! answer; after that it must be the only one above a third. Hostile validators hold less than a third,
-//! so an honest one has computed every final answer (Yin et al., "Separating Agreement from Execution
-//! for Byzantine Fault Tolerant Services", SOSP 2003).
+//! On an open chain, an answer is final when validators with more than a third of the voting power have
+//! attested it. If anybody has attested something else, it needs more than half for as long as more
+//! validators can answer; after that it must be the only one above a third. Hostile validators hold less
+//! than a third, so an honest one has computed every final answer (Yin et al., "Separating Agreement from
+//! Execution for Byzantine Fault Tolerant Services", SOSP 2003).
 //!
-//! Attestations are public at once. The seal makes it worthless to copy one, because it can be
+//! Where only members validate, an answer always needs more than two thirds, as a block does.
+//!
+//! Attestations are public at once. The seal exposes whoever copies one, because it can be
 //! computed only from the trace, which stays secret until the job is final. `TH` is the tagged hash of
 //! [`crate::digest`].
 //!
@@ -98,13 +100,35 @@ impl TraceHasher {
     }
 }
 
-/// The share of the stake that an answer must exceed.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+/// The share of the stake that an answer must exceed. It follows from the chain's
+/// [`Access`](crate::params::Access).
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Threshold {
-    /// While all attestations agree.
     Third,
-    /// From the first contradiction on: the job is contested.
     Half,
+    TwoThirds,
+}
+
+impl Threshold {
+    /// This share of `total`, rounded down: the most stake that does not exceed it.
+    #[must_use]
+    pub fn of(self, total: Amount) -> Amount {
+        match self {
+            Self::Third => total.share(1, 3),
+            Self::Half => total.share(1, 2),
+            Self::TwoThirds => total.share(2, 3),
+        }
+    }
+
+    /// The share in words, as in "more than two thirds".
+    #[must_use]
+    pub const fn in_words(self) -> &'static str {
+        match self {
+            Self::Third => "a third",
+            Self::Half => "half",
+            Self::TwoThirds => "two thirds",
+        }
+    }
 }
 
 /// A group of validators, such as those that have attested one answer.
@@ -134,11 +158,8 @@ impl Support {
     /// `total`, with which it controls the chain anyway.
     #[must_use]
     pub fn reaches(self, threshold: Threshold, total: Amount) -> bool {
-        match (self.validators, threshold) {
-            (..=1, _) => self.exceeds(2, 3, total),
-            (_, Threshold::Third) => self.exceeds(1, 3, total),
-            (_, Threshold::Half) => self.exceeds(1, 2, total),
-        }
+        let threshold = if self.validators > 1 { threshold } else { Threshold::TwoThirds };
+        self.stake > threshold.of(total)
     }
 
     /// Whether the group holds more than `numerator / denominator` of `total`.
@@ -176,12 +197,14 @@ mod tests {
 
     #[test]
     fn thresholds_must_be_exceeded() {
-        let cases: [(&[u64], Threshold, bool); 10] = [
+        let cases: [(&[u64], Threshold, bool); 12] = [
             (&[], Threshold::Third, false),
             (&[100, 100], Threshold::Third, false),
             (&[100, 101], Threshold::Third, true),
             (&[150, 150], Threshold::Half, false),
             (&[150, 151], Threshold::Half, true),
+            (&[200, 200], Threshold::TwoThirds, false),
+            (&[200, 201], Threshold::TwoThirds, true),
             // One validator with 40 %, with exactly two thirds, and with more.
             (&[240], Threshold::Third, false),
             (&[240, 1], Threshold::Third, true),

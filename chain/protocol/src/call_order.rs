@@ -11,8 +11,9 @@
 //! `r_i mod T` picks the member at place i by cumulative stake. T is below 2^60, so the bias of the
 //! remainder is below 2^-68.
 
-use crate::attestation::{Support, Threshold};
+use crate::attestation::Support;
 use crate::digest::{ChainId, Digest, JobId, Tag, ValidatorId, tagged_hash};
+use crate::params::Access;
 use crate::units::Amount;
 use crate::validators::ValidatorSet;
 
@@ -60,14 +61,14 @@ impl Iterator for CallOrder {
 /// The most validators that a job can need in order to start. That is the case when those with the
 /// smallest stakes come first.
 #[must_use]
-pub fn first_call_max(set: &ValidatorSet) -> u16 {
+pub fn first_call_max(set: &ValidatorSet, access: Access) -> u16 {
     let mut stakes: Vec<_> = set.members().iter().map(|member| Amount(member.power)).collect();
     stakes.sort_unstable();
     let total = Amount(set.total_power());
     let mut call = Support::default();
     for stake in stakes {
         call = call.with(stake);
-        if call.reaches(Threshold::Third, total) {
+        if call.reaches(access.threshold(), total) {
             break;
         }
     }
@@ -122,11 +123,13 @@ mod tests {
 
     #[test]
     fn largest_first_calls() {
-        for (equal_validators, seats) in
-            [(1, 1), (2, 2), (3, 2), (4, 2), (6, 3), (16, 6), (100, 34)]
+        for (equal_validators, open, members) in
+            [(1, 1, 1), (2, 2, 2), (3, 2, 3), (4, 2, 3), (6, 3, 5), (16, 6, 11), (100, 34, 67)]
         {
-            assert_eq!(first_call_max(&set(vec![5; equal_validators])), seats);
+            let set = set(vec![5; equal_validators]);
+            assert_eq!(first_call_max(&set, Access::Open), open);
+            assert_eq!(first_call_max(&set, Access::Members), members);
         }
-        assert_eq!(first_call_max(&set([90, 4, 3, 3])), 4);
+        assert_eq!(first_call_max(&set([90, 4, 3, 3]), Access::Open), 4);
     }
 }

@@ -10,10 +10,8 @@ use crate::units::Amount;
 pub enum EarningKind {
     /// Payment for seats in jobs.
     Seats,
-    /// The operator's part of the reward of a block.
-    Commission,
-    /// Rewards of bonded stake, when they are claimed.
-    Rewards,
+    /// The rewards of the blocks that a validator has built.
+    Blocks,
     /// A part of another validator's slash, for reporting it.
     Compensation,
     /// Stake that a slash has taken.
@@ -23,7 +21,7 @@ pub enum EarningKind {
 /// The sum of one kind of payment or loss within a block.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct Earning {
-    /// The operator or delegator. For a compensation, the account that received it.
+    /// The validator's operator. For a compensation, the account that received it.
     pub owner: Address,
     /// Differs from `owner` if the validator has a payout address.
     pub paid_to: Address,

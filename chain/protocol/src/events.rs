@@ -7,14 +7,14 @@
 use bincode::{Decode, Encode};
 
 use crate::attestation::Answer;
-use crate::codec::{Canonical, byte_enum};
+use crate::codec::Canonical;
 use crate::digest::{Address, BlockId, Digest, EvidenceId, JobId, TxId, ValidatorId};
 use crate::evidence::EvidenceKind;
 use crate::governance::ProposalState;
 use crate::job::DeclineReason;
 use crate::names::{ListingName, MemberName};
 use crate::tx::UnavailableReason;
-use crate::units::{Amount, Height, TimeMs};
+use crate::units::{Amount, Height};
 
 /// Part of the system that an event belongs to. The actors for staking, escrow, jobs and evidence receive
 /// only the events of their own domain.
@@ -95,32 +95,24 @@ named_enum! {
         DoubleProposal = "double_proposal",
         /// An attestation that differs from the final answer.
         WrongResult = "wrong_result",
+        /// An attestation of the final answer whose seal does not match the trace, because it was copied.
+        FalseSeal = "false_seal",
     }
 }
 
 named_enum! {
     /// The reason for which a job has no result.
     FailCode {
-        /// Validators with more than a third of the voting power found the input missing. The client pays
+        /// As much of the voting power as makes a result final found the input missing. The client pays
         /// the base price, the input's bytes and a tenth of the fuel limit.
         InputMissing = "input_missing",
-        /// The sandboxes of validators with more than a third of the voting power ended the load or the run.
+        /// The sandboxes of as much of the voting power as makes a result final ended the load or the run.
         /// The client pays for the job's whole work, and the load.
         RunAborted = "run_aborted",
         /// Too few validators attested the same answer, and the job is not to blame. The client pays nothing.
         NotAttested = "not_attested",
         /// It still ran in the last block before an upgrade. The client pays nothing.
         Upgrade = "upgrade",
-    }
-}
-
-byte_enum! {
-    /// The reason for which a validator is jailed.
-    JailReason, "not a reason for jail" {
-        /// Its operator has to release it.
-        WrongResult = 0, "wrong_result";
-        /// It has missed its turns to propose. Its node releases it.
-        Downtime = 1, "downtime";
     }
 }
 
@@ -173,13 +165,13 @@ events! {
         /// A validator was registered; it can be activated from `active_from` on.
         Registered { validator: ValidatorId, operator: Address, self_bond: Amount, active_from: Height }
         /// Stake was added; `bonded` is the validator's new total.
-        Bonded { validator: ValidatorId, delegator: Address, amount: Amount, bonded: Amount }
+        Bonded { validator: ValidatorId, amount: Amount, bonded: Amount }
         /// Stake began to unbond; it is paid out at height `matures` at the earliest.
-        Unbonding { validator: ValidatorId, delegator: Address, amount: Amount, matures: Height }
+        Unbonding { validator: ValidatorId, amount: Amount, matures: Height }
         /// Stake finished unbonding and was paid out.
-        Unbonded { validator: ValidatorId, delegator: Address, amount: Amount }
-        /// The validator neither votes nor gets seats, at least until the height `until`.
-        Jailed { validator: ValidatorId, reason: JailReason, until: Height }
+        Unbonded { validator: ValidatorId, to: Address, amount: Amount }
+        /// The validator has missed too many turns. It neither votes nor gets seats, at least until the height `until`.
+        Jailed { validator: ValidatorId, until: Height }
         Unjailed { validator: ValidatorId }
         /// A validator proved that its node runs, so this much of its stake now has voting power.
         Activated { validator: ValidatorId, stake: Amount }
@@ -213,9 +205,12 @@ events! {
         Queued { job: JobId, client: Address, tx: TxId }
         /// These validators got seats. The job's first such event is its start.
         Called { job: JobId, validators: Vec<ValidatorId> }
-        /// Two attestations differ, so an answer now needs more than half of the voting power, for as long as
-        /// further validators can be called.
+        /// Two attestations differ, so further validators are called. On an open chain, an answer now needs more
+        /// than half of the voting power, for as long as any are left.
         Contested { job: JobId }
+        /// A contested job ends without a result, and nobody is slashed. Each of the `sides` has attested one
+        /// answer.
+        Disagreed { job: JobId, sides: Vec<Vec<ValidatorId>> }
         /// The job has its result.
         Final { job: JobId, client: Address, answer: Answer }
         /// The seats of a final job were paid, or the price was refunded because no trace came.
@@ -227,19 +222,24 @@ events! {
         Expired { job: JobId, client: Address }
         /// A job that ranks higher took its place in the full queue. All of its price is refunded.
         Displaced { job: JobId, client: Address }
-        /// The lease of the model with this root was created or extended, to the block time `until`.
-        ModelRegistered { model: Digest, payer: Address, until: TimeMs, rent: Amount }
+        /// `payer` has paid a fee and locked a deposit for the model with this root.
+        ModelRegistered { model: Digest, payer: Address, fee: Amount, deposit: Amount }
+        /// Enough validators have checked that `payer` has the model's file, so its deposit now counts.
+        DepositConfirmed { model: Digest, payer: Address }
+        /// The deposit that `payer` has paid no longer counts, and the listings that rest on it are withdrawn.
+        DepositRemoved { model: Digest, payer: Address }
+        DepositReturned { model: Digest, to: Address, amount: Amount }
         ModelHeld { model: Digest, validator: ValidatorId }
         ModelLost { model: Digest, validator: ValidatorId }
         /// The model has left the registry, and nodes may delete its file.
-        LeaseEnded { model: Digest }
+        ModelDropped { model: Digest }
     }
     Execution {
         Attested { job: JobId, validator: ValidatorId, answer: Answer, tx: TxId }
         Declined { job: JobId, validator: ValidatorId, reason: DeclineReason }
         /// The seat stayed silent for too long, or its seal does not match the trace.
         Missed { job: JobId, validator: ValidatorId }
-        /// The seat no longer counts, because its holder attested a wrong result of another job, or was removed.
+        /// The seat no longer counts, because its holder was removed from the members.
         Dropped { job: JobId, validator: ValidatorId }
         TraceRevealed { job: JobId, validator: ValidatorId, tx: TxId }
     }
@@ -260,12 +260,7 @@ events! {
         AuditGap { validator: ValidatorId, records: u64 }
         /// The validator's earnings go to this account from now on.
         PayoutChanged { validator: ValidatorId, to: Address }
-        RewardsClaimed { validator: ValidatorId, delegator: Address, to: Address, amount: Amount }
-        /// The commission is `rate_bps` basis points, from the height `from` at the earliest.
-        CommissionChanged { validator: ValidatorId, rate_bps: u16, from: Height }
-        /// Delegators can together bond at most `limit` to the validator, or any amount without one.
-        DelegationLimited { validator: ValidatorId, limit: Option<Amount> }
-        /// A proposal has removed the held slash for a wrong result of `job`.
+        /// A proposal has removed the held slash for what the validator has attested in `job`.
         SlashCancelled { validator: ValidatorId, job: JobId, amount: Amount }
     }
     Governance {
@@ -280,7 +275,7 @@ events! {
         Upgraded { protocol: u32 }
     }
     Staking {
-        /// The account `to` now controls the validator, and owns the stake that `from` had in it.
+        /// The account `to` now controls the validator, and owns its stake.
         OperatorReplaced { validator: ValidatorId, from: Address, to: Address }
         /// The validator has left the set for ever, because its member was expelled or has lost the right to validate.
         Removed { validator: ValidatorId }
@@ -288,6 +283,8 @@ events! {
     Governance {
         Admitted { member: MemberName, account: Address, may_validate: bool }
         Expelled { member: MemberName }
+        /// The treasury has paid `amount` to the account of the member.
+        Granted { member: MemberName, to: Address, amount: Amount }
         /// The member's right to validate was unused for a voting period, or its validator has exited.
         RightEnded { member: MemberName }
         WalletOffered { member: MemberName, wallet: Address }
@@ -319,6 +316,7 @@ impl Event {
             | Self::Queued { job, .. }
             | Self::Called { job, .. }
             | Self::Contested { job }
+            | Self::Disagreed { job, .. }
             | Self::Final { job, .. }
             | Self::Settled { job, .. }
             | Self::Failed { job, .. }

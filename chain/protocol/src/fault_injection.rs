@@ -31,8 +31,8 @@ pub enum InjectedFault {
     DoubleSlash,
     /// The locked price of a job that expires is not refunded.
     MissingRefund,
-    /// A contested job becomes final with a third of the stake.
-    ContestedByThird,
+    /// A job becomes final with a third of the stake, although it is contested or only members validate.
+    FinalByThird,
     /// A seat is paid whatever its seal.
     UncheckedSeal,
     /// Evidence is accepted however old it is.
@@ -41,10 +41,8 @@ pub enum InjectedFault {
     EarlyMaturity,
     /// A validator that misses a seat does not become silent.
     UncountedMisses,
-    /// A lease ends although its model has an undecided job.
-    EarlyLeaseEnd,
-    /// A delegation that claims its rewards can claim them again.
-    RepeatedClaim,
+    /// A deposit is returned, and its model dropped, although the model has an undecided job.
+    EarlyModelDrop,
     /// A change of the rules is executed as soon as it passes.
     SkippedTimelock,
 

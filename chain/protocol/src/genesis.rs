@@ -8,23 +8,23 @@
 //! access = "members"           # or "open": who may validate, submit jobs and get weights
 //! protocol = 1                 # version of the rules of the first block
 //! reward_pool = 0              # upal from which blocks are paid
+//! treasury = 0                 # upal that proposals can grant to members; 0 on an open chain
 //! conformance = "…"            # digest of the engine's conformance vectors, in hex
 //! history = "SIZE:HASH:…"      # only for a successor: the frontier of its predecessor's history
 //! [params]                     # one key for each field of `Params`
 //! [guardian]                   # addresses = ["pal1…", …], threshold
 //! [[account]]                  # address = "pal1…", balance in upal (1 PAL = 10^6 upal)
 //! [[member]]                   # name account may_validate wallets
-//! [[validator]]                # moniker operator consensus_pk session_pk peer_id self_bond
+//! [[validator]]                # moniker operator consensus_pk session_pk peer_id self_bond payout
 //! ```
-//! All keys are required, except `history`, `[guardian]`, `[[account]]` and `[[member]]`. Unknown keys are
-//! refused. `features` lists the protocol extensions that a node must support. This
-//! release supports none, so the list must be empty. A successor chain also has a
-//! [`GenesisPool`] for each validator, a [`GenesisLease`] for each registered model, and its
-//! predecessor's [listings](GenesisListing).
+//! All keys are required, except `history`, `[guardian]`, `[[account]]`, `[[member]]` and `payout`. Unknown
+//! keys are refused. `features` lists the protocol extensions that a node must support. This
+//! release supports none, so the list must be empty. A successor chain also has its predecessor's
+//! [models](GenesisModel) and [listings](GenesisListing).
 
 pub mod founding;
-mod inherited;
 mod members;
+mod models;
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -32,8 +32,8 @@ use std::fmt::Write as _;
 use serde::Deserialize;
 use thiserror::Error;
 
-pub use inherited::{GenesisLease, GenesisPool};
 pub use members::{GenesisListing, GenesisMember};
+pub use models::{GenesisDeposit, GenesisModel};
 
 use crate::digest::{Address, ChainId, Digest, ValidatorId};
 use crate::governance::Guardian;
@@ -42,8 +42,8 @@ use crate::limits::{CHAIN_NAME_BYTES_MAX, MONIKER_BYTES_MAX, PEER_ID_BYTES_MAX, 
 use crate::merkle::Frontier;
 use crate::params::{Access, Params, ParamsError};
 use crate::units::{Amount, TimeMs};
-use inherited::{RawLease, RawPool};
 use members::{RawListing, RawMember};
+use models::RawModel;
 
 /// Name prefixes that mark a chain as local. A local chain allows development keys and the sandbox
 /// test engine (`ENGINE_PROBE`). Its nodes must listen for peers on loopback addresses, and relax
@@ -97,8 +97,8 @@ pub struct GenesisValidator {
     pub peer_id: String,
     /// Initial stake. It is not deducted from the operator's balance.
     pub self_bond: Amount,
-    /// `None` unless the chain is a successor.
-    pub pool: Option<GenesisPool>,
+    /// The account that receives its earnings, if that is not the operator.
+    pub payout: Option<Address>,
 }
 
 impl GenesisValidator {
@@ -112,20 +112,7 @@ impl GenesisValidator {
     /// Its voting power at height 1.
     #[must_use]
     pub fn power(&self, params: &Params) -> Amount {
-        let stake = self.pool.as_ref().map_or(self.self_bond, |pool| pool.power);
-        params.eligible_stake(stake, self.self_bond)
-    }
-
-    /// The bonded stake of its operator, and then that of each delegator.
-    pub fn stakes(&self) -> impl Iterator<Item = (Address, Amount)> {
-        let delegations = self.pool.iter().flat_map(|pool| pool.delegations.iter().copied());
-        std::iter::once((self.operator, self.self_bond)).chain(delegations)
-    }
-
-    /// The sum of [`Self::stakes`].
-    #[must_use]
-    pub fn bonded(&self) -> Amount {
-        self.stakes().fold(Amount::ZERO, |sum, (_, stake)| sum.saturating_add(stake))
+        params.eligible_stake(self.self_bond)
     }
 }
 
@@ -147,6 +134,8 @@ pub struct Genesis {
     pub protocol: u32,
     /// The money from which blocks are paid.
     pub reward_pool: Amount,
+    /// The money that proposals can grant to members. Zero on an open chain.
+    pub treasury: Amount,
     pub params: Params,
     /// The first guardian, whose term is `guardian_blocks_max`.
     pub guardian: Option<Guardian>,
@@ -155,7 +144,7 @@ pub struct Genesis {
     /// In the order of the file.
     pub validators: Vec<GenesisValidator>,
     /// Empty unless the chain is a successor.
-    pub leases: Vec<GenesisLease>,
+    pub models: Vec<GenesisModel>,
     /// In the order of the file.
     pub members: Vec<GenesisMember>,
     /// Empty unless the chain is a successor.
@@ -171,6 +160,7 @@ struct RawGenesis {
     access: String,
     protocol: u32,
     reward_pool: u64,
+    treasury: u64,
     guardian: Option<RawGuardian>,
     conformance: String,
     history: Option<String>,
@@ -180,7 +170,7 @@ struct RawGenesis {
     #[serde(default)]
     validator: Vec<RawValidator>,
     #[serde(default)]
-    lease: Vec<RawLease>,
+    model: Vec<RawModel>,
     #[serde(default)]
     member: Vec<RawMember>,
     #[serde(default)]
@@ -210,7 +200,7 @@ struct RawValidator {
     session_pk: String,
     peer_id: String,
     self_bond: u64,
-    pool: Option<RawPool>,
+    payout: Option<String>,
 }
 
 impl Genesis {
@@ -242,11 +232,12 @@ impl Genesis {
             history: history.unwrap_or_default(),
             protocol: raw.protocol,
             reward_pool: Amount(raw.reward_pool),
+            treasury: Amount(raw.treasury),
             guardian: raw.guardian.as_ref().map(read_guardian).transpose()?,
             params: Params { access: read_access(&raw.access)?, ..read_params(&raw.params)? },
             accounts: raw.account.iter().map(read_account).collect::<Result<_, _>>()?,
             validators: raw.validator.into_iter().map(read_validator).collect::<Result<_, _>>()?,
-            leases: raw.lease.iter().map(GenesisLease::read).collect::<Result<_, _>>()?,
+            models: raw.model.iter().map(GenesisModel::read).collect::<Result<_, _>>()?,
             members: raw.member.iter().map(GenesisMember::read).collect::<Result<_, _>>()?,
             listings: raw.listing.iter().map(GenesisListing::read).collect::<Result<_, _>>()?,
         })
@@ -258,15 +249,18 @@ impl Genesis {
         is_local_name(&self.chain_name)
     }
 
-    /// The total supply: all balances and bonds, and the reward pool.
+    /// The total supply: all balances, bonds and deposits, the treasury and the reward pool.
     ///
     /// # Errors
     /// [`GenesisError::Supply`] unless it is below [`SUPPLY_MAX`].
     pub fn supply(&self) -> Result<Amount, GenesisError> {
         let balances = self.accounts.iter().map(|account| account.balance);
-        let bonds = self.validators.iter().map(GenesisValidator::bonded);
+        let bonds = self.validators.iter().map(|validator| validator.self_bond);
+        let deposits = self.models.iter().flat_map(|model| &model.deposits);
         balances
             .chain(bonds)
+            .chain(deposits.map(|deposit| deposit.amount))
+            .chain([self.treasury])
             .try_fold(self.reward_pool, Amount::checked_add)
             .filter(|supply| supply.0 < SUPPLY_MAX)
             .ok_or(GenesisError::Supply)
@@ -287,6 +281,7 @@ impl Genesis {
         writeln!(out, "time_ms = {}\nfeatures = []\nprotocol = {}", self.time_ms, self.protocol)?;
         writeln!(out, "access = {:?}", self.params.access.name())?;
         writeln!(out, "reward_pool = {}", self.reward_pool)?;
+        writeln!(out, "treasury = {}", self.treasury)?;
         if self.history.size() > 0 {
             writeln!(out, "history = \"{}\"", self.history)?;
         }
@@ -310,11 +305,11 @@ impl Genesis {
             writeln!(out, "session_pk = \"{}\"", validator.session_pk)?;
             writeln!(out, "peer_id = {:?}", validator.peer_id)?;
             writeln!(out, "self_bond = {}", validator.self_bond)?;
-            if let Some(pool) = &validator.pool {
-                pool.write_toml(out)?;
+            if let Some(payout) = validator.payout {
+                writeln!(out, "payout = \"{payout}\"")?;
             }
         }
-        self.leases.iter().try_for_each(|lease| lease.write_toml(out))?;
+        self.models.iter().try_for_each(|model| model.write_toml(out))?;
         self.listings.iter().try_for_each(|listing| listing.write_toml(out))
     }
 
@@ -331,9 +326,18 @@ impl Genesis {
         check_unique("operator", self.validators.iter().map(|validator| validator.operator))?;
         let keys = self.validators.iter().flat_map(|v| [v.consensus_pk, v.session_pk]);
         check_unique("key", keys)?;
-        check_unique("lease", self.leases.iter().map(|lease| lease.model.model_root()))?;
+        self.check_treasury()?;
         self.check_validators()?;
-        self.check_members()
+        self.check_members()?;
+        self.check_models()
+    }
+
+    fn check_treasury(&self) -> Result<(), GenesisError> {
+        if self.params.access == Access::Open && self.treasury > Amount::ZERO {
+            let reason = "must be 0 on an open chain, where money could vote itself more money";
+            return Err(GenesisError::Value { key: "treasury", reason: reason.to_owned() });
+        }
+        Ok(())
     }
 
     fn check_validators(&self) -> Result<(), GenesisError> {
@@ -343,15 +347,13 @@ impl Genesis {
             return Err(GenesisError::Value { key: "validator", reason });
         }
         for validator in &self.validators {
-            if validator.self_bond < self.params.self_bond_min {
+            // Not the minimum bond, because a successor inherits validators that were slashed.
+            if validator.power(&self.params) == Amount::ZERO {
                 let reason = format!(
-                    "{} is below self_bond_min ({})",
+                    "{} gives no voting power, because it is below half of self_bond_min ({})",
                     validator.self_bond, self.params.self_bond_min
                 );
                 return Err(GenesisError::Value { key: "self_bond", reason });
-            }
-            if let Some(pool) = &validator.pool {
-                pool.check(validator, &self.params)?;
             }
             if !moniker_is_valid(&validator.moniker) {
                 let reason = format!("{:?} is not a valid moniker", validator.moniker);
@@ -468,7 +470,7 @@ fn read_validator(raw: RawValidator) -> Result<GenesisValidator, GenesisError> {
         moniker: raw.moniker,
         peer_id: raw.peer_id,
         self_bond: Amount(raw.self_bond),
-        pool: raw.pool.as_ref().map(GenesisPool::read).transpose()?,
+        payout: raw.payout.map(|text| parse_field("payout", &text)).transpose()?,
     })
 }
 
@@ -492,7 +494,7 @@ mod tests {
             session_pk: public(byte + 20),
             peer_id: "16Uiu2HAmPLe7Mzm8TsYUubgCAW1aJoeFScxrLj8ppHFivPo97bUZ".to_owned(),
             self_bond: Amount::pal(1_000),
-            pool: None,
+            payout: None,
         };
         Genesis {
             chain_id: ChainId::ZERO,
@@ -503,6 +505,7 @@ mod tests {
             history: Frontier::new(),
             protocol: 1,
             reward_pool: Amount::ZERO,
+            treasury: Amount::ZERO,
             guardian: Some(Guardian {
                 addresses: vec![Address([1; 20]), Address([2; 20])],
                 threshold: 2,
@@ -510,7 +513,7 @@ mod tests {
             params: Params::local(),
             accounts: vec![GenesisAccount { address: public(1).address(), balance: Amount(5) }],
             validators: vec![validator(1), validator(2)],
-            leases: Vec::new(),
+            models: Vec::new(),
             members: Vec::new(),
             listings: Vec::new(),
         }
@@ -555,37 +558,55 @@ mod tests {
     }
 
     #[test]
-    fn inherited_pools_and_leases_round_trip_and_are_checked() {
-        let (mut successor, delegator) = (genesis(), Address([9; 20]));
-        successor.validators[0].pool = Some(GenesisPool {
-            power: Amount(1_000_000_007),
-            commission_bps: 250,
-            payout: Address([8; 20]),
-            delegation_limit: Some(Amount(3)),
-            delegations: vec![(delegator, Amount(7))],
+    fn inherited_models_and_payouts_round_trip_and_are_checked() {
+        let mut successor = genesis();
+        successor.validators[0].payout = Some(Address([8; 20]));
+        successor.members.push(GenesisMember {
+            name: "a.example".parse().unwrap(),
+            account: Address([6; 20]),
+            may_validate: false,
+            wallets: Vec::new(),
         });
-        let model = ManifestRef::new(11, Digest([2; 32]));
-        successor.leases.push(GenesisLease { model, until: TimeMs(13) });
+        let anonymous = GenesisDeposit {
+            member: None,
+            payer: Address([9; 20]),
+            amount: Amount(3),
+            listed_ms: None,
+        };
+        let listed = GenesisDeposit {
+            member: Some("a.example".parse().unwrap()),
+            amount: Amount(4),
+            listed_ms: Some(TimeMs(12)),
+            ..anonymous.clone()
+        };
+        successor.models.push(GenesisModel {
+            model: ManifestRef::new(11, Digest([2; 32])),
+            used_ms: TimeMs(13),
+            deposits: vec![listed, anonymous],
+        });
         let text = successor.to_toml();
         assert_eq!(Genesis { chain_id: ChainId::ZERO, ..parse(&text).unwrap() }, successor);
         assert_eq!(successor.supply().unwrap().0, genesis().supply().unwrap().0 + 7);
-        let (delegator, operator) = (delegator.to_string(), public(1).address().to_string());
         for (from, to, key) in [
-            ("stake = 7", "stake = 6", "power"),
-            ("power = 1000000007", "power = 1", "power"),
-            ("commission_bps = 250", "commission_bps = 10001", "commission_bps"),
             ("file_bytes = 11", "file_bytes = 0", "file_bytes"),
-            (delegator.as_str(), operator.as_str(), "delegator"),
+            ("member = \"a.example\"", "member = \"b.example\"", "deposit: b.example is no member"),
+            ("member = \"a.example\"", "", "depositor"),
         ] {
             let error = parse(&text.replace(from, to)).unwrap_err().to_string();
             assert!(error.starts_with(&format!("genesis: {key}")), "{error}");
         }
+        successor.models[0].deposits.clear();
+        let unpaid = parse(&successor.to_toml());
+        assert!(matches!(unpaid, Err(GenesisError::Value { key: "deposit", .. })));
     }
 
     #[test]
     fn where_only_members_validate_each_founder_is_one_and_has_equal_power() {
         let mut closed = genesis();
         closed.params.access = Access::Members;
+        closed.treasury = Amount(9);
+        // A slash takes no member out of the set, so a successor may inherit any bond.
+        closed.validators[0].self_bond = Amount::ZERO;
         let member = |name: &str, byte| GenesisMember {
             name: name.parse().unwrap(),
             account: public(byte).address(),
@@ -604,6 +625,7 @@ mod tests {
             ("b.example", "a.example", "member a.example appears twice"),
             ("b.example", "B", "member"),
             ("access = \"members\"", "access = \"closed\"", "access"),
+            ("access = \"members\"", "access = \"open\"", "treasury"),
             (wallet.as_str(), account.as_str(), "account or wallet"),
         ] {
             let error = parse(&text.replace(from, to)).unwrap_err().to_string();

@@ -1,5 +1,5 @@
-//! The actions of proposals. An action is data: none moves money or runs code. The crate `ledger`
-//! validates and executes them.
+//! The actions of proposals. An action is data: none runs code, and none moves money except out of the
+//! treasury. The crate `ledger` validates and executes them.
 
 use std::collections::BTreeSet;
 
@@ -10,6 +10,10 @@ use crate::digest::{Address, Digest, ValidatorId};
 use crate::limits::{GUARDIANS_MAX, GUARDIANS_MIN};
 use crate::names::MemberName;
 use crate::units::{Amount, Height};
+
+/// What a new member is given besides its bond, unless its admission states another grant. A job a second
+/// costs about a million PAL a year.
+pub const MEMBER_FUNDS: Amount = Amount::pal(3_000_000);
 
 /// What a proposal does if it passes.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
@@ -25,7 +29,7 @@ pub enum Action {
         blocks: u64,
     },
     CancelUpgrade,
-    /// Removes the slashes for wrong results that were held against these validators at the submission.
+    /// Removes the slashes for wrong results and false seals that were held against these validators at the submission.
     CancelSlashes {
         validators: Vec<ValidatorId>,
     },
@@ -39,10 +43,17 @@ pub enum Action {
         name: MemberName,
         account: Address,
         may_validate: bool,
+        /// Paid to `account` from the treasury, as far as that reaches.
+        grant: Amount,
     },
-    /// Removes a member with its wallets and its validator, and refunds its queued jobs.
+    /// Removes a member with its wallets, its validator and its deposits, and refunds its queued jobs.
     Expel {
         name: MemberName,
+    },
+    /// Pays from the treasury to the account of a member.
+    Grant {
+        name: MemberName,
+        amount: Amount,
     },
 }
 
@@ -53,17 +64,22 @@ impl Action {
         matches!(self, Self::SetParams { .. } | Self::ScheduleUpgrade(_) | Self::SetGuardian { .. })
     }
 
-    /// Whether it admits or expels a member.
+    /// The member that it admits, expels or pays.
     #[must_use]
-    pub const fn changes_members(&self) -> bool {
-        matches!(self, Self::Admit { .. } | Self::Expel { .. })
+    pub const fn member(&self) -> Option<&MemberName> {
+        match self {
+            Self::Admit { name, .. } | Self::Expel { name } | Self::Grant { name, .. } => {
+                Some(name)
+            }
+            _ => None,
+        }
     }
 
     /// The least power, out of `total`, that passes it: more than two thirds to change the rules or the
-    /// members, and more than half to respond to an incident.
+    /// members or to spend the treasury, and more than half to respond to an incident.
     #[must_use]
     pub fn threshold(&self, total: Amount) -> Amount {
-        let is_major = self.has_timelock() || self.changes_members();
+        let is_major = self.has_timelock() || self.member().is_some();
         let too_little = if is_major { total.share(2, 3) } else { total.share(1, 2) };
         too_little.saturating_add(Amount(1))
     }
@@ -113,6 +129,7 @@ impl Guardian {
 byte_enum! {
     /// ```text
     /// Voting    -> Scheduled | Rejected    yes reaches the threshold | the period ends
+    /// Voting    -> Superseded              another proposal about the same member is executed
     /// Scheduled -> Executed | Failed       after the timelock; Failed if the action is no longer valid
     /// Scheduled -> Vetoed                  more than half of the power votes no
     /// ```
@@ -123,6 +140,7 @@ byte_enum! {
         Rejected = 3, "rejected";
         Vetoed = 4, "vetoed";
         Failed = 5, "failed";
+        Superseded = 6, "superseded";
     }
 }
 
@@ -152,5 +170,6 @@ byte_enum! {
         UnknownMember = 11, "unknown_member";
         TooManyMembers = 12, "too_many_members";
         LastValidator = 13, "last_validator";
+        TreasuryShort = 14, "treasury_short";
     }
 }

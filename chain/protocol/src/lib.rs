@@ -45,6 +45,7 @@ pub mod attestation;
 pub mod audit;
 pub mod block;
 pub mod call_order;
+pub mod deposit;
 pub mod earnings;
 pub mod engine;
 pub mod envelope;

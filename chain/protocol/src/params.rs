@@ -12,9 +12,10 @@ mod work;
 
 use thiserror::Error;
 
-pub use prices::{Prices, price_with_fee, priority, priority_fee_for, protocol_fee};
+pub use prices::{ModelPrice, Prices, price_with_fee, priority, priority_fee_for, protocol_fee};
 pub use work::{Lane, counted_bytes};
 
+use crate::attestation::Threshold;
 use crate::codec::byte_enum;
 use crate::units::{Amount, Fuel, TimeMs};
 
@@ -25,6 +26,30 @@ byte_enum! {
         Open = 0, "open";
         /// Only members. Their validators have equal voting power.
         Members = 1, "members";
+    }
+}
+
+impl Access {
+    /// The share of the voting power that makes a result final, unless it is contested.
+    ///
+    /// Members have equal power, so a third is only two firms of four. They therefore need the quorum of a
+    /// block (ADR 130).
+    #[must_use]
+    pub const fn threshold(self) -> Threshold {
+        match self {
+            Self::Open => Threshold::Third,
+            Self::Members => Threshold::TwoThirds,
+        }
+    }
+
+    /// The share that makes a result final after two attestations have differed. As much has to hold a
+    /// model before jobs can name it.
+    #[must_use]
+    pub const fn contested_threshold(self) -> Threshold {
+        match self {
+            Self::Open => Threshold::Half,
+            Self::Members => Threshold::TwoThirds,
+        }
     }
 }
 
@@ -154,8 +179,9 @@ params! {
     timeout_max_ms: TimeMs = 60_000, 10_000;
     /// Maximum size of the validator set.
     validators_max: u64 = 64_u64, 16_u64;
-    /// How much of its own stake an operator must bond, in upal, for its validator to vote and run
-    /// jobs.
+    /// The bond that a validator needs to register, and that a partial withdrawal must leave, in
+    /// upal. On an open chain, a validator that slashes have left with less than half of it does
+    /// not vote.
     self_bond_min: Amount = Amount::pal(10_000), Amount::pal(100);
     /// Delay in blocks before a new validator can be activated, and before rotated keys are valid.
     activation_blocks: u64 = 30_u64, 5_u64;
@@ -203,12 +229,12 @@ params! {
     /// The limit for the total size of all registered models, in bytes. Every validator needs disk
     /// space for that much.
     registry_bytes_max: u64 = 64_u64 << 30, 16_u64 << 30;
-    /// The rent for storing one GiB of a model for one day, in upal, while the registry is empty.
-    /// The rent rises as the registry fills.
-    rent_per_gib_day: Amount = Amount::pal(1), Amount::pal(1);
-    /// The shortest time for which a model can be registered. The rent for this time pays for
-    /// sending the model to all validators.
-    lease_ms_min: TimeMs = 86_400_000, 86_400_000;
+    /// The deposit for storing one GiB of a model, in upal, while the registry is empty. It rises
+    /// as the registry fills, and is returned when the model is removed.
+    deposit_per_gib: Amount = Amount::pal(100), Amount::pal(10);
+    /// How long a model that nobody has listed is stored without a job. It is then dropped, and its
+    /// deposits are returned.
+    model_idle_ms: TimeMs = 7_776_000_000, 7_776_000_000;
     /// The highest fuel limit that a job may have; 1000000000 is about a second of computation.
     job_fuel_max: Fuel = 600_000_000_000, 600_000_000_000;
     /// Maximum size of a model file in bytes.
@@ -225,23 +251,19 @@ params! {
     /// rounded up.
     fuel_price_per_million: Amount = 10, 10;
     /// What each validator earns per MiB of a job's input and output, in upal. The total is rounded
-    /// up.
+    /// up. Sending a model to the validators costs as much for each of them.
     byte_price_per_mib: Amount = 1_000, 1_000;
-    /// The minimum penalty for attesting a wrong result, in upal. The penalty is 5 % of the
-    /// operator's own stake if that is more.
+    /// The minimum penalty for attesting a wrong result, or one that was copied, in upal. The penalty
+    /// is 5 % of the validator's stake if that is more.
     wrong_slash_min: Amount = Amount::pal(500), Amount::pal(5);
     /// How many blocks a slash is delayed, so that a vote can cancel it if a bug caused it. It is
     /// executed once `slash_hold_ms` has passed too.
     slash_hold_blocks: u64 = 604_800_u64, 80_u64;
     /// How long a slash is delayed. See `slash_hold_blocks`.
     slash_hold_ms: TimeMs = 1_209_600_000, 40_000;
-    /// For how many blocks a validator is jailed after attesting a wrong result.
-    jail_wrong_blocks: u64 = 43_200_u64, 40_u64;
     /// For how many blocks a finished job stays in the chain's state. After that, nodes can still
     /// prove how it ended for as long as they keep its blocks.
     job_record_blocks: u64 = 1_200_u64, 60_u64;
-    /// A validator's voting power is at most this many times its operator's own bond.
-    delegation_ratio_max: u64 = 20_u64, 20_u64;
     /// Sets the block rewards: for every two seconds, the chain pays out the reward pool divided by
     /// this number. 100000000 pays about 15 % of the pool in a year.
     reward_divisor: u64 = 100_000_000_u64, 1_000_000_u64;
@@ -284,10 +306,9 @@ impl Params {
         "job_mem_bytes_max",
         "short_capacity",
         "registry_bytes_max",
-        "rent_per_gib_day",
+        "deposit_per_gib",
         "validators_max",
         "reward_divisor",
-        "jail_wrong_blocks",
         "jail_absence_blocks",
     ];
 
@@ -354,16 +375,14 @@ impl Params {
         self
     }
 
-    /// The part of a validator's bonded stake that can have voting power: up to `delegation_ratio_max` times
-    /// its operator's own, and none if that is below the minimum. Where only members validate, it is exactly
-    /// the minimum.
+    /// The voting power that a validator with this bond can activate. On an open chain that is the bond,
+    /// or nothing if slashes have left less than half of the minimum. Members have equal power whatever
+    /// their bonds are, so that no slash takes a voter from a small set.
     #[must_use]
-    pub fn eligible_stake(&self, bonded: Amount, self_bond: Amount) -> Amount {
-        if self_bond < self.self_bond_min {
-            return Amount::ZERO;
-        }
+    pub fn eligible_stake(&self, bond: Amount) -> Amount {
         match self.access {
-            Access::Open => bonded.min(self_bond.share(self.delegation_ratio_max, 1)),
+            Access::Open if bond < self.self_bond_min.share(1, 2) => Amount::ZERO,
+            Access::Open => bond,
             Access::Members => self.self_bond_min,
         }
     }

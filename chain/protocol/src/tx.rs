@@ -240,8 +240,6 @@ impl Signed<Tx> {
 /// burned, and deters the creation of accounts, which nodes store for ever. It is about ten times
 /// the fee of a transfer.
 pub const ACCOUNT_FEE: Amount = Amount(10_000);
-/// Storage fee for a new delegation, whose row is between two and three times as long as an account's.
-pub const DELEGATION_FEE: Amount = Amount(ACCOUNT_FEE.0 * 3);
 /// Storage fee for a registration, a change of keys or a payout address, burned like [`ACCOUNT_FEE`].
 /// It is higher because a validator's rows are about twelve times as long as an account's; the others
 /// add at most as many bytes.

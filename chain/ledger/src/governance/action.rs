@@ -11,7 +11,7 @@ use palisade_protocol::governance::{Action, ActionFailure, Upgrade};
 use palisade_protocol::limits::{MEMBERS_MAX, UPGRADE_BINARIES_MAX, VALIDATORS_MAX};
 use palisade_protocol::names::MemberName;
 use palisade_protocol::params::{Access, Params};
-use palisade_protocol::units::Height;
+use palisade_protocol::units::{Amount, Height};
 
 use super::pause::{GuardianRole, set_pause};
 use crate::context::Context;
@@ -114,7 +114,8 @@ pub(super) fn check(
                 "jobs are not paused"
             );
         }
-        Action::Admit { name, account, may_validate } => {
+        // An empty treasury must not keep a member from replacing a stolen key, so the grant is not checked.
+        Action::Admit { name, account, may_validate, grant: _ } => {
             check_admission(state, name, *account, *may_validate)?;
         }
         Action::Expel { name } => {
@@ -122,6 +123,7 @@ pub(super) fn check(
             let row = row.ok_or_else(|| invalid!(UnknownMember, "{name} is not a member"))?;
             check_others_stay(state, name, row.validator)?;
         }
+        Action::Grant { name, amount } => check_grant(state, name, *amount)?,
     }
     Ok(())
 }
@@ -156,6 +158,14 @@ fn check_admission(
         );
     }
     check_others_stay(state, name, state.validator_lost_by_admission(name, account, may_validate))
+}
+
+fn check_grant(state: &State, name: &MemberName, amount: Amount) -> Result<(), Invalid> {
+    require!(state.members.contains(name), UnknownMember, "{name} is not a member");
+    require!(amount > Amount::ZERO, Malformed, "a grant must not be zero");
+    let treasury = state.pools().treasury;
+    require!(amount <= treasury, TreasuryShort, "the treasury has {treasury} upal, not {amount}");
+    Ok(())
 }
 
 /// Checks that the chain keeps an active validator if this member's leaves.
@@ -260,7 +270,7 @@ fn check_cancellation(
     if let Some(id) = validators.iter().find(|id| has_none(id))
         && (stage == Stage::Submission || validators.iter().all(has_none))
     {
-        return Err(invalid!(NoHeldSlash, "{} has no held slash for a wrong result", id.to_text()));
+        return Err(invalid!(NoHeldSlash, "{} has no held slash for a job", id.to_text()));
     }
     Ok(())
 }
@@ -289,10 +299,12 @@ pub(super) fn execute(
             }
         }
         Action::SetPause { blocks } => set_pause(ctx, *blocks),
-        Action::Admit { name, account, may_validate } => {
+        Action::Admit { name, account, may_validate, grant } => {
             members::admit(ctx, name, *account, *may_validate)?;
+            members::grant(ctx, name, ctx.state.pools().treasury.min(*grant))?;
         }
         Action::Expel { name } => members::expel(ctx, name)?,
+        Action::Grant { name, amount } => members::grant(ctx, name, *amount)?,
     }
     Ok(())
 }

@@ -17,6 +17,7 @@ use palisade_protocol::events::Event;
 use palisade_protocol::fault_injection::InjectedFault;
 use palisade_protocol::governance::{Action, ActionFailure, ProposalState};
 use palisade_protocol::limits::VALIDATORS_MAX;
+use palisade_protocol::names::MemberName;
 use palisade_protocol::params::Access;
 use palisade_protocol::tx::{ACCOUNT_FEE, Propose, Vote};
 use palisade_protocol::units::{Amount, Height, TimeMs};
@@ -33,7 +34,7 @@ use crate::table::Record;
 
 /// With more proposals than this, each new one deletes the oldest that is closed.
 const PROPOSALS_KEPT: usize = 256;
-/// How many proposals to admit or expel members one validator may have open. Besides these it may
+/// How many proposals about members one validator may have open. Besides these it may
 /// have one other proposal open.
 const MEMBER_PROPOSALS_MAX: usize = 8;
 
@@ -143,14 +144,14 @@ pub(crate) fn propose(
     let (state, params, submitted) = (&ctx.state, ctx.state.params(), ctx.block.height);
     let set = state
         .validator_set(submitted)
-        .filter(|set| set.get(&proposer).is_some() && row.is_active(params.self_bond_min))
+        .filter(|set| set.get(&proposer).is_some() && row.is_active())
         .ok_or(TxError::NotInSet)?;
-    let changes_members = body.action.changes_members();
-    let further_allowed = if changes_members { MEMBER_PROPOSALS_MAX - 1 } else { 0 };
+    let is_about_member = body.action.member().is_some();
+    let further_allowed = if is_about_member { MEMBER_PROPOSALS_MAX - 1 } else { 0 };
     let blocking = state
         .open_proposals()
         .filter(|(_, row)| row.proposer == proposer)
-        .filter(|(_, row)| row.action.changes_members() == changes_members)
+        .filter(|(_, row)| row.action.member().is_some() == is_about_member)
         .nth(further_allowed);
     if let Some((proposal, _)) = blocking {
         return Err(TxError::ProposalOpen { proposal });
@@ -217,12 +218,21 @@ pub(crate) fn vote(
     Ok(())
 }
 
-/// Advances each open proposal according to its votes and its deadline, oldest first.
+/// Advances each open proposal according to its votes and its deadline: expulsions first, and otherwise
+/// the oldest first.
 pub(super) fn decide_all(ctx: &mut Context) -> Result<(), InvariantBroken> {
     use ProposalState::{Executed, Failed, Rejected, Scheduled, Vetoed, Voting};
     let (before, block) = (ctx.state.clone(), ctx.block);
     let mut powers = None;
-    for (number, row) in before.open_proposals() {
+    let mut open: Vec<_> = before.open_proposals().collect();
+    // A member could otherwise supersede its expulsion, by a vote on an older proposal in the same block.
+    open.sort_by_key(|(_, row)| !matches!(row.action, Action::Expel { .. }));
+    for (number, row) in open {
+        let is_superseded =
+            ctx.state.proposals.get(&number).is_some_and(|now| !now.state.is_open());
+        if is_superseded {
+            continue;
+        }
         let current = row.votes_of(powers.get_or_insert_with(|| ctx.state.current_powers()));
         let mut row = row.clone();
         if before.params().access == Access::Members && row.voters != current {
@@ -255,8 +265,26 @@ pub(super) fn decide_all(ctx: &mut Context) -> Result<(), InvariantBroken> {
             Scheduled => block.after(before.params().timelock_blocks, before.params().timelock_ms),
             _ => block.after(0, TimeMs::ZERO),
         };
+        let member = row.action.member().cloned();
         ctx.state.proposals.put(number, Proposal { state, failure, due, ..row });
         ctx.emit(Event::ProposalChanged { proposal: number, state });
+        if let Some(name) = member.filter(|_| state == Executed) {
+            supersede_proposals_about(ctx, &name);
+        }
     }
     Ok(())
+}
+
+/// Closes the open proposals about a member. Their votes were cast before the one that has just been
+/// executed, so one more of them must not undo it.
+fn supersede_proposals_about(ctx: &mut Context, name: &MemberName) {
+    let before = ctx.state.clone();
+    let state = ProposalState::Superseded;
+    let due = ctx.block.after(0, TimeMs::ZERO);
+    for (number, row) in before.open_proposals() {
+        if row.action.member() == Some(name) {
+            ctx.state.proposals.put(number, Proposal { state, due, ..row.clone() });
+            ctx.emit(Event::ProposalChanged { proposal: number, state });
+        }
+    }
 }

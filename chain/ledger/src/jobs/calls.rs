@@ -6,10 +6,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use palisade_protocol::attestation::{Support, Threshold};
+use palisade_protocol::attestation::Support;
 use palisade_protocol::call_order::{CallOrder, first_call_max};
 use palisade_protocol::digest::{Digest, JobId, ValidatorId};
-use palisade_protocol::events::{Availability, Event, JailReason};
+use palisade_protocol::events::{Availability, Event};
 use palisade_protocol::job::JobSpec;
 use palisade_protocol::limits::JOB_EXPIRY_BLOCKS_MAX;
 use palisade_protocol::tx::SeatTimes;
@@ -19,7 +19,7 @@ use palisade_protocol::validators::ValidatorSet;
 use super::{JobHead, Phase, QueuePlace, Seat, SeatState, queue, settlement};
 use crate::context::Context;
 use crate::money::InvariantBroken;
-use crate::staking::CountedHosts;
+use crate::staking::{CountedHosts, Exit};
 use crate::state::State;
 
 /// Validators that are to get seats, with their stakes.
@@ -34,19 +34,20 @@ enum Standing {
     Overloaded,
     /// It has to download the model first.
     WithoutModel,
+    /// A slash is held against it.
+    Offender,
     Silent,
     /// Unavailable, or no longer in the set.
     Away,
 }
 
-/// The validators on which jobs for one model can start.
-#[derive(Default)]
-pub(super) struct Candidates {
-    available: BTreeSet<ValidatorId>,
-    /// Validators that have missed a seat and not reported since. They are used only if the others
-    /// are too few, so that block builders cannot stop all jobs by omitting reports.
-    silent: BTreeSet<ValidatorId>,
-}
+/// The validators on which jobs for one model can start, in groups. A later group is used only if those
+/// before it are too few, however idle they are.
+///
+/// The groups are the available validators, those with a held slash, and those that have missed a seat and
+/// not reported since. An offender's engine may be faulty, but it is more likely to answer than a silent
+/// validator. Silent ones count at all so that block builders cannot stop all jobs by omitting reports.
+pub(super) struct Candidates(Vec<BTreeSet<ValidatorId>>);
 
 impl State {
     /// The validator set with which jobs start in the next block. While a block is executed, that is
@@ -67,69 +68,97 @@ impl State {
         self.starting_set().is_some_and(|set| set.get(id).is_some())
     }
 
-    /// Whether a validator may be assigned jobs at all. After a wrong result it gets none until its
-    /// operator releases it from jail, because a faulty engine or a stolen key would only produce
-    /// another. A validator that was removed must not see any further input.
+    /// Whether a validator may be assigned jobs at all. One that was removed must not see any further input.
     fn may_get_seats(&self, id: &ValidatorId) -> bool {
-        self.held_slashes_of(id).next().is_none()
-            && self.validators.get(id).is_some_and(|row| {
-                !self.is_excluded(row)
-                    && row.jail.is_none_or(|jail| jail.reason != JailReason::WrongResult)
-            })
+        self.validators.get(id).is_some_and(|row| {
+            !self.is_excluded(row) && !matches!(row.exit, Some(Exit::Tombstoned(_)))
+        })
     }
 
-    /// The availability of a member of the set that stays in it, and may get seats.
+    /// The availability of a validator that stays in the set.
     fn availability_for_calls(&self, id: &ValidatorId) -> Option<Availability> {
-        let row =
-            self.validators.get(id).filter(|row| row.is_active(self.params().self_bond_min))?;
-        self.held_slashes_of(id).next().is_none().then_some(row.availability)
+        self.validators.get(id).filter(|row| row.is_active()).map(|row| row.availability)
     }
 
     /// Whether a validator is preferred for jobs: it is in the set, is available, and has no held
     /// slash.
     #[must_use]
     pub fn is_callable(&self, id: &ValidatorId) -> bool {
-        self.is_member(id) && self.availability_for_calls(id) == Some(Availability::Available)
+        self.is_member(id) && self.is_available(id) && !self.has_held_slash(id)
+    }
+
+    fn is_available(&self, id: &ValidatorId) -> bool {
+        self.availability_for_calls(id) == Some(Availability::Available)
     }
 
     /// The available and the silent validators that can run a model, with their stakes.
-    fn callable_holders(
-        &self,
-        model: &Digest,
-    ) -> impl Iterator<Item = (ValidatorId, Amount, Availability)> {
-        let (lease, set) = (self.leases.get(model), self.starting_set());
-        lease.into_iter().flat_map(|lease| &lease.holders).filter_map(move |id| {
-            let (member, availability) = (set?.get(id)?, self.availability_for_calls(id)?);
+    fn callable_holders(&self, model: &Digest) -> impl Iterator<Item = (ValidatorId, Amount)> {
+        let row = self.models.get(model);
+        let set = self.starting_set();
+        row.into_iter().flat_map(|row| &row.holders).filter_map(move |id| {
+            let member = set?.get(id)?;
+            let availability = self.availability_for_calls(id)?;
             let is_callable =
                 matches!(availability, Availability::Available | Availability::Silent)
-                    && self.has_memory_for(id, lease?.model.file_bytes);
-            is_callable.then_some((*id, Amount(member.power), availability))
+                    && self.has_memory_for(id, row?.model.file_bytes);
+            is_callable.then_some((*id, Amount(member.power)))
+        })
+    }
+
+    /// Whether validators with these stakes are enough for a first call.
+    fn suffice(&self, mut stakes: impl Iterator<Item = Amount>) -> bool {
+        let threshold = self.params().access.threshold();
+        let total = self.starting_power();
+        let mut support = Support::default();
+        stakes.any(|stake| {
+            support = support.with(stake);
+            support.reaches(threshold, total)
         })
     }
 
     /// Whether enough validators store a model to start a job, if they have no other work.
     pub(super) fn has_holders(&self, model: &Digest) -> bool {
-        let (mut support, total) = (Support::default(), self.starting_power());
-        self.callable_holders(model).any(|(_, stake, _)| {
-            support = support.with(stake);
-            support.reaches(Threshold::Third, total)
-        })
+        self.suffice(self.callable_holders(model).map(|(_, stake)| stake))
+    }
+
+    /// Whether the available validators, without those in `absent`, can make a result final.
+    #[must_use]
+    pub fn can_run_jobs_without(&self, absent: &[ValidatorId]) -> bool {
+        let members = self.starting_set().into_iter().flat_map(ValidatorSet::members);
+        let present = members.filter(|it| self.is_available(&it.id) && !absent.contains(&it.id));
+        self.suffice(present.map(|member| Amount(member.power)))
+    }
+
+    /// As [`Self::can_run_jobs_without`], for those that hold this model and have the memory for it.
+    #[must_use]
+    pub fn can_run_model_without(&self, model: &Digest, absent: &[ValidatorId]) -> bool {
+        let holders = self.callable_holders(model);
+        let present = holders.filter(|(id, _)| self.is_available(id) && !absent.contains(id));
+        self.suffice(present.map(|(_, stake)| stake))
     }
 
     pub(super) fn candidates(&self, model: &Digest) -> Candidates {
-        let (mut candidates, mut available) = (Candidates::default(), Support::default());
-        for (id, stake, availability) in self.callable_holders(model) {
-            if availability == Availability::Available {
-                candidates.available.insert(id);
-                available = available.with(stake);
+        let mut by_standing = BTreeMap::<Standing, Call>::new();
+        for (id, stake) in self.callable_holders(model) {
+            let standing = if !self.is_available(&id) {
+                Standing::Silent
+            } else if self.has_held_slash(&id) {
+                Standing::Offender
             } else {
-                candidates.silent.insert(id);
+                Standing::Free
+            };
+            by_standing.entry(standing).or_default().push((id, stake));
+        }
+        let mut groups = Vec::new();
+        let mut stakes = Vec::new();
+        for group in by_standing.values() {
+            groups.push(group.iter().map(|(id, _)| *id).collect());
+            stakes.extend(group.iter().map(|(_, stake)| *stake));
+            if self.suffice(stakes.iter().copied()) {
+                break;
             }
         }
-        if available.reaches(Threshold::Third, self.starting_power()) {
-            candidates.silent.clear();
-        }
-        candidates
+        Candidates(groups)
     }
 
     /// Predicts the validators on which a job with this model would start in the next block,
@@ -143,7 +172,7 @@ impl State {
     /// The most validators that a job can need in order to start, with the current validator set.
     #[must_use]
     pub fn first_call_max(&self) -> u16 {
-        self.starting_set().map_or(0, first_call_max)
+        self.starting_set().map_or(0, |set| first_call_max(set, self.params().access))
     }
 
     /// The least `max_price` with which the next block accepts this job.
@@ -167,11 +196,12 @@ impl State {
     }
 
     pub(super) fn holds_model(&self, id: &ValidatorId, head: &JobHead) -> bool {
-        self.leases.get(&head.model_root).is_some_and(|lease| lease.is_held_by(id))
+        self.models.get(&head.model_root).is_some_and(|row| row.is_held_by(id))
     }
 
     fn standing(&self, id: &ValidatorId, head: &JobHead, hosts: &CountedHosts) -> Standing {
         match self.availability_for_calls(id).filter(|_| hosts.is_member(id)) {
+            Some(Availability::Available) if self.has_held_slash(id) => Standing::Offender,
             Some(Availability::Available) if !self.holds_model(id, head) => Standing::WithoutModel,
             Some(Availability::Available) if self.has_capacity(id, head, hosts) => Standing::Free,
             Some(Availability::Available) if self.is_overloaded(id, head.lane, hosts) => {
@@ -199,13 +229,13 @@ impl State {
         let set = self.starting_set()?;
         let total = Amount(set.total_power());
         let (mut call, mut support) = (Call::new(), Support::default());
-        let order = [&among.available, &among.silent].into_iter().flat_map(|group| {
+        let order = among.0.iter().flat_map(|group| {
             CallOrder::new(&self.chain_id(), job, set).filter(|(id, _)| group.contains(id))
         });
         for (id, stake) in order.filter(|(id, _)| has_capacity(id)) {
             call.push((id, stake));
             support = support.with(stake);
-            if support.reaches(Threshold::Third, total) {
+            if support.reaches(self.params().access.threshold(), total) {
                 return Some(call);
             }
         }
@@ -271,7 +301,7 @@ pub(super) fn call_further(
             prospect = prospect.with(seat.stake);
         }
     }
-    let suffices = |prospect: Support| prospect.reaches(head.threshold, head.total_stake);
+    let suffices = |prospect: Support| prospect.reaches(head.threshold(), head.total_stake);
     let (mut call, mut waits) = (Call::new(), false);
     if !suffices(prospect) {
         let mut left = BTreeMap::<Standing, Call>::new();

@@ -1,7 +1,6 @@
-//! Advances jobs at the end of a block, in four steps. First, jobs with enough matching
-//! attestations become final. Second, validators that attested a wrong result are removed from
-//! their other jobs. Third, queued jobs start. Last, running jobs get further validators if they
-//! need them.
+//! Advances jobs at the end of a block, in three steps. First, jobs with enough matching
+//! attestations become final. Second, queued jobs start. Last, running jobs get further validators if
+//! they need them.
 //!
 //! The last two steps must be in this order, because replacements may exceed a validator's
 //! capacity. If they came first, jobs that fail on one validator after another would take all
@@ -9,13 +8,12 @@
 //! reason, a job that has to wait for overloaded validators returns to its old place in the queue,
 //! and not to the front.
 
+use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, BTreeSet};
 
-use palisade_protocol::attestation::{Answer, Threshold};
+use palisade_protocol::attestation::Answer;
 use palisade_protocol::digest::{JobId, ValidatorId};
 use palisade_protocol::events::Event;
-use palisade_protocol::fault_injection::InjectedFault;
 use palisade_protocol::limits::BLOCK_TXS_MAX;
 use palisade_protocol::params::Lane;
 use palisade_protocol::units::Height;
@@ -24,7 +22,7 @@ use palisade_protocol::validators::ValidatorSet;
 use super::{JobHead, Phase, Seat, SeatState, calls, loads, queue, settlement};
 use crate::context::Context;
 use crate::money::InvariantBroken;
-use crate::staking::{CountedHosts, hold_wrong_result, mark_silent};
+use crate::staking::{Cause, CountedHosts, hold_job_slash, mark_silent};
 use crate::state::State;
 
 /// The validator sets with which running jobs have started, each computed once in a block.
@@ -85,44 +83,34 @@ pub(crate) fn end_block(ctx: &mut Context) -> Result<(), InvariantBroken> {
     Ok(())
 }
 
-/// A verdict can leave other jobs without anybody to wait for, so they are judged again. That ends, because
-/// an offender keeps no seat in a running job.
 fn judge_due_jobs(ctx: &mut Context, sets: &mut StartingSets) -> Result<(), InvariantBroken> {
-    loop {
-        let mut offenders = BTreeSet::new();
-        for job in ctx.state.due_jobs(ctx.block.height) {
-            match ctx.job(job)? {
-                head if head.phase == Phase::Running => {
-                    offenders.extend(judge(ctx, job, head, sets)?)
-                }
-                _ => settlement::settle(ctx, job, None)?,
-            }
+    for job in ctx.state.due_jobs(ctx.block.height) {
+        match ctx.job(job)? {
+            head if head.phase == Phase::Running => judge(ctx, job, head, sets)?,
+            _ => settlement::settle(ctx, job, None)?,
         }
-        if offenders.is_empty() {
-            return Ok(());
-        }
-        offenders.into_iter().try_for_each(|offender| drop_seats(ctx, offender))?;
     }
+    Ok(())
 }
 
 /// Makes a running job final if it has a result, and otherwise closes the seats that have reached their
-/// deadlines. Returns the validators that have attested something other than the result.
+/// deadlines.
 fn judge(
     ctx: &mut Context,
     job: JobId,
     mut head: JobHead,
     sets: &mut StartingSets,
-) -> Result<Vec<ValidatorId>, InvariantBroken> {
-    let threshold =
-        if InjectedFault::ContestedByThird.is_active() { Threshold::Third } else { head.threshold };
+) -> Result<(), InvariantBroken> {
     if let Some((answer, by)) = head.leading()
-        && by.reaches(threshold, head.total_stake)
+        && by.reaches(head.threshold(), head.total_stake)
     {
         return make_final(ctx, job, head, answer);
     }
     let height = ctx.block.height;
     record_misses(ctx, job, &mut head, |seat| seat.is_open() && seat.deadline <= height)?;
     // Otherwise liars could void every job without a slash, as soon as one honest validator is away.
+    // Where only members validate, such an answer is final anyway: a weaker rule would let two liars of four
+    // have a third one slashed.
     if !head.seats.iter().any(Seat::is_open)
         && let Some(answer) = head.sole_supported_answer()
         && let members = sets.of(&ctx.state, &head)?.members()
@@ -131,16 +119,16 @@ fn judge(
         return make_final(ctx, job, head, answer);
     }
     ctx.state.put_job(job, head);
-    Ok(Vec::new())
+    Ok(())
 }
 
-/// Returns the validators that have attested something other than `answer`.
+/// Sets the result of a job, and holds a slash against each validator that has attested something else.
 fn make_final(
     ctx: &mut Context,
     job: JobId,
     mut head: JobHead,
     answer: Answer,
-) -> Result<Vec<ValidatorId>, InvariantBroken> {
+) -> Result<(), InvariantBroken> {
     let height = ctx.block.height;
     let late_after = ctx.state.late_after_blocks(&head, ctx.state.spec(job)?);
     for seat in head.seats.iter_mut().filter(|seat| seat.is_open()) {
@@ -156,20 +144,11 @@ fn make_final(
     head.due = height.plus(ctx.state.params().reveal_blocks).plus(turns);
     loads::record_result(ctx, &mut head);
     ctx.emit(Event::Final { job, client: head.client, answer });
-    let mut offenders = Vec::new();
     for seat in head.seats.iter().filter(|seat| seat.answer().is_some_and(|own| own != answer)) {
-        hold_wrong_result(ctx, seat.validator, job)?;
-        offenders.push(seat.validator);
+        hold_job_slash(ctx, seat.validator, Cause::WrongResult { job });
     }
     ctx.state.put_job(job, head);
-    settlement::refund_excess(ctx, job)?;
-    Ok(offenders)
-}
-
-/// Drops a validator's seats in all running jobs, so that one faulty engine is one offence. Open seats
-/// are dropped too, because their attestations may be on the way.
-fn drop_seats(ctx: &mut Context, validator: ValidatorId) -> Result<(), InvariantBroken> {
-    drop_seats_if(ctx, validator, |_| true)
+    settlement::refund_excess(ctx, job)
 }
 
 /// Drops the open seats of a validator that is excluded. Its attestations stay, so that it does not escape the
@@ -178,24 +157,14 @@ pub(crate) fn drop_open_seats(
     ctx: &mut Context,
     validator: ValidatorId,
 ) -> Result<(), InvariantBroken> {
-    drop_seats_if(ctx, validator, Seat::is_open)
-}
-
-fn drop_seats_if(
-    ctx: &mut Context,
-    validator: ValidatorId,
-    is_dropped: impl Fn(&Seat) -> bool,
-) -> Result<(), InvariantBroken> {
-    let verdict = ctx.block.height;
-    let running = ctx.state.pending_seats(&validator);
-    let running =
-        running.filter(|(_, head, seat)| head.phase == Phase::Running && is_dropped(seat));
-    for job in running.map(|(job, ..)| job).collect::<Vec<_>>() {
+    let height = ctx.block.height;
+    let open = ctx.state.pending_seats(&validator).filter(|(.., seat)| seat.is_open());
+    for job in open.map(|(job, ..)| job).collect::<Vec<_>>() {
         ctx.update_job(job, |head| {
             for seat in head.seats.iter_mut().filter(|seat| seat.validator == validator) {
                 seat.state = SeatState::Dropped;
             }
-            head.due = verdict;
+            head.due = height;
         })?;
         ctx.emit(Event::Dropped { job, validator });
     }

@@ -1,10 +1,11 @@
-//! The transaction `Report`: a validator's attestations, declines and traces, its models, hosts and availability.
+//! The transaction `Report`: a validator's attestations, declines and traces, its models, the claims
+//! of depositors that it has checked, its hosts and its availability.
 //!
 //! Reports are free, so two rules prevent spam: a block may contain only one from each validator,
 //! and each must change the state. A single entry that changes nothing is ignored instead of
 //! refused, because a node cannot know what the block before its report will contain.
 
-use palisade_protocol::attestation::{Answer, Threshold};
+use palisade_protocol::attestation::Answer;
 use palisade_protocol::digest::{TxId, ValidatorId};
 use palisade_protocol::events::Event;
 use palisade_protocol::job::JobSpec;
@@ -79,6 +80,9 @@ pub(crate) fn report(
         if let Some(model) = report.model_lost {
             has_effect |= registry::remove_holder(ctx, validator, model);
         }
+        if let Some(claim) = &report.claim_confirmed {
+            has_effect |= registry::confirm_claim(ctx, validator, claim);
+        }
         if let Some(bytes) = report.model_bytes_max {
             has_effect |= set_model_bytes_max(ctx, validator, bytes)?;
         }
@@ -113,7 +117,7 @@ fn apply_entry(
             if is_possible(&answer, ctx.state.spec(job)?) =>
         {
             let mut answers = head.seats.iter().filter_map(|seat| seat.answer());
-            is_first_contradiction = !head.is_contested() && answers.any(|other| other != answer);
+            is_first_contradiction = !head.is_contested && answers.any(|other| other != answer);
             ctx.emit(Event::Attested { job, validator, answer, tx });
             SeatState::Attested(Attestation { answer, seal, at })
         }
@@ -140,9 +144,7 @@ fn apply_entry(
         for seat in head.seats.iter_mut().filter(|seat| seat.validator == validator) {
             (seat.state, seat.times) = (state, times);
         }
-        if is_first_contradiction {
-            head.threshold = Threshold::Half;
-        }
+        head.is_contested |= is_first_contradiction;
         if head.phase == Phase::Running {
             head.due = at;
         }

@@ -3,9 +3,9 @@
 //! ```text
 //! Open     -> Attested | Declined     by its holder's report
 //!          -> Missed                  at its deadline
+//!          -> Dropped                 when its holder is removed from the members
 //!          -> Overdue | Released      when the job becomes final: the seat is late | is not
 //! Overdue  -> Released | Missed       by any entry for the job | after reveal_blocks
-//! Open, Attested -> Dropped           while the job runs, by a verdict against its holder
 //! ```
 
 use bincode::{Decode, Encode};
@@ -40,7 +40,7 @@ pub enum SeatState {
     Attested(Attestation),
     Declined(DeclineReason),
     Missed,
-    /// Removed from the job, because its validator attested a wrong result in another one.
+    /// Removed from the job, because its validator was removed from the members.
     Dropped,
     /// The validator was late when the job became final, and has yet to show that it is online.
     Overdue,
@@ -75,7 +75,7 @@ impl Seat {
         }
     }
 
-    /// The answer that it has attested, unless that was dropped.
+    /// The answer that it has attested.
     #[must_use]
     pub const fn answer(&self) -> Option<Answer> {
         match self.state {

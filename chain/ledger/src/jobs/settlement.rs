@@ -1,6 +1,6 @@
 //! Who gets the money of a job. R is the reward of a seat
 //! ([`Params::seat_reward`]), and a seat is *correct* if it has
-//! attested the final answer with a valid seal.
+//! attested the final answer with a valid seal. One with a false seal has copied the answer, and is slashed.
 //!
 //! 1. A correct seat of the first call earns R. The client never pays for more seats than the first
 //!    call has, so nothing that validators do raises its price.
@@ -23,6 +23,7 @@ use super::{JobHead, Phase, Seat, SeatState};
 use crate::context::Context;
 use crate::escrow;
 use crate::money::{InvariantBroken, Reason};
+use crate::staking::{Cause, hold_job_slash};
 
 fn final_answer(job: JobId, head: &JobHead) -> Result<Answer, InvariantBroken> {
     head.answer.ok_or_else(|| InvariantBroken(format!("job {job} is not final")))
@@ -82,6 +83,8 @@ fn pay_seats(
     });
     for seat in copied {
         ctx.emit(Event::Missed { job, validator: seat.validator });
+        // Nobody else can cause this: the seat has signed the hash of this trace, and a seal of another.
+        hold_job_slash(ctx, seat.validator, Cause::FalseSeal { job });
     }
     let (first, later): (Vec<&Seat>, Vec<&Seat>) =
         correct.into_iter().partition(|seat| Some(seat.called) == head.started());
@@ -101,19 +104,20 @@ fn pay_seats(
 
 /// Ends a job in which every validator has attested or given up.
 ///
-/// The client pays a penalty if more than a third of the voting power has blamed the job, because
+/// The client pays a penalty if as much voting power has blamed the job as makes a result final, because
 /// that includes an honest validator. The penalty is burned: paying it to the validators would
 /// reward them for declining. If they give different reasons, the cheaper one applies.
 pub(super) fn end_without_result(ctx: &mut Context, job: JobId) -> Result<(), InvariantBroken> {
     let head = ctx.job(job)?;
-    let a_third_says = |blames: &[Blame]| {
+    let enough_say = |blames: &[Blame]| {
         let seats =
             head.seats.iter().filter(|seat| seat.blame().is_some_and(|own| blames.contains(&own)));
-        Support::of(seats.map(|seat| seat.stake)).exceeds(1, 3, head.total_stake)
+        Support::of(seats.map(|seat| seat.stake)).stake
+            > head.access.threshold().of(head.total_stake)
     };
-    let (code, blame) = if a_third_says(&[Blame::Run]) {
+    let (code, blame) = if enough_say(&[Blame::Run]) {
         (FailCode::RunAborted, Some(Blame::Run))
-    } else if a_third_says(&[Blame::Run, Blame::Input]) {
+    } else if enough_say(&[Blame::Run, Blame::Input]) {
         (FailCode::InputMissing, Some(Blame::Input))
     } else {
         (FailCode::NotAttested, None)
@@ -122,6 +126,9 @@ pub(super) fn end_without_result(ctx: &mut Context, job: JobId) -> Result<(), In
         let price =
             ctx.state.params_of(job)?.blame_price(ctx.state.spec(job)?, blame, head.first_call);
         escrow::burn(ctx, job, price)?;
+    }
+    if head.is_contested {
+        ctx.emit(Event::Disagreed { job, sides: head.sides() });
     }
     ctx.emit(Event::Failed { job, client: head.client, code });
     end(ctx, job, Phase::Failed(code))

@@ -1,7 +1,6 @@
 //! The transactions `SubmitJob` and `CancelJob`. Submission validates the job, locks its maximum
 //! price in escrow and queues it; `lifecycle` performs all later steps.
 
-use palisade_protocol::attestation::Threshold;
 use palisade_protocol::digest::{Address, TxId};
 use palisade_protocol::engine::{ENGINE_ONNX, ENGINE_PROBE};
 use palisade_protocol::events::Event;
@@ -18,6 +17,7 @@ use crate::context::Context;
 use crate::error::TxError;
 use crate::escrow::{self, EscrowAmounts};
 use crate::money::InvariantBroken;
+use crate::registry;
 
 /// Locks the price and queues the job. It can start at the end of this block.
 ///
@@ -40,14 +40,18 @@ pub(crate) fn submit(
     if let Some(listing) = &spec.listing {
         ctx.state.check_listing(listing, model_root)?;
     }
-    ctx.state.check_ready(model_root, ctx.block.time_ms)?;
+    ctx.state.check_ready(model_root)?;
+    if spec.listing.is_none() {
+        ctx.state.check_right_to_run(client, model_root)?;
+    }
     let params = ctx.state.params();
     let mut head = JobHead {
         version: 1,
         client,
         phase: Phase::Queued,
         answer: None,
-        threshold: Threshold::Third,
+        access: params.access,
+        is_contested: false,
         work: params.work_of(spec),
         lane: params.lane_of(spec),
         model_root,
@@ -71,6 +75,7 @@ pub(crate) fn submit(
     head.place = queue::enter(ctx, &head)?;
     ctx.state.requests.put(job, request);
     ctx.state.put_job(job, head);
+    registry::record_use(ctx, &model_root);
     escrow::lock(ctx, job, client, spec.max_price)?;
     ctx.emit(Event::Queued { job, client, tx });
     Ok(())

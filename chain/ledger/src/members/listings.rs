@@ -1,5 +1,8 @@
 //! Listings: names that members bind to models. A recipient of a proof cannot judge a model's root, but can
 //! judge who has vouched for it, and since when.
+//!
+//! A listing rests on its member's deposit on the model, which keeps the model stored for ever. Removing
+//! that deposit withdraws the listing.
 
 use bincode::{Decode, Encode};
 use palisade_protocol::codec::Canonical;
@@ -12,6 +15,7 @@ use palisade_protocol::units::TimeMs;
 use crate::context::Context;
 use crate::error::TxError;
 use crate::fees;
+use crate::registry::{self, Deposit, Depositor};
 use crate::state::State;
 use crate::table::Record;
 
@@ -22,7 +26,8 @@ pub struct Listing {
     pub version: u8,
     /// The model's root.
     pub model: Digest,
-    /// The block time at which it was listed, or listed again after a [suspension](State::is_suspended).
+    /// The block time at which it was listed, or listed again after it was [suspended](State::is_suspended)
+    /// or [withdrawn](State::is_withdrawn).
     pub time_ms: TimeMs,
 }
 
@@ -51,6 +56,14 @@ impl State {
         self.members.get(&name.member()).is_none_or(|member| row.time_ms <= member.admitted_ms)
     }
 
+    /// Whether jobs are barred from using a listing, because the deposit on which it rested has ended. A
+    /// later deposit does not bring it back, since a wallet can make one.
+    #[must_use]
+    pub fn is_withdrawn(&self, name: &ListingName, row: &Listing) -> bool {
+        let deposit = self.deposits.get(&(row.model, Depositor::Member(name.member())));
+        deposit.and_then(Deposit::listed_ms).is_none_or(|first| row.time_ms < first)
+    }
+
     /// Checks that a job with this model may name this listing.
     pub(crate) fn check_listing(&self, name: &ListingName, model: Digest) -> Result<(), TxError> {
         let listing = name.clone();
@@ -58,14 +71,15 @@ impl State {
             None => Err(TxError::UnknownListing { listing }),
             Some(row) if row.model != model => Err(TxError::Listed { listing, model: row.model }),
             Some(row) if self.is_suspended(name, row) => Err(TxError::Suspended { listing }),
+            Some(row) if self.is_withdrawn(name, row) => Err(TxError::Withdrawn { listing }),
             Some(_) => Ok(()),
         }
     }
 }
 
-/// Creates a listing, or ends the suspension of one with the same model.
+/// Creates a listing, or restores a suspended or withdrawn one with the same model.
 ///
-/// Wallets cannot list. Their keys are on servers, and a listing cannot be taken back.
+/// Wallets cannot list. Their keys are on servers, and a name is bound for ever.
 pub(crate) fn list_model(
     ctx: &mut Context,
     sender: Address,
@@ -77,10 +91,11 @@ pub(crate) fn list_model(
         return Err(TxError::NotLister { member });
     }
     if let Some(row) = ctx.state.listings.get(name)
-        && (row.model != *model || !ctx.state.is_suspended(name, row))
+        && (row.model != *model || ctx.state.check_listing(name, *model).is_ok())
     {
         return Err(TxError::Listed { listing: name.clone(), model: row.model });
     }
+    registry::record_listing(ctx, *model, member)?;
     fees::burn_storage_fee(ctx, sender, LISTING_FEE, tx)?;
     ctx.state.listings.put(name.clone(), Listing::new(*model, ctx.block.time_ms));
     ctx.emit(Event::ModelListed { listing: name.clone(), model: *model });

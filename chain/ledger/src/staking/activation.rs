@@ -1,10 +1,14 @@
 //! Activation: bonded stake gets voting power once the validator's node shows that it is running.
 //! The node sends an `Activate` transaction with a [`Heartbeat`], which signs a recent block with
 //! each of the validator's keys.
+//!
+//! Where only members validate, a job needs more than two thirds of the set, which is all of a set of two or
+//! three. A newcomer without the models would stop every job, so it must hold them first.
 
-use palisade_protocol::digest::ValidatorId;
-use palisade_protocol::events::{Event, JailReason};
+use palisade_protocol::digest::{Digest, ValidatorId};
+use palisade_protocol::events::Event;
 use palisade_protocol::limits::HEARTBEAT_BLOCKS_MAX;
+use palisade_protocol::params::Access;
 use palisade_protocol::tx::Heartbeat;
 use palisade_protocol::units::Amount;
 
@@ -13,8 +17,59 @@ use super::registration::check_not_exited;
 use crate::context::Context;
 use crate::error::TxError;
 use crate::money::InvariantBroken;
+use crate::registry::RegisteredModel;
+use crate::state::State;
 
-/// Activates the eligible stake of a validator, and releases it after a jail term for downtime. Without
+impl State {
+    /// Whether a heartbeat that signs the last block would activate more of a validator's stake, or
+    /// release it from jail.
+    #[must_use]
+    pub fn awaits_heartbeat(&self, id: &ValidatorId) -> bool {
+        let Some(row) = self.validators.get(id) else { return false };
+        let voting = match row.jail {
+            None => row.active_stake,
+            Some(jail) if jail.until <= self.height() => Amount::ZERO,
+            Some(_) => return false,
+        };
+        row.exit.is_none()
+            && row.active_from <= self.height()
+            && self.params().eligible_stake(row.bond) > voting
+            && self.models_before_activation(id).all(|(_, model)| model.is_held_by(id))
+    }
+
+    /// The models that a validator must hold to be activated, by root: the ready ones for which it has the
+    /// memory. There are none on an open chain.
+    ///
+    /// Models that are not ready do not count, or a file that nobody uploads would keep it out.
+    pub fn models_before_activation(
+        &self,
+        id: &ValidatorId,
+    ) -> impl Iterator<Item = (&Digest, &RegisteredModel)> {
+        let models = (self.params().access == Access::Members).then(|| self.models.iter());
+        models.into_iter().flatten().filter(move |(root, row)| {
+            self.has_memory_for(id, row.model.file_bytes) && self.is_ready(root)
+        })
+    }
+
+    /// The roots of the ready models that would no longer be ready if this validator entered the set,
+    /// because it lacks the memory for them.
+    #[must_use]
+    pub fn models_stopped_by(&self, id: &ValidatorId) -> Vec<Digest> {
+        let Some(row) = self.validators.get(id).filter(|_| !self.is_member(id)) else {
+            return Vec::new();
+        };
+        let total = self.starting_power().saturating_add(self.params().eligible_stake(row.bond));
+        let too_little = self.params().access.contested_threshold().of(total);
+        let stopped = self.models.iter().filter(|(root, model)| {
+            !self.has_memory_for(id, model.model.file_bytes)
+                && self.is_ready(root)
+                && self.held_power(model) <= too_little
+        });
+        stopped.map(|(root, _)| *root).collect()
+    }
+}
+
+/// Activates the eligible stake of a validator, and releases it after a jail term. Without
 /// this step, stake of a node that never ran would count for the quorum.
 pub(crate) fn activate(
     ctx: &mut Context,
@@ -23,20 +78,26 @@ pub(crate) fn activate(
 ) -> Result<(), TxError> {
     let row = ctx.state.validators.get(&validator).cloned().ok_or(TxError::UnknownSession)?;
     check_not_exited(&row)?;
-    let stake = row.eligible_stake(ctx.state.params());
+    let params = ctx.state.params();
+    let stake = params.eligible_stake(row.bond);
+    if stake == Amount::ZERO {
+        return Err(TxError::BelowMinBond { bonded: row.bond, needed: params.self_bond_min });
+    }
     match row.jail {
-        Some(jail) if jail.reason != JailReason::Downtime || heartbeat.height < jail.until => {
+        Some(jail) if heartbeat.height < jail.until => {
             return Err(TxError::Jailed { until: jail.until });
         }
-        None if stake == row.active_stake && stake > Amount::ZERO => {
-            return Err(TxError::AlreadyActive);
-        }
+        None if stake == row.active_stake => return Err(TxError::AlreadyActive),
         _ => check_heartbeat(ctx, validator, &row, heartbeat)?,
     }
-    // Moving `active_from` keeps a delegator from activating its stake with a copy of this heartbeat.
-    let height = ctx.block.height;
+    let needed = ctx.state.models_before_activation(&validator);
+    let count = needed.filter(|(_, model)| !model.is_held_by(&validator)).count();
+    if count > 0 {
+        return Err(TxError::ModelsMissing { count });
+    }
     ctx.update_validator(validator, |row| {
-        (row.active_stake, row.active_from, row.jail) = (stake, height, None)
+        row.active_stake = stake;
+        row.jail = None;
     })?;
     if row.jail.is_some() {
         ctx.emit(Event::Unjailed { validator });
@@ -50,23 +111,18 @@ pub(super) fn limit_active_stake(
     ctx: &mut Context,
     id: ValidatorId,
 ) -> Result<(), InvariantBroken> {
-    let eligible = ctx.validator(&id)?.eligible_stake(ctx.state.params());
+    let eligible = ctx.state.params().eligible_stake(ctx.validator(&id)?.bond);
     ctx.update_validator(id, |row| row.active_stake = row.active_stake.min(eligible))
 }
 
-/// Checks that the validator has the minimum bond and that all its keys have signed a recent block.
-/// That block must not precede `active_from`, which is the end of the activation delay, the last
-/// activation, or the operator's last bond. Delegators do not move it, or they could void every heartbeat.
-pub(super) fn check_heartbeat(
+/// Checks that all keys of the validator have signed a recent block. That block must not precede
+/// `active_from`, which is the end of the activation delay or the operator's last bond.
+fn check_heartbeat(
     ctx: &Context,
     id: ValidatorId,
     row: &Validator,
     heartbeat: &Heartbeat,
 ) -> Result<(), TxError> {
-    let needed = ctx.state.params().self_bond_min;
-    if row.self_bond() < needed {
-        return Err(TxError::BelowMinBond { bonded: row.self_bond(), needed });
-    }
     let height = heartbeat.height;
     let oldest = ctx.block.height.minus(HEARTBEAT_BLOCKS_MAX);
     let oldest = oldest.max(row.active_from);

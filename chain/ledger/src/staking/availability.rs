@@ -23,8 +23,8 @@ pub(crate) fn mark_silent(ctx: &mut Context, id: ValidatorId) -> Result<(), Inva
     change(ctx, id, Availability::Silent)
 }
 
-/// Applies the status in a report, and returns whether that had an effect. It has none for a validator that
-/// is not active, which could otherwise send free transactions without a stake.
+/// Applies the status in a report, and returns whether that had an effect. See
+/// [`takes_host_reports`](crate::State::takes_host_reports).
 pub(crate) fn set_availability(
     ctx: &mut Context,
     id: ValidatorId,
@@ -36,7 +36,7 @@ pub(crate) fn set_availability(
         (Some(HostStatus::Available), _) | (None, Availability::Silent) => Availability::Available,
         (None, old) => old,
     };
-    let has_effect = new != row.availability && row.is_active(ctx.state.params().self_bond_min);
+    let has_effect = new != row.availability && ctx.state.takes_host_reports(row);
     if has_effect {
         change(ctx, id, new)?;
     }

@@ -8,10 +8,9 @@
 
 use bincode::{Decode, Encode};
 use palisade_protocol::digest::ValidatorId;
-use palisade_protocol::events::JailReason;
 use palisade_protocol::units::{Amount, Round, TimeMs};
 
-use super::jail::{Jail, put_in_jail};
+use super::jail::put_in_jail;
 use crate::context::{BlockContext, Context};
 use crate::money::InvariantBroken;
 use crate::state::State;
@@ -49,7 +48,7 @@ fn record_turn(ctx: &mut Context, id: ValidatorId) -> Result<(), InvariantBroken
     let (row, params, now) = (ctx.validator(&id)?, ctx.state.params(), ctx.block.time_ms);
     let is_miss = id != ctx.block.builder;
     let missed = (row.turns.missed.wrapping_shl(1) | u32::from(is_miss)) & WINDOW_MASK;
-    if !row.is_active(params.self_bond_min) || (missed, row.turns.missed) == (0, 0) {
+    if !row.is_active() || (missed, row.turns.missed) == (0, 0) {
         return Ok(());
     }
     let down_since =
@@ -57,7 +56,7 @@ fn record_turn(ctx: &mut Context, id: ValidatorId) -> Result<(), InvariantBroken
     let is_long = down_since.is_some_and(|since| now.saturating_sub(since) >= params.downtime_ms);
     if is_miss && is_long && ctx.state.can_spare(row.active_stake, &ctx.block) {
         let until = ctx.block.height.plus(params.jail_absence_blocks);
-        return put_in_jail(ctx, id, JailReason::Downtime, until);
+        return put_in_jail(ctx, id, until);
     }
     ctx.update_validator(id, |row| row.turns = Turns { missed, down_since })
 }
@@ -65,12 +64,10 @@ fn record_turn(ctx: &mut Context, id: ValidatorId) -> Result<(), InvariantBroken
 impl State {
     /// Whether this much more stake may be jailed for downtime.
     fn can_spare(&self, stake: Amount, block: &BlockContext) -> bool {
-        let counts =
-            |jail: Jail| jail.reason == JailReason::Downtime && !block.has_reached(jail.abandoned);
         let jailed = self
             .validators
             .iter()
-            .filter(|(_, row)| row.jail.is_some_and(counts))
+            .filter(|(_, row)| row.jail.is_some_and(|jail| !block.has_reached(jail.abandoned)))
             .fold(Amount::ZERO, |sum, (_, row)| sum.saturating_add(row.active_stake));
         let all = self
             .active_validators()

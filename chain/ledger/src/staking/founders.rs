@@ -1,9 +1,8 @@
-//! The validators of the genesis. Each share of their pools starts with a value of one upal.
+//! The validators of the genesis.
 
 use palisade_protocol::genesis::GenesisValidator;
-use palisade_protocol::units::Shares;
 
-use super::{Delegation, Payout, Validator};
+use super::{Payout, Validator};
 use crate::state::State;
 
 impl State {
@@ -19,18 +18,9 @@ impl State {
             (founder.consensus_pk, founder.session_pk),
         );
         row.active_stake = founder.power(self.params());
-        row.pool.tokens = founder.bonded();
-        row.pool.bonded_shares = Shares(row.pool.tokens.0);
-        row.pool.own_shares = Shares(founder.self_bond.0);
-        for (delegator, stake) in founder.stakes() {
-            let delegation = Delegation { shares: Shares(stake.0), ..Delegation::EMPTY };
-            self.delegations.put((id, delegator), delegation);
-            row.pool.delegations = row.pool.delegations.saturating_add(1);
-        }
-        if let Some(pool) = &founder.pool {
-            row.commission.rate_bps = pool.commission_bps;
-            row.delegation_limit = pool.delegation_limit;
-            self.payouts.put(id, Payout { version: 1, to: pool.payout });
+        row.bond = founder.self_bond;
+        if let Some(to) = founder.payout {
+            self.payouts.put(id, Payout { version: 1, to });
         }
         self.add_validator(id, row);
     }

@@ -1,25 +1,22 @@
 //! Every slash is *held*: it is recorded at once, and executed after a waiting period.
 //!
-//! For a wrong result, the wait lets validators cancel the slash by a vote, because no rule can
+//! For a wrong result or a false seal, the wait lets validators cancel the slash by a vote, because no rule can
 //! tell a lie from a bug in the engine. For double signing, it leaves time for evidence against
 //! other validators, on which the amount depends.
 //!
-//! |offence|who bears it|during the hold|
-//! |---|---|---|
-//! |wrong result|the operator, who alone is paid for seats|the operator's payouts wait; the validator votes, but gets no seat|
-//! |double signing|the whole pool|no stake enters or leaves the pool|
+//! During the hold, the validator's unbonding stake is not paid out, and it is called last. A slash for a
+//! job takes money and nothing else: the validator keeps its vote, because a small set cannot spare one
+//! (ADR 131).
 
 use bincode::{Decode, Encode};
 use palisade_protocol::codec::Canonical;
 use palisade_protocol::digest::{Address, EvidenceId, JobId, ValidatorId};
-use palisade_protocol::events::{Event, JailReason, Offence};
+use palisade_protocol::events::{Event, Offence};
 use palisade_protocol::fault_injection::InjectedFault;
-use palisade_protocol::units::{Amount, Height, Round, Shares};
+use palisade_protocol::units::{Amount, Height, Round};
 
-use super::activation::limit_active_stake;
-use super::bonding::cancel_shares;
-use super::jail::put_in_jail;
-use super::slashing::{DoubleSigning, for_double_signing, for_wrong_result, reporter_reward};
+use super::bonding::take_stake;
+use super::slashing::{DoubleSigning, for_double_signing, for_job, reporter_reward};
 use crate::context::{BlockContext, Context};
 use crate::deadline::Deadline;
 use crate::layout::SlashKey;
@@ -40,6 +37,10 @@ pub struct HeldSlash {
 pub enum Cause {
     WrongResult {
         /// The job in which the validator was found wrong.
+        job: JobId,
+    },
+    FalseSeal {
+        /// The job whose answer the validator has copied.
         job: JobId,
     },
     DoubleSigning {
@@ -64,15 +65,16 @@ impl HeldSlash {
     pub const fn offence(&self) -> Offence {
         match self.cause {
             Cause::WrongResult { .. } => Offence::WrongResult,
+            Cause::FalseSeal { .. } => Offence::FalseSeal,
             Cause::DoubleSigning { offence, .. } => offence,
         }
     }
 
-    /// The job of a wrong result.
+    /// The job of a wrong result or a false seal.
     #[must_use]
     pub const fn job(&self) -> Option<JobId> {
         match self.cause {
-            Cause::WrongResult { job } => Some(job),
+            Cause::WrongResult { job } | Cause::FalseSeal { job } => Some(job),
             Cause::DoubleSigning { .. } => None,
         }
     }
@@ -89,13 +91,12 @@ impl State {
         rows.take_while(move |((owner, ..), _)| *owner == id).map(|((_, at, _), row)| (*at, row))
     }
 
-    /// Whether a held slash for double signing keeps all stake from entering or leaving a pool.
     #[must_use]
-    pub fn is_pool_frozen(&self, id: &ValidatorId) -> bool {
-        self.held_slashes_of(id).any(|(_, row)| row.offence() != Offence::WrongResult)
+    pub fn has_held_slash(&self, id: &ValidatorId) -> bool {
+        self.held_slashes_of(id).next().is_some()
     }
 
-    /// This state with all held slashes taken and paid out, for a successor chain. Nobody is jailed.
+    /// This state with all held slashes taken and paid out, for a successor chain.
     pub(crate) fn with_slashes_taken(&self) -> Result<Self, InvariantBroken> {
         let head = self.head();
         let block = BlockContext {
@@ -110,14 +111,18 @@ impl State {
         Ok(ctx.state)
     }
 
-    /// Verdict, job and amount of the slashes that a proposal of the height `submitted` can cancel.
+    /// Key, job and amount of the slashes that a proposal of the height `submitted` can cancel.
     pub(crate) fn cancellable_slashes(
         &self,
         id: &ValidatorId,
         submitted: Height,
-    ) -> Vec<(Height, JobId, Amount)> {
+    ) -> Vec<(SlashKey, JobId, Amount)> {
         let earlier = self.held_slashes_of(id).filter(|(verdict, _)| *verdict < submitted);
-        earlier.filter_map(|(verdict, row)| Some((verdict, row.job()?, row.amount))).collect()
+        earlier
+            .filter_map(|(verdict, row)| {
+                Some(((*id, verdict, row.offence()), row.job()?, row.amount))
+            })
+            .collect()
     }
 }
 
@@ -130,25 +135,14 @@ fn hold(ctx: &mut Context, validator: ValidatorId, cause: Cause, amount: Amount)
     ctx.emit(Event::SlashHeld { validator, offence, job, amount, until: until.height });
 }
 
-/// The bonded and unbonding shares of a validator's operator.
-fn operator_shares(ctx: &Context, validator: ValidatorId) -> Result<Shares, InvariantBroken> {
-    let own = ctx.state.delegation(validator, ctx.validator(&validator)?.operator);
-    Ok(ctx.state.slashable_shares(validator, &own))
-}
-
-/// Records the slash for a wrong result, unless one is held already. Its amount is fixed now, so what the
-/// operator bonds or unbonds during the hold does not change it.
-pub(crate) fn hold_wrong_result(
-    ctx: &mut Context,
-    validator: ValidatorId,
-    job: JobId,
-) -> Result<(), InvariantBroken> {
-    if ctx.state.held_slashes_of(&validator).all(|(_, row)| row.offence() != Offence::WrongResult) {
-        let own = ctx.validator(&validator)?.pool.value(operator_shares(ctx, validator)?);
-        let amount = for_wrong_result(ctx.state.params(), own);
-        hold(ctx, validator, Cause::WrongResult { job }, amount);
+/// Records the slash for a wrong result or a false seal, unless one for a job is held already: a faulty
+/// engine is one offence, however many jobs it runs. The amount is fixed now, so what the operator bonds or
+/// unbonds during the hold does not change it.
+pub(crate) fn hold_job_slash(ctx: &mut Context, validator: ValidatorId, cause: Cause) {
+    if ctx.state.held_slashes_of(&validator).all(|(_, row)| row.job().is_none()) {
+        let amount = for_job(ctx.state.params(), ctx.state.slashable_stake(&validator));
+        hold(ctx, validator, cause, amount);
     }
-    Ok(())
 }
 
 /// Records the slash for double signing, and raises the held ones with which it counts together.
@@ -161,18 +155,19 @@ pub(crate) fn hold_double_signing(
     let proved = DoubleSigning::of(&ctx.state, validator);
     ctx.update_validator(validator, |row| row.double_signing = Some(proved))?;
     update_double_signings(ctx)?;
-    let amount = for_double_signing(&ctx.state, &proved, ctx.validator(&validator)?.pool.tokens);
+    let amount = for_double_signing(&ctx.state, &proved, ctx.state.slashable_stake(&validator));
     hold(ctx, validator, Cause::DoubleSigning { offence, evidence, reporter }, amount);
     Ok(())
 }
 
-/// Computes the held slashes for double signing again, after a change of the offenders or of a pool.
+/// Computes the held slashes for double signing again, after a change of the offenders or of their stake.
 fn update_double_signings(ctx: &mut Context) -> Result<(), InvariantBroken> {
     let held = ctx.state.held_slashes.clone();
     for (key @ (validator, ..), slash) in held.iter().filter(|(_, row)| row.job().is_none()) {
         let row = ctx.validator(validator)?;
         if let Some(proved) = row.double_signing {
-            let amount = for_double_signing(&ctx.state, &proved, row.pool.tokens);
+            let amount =
+                for_double_signing(&ctx.state, &proved, ctx.state.slashable_stake(validator));
             ctx.state.held_slashes.put(*key, HeldSlash { amount, ..slash.clone() });
         }
     }
@@ -181,8 +176,8 @@ fn update_double_signings(ctx: &mut Context) -> Result<(), InvariantBroken> {
 
 /// Removes the [`State::cancellable_slashes`] of a validator.
 pub(crate) fn cancel_slashes(ctx: &mut Context, validator: ValidatorId, submitted: Height) {
-    for (verdict, job, amount) in ctx.state.cancellable_slashes(&validator, submitted) {
-        ctx.state.held_slashes.remove(&(validator, verdict, Offence::WrongResult));
+    for (key, job, amount) in ctx.state.cancellable_slashes(&validator, submitted) {
+        ctx.state.held_slashes.remove(&key);
         ctx.emit(Event::SlashCancelled { validator, job, amount });
     }
 }
@@ -190,60 +185,33 @@ pub(crate) fn cancel_slashes(ctx: &mut Context, validator: ValidatorId, submitte
 /// Executes the slashes whose hold has ended, at the end of a block.
 pub(crate) fn execute_held_slashes(ctx: &mut Context) -> Result<(), InvariantBroken> {
     let held = ctx.state.held_slashes.clone();
-    for (key @ (validator, _, offence), row) in held.iter() {
+    for (key, row) in held.iter() {
         if ctx.block.has_reached(row.until) {
             take(ctx, key)?;
-            if *offence == Offence::WrongResult {
-                let until = ctx.block.height.plus(ctx.state.params().jail_wrong_blocks);
-                put_in_jail(ctx, *validator, JailReason::WrongResult, until)?;
-            }
         }
     }
     Ok(())
 }
 
-/// Takes a held slash from the pool's tokens. For double signing, that lowers the value of every share
-/// alike. For a wrong result, the operator loses the shares of these tokens, so the others keep their value.
+/// Executes a held slash. It is burned, except for the reward of whoever has reported a double signing.
 fn take(ctx: &mut Context, key @ &(validator, ..): &SlashKey) -> Result<(), InvariantBroken> {
     let slash = ctx.state.held_slashes.get(key).cloned();
     let slash = slash.ok_or_else(|| InvariantBroken(format!("{validator} has no held slash")))?;
     ctx.state.held_slashes.remove(key);
-    let (row, own) = (ctx.validator(&validator)?, operator_shares(ctx, validator)?);
-    let (pool, operator) = (row.pool, row.operator);
     let factor = if InjectedFault::DoubleSlash.is_active() { 2 } else { 1 };
-    let amount = slash.amount.share(factor, 1).min(pool.tokens);
-    if slash.offence() == Offence::WrongResult {
-        let amount = amount.min(pool.value(own));
-        cancel_shares(ctx, validator, operator, pool.shares_covering(amount))?;
-        pay_out(ctx, validator, &HeldSlash { amount, ..slash }, amount)?;
-        update_double_signings(ctx)?;
-    } else {
-        let own_loss = amount.share(own.0, pool.shares().0);
-        pay_out(ctx, validator, &HeldSlash { amount, ..slash }, own_loss)?;
+    let amount = slash.amount.share(factor, 1).min(ctx.state.slashable_stake(&validator));
+    let mut burned = amount;
+    let mut proved_by = None;
+    if let Cause::DoubleSigning { evidence, reporter, .. } = slash.cause {
+        let reward = reporter_reward(amount);
+        take_stake(ctx, validator, reward, &Compartment::Balance(reporter), Reason::SlashReporter)?;
+        ctx.emit(Event::SlashPaid { validator, to: reporter, amount: reward });
+        burned = amount.saturating_sub(reward);
+        proved_by = Some(evidence);
     }
-    limit_active_stake(ctx, validator)
-}
-
-/// Burns a slash, of which the operator bears `own_loss`, except for the reward of its reporter.
-fn pay_out(
-    ctx: &mut Context,
-    validator: ValidatorId,
-    slash: &HeldSlash,
-    own_loss: Amount,
-) -> Result<(), InvariantBroken> {
-    let (amount, from) = (slash.amount, Compartment::Stake(validator));
-    let (burned, evidence) = match slash.cause {
-        Cause::WrongResult { .. } => (amount, None),
-        Cause::DoubleSigning { evidence, reporter, .. } => {
-            // An operator that reports itself must still lose, however much its delegators have bonded.
-            let reward = reporter_reward(amount).min(own_loss.share(1, 2));
-            ctx.move_money(from, Compartment::Balance(reporter), reward, Reason::SlashReporter)?;
-            ctx.emit(Event::SlashPaid { validator, to: reporter, amount: reward });
-            (amount.saturating_sub(reward), Some(evidence))
-        }
-    };
-    ctx.move_money(from, Compartment::Burned, burned, Reason::SlashBurn)?;
-    let (offence, job) = (slash.offence(), slash.job());
-    ctx.emit(Event::Slashed { validator, offence, amount, burned, job, evidence });
-    Ok(())
+    take_stake(ctx, validator, burned, &Compartment::Burned, Reason::SlashBurn)?;
+    let offence = slash.offence();
+    let job = slash.job();
+    ctx.emit(Event::Slashed { validator, offence, amount, burned, job, evidence: proved_by });
+    update_double_signings(ctx)
 }

@@ -30,17 +30,16 @@ impl State {
         self.params().model_memory(lane, self.model_bytes_max_of(id))
     }
 
-    /// The length of the longest model that can become ready: the chain allows it, and validators with more
-    /// than half of the voting power have memory for it.
+    /// The length of the longest model that can become ready: the chain allows it, and enough validators
+    /// have memory for it.
     #[must_use]
     pub fn loadable_bytes_max(&self) -> u64 {
         self.majority_bytes_max().min(self.params().model_bytes_max)
     }
 
-    /// The highest limit that validators with more than half of the voting power reach.
+    /// The highest limit that as many validators reach as must hold a ready model.
     pub(crate) fn majority_bytes_max(&self) -> u64 {
-        let half = self.starting_power().share(1, 2);
-        self.highest_reached(half, |id| self.model_bytes_max_of(id)).unwrap_or(0)
+        self.highest_reached(self.readiness_power(), |id| self.model_bytes_max_of(id)).unwrap_or(0)
     }
 
     /// The highest `value` that members of the next block's set with more than `power` together reach.
@@ -65,16 +64,14 @@ impl State {
     }
 }
 
-/// Applies the length in a report, and returns whether that had an effect. It has none for a validator that
-/// is not active, which could otherwise send free transactions without a stake.
+/// Applies the length in a report, and returns whether that had an effect. See [`State::takes_host_reports`].
 pub(crate) fn set_model_bytes_max(
     ctx: &mut Context,
     id: ValidatorId,
     bytes: u64,
 ) -> Result<bool, InvariantBroken> {
     let row = ctx.validator(&id)?;
-    let has_effect =
-        bytes != row.model_bytes_max && row.is_active(ctx.state.params().self_bond_min);
+    let has_effect = bytes != row.model_bytes_max && ctx.state.takes_host_reports(row);
     if has_effect {
         ctx.update_validator(id, |row| row.model_bytes_max = bytes)?;
     }

@@ -15,7 +15,7 @@ use crate::money::InvariantBroken;
 use crate::state::State;
 
 /// The number of hosts that the scheduler uses for each validator. It is the declared number,
-/// capped at the highest that more than a third of the voting power declares. So nobody counts with
+/// capped at the highest that as much voting power declares as a result needs. So nobody counts with
 /// more hosts than some honest validator has.
 #[derive(Clone, Debug)]
 pub struct CountedHosts(BTreeMap<ValidatorId, u16>);
@@ -53,21 +53,21 @@ impl State {
     /// The hosts that count in the next block, unless its reports change them.
     #[must_use]
     pub fn counted_hosts(&self) -> CountedHosts {
-        let limit = self.hosts_declared_by(self.starting_power().share(1, 3));
+        let threshold = self.params().access.threshold();
+        let limit = self.hosts_declared_by(threshold.of(self.starting_power()));
         let ids = self.starting_set().into_iter().flat_map(|set| set.members()).map(|it| it.id);
         CountedHosts(ids.map(|id| (id, self.declared_hosts(&id).min(limit))).collect())
     }
 }
 
-/// Applies the number in a report, and returns whether that had an effect. It has none for a validator that
-/// is not active, which could otherwise send free transactions without a stake.
+/// Applies the number in a report, and returns whether that had an effect. See [`State::takes_host_reports`].
 pub(crate) fn set_hosts(
     ctx: &mut Context,
     id: ValidatorId,
     hosts: u16,
 ) -> Result<bool, InvariantBroken> {
     let row = ctx.validator(&id)?;
-    let has_effect = hosts != row.hosts && row.is_active(ctx.state.params().self_bond_min);
+    let has_effect = hosts != row.hosts && ctx.state.takes_host_reports(row);
     if has_effect {
         ctx.update_validator(id, |row| row.hosts = hosts)?;
     }

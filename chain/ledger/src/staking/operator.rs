@@ -5,13 +5,11 @@ use palisade_protocol::digest::{Address, TxId};
 use palisade_protocol::events::Event;
 use palisade_protocol::tx::{Registrant, ReplaceOperator, VALIDATOR_FEE};
 
-use super::Unbonding;
 use super::registration::operated_validator;
 use super::rotation::drop_pending_keys;
 use crate::context::Context;
 use crate::error::TxError;
 use crate::fees;
-use crate::money::InvariantBroken;
 
 /// The storage fee covers the account that the first payment to the new operator may create.
 pub(crate) fn replace_operator(
@@ -24,7 +22,7 @@ pub(crate) fn replace_operator(
     let state = &ctx.state;
     // Validators that have exited count too, because their operators may still vote on a proposal.
     let is_operator = state.validators.iter().any(|(_, row)| row.operator == to);
-    if is_operator || state.delegations.contains(&(validator, to)) {
+    if is_operator {
         return Err(TxError::OperatorTaken { address: to });
     }
     if state.key_holder(&operator.key).is_some() {
@@ -35,18 +33,6 @@ pub(crate) fn replace_operator(
     ctx.state.replace_account(&from, to)?;
     fees::burn_storage_fee(ctx, from, VALIDATOR_FEE, tx)?;
 
-    // The row moves with its unclaimed rewards, because the old key may be stolen.
-    let own = ctx.state.delegation(validator, from);
-    for number in &own.unbonding {
-        let entry = ctx.state.unbonding.get(&(validator, *number)).cloned();
-        let entry =
-            entry.ok_or_else(|| InvariantBroken(format!("{validator} lacks entry {number}")))?;
-        ctx.state.unbonding.put((validator, *number), Unbonding { delegator: to, ..entry });
-    }
-    if ctx.state.delegations.contains(&(validator, from)) {
-        ctx.state.delegations.remove(&(validator, from));
-        ctx.state.delegations.put((validator, to), own);
-    }
     if ctx.state.payouts.get(&validator).is_some_and(|payout| payout.to == from) {
         ctx.state.payouts.remove(&validator);
     }

@@ -5,7 +5,7 @@ use palisade_protocol::digest::{Address, TxId, ValidatorId};
 use palisade_protocol::tx::TxBody;
 use palisade_protocol::validators::ValidatorSet;
 
-use super::{bond, operated_validator, register, schedule_set, unbond, unjail};
+use super::{bond, operated_validator, register, schedule_set, unbond};
 use crate::context::Context;
 use crate::error::TxError;
 use crate::state::State;
@@ -47,29 +47,28 @@ impl State {
     ) -> Result<Option<StakePreview>, TxError> {
         let block = self.next_context(ValidatorId::ZERO, self.head().time_ms);
         let mut ctx = Context::new(self.clone(), block);
+        let operated = |ctx: &Context| operated_validator(ctx, &sender).map(|(id, _)| id);
         let validator = match body {
             TxBody::Bond(body) => {
-                bond(&mut ctx, sender, body, TxId::ZERO)?;
-                body.validator
+                bond(&mut ctx, sender, body)?;
+                operated(&ctx)?
             }
             TxBody::Unbond(body) => {
+                // The validator may have exited afterwards.
+                let validator = operated(&ctx)?;
                 unbond(&mut ctx, sender, body)?;
-                body.validator
+                validator
             }
             TxBody::RegisterValidator(body) => {
                 register(&mut ctx, sender, (self.account(&sender).nonce, TxId::ZERO), body)?;
-                operated_validator(&ctx, &sender)?.0
-            }
-            TxBody::Unjail(body) => {
-                unjail(&mut ctx, sender, body)?;
-                operated_validator(&ctx, &sender)?.0
+                operated(&ctx)?
             }
             _ => return Ok(None),
         };
         // A withdrawal takes effect without a heartbeat, so its preview must not count on one.
         if !matches!(body, TxBody::Unbond(_)) {
             ctx.update_validator(validator, |row| {
-                row.active_stake = row.eligible_stake(self.params())
+                row.active_stake = self.params().eligible_stake(row.bond)
             })?;
         }
         let before = self.last_set().cloned().unwrap_or_default();

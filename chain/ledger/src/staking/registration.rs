@@ -5,12 +5,12 @@ use palisade_protocol::events::Event;
 use palisade_protocol::genesis::{moniker_is_valid, peer_id_is_valid};
 use palisade_protocol::tx::{ChangePeer, RegisterValidator, Registrant, VALIDATOR_FEE};
 
-use super::bonding::buy_shares;
 use super::{Exit, Validator};
 use crate::account::check_balance;
 use crate::context::Context;
 use crate::error::TxError;
 use crate::fees;
+use crate::money::{Compartment, Reason};
 
 /// Registers a validator and bonds its initial stake, which has no voting power until it is
 /// activated. An account may register again once its validator has exited or was tombstoned. If a
@@ -35,8 +35,8 @@ pub(crate) fn register(
     let row = Validator::new(operator, (&body.moniker, &body.peer_id), keys);
     ctx.state.add_validator(id, Validator { active_from, ..row });
     ctx.state.name_validator_of(&operator);
-    buy_shares(ctx, id, operator, body.self_bond)?;
     let self_bond = body.self_bond;
+    ctx.move_money(Compartment::Balance(operator), Compartment::Bond(id), self_bond, Reason::Bond)?;
     ctx.emit(Event::Registered { validator: id, operator, self_bond, active_from });
     Ok(())
 }

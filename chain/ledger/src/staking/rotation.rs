@@ -55,8 +55,7 @@ pub const fn new_keys_valid_from(included: Height, params: &Params) -> Height {
     included.plus(SET_DELAY_BLOCKS).plus(params.activation_blocks)
 }
 
-/// Schedules new keys for the sender's validator. Jailed validators may do this too, because a
-/// compromised host may have caused their offence.
+/// Schedules new keys for the sender's validator. Jailed validators may do this too.
 pub(crate) fn rotate(
     ctx: &mut Context,
     operator: Address,

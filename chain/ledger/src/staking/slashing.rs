@@ -2,8 +2,8 @@
 //!
 //! |offence|slashed|paid out of it|
 //! |---|---|---|
-//! |double signing ([`crate::evidence`])|(3x)² of the whole pool, from 5 % to all|5 % to the reporter, at most 1,000 PAL|
-//! |wrong result|5 % of the operator's own stake, at least `wrong_slash_min`|nothing|
+//! |double signing ([`crate::evidence`])|(3x)² of the stake, from 5 % to all|5 % to the reporter, at most 1,000 PAL|
+//! |wrong result, false seal|5 % of the stake, at least `wrong_slash_min`|nothing|
 //!
 //! x is the share of the power that has signed twice at about the same time, as in Polkadot's slash for
 //! equivocation. An accident of a small validator costs 5 %, and a fork by a third of the stake costs
@@ -67,8 +67,8 @@ fn highest_parts(state: &State, validator: ValidatorId, first: Height) -> u64 {
     highest
 }
 
-/// The slash for double signing of a pool with these tokens, by all evidence that the chain has accepted.
-pub(super) fn for_double_signing(state: &State, own: &DoubleSigning, tokens: Amount) -> Amount {
+/// The slash for double signing of a validator with this stake, by all evidence that the chain has accepted.
+pub(super) fn for_double_signing(state: &State, own: &DoubleSigning, stake: Amount) -> Amount {
     let x = state
         .validators
         .iter()
@@ -76,7 +76,7 @@ pub(super) fn for_double_signing(state: &State, own: &DoubleSigning, tokens: Amo
         .filter(|other| other.overlaps(own))
         .fold(0_u64, |sum, other| sum.saturating_add(other.parts));
     let tripled = x.saturating_mul(3).min(PARTS);
-    tokens.share(tripled.saturating_pow(2), PARTS.pow(2)).max(tokens.share(5, 100))
+    stake.share(tripled.saturating_pow(2), PARTS.pow(2)).max(stake.share(5, 100))
 }
 
 /// What the reporter of the evidence gets of a slash for double signing.
@@ -84,7 +84,7 @@ pub(super) fn reporter_reward(slashed: Amount) -> Amount {
     slashed.share(5, 100).min(REPORTER_REWARD_MAX)
 }
 
-/// The slash for a wrong result of an operator with this much bonded and unbonding stake.
-pub(super) fn for_wrong_result(params: &Params, own: Amount) -> Amount {
-    own.share(5, 100).max(params.wrong_slash_min).min(own)
+/// The slash for a wrong result or a false seal, of a validator with this much bonded and unbonding stake.
+pub(super) fn for_job(params: &Params, stake: Amount) -> Amount {
+    stake.share(5, 100).max(params.wrong_slash_min).min(stake)
 }

@@ -54,7 +54,7 @@ impl Canonical for ProposerPriorities {
 impl Record for ProposerPriorities {
     type Key = SingletonKey;
     const MODULE: u8 = 2;
-    const KIND: u8 = 7;
+    const KIND: u8 = 6;
 }
 
 impl State {
@@ -63,7 +63,7 @@ impl State {
     #[must_use]
     pub fn active_validators(&self) -> Vec<(ValidatorId, Amount)> {
         let params = self.params();
-        let rows = self.validators.iter().filter(|(_, row)| row.is_active(params.self_bond_min));
+        let rows = self.validators.iter().filter(|(_, row)| row.is_active());
         let mut active: Vec<_> = rows.map(|(id, row)| (*id, row.active_stake)).collect();
         active.sort_by(|(a, stake_a), (b, stake_b)| stake_b.cmp(stake_a).then(a.cmp(b)));
         active.truncate(usize::try_from(params.validators_max).unwrap_or(usize::MAX));

@@ -11,9 +11,9 @@ use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 
 use super::State;
 use super::job_index::JobIndex;
-use crate::layout::PeriodKey;
+use crate::layout::{DepositKey, PeriodKey};
 use crate::members::Member;
-use crate::registry::Lease;
+use crate::registry::{Deposit, RegisteredModel};
 use crate::staking::{Power, SigningKeys, Validator};
 
 #[derive(Clone, Debug)]
@@ -25,6 +25,8 @@ pub(super) struct Index {
     names: RedBlackTreeMapSync<Address, MemberName>,
     pub(super) jobs: JobIndex,
     registry_bytes: u64,
+    /// The deposits that are unconfirmed or removed.
+    unsettled: RedBlackTreeSetSync<DepositKey>,
     /// Rows of `State::powers` that can be pruned, by the height from which they are not needed.
     superseded: RedBlackTreeSetSync<(Height, PeriodKey)>,
     /// Pending key rotations, by the height at which the new keys become valid.
@@ -41,6 +43,7 @@ impl Default for Index {
             names: RedBlackTreeMapSync::new_sync(),
             jobs: JobIndex::default(),
             registry_bytes: 0,
+            unsettled: RedBlackTreeSetSync::new_sync(),
             superseded: RedBlackTreeSetSync::new_sync(),
             scheduled_keys: RedBlackTreeSetSync::new_sync(),
             sets: RedBlackTreeMapSync::new_sync(),
@@ -69,6 +72,14 @@ impl Index {
     fn index_member(&mut self, name: &MemberName, row: &Member) {
         for address in row.addresses() {
             self.names.insert_mut(address, name.clone());
+        }
+    }
+
+    fn index_deposit(&mut self, key: &DepositKey, row: &Deposit) {
+        if row.is_active() {
+            self.unsettled.remove_mut(key);
+        } else {
+            self.unsettled.insert_mut(key.clone());
         }
     }
 
@@ -225,19 +236,34 @@ impl State {
         self.index.registry_bytes
     }
 
-    pub(crate) fn put_lease(&mut self, lease: Lease) {
-        let (model, bytes) = (lease.model.model_root(), counted_bytes(lease.model.file_bytes));
-        if !self.leases.contains(&model) {
+    pub(crate) fn put_model(&mut self, row: RegisteredModel) {
+        let root = row.model.model_root();
+        if !self.models.contains(&root) {
+            let bytes = counted_bytes(row.model.file_bytes);
             self.index.registry_bytes = self.index.registry_bytes.saturating_add(bytes);
         }
-        self.leases.put(model, lease);
+        self.models.put(root, row);
     }
 
-    pub(crate) fn remove_lease(&mut self, model: Digest) {
-        let bytes =
-            self.leases.get(&model).map_or(0, |lease| counted_bytes(lease.model.file_bytes));
+    pub(crate) fn remove_model(&mut self, root: Digest) {
+        let bytes = self.models.get(&root).map_or(0, |row| counted_bytes(row.model.file_bytes));
         self.index.registry_bytes = self.index.registry_bytes.saturating_sub(bytes);
-        self.leases.remove(&model);
+        self.models.remove(&root);
+    }
+
+    pub(crate) fn put_deposit(&mut self, key: DepositKey, row: Deposit) {
+        self.index.index_deposit(&key, &row);
+        self.deposits.put(key, row);
+    }
+
+    pub(crate) fn remove_deposit(&mut self, key: &DepositKey) {
+        self.index.unsettled.remove_mut(key);
+        self.deposits.remove(key);
+    }
+
+    /// The deposits that wait for their confirmation or their return.
+    pub(crate) fn unsettled_deposits(&self) -> impl Iterator<Item = (&DepositKey, &Deposit)> {
+        self.index.unsettled.iter().filter_map(|key| Some((key, self.deposits.get(key)?)))
     }
 
     pub(super) fn rebuild_index(&mut self) {
@@ -253,8 +279,11 @@ impl State {
             index.index_keys(*key, row, next);
         }
         index.jobs = self.index_jobs();
-        let leased = self.leases.iter().map(|(_, lease)| counted_bytes(lease.model.file_bytes));
-        index.registry_bytes = leased.fold(0, u64::saturating_add);
+        let sizes = self.models.iter().map(|(_, row)| counted_bytes(row.model.file_bytes));
+        index.registry_bytes = sizes.fold(0, u64::saturating_add);
+        for (key, row) in self.deposits.iter() {
+            index.index_deposit(key, row);
+        }
         // Rows are sorted by validator, then by height.
         let mut previous: Option<PeriodKey> = None;
         for (key, row) in self.powers.iter() {

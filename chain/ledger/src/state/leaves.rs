@@ -42,7 +42,6 @@ impl State {
             .chain(self.signing_keys.leaves())
             .chain(self.held_slashes.leaves())
             .chain(self.payouts.leaves())
-            .chain(self.delegations.leaves())
             .chain(self.priorities.leaves());
         let jobs = self.jobs.leaves().chain(self.requests.leaves());
         chain
@@ -54,8 +53,9 @@ impl State {
             .chain(self.changed_params.leaves())
             .chain(self.proposals.leaves())
             .chain(self.evidence.leaves())
-            .chain(self.leases.leaves())
+            .chain(self.models.leaves())
             .chain(self.loaded_models.leaves())
+            .chain(self.deposits.leaves())
             .chain(self.members.leaves())
             .chain(self.listings.leaves())
     }
@@ -115,14 +115,14 @@ impl State {
             .or_else(|| self.requests.load(key, value))
             .or_else(|| self.held_slashes.load(key, value))
             .or_else(|| self.payouts.load(key, value))
-            .or_else(|| self.delegations.load(key, value))
             .or_else(|| self.priorities.load(key, value))
             .or_else(|| self.governance.load(key, value))
             .or_else(|| self.changed_params.load(key, value))
             .or_else(|| self.proposals.load(key, value))
             .or_else(|| self.evidence.load(key, value))
-            .or_else(|| self.leases.load(key, value))
+            .or_else(|| self.models.load(key, value))
             .or_else(|| self.loaded_models.load(key, value))
+            .or_else(|| self.deposits.load(key, value))
             .or_else(|| self.members.load(key, value))
             .or_else(|| self.listings.load(key, value))
     }

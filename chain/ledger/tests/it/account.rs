@@ -8,8 +8,8 @@ use palisade_protocol::units::Amount;
 
 use crate::world::{World, address, transfer_to};
 
-/// Half of the fee goes to the block's builder, whose operator gets a tenth of it at once, and half
-/// is burned. The sender also burns 10,000 upal for creating the recipient's account.
+/// Half of the fee goes to the block's builder, and half is burned. The sender also burns
+/// 10,000 upal for creating the recipient's account.
 #[test]
 fn a_transfer_moves_money_and_splits_its_fee() {
     let mut world = World::new();
@@ -21,7 +21,7 @@ fn a_transfer_moves_money_and_splits_its_fee() {
     world.block(&[tx]);
     assert_eq!(world.balance("newcomer"), Amount(77));
     assert_eq!(world.balance("client-0"), Amount(5_000_000_000 - 77 - 10_000 - fee.0));
-    assert_eq!(world.balance(&builder_operator), Amount(5_000_000_000 + fee.0 / 2 / 10));
+    assert_eq!(world.balance(&builder_operator), Amount(5_000_000_000 + fee.0 / 2));
     assert_eq!(world.state.pools().burned, Amount(10_000 + fee.0 / 2));
     assert_eq!(world.state.pools().reward_pool, Amount(fee.0 % 2));
     assert_eq!(world.state.account(&address("client-0")).nonce, 1);

@@ -91,7 +91,7 @@ fn every_bond_waits_for_a_later_heartbeat() {
     for round in 1..6 {
         bond(&mut world, "rich", 1);
         assert_eq!(power(&world, "late"), Amount::pal(3_000));
-        assert_eq!(world.row("late").bonded(), Amount::pal(3_000 + round));
+        assert_eq!(world.row("late").bond, Amount::pal(3_000 + round));
         let error = world.refused(first_activation.clone());
         assert!(matches!(error, TxError::StaleHeartbeat { .. }), "{error}");
     }
@@ -124,17 +124,4 @@ fn inactive_stake_is_taken_first() {
     assert_eq!(power(&world, "alice"), Amount::pal(900));
     let error = world.refused(activate(&world, "alice"));
     assert_eq!(error, TxError::AlreadyActive);
-}
-
-#[test]
-fn jailed_validators_are_activated_by_unjail_only() {
-    let mut world = World::new();
-    world.slash_for_wrong_result("mallory");
-    bond(&mut world, "mallory/operator", 50);
-    let error = world.refused(activate(&world, "mallory"));
-    assert!(matches!(error, TxError::Jailed { .. }), "{error}");
-    world.blocks(40);
-    let unjail = crate::staking::unjail(&world, "mallory", world.height());
-    world.block(&[unjail]);
-    assert_eq!(power(&world, "mallory"), Amount::pal(1_000));
 }

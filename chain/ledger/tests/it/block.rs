@@ -114,8 +114,8 @@ fn golden_roots() {
     assert_eq!([genesis_root, world.state.root().to_string()], [GENESIS_ROOT, ROOT_AFTER_JOB]);
 }
 
-const GENESIS_ROOT: &str = "0039fb108dd7e41f7a76f78cbd9f76c377dacf7d6a10ef34afcecde5af0e5e63";
-const ROOT_AFTER_JOB: &str = "b78fca873199a37a976c8805bfdcbee949d4307b01c90d98921a960895bfdafa";
+const GENESIS_ROOT: &str = "cb70bb029c2eb45e1f04841cc87b030f5b6d1f85709e85cc391ae88149cfe3f7";
+const ROOT_AFTER_JOB: &str = "10a659111a95b1d839e545d9df6422f64e64ffdffeda007940ad7f3a218e0dbf";
 
 #[test]
 fn a_chain_that_is_ahead_of_the_clock_goes_on_only_by_the_least_step() {

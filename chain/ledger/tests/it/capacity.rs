@@ -157,21 +157,6 @@ fn a_job_whose_escrow_no_longer_covers_a_first_call_expires() {
 }
 
 #[test]
-fn a_validator_with_a_held_slash_is_not_called_even_if_the_job_then_fails() {
-    let mut world = World { block_ms: 1, ..World::new() };
-    world.tell(["mallory"], Conduct::Wrong(1));
-    let disputed = world.submit_to(&["mallory"]);
-    world.run(disputed);
-    world.tell(
-        ["alice", "bob"],
-        Conduct::Decline(palisade_protocol::job::DeclineReason::Unavailable),
-    );
-    let job = world.submit(world.spec("m"));
-    assert!(matches!(world.run(job), Phase::Failed(_)));
-    assert_eq!((world.holders(job).len(), world.head(job).cost()), (3, Amount::ZERO));
-}
-
-#[test]
 fn a_large_set_shares_a_fixed_number_of_open_seats() {
     let names: Vec<_> = (0..64).map(|number| format!("v{number}")).collect();
     let stakes: Vec<_> = names.iter().map(|name| (name.as_str(), 10_000)).collect();

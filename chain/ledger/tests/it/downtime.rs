@@ -1,10 +1,10 @@
 //! Jail for missed turns to propose, and its cap.
 
 use palisade_ledger::TxError;
-use palisade_protocol::events::JailReason;
+use palisade_protocol::tx::TxBody;
 use palisade_protocol::units::{Amount, Round, TimeMs};
 
-use crate::staking::activate;
+use crate::staking::{activate, heartbeat};
 use crate::world::World;
 
 /// Applies blocks of two seconds for this long, in which the rounds of these validators fail.
@@ -33,10 +33,14 @@ fn a_stopped_validator_is_jailed_and_released_by_its_node() {
         World::of_equals(10).founded(|genesis| genesis.params.jail_absence_blocks = 300);
     without(&mut world, &["a"], 18);
     let jail = world.row("a").jail.unwrap();
-    assert_eq!((jail.reason, world.row("a").bonded()), (JailReason::Downtime, Amount::pal(1_000)));
+    assert_eq!(world.row("a").bond, Amount::pal(1_000));
     assert!(!world.is_member("a", world.height()));
     assert_eq!(world.refused(activate(&world, "a")), TxError::Jailed { until: jail.until });
-    world.step_until(|world| world.row("a").awaits_heartbeat(world.height(), world.state.params()));
+    world.step_until(|world| world.state.awaits_heartbeat(&world.validator("a")));
+    assert_eq!(world.height(), jail.until);
+    let from_the_term = TxBody::Activate(heartbeat(&world, "a", jail.until.minus(1)));
+    let error = world.refused(world.session("a", from_the_term));
+    assert_eq!(error, TxError::Jailed { until: jail.until });
     world.block(&[activate(&world, "a")]);
     assert!(world.is_member("a", world.height().plus(2)));
 }

@@ -3,9 +3,7 @@
 use std::collections::BTreeMap;
 
 use palisade_protocol::digest::Address;
-use palisade_protocol::earnings::EarningKind::{
-    self, Commission, Compensation, Rewards, Seats, Slash,
-};
+use palisade_protocol::earnings::EarningKind::{self, Blocks, Compensation, Seats, Slash};
 use palisade_protocol::tx::{SetPayout, TxBody};
 use palisade_protocol::units::{Amount, Height};
 
@@ -24,28 +22,25 @@ fn sums(world: &World) -> BTreeMap<(Address, EarningKind), u64> {
 #[test]
 fn earnings_belong_to_the_operator_and_reach_its_payout_address() {
     let mut world = World::new().rewarding();
-    let (operator, treasury) = (address("alice/operator"), address("treasury"));
-    world.block(&[world.wallet("alice/operator", TxBody::SetPayout(SetPayout { to: treasury }))]);
+    let (operator, payout) = (address("alice/operator"), address("payout"));
+    world.block(&[world.wallet("alice/operator", TxBody::SetPayout(SetPayout { to: payout }))]);
     let job = world.submit_to(&["alice"]);
     world.run(job);
-    world.step_until(|world| world.rewards("alice/operator", "alice") > Amount::ZERO);
-    world.block(&[world.claim("alice/operator", "alice")]);
+    world.blocks(4);
 
     let (sums, totals) = (sums(&world), world.row("alice").earnings);
     assert_eq!(sums[&(operator, Seats)], totals.seats.0);
-    assert_eq!(sums[&(operator, Commission)], totals.commission.0);
-    assert!(sums[&(operator, Rewards)] > 0);
-    let received = world.earnings.iter().filter(|it| it.paid_to == treasury);
+    assert_eq!(sums[&(operator, Blocks)], totals.blocks.0);
+    let received = world.earnings.iter().filter(|it| it.paid_to == payout);
     assert_eq!(
         received.fold(Amount::ZERO, |sum, it| sum.saturating_add(it.amount)),
-        world.balance("treasury")
+        world.balance("payout")
     );
 }
 
 #[test]
-fn the_operator_alone_bears_a_wrong_result() {
+fn a_wrong_result_is_a_loss_of_the_operator() {
     let mut world = World::with_params(short_hold());
-    world.back("client-0", "mallory", 300);
     world.slash_for_wrong_result("mallory");
     let sums = sums(&world);
     assert_eq!(sums[&(address("mallory/operator"), Slash)], Amount::pal(50).0);
@@ -53,20 +48,14 @@ fn the_operator_alone_bears_a_wrong_result() {
 }
 
 #[test]
-fn a_slash_for_double_signing_is_divided_by_shares_to_the_last_upal() {
+fn a_slash_for_double_signing_is_a_loss_of_the_operator_and_pays_its_reporter() {
     let mut world = World::with_params(short_hold());
-    world.block(&[world.delegate("client-0", "mallory", Amount(7_000_001))]);
-    world.block(&[world.delegate("client-1", "mallory", Amount(13_000_003))]);
-    world.block(&[world.undelegate("client-1", "mallory", Amount::pal(3))]);
+    world.blocks(2);
     world.block(&[double_vote(&world, "mallory", Height(2))]);
-    let (_, held) = world.state.held_slashes.first().unwrap();
-    let slashed = held.amount.0;
     world.end_holds();
-
-    let sums = sums(&world);
-    let losses =
-        ["mallory/operator", "client-0", "client-1"].map(|name| sums[&(address(name), Slash)]);
-    assert_eq!(losses[0] + losses[1] + losses[2], slashed);
-    assert!(sums.keys().any(|(_, kind)| *kind == Compensation));
-    assert!(losses[1].abs_diff(7_000_001 - world.stake("client-0", "mallory").0) <= 1);
+    let expected = [
+        ((address("mallory/operator"), Slash), 562_500_000),
+        ((address("rich"), Compensation), 28_125_000),
+    ];
+    assert_eq!(sums(&world), expected.into());
 }

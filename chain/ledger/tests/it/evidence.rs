@@ -92,10 +92,10 @@ fn a_double_vote_is_slashed_and_tombstones() {
         Event::Slashed { offence: Offence::DoubleVote, amount: Amount(562_500_000), .. }
     )));
     for honest in ["alice", "bob", "carol"] {
-        assert_eq!(world.row(honest).bonded(), Amount::pal(1_000));
+        assert_eq!(world.row(honest).bond, Amount::pal(1_000));
     }
-    let unjail = crate::staking::unjail(&world, "mallory", world.height());
-    assert_eq!(world.refused(unjail), TxError::Tombstoned);
+    let heartbeat = crate::staking::activate(&world, "mallory");
+    assert_eq!(world.refused(heartbeat), TxError::Tombstoned);
 }
 
 #[test]
@@ -107,9 +107,29 @@ fn a_double_proposal_costs_the_same_and_session_keys_report_for_free() {
     let tx = world.session("alice", body);
     assert_eq!(tx.message().fee, Amount::ZERO);
     world.block(&[tx]);
-    assert_eq!(world.row("mallory").bonded(), Amount::ZERO);
+    assert_eq!(world.row("mallory").bond, Amount::ZERO);
     world.end_holds();
     assert_eq!(world.balance("alice/operator").0, before.0 + 28_125_000);
+}
+
+#[test]
+fn the_slash_for_double_signing_grows_with_the_stake_that_takes_part() {
+    // Each has a twelfth, so (3x)² is 1/16, 4/16, 9/16 and 1.
+    for (offenders, left) in [(1, 937_500_000), (2, 750_000_000), (3, 437_500_000), (4, 0)] {
+        let mut world = World::of_equals(12);
+        world.blocks(1);
+        let names = &["a", "b", "c", "d"][..offenders];
+        let evidence = |name: &&str| double_vote(&world, name, Height(1)).message().body.clone();
+        let reports =
+            names.iter().zip(0..).map(|(it, nonce)| world.wallet_at("rich", nonce, evidence(it)));
+        world.block(&reports.collect::<Vec<_>>());
+        world.end_holds();
+        assert!(names.iter().all(|name| world.slashable(name) == Amount(left)), "{offenders}");
+        world.step_until(|world| world.state.unbonding.is_empty());
+        world.block(&[double_vote(&world, "l", world.height())]);
+        let (_, unrelated) = world.state.held_slashes.first().unwrap();
+        assert!(unrelated.amount < Amount::pal(141), "alone, it has at most an eighth");
+    }
 }
 
 /// A stake of 500,000 PAL is lost. The reporter's 5 % are capped at 1,000 PAL.
@@ -128,7 +148,7 @@ fn the_reporters_share_is_capped() {
 fn double_signing_with_35_percent_costs_all_whichever_height_is_reported() {
     let mut world = World::with(Params::local(), &[("a", 3_250), ("b", 3_250), ("mallory", 200)]);
     world.blocks(1);
-    world.back("mallory/operator", "mallory", 3_300);
+    world.raise_bond("mallory", 3_300);
     let large = world.height();
     world.block(&[unbond(&world, "mallory/operator", 3_300)]);
     world.blocks(2);
@@ -136,7 +156,7 @@ fn double_signing_with_35_percent_costs_all_whichever_height_is_reported() {
         let mut world = world.fork();
         world.block(&[double_vote(&world, "mallory", reported)]);
         world.end_holds();
-        assert_eq!(world.row("mallory").pool.tokens, Amount::ZERO, "reported for {reported}");
+        assert_eq!(world.slashable("mallory"), Amount::ZERO, "reported for {reported}");
     }
     // Once the evidence of those heights has expired, their share no longer counts.
     world.blocks(41);
@@ -164,7 +184,7 @@ fn accomplices_count_together_however_they_spread_their_reports() {
     world.blocks(90);
     world.block(&[double_vote(&world, "b", world.height())]);
     world.end_holds();
-    assert_eq!(["a", "b"].map(|name| world.row(name).pool.tokens), [Amount::ZERO; 2]);
+    assert_eq!(["a", "b"].map(|name| world.slashable(name)), [Amount::ZERO; 2]);
 }
 
 #[test]
@@ -208,7 +228,7 @@ fn invalid_evidence_is_refused_and_pays_its_fee() {
     forged.b[last] ^= 1;
     let tx = world.wallet("rich", TxBody::SubmitEvidence(forged));
     assert!(matches!(world.refused(tx), TxError::NotEquivocation(_)));
-    assert_eq!(world.row("mallory").bonded(), Amount::pal(1_000));
+    assert_eq!(world.row("mallory").bond, Amount::pal(1_000));
 }
 
 /// Evidence is refused if the validator was registered but not in the set at the votes' height.

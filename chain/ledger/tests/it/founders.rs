@@ -35,7 +35,7 @@ pub(crate) fn genesis_of(params: Params, stakes: &[(&str, u64)]) -> Genesis {
         session_pk: key(&format!("{name}/session")).public(),
         peer_id: "16Uiu2HAm".to_owned(),
         self_bond: Amount::pal(*pal),
-        pool: None,
+        payout: None,
     });
     let operators = stakes.iter().map(|(name, _)| format!("{name}/operator"));
     let accounts = ["client-0", "client-1", "backer", "rich"]
@@ -49,11 +49,12 @@ pub(crate) fn genesis_of(params: Params, stakes: &[(&str, u64)]) -> Genesis {
         time_ms: TimeMs(1_790_000_000_000),
         conformance: palisade_protocol::digest::Digest::ZERO,
         history: Frontier::new(),
-        leases: Vec::new(),
+        models: Vec::new(),
         members: Vec::new(),
         listings: Vec::new(),
         protocol: 1,
         reward_pool: Amount::ZERO,
+        treasury: Amount::ZERO,
         guardian: None,
         params,
         accounts: accounts.collect(),

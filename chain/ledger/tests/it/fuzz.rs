@@ -9,18 +9,19 @@ use palisade_ledger::jobs::Phase;
 use palisade_ledger::money::{Compartment, Move};
 use palisade_protocol::digest::JobId;
 use palisade_protocol::job::DeclineReason;
+use palisade_protocol::manifest::ManifestRef;
 use palisade_protocol::params::Params;
 use palisade_protocol::signed::Verified;
-use palisade_protocol::tx::{Bond, CancelJob, SubmitJob, Tx, TxBody, Unbond};
-use palisade_protocol::units::{Amount, Fuel, Shares};
+use palisade_protocol::tx::{Bond, CancelJob, RemoveModel, SubmitJob, Tx, TxBody, Unbond};
+use palisade_protocol::units::{Amount, Fuel};
 
 use crate::evidence::double_vote_with;
-use crate::registry::model;
+use crate::registry::{model, push_body};
 use crate::seats::Conduct;
 use crate::world::{World, address, transfer_to};
 
 /// Seeded random number generator (splitmix64).
-struct Rng(u64);
+pub(crate) struct Rng(pub(crate) u64);
 
 impl Rng {
     fn next_u64(&mut self) -> u64 {
@@ -31,47 +32,54 @@ impl Rng {
         z ^ (z >> 31)
     }
 
-    fn below(&mut self, bound: u64) -> u64 {
+    pub(crate) fn below(&mut self, bound: u64) -> u64 {
         self.next_u64() % bound
     }
 
-    fn pick<'a, T>(&mut self, from: &'a [T]) -> &'a T {
+    pub(crate) fn pick<'a, T>(&mut self, from: &'a [T]) -> &'a T {
         &from[usize::try_from(self.below(from.len() as u64)).unwrap()]
     }
 }
 
 /// The amount in each compartment (a place that holds money), computed only from the movements.
-struct BalanceModel(BTreeMap<Compartment, u64>);
+pub(crate) struct BalanceModel(BTreeMap<Compartment, u64>);
 
 impl BalanceModel {
-    fn of(world: &World) -> Self {
+    pub(crate) fn of(world: &World) -> Self {
         let mut map = BTreeMap::new();
         for (address, row) in world.state.accounts.iter() {
             map.insert(Compartment::Balance(*address), row.balance.0);
         }
         for (id, row) in world.state.validators.iter() {
-            map.insert(Compartment::Stake(*id), row.pool.tokens.0);
+            map.insert(Compartment::Bond(*id), row.bond.0);
         }
+        map.insert(Compartment::Treasury, world.state.pools().treasury.0);
         Self(map)
     }
 
-    fn replay(&mut self, moves: &[Move]) {
+    pub(crate) fn replay(&mut self, moves: &[Move]) {
         for movement in moves {
             assert_ne!(movement.from, Compartment::Burned, "I8: burned money came back");
             assert_ne!(movement.amount, Amount::ZERO);
-            let from = self.0.entry(movement.from).or_default();
+            let from = self.0.entry(movement.from.clone()).or_default();
             *from = from.checked_sub(movement.amount.0).expect("I2: negative");
-            *self.0.entry(movement.to).or_default() += movement.amount.0;
+            *self.0.entry(movement.to.clone()).or_default() += movement.amount.0;
         }
     }
 
-    fn assert_matches(&self, world: &World) {
+    pub(crate) fn assert_matches(&self, world: &World) {
         for (compartment, amount) in &self.0 {
             let state = &world.state;
             let found = match compartment {
                 Compartment::Balance(address) => state.balance(address).0,
-                Compartment::Stake(id) => state.validators.get(id).unwrap().pool.tokens.0,
-                Compartment::Unclaimed(id) => state.validators.get(id).unwrap().pool.unclaimed.0,
+                Compartment::Bond(id) => state.validators.get(id).unwrap().bond.0,
+                Compartment::Unbonding(id, number) => {
+                    state.unbonding.get(&(*id, *number)).map_or(0, |row| row.amount.0)
+                }
+                Compartment::Deposit(model, owner) => {
+                    state.deposits.get(&(*model, owner.clone())).map_or(0, |row| row.amount.0)
+                }
+                Compartment::Treasury => state.pools().treasury.0,
                 Compartment::Escrow(job) => state.jobs.get(job).map_or(0, |row| row.amounts.held.0),
                 Compartment::RewardPool => state.pools().reward_pool.0,
                 Compartment::Burned => state.pools().burned.0,
@@ -79,6 +87,13 @@ impl BalanceModel {
             assert_eq!(found, *amount, "{compartment:?} changed without a `Move`");
         }
     }
+}
+
+/// The heartbeats that the validators' nodes send now.
+pub(crate) fn heartbeats(world: &World) -> Vec<Verified<Tx>> {
+    let due =
+        world.names.iter().filter(|name| world.state.awaits_heartbeat(&world.validator(name)));
+    due.map(|name| crate::staking::activate(world, name)).collect()
 }
 
 const WALLETS: [&str; 4] = ["client-0", "client-1", "backer", "rich"];
@@ -102,7 +117,6 @@ impl Run {
         let mut params = crate::founders::short_hold();
         params.job_record_blocks = 40;
         params.queue_jobs_max = 3;
-        params.lease_ms_min.0 = 5_000;
         params.unbonding_ms.0 = 30_000;
         let world = World::with(params, &stakes);
         let model = BalanceModel::of(&world);
@@ -143,10 +157,13 @@ impl Run {
         TxBody::SubmitJob(SubmitJob { spec })
     }
 
+    fn model(&mut self) -> ManifestRef {
+        model("fuzzed", (1 + self.rng.below(30)) << 25)
+    }
+
     fn operation(&mut self) -> Option<(String, TxBody)> {
         let wallet = (*self.rng.pick(&WALLETS)).to_owned();
         let name = self.rng.pick(&self.world.names).clone();
-        let validator = self.world.validator(&name);
         let staker =
             if self.rng.below(4) == 0 { wallet.clone() } else { format!("{name}/operator") };
         let amount = Amount(self.rng.below(60_000_000));
@@ -157,30 +174,26 @@ impl Run {
                 let job = *self.jobs.get(usize::try_from(self.rng.below(400)).unwrap())?;
                 (wallet, TxBody::CancelJob(CancelJob { job }))
             }
-            60..=74 => (staker, TxBody::Bond(Bond { validator, amount })),
-            75..=89 => (staker, TxBody::Unbond(Unbond { validator, shares: Shares(amount.0) })),
+            60..=74 => (staker, TxBody::Bond(Bond { amount })),
+            75..=89 => (staker, TxBody::Unbond(Unbond { amount })),
             90..=92 => {
-                let model = model("fuzzed", (1 + self.rng.below(30)) << 25);
-                (wallet, self.world.lease_of(model, self.rng.below(20_000)))
+                let body = push_body(&wallet, self.model());
+                (wallet, TxBody::RegisterModel(body))
             }
-            93..=98 => return None,
+            93..=95 => {
+                (wallet, TxBody::RemoveModel(RemoveModel { model: self.model().model_root() }))
+            }
+            96..=98 => return None,
             _ => (wallet, transfer_to("x", Amount::MAX)),
         })
     }
 
-    /// Unjails validators whose terms have ended, and sometimes rotates keys.
-    fn unjails_and_rotations(&mut self) -> Vec<Verified<Tx>> {
+    /// Sometimes rotates keys.
+    fn rotations(&mut self) -> Vec<Verified<Tx>> {
         let world = &self.world;
         let mut txs = Vec::new();
         for name in world.names.clone() {
-            let row = world.row(&name);
-            let served = row.jail.is_some_and(|jail| jail.until <= world.height());
-            if row.exit.is_some() {
-                continue;
-            }
-            if served {
-                txs.push(crate::staking::unjail(world, &name, world.height()));
-            } else if self.rng.below(40) == 0 {
+            if world.row(&name).exit.is_none() && self.rng.below(40) == 0 {
                 let roles = [crate::rotation::ALL, &["consensus"], &["session"]];
                 let roles = self.rng.pick(&roles);
                 txs.push(crate::rotation::rotation(world, &name, roles));
@@ -230,6 +243,7 @@ impl Run {
             self.world.conduct.insert(name, conduct);
         }
         txs.extend(self.world.reports());
+        txs.extend(heartbeats(&self.world));
         let registrations: Vec<_> = self.registrations();
         let registering: Vec<_> = registrations.iter().map(|tx| tx.message().signer).collect();
         txs.extend(registrations);
@@ -261,10 +275,8 @@ impl Run {
             .map(|name| format!("{name}/operator"))
             .map(|name| (crate::world::key(&name).public(), name))
             .collect();
-        let txs = self
-            .unjails_and_rotations()
-            .into_iter()
-            .filter(|tx| !registering.contains(&tx.message().signer));
+        let txs =
+            self.rotations().into_iter().filter(|tx| !registering.contains(&tx.message().signer));
         txs.filter_map(|tx| Some((names.get(&tx.message().signer)?.clone(), tx))).collect()
     }
 
@@ -362,8 +374,9 @@ fn fuzz_invariants() {
         "register_validator",
         "bond",
         "unbond",
-        "unjail",
+        "activate",
         "register_model",
+        "remove_model",
         "submit_job",
         "report",
         "submit_evidence",
@@ -376,6 +389,13 @@ fn fuzz_invariants() {
 /// A job ends for every combination of conducts of four validators, and each end occurs.
 #[test]
 fn every_job_terminates() {
+    let short =
+        Params { seat_slack_blocks: 3, file_wait_blocks: 1, reveal_blocks: 3, ..Params::local() };
+    assert_every_job_terminates(World::with_params(short.clone()));
+    assert_every_job_terminates(World::with_params(short).closed());
+}
+
+fn assert_every_job_terminates(mut world: World) {
     let conducts = [
         Conduct::Honest,
         Conduct::Wrong(50),
@@ -383,9 +403,6 @@ fn every_job_terminates() {
         Conduct::CopySeal,
         Conduct::Decline(DeclineReason::InputMissing),
     ];
-    let short =
-        Params { seat_slack_blocks: 3, file_wait_blocks: 1, reveal_blocks: 3, ..Params::local() };
-    let mut world = World::with_params(short);
     let spec = palisade_protocol::job::JobSpec { fuel_limit: Fuel(1_000_000), ..world.spec("m") };
     let (job, names) = (world.submit(spec), world.names.clone());
     let mut ends: BTreeMap<String, u32> = BTreeMap::new();

@@ -136,7 +136,7 @@ fn more_than_half_veto_during_the_timelock() {
 fn stake_that_is_bonded_after_a_proposal_cannot_pass_it() {
     let mut world = World::of_equals(3);
     let proposal = world.propose("a", Action::SetPause { blocks: 9 });
-    world.back("backer", "a", 4_900);
+    world.raise_bond("a", 4_900);
     world.names.push("new".to_owned());
     world.block(&[registration(&world, "new", "rich", 1_000)]);
     let propose = TxBody::Propose(Propose {
@@ -160,10 +160,11 @@ fn stake_that_is_bonded_after_a_proposal_cannot_pass_it() {
 }
 
 #[test]
-fn a_third_cannot_block_a_cancellation_which_leaves_every_share_its_value() {
-    let mut world =
-        World::with(Params::local(), &[("a", 1_000), ("b", 1_000), ("c", 700), ("hostile", 1_500)]);
-    world.back("rich", "c", 300);
+fn a_third_cannot_block_a_cancellation_which_leaves_the_bond_whole() {
+    let mut world = World::with(
+        Params::local(),
+        &[("a", 1_000), ("b", 1_000), ("c", 1_000), ("hostile", 1_500)],
+    );
     world.contradict("c");
     let id = world.validator("c");
     let proposal = world.propose("a", Action::CancelSlashes { validators: vec![id] });
@@ -171,11 +172,8 @@ fn a_third_cannot_block_a_cancellation_which_leaves_every_share_its_value() {
     assert_eq!(world.vote(&["a", "b"], proposal, true), Voting);
     assert_eq!(world.vote(&["c"], proposal, true), Executed);
     world.blocks(100);
-    assert_eq!(
-        (world.stake("rich", "c"), world.stake("c/operator", "c")),
-        (Amount::pal(300), Amount::pal(700))
-    );
-    assert!(world.state.is_callable(&id) && world.row("c").jail.is_none());
+    assert_eq!(world.slashable("c"), Amount::pal(1_000));
+    assert!(world.state.is_callable(&id));
 }
 
 #[test]

@@ -11,16 +11,16 @@ use palisade_protocol::governance::Action;
 use palisade_protocol::params::Params;
 use palisade_protocol::signed::Verified;
 use palisade_protocol::tx::{
-    ACCOUNT_FEE, Bond, CancelJob, ChangePeer, FEE_PER_BYTE, HostStatus, Pause, SetCommission,
-    SetPayout, Tx, TxBody, TxKind, UnavailableReason, Unbond, VALIDATOR_FEE,
+    ACCOUNT_FEE, Bond, CancelJob, ChangePeer, FEE_PER_BYTE, HostStatus, Pause, SetPayout, Tx,
+    TxBody, TxKind, UnavailableReason, Unbond, VALIDATOR_FEE,
 };
-use palisade_protocol::units::{Amount, Height, Shares, TimeMs};
+use palisade_protocol::units::{Amount, Height};
 
 use crate::evidence::double_vote;
 use crate::members::{accept, add_wallet, list, remove_wallet};
 use crate::registry::model;
 use crate::rotation::{ALL, rotation};
-use crate::staking::{activate, registration, unjail};
+use crate::staking::{activate, registration};
 use crate::world::World;
 
 /// Length of the key and value of an account's leaf.
@@ -43,28 +43,13 @@ pub(crate) enum Payer {
 }
 
 fn world() -> World {
-    // The shortest lease costs as much as with the preset, but ends within the test.
-    let params = Params {
-        job_record_blocks: 30,
-        lease_ms_min: TimeMs(400_000),
-        rent_per_gib_day: Amount::pal(216),
-        ..Params::local()
-    };
-    World::with_params(params)
+    World::with_params(Params { job_record_blocks: 30, ..Params::local() })
 }
 
 /// A chain on which jobs stay queued, because only one validator is available.
 fn drained(mut world: World) -> World {
     let status = Some(HostStatus::Unavailable(UnavailableReason::Drained));
     world.block(&["alice", "bob", "carol"].map(|name| world.report(name, status, Vec::new())));
-    world
-}
-
-/// A chain on which mallory has served its jail term.
-fn with_served_jail_term() -> World {
-    let mut world = world();
-    world.slash_for_wrong_result("mallory");
-    world.blocks(40);
     world
 }
 
@@ -87,33 +72,9 @@ pub(crate) fn example(kind: TxKind) -> (Payer, (World, Verified<Tx>)) {
             let tx = registration(&world, "new", "rich", 100);
             (Payer::Sender, (world, tx))
         }
-        TxKind::Bond => {
-            let body = TxBody::Bond(Bond { validator: world().validator("alice"), amount });
-            (Payer::Sender, wallet_tx("rich", body))
-        }
+        TxKind::Bond => (Payer::Sender, wallet_tx("alice/operator", TxBody::Bond(Bond { amount }))),
         TxKind::Unbond => {
-            let body = TxBody::Unbond(Unbond {
-                validator: world().validator("alice"),
-                shares: Shares(amount.0),
-            });
-            (Payer::Sender, wallet_tx("alice/operator", body))
-        }
-        TxKind::ClaimRewards => {
-            let mut world = world().rewarding();
-            world.step_until(|world| world.rewards("alice/operator", "alice") > Amount::ZERO);
-            let tx = world.claim("alice/operator", "alice");
-            (Payer::Sender, (world, tx))
-        }
-        TxKind::SetCommission => (
-            Payer::Sender,
-            wallet_tx("alice/operator", TxBody::SetCommission(SetCommission { rate_bps: 500 })),
-        ),
-        TxKind::LimitDelegation => {
-            // The registration has paid for the eight bytes of a limit. Further limits must add nothing.
-            let mut world = world();
-            world.block(&[world.limit("alice/operator", Some(Amount::ZERO))]);
-            let tx = world.limit("alice/operator", Some(Amount::pal(500)));
-            (Payer::Sender, (world, tx))
+            (Payer::Sender, wallet_tx("alice/operator", TxBody::Unbond(Unbond { amount })))
         }
         TxKind::Propose => {
             let world = world();
@@ -131,18 +92,24 @@ pub(crate) fn example(kind: TxKind) -> (Payer, (World, Verified<Tx>)) {
             let tx = world.wallet("rich", TxBody::Pause(Pause));
             (Payer::Sender, (world, tx))
         }
-        TxKind::Unjail => {
-            let world = with_served_jail_term();
-            let tx = unjail(&world, "mallory", world.height());
-            (Payer::Sender, (world, tx))
-        }
         TxKind::SubmitJob => {
             let world = world();
             let (_, tx) = world.submission("client-0", 0, world.spec("m"));
             (Payer::Job, (world, tx))
         }
         TxKind::RegisterModel => {
-            (Payer::Sender, wallet_tx("rich", world().lease_of(model("m", 1), 0)))
+            // With slow blocks, the time for the upload ends within the test.
+            let world = World { block_ms: 60_000, ..world() };
+            let tx = world.push("rich", model("m", 1));
+            (Payer::Sender, (world, tx))
+        }
+        TxKind::RemoveModel => {
+            let mut world = world();
+            let spec = world.distribute(model("m", 1));
+            // The open job makes the deposit wait, in a longer row.
+            world.submit(spec);
+            let tx = world.removal("rich", model("m", 1));
+            (Payer::Sender, (world, tx))
         }
         TxKind::CancelJob => {
             let mut world = drained(world());
@@ -221,11 +188,11 @@ fn state_bytes(world: &World) -> u64 {
     bytes_of(world, |_| true)
 }
 
-/// The size of the state without the voting powers and priorities (key prefixes `[2, 2]` and `[2, 7]`).
+/// The size of the state without the voting powers and priorities (key prefixes `[2, 2]` and `[2, 6]`).
 /// A validator has these only while it has stake in the set. Proposals (`[5, 2]`) are left out too:
 /// their number is bounded.
 fn permanent_bytes(world: &World) -> u64 {
-    bytes_of(world, |key| !matches!(key, [2, 2 | 7, ..] | [5, 2, ..]))
+    bytes_of(world, |key| !matches!(key, [2, 2 | 6, ..] | [5, 2, ..]))
 }
 
 #[test]
@@ -244,7 +211,7 @@ fn every_transaction_pays_for_the_rows_it_leaves() {
         let slashed = with.state.held_slashes.first().map_or(0, |(_, slash)| slash.amount.0);
         let storage_fee = moved(Reason::StorageFee);
         let paid = match payer {
-            Payer::Sender => fee + storage_fee + moved(Reason::Rent),
+            Payer::Sender => fee + storage_fee + moved(Reason::ModelFee),
             Payer::Job => fee + with.state.params().seat_base.0,
             Payer::Offender => slashed,
             Payer::Registration => VALIDATOR_FEE.0,

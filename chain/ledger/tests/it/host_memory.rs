@@ -14,7 +14,7 @@ use crate::registry::{GIB, model};
 use crate::seats::Conduct;
 use crate::world::World;
 
-fn limit(world: &World, name: &str, bytes: u64) -> Verified<Tx> {
+pub(crate) fn limit(world: &World, name: &str, bytes: u64) -> Verified<Tx> {
     let report = Report { seen: world.height(), model_bytes_max: Some(bytes), ..Report::default() };
     world.session(name, TxBody::Report(report))
 }
@@ -37,16 +37,14 @@ fn a_host_is_never_called_for_a_model_that_exceeds_its_memory() {
 }
 
 #[test]
-fn a_model_that_too_few_hosts_can_load_gets_no_lease_and_no_jobs() {
+fn a_model_that_too_few_hosts_can_load_gets_no_deposit_and_no_jobs() {
     let mut world = World::new();
     let old = world.distribute(model("old", 4 * GIB)).model;
     world.block(&[limit(&world, "mallory", 0)]);
     assert_eq!((world.state.loadable_bytes_max(), world.refusal_of_job(old)), (8 * GIB, None));
     world.block(&[limit(&world, "bob", 2 * GIB)]);
     assert_eq!(world.refusal_of_job(old), Some("model.too_large_for_hosts"));
-    let refusal = |bytes| {
-        world.state.admit(&world.wallet("rich", world.lease_of(model("new", bytes), 0))).err()
-    };
+    let refusal = |bytes| world.state.admit(&world.push("rich", model("new", bytes))).err();
     assert_eq!(refusal(2 * GIB), None);
     assert_eq!(
         refusal(3 * GIB),
@@ -65,7 +63,7 @@ fn liars_are_slashed_without_waiting_for_a_host_that_lacks_the_memory() {
     let is_contested = |_| {
         let job = world.submit(spec.clone());
         assert_eq!(world.run(job), Phase::Settled);
-        world.head(job).is_contested()
+        world.head(job).is_contested
     };
     assert!((0..32).any(is_contested));
     assert_eq!(world.state.held_slashes_of(&world.validator("mallory")).count(), 1);

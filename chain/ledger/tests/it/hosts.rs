@@ -17,7 +17,7 @@ use crate::world::World;
 
 const DECLINE: Conduct = Conduct::Decline(DeclineReason::Unavailable);
 
-fn declaration(world: &World, name: &str, hosts: u16) -> Verified<Tx> {
+pub(crate) fn declaration(world: &World, name: &str, hosts: u16) -> Verified<Tx> {
     let report = Report { seen: world.height(), hosts: Some(hosts), ..Report::default() };
     world.session(name, TxBody::Report(report))
 }

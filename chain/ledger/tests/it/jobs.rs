@@ -19,13 +19,13 @@ use crate::world::World;
 /// Two rewards, the protocol's fee, and the reservation fee.
 const PRICE: u64 = 2 * 10_011 + 400 + 2 * RESERVATION;
 /// For two seats: the base, a tenth of the fuel limit, and the byte of the input.
-const INPUT_BLAME: u64 = 2 * (10_000 + 500 + 1);
+pub(crate) const INPUT_BLAME: u64 = 2 * (10_000 + 500 + 1);
 /// For two seats: the base, the work with the load, and the byte of the input.
 const RUN_BLAME: u64 = 2 * (10_000 + 5_501 + 1);
-const NO_INPUT: Conduct = Conduct::Decline(DeclineReason::InputMissing);
-const BUSY: Conduct = Conduct::Decline(DeclineReason::Unavailable);
+pub(crate) const NO_INPUT: Conduct = Conduct::Decline(DeclineReason::InputMissing);
+pub(crate) const BUSY: Conduct = Conduct::Decline(DeclineReason::Unavailable);
 
-fn attest(world: &World, name: &str, job: JobId) -> Statement {
+pub(crate) fn attest(world: &World, name: &str, job: JobId) -> Statement {
     Statement::Attest { answer: answer(job, 0), seal: trace(job, 0).seal(&world.validator(name)) }
 }
 
@@ -246,7 +246,7 @@ fn a_third_that_lies_while_one_of_six_is_drained_voids_no_job_and_is_slashed() {
             (Phase::Settled, Some(answer(*job, 0)))
         );
     }
-    assert!(jobs.iter().any(|job| world.head(*job).is_contested()));
+    assert!(jobs.iter().any(|job| world.head(*job).is_contested));
     let slashes = |name: &String| world.state.held_slashes_of(&world.validator(name)).count();
     assert_eq!(world.names.iter().map(slashes).collect::<Vec<_>>(), [1, 1, 0, 0, 0, 0]);
 }

@@ -42,7 +42,7 @@ fn unbond_all(
     world: &World,
     name: &str,
 ) -> palisade_protocol::signed::Verified<palisade_protocol::tx::Tx> {
-    let amount = world.row(name).bonded();
+    let amount = world.row(name).bond;
     world.unbond_own(&format!("{name}/operator"), amount)
 }
 
@@ -52,7 +52,7 @@ fn unbond_all(
 fn assert_unbonding_outlasts_evidence(world: &mut World) {
     let params = world.state.params().clone();
     let interval = params.block_interval_ms.0;
-    let honest_stake = world.row("b").bonded();
+    let honest_stake = world.row("b").bond;
     let txs = [unbond_all(world, "a"), unbond_all(world, "b")];
     world.block(&txs);
     let balance_before = world.balance("b/operator");
@@ -112,7 +112,9 @@ prop_compose! {
             evidence_age_blocks,
             evidence_age_ms: TimeMs(10 * interval),
             slash_hold_ms: TimeMs(10 * interval),
-slash_hold_blocks: 10, voting_blocks: 5, voting_ms: TimeMs(5 * interval),
+            slash_hold_blocks: 10,
+            voting_blocks: 5,
+            voting_ms: TimeMs(5 * interval),
             unbonding_blocks: evidence_age_blocks + 2,
             unbonding_ms: TimeMs(12 * interval),
             seat_base: Amount(seat_base),
@@ -120,7 +122,6 @@ slash_hold_blocks: 10, voting_blocks: 5, voting_ms: TimeMs(5 * interval),
             self_bond_min: Amount(100),
             wrong_slash_min: Amount(100),
             activation_blocks,
-            jail_wrong_blocks: 1,
             ..Params::local()
         }
     }

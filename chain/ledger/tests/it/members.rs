@@ -6,10 +6,13 @@ use palisade_ledger::staking::Exit;
 use palisade_ledger::{State, TxError};
 use palisade_protocol::digest::Digest;
 use palisade_protocol::genesis::GenesisMember;
-use palisade_protocol::governance::ProposalState::{Executed, Failed, Scheduled, Vetoed, Voting};
+use palisade_protocol::governance::ProposalState::{
+    Executed, Failed, Scheduled, Superseded, Vetoed, Voting,
+};
 use palisade_protocol::governance::{Action, ActionFailure};
 use palisade_protocol::job::JobSpec;
 use palisade_protocol::limits::WALLETS_MAX;
+use palisade_protocol::manifest::ManifestRef;
 use palisade_protocol::names::MemberName;
 use palisade_protocol::params::{Access, Params};
 use palisade_protocol::tx::{
@@ -27,17 +30,21 @@ use crate::successor::successor;
 use crate::world::{World, address};
 
 /// The account of `bank.example`, a member that does not validate.
-const BANK: &str = "client-0";
+pub(crate) const BANK: &str = "client-0";
 
-fn name(short: &str) -> MemberName {
+pub(crate) fn name(short: &str) -> MemberName {
     format!("{short}.example").parse().unwrap()
 }
 
-fn admit(short: &str, account: &str) -> Action {
-    Action::Admit { name: name(short), account: address(account), may_validate: true }
+pub(crate) fn admit(short: &str, account: &str) -> Action {
+    admit_with(short, account, Amount::ZERO)
 }
 
-fn expel(short: &str) -> Action {
+pub(crate) fn admit_with(short: &str, account: &str, grant: Amount) -> Action {
+    Action::Admit { name: name(short), account: address(account), may_validate: true, grant }
+}
+
+pub(crate) fn expel(short: &str) -> Action {
     Action::Expel { name: name(short) }
 }
 
@@ -54,10 +61,11 @@ pub(crate) fn remove_wallet(wallet: &str) -> TxBody {
 }
 
 pub(crate) fn list(listing: &str) -> TxBody {
-    TxBody::ListModel(ListModel {
-        name: listing.parse().unwrap(),
-        model: COMMON_MODEL.model_root(),
-    })
+    list_model(listing, COMMON_MODEL)
+}
+
+pub(crate) fn list_model(listing: &str, model: ManifestRef) -> TxBody {
+    TxBody::ListModel(ListModel { name: listing.parse().unwrap(), model: model.model_root() })
 }
 
 impl World {
@@ -76,15 +84,16 @@ impl World {
         })
     }
 
-    fn closed(self) -> Self {
+    /// As [`Self::named`], on a chain to which only members have access.
+    pub(crate) fn closed(self) -> Self {
         self.founded(|genesis| genesis.params.access = Access::Members).named()
     }
 
-    fn member(&self, short: &str) -> &Member {
+    pub(crate) fn member(&self, short: &str) -> &Member {
         self.state.members.get(&name(short)).unwrap()
     }
 
-    fn error_code(&mut self, account: &str, body: TxBody) -> &'static str {
+    pub(crate) fn error_code(&mut self, account: &str, body: TxBody) -> &'static str {
         self.refused(self.wallet(account, body)).code()
     }
 
@@ -92,7 +101,7 @@ impl World {
         self.refused(self.job_of(account, spec).1).code()
     }
 
-    fn add_bank_wallet(&mut self, wallet: &str) {
+    pub(crate) fn add_bank_wallet(&mut self, wallet: &str) {
         self.block(&[self.wallet(BANK, add_wallet(wallet)), self.wallet(wallet, accept("bank"))]);
     }
 
@@ -101,14 +110,14 @@ impl World {
     }
 
     /// Funds the account `short/operator`, and has the `voters` admit it.
-    fn admit(&mut self, short: &str, voters: &[&str]) {
+    pub(crate) fn admit(&mut self, short: &str, voters: &[&str]) {
         let account = format!("{short}/operator");
         self.block(&[self.transfer("rich", &account, Amount::pal(500))]);
         let proposal = self.propose(voters[0], admit(short, &account));
         assert_eq!(self.vote(voters, proposal, true), Executed);
     }
 
-    fn register(&mut self, short: &str) {
+    pub(crate) fn register(&mut self, short: &str) {
         self.block(&[registration(self, short, &format!("{short}/operator"), 100)]);
         self.names.push(short.to_owned());
     }
@@ -117,7 +126,8 @@ impl World {
     fn join(&mut self, short: &str, voters: &[&str]) {
         self.admit(short, voters);
         self.register(short);
-        self.blocks(5);
+        self.upload(COMMON_MODEL);
+        self.blocks(4);
         self.block(&[activate(self, short)]);
         self.blocks(2);
     }
@@ -127,7 +137,7 @@ impl World {
     }
 }
 
-const MAJORITY: &[&str] = &["alice", "bob", "carol"];
+pub(crate) const MAJORITY: &[&str] = &["alice", "bob", "carol"];
 
 #[test]
 fn nine_tenths_of_the_money_buy_no_vote_and_no_job() {
@@ -139,8 +149,8 @@ fn nine_tenths_of_the_money_buy_no_vote_and_no_job() {
     let proposal = world.propose("alice", expel("bank"));
     let attempts = [
         registration(&world, "new", "rich", 900_000),
-        world.delegate("rich", "mallory", Amount::pal(900_000)),
-        world.wallet("rich", world.lease_of(model("m", 1), 0)),
+        bond(&world, "rich", 900_000),
+        world.push("rich", model("m", 1)),
         world.job_of("rich", world.spec("m")).1,
         world.wallet("rich", TxBody::Vote(Vote { proposal, yes: true })),
         world.wallet(
@@ -154,7 +164,7 @@ fn nine_tenths_of_the_money_buy_no_vote_and_no_job() {
         attempts.map(|tx| world.fork().refused(tx).code()),
         [
             "member.may_not_validate",
-            "member.no_delegation",
+            "staking.not_operator",
             "member.required",
             "member.required",
             "gov.not_voter",
@@ -252,6 +262,54 @@ fn a_member_cannot_block_its_expulsion_with_an_old_proposal() {
 }
 
 #[test]
+fn a_late_vote_does_not_undo_an_expulsion() {
+    let mut world = World::new().closed();
+    let new_key = world.propose("alice", admit("mallory", "rich"));
+    let unrelated = world.propose("alice", admit("new", "backer"));
+    world.vote(&["alice", "bob"], new_key, true);
+    world.enact(expel("mallory"));
+    assert_eq!([new_key, unrelated].map(|it| world.state_of(it)), [Superseded, Voting]);
+    let late = world.ballot("carol", new_key, true);
+    assert_eq!(world.refused(late), TxError::ProposalNotOpen { proposal: new_key });
+    // Proposing it again inherits no vote.
+    let again = world.propose("carol", admit("mallory", "rich"));
+    assert_eq!(world.vote(&["carol"], again, true), Voting);
+    assert_eq!(world.state.name_of(&address("rich")), None);
+}
+
+/// Both proposals lack one vote, and get it in the same block.
+#[test]
+fn an_expulsion_supersedes_what_passes_about_its_member_in_the_same_block() {
+    let grant = Action::Grant { name: name("bank"), amount: Amount(1) };
+    for other in [admit("bank", "rich"), grant] {
+        for actions in [[expel("bank"), other.clone()], [other.clone(), expel("bank")]] {
+            let mut world = World::new().closed().founded(|genesis| genesis.treasury = Amount(1));
+            let proposals = actions.clone().map(|action| world.propose("alice", action));
+            for proposal in proposals {
+                world.vote(&["alice", "bob"], proposal, true);
+            }
+            let first = world.ballot("carol", proposals[0], true);
+            world.block(&[first, world.ballot("mallory", proposals[1], true)]);
+            let expected = actions.map(|it| if it == other { Superseded } else { Executed });
+            assert_eq!(proposals.map(|proposal| world.state_of(proposal)), expected);
+            assert!(!world.state.members.contains(&name("bank")));
+            assert_eq!(world.state.pools().treasury, Amount(1));
+        }
+    }
+}
+
+#[test]
+fn only_an_executed_proposal_supersedes_others() {
+    let mut world = World::new().closed();
+    let [taken, other_key, third_key] =
+        ["rich", "backer", "client-1"].map(|key| world.propose("alice", admit("new", key)));
+    world.enact(admit("first", "rich"));
+    assert_eq!(world.vote(MAJORITY, taken, true), Failed);
+    assert_eq!(world.vote(MAJORITY, other_key, true), Executed);
+    assert_eq!(world.state_of(third_key), Superseded);
+}
+
+#[test]
 fn nobody_keeps_a_right_to_validate_in_reserve() {
     let mut world = World::new().closed();
     world.admit("unused", MAJORITY);
@@ -265,8 +323,6 @@ fn nobody_keeps_a_right_to_validate_in_reserve() {
     assert_eq!(world.refused(activate(&world, "registered")), TxError::Exited);
     assert_eq!(world.unbonding("registered"), [Amount::pal(100)]);
     assert!(world.member("alice").may_validate);
-    let below_minimum = unbond(&world, "alice/operator", 901);
-    assert_eq!(world.refused(below_minimum).code(), "staking.below_min_bond");
     // It is still a member, and a new vote restores the right.
     world.enact(admit("unused", "unused/operator"));
     world.register("unused");
@@ -392,7 +448,7 @@ fn admitting_a_name_again_takes_everything_from_the_thief_but_the_money() {
 fn an_expelled_validator_is_never_called_again_and_can_still_be_slashed() {
     let mut world = World::new().closed();
     let proposal = world.propose("alice", expel("mallory"));
-    let (seated, unseated) = (world.submit_to(&["mallory"]), world.submit_to(&["alice", "bob"]));
+    let (seated, unseated) = (world.submit_to(&["mallory"]), world.submit_to(MAJORITY));
     assert_eq!(world.vote(MAJORITY, proposal, true), Executed);
     let expelled_at = world.height();
     assert_eq!(world.seat(seated, "mallory").state, SeatState::Dropped);
@@ -436,8 +492,12 @@ fn the_queued_jobs_of_an_expelled_member_are_refunded_in_full() {
 #[test]
 fn no_vote_leaves_the_chain_without_validators() {
     let mut world = World::of_equals(1).closed();
-    let without_right =
-        Action::Admit { name: name("a"), account: address("a/operator"), may_validate: false };
+    let without_right = Action::Admit {
+        name: name("a"),
+        account: address("a/operator"),
+        may_validate: false,
+        grant: Amount::ZERO,
+    };
     for action in [expel("a"), admit("a", "rich"), without_right] {
         assert_eq!(world.refused(world.proposal("a", action)).code(), "gov.bad_action");
     }

@@ -34,19 +34,18 @@ impl World {
 fn the_new_key_gets_the_stake_and_the_votes_and_the_old_one_nothing() {
     let mut world = World::new().rewarding();
     let id = world.validator("mallory");
-    world.back("client-0", "mallory", 5);
     world.block(&[world.unbond_own(OLD, Amount::pal(10))]);
     let proposal = world.propose("alice", Action::SetPause { blocks: 1 });
-    world.step_until(|world| world.rewards(OLD, "mallory") > Amount::ZERO);
-    let (before, rewards) = (world.row("mallory"), world.rewards(OLD, "mallory"));
+    let before = world.row("mallory");
     world.replace_and_fund();
 
     let after = world.row("mallory");
     assert_eq!((world.validator("mallory"), after.operator), (id, address(NEW)));
-    assert_eq!((after.active_stake, after.bonded()), (before.active_stake, before.bonded()));
-    let stakes = [OLD, NEW, "client-0"].map(|account| world.stake(account, "mallory"));
-    assert_eq!(stakes, [0, 1_000, 5].map(Amount::pal));
-    assert!(world.rewards(NEW, "mallory") >= rewards);
+    assert_eq!((after.active_stake, after.bond), (before.active_stake, before.bond));
+    assert_eq!(
+        world.refused(world.unbond_own(OLD, Amount::pal(10))).code(),
+        "staking.not_operator"
+    );
     let vote = TxBody::Vote(Vote { proposal, yes: true });
     world.block(&[world.wallet(NEW, vote.clone())]);
     assert_eq!(world.refused(world.wallet(OLD, vote)).code(), "gov.not_voter");
@@ -71,13 +70,13 @@ fn a_held_slash_follows_the_stake() {
     world.replace_and_fund();
     assert!(!world.state.held_slashes.is_empty());
     world.end_holds();
-    assert_eq!(world.stake(NEW, "mallory"), Amount::pal(950));
-    assert_eq!(world.unbonding("mallory"), [Amount::pal(760)]);
+    assert_eq!(world.row("mallory").bond, Amount::pal(150));
+    assert_eq!(world.unbonding("mallory"), [Amount::pal(800)]);
 }
 
 #[test]
 fn a_payout_address_stays_unless_it_is_the_old_key() {
-    for (payout, expected) in [("treasury", "treasury"), (OLD, NEW)] {
+    for (payout, expected) in [("payout", "payout"), (OLD, NEW)] {
         let mut world = World::new();
         world.block(&[world.wallet(OLD, TxBody::SetPayout(SetPayout { to: address(payout) }))]);
         world.replace_and_fund();
@@ -88,11 +87,9 @@ fn a_payout_address_stays_unless_it_is_the_old_key() {
 #[test]
 fn the_new_key_must_be_free_and_consent_to_this_transaction() {
     let mut world = World::new();
-    world.back("client-0", "mallory", 5);
     for (new, code) in [
         (OLD, "staking.operator_taken"),
         ("alice/operator", "staking.operator_taken"),
-        ("client-0", "staking.operator_taken"),
         ("mallory/session", "staking.key_taken"),
     ] {
         assert_eq!(world.refused(world.replacement(OLD, new)).code(), code, "{new}");

@@ -76,11 +76,12 @@ fn documented_state() -> State {
         time_ms: TimeMs(1_790_000_000_000),
         conformance: palisade_protocol::digest::Digest::ZERO,
         history: Frontier::new(),
-        leases: Vec::new(),
+        models: Vec::new(),
         members: Vec::new(),
         listings: Vec::new(),
         protocol: 1,
         reward_pool: Amount::ZERO,
+        treasury: Amount::ZERO,
         guardian: None,
         params: Params::local(),
         accounts: vec![GenesisAccount {
@@ -94,7 +95,7 @@ fn documented_state() -> State {
             session_pk: public(3),
             peer_id: "16Uiu2HAm".to_owned(),
             self_bond: Amount::pal(1_000),
-            pool: None,
+            payout: None,
         }],
     };
     State::genesis(&genesis).unwrap()
@@ -118,7 +119,7 @@ fn the_published_leaves_are_the_real_ones() {
         .filter_map(|line| line.split_once(' '))
         .filter_map(|(key, value)| Some((hex::decode(key).ok()?, hex::decode(value).ok()?)))
         .collect();
-    assert_eq!(listed.len(), 11);
+    assert_eq!(listed.len(), 10);
     let leaves = listed.iter().map(|(key, value)| (key, Some(value)));
     assert_eq!(ReferenceTree::new().update(leaves), state.root());
 }

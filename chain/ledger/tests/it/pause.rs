@@ -73,7 +73,7 @@ fn a_pause_stops_new_jobs_and_nothing_else() {
     world.block(&[
         world.wallet("client-0", TxBody::CancelJob(CancelJob { job: jobs[1] })),
         world.transfer("rich", "backer", Amount(1)),
-        world.delegate("backer", "bob", Amount::pal(1)),
+        world.bond_own("bob/operator", Amount::pal(1)),
     ]);
     assert_eq!((world.run(running), world.run(jobs[0])), (Phase::Settled, Phase::Expired));
     assert_eq!([jobs[0], jobs[1]].map(|job| world.head(job).cost()), [Amount::ZERO; 2]);

@@ -10,7 +10,7 @@ fn earnings_go_to_the_payout_address_and_stake_to_the_operator() {
     let mut world = World::new();
     let names: Vec<String> =
         world.state.validators.iter().map(|(id, _)| world.name_of(id)).collect();
-    let set_payout = TxBody::SetPayout(SetPayout { to: address("treasury") });
+    let set_payout = TxBody::SetPayout(SetPayout { to: address("payout") });
     let not_operator = world.wallet("client-0", set_payout.clone());
     assert_eq!(world.refused(not_operator).code(), "staking.not_operator");
     for name in &names {
@@ -20,14 +20,14 @@ fn earnings_go_to_the_payout_address_and_stake_to_the_operator() {
     let of_operators = |world: &World| -> Vec<Amount> {
         names.iter().map(|name| world.balance(&format!("{name}/operator"))).collect()
     };
-    let (before, treasury) = (of_operators(&world), world.balance("treasury"));
+    let (before, payout) = (of_operators(&world), world.balance("payout"));
 
     let job = world.submit(world.spec("job"));
     world.run(job);
     let paid = world.head(job).amounts.paid;
     assert!(paid > Amount::ZERO);
     // The builder's half of the submission's fee comes on top.
-    assert!(world.balance("treasury") > treasury.saturating_add(paid));
+    assert!(world.balance("payout") > payout.saturating_add(paid));
     assert_eq!(of_operators(&world), before);
 
     let amount = Amount::pal(10);

@@ -10,7 +10,7 @@ use palisade_protocol::units::{Amount, Height, Round};
 
 use crate::founders::short_hold;
 use crate::rotation::{ALL, rotation};
-use crate::staking::{activate, registration, unjail};
+use crate::staking::{activate, registration};
 use crate::world::World;
 
 fn turn(world: &World, height: u64) -> ValidatorId {
@@ -53,25 +53,21 @@ fn new_keys_failed_rounds_and_snapshots_change_no_turn() {
     assert_eq!(all_turns(&world), all_turns(&undisturbed));
 }
 
-/// Among four equals, a validator's turns are four heights apart.
+/// Among four equals, a validator's turns are four heights apart. This one has lost its whole bond.
 #[test]
 fn a_validator_that_returns_waits_longer_than_one_that_stayed() {
     for phase in 0..4 {
-        let mut left = World::with_params(Params { jail_wrong_blocks: 1, ..short_hold() });
-        left.blocks(phase);
-        let mut jailed = left.fork();
-        left.block(&[left.unbond_own("mallory/operator", Amount::pal(950))]);
-        left.block(&[left.bond_own("mallory/operator", Amount::pal(50))]);
-        left.block(&[left.delegate("rich", "mallory", Amount::pal(900))]);
-        left.block(&[activate(&left, "mallory")]);
-        jailed.slash_for_wrong_result("mallory");
-        jailed.block(&[unjail(&jailed, "mallory", jailed.height())]);
-        for mut world in [left, jailed] {
-            let (entry, id) = (world.height().0 + 2, world.validator("mallory"));
-            world.blocks(8);
-            let waited = (entry..=entry + 8).position(|height| turn(&world, height) == id);
-            assert!(waited >= Some(4), "{waited:?}");
-        }
+        let params = Params { wrong_slash_min: Amount::pal(100), ..short_hold() };
+        let mut world = World::with(params, &["a", "b", "c", "mallory"].map(|name| (name, 100)));
+        world.blocks(phase);
+        world.slash_for_wrong_result("mallory");
+        world.block(&[world.bond_own("mallory/operator", Amount::pal(100))]);
+        world.block(&[activate(&world, "mallory")]);
+        let entry = world.height().0 + 2;
+        let id = world.validator("mallory");
+        world.blocks(8);
+        let waited = (entry..=entry + 8).position(|height| turn(&world, height) == id);
+        assert!(waited >= Some(4), "{waited:?}");
     }
 }
 

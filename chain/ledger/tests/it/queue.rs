@@ -55,7 +55,7 @@ fn the_suggested_fee_starts_a_job_as_soon_as_running_work_allows() {
     let moves = &world.last.as_ref().unwrap().moves;
     let paid = moves.iter().find(|moved| moved.from == Compartment::Escrow(job)).unwrap();
     assert_eq!(
-        (paid.to, paid.amount, paid.reason),
+        (paid.to.clone(), paid.amount, paid.reason),
         (Compartment::RewardPool, Amount(20), Reason::PriorityFee)
     );
 }

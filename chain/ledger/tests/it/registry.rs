@@ -1,24 +1,24 @@
-//! The registry of models: rent, holders, and the end of leases.
+//! The registry of models: prices, holders and readiness. `deposits` tests how long a model stays.
 
 use palisade_ledger::jobs::Phase;
-use palisade_ledger::registry::Lease;
+use palisade_ledger::registry::RegisteredModel;
 use palisade_ledger::{State, TxError};
 use palisade_protocol::codec::encode;
-use palisade_protocol::digest::{Digest, sha256};
-use palisade_protocol::genesis::Genesis;
+use palisade_protocol::deposit::{FileClaim, file_proof};
+use palisade_protocol::digest::{Address, Digest, sha256};
+use palisade_protocol::genesis::{Genesis, GenesisDeposit, GenesisModel};
 use palisade_protocol::job::{DeclineReason, JobSpec};
-use palisade_protocol::limits::{LEASE_BYTES_MIN, PARAM_MS_MAX};
+use palisade_protocol::limits::{COUNTED_BYTES_MIN, PARAM_MS_MAX};
 use palisade_protocol::manifest::ManifestRef;
 use palisade_protocol::params::{Lane, Params};
 use palisade_protocol::signed::Verified;
-use palisade_protocol::tx::{RegisterModel, Report, Tx, TxBody};
+use palisade_protocol::tx::{RegisterModel, RemoveModel, Report, Tx, TxBody};
 use palisade_protocol::units::{Amount, TimeMs};
 
 use crate::capacity::small;
 use crate::seats::Conduct;
-use crate::world::World;
+use crate::world::{World, address};
 
-const DAY_MS: u64 = 86_400_000;
 pub(crate) const GIB: u64 = 1 << 30;
 
 /// The model of the tests that are not about models.
@@ -28,63 +28,105 @@ pub(crate) fn model(name: &str, bytes: u64) -> ManifestRef {
     ManifestRef::new(bytes, sha256(name.as_bytes()))
 }
 
-/// The state of a genesis, in which all validators hold [`COMMON_MODEL`] and have it loaded. The rows are
-/// written directly, so that tests start at height 0.
+/// The claim of an account that has the file of a model. The ledger never sees a file, so the root stands in
+/// for it.
+pub(crate) fn true_claim(payer: Address, model: Digest) -> FileClaim {
+    FileClaim { model, payer, proof: file_proof(&payer, model.as_ref()) }
+}
+
+/// The registration of a model at any price, by an account that has its file.
+pub(crate) fn push_body(payer: &str, model: ManifestRef) -> RegisterModel {
+    let file_proof = true_claim(address(payer), model.model_root()).proof;
+    RegisterModel { model, file_proof, max_price: Amount::MAX }
+}
+
+/// The state of a genesis, in which all validators hold [`COMMON_MODEL`] and have it loaded. Each member has an
+/// empty deposit on it, and so has an account whose key nobody knows. The rows are written directly, so that
+/// tests start at height 0.
 pub(crate) fn with_common_model(genesis: &Genesis) -> State {
-    let (state, root) = (State::genesis(genesis).unwrap(), COMMON_MODEL.model_root());
-    let until = TimeMs(genesis.time_ms.0 + PARAM_MS_MAX);
+    let root = COMMON_MODEL.model_root();
+    let far_ahead = TimeMs(genesis.time_ms.0 + PARAM_MS_MAX);
+    let members = genesis.members.iter().map(|it| (Some(it.name.clone()), it.account));
+    let deposits = members.chain([(None, Address([0; 20]))]).map(|(member, payer)| {
+        GenesisDeposit { member, payer, amount: Amount::ZERO, listed_ms: None }
+    });
+    let mut with_model = genesis.clone();
+    let deposits = deposits.collect();
+    with_model.models.push(GenesisModel { model: COMMON_MODEL, used_ms: far_ahead, deposits });
+    let state = State::genesis(&with_model).unwrap();
     let holders = state.validators.iter().map(|(id, _)| *id).collect();
     let mut leaves: std::collections::BTreeMap<_, _> = state.leaves().collect();
-    let lease = Lease { holders, ..Lease::new(COMMON_MODEL, until) };
-    leaves.insert([&[7, 0], root.as_ref()].concat(), encode(&lease));
+    let row = RegisteredModel { holders, ..RegisteredModel::new(COMMON_MODEL, far_ahead) };
+    leaves.insert([&[7, 0], root.as_ref()].concat(), encode(&row));
     for lane in Lane::ALL {
-        leaves
-            .insert(vec![7, 1, lane.code()], encode(&(1_u8, vec![(root, LEASE_BYTES_MIN, until)])));
+        let loaded = (1_u8, vec![(root, COUNTED_BYTES_MIN, far_ahead)]);
+        leaves.insert(vec![7, 1, lane.code()], encode(&loaded));
     }
     State::from_leaves(genesis, leaves).unwrap()
 }
 
 impl World {
-    /// The registration of a model until `span_ms` after the next block, at any rent.
-    pub(crate) fn lease_of(&self, model: ManifestRef, span_ms: u64) -> TxBody {
-        let until = TimeMs(self.state.head().time_ms.0 + self.block_ms + span_ms);
-        TxBody::RegisterModel(RegisterModel { model, until, max_rent: Amount::MAX })
+    pub(crate) fn push(&self, payer: &str, model: ManifestRef) -> Verified<Tx> {
+        self.wallet(payer, TxBody::RegisterModel(push_body(payer, model)))
     }
 
-    /// Registers a model, and returns the rent in upal.
-    fn rent(&mut self, payer: &str, model: ManifestRef, span_ms: u64) -> u64 {
-        let tx = self.wallet(payer, self.lease_of(model, span_ms));
-        let before = self.balance(payer).0 - tx.message().fee.0;
-        self.block(&[tx]);
-        before - self.balance(payer).0
+    pub(crate) fn removal(&self, sender: &str, model: ManifestRef) -> Verified<Tx> {
+        self.wallet(sender, TxBody::RemoveModel(RemoveModel { model: model.model_root() }))
+    }
+
+    /// Sends a validator's report about the last block.
+    pub(crate) fn reporting(&self, name: &str, report: Report) -> Verified<Tx> {
+        self.session(name, TxBody::Report(Report { seen: self.height(), ..report }))
     }
 
     pub(crate) fn holds(&self, name: &str, model: ManifestRef) -> Verified<Tx> {
-        let models_held = vec![model.model_root()];
-        self.session(
-            name,
-            TxBody::Report(Report { seen: self.height(), models_held, ..Report::default() }),
-        )
+        self.reporting(name, Report { models_held: vec![model.model_root()], ..Report::default() })
     }
 
     pub(crate) fn loses(&self, name: &str, model: ManifestRef) -> Verified<Tx> {
-        let model_lost = Some(model.model_root());
-        self.session(
-            name,
-            TxBody::Report(Report { seen: self.height(), model_lost, ..Report::default() }),
-        )
+        self.reporting(name, Report { model_lost: Some(model.model_root()), ..Report::default() })
     }
 
-    /// Registers a model that all validators then hold, and returns a job with little work for it.
-    pub(crate) fn distribute(&mut self, model: ManifestRef) -> JobSpec {
-        self.rent("rich", model, 0);
-        self.block(&self.names.iter().map(|name| self.holds(name, model)).collect::<Vec<_>>());
+    /// The first claim that an honest validator checks now and finds true.
+    pub(crate) fn claim_to_confirm(&self, name: &str) -> Option<FileClaim> {
+        let mut claims = self.state.claims_awaiting(self.validator(name));
+        claims.find(|claim| *claim == true_claim(claim.payer, claim.model))
+    }
+
+    /// Lets all validators get the file of a model, and check a claim to have it.
+    pub(crate) fn upload(&mut self, model: ManifestRef) {
+        let report = |name: &String| {
+            let models_held = vec![model.model_root()];
+            let claim_confirmed = self.claim_to_confirm(name);
+            self.reporting(name, Report { models_held, claim_confirmed, ..Report::default() })
+        };
+        self.select_block(&self.names.iter().map(report).collect::<Vec<_>>());
+    }
+
+    /// A job with little work for this model.
+    pub(crate) fn spec_for(&self, model: ManifestRef) -> JobSpec {
         self.priced(JobSpec { model, ..small(self) })
     }
 
-    pub(crate) fn refusal_of_job(&self, model: ManifestRef) -> Option<&'static str> {
-        let (_, tx) = self.job_of("client-0", self.priced(JobSpec { model, ..small(self) }));
+    /// Gives an account an active deposit on a model that all validators then hold.
+    pub(crate) fn deposit(&mut self, payer: &str, model: ManifestRef) {
+        self.block(&[self.push(payer, model)]);
+        self.upload(model);
+    }
+
+    /// Registers a model on an open chain, and returns a job with little work for it.
+    pub(crate) fn distribute(&mut self, model: ManifestRef) -> JobSpec {
+        self.deposit("rich", model);
+        self.spec_for(model)
+    }
+
+    pub(crate) fn refusal_of(&self, client: &str, spec: JobSpec) -> Option<&'static str> {
+        let (_, tx) = self.job_of(client, spec);
         self.state.admit(&tx).err().map(|error| error.code())
+    }
+
+    pub(crate) fn refusal_of_job(&self, model: ManifestRef) -> Option<&'static str> {
+        self.refusal_of("client-0", self.spec_for(model))
     }
 }
 
@@ -93,7 +135,7 @@ fn jobs_need_a_model_that_more_than_half_of_the_power_holds() {
     let (mut world, new) = (World::new(), model("new", 100));
     assert_eq!(world.refusal_of_job(new), Some("model.not_registered"));
     assert_eq!(world.refused(world.holds("alice", new)), TxError::StaleReport);
-    world.rent("rich", new, 0);
+    world.block(&[world.push("rich", new)]);
     for name in ["alice", "bob", "carol"] {
         assert_eq!(world.refusal_of_job(new), Some("model.not_ready"));
         world.block(&[world.holds(name, new)]);
@@ -107,65 +149,38 @@ fn jobs_need_a_model_that_more_than_half_of_the_power_holds() {
 }
 
 #[test]
-fn a_registration_pays_only_for_the_time_that_it_adds() {
-    let (mut world, new) = (World::new(), model("new", GIB));
-    let day = world.state.params().rent(LEASE_BYTES_MIN, GIB, TimeMs(DAY_MS)).unwrap().0;
-    let pool = world.state.pools().reward_pool.0;
-    assert_eq!(world.rent("client-0", new, 1), day);
-    // A millionth of the pool is paid out with a block.
-    assert!((day - 2..=day + 2).contains(&(world.state.pools().reward_pool.0 - pool)));
-    world.block(&[world.holds("alice", new)]);
-    assert_eq!(world.rent("client-1", new, DAY_MS / 2), 0);
-    assert_eq!(world.rent("client-1", new, 2 * DAY_MS - 3 * world.block_ms), day);
-    assert_eq!(world.state.leases.get(&new.model_root()).unwrap().holders.len(), 1);
-    let loaded = State::from_leaves(&world.genesis, world.state.leaves()).unwrap();
-    assert_eq!([world.state.registry_bytes(), loaded.registry_bytes()], [LEASE_BYTES_MIN + GIB; 2]);
-}
-
-#[test]
 fn a_false_length_blocks_nobody() {
     let mut world = World::new();
-    world.rent("client-1", model("new", 99), 0);
+    world.block(&[world.push("client-1", model("new", 99))]);
     let spec = world.distribute(model("new", 100));
     let job = world.submit(spec);
     assert_eq!(world.run(job), Phase::Settled);
 }
 
 #[test]
-fn bad_registrations_are_refused_and_pay_no_rent() {
+fn bad_registrations_are_refused_and_pay_only_for_their_transaction() {
     let mut world = World::with_params(Params {
         registry_bytes_max: 2 * GIB,
         model_bytes_max: GIB,
         ..Params::local()
     });
-    world.rent("rich", model("squatter", GIB), 0);
-    let cheap = RegisterModel { model: model("m", 1), until: TimeMs(0), max_rent: Amount(16_000) };
+    world.block(&[world.push("rich", model("squatter", GIB))]);
+    let of_length = |bytes| push_body("client-0", model("m", bytes));
+    let price = world.state.model_price(&model("m", 1)).unwrap().total();
     for (code, body) in [
-        ("model.lease_too_long", world.lease_of(model("m", 1), 31 * DAY_MS)),
-        ("model.bad_length", world.lease_of(model("m", 0), 0)),
-        ("model.bad_length", world.lease_of(model("m", GIB + 1), 0)),
-        ("model.registry_full", world.lease_of(model("m", GIB - LEASE_BYTES_MIN), 0)),
-        ("tx.insufficient_balance", world.lease_of(model("m", GIB - LEASE_BYTES_MIN - 1), 0)),
-        ("model.rent_too_high", TxBody::RegisterModel(cheap)),
+        ("model.bad_length", of_length(0)),
+        ("model.bad_length", of_length(GIB + 1)),
+        ("model.registry_full", of_length(GIB - COUNTED_BYTES_MIN)),
+        ("tx.insufficient_balance", of_length(GIB - COUNTED_BYTES_MIN - 1)),
+        ("model.price_too_high", RegisterModel { max_price: Amount(price.0 - 1), ..of_length(1) }),
     ] {
-        let tx = world.wallet("client-0", body);
+        let tx = world.wallet("client-0", TxBody::RegisterModel(body));
         let expected = world.balance("client-0").saturating_sub(tx.message().fee);
-        assert_eq!(world.state.admit(&tx).unwrap_err().code(), code);
-        world.try_block(&[tx]).unwrap();
-        assert_eq!((world.balance("client-0"), world.state.leases.len()), (expected, 2), "{code}");
+        assert_eq!(world.refused(tx).code(), code);
+        assert_eq!((world.balance("client-0"), world.state.models.len()), (expected, 2), "{code}");
     }
-}
-
-#[test]
-fn a_lease_outlasts_its_open_jobs_but_takes_no_new_ones() {
-    let mut world = World::with_params(Params { lease_ms_min: TimeMs(3_000), ..Params::local() });
-    let spec = world.distribute(model("new", 100));
-    let job = world.submit(spec.clone());
-    world.blocks(10);
-    assert_eq!(world.refusal_of_job(spec.model), Some("model.not_registered"));
-    assert!(world.state.leases.contains(&spec.model_root()));
-    assert_eq!(world.run(job), Phase::Settled);
-    assert_eq!((world.state.leases.len(), world.state.registry_bytes()), (1, LEASE_BYTES_MIN));
+    let exact = RegisterModel { max_price: price, ..of_length(1) };
+    world.block(&[world.wallet("client-0", TxBody::RegisterModel(exact))]);
 }
 
 #[test]
@@ -195,29 +210,6 @@ fn only_members_of_the_set_count_as_holders() {
     assert_eq!(world.refusal_of_job(spec.model), Some("model.not_ready"));
     world.block(&[world.holds("bob", spec.model)]);
     assert_eq!(world.refused(world.holds("mallory", spec.model)), TxError::StaleReport);
-    assert_eq!(world.state.leases.get(&spec.model_root()).unwrap().holders.len(), 2);
+    assert_eq!(world.state.models.get(&spec.model_root()).unwrap().holders.len(), 2);
     assert_eq!(world.refusal_of_job(spec.model), None);
-}
-
-#[test]
-fn a_lease_that_has_never_been_ready_is_dropped_without_a_refund() {
-    let mut world = World { block_ms: 60_000, ..World::new() };
-    let once_ready = world.distribute(model("once ready", 100)).model;
-    world.block(&["alice", "bob"].map(|name| world.loses(name, once_ready)));
-    let missing = model("missing", 120 << 20);
-    world.rent("rich", missing, 0);
-    // It has 62 minutes. Neither a renewal nor too few holders add to them.
-    world.rent("rich", missing, 3 * DAY_MS);
-    world.block(&["alice", "bob"].map(|name| world.holds(name, missing)));
-    world.blocks(59);
-    let (mut in_time, balance) = (world.fork(), world.balance("rich"));
-    in_time.block(&[world.holds("carol", missing)]);
-    assert_eq!(in_time.refusal_of_job(missing), None);
-    world.blocks(1);
-    assert_eq!(world.refusal_of_job(missing), Some("model.not_registered"));
-    assert_eq!(world.refusal_of_job(once_ready), Some("model.not_ready"));
-    assert_eq!(
-        (world.balance("rich"), world.state.registry_bytes()),
-        (balance, 2 * LEASE_BYTES_MIN)
-    );
 }

@@ -209,9 +209,9 @@ impl World {
         let row = self.row(name);
         let (id, model) = (self.validator(name), COMMON_MODEL.model_root());
         let is_new = self.state.is_member(&id)
-            && self.state.leases.get(&model).is_some_and(|lease| !lease.is_held_by(&id));
+            && self.state.models.get(&model).is_some_and(|row| !row.is_held_by(&id));
         let has_news = (is_new || row.availability == Availability::Silent)
-            && row.is_active(self.state.params().self_bond_min)
+            && row.is_active()
             && conduct(JobId::ZERO) != Conduct::Silent;
         let report =
             Report { seen: self.height(), entries, models_held: vec![model], ..Report::default() };
@@ -255,13 +255,19 @@ impl World {
         self.phase(job)
     }
 
-    /// Lets a validator attest one wrong result, and steps until its slash is executed.
-    pub(crate) fn slash_for_wrong_result(&mut self, name: &str) {
+    /// Lets a validator attest one wrong result, whose slash is then held.
+    pub(crate) fn contradict(&mut self, name: &str) {
         self.tell([name], Conduct::Wrong(9));
         let job = self.submit_to(&[name]);
         assert_eq!(self.run(job), Phase::Settled);
         self.tell([name], Conduct::Honest);
-        self.step_until(|world| world.state.held_slashes.is_empty());
+        assert!(self.state.has_held_slash(&self.validator(name)));
+    }
+
+    /// Lets a validator attest one wrong result, and steps until its slash is executed.
+    pub(crate) fn slash_for_wrong_result(&mut self, name: &str) {
+        self.contradict(name);
+        self.end_holds();
     }
 
     pub(crate) fn names_of_events(&self, job: JobId) -> Vec<&'static str> {

@@ -5,13 +5,14 @@
 use palisade_ledger::{BlockInvalid, State, TxError, select};
 use palisade_protocol::digest::{JobId, sha256};
 use palisade_protocol::job::DeclineReason;
+use palisade_protocol::params::Params;
 use palisade_protocol::signed::Verified;
 use palisade_protocol::tx::{
     HostStatus, KeyKind, ReportEntry, Statement, Transfer, Tx, TxBody, UnavailableReason,
 };
 use palisade_protocol::units::{Amount, Height, TimeMs};
 
-use crate::registry::model;
+use crate::registry::{model, push_body};
 use crate::world::{World, address, transfer_to};
 
 /// A small transfer with this nonce and fee.
@@ -157,8 +158,9 @@ fn a_failing_transaction_is_dropped_with_the_later_ones_of_its_sender() {
 }
 
 /// Registers a model that takes half of the registry, so that no second one fits.
-fn largest_lease(world: &World, client: &str, fee: u64) -> Verified<Tx> {
-    let body = world.lease_of(model(client, world.state.params().model_bytes_max), 0);
+fn largest_model(world: &World, client: &str, fee: u64) -> Verified<Tx> {
+    let body = push_body(client, model(client, world.state.params().model_bytes_max));
+    let body = TxBody::RegisterModel(body);
     let mut tx = world.draft(client, KeyKind::Wallet, 0, body);
     tx.fee = Amount(fee);
     world.sign(client, tx)
@@ -166,12 +168,14 @@ fn largest_lease(world: &World, client: &str, fee: u64) -> Verified<Tx> {
 
 /// Goal: an attacker whose transactions fail cannot keep others out of a block, and pays fees.
 /// Method: 80 clients ask for the same space in the registry, at ten times the fee of an
-/// honest transfer. The first lease succeeds, the next 64 (`FREE_DROPS_MAX`) are dropped, and the
+/// honest transfer. The first model fits, the next 64 (`FREE_DROPS_MAX`) are dropped, and the
 /// remaining 15 are included after the transfer and fail.
 #[test]
 fn many_failing_transactions_pay_their_fees_at_the_end_of_the_block() {
     const ATTACKERS: usize = 80;
-    let mut world = World::new();
+    let params =
+        Params { registry_bytes_max: 256 << 20, model_bytes_max: 128 << 20, ..Params::local() };
+    let mut world = World::with_params(params);
     let names: Vec<String> = (0..ATTACKERS).map(|number| format!("crowd-{number}")).collect();
     let fund = |(nonce, name): (u64, &String)| {
         let (to, amount) = (address(name), Amount::pal(20));
@@ -180,7 +184,7 @@ fn many_failing_transactions_pay_their_fees_at_the_end_of_the_block() {
     let funds: Vec<_> = (0..).zip(&names).map(fund).collect();
     world.block(&funds);
 
-    let attacks = names.iter().map(|name| largest_lease(&world, name, 20_000));
+    let attacks = names.iter().map(|name| largest_model(&world, name, 20_000));
     let mut pool: Vec<_> = attacks.collect();
     assert!(pool.iter().all(|tx| world.state.admit(tx).is_ok()));
     pool.push(with_fee(&world, "client-0", 0, 2_000));

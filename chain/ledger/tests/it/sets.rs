@@ -71,11 +71,6 @@ fn changes_below_a_hundredth_of_the_minimum_bond_are_refused() {
         assert_eq!(world.refused(tx), error);
     }
     world.block(&[bond(&world, "a", min_change), unbond(&world, "b", min_change)]);
-    // A validator may always unbond its whole stake, even if that is less than the minimum change.
-    let nearly_all = Amount(Amount::pal(999).0 - 5);
-    world.block(&[unbond(&world, "b", nearly_all)]);
-    world.block(&[unbond(&world, "b", Amount(5))]);
-    assert!(world.row("b").exit.is_some());
 }
 
 /// Goal: the set of each recent height is rebuilt correctly, both by a running state and by one

@@ -1,11 +1,10 @@
-//! Staking transactions: registration, bonding, unbonding and unjailing, and their effect on the
-//! validator set. Other test files use the builders of these transactions too.
+//! Staking transactions: registration, bonding and unbonding, and their effect on the validator
+//! set. Other test files use the builders of these transactions too.
 
 use palisade_ledger::TxError;
 use palisade_ledger::staking::Exit;
-use palisade_protocol::digest::{BlockId, ValidatorId, sha256};
+use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::events::Event;
-use palisade_protocol::limits::HEARTBEAT_BLOCKS_MAX;
 use palisade_protocol::params::Params;
 use palisade_protocol::signed::Verified;
 use palisade_protocol::tx::{
@@ -51,11 +50,6 @@ pub(crate) fn heartbeat(world: &World, name: &str, height: Height) -> Heartbeat 
         &key(&key_name(name, "consensus", row.consensus_pk)),
         &key(&key_name(name, "session", row.session_pk)),
     )
-}
-
-pub(crate) fn unjail(world: &World, name: &str, height: Height) -> Verified<Tx> {
-    let body = TxBody::Unjail(heartbeat(world, name, height));
-    world.wallet(&format!("{name}/operator"), body)
 }
 
 /// The heartbeat with which a node activates its validator's stake after the activation delay.
@@ -146,7 +140,7 @@ fn bond_changes_need_a_valid_amount() {
     let name = non_proposer(&world);
     let operator = format!("{name}/operator");
     world.block(&[bond(&world, &operator, 50)]);
-    assert_eq!(world.row(&name).bonded(), Amount::pal(1_050));
+    assert_eq!(world.row(&name).bond, Amount::pal(1_050));
     let overdraft = bond(&world, &operator, 50_000);
     assert_eq!(world.refused(overdraft).code(), "tx.insufficient_balance");
     let zero = bond(&world, &operator, 0);
@@ -198,7 +192,7 @@ fn an_operator_that_unbonds_everything_exits_and_can_register_again() {
     let fresh = registration(&world, "second", "alice/operator", 200);
     world.block(&[fresh]);
     world.block(&[bond(&world, "alice/operator", 5)]);
-    assert_eq!(world.row("second").bonded(), Amount::pal(205));
+    assert_eq!(world.row("second").bond, Amount::pal(205));
     let loaded = palisade_ledger::State::from_leaves(&world.genesis, world.state.leaves()).unwrap();
     assert_eq!(
         loaded.validator_of_operator(&address("alice/operator")).unwrap().0,
@@ -207,89 +201,38 @@ fn an_operator_that_unbonds_everything_exits_and_can_register_again() {
 }
 
 #[test]
-fn at_most_eight_amounts_of_one_delegation_unbond_at_once() {
+fn at_most_eight_amounts_unbond_at_once_which_does_not_prevent_an_exit() {
     let mut world = World::new();
-    world.back("rich", "alice", 100);
     for _ in 0..8 {
-        world.block(&[world.undelegate("rich", "alice", Amount::pal(1))]);
+        world.block(&[unbond(&world, "alice/operator", 1)]);
     }
-    assert_eq!(
-        world.refused(world.undelegate("rich", "alice", Amount::pal(1))),
-        TxError::TooManyUnbonding { entries: 8 }
-    );
-    world.block(&[unbond(&world, "alice/operator", 1)]);
-}
-
-/// Goal: a validator below the minimum bond is in no validator set and has no seat, whether it
-/// has unbonded or was slashed.
-#[test]
-fn below_min_bond_never_in_set() {
-    let stakes = [("a", 1_000), ("b", 1_000), ("c", 1_000), ("poor", 100), ("faulty", 101)];
-    let mut world = World::with(Params::local(), &stakes);
-    let tx = unbond(&world, "poor/operator", 1);
-    world.block(&[tx]);
-    world.slash_for_wrong_result("faulty");
-    assert_eq!(world.row("faulty").bonded(), Amount(101_000_000 - 5_050_000));
-    let below = [world.validator("poor"), world.validator("faulty")];
-    for round in 0..40 {
-        let job = world.submit(world.spec(&format!("m{round}")));
-        world.run(job);
-        let seats = world.head(job).seats.clone();
-        assert!(seats.iter().all(|seat| !below.contains(&seat.validator)));
-        let set = world.state.validator_set(world.height().plus(2)).unwrap();
-        assert!(below.iter().all(|id| set.get(id).is_none()));
-    }
-    assert!(world.row("faulty").jail.is_some());
-    let tx = unjail(&world, "faulty", world.height());
-    assert!(matches!(world.refused(tx), TxError::BelowMinBond { .. }));
-    world.block(&[bond(&world, "faulty/operator", 10)]);
-    world.block(&[unjail(&world, "faulty", world.height())]);
-    world.blocks(2);
-    assert!(world.is_member("faulty", world.height().plus(2)));
+    let ninth = unbond(&world, "alice/operator", 1);
+    assert_eq!(world.refused(ninth), TxError::TooManyUnbonding { entries: 8 });
+    world.block(&[unbond(&world, "alice/operator", 992)]);
+    assert_eq!(world.row("alice").exit, Some(Exit::Gone));
 }
 
 #[test]
-fn unjail_needs_a_served_term_and_a_recent_heartbeat() {
+fn only_its_operator_moves_the_stake_of_a_validator() {
     let mut world = World::new();
-    let not_jailed = unjail(&world, "alice", Height(0));
-    assert_eq!(world.refused(not_jailed), TxError::NotJailed);
-    world.slash_for_wrong_result("mallory");
-    let until = world.row("mallory").jail.unwrap().until;
-    let early = unjail(&world, "mallory", world.height());
-    assert_eq!(world.refused(early), TxError::Jailed { until });
-    world.blocks(HEARTBEAT_BLOCKS_MAX);
-    // The age counts from the block that includes the heartbeat, so this one is a block too old.
-    let stale = unjail(&world, "mallory", world.height().minus(HEARTBEAT_BLOCKS_MAX));
-    assert_is_released_without_a_vote(world.fork(), stale);
-    let good = unjail(&world, "mallory", world.height());
-    let body = |change: fn(&mut Heartbeat)| match &good.message().body {
-        TxBody::Unjail(body) => {
-            let mut body = *body;
-            change(&mut body);
-            TxBody::Unjail(body)
-        }
-        _ => unreachable!(),
-    };
-    let foreign = body(|b| b.block = BlockId(sha256(b"other")));
-    let swapped = body(|b| std::mem::swap(&mut b.consensus, &mut b.session));
-    let tx = world.wallet("mallory/operator", foreign);
-    assert_is_released_without_a_vote(world.fork(), tx);
-    let tx = world.wallet("mallory/operator", swapped);
-    assert_eq!(world.refused(tx), TxError::BadHeartbeat);
-    let oldest = unjail(&world, "mallory", world.height().next().minus(HEARTBEAT_BLOCKS_MAX));
-    world.block(&[oldest]);
-    let row = world.row("mallory");
-    assert_eq!((row.jail, row.active_stake), (None, row.bonded()));
+    assert_eq!(world.refused(bond(&world, "rich", 100)), TxError::NotOperator);
+    assert_eq!(world.refused(unbond(&world, "rich", 100)), TxError::NotOperator);
+    let withdrawal = unbond(&world, "alice/operator", 100).message().body.clone();
+    let by_node = world.session("alice", withdrawal);
+    assert_eq!(world.refused(by_node), TxError::WrongKey { kind: "unbond" });
 }
 
-/// Without proof that its node runs, mallory leaves jail but has no voting power.
-fn assert_is_released_without_a_vote(mut world: World, unjail: Verified<Tx>) {
-    world.block(&[unjail]);
-    world.blocks(2);
-    let row = world.row("mallory");
-    assert_eq!((row.jail, row.active_stake), (None, Amount::ZERO));
-    assert!(!world.is_member("mallory", world.height().next()));
-    assert!(row.awaits_heartbeat(world.height(), world.state.params()));
+#[test]
+fn a_withdrawal_leaves_the_minimum_bond_or_nothing() {
+    for mut world in [World::new(), World::new().closed()] {
+        let error = TxError::BelowMinBond { bonded: Amount::pal(99), needed: Amount::pal(100) };
+        assert_eq!(world.refused(unbond(&world, "alice/operator", 901)), error);
+        world.block(&[unbond(&world, "alice/operator", 900)]);
+        assert!(world.is_member("alice", world.height().plus(2)));
+        world.block(&[unbond(&world, "alice/operator", 100)]);
+        assert!(!world.is_member("alice", world.height().plus(2)));
+        assert_eq!(world.row("alice").active_stake, Amount::ZERO);
+    }
 }
 
 #[test]

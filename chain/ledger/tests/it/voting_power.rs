@@ -1,11 +1,10 @@
-//! What decides a validator's share of the power: its delegation limit and a full set. A preview must
+//! What decides a validator's share of the power: its bond, and whether the set is full. A preview must
 //! predict the validator set that blocks then produce.
 
-use palisade_ledger::TxError;
 use palisade_ledger::staking::StakePreview;
 use palisade_protocol::params::Params;
 use palisade_protocol::signed::Verified;
-use palisade_protocol::tx::{LimitDelegation, Tx, TxBody};
+use palisade_protocol::tx::Tx;
 use palisade_protocol::units::Amount;
 
 use crate::staking::{activate, registration};
@@ -16,10 +15,6 @@ impl World {
         self.state.state_name(&self.validator(name), &self.row(name))
     }
 
-    pub(crate) fn limit(&self, operator: &str, limit: Option<Amount>) -> Verified<Tx> {
-        self.wallet(operator, TxBody::LimitDelegation(LimitDelegation { limit }))
-    }
-
     /// Previews and executes a transaction, activates new stake, and compares the two validator sets.
     fn previewed(&mut self, tx: Verified<Tx>) -> StakePreview {
         let Tx { signer, body, .. } = tx.message();
@@ -27,37 +22,13 @@ impl World {
         self.block(&[tx]);
         self.blocks(self.state.params().activation_blocks);
         let name = self.name_of(&preview.validator);
-        if self.row(&name).awaits_heartbeat(self.height(), self.state.params()) {
+        if self.state.awaits_heartbeat(&preview.validator) {
             self.block(&[activate(self, &name)]);
         }
         self.blocks(2);
         assert_eq!(self.state.validator_set(self.height()), Some(&preview.after));
         preview
     }
-}
-
-#[test]
-fn an_operator_limits_the_delegation_that_it_accepts() {
-    let mut world = World::of_equals(4);
-    assert_eq!(world.refused(world.limit("rich", None)), TxError::NotOperator);
-    world.block(&[world.limit("a/operator", Some(Amount::pal(100)))]);
-    world.block(&[world.delegate("rich", "a", Amount::pal(60))]);
-    let (amount, accepted) = (Amount::pal(41), Amount::pal(40));
-    assert_eq!(
-        world.refused(world.delegate("backer", "a", amount)),
-        TxError::DelegationLimit { amount, accepted }
-    );
-    world.block(&[world.delegate("backer", "a", accepted)]);
-    // A lower limit removes nobody, and does not apply to the operator.
-    world.block(&[world.limit("a/operator", Some(Amount::ZERO))]);
-    world.block(&[world.bond_own("a/operator", Amount::pal(20))]);
-    assert_eq!(world.stake("rich", "a"), Amount::pal(60));
-    assert_eq!(
-        world.refused(world.delegate("rich", "a", amount)).code(),
-        "staking.delegation_limit"
-    );
-    world.block(&[world.limit("a/operator", None)]);
-    world.block(&[world.delegate("rich", "a", amount)]);
 }
 
 #[test]
@@ -70,9 +41,9 @@ fn a_validator_outside_a_full_set_is_waiting_as_its_preview_says() {
         (world.state_name("new"), world.state.scheduled_power(&id)),
         ("waiting", Amount::ZERO)
     );
-    world.previewed(world.delegate("backer", "new", Amount::pal(301)));
+    world.previewed(world.bond_own("rich", Amount::pal(301)));
     assert_eq!(["new", "c"].map(|name| world.state_name(name)), ["active", "waiting"]);
-    world.previewed(world.undelegate("backer", "new", Amount::pal(2)));
+    world.previewed(world.unbond_own("rich", Amount::pal(2)));
     assert_eq!(["new", "c"].map(|name| world.state_name(name)), ["waiting", "active"]);
 }
 
@@ -82,11 +53,9 @@ fn a_preview_names_whoever_rises_above_a_third() {
         World::with(Params::local(), &[("a", 100), ("b", 1_100), ("c", 1_000), ("d", 1_000)]);
     let rising = |preview: StakePreview| preview.rising_above_a_third().collect::<Vec<_>>();
     let [a, b] = ["a", "b"].map(|name| world.validator(name));
-    assert_eq!(rising(world.previewed(world.delegate("rich", "a", Amount::pal(900)))), []);
-    // The operator's bond caps this stake.
-    assert_eq!(rising(world.previewed(world.delegate("rich", "a", Amount::pal(3_000)))), [a]);
-    // One PAL of the operator takes all delegated power with it.
-    assert_eq!(rising(world.previewed(world.unbond_own("a/operator", Amount::pal(1)))), [b]);
+    assert_eq!(rising(world.previewed(world.bond_own("a/operator", Amount::pal(900)))), []);
+    assert_eq!(rising(world.previewed(world.bond_own("a/operator", Amount::pal(1_000)))), [a]);
+    assert_eq!(rising(world.previewed(world.unbond_own("a/operator", Amount::pal(1_900)))), [b]);
     let transfer = transfer_to("backer", Amount(1));
     assert!(world.state.preview_stake(address("rich"), &transfer).unwrap().is_none());
 }

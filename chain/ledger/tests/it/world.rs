@@ -8,6 +8,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use palisade_ledger::money::Reason;
 use palisade_ledger::{AppliedBlock, BlockInvalid, BuilderKeys, State, TxError};
 use palisade_protocol::block::{Body, Header};
 use palisade_protocol::digest::{Address, ChainId, ValidatorId, sha256};
@@ -18,12 +19,13 @@ use palisade_protocol::keys::SecretKey;
 use palisade_protocol::params::Params;
 use palisade_protocol::signed::{Signed, Verified};
 use palisade_protocol::tx::{Bond, KeyKind, TX_VERSION, Transfer, Tx, TxBody, Unbond};
-use palisade_protocol::units::{Amount, Height, Round, Shares, TimeMs};
+use palisade_protocol::units::{Amount, Height, Round, TimeMs};
 
 use crate::founders::genesis_of;
 use crate::registry::with_common_model;
 use crate::rotation::key_name;
 use crate::seats::Conduct;
+use crate::staking::activate;
 
 thread_local! {
     /// Cache of keys by name, because deriving a public key is slow.
@@ -248,30 +250,38 @@ impl World {
     pub(crate) fn unbonding(&self, name: &str) -> Vec<Amount> {
         let id = self.validator(name);
         let entries = self.state.unbonding_of(&id);
-        entries.map(|(_, entry)| self.row(name).pool.value(entry.shares)).collect()
+        entries.map(|(_, entry)| entry.amount).collect()
     }
 
-    pub(crate) fn delegate(&self, account: &str, to: &str, amount: Amount) -> Verified<Tx> {
-        self.wallet(account, TxBody::Bond(Bond { validator: self.validator(to), amount }))
-    }
-
-    /// Unbonds the shares that are worth this amount.
-    pub(crate) fn undelegate(&self, account: &str, from: &str, amount: Amount) -> Verified<Tx> {
-        let pool = self.row(from).pool;
-        let shares = Shares(amount.share(pool.shares().0, pool.tokens.0).0);
-        self.wallet(account, TxBody::Unbond(Unbond { validator: self.validator(from), shares }))
-    }
-
-    fn operated_by(&self, operator: &str) -> &str {
-        &self.state.validator_of_operator(&address(operator)).unwrap().1.moniker
+    /// A validator's bond and unbonding stake together.
+    pub(crate) fn slashable(&self, name: &str) -> Amount {
+        self.state.slashable_stake(&self.validator(name))
     }
 
     pub(crate) fn bond_own(&self, operator: &str, amount: Amount) -> Verified<Tx> {
-        self.delegate(operator, self.operated_by(operator), amount)
+        self.wallet(operator, TxBody::Bond(Bond { amount }))
     }
 
     pub(crate) fn unbond_own(&self, operator: &str, amount: Amount) -> Verified<Tx> {
-        self.undelegate(operator, self.operated_by(operator), amount)
+        self.wallet(operator, TxBody::Unbond(Unbond { amount }))
+    }
+
+    /// Adds to a validator's bond, and applies blocks until the new stake has power.
+    pub(crate) fn raise_bond(&mut self, name: &str, pal: u64) {
+        self.block(&[self.bond_own(&format!("{name}/operator"), Amount::pal(pal))]);
+        self.block(&[activate(self, name)]);
+        self.blocks(2);
+    }
+
+    /// What the last block has moved for this reason, in upal.
+    pub(crate) fn moved(&self, reason: Reason) -> u64 {
+        let moves = self.last.iter().flat_map(|block| &block.moves);
+        moves.filter(|it| it.reason == reason).fold(0, |sum, it| sum + it.amount.0)
+    }
+
+    /// The state that a node has after a restart.
+    pub(crate) fn reloaded(&self) -> State {
+        State::from_leaves(&self.genesis, self.state.leaves()).unwrap()
     }
 
     /// Steps until all held slashes are executed.

@@ -17,11 +17,15 @@ use thiserror::Error;
 use super::{Genesis, GenesisAccount, GenesisError, GenesisMember, GenesisValidator};
 use crate::digest::{Address, ChainId};
 use crate::engine::CONFORMANCE_DIGEST;
+use crate::governance::MEMBER_FUNDS;
 use crate::keys::SecretKey;
-use crate::params::Params;
+use crate::params::{Access, Params};
 use crate::signed::Signed;
 use crate::tx::{KeyKind, RegisterValidator, Registrant, TX_VERSION, Tx, TxBody, TxDecodeError};
 use crate::units::{Amount, Height, TimeMs};
+
+/// The treasury with which a members' chain starts: enough to admit about 300 members.
+const TREASURY: Amount = Amount::pal(1_000_000_000);
 
 /// Why a founder's entry is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -84,7 +88,7 @@ pub fn verify_entry(chain_name: &str, entry: &[u8]) -> Result<GenesisValidator, 
         session_pk: body.session_pk,
         peer_id: body.peer_id,
         self_bond: body.self_bond,
-        pool: None,
+        payout: None,
     })
 }
 
@@ -111,6 +115,12 @@ impl fmt::Display for RulesTemplate<'_> {
         writeln!(out, "# Version of the rules of the first block.\nprotocol = {protocol}")?;
         writeln!(out, "# The money from which blocks are paid, in upal. Nothing is minted later.")?;
         writeln!(out, "reward_pool = {reward_pool}")?;
+        let treasury = if params.access == Access::Members { TREASURY } else { Amount::ZERO };
+        writeln!(
+            out,
+            "# The money that votes can grant to members, in upal. An open chain has none."
+        )?;
+        writeln!(out, "treasury = {treasury}")?;
         writeln!(out, "# Digest of the engine's conformance vectors. Other engines get no seats.")?;
         writeln!(out, "conformance = \"{CONFORMANCE_DIGEST}\"\n\n[params]")?;
         for ((name, value), description) in params.entries().into_iter().zip(Params::DESCRIPTIONS) {
@@ -139,7 +149,7 @@ impl fmt::Display for RulesTemplate<'_> {
 ///
 /// # Errors
 /// [`GenesisError`] if the syntax, the chain name or a parameter is invalid, or the file lists
-/// validators, leases, listings or a history. The other checks follow in [`build_genesis`].
+/// validators, models, listings or a history. The other checks follow in [`build_genesis`].
 pub fn read_rules(rules: &[u8]) -> Result<Genesis, GenesisError> {
     let genesis = Genesis::parse_unchecked(rules)?;
     super::check_chain_name(&genesis.chain_name)?;
@@ -150,9 +160,9 @@ pub fn read_rules(rules: &[u8]) -> Result<Genesis, GenesisError> {
             reason: "not allowed in a rules file: each validator signs an entry".to_owned(),
         });
     }
-    if !genesis.leases.is_empty() {
-        let reason = "not allowed in a rules file: only a successor inherits leases".to_owned();
-        return Err(GenesisError::Value { key: "lease", reason });
+    if !genesis.models.is_empty() {
+        let reason = "not allowed in a rules file: only a successor inherits models".to_owned();
+        return Err(GenesisError::Value { key: "model", reason });
     }
     if !genesis.listings.is_empty() {
         let reason = "not allowed in a rules file: only a successor inherits listings".to_owned();
@@ -165,10 +175,14 @@ pub fn read_rules(rules: &[u8]) -> Result<Genesis, GenesisError> {
     Ok(genesis)
 }
 
-/// Initial balance of each operator, for fees: a hundredth of the minimum bond.
+/// Initial balance of each operator. On a members' chain it is what every later member is granted. On an
+/// open chain it is a hundredth of the minimum bond, for fees.
 #[must_use]
 pub fn founder_balance(params: &Params) -> Amount {
-    params.self_bond_min.share(1, 100)
+    match params.access {
+        Access::Open => params.self_bond_min.share(1, 100),
+        Access::Members => MEMBER_FUNDS,
+    }
 }
 
 /// Builds a genesis. Its bytes do not depend on the order of the founders. Operators without an account
@@ -185,7 +199,12 @@ pub fn build_genesis(
     genesis.validators.extend(founders);
     genesis.validators.sort_by_key(|founder| founder.operator);
     let balance = founder_balance(&genesis.params);
+    let bond_min = genesis.params.self_bond_min;
     for founder in &genesis.validators {
+        if founder.self_bond < bond_min {
+            let reason = format!("{} is below self_bond_min ({bond_min})", founder.self_bond);
+            return Err(GenesisError::Value { key: "self_bond", reason });
+        }
         let has_account = |account: &GenesisAccount| account.address == founder.operator;
         if !genesis.accounts.iter().any(has_account) {
             genesis.accounts.push(GenesisAccount { address: founder.operator, balance });
@@ -265,12 +284,11 @@ mod tests {
             assert!(is_explained || is_self_explanatory || line.starts_with('#'), "{line}");
         }
         assert!(!text.contains("[`"), "the template contains a rustdoc link");
-        let treasury = text.replace("\n# [[account]]", "\n[[account]]");
+        let funded = text.replace("\n# [[account]]", "\n[[account]]");
         let address = secret(77).public().address().to_string();
-        let treasury =
-            treasury.replace("# address = \"pal1...\"", &format!("address = {address:?}"));
-        let treasury = treasury.replace("# balance = 1000000", "balance = 5");
-        let genesis = build_genesis(treasury.as_bytes(), founders(10)).unwrap();
+        let funded = funded.replace("# address = \"pal1...\"", &format!("address = {address:?}"));
+        let funded = funded.replace("# balance = 1000000", "balance = 5");
+        let genesis = build_genesis(funded.as_bytes(), founders(10)).unwrap();
         assert_eq!(genesis.supply(), Ok(Amount(10 * 10_100_000_000 + 5)));
     }
 
@@ -278,6 +296,25 @@ mod tests {
     fn four_founders_can_use_the_network_preset() {
         let genesis = build_genesis(rules_of(&Params::network()).as_bytes(), founders(4)).unwrap();
         assert_eq!(genesis.params, Params::network());
+    }
+
+    #[test]
+    fn a_founder_needs_the_minimum_bond() {
+        let mut founders = founders(4);
+        founders[2].self_bond = Amount::pal(9_999);
+        let refused = build_genesis(rules_of(&Params::network()).as_bytes(), founders);
+        assert!(matches!(refused, Err(GenesisError::Value { key: "self_bond", .. })));
+    }
+
+    #[test]
+    fn the_founder_of_a_members_chain_gets_no_more_than_any_member() {
+        let rules = rules_of(&Params { access: Access::Members, ..Params::network() });
+        let mut founders = founders(1);
+        founders[0].moniker = "bank.example".to_owned();
+        let genesis = build_genesis(rules.as_bytes(), founders).unwrap();
+        let balances: Vec<_> = genesis.accounts.iter().map(|account| account.balance).collect();
+        assert_eq!(balances, [MEMBER_FUNDS]);
+        assert_eq!(genesis.treasury, TREASURY);
     }
 
     #[test]

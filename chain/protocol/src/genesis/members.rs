@@ -131,9 +131,6 @@ impl Genesis {
                     validator.moniker
                 ));
             }
-            if validator.stakes().count() > 1 {
-                return invalid("nobody can delegate where only members validate".to_owned());
-            }
         }
         Ok(())
     }

@@ -7,9 +7,9 @@
 use super::{Params, ParamsError, counted_bytes};
 use crate::engine::RUN_NS_PER_FUEL;
 use crate::limits::{
-    BLOCK_TIME_STEP_MS_MAX, INPUT_BYTES_MAX, JOB_FUEL_MAX, JOB_MEM_BYTES_MAX, LEASE_MS_MAX,
-    MODEL_BYTES_MAX, OUTPUT_BYTES_MAX, PADDING_STEP_BYTES, PARAM_BLOCKS_MAX, PARAM_MS_MAX,
-    SEAT_WORK_MIN, SET_DELAY_BLOCKS, SLACK_BLOCKS_MIN, SUPPLY_MAX, TIMEOUT_MS_MAX, VALIDATORS_MAX,
+    BLOCK_TIME_STEP_MS_MAX, INPUT_BYTES_MAX, JOB_FUEL_MAX, JOB_MEM_BYTES_MAX, MODEL_BYTES_MAX,
+    OUTPUT_BYTES_MAX, PADDING_STEP_BYTES, PARAM_BLOCKS_MAX, PARAM_MS_MAX, SEAT_WORK_MIN,
+    SET_DELAY_BLOCKS, SLACK_BLOCKS_MIN, SUPPLY_MAX, TIMEOUT_MS_MAX, VALIDATORS_MAX,
 };
 use crate::units::Amount;
 
@@ -168,7 +168,7 @@ impl Params {
         ]
     }
 
-    /// Requires that the registry can take the largest model, and that leases are bounded.
+    /// Requires that the registry can take the largest model, and that its terms are bounded.
     fn model_relations(&self) -> [Relation; 6] {
         let (registry, longest) = (self.registry_bytes_max, counted_bytes(self.model_bytes_max));
         [
@@ -179,9 +179,9 @@ impl Params {
                 MODEL_BYTES_MAX,
                 self.short_model_bytes_max,
             ),
-            ("30 days >= lease_ms_min", LEASE_MS_MAX, self.lease_ms_min.0),
+            ("10 years >= model_idle_ms", PARAM_MS_MAX, self.model_idle_ms.0),
             ("10 years >= model_warm_ms", PARAM_MS_MAX, self.model_warm_ms.0),
-            ("maximum supply >= rent_per_gib_day", SUPPLY_MAX, self.rent_per_gib_day.0),
+            ("maximum supply >= deposit_per_gib", SUPPLY_MAX, self.deposit_per_gib.0),
         ]
     }
 
@@ -219,7 +219,7 @@ impl Params {
     }
 
     /// Requires that a slash can be cancelled in time, and that a pause outlasts the timelock of a remedy.
-    const fn governance_relations(&self) -> [Relation; 8] {
+    const fn governance_relations(&self) -> [Relation; 7] {
         [
             (
                 "slash_hold_blocks >= 2 * voting_blocks",
@@ -239,20 +239,18 @@ impl Params {
             ("pause_ms >= timelock_ms + 1", self.pause_ms.0, self.timelock_ms.0.saturating_add(1)),
             ("10 years >= pause_ms", PARAM_MS_MAX, self.pause_ms.0),
             ("10 years >= downtime_ms", PARAM_MS_MAX, self.downtime_ms.0),
-            ("1000 >= delegation_ratio_max", 1_000, self.delegation_ratio_max),
             ("maximum supply >= reward_divisor", SUPPLY_MAX, self.reward_divisor),
         ]
     }
 
     /// Requires that no period in blocks exceeds `PARAM_BLOCKS_MAX`. Periods that are not listed
     /// here are bounded by a listed one through other relations.
-    fn period_relations(&self) -> [Relation; 9] {
+    fn period_relations(&self) -> [Relation; 8] {
         [
             ("supported blocks >= activation_blocks", self.activation_blocks),
             ("supported blocks >= unbonding_blocks", self.unbonding_blocks),
             ("supported blocks >= seat_slack_blocks", self.seat_slack_blocks),
             ("supported blocks >= file_wait_blocks", self.file_wait_blocks),
-            ("supported blocks >= jail_wrong_blocks", self.jail_wrong_blocks),
             ("supported blocks >= job_record_blocks", self.job_record_blocks),
             ("supported blocks >= jail_absence_blocks", self.jail_absence_blocks),
             ("supported blocks >= pause_blocks", self.pause_blocks),
@@ -346,7 +344,6 @@ mod tests {
             p.unbonding_ms = p.evidence_age_ms;
         }),
         ("supported blocks >= unbonding_blocks", |p| p.unbonding_blocks = u64::MAX),
-        ("supported blocks >= jail_wrong_blocks", |p| p.jail_wrong_blocks = u64::MAX),
         ("job_fuel_max rounded down to a multiple of 100000 >= job_fuel_max", |p| {
             p.job_fuel_max.0 -= 1;
         }),
@@ -359,9 +356,9 @@ mod tests {
         ("supported length of a model >= short_model_bytes_max", |p| {
             p.short_model_bytes_max = u64::MAX;
         }),
-        ("30 days >= lease_ms_min", |p| p.lease_ms_min.0 = u64::MAX),
+        ("10 years >= model_idle_ms", |p| p.model_idle_ms.0 = u64::MAX),
         ("10 years >= model_warm_ms", |p| p.model_warm_ms.0 = u64::MAX),
-        ("maximum supply >= rent_per_gib_day", |p| p.rent_per_gib_day = Amount::MAX),
+        ("maximum supply >= deposit_per_gib", |p| p.deposit_per_gib = Amount::MAX),
         ("maximum supply >= self_bond_min", |p| p.self_bond_min = Amount::MAX),
         ("self_bond_min >= 100", |p| p.self_bond_min.0 = 99),
         ("self_bond_min >= wrong_slash_min", |p| p.wrong_slash_min = Amount::pal(101)),
@@ -375,7 +372,6 @@ mod tests {
         ("pause_ms >= timelock_ms + 1", |p| p.timelock_ms.0 = 30_000),
         ("10 years >= pause_ms", |p| p.pause_ms.0 = u64::MAX),
         ("10 years >= downtime_ms", |p| p.downtime_ms.0 = u64::MAX),
-        ("1000 >= delegation_ratio_max", |p| p.delegation_ratio_max = 1_001),
         ("maximum supply >= reward_divisor", |p| p.reward_divisor = u64::MAX),
     ];
 

@@ -6,13 +6,30 @@ use super::{Params, counted_bytes, scale_up};
 use crate::attestation::Answer;
 use crate::engine::load_work;
 use crate::job::{Blame, JobSpec};
-use crate::units::{Amount, Fuel, TimeMs};
+use crate::units::{Amount, Fuel};
 
 const MILLION: u64 = 1_000_000;
 /// Fuel that a job has reserved and not used costs its price divided by this.
 const RESERVATION_DIVISOR: u64 = 10;
-/// The unit of `rent_per_gib_day`, in bytes times milliseconds.
-const GIB_DAY: u128 = 86_400_000 << 30;
+const MIB: u64 = 1 << 20;
+const GIB: u64 = 1 << 30;
+
+/// What it costs to push a model.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct ModelPrice {
+    /// Pays for sending the file to all validators. It is never refunded.
+    pub fee: Amount,
+    /// Stays locked for as long as the model is stored for its depositor.
+    pub deposit: Amount,
+}
+
+impl ModelPrice {
+    /// What the depositor's balance must cover.
+    #[must_use]
+    pub const fn total(self) -> Amount {
+        self.fee.saturating_add(self.deposit)
+    }
+}
 
 /// The parameters that determine the price of a seat. A job keeps the prices that applied when it
 /// was submitted.
@@ -40,7 +57,7 @@ impl Params {
     #[must_use]
     pub fn seat_price(&self, fuel: Fuel, bytes: u64) -> Amount {
         let fuel = scale_up(fuel.0, self.fuel_price_per_million.0, MILLION);
-        let bytes = scale_up(bytes, self.byte_price_per_mib.0, 1 << 20);
+        let bytes = scale_up(bytes, self.byte_price_per_mib.0, MIB);
         self.seat_base.saturating_add(Amount(fuel)).saturating_add(Amount(bytes))
     }
 
@@ -98,23 +115,32 @@ impl Params {
         price_with_fee(self.seat_price(work, bytes), seats)
     }
 
-    /// The rent of a model for `span`, in a registry whose other leases have `other_bytes`. `None` if the
-    /// model does not fit.
+    /// The price of pushing a model to this many `validators`, whose registry has `other_bytes` of other
+    /// models. `None` if the model does not fit.
     ///
-    /// With `u` of `C` bytes leased, a byte costs the base rent times `(C / (C − u))²`. The mean of that
-    /// factor over the bytes from `a` to `b` is `C / (C − a) · C / (C − b)`. So splitting a lease into
-    /// several saves nothing, and no amount of money leases the last byte. Each step is rounded up.
+    /// The fee is what an input of the model's size would earn each validator, so that pushing and removing
+    /// models over and over costs more than it costs them.
+    ///
+    /// With `u` of `C` bytes taken, a byte counts `(C / (C − u))²` times, for fee and deposit alike. The
+    /// mean of that factor over the bytes from `a` to `b` is `C / (C − a) · C / (C − b)`. So splitting a
+    /// model into several saves nothing, and no amount of money takes the last byte. Each step is rounded up.
     #[must_use]
-    pub fn rent(&self, other_bytes: u64, model_bytes: u64, span: TimeMs) -> Option<Amount> {
-        let (total, bytes) = (self.registry_bytes_max, counted_bytes(model_bytes));
+    pub fn model_price(
+        &self,
+        other_bytes: u64,
+        model_bytes: u64,
+        validators: usize,
+    ) -> Option<ModelPrice> {
+        let total = self.registry_bytes_max;
+        let bytes = counted_bytes(model_bytes);
         let free_before = total.checked_sub(other_bytes)?;
         let free_after = free_before.checked_sub(bytes).filter(|free| *free > 0)?;
         let weighted = scale_up(scale_up(bytes, total, free_before), total, free_after);
-        let rent = u128::from(weighted)
-            .saturating_mul(span.0.into())
-            .saturating_mul(self.rent_per_gib_day.0.into())
-            .div_ceil(GIB_DAY);
-        Some(Amount(u64::try_from(rent).unwrap_or(u64::MAX)))
+        let one_transfer = Amount(scale_up(weighted, self.byte_price_per_mib.0, MIB));
+        Some(ModelPrice {
+            fee: times(one_transfer, u16::try_from(validators).unwrap_or(u16::MAX)),
+            deposit: Amount(scale_up(weighted, self.deposit_per_gib.0, GIB)),
+        })
     }
 }
 

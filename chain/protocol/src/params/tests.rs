@@ -69,21 +69,23 @@ fn prices_and_deadlines_of_the_local_preset() {
 
 /// The numbers of docs/concepts/registry.md.
 #[test]
-fn rent_grows_without_bound_as_the_registry_fills() {
+fn the_price_of_a_model_grows_without_bound_as_the_registry_fills() {
     const GIB: u64 = 1 << 30;
     let params = Params::network();
-    let day = |other, bytes| params.rent(other, bytes, params.lease_ms_min).map(|rent| rent.0);
-    assert_eq!(day(0, 1), Some(15_629));
-    assert_eq!(day(0, 16 << 20), Some(15_629));
-    let one_more =
-        [0, 32, 48, 60, 62, 63, 65].map(|other| day(other * GIB, GIB).map(|upal| upal / 10_000));
+    let smallest = ModelPrice { fee: Amount(64_016), deposit: Amount(1_562_882) };
+    assert_eq!(params.model_price(0, 1, 4), Some(smallest));
+    assert_eq!(params.model_price(0, 16 << 20, 4), Some(smallest));
+    assert_eq!(params.model_price(0, 1, 40), Some(ModelPrice { fee: Amount(640_160), ..smallest }));
+    let deposit = |other, bytes| params.model_price(other, bytes, 4).map(|price| price.deposit.0);
+    let one_more_in_pal = [0, 32, 48, 60, 62, 63, 65]
+        .map(|other| deposit(other * GIB, GIB).map(|upal| upal / 1_000_000));
     assert_eq!(
-        one_more,
+        one_more_in_pal,
         [Some(101), Some(412), Some(1_706), Some(34_133), Some(204_800), None, None]
     );
-    let in_parts = (0..48).fold(0, |sum, other| sum + day(other * GIB, GIB).unwrap());
-    assert_eq!(day(0, 48 * GIB), Some(192_000_000));
-    assert!((192_000_000..192_000_100).contains(&in_parts), "{in_parts}");
+    let in_parts = (0..48).fold(0, |sum, other| sum + deposit(other * GIB, GIB).unwrap());
+    assert_eq!(deposit(0, 48 * GIB), Some(19_200_000_000));
+    assert!((19_200_000_000..19_200_000_100).contains(&in_parts), "{in_parts}");
 }
 
 #[test]

@@ -7,7 +7,7 @@ use super::{Params, scale_up};
 use crate::codec::byte_enum;
 use crate::engine::DEADLINE_FACTOR;
 use crate::job::JobSpec;
-use crate::limits::{LEASE_BYTES_MIN, LONG_FUEL_MAX, SEAT_WORK_MIN};
+use crate::limits::{COUNTED_BYTES_MIN, LONG_FUEL_MAX, SEAT_WORK_MIN};
 use crate::units::Fuel;
 
 byte_enum! {
@@ -21,10 +21,10 @@ byte_enum! {
 }
 
 /// The size that a model is charged for in the registry and in a lane's memory. Small models count
-/// as [`LEASE_BYTES_MIN`], which limits their number.
+/// as [`COUNTED_BYTES_MIN`], which limits their number.
 #[must_use]
 pub fn counted_bytes(model_bytes: u64) -> u64 {
-    model_bytes.max(LEASE_BYTES_MIN)
+    model_bytes.max(COUNTED_BYTES_MIN)
 }
 
 impl Params {

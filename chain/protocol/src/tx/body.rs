@@ -12,7 +12,7 @@ use crate::job::JobSpec;
 use crate::keys::{PublicKey, SecretKey, Signature};
 use crate::manifest::ManifestRef;
 use crate::names::{ListingName, MemberName};
-use crate::units::{Amount, Height, Shares, TimeMs};
+use crate::units::{Amount, Height};
 
 /// Defines [`TxBody`] and [`TxKind`] from one row for each kind: number on the wire, fields, name.
 macro_rules! transactions {
@@ -70,12 +70,12 @@ transactions! {
     0 Transfer(Transfer) = "transfer";
     /// Registers a validator, operated by the sender.
     1 RegisterValidator(RegisterValidator) = "register_validator";
-    /// Adds stake to a validator, as its operator or as a delegator.
+    /// Adds to the bond of the sender's validator.
     2 Bond(Bond) = "bond";
     /// Withdraws stake, which is paid out after the unbonding period.
     3 Unbond(Unbond) = "unbond";
-    /// Leaves jail after the term has ended. A recent [`Heartbeat`] also activates the stake.
-    4 Unjail(Heartbeat) = "unjail";
+    /// Names the account that receives the earnings of the sender's validator.
+    4 SetPayout(SetPayout) = "set_payout";
     /// Submits a job and locks its price.
     5 SubmitJob(SubmitJob) = "submit_job";
     /// Cancels a job that has not started.
@@ -86,45 +86,39 @@ transactions! {
     8 SubmitEvidence(SubmitEvidence) = "submit_evidence";
     /// Turns all bonded stake of the sender's validator into voting power. Nodes send this
     /// automatically; without it, the stake of an offline node could halt the chain (ADR 30).
-    /// It also ends a jail term for downtime.
+    /// It also ends a jail term.
     9 Activate(Heartbeat) = "activate";
     /// Replaces keys of the sender's validator from a later height on.
     10 RotateKey(RotateKey) = "rotate_key";
     /// Replaces the peer id of the sender's validator at once.
     11 ChangePeer(ChangePeer) = "change_peer";
-    /// Names the account that receives the earnings of the sender's validator.
-    12 SetPayout(SetPayout) = "set_payout";
-    /// Pays the rewards that a delegation has accrued.
-    13 ClaimRewards(ClaimRewards) = "claim_rewards";
-    /// Sets the commission of the sender's validator.
-    14 SetCommission(SetCommission) = "set_commission";
     /// Opens a vote of the validators on an action.
-    15 Propose(Propose) = "propose";
+    12 Propose(Propose) = "propose";
     /// Casts or changes the vote of the sender's validator on a proposal.
-    16 Vote(Vote) = "vote";
+    13 Vote(Vote) = "vote";
     /// Asks for a pause of new jobs, as one of the guardian's addresses.
-    17 Pause(Pause) = "pause";
-    /// Creates or extends the lease of a model, which validators then store.
-    18 RegisterModel(RegisterModel) = "register_model";
-    /// Limits the stake that others can delegate to the sender's validator.
-    19 LimitDelegation(LimitDelegation) = "limit_delegation";
-    /// Gives the sender's validator, with the sender's own stake in it, to another key.
-    20 ReplaceOperator(ReplaceOperator) = "replace_operator";
+    14 Pause(Pause) = "pause";
+    /// Locks a deposit on a model, which validators then store.
+    15 RegisterModel(RegisterModel) = "register_model";
+    /// Takes back the sender's deposit on a model.
+    16 RemoveModel(RemoveModel) = "remove_model";
+    /// Gives the sender's validator, with its stake, to another key.
+    17 ReplaceOperator(ReplaceOperator) = "replace_operator";
     /// Offers an account to become a wallet of the sender's member.
-    21 AddWallet(AddWallet) = "add_wallet";
+    18 AddWallet(AddWallet) = "add_wallet";
     /// Accepts a member's offer, as the wallet.
-    22 AcceptWallet(AcceptWallet) = "accept_wallet";
+    19 AcceptWallet(AcceptWallet) = "accept_wallet";
     /// Removes a wallet or withdraws an offer, as the member or as the wallet itself.
-    23 RemoveWallet(RemoveWallet) = "remove_wallet";
+    20 RemoveWallet(RemoveWallet) = "remove_wallet";
     /// Binds a name of the sender's member to a model for ever.
-    24 ListModel(ListModel) = "list_model";
+    21 ListModel(ListModel) = "list_model";
 }
 
 impl TxKind {
     /// Whether a transaction of this kind can change voting power, so that nodes offer a preview of it.
     #[must_use]
     pub const fn has_preview(self) -> bool {
-        matches!(self, Self::RegisterValidator | Self::Bond | Self::Unbond | Self::Unjail)
+        matches!(self, Self::RegisterValidator | Self::Bond | Self::Unbond)
     }
 
     /// Whether this is a validator transaction: signed with the session key, free of charge, no nonce.
@@ -143,7 +137,7 @@ impl TxBody {
             // The transaction, and the proofs of the consensus and session keys.
             Self::RegisterValidator(_) => 3,
             // The transaction, and the two signatures in the heartbeat or evidence.
-            Self::Unjail(_) | Self::SubmitEvidence(_) | Self::Activate(_) => 3,
+            Self::SubmitEvidence(_) | Self::Activate(_) => 3,
             // The transaction, and one proof for each new key.
             Self::RotateKey(body) => match (&body.consensus, &body.session) {
                 (Some(_), Some(_)) => 3,
@@ -182,41 +176,17 @@ pub struct RegisterValidator {
     pub self_bond: Amount,
 }
 
-/// Buys shares of a validator's pool.
+/// Adds to the bond of the sender's validator.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct Bond {
-    pub validator: ValidatorId,
     pub amount: Amount,
 }
 
-/// Withdraws shares, which stay slashable until they have matured. A validator whose operator withdraws
-/// all its shares has exited.
+/// Withdraws stake from the sender's validator, which stays slashable until it has matured. What remains
+/// must be at least `self_bond_min`, or nothing: a validator whose whole bond is withdrawn has exited.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct Unbond {
-    pub validator: ValidatorId,
-    pub shares: Shares,
-}
-
-/// Pays the rewards of the sender's delegation. [`Bond`] and [`Unbond`] do that too.
-#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
-pub struct ClaimRewards {
-    pub validator: ValidatorId,
-}
-
-/// Sets the operator's share of the block rewards. A lower one applies at once, and a higher one after
-/// the unbonding period.
-#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
-pub struct SetCommission {
-    /// In basis points: 100 are one percent.
-    pub rate_bps: u16,
-}
-
-/// Limits the bonded stake of all delegators together. The operator's own stake does not count, and stake
-/// that is already delegated stays.
-#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
-pub struct LimitDelegation {
-    /// `None` removes the limit.
-    pub limit: Option<Amount>,
+    pub amount: Amount,
 }
 
 /// Opens a vote. It does not count as the sender's own vote. If a proposal with this action is already open,
@@ -243,7 +213,7 @@ pub struct Pause;
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct Heartbeat {
     /// Height of the signed block: at most `HEARTBEAT_BLOCKS_MAX` blocks ago, and not before the
-    /// operator's latest bond or the last activation.
+    /// operator's latest bond.
     pub height: Height,
     pub block: BlockId,
     pub consensus: Signature,
@@ -314,15 +284,15 @@ pub struct ChangePeer {
     pub peer_id: String,
 }
 
-/// Names the account that receives the earnings of the sender's validator: rewards of seats and of its
-/// own bond, and commission. Unbonded stake still returns to the operator.
+/// Names the account that receives the earnings of the sender's validator: the rewards of its seats
+/// and blocks. Unbonded stake still returns to the operator.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct SetPayout {
     pub to: Address,
 }
 
-/// Replaces the operator key of the sender's validator at once. The validator keeps its id, its delegators
-/// and its held slashes. The sender's bonded and unbonding stake in it moves along; its balance does not.
+/// Replaces the operator key of the sender's validator at once. The validator keeps its id and its held
+/// slashes. Its bonded and unbonding stake moves along; the sender's balance does not.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct ReplaceOperator {
     /// Its proof is the new operator's consent to this one transaction.
@@ -337,14 +307,24 @@ pub struct NewKey {
     pub proof: Signature,
 }
 
-/// Creates or extends the lease of a model. Anybody may send it, and pays only for the time that it adds.
+/// Pays the [price](crate::params::Params::model_price) of a model: a fee and a deposit. If the sender has a
+/// name, the deposit belongs to its member. The transaction has no effect if that has a deposit already.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct RegisterModel {
     pub model: ManifestRef,
-    /// The block time at which the lease ends. A new lease lasts at least `lease_ms_min`.
-    pub until: TimeMs,
-    /// The most that the sender pays. The rent rises as the registry fills.
-    pub max_rent: Amount,
+    /// The sender's [`file_proof`](crate::deposit::file_proof). It is not read on an open chain, whose
+    /// models are public.
+    pub file_proof: Digest,
+    /// The most that fee and deposit may be together. Both rise as the registry fills.
+    pub max_price: Amount,
+}
+
+/// Ends the deposit of the sender or its member on a model, and withdraws that member's listings of it.
+/// The money returns once no open job depends on it.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct RemoveModel {
+    /// The model's root.
+    pub model: Digest,
 }
 
 /// Invites `wallet` to submit jobs under the member's name. Only the member's account can send it.
@@ -366,8 +346,8 @@ pub struct RemoveWallet {
     pub wallet: Address,
 }
 
-/// Lists a model, and so vouches for it. Only the account of the member in `name` can send it. The model
-/// need not be registered.
+/// Lists a model, and so vouches for it. Only the account of the member in `name` can send it, and that
+/// member must have a deposit on the model.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct ListModel {
     pub name: ListingName,

@@ -5,6 +5,7 @@ use bincode::{Decode, Encode};
 
 use crate::attestation::{Answer, Trace};
 use crate::codec::byte_enum;
+use crate::deposit::FileClaim;
 use crate::digest::{Digest, JobId};
 use crate::job::DeclineReason;
 use crate::limits::{REPORT_ENTRIES_MAX, REPORT_MODELS_MAX, SIGNED_TX_BYTES_MAX};
@@ -30,6 +31,8 @@ pub struct Report {
     /// The root of a model that it no longer stores. A report is free, so only one is allowed: that bounds
     /// how fast a validator can rewrite the registry by changing its mind.
     pub model_lost: Option<Digest>,
+    /// The claim of a depositor that the node has checked against its own copy of the file, and found true.
+    pub claim_confirmed: Option<FileClaim>,
     /// The size of the largest model that the validator can load, if that has changed. It gets no
     /// jobs with larger models.
     pub model_bytes_max: Option<u64>,
@@ -89,7 +92,7 @@ pub struct ReportEntry {
 const ENTRY_BYTES_MAX: usize = 32 + 4 + Answer::LEN + 32;
 const TIMES_PER_ENTRY: usize = ENTRY_BYTES_MAX / SeatTimes::LEN;
 const _: () = assert!(
-    REPORT_ENTRIES_MAX * ENTRY_BYTES_MAX + (REPORT_MODELS_MAX + 2) * 32 + 256
+    REPORT_ENTRIES_MAX * ENTRY_BYTES_MAX + (REPORT_MODELS_MAX + 2) * 32 + FileClaim::LEN + 256
         <= SIGNED_TX_BYTES_MAX
 );
 

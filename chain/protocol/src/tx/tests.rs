@@ -4,6 +4,7 @@
 use super::*;
 use crate::attestation::{Answer, Trace};
 use crate::audit::Anchor;
+use crate::deposit::FileClaim;
 use crate::digest::{Address, JobId, ValidatorId, sha256};
 use crate::evidence::EvidenceKind;
 use crate::governance::{Action, Guardian, Upgrade};
@@ -11,7 +12,7 @@ use crate::job::{DeclineReason, JobParams, JobSpec, Outcome};
 use crate::keys::SecretKey;
 use crate::limits::ANCHOR_PROOF_HASHES_MAX;
 use crate::manifest::ManifestRef;
-use crate::units::{Fuel, Shares, TimeMs};
+use crate::units::Fuel;
 
 fn key() -> SecretKey {
     SecretKey::from_bytes(&[1; 32]).unwrap()
@@ -38,7 +39,6 @@ fn every_body() -> Vec<TxBody> {
         consensus: signature,
         session: signature,
     };
-    let validator = ValidatorId(sha256(b"validator"));
     let job = JobId(sha256(b"job"));
     let answer = Answer {
         outcome: Outcome::Ok,
@@ -75,9 +75,9 @@ fn every_body() -> Vec<TxBody> {
             peer_id: "16Uiu2".to_owned(),
             self_bond: Amount(1),
         }),
-        TxBody::Bond(Bond { validator, amount: Amount(1) }),
-        TxBody::Unbond(Unbond { validator, shares: Shares(1) }),
-        TxBody::Unjail(heartbeat),
+        TxBody::Bond(Bond { amount: Amount(1) }),
+        TxBody::Unbond(Unbond { amount: Amount(1) }),
+        TxBody::SetPayout(SetPayout { to: pk.address() }),
         TxBody::SubmitJob(SubmitJob { spec }),
         TxBody::CancelJob(CancelJob { job }),
         TxBody::Report(Report {
@@ -87,6 +87,11 @@ fn every_body() -> Vec<TxBody> {
             entries: statements.map(|statement| ReportEntry { job, statement }).to_vec(),
             models_held: vec![sha256(b"held")],
             model_lost: Some(sha256(b"lost")),
+            claim_confirmed: Some(FileClaim {
+                model: sha256(b"model"),
+                payer: Address([5; 20]),
+                proof: sha256(b"proof"),
+            }),
             model_bytes_max: Some(3 << 30),
             hosts: Some(12),
             times: vec![SeatTimes { download: 1, queue: 2, load: 3, run: 4 }],
@@ -103,9 +108,6 @@ fn every_body() -> Vec<TxBody> {
             session: None,
         }),
         TxBody::ChangePeer(ChangePeer { peer_id: "16Uiu2".to_owned() }),
-        TxBody::SetPayout(SetPayout { to: pk.address() }),
-        TxBody::ClaimRewards(ClaimRewards { validator }),
-        TxBody::SetCommission(SetCommission { rate_bps: 250 }),
         TxBody::Propose(Propose {
             action: Action::SetPause { blocks: 9 },
             text_hash: sha256(b"text"),
@@ -114,10 +116,10 @@ fn every_body() -> Vec<TxBody> {
         TxBody::Pause(Pause),
         TxBody::RegisterModel(RegisterModel {
             model: ManifestRef::new(1, sha256(b"model")),
-            until: TimeMs(8),
-            max_rent: Amount(9),
+            file_proof: sha256(b"proof"),
+            max_price: Amount(9),
         }),
-        TxBody::LimitDelegation(LimitDelegation { limit: Some(Amount(5)) }),
+        TxBody::RemoveModel(RemoveModel { model: sha256(b"model") }),
         TxBody::ReplaceOperator(ReplaceOperator { operator: NewKey { key: pk, proof: signature } }),
         TxBody::AddWallet(AddWallet { wallet: Address([5; 20]) }),
         TxBody::AcceptWallet(AcceptWallet { member: "bank.example".parse().unwrap() }),
@@ -155,13 +157,22 @@ fn actions_match_the_documented_layout() {
         conformance: Digest([8; 32]),
     };
     let guardian = Guardian { addresses: vec![Address([5; 20])], threshold: 2 };
-    let layouts: [(Action, &[&[u8]]); 6] = [
+    let name = || "a.b".parse().unwrap();
+    let text = [&3_u64.to_be_bytes(), b"a.b".as_slice()].concat();
+    let account = Address([5; 20]);
+    let layouts: [(Action, &[&[u8]]); 9] = [
         (Action::SetParams { changes: vec![("a".to_owned(), 9)] }, &[&one, &one, b"a", &nine]),
         (Action::ScheduleUpgrade(upgrade), &[&nine, &[0, 0, 0, 2], &one, &[7; 32], &[8; 32]]),
         (Action::SetGuardian { guardian, blocks: 9 }, &[&one, &[5; 20], &[2], &nine]),
         (Action::CancelUpgrade, &[]),
         (Action::CancelSlashes { validators: vec![ValidatorId(hash)] }, &[&one, &[7; 32]]),
         (Action::SetPause { blocks: 9 }, &[&nine]),
+        (
+            Action::Admit { name: name(), account, may_validate: true, grant: Amount(9) },
+            &[&text, &[5; 20], &[1], &nine],
+        ),
+        (Action::Expel { name: name() }, &[&text]),
+        (Action::Grant { name: name(), amount: Amount(9) }, &[&text, &nine]),
     ];
     for (number, (action, fields)) in (0_u32..).zip(layouts) {
         assert_eq!(encode(&action), [number.to_be_bytes().to_vec(), fields.concat()].concat());
@@ -244,7 +255,7 @@ fn fees_count_bytes_and_signatures() {
     let session = Tx { key_kind: KeyKind::Session, ..transfer() };
     assert_eq!(Signed::sign(session, &key(), &chain()).fee_min(), Amount::ZERO);
     let counts: Vec<_> = every_body().iter().map(TxBody::signature_checks).collect();
-    assert_eq!(counts, [1, 3, 1, 1, 3, 1, 1, 1, 3, 3, 2, 1, 1, 1, 1, 1, 1, 1, 1, 1, 2, 1, 1, 1, 1]);
+    assert_eq!(counts, [1, 3, 1, 1, 1, 1, 1, 1, 3, 3, 2, 1, 1, 1, 1, 1, 1, 2, 1, 1, 1, 1]);
 }
 
 /// Fails on any change of the encoding.
@@ -257,30 +268,27 @@ fn transfer_id_and_bodies_match_golden_hashes() {
 }
 
 const GOLDEN_TRANSFER_ID: &str = "9f6b551c8669490102127684aa96ac3f16059aa61d0ab928ec9070c4294be70c";
-const GOLDEN_BODIES: [&str; 25] = [
+const GOLDEN_BODIES: [&str; 22] = [
     "a23ac23ede6c07787c57b3927292a8eae91d5800c93cef3daee9e8d2c64ae720",
     "4256e753d54d3335997b13e1820fb27ba13b3f56c129387548a4f9a24d72d961",
-    "dfc8b408cb70aff8d01382e26241e797cc3da0d81a1e097fbdb973d0c72db5a5",
-    "4bb0b0c9997aaedd0c4a519296f60fcfb9aac1a0fbffa0fd1a9f8aa7c896541f",
-    "5d63245bc45b2423afe40a99f8e072fcf7a442b108c2570a079d8f17f19edd91",
+    "01251abbff7ee711b66504a49053feadef5082d7a905e4b3484c5433eb7da510",
+    "3868c77b67e9a383e85f41b794e60d2023299f42a46b2d8126a448e72bc34b82",
+    "356f22e093335285357962d1b97e052fa7f59071d216cff8d64d490cfe217bec",
     "e299b26f3ce0e98e59b4e762f5da0533db5e0a8bed2fe13d18c8518e9ae3dc57",
     "7f6f3750182503d60efd0cb857a2fe1b026ed2b1fbefca9593fa4819cba26b2a",
-    "dfb63d603aaf3c6d0fb51497b19a34abf782e86049c6f30469d3ce3be357b719",
+    "0c08cd1afe0625f4ae48d71b131191aced86094ff8e2aa5737ecc112828beae9",
     "2868c2b5ddc77a795ca277e5270128f6f0d970be3a2a1f716675a4d02ffee030",
     "47f332daa93a525c188260f212f5e686eeec176d88037cabe0cd8a7eca30786c",
     "d83efdc24e0c8b4175040f930adc579754e73b523137789b9e85edd9a4f787da",
     "68ef12238e97a1e00104d994dff359456c284279efd0fb567745c3da3cf1b0c1",
-    "367437979e10b73c301d2ddb6e3408fb97b429ee981ab2b74e4a60ac008612b0",
-    "e6a8c5412982d0916bc53d461212bb0a56673bcc693ce91249193a41a9f1ab74",
-    "0ccb0a8a2245259d906d94b3c0f1f7b9977bb6a7a0dd456862cd89f86946f163",
-    "6a86ec153e02a842acf4955bea7e15e2a4b0416c29b5e6380fac9dd63f92603d",
-    "79d9e85be4611ba9b2d96fb9f2c2ab5740ff91b5d5a3375b5624ae99fb703a36",
-    "8e00d1c0c8ffe94540e534e256d4589be3e3865dc0559a732697aef38a364e83",
-    "34be871738fa27294e3965e0ce1945379f5ca793a23c658cbe68176e5d3de80b",
-    "44939788c8afc1aed424a3ee8b2306bf265b157ce62dd3e7dc14f41eab02a46e",
-    "f6f0d05091300851bd43a8976adeb9cb29a1d5579a65348803afabf0cd76377e",
-    "dbb5d918906fdaf05ea84055badf78758559e1c2a76ba35eefa8bdc97521c741",
-    "5462273f071e0c7438907b6a4228fa1306fec8dd7208a0c180eda44414a517d0",
-    "e7dc23a3381e34237fd52d3fd0cbd9dd76af52887c49095dc12fe2565f2f2a75",
-    "4581855ffa9a0c4abbabbabd36a037025bc85950552227d064b7e9a5adc51997",
+    "397e8c89a39cbc68f29328d78194e059a2c6a8b90329c84b05c4e7b2b802ef21",
+    "d4fe43b6a5ccc56ebef1685d4be479cb092012441362db8fbe1362dd7cf8a9d0",
+    "7fde8eebf388fcff667a89be60430cc6e198b1a78cb603a39cdd09885a3336e3",
+    "aa17247acb314437391a2c26096ced496ef1dc18f79bc250cebdbd9ad1032328",
+    "a12d72d66f741c0f8cf9d5afc31d699bb1a0400a30e34c3db421be57cfa618b2",
+    "c181d2c5c949cb3a604ff9c0b01587e1c186a4275867f61f6710ee1db8aab576",
+    "aeb809fd5cbc2df3d64050a3a968e606efd557e1f6c9dfb192875d18d4df5f16",
+    "98069b69fd5ca492f61ff81ff678fdd2c06b00d63126ab13832c23271c16eace",
+    "c60be0992a35c930331c0d5ffb2459098526e37fa455b747453aaf32fa79df39",
+    "f8ceb600f687eca4985a5c6d914c5d818f09cc56b96ba908f5316ee45b46e368",
 ];
