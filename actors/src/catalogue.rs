@@ -11,6 +11,7 @@ use std::sync::Arc;
 use palisade_consensus::{Load, TimerId, WalSeq};
 use palisade_executor::{ModelKey, RunEnd, RunOrder, SeatResult};
 use palisade_protocol::attestation::{Answer, Trace};
+use palisade_protocol::deposit::FileClaim;
 use palisade_protocol::digest::{Digest, EvidenceId, JobId, TxId};
 use palisade_protocol::events::Event;
 use palisade_protocol::job::DeclineReason;
@@ -23,6 +24,7 @@ use tokio::sync::oneshot;
 
 use crate::blob_fetch::Artifact;
 use crate::blob_fetch::job_files::NamedInput;
+use crate::jobs::workflow::ClaimVerdict;
 use crate::mailbox::{ActorMessage, MessageClass};
 use crate::mempool::AdmissionResult;
 use crate::snapshot::ChainSnapshot;
@@ -183,6 +185,9 @@ messages! {
         /// The job's durable attestation, if it has one.
         /// storage -> jobs; Vital
         Vital Stored { job: JobId, attested: Option<(Answer, Trace)> },
+        /// The file of a model was hashed for the claim of a depositor.
+        /// storage -> jobs; Vital
+        Vital ClaimChecked { claim: FileClaim, verdict: ClaimVerdict },
         /// clock -> jobs; Vital
         Vital ReportDue,
         /// If this is dropped, the actor notices the change at the next block.

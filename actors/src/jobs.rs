@@ -2,9 +2,14 @@
 //!
 //! For each seat, the node fetches the model and its input, runs the model, stores the result, and
 //! attests it. [`view`] reads the seats from the chain's state, and [`workflow`] decides what to do.
+//!
+//! The same reports tell the chain about the host and its models, and confirm that depositors have the files
+//! of their models (`claims`).
 
 pub(crate) mod actor;
 mod assignment;
+mod claims;
+mod disagreements;
 pub(crate) mod effects;
 pub(crate) mod fetches;
 pub(crate) mod host;

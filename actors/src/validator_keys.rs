@@ -257,7 +257,7 @@ mod tests {
             session_pk: secret(2).public(),
             peer_id: String::new(),
             self_bond: Amount::pal(1_000),
-            pool: None,
+            payout: None,
         };
         let id = validator.id(&chain_id);
         let genesis = Genesis {
@@ -267,11 +267,12 @@ mod tests {
             params: Params::local(),
             conformance: palisade_protocol::engine::CONFORMANCE_DIGEST,
             history: palisade_protocol::merkle::Frontier::new(),
-            leases: Vec::new(),
+            models: Vec::new(),
             members: Vec::new(),
             listings: Vec::new(),
             protocol: 1,
             reward_pool: Amount::ZERO,
+            treasury: Amount::ZERO,
             guardian: None,
             accounts: vec![GenesisAccount { address: validator.operator, balance: Amount::pal(1) }],
             validators: vec![validator],

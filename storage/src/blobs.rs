@@ -57,7 +57,7 @@ pub enum Sender {
     /// An account that uploads through the API.
     Client(Address),
     /// The peers from which this node fetches the file of the manifest with this root. If that is a
-    /// leased model, clients can send its chunks in their place.
+    /// registered model, clients can send its chunks in their place.
     Peers(Digest),
 }
 
@@ -82,7 +82,7 @@ pub enum BlobError {
     Assembling { root: Digest },
     #[error("offset {offset} of blob {key} is not the start of a chunk")]
     Offset { key: Digest, offset: u64 },
-    #[error("{held} bytes that no job or lease names; the quota is {quota}")]
+    #[error("{held} bytes that neither a job nor the registry names; the quota is {quota}")]
     UploadQuota { held: u64, quota: u64 },
     /// The blob fits neither the quota nor the disk beside its reserve, and nothing may be evicted.
     #[error("no space for {needed} bytes: {used} of {capacity} in use")]

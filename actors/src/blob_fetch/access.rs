@@ -16,14 +16,14 @@ use crate::network::admitted::is_admitted;
 pub(crate) fn may_read(state: &State, request: BlobRequest, validators: &[ValidatorId]) -> bool {
     match request.input_piece() {
         Some((job, _)) => validators.iter().any(|id| has_open_seat(state, &job, id)),
-        None => is_for_leased_manifest(state, request) || may_read_models(state, validators),
+        None => is_for_registered_manifest(state, request) || may_read_models(state, validators),
     }
 }
 
-/// Whether this asks for the manifest of a leased model, which anybody may read. A lease cannot name a file
-/// instead: the ledger computes its root with a tag, and storage takes no file that begins with that tag.
-pub(crate) fn is_for_leased_manifest(state: &State, request: BlobRequest) -> bool {
-    request.offset == 0 && state.leases.get(&request.key).is_some()
+/// Whether this asks for the manifest of a registered model, which anybody may read. A registration cannot name
+/// a file instead: the ledger computes its root with a tag, and storage takes no file that begins with that tag.
+pub(crate) fn is_for_registered_manifest(state: &State, request: BlobRequest) -> bool {
+    request.offset == 0 && state.models.contains(&request.key)
 }
 
 /// Whether somebody who has proved to belong to these validators may get the files of models. A client of
@@ -60,7 +60,7 @@ mod tests {
     use palisade_protocol::params::Params;
     use palisade_protocol::signed::Signed;
     use palisade_protocol::tx::{Propose, Tx, TxBody, Unbond, Vote};
-    use palisade_protocol::units::{Amount, Height, Round, Shares, TimeMs};
+    use palisade_protocol::units::{Amount, Height, Round, TimeMs};
 
     use super::*;
 
@@ -88,7 +88,7 @@ mod tests {
             session_pk: key(SESSION, founder).public(),
             peer_id: String::new(),
             self_bond: BOND,
-            pool: None,
+            payout: None,
         };
         let member = |founder| GenesisMember {
             name: format!("founder-{founder}.example").parse().unwrap(),
@@ -104,11 +104,12 @@ mod tests {
             params: Params { access, ..Params::local() },
             conformance: palisade_protocol::engine::CONFORMANCE_DIGEST,
             history: palisade_protocol::merkle::Frontier::new(),
-            leases: Vec::new(),
+            models: Vec::new(),
             members: FOUNDERS.map(member).into(),
             listings: Vec::new(),
             protocol: 1,
             reward_pool: Amount::ZERO,
+            treasury: Amount::ZERO,
             guardian: None,
             accounts: FOUNDERS.map(funded).into(),
             validators: FOUNDERS.map(validator).into(),
@@ -140,15 +141,15 @@ mod tests {
         let action = Action::Expel { name: "founder-3.example".parse().unwrap() };
         let propose = TxBody::Propose(Propose { action, text_hash: Digest::ZERO });
         let vote = TxBody::Vote(Vote { proposal: 1, yes: true });
-        let unbond = |validator| TxBody::Unbond(Unbond { validator, shares: Shares(BOND.0) });
+        let unbond = TxBody::Unbond(Unbond { amount: BOND });
         let (model, input) =
             (BlobRequest { key: Digest::ZERO, offset: 0 }, BlobRequest::input(JobId::ZERO, 0));
         for access in [Access::Open, Access::Members] {
             let proposed = send(&genesis(access), &[0], &propose);
             let voted = send(&proposed, &[0, 1, 2], &vote);
-            let evaded = send(&send(&proposed, &[3], &unbond(expelled)), &[0, 1, 2], &vote);
+            let evaded = send(&send(&proposed, &[3], &unbond), &[0, 1, 2], &vote);
             assert!(is_admitted(&voted, &expelled) && is_admitted(&evaded, &expelled));
-            let leaving = send(&voted, &[2], &unbond(left));
+            let leaving = send(&voted, &[2], &unbond);
             let later =
                 (0..SET_DELAY_BLOCKS).fold(leaving.clone(), |state, _| send(&state, &[], &vote));
             assert!(!is_admitted(&later, &expelled));

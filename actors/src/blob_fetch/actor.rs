@@ -1,4 +1,4 @@
-//! The blob fetch actor, which gets leased models and the inputs of this validator's seats (artifacts).
+//! The blob fetch actor, which gets registered models and the inputs of this validator's seats (artifacts).
 //!
 //! Owns: the active transfers. Consumes: requests of the jobs actor, committed blocks, chunks and
 //! small inputs from peers, replies from storage. Emits: requests and small inputs to peers,
@@ -189,16 +189,17 @@ impl BlobFetchActor {
             self.fetch(input);
         }
         if self.snapshot().height == committed.height {
-            self.follow_leases(state);
+            self.follow_registry(state);
         }
     }
 
-    /// A validator fetches the leased models even before it is in the set, so that it can take seats at
-    /// once, unless no peer would send them. A model that storage has lost is missing again at the next block.
-    fn follow_leases(&mut self, state: &State) {
+    /// A validator fetches the registered models even before it is in the set, unless no peer would send them.
+    /// It can then take seats at once, and where only members validate it cannot be activated without them.
+    /// A model that storage has lost is missing again at the next block.
+    fn follow_registry(&mut self, state: &State) {
         self.offer_models(state);
         let Some(own) = self.keys.validator(state) else {
-            return self.workflow.set_leases(&[], ModelSpace::default());
+            return self.workflow.set_missing_models(&[], ModelSpace::default());
         };
         let (mut missing, space) =
             registry::compare(state, &own, self.effects.storage.blobs(), &self.effects.metrics);
@@ -207,7 +208,7 @@ impl BlobFetchActor {
         }
         let view = self.effects.routes.net.view();
         self.step_with_peers(|fetcher| {
-            fetcher.set_leases(&missing, space);
+            fetcher.set_missing_models(&missing, space);
             fetcher.take_turns(|root| holders_of(state, &view, root))
         });
     }
@@ -219,9 +220,11 @@ impl BlobFetchActor {
             return;
         }
         let is_wanted = |root: &&Digest| {
-            self.effects.is_stored(&Artifact::Model(**root)) && !state.is_ready(root)
+            self.effects.is_stored(&Artifact::Model(**root))
+                && !state.is_ready(root)
+                && !state.is_being_removed(root)
         };
-        let Some(root) = state.leases.iter().map(|(root, _)| root).find(is_wanted) else { return };
+        let Some(root) = state.models.iter().map(|(root, _)| root).find(is_wanted) else { return };
         let (snapshot, period) = (self.snapshot(), state.height().0 / OFFER_BLOCKS);
         let mut members: Vec<_> =
             snapshot.next_validator_set().members().iter().map(|it| it.id).collect();
@@ -292,7 +295,9 @@ impl Receive for BlobFetchActor {
     type Message = BlobFetchMessage;
 
     fn started(&mut self) {
-        self.follow_leases(&self.snapshot().state);
+        // Storage must know the registry before the next block, to notice a model that this block drops.
+        self.apply_retention();
+        self.follow_registry(&self.snapshot().state);
     }
 
     fn receive(&mut self, message: BlobFetchMessage) {

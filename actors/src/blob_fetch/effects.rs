@@ -31,9 +31,9 @@ const DEFERRED_MAX: usize = 64;
 
 /// The connected peers of the validators that have reported a model.
 pub(super) fn holders_of(state: &State, view: &NetworkView, root: &Digest) -> BTreeSet<PeerId> {
-    let Some(lease) = state.leases.get(root) else { return BTreeSet::new() };
+    let Some(model) = state.models.get(root) else { return BTreeSet::new() };
     let is_holder = |row: &&PeerInfo| {
-        row.validator.iter().chain(&row.further_validators).any(|id| lease.is_held_by(id))
+        row.validator.iter().chain(&row.further_validators).any(|id| model.is_held_by(id))
     };
     view.peers.iter().filter(is_holder).map(|row| row.peer).collect()
 }

@@ -1,4 +1,4 @@
-//! Follows jobs and leases, to tell storage which files to keep and which to delete. Pure.
+//! Follows jobs and the registry, to tell storage which files to keep and which to delete. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,8 +39,8 @@ pub(crate) struct JobFiles {
     /// Inputs that are to be deleted as soon as no job of their client names them. Anybody can name
     /// a root, so the jobs of others do not keep an input.
     ended: BTreeSet<(Digest, Address)>,
-    /// The leased models. A lease outlasts the jobs of its model.
-    leased: Vec<Digest>,
+    /// The roots of the registry, which keeps a model until its jobs have ended.
+    registered: Vec<Digest>,
     /// What storage has not been told yet.
     untold: Retention,
     has_changed: bool,
@@ -50,7 +50,8 @@ pub(crate) struct JobFiles {
 impl JobFiles {
     pub(crate) fn new(state: &State) -> Self {
         let mut files = Self::default();
-        files.read_leases(state);
+        files.untold.block_time = state.head().time_ms;
+        files.read_registry(state);
         for job in state.live_jobs() {
             if state.jobs.get(&job).is_some_and(|head| !head.phase.is_decided()) {
                 files.add(state, job, TimeMs(0));
@@ -66,8 +67,8 @@ impl JobFiles {
         }
     }
 
-    fn read_leases(&mut self, state: &State) {
-        self.leased = state.leases.iter().map(|(root, _)| *root).collect();
+    fn read_registry(&mut self, state: &State) {
+        self.registered = state.models.iter().map(|(root, _)| *root).collect();
         self.has_changed = true;
     }
 
@@ -93,11 +94,12 @@ impl JobFiles {
         own: Option<ValidatorId>,
         inputs: &Inputs,
     ) {
+        self.untold.block_time = state.head().time_ms;
         if events
             .iter()
-            .any(|it| matches!(it, Event::ModelRegistered { .. } | Event::LeaseEnded { .. }))
+            .any(|it| matches!(it, Event::ModelRegistered { .. } | Event::ModelDropped { .. }))
         {
-            self.read_leases(state);
+            self.read_registry(state);
         }
         for event in events {
             match event {
@@ -152,7 +154,7 @@ impl JobFiles {
             return;
         }
         let submitted = self.submitted.values().map(|(named, _)| (*named, now));
-        let mut pinned: BTreeMap<_, _> = self.leased.iter().map(|root| (*root, now)).collect();
+        let mut pinned: BTreeMap<_, _> = self.registered.iter().map(|root| (*root, now)).collect();
         let mut still_named = BTreeSet::new();
         for (named, seen) in self.open.values().copied().chain(submitted) {
             let oldest = pinned.entry(named.root).or_insert(seen);

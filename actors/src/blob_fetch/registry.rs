@@ -1,4 +1,4 @@
-//! Compares the chain's leases with the models that this node stores.
+//! Compares the chain's registry with the models that this node stores.
 
 use palisade_ledger::State;
 use palisade_metrics::{IntGaugeVec, Registry};
@@ -15,7 +15,7 @@ pub(crate) struct RegistryMetrics {
 impl RegistryMetrics {
     pub(crate) fn new(registry: &Registry) -> Result<Self, palisade_metrics::Error> {
         let models = registry.gauges(
-            "palisade_leased_models",
+            "palisade_registered_models",
             "Registered models that this validator stores, lacks although most others have them (missing), or lacks like most others (pending)",
             &[("state", &["held", "missing", "pending"])],
         )?;
@@ -23,8 +23,8 @@ impl RegistryMetrics {
     }
 }
 
-/// Returns the leased models that are not stored and the space for them, and updates the metrics. Models for
-/// which the validator has no memory are left out.
+/// Returns the registered models that are not stored and the space for them, and updates the metrics. Models
+/// for which the validator has no memory are left out, and so are those that are being removed.
 pub(super) fn compare(
     state: &State,
     own: &ValidatorId,
@@ -33,18 +33,19 @@ pub(super) fn compare(
 ) -> (Vec<MissingModel>, ModelSpace) {
     let (stored, mut absent, mut held_bytes) = (blobs.held_models(), Vec::new(), 0);
     let (mut held, mut missing, mut pending) = (0, 0, 0);
-    for (&root, lease) in state.leases.iter() {
-        let bytes = lease.model.file_bytes;
-        let (is_stored, fits) = (stored.contains(&root), state.has_memory_for(own, bytes));
+    for (&root, row) in state.models.iter() {
+        let bytes = row.model.file_bytes;
+        let is_stored = stored.contains(&root);
+        let is_wanted = state.has_memory_for(own, bytes) && !state.is_being_removed(&root);
         if is_stored {
             held_bytes += bytes;
-        } else if fits {
-            absent.push(MissingModel { root, bytes, holders: lease.holders.len() });
+        } else if is_wanted {
+            absent.push(MissingModel { root, bytes, holders: row.holders.len() });
         }
-        // A stored model earns nothing until a worker has it too. Only validators of the set can be listed.
-        if lease.is_held_by(own) || is_stored && !state.is_member(own) {
+        // A stored model earns nothing until a worker has it too. Not every validator can be a holder.
+        if row.is_held_by(own) || is_stored && !state.may_hold_models(own) {
             held += 1;
-        } else if fits {
+        } else if is_wanted {
             *(if state.is_ready(&root) { &mut missing } else { &mut pending }) += 1;
         }
     }

@@ -16,7 +16,7 @@
 //! separately ([`unstaked`]).
 //!
 //! A fetch continues until it is cancelled, its file turns out to be invalid, or an input is found to be
-//! missing ([`blame`]). Leased models are fetched without a request ([`leases`]).
+//! missing ([`blame`]). Registered models are fetched without a request ([`turns`]).
 #![cfg_attr(
     not(test),
     deny(
@@ -31,13 +31,13 @@
 )]
 
 mod blame;
-mod leases;
 mod manifests;
 mod peer_backoff;
 mod peer_ranking;
 mod pending_requests;
 mod responses;
 mod scheduling;
+mod turns;
 mod unstaked;
 
 use core::time::Duration;
@@ -49,12 +49,12 @@ use palisade_protocol::manifest::{CHUNK_BYTES, FileDigest};
 
 use self::blame::Blame;
 pub(crate) use self::blame::{Patience, Witnesses};
-use self::leases::Leases;
-pub(crate) use self::leases::{MissingModel, ModelSpace};
 use self::peer_backoff::{Failure, PeerBackoff};
 use self::peer_ranking::PeerRanking;
 use self::pending_requests::PendingRequests;
 use self::scheduling::Pace;
+use self::turns::ModelTurns;
+pub(crate) use self::turns::{MissingModel, ModelSpace};
 use self::unstaked::UnstakedPeers;
 use crate::blob_fetch::Artifact;
 
@@ -132,7 +132,7 @@ fn request_for(&(artifact, key, offset): &PieceKey) -> BlobRequest {
 pub(crate) struct Fetcher {
     now: Moment,
     blame: Blame,
-    leases: Leases,
+    models: ModelTurns,
     paces: BTreeMap<Artifact, Pace>,
     /// Number of all requests so far.
     request_count: u64,
@@ -188,14 +188,14 @@ impl Fetcher {
         self.sentries = sentries;
     }
 
-    /// Whether pieces or leased models are missing, so that [`Fetcher::tick`] must be called regularly.
+    /// Whether pieces or registered models are missing, so that [`Fetcher::tick`] must be called regularly.
     pub(crate) fn is_requesting(&self) -> bool {
-        !self.pieces.is_empty() || !self.leases.is_empty()
+        !self.pieces.is_empty() || !self.models.is_empty()
     }
 
     /// Fetches an artifact that a seat needs and that is not stored.
     pub(crate) fn fetch(&mut self, artifact: Artifact) -> Vec<Intent> {
-        if matches!(artifact, Artifact::Model(root) if self.leases.is_hopeless(&root)) {
+        if matches!(artifact, Artifact::Model(root) if self.models.is_hopeless(&root)) {
             return vec![Intent::Finished(artifact, false)];
         }
         self.background.remove(&artifact);
@@ -210,7 +210,7 @@ impl Fetcher {
     /// Stops a fetch whose data this host's disk could not take.
     pub(crate) fn storage_failed(&mut self, artifact: &Artifact) {
         if let Artifact::Model(root) = artifact {
-            self.leases.record_storage_failure(root, self.now.time);
+            self.models.record_storage_failure(root, self.now.time);
         }
         self.forget(artifact);
     }
@@ -332,8 +332,8 @@ impl Fetcher {
     /// Ends the fetch. `held` says whether the artifact is complete and stored.
     fn finish(&mut self, artifact: Artifact, held: bool) -> Vec<Intent> {
         match artifact {
-            Artifact::Model(root) if held => self.leases.record_stored(&root),
-            Artifact::Model(root) => self.leases.record_invalid(&root),
+            Artifact::Model(root) if held => self.models.record_stored(&root),
+            Artifact::Model(root) => self.models.record_invalid(&root),
             Artifact::Input { .. } => {}
         }
         self.forget(&artifact);

@@ -1,13 +1,13 @@
 //! The jobs actor, which serves this validator's seats.
 //!
 //! Owns: the progress of each seat. Consumes: the state after each block, and the results of
-//! fetches, runs and writes. Emits: requests to fetch files, run models and store attestations, and
-//! the validator's reports.
+//! fetches, runs and writes. Emits: requests to fetch files, run models, store attestations and
+//! check the claims of depositors, and the validator's reports.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use palisade_executor::{Capacity, Requirements};
+use palisade_executor::Requirements;
 use palisade_ledger::State;
 use palisade_protocol::digest::{Digest, ValidatorId};
 use palisade_protocol::params::Params;
@@ -15,7 +15,7 @@ use palisade_protocol::params::Params;
 use crate::blob_fetch::Artifact;
 use crate::catalogue::{DomainEvents, JobsMessage};
 use crate::jobs::effects::JobsEffects;
-use crate::jobs::host::Host;
+use crate::jobs::host::{Host, model_bytes_max};
 use crate::jobs::view::{ChainView, seat_outcome, urgent_seats};
 use crate::jobs::workflow::{Input, Jobs};
 use crate::mailbox::Receive;
@@ -46,14 +46,16 @@ impl JobsActor {
     fn follow(&mut self, snapshot: Arc<ChainSnapshot>) {
         let state = &snapshot.state;
         let stored = self.effects.submitter.storage.blobs().held_models();
-        let length = |root: &Digest| Some((*root, state.leases.get(root)?.model.file_bytes));
+        let length = |root: &Digest| Some((*root, state.models.get(root)?.model.file_bytes));
         let own = self.effects.submitter.keys.serving_validator(state);
         self.host.backend.require(Requirements {
             conformance: state.governance().conformance,
             models: stored.iter().filter_map(length).collect(),
             urgent: own.map(|own| urgent_seats(state, &own)).unwrap_or_default(),
         });
-        let view = own.map(|own| self.view(state, own, &stored));
+        let view = own
+            .map(|own| self.view(state, own, &stored))
+            .map(|view| view.with_claims(state, |root| stored.contains(root)));
         let starts = view.iter().flat_map(|view| &view.seats).map(|seat| seat.started);
         let oldest_open = starts.min().unwrap_or(snapshot.height.next());
         self.effects.submitter.storage.keep_attestations_from(oldest_open);
@@ -70,7 +72,7 @@ impl JobsActor {
     fn view(&self, state: &State, own: ValidatorId, stored: &BTreeSet<Digest>) -> ChainView {
         let Some(offer) = self.host.backend.offer() else {
             let is_listed =
-                |root: &Digest| state.leases.get(root).is_some_and(|it| it.is_held_by(&own));
+                |root: &Digest| state.models.get(root).is_some_and(|it| it.is_held_by(&own));
             return ChainView::of(state, own, |root| stored.contains(root) && is_listed(root));
         };
         ChainView::of(state, own, |root| stored.contains(root) && offer.models.contains(root))
@@ -78,13 +80,13 @@ impl JobsActor {
             .with_hosts(state, offer.hosts)
     }
 
-    /// The longest model for which this host has memory. A vote can change it.
+    /// The longest model for which this host has memory. A change is logged.
     fn model_bytes_max(&self, memory_bytes: u64, params: &Params) -> u64 {
-        let capacity = Capacity { memory_bytes, ..Capacity::UNMEASURED };
-        let (longest, allowed) = (capacity.model_bytes_max(params), params.model_bytes_max);
+        let longest = model_bytes_max(memory_bytes, params);
+        let allowed = params.model_bytes_max;
         if self.effects.metrics.set_model_bytes_max(longest.min(allowed)) && longest < allowed {
             tracing::info!(
-                memory_mib = capacity.memory_bytes >> 20,
+                memory_mib = memory_bytes >> 20,
                 longest_model_mib = longest >> 20,
                 allowed_mib = allowed >> 20,
                 "memory_limits_models"
@@ -93,13 +95,16 @@ impl JobsActor {
         longest
     }
 
-    /// Reports a new model without waiting for the next block, which takes long on an idle chain.
+    /// Reports a new model and checks its claims without waiting for the next block, which takes long on an
+    /// idle chain.
     fn model_stored(&mut self, root: Digest) {
         self.step(Input::Fetched { artifact: Artifact::Model(root), held: true });
         let snapshot = self.effects.snapshot.clone();
-        let own = self.effects.submitter.keys.serving_validator(&snapshot.state);
-        let lease = snapshot.state.leases.get(&root);
-        if own.zip(lease).is_some_and(|(own, lease)| !lease.is_held_by(&own)) {
+        let state = &snapshot.state;
+        let Some(own) = self.effects.submitter.keys.serving_validator(state) else { return };
+        if state.models.get(&root).is_some_and(|model| !model.is_held_by(&own))
+            || state.claims_awaiting(own).any(|claim| claim.model == root)
+        {
             self.follow(snapshot);
         }
     }
@@ -141,6 +146,7 @@ impl Receive for JobsActor {
             }
             JobsMessage::RunEnded { job, end } => Input::RunEnded { job, end },
             JobsMessage::Stored { job, attested } => Input::Stored { job, attested },
+            JobsMessage::ClaimChecked { claim, verdict } => Input::ClaimChecked { claim, verdict },
             JobsMessage::ReportDue => Input::ReportDue,
         };
         self.step(input);

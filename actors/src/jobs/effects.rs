@@ -1,4 +1,5 @@
-//! Effects of the jobs actor: fetches files, orders runs, stores attestations and submits reports.
+//! Effects of the jobs actor: fetches files, orders runs, stores attestations, checks claims and
+//! submits reports.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -7,10 +8,12 @@ use std::time::Duration;
 use palisade_executor::{Backend, SeatResult};
 use palisade_net::NetHandle;
 use palisade_protocol::attestation::Support;
+use palisade_protocol::deposit::FileClaim;
 use palisade_protocol::digest::{JobId, ValidatorId};
 use palisade_protocol::tx::{Report, TxBody};
 use palisade_protocol::units::Amount;
 use palisade_storage::attestations::Attestation;
+use palisade_storage::blobs::BlobStore;
 use palisade_storage::{JournalError, QueueError, Reply};
 
 use crate::blob_fetch::{Artifact, Inputs};
@@ -18,10 +21,11 @@ use crate::catalogue::JobsMessage;
 use crate::jobs::fetches::FetchRequests;
 use crate::jobs::metrics::JobsMetrics;
 use crate::jobs::timing::SeatClocks;
-use crate::jobs::workflow::{Input, Intent};
+use crate::jobs::workflow::{ClaimVerdict, Input, Intent};
 use crate::mailbox::Outbox;
 use crate::snapshot::ChainSnapshot;
 use crate::submitter::Submitter;
+use crate::supervisor::Supervisor;
 use crate::timers::{TimerKey, Timers};
 
 /// A node that lacks this many blocks serves no seats until it has caught up.
@@ -39,6 +43,7 @@ pub(crate) struct JobsEffects {
     pub(crate) net: NetHandle,
     pub(crate) metrics: JobsMetrics,
     pub(crate) clocks: SeatClocks,
+    pub(crate) supervisor: Supervisor,
     /// The newest state that the workflow has seen.
     pub(crate) snapshot: Arc<ChainSnapshot>,
 }
@@ -93,6 +98,7 @@ impl JobsEffects {
                 return self
                     .ask_storage(job, |reply| storage.load_attestation(job, started, reply));
             }
+            Intent::CheckClaim(claim) => return self.check_claim(claim),
             Intent::Report(report) => self.submit(report),
             Intent::SetReportTimer { after_ms } => {
                 self.timers.set(TimerKey::ReportDue, Duration::from_millis(after_ms));
@@ -127,6 +133,21 @@ impl JobsEffects {
         Some(Input::Stored { job, attested: None })
     }
 
+    /// Starts a check on a thread of storage. Returns the answer if it cannot be queued.
+    fn check_claim(&self, claim: FileClaim) -> Option<Input> {
+        let own = self.own.clone();
+        let supervisor = self.supervisor.clone();
+        let check = move |blobs: &BlobStore| {
+            // Storage waits for this thread when the node stops.
+            if let Some(verdict) = verdict_on(&claim, blobs, || supervisor.is_closed()) {
+                own.tell(JobsMessage::ClaimChecked { claim, verdict });
+            }
+        };
+        let error = self.submitter.storage.spawn_with_blobs(check).err()?;
+        tracing::warn!(model = %claim.model, %error, "claim_not_checked");
+        Some(Input::ClaimChecked { claim, verdict: ClaimVerdict::Unreadable })
+    }
+
     /// Submits a report unless the node is far behind. The workflow repeats it.
     fn submit(&mut self, report: Report) {
         let snapshot = &self.snapshot;
@@ -139,4 +160,25 @@ impl JobsEffects {
             self.submitter.submit(TxBody::Report(report), snapshot.height);
         }
     }
+}
+
+/// Hashes the file of a claim's model. Storage deletes a damaged copy, which is then fetched and checked
+/// again. `None` if the check was cancelled. Blocks.
+fn verdict_on(
+    &FileClaim { model, payer, proof }: &FileClaim,
+    blobs: &BlobStore,
+    is_cancelled: impl Fn() -> bool,
+) -> Option<ClaimVerdict> {
+    Some(match blobs.file_proof(model, &payer, is_cancelled).transpose()? {
+        Ok(computed) if computed == proof => ClaimVerdict::True,
+        Ok(_) => {
+            let hint = "this account has made a deposit on a model without showing that it has the file; the deposit will not count";
+            tracing::warn!(%model, %payer, hint, "claim_false");
+            ClaimVerdict::False
+        }
+        Err(error) => {
+            tracing::warn!(%model, %error, "claim_not_checked");
+            ClaimVerdict::Unreadable
+        }
+    })
 }

@@ -3,8 +3,16 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use palisade_executor::Backend;
+use palisade_executor::{Backend, Capacity};
+use palisade_protocol::params::Params;
 use palisade_protocol::tx::{HostStatus, UnavailableReason};
+
+use crate::staking::workflow::HostReport;
+
+/// The longest model file for which a host with this memory takes seats. A vote can change it.
+pub(super) fn model_bytes_max(memory_bytes: u64, params: &Params) -> u64 {
+    Capacity { memory_bytes, ..Capacity::UNMEASURED }.model_bytes_max(params)
+}
 
 /// The reasons for which this host wants no seats, shared by the node's handle and the jobs actor.
 #[derive(Clone, Debug)]
@@ -40,5 +48,12 @@ impl Host {
     pub(crate) fn status(&self) -> Option<HostStatus> {
         let problem = self.problems().first().copied().map(HostStatus::Unavailable);
         problem.or_else(|| self.backend.status())
+    }
+
+    /// What the jobs actor tells the chain. `None` until both status and memory are known.
+    pub(crate) fn report(&self, params: &Params) -> Option<HostReport> {
+        let status = self.status()?;
+        let memory_bytes = self.backend.offer()?.memory_bytes;
+        Some(HostReport { status, model_bytes_max: model_bytes_max(memory_bytes, params) })
     }
 }

@@ -3,11 +3,13 @@
 
 use palisade_executor::{RunOrder, SeatResult};
 use palisade_protocol::attestation::{Answer, Trace};
+use palisade_protocol::deposit::FileClaim;
 use palisade_protocol::digest::{Address, JobId};
 use palisade_protocol::job::DeclineReason;
 use palisade_protocol::tx::{HostStatus, Report};
 use palisade_protocol::units::Height;
 
+use super::claims::ClaimVerdict;
 use super::view::ChainView;
 use crate::blob_fetch::Artifact;
 
@@ -39,6 +41,8 @@ pub enum Input {
         /// The job's durable attestation; `None` if there is none, or storage has failed.
         attested: Option<(Answer, Trace)>,
     },
+    /// The answer to [`Intent::CheckClaim`].
+    ClaimChecked { claim: FileClaim, verdict: ClaimVerdict },
     /// The timer of [`Intent::SetReportTimer`] has expired.
     ReportDue,
 }
@@ -66,6 +70,8 @@ pub enum Intent {
         job: JobId,
         started: Height,
     },
+    /// Hash the stored file of a model, and compare the result with a depositor's proof.
+    CheckClaim(FileClaim),
     /// Sign and submit a report.
     Report(Report),
     SetReportTimer {

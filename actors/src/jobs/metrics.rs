@@ -9,6 +9,7 @@ use palisade_metrics::{Histogram, HistogramVec, IntCounter, IntCounterVec, IntGa
 use palisade_protocol::digest::{JobId, ValidatorId};
 use palisade_protocol::events::Event;
 
+use super::disagreements::Disagreements;
 use super::view::was_late;
 use crate::catalogue::DomainEvents;
 use crate::jobs::timing::phases_of;
@@ -17,6 +18,7 @@ use crate::jobs::timing::phases_of;
 pub(crate) struct JobsMetrics {
     submitted: IntCounter,
     contested: IntCounter,
+    disagreements: Disagreements,
     finished: IntCounterVec,
     requests: IntCounterVec,
     duration: Histogram,
@@ -40,6 +42,7 @@ impl JobsMetrics {
                 .counter("palisade_jobs_submitted_total", "Jobs that entered the chain")?,
             contested: registry
                 .counter("palisade_jobs_contested_total", "Jobs whose attestations differed")?,
+            disagreements: Disagreements::new(registry)?,
             finished: by_status(
                 "palisade_jobs_finished_total",
                 "Jobs of the whole chain that succeeded or failed",
@@ -117,7 +120,7 @@ impl JobsMetrics {
     }
 
     /// Counts the events of a block. `own` is this node's validator.
-    pub(super) fn count_events(&self, committed: &DomainEvents, own: Option<ValidatorId>) {
+    pub(super) fn count_events(&mut self, committed: &DomainEvents, own: Option<ValidatorId>) {
         let is_own = |validator: &ValidatorId| own == Some(*validator);
         let count_seat = |outcome: &str| self.seats.with_label_values(&[outcome]).inc();
         for event in &committed.events {
@@ -138,6 +141,9 @@ impl JobsMetrics {
             match event {
                 Event::Queued { .. } => self.submitted.inc(),
                 Event::Contested { .. } => self.contested.inc(),
+                Event::Disagreed { job, sides } => {
+                    self.disagreements.record(&committed.snapshot.state, job, sides);
+                }
                 Event::Attested { validator, .. } if is_own(validator) => count_seat("attested"),
                 Event::Declined { validator, .. } if is_own(validator) => count_seat("declined"),
                 Event::Missed { validator, .. } if is_own(validator) => count_seat("missed"),

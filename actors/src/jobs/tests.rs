@@ -2,6 +2,7 @@
 
 mod any_order;
 mod availability;
+mod claims;
 mod reports;
 mod seats;
 
@@ -105,6 +106,7 @@ fn view(height: u64, availability: Availability, seats: Vec<SeatView>) -> Input 
         block_interval: TimeMs(300),
         models: ModelChanges::default(),
         hosts: None,
+        claims: Vec::new(),
     }))
 }
 

@@ -17,6 +17,7 @@ use std::collections::BTreeSet;
 use palisade_executor::{RunOrder, SeatOutcome};
 use palisade_ledger::State;
 use palisade_ledger::jobs::{JobHead, Seat, SeatState};
+use palisade_protocol::deposit::FileClaim;
 use palisade_protocol::digest::{Digest, JobId, ValidatorId};
 use palisade_protocol::engine::RUN_NS_PER_FUEL;
 use palisade_protocol::events::{Availability, Event};
@@ -33,14 +34,16 @@ const REVEAL_TURN_BLOCKS: u64 = 3;
 pub struct ChainView {
     pub height: Height,
     pub validator: ValidatorId,
-    /// The validator's availability on the chain. `None` if it is not active, and so cannot change
-    /// it.
+    /// The validator's availability on the chain. `None` if the chain would ignore a report about its
+    /// host ([`State::takes_host_reports`]).
     pub availability: Option<Availability>,
     pub seats: Vec<SeatView>,
     pub block_interval: TimeMs,
     pub models: ModelChanges,
     /// The number of hosts to report, if it differs from the number on the chain.
     pub hosts: Option<u16>,
+    /// The claims of depositors that wait for this validator, and whose files its node stores.
+    pub claims: Vec<FileClaim>,
 }
 
 /// Corrections to the chain's record of the models that this node stores, as many as fit into one
@@ -94,7 +97,7 @@ impl ChainView {
             height: state.height(),
             validator,
             availability: row
-                .filter(|row| row.is_active(params.self_bond_min))
+                .filter(|row| state.takes_host_reports(row))
                 .map(|row| row.availability),
             seats: seats
                 .filter_map(|(job, head, seat)| SeatView::of(state, job, head, seat))
@@ -102,7 +105,19 @@ impl ChainView {
             block_interval: params.block_interval_ms,
             models: ModelChanges::of(state, &validator, holds),
             hosts: None,
+            claims: Vec::new(),
         }
+    }
+
+    /// Adds the claims that the validator can check. `stores` tells whether the node itself has the file of
+    /// the model with a root, whatever its workers have.
+    #[must_use]
+    pub fn with_claims(mut self, state: &State, stores: impl Fn(&Digest) -> bool) -> Self {
+        if state.may_hold_models(&self.validator) {
+            let awaiting = state.claims_awaiting(self.validator);
+            self.claims = awaiting.filter(|claim| stores(&claim.model)).collect();
+        }
+        self
     }
 
     /// Compares the length of the longest model for which the host has memory with the chain's.
@@ -128,12 +143,12 @@ impl ChainView {
 impl ModelChanges {
     fn of(state: &State, validator: &ValidatorId, holds: impl Fn(&Digest) -> bool) -> Self {
         // The ledger ignores what other validators say about models.
-        if !state.is_member(validator) {
+        if !state.may_hold_models(validator) {
             return Self::default();
         }
         let (mut held, mut lost) = (Vec::new(), BTreeSet::new());
-        for (&root, lease) in state.leases.iter() {
-            match (holds(&root), lease.is_held_by(validator)) {
+        for (&root, model) in state.models.iter() {
+            match (holds(&root), model.is_held_by(validator)) {
                 (true, false) => held.push((state.is_ready(&root), root)),
                 (false, true) => lost.extend([root]),
                 _ => {}

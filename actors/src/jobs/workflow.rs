@@ -1,5 +1,6 @@
-//! Serves the seats of this validator, and tells the chain its availability and its models. The
-//! jobs actor passes each [`Input`] to [`Jobs::step`] and performs the returned [`Intent`]s. Pure.
+//! Serves the seats of this validator, and tells the chain its availability, its models and the
+//! claims of depositors that it has found true. The jobs actor passes each [`Input`] to [`Jobs::step`]
+//! and performs the returned [`Intent`]s. Pure.
 //!
 //! The chain's state says which seats there are and what each has to do ([`super::view`]). An open
 //! seat goes through these stages, and any work for it stops when it is no longer open:
@@ -36,6 +37,7 @@ use std::mem;
 
 use palisade_executor::SeatResult;
 use palisade_protocol::attestation::{Answer, Trace};
+use palisade_protocol::deposit::FileClaim;
 use palisade_protocol::digest::JobId;
 use palisade_protocol::events::Availability;
 use palisade_protocol::job::DeclineReason;
@@ -44,6 +46,8 @@ use palisade_protocol::tx::{HostStatus, Report, ReportEntry, UnavailableReason};
 use palisade_protocol::units::Height;
 
 use super::assignment::{Assignment, Stage};
+pub use super::claims::ClaimVerdict;
+use super::claims::Claims;
 pub use super::interface::{Input, Intent};
 use super::view::{ChainView, ModelChanges, SeatTask, SeatView};
 use crate::blob_fetch::Artifact;
@@ -57,12 +61,13 @@ const REPEAT_BLOCKS: u64 = 2;
 /// The progress of this validator's seats. None of it is durable.
 #[derive(Clone, Debug, Default)]
 pub struct Jobs {
-    /// The newest view, without its seats.
+    /// The newest view, without its seats and claims.
     chain: ChainView,
     host: Option<HostStatus>,
     assignments: BTreeMap<JobId, Assignment>,
     /// The seats that wait for each artifact.
     waiting: BTreeMap<Artifact, BTreeSet<JobId>>,
+    claims: Claims,
     reports: Reports,
     /// The intents of the current step.
     intents: Vec<Intent>,
@@ -88,6 +93,7 @@ struct HostNews {
     silent_at: Option<Height>,
     models: ModelChanges,
     hosts: Option<u16>,
+    claim: Option<FileClaim>,
 }
 
 impl Jobs {
@@ -115,8 +121,12 @@ impl Jobs {
             Input::RunStarted(job) => self.run_started(&job),
             Input::RunEnded { job, end } => self.run_ended(job, end),
             Input::Stored { job, attested } => self.stored(&job, attested),
+            Input::ClaimChecked { claim, verdict } => {
+                self.claims.end_check(&claim, verdict, self.chain.height);
+            }
             Input::ReportDue => self.reports.is_timer_set = false,
         }
+        self.intents.extend(self.claims.begin_check(self.chain.height).map(Intent::CheckClaim));
         self.report_if_due(has_waited);
         mem::take(&mut self.intents)
     }
@@ -125,6 +135,7 @@ impl Jobs {
         if view.height > self.chain.height {
             self.reports.count = 0;
         }
+        self.claims.follow(&mem::take(&mut view.claims));
         let mut seats = mem::take(&mut view.seats);
         // A pool starts runs in the order in which it gets them.
         seats.sort_by_key(|seat| seat.order.deadline);
@@ -278,10 +289,11 @@ impl Jobs {
             return;
         };
         assignment.stage = match attested {
-            Some((answer, trace)) => {
+            // A seal of another trace than that of the answer would be slashed as false.
+            Some((answer, trace)) if trace.hash() == answer.trace_hash => {
                 Stage::Attested { answer, seal: trace.seal(&self.chain.validator), trace }
             }
-            None => Stage::Declined(DeclineReason::Unavailable),
+            _ => Stage::Declined(DeclineReason::Unavailable),
         };
         self.reports.has_news |= assignment.statement(self.chain.height).is_some();
     }
@@ -305,6 +317,7 @@ impl Jobs {
             silent_at: is_silent.then_some(height),
             models: self.chain.models.clone(),
             hosts: self.chain.hosts,
+            claim: self.claims.confirmed(),
         };
         let is_shown = host == HostNews::default();
         if is_shown {
@@ -348,6 +361,7 @@ impl Jobs {
             availability: host.availability,
             models_held: host.models.held.clone(),
             model_lost: host.models.lost,
+            claim_confirmed: host.claim,
             model_bytes_max: host.models.bytes_max,
             hosts: host.hosts,
             entries,

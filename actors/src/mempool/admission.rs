@@ -18,6 +18,7 @@ use std::sync::Arc;
 
 use palisade_ledger::{State, TxError};
 use palisade_protocol::digest::{Address, ChainId, TxId};
+use palisade_protocol::job::JobSpec;
 use palisade_protocol::signed::Verified;
 use palisade_protocol::tx::{KeyKind, Tx, TxBody};
 
@@ -126,8 +127,8 @@ impl TxAdmission {
         self.deferred.take().map(|deferred| self.offer_since(state, deferred)).collect()
     }
 
-    /// Removes jobs whose queue has filled, whose model is no longer ready, or whose client or lister is no
-    /// longer a member. Only builders would notice that otherwise, and this node would tell the sender that
+    /// Removes jobs whose queue has filled, whose model is no longer ready, or whose client has lost the
+    /// right to run it. Only builders would notice that otherwise, and this node would tell the sender that
     /// the job is pending until it expires.
     fn drop_refused_jobs(&mut self, state: &State) {
         let params = state.params();
@@ -135,8 +136,7 @@ impl TxAdmission {
             TxBody::SubmitJob(job) => {
                 state.queue_len(params.lane_of(&job.spec)) >= params.queue_jobs_max
                     || !state.is_ready(&job.spec.model_root())
-                    || state.check_client(tx.message().signer.address()).is_err()
-                    || job.spec.listing.iter().any(|it| !state.members.contains(&it.member()))
+                    || !may_run(state, tx.message().signer.address(), &job.spec)
             }
             _ => false,
         };
@@ -209,6 +209,18 @@ impl TxAdmission {
     }
 }
 
+/// Whether a client has access, and the listing or the deposit on which its job rests is in force.
+fn may_run(state: &State, client: Address, spec: &JobSpec) -> bool {
+    let has_right = match &spec.listing {
+        Some(name) => state
+            .listings
+            .get(name)
+            .is_some_and(|row| !state.is_suspended(name, row) && !state.is_withdrawn(name, row)),
+        None => state.check_right_to_run(client, spec.model_root()).is_ok(),
+    };
+    has_right && state.check_client(client).is_ok()
+}
+
 /// Whether a transaction that one node has admitted can get this error from another, without any fault of
 /// its sender.
 const fn is_caused_by_others(error: &TxError) -> bool {
@@ -219,8 +231,10 @@ const fn is_caused_by_others(error: &TxError) -> bool {
             | TxError::ModelNotReady { .. }
             | TxError::ModelTooLargeForHosts { .. }
             | TxError::Suspended { .. }
+            | TxError::Withdrawn { .. }
+            | TxError::NoDeposit { .. }
             | TxError::RegistryFull { .. }
-            | TxError::RentTooHigh { .. }
+            | TxError::ModelPriceTooHigh { .. }
     )
 }
 

@@ -64,6 +64,8 @@ impl Deferred {
                 TxError::NonceGap { .. }
                 | TxError::MembersOnly { .. }
                 | TxError::UnknownListing { .. }
+                | TxError::Withdrawn { .. }
+                | TxError::NoDeposit { .. }
                 | TxError::ModelNotRegistered { .. }
                 | TxError::ModelNotReady { .. },
             ) if message.key_kind == KeyKind::Wallet && new.source == TxSource::Peer => {

@@ -1,11 +1,11 @@
-//! Fetches the manifests of leased models that this node does not store, for its clients.
+//! Fetches the manifests of registered models that this node does not store, for its clients.
 //!
 //! A job needs only its model's manifest, and that is public on every chain. A node *searches* for one when
 //! a client asks for it: it asks one peer after the other, and keeps in memory what matches the root. A peer
 //! that lacks the manifest of a ready model starts a search too, and has the manifest when it is asked again.
 //! So a manifest also crosses sentries and full nodes.
 //!
-//! Anybody can cause searches, but there is at most one for each lease, and all share one rate of requests.
+//! Anybody can cause searches, but there is at most one for each model, and all share one rate of requests.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{BuildHasher as _, RandomState};
@@ -37,7 +37,7 @@ const KEPT_BYTES_MAX: usize = 16 << 20;
 
 #[derive(Debug)]
 struct Search {
-    /// Anybody can rent a lease whose manifest exists nowhere, so ready models go first.
+    /// Anybody can register a model whose manifest exists nowhere, so ready models go first.
     is_ready: bool,
     next_request_at: Instant,
     ends_at: Instant,
@@ -134,9 +134,9 @@ impl Manifests {
         self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the manifest of a leased model, if it is here or arrives soon. Otherwise the search continues.
+    /// Returns the manifest of a registered model, if it is here or arrives soon. Otherwise the search continues.
     pub(crate) async fn get_for_client(&self, state: &State, root: Digest) -> Option<Vec<u8>> {
-        state.leases.get(&root)?;
+        state.models.get(&root)?;
         if let Some(bytes) = self.get_or_search(state, root) {
             return Some(bytes);
         }
@@ -169,7 +169,7 @@ impl Manifests {
         None
     }
 
-    /// Returns the manifest of a leased model if it is here, and otherwise searches for that of a ready one.
+    /// Returns the manifest of a registered model if it is here, and otherwise searches for that of a ready one.
     pub(crate) fn get_for_peer(&self, state: &State, root: Digest) -> Option<Vec<u8>> {
         let (mut table, now) = (self.table(), palisade_clock::now());
         let kept = table.get(&root);

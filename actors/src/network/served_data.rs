@@ -145,7 +145,7 @@ impl palisade_net::Blobs for ServedData {
         if let Some((job, piece)) = input {
             return self.inputs.piece(&self.storage, &snapshot.state, &job, piece);
         }
-        if access::is_for_leased_manifest(&snapshot.state, request) {
+        if access::is_for_registered_manifest(&snapshot.state, request) {
             let stored = self.storage.blobs().manifest(BlobClass::Model, request.key).ok();
             let bytes =
                 stored.or_else(|| self.manifests.get_for_peer(&snapshot.state, request.key))?;

@@ -130,7 +130,7 @@ pub fn start(mut parts: NodeParts) -> Result<NodeHandle, StartError> {
     let metrics = Metrics::new(registry)?;
     let (actors, mailboxes) = mailboxes::create(registry, &supervisor)?;
     let (status_sender, validator_status) =
-        watch::channel(ValidatorStatus::of(&snapshot.state, keys.validator(&snapshot.state)));
+        watch::channel(ValidatorStatus::of(&snapshot.state, keys.validator(&snapshot.state), None));
     let inputs = Inputs::default();
 
     let proofs = ProofSigner::new(keys.clone(), &parts.net);

@@ -65,6 +65,7 @@ pub(super) fn staking(
             audit: node.audit.clone(),
             metrics: startup.metrics.staking.clone(),
         },
+        host: node.host.clone(),
         startup_snapshot: Some(startup.snapshot.clone()),
         backlog: startup.backlog(&node.feed, actor_id::STAKING, Domain::Staking),
     }
@@ -90,6 +91,7 @@ pub(super) fn jobs(node: &Node, startup: &Startup) -> JobsActor {
             net: node.net.clone(),
             metrics: startup.metrics.jobs.clone(),
             clocks: SeatClocks::default(),
+            supervisor: node.supervisor.clone(),
             snapshot: startup.snapshot.clone(),
         },
         host: node.host.clone(),

@@ -13,7 +13,7 @@ use palisade_protocol::digest::{Address, ChainId, Digest, TxId, ValidatorId};
 use palisade_protocol::events::Availability;
 use palisade_protocol::keys::{PublicKey, SecretKey};
 use palisade_protocol::signed::{Signed, Verified};
-use palisade_protocol::tx::{Heartbeat, RegisterValidator, Registrant, Tx, UnavailableReason};
+use palisade_protocol::tx::{RegisterValidator, Registrant, Tx, UnavailableReason};
 use palisade_protocol::units::{Amount, Height};
 use palisade_signer_link::ConsensusKey;
 use palisade_storage::handle::{Storage, StorageHandle};
@@ -136,8 +136,8 @@ impl NodeHandle {
         self.node.snapshots.clone()
     }
 
-    /// Gets the encoded manifest of a leased model from peers. `None` if there is no lease, or the manifest
-    /// has not arrived within a second; a later call may then have it.
+    /// Gets the encoded manifest of a registered model from peers. `None` if it is not registered, or the
+    /// manifest has not arrived within a second; a later call may then have it.
     pub async fn fetch_manifest(&self, root: Digest) -> Option<Vec<u8>> {
         self.node.manifests.get_for_client(&self.snapshot().state, root).await
     }
@@ -291,15 +291,6 @@ impl NodeHandle {
         {
             std::thread::sleep(DRAIN_POLL);
         }
-    }
-
-    /// Signs a heartbeat, which shows that a host with the validator's keys has the newest block.
-    /// `None` if the node lacks a key, the validator is not registered, or there is no block yet.
-    /// It waits for a remote signer, and returns its error.
-    #[must_use]
-    pub fn heartbeat(&self) -> Option<Result<Heartbeat, Problem>> {
-        let (key, message, complete) = self.node.keys.heartbeat(&self.snapshot())?;
-        Some(key.sign(&self.node.chain, message).map(complete))
     }
 
     /// Creates the registration of a validator with the keys of this node. Its `self_bond` is zero;

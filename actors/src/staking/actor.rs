@@ -5,6 +5,7 @@
 //! that validator, and submits an `Activate` transaction when its stake can be activated.
 
 use crate::catalogue::{DomainEvents, StakingMessage};
+use crate::jobs::host::Host;
 use crate::mailbox::Receive;
 use crate::snapshot::ChainSnapshot;
 use crate::staking::effects::StakingEffects;
@@ -14,6 +15,7 @@ use crate::staking::workflow::{Committed, Staking, ValidatorStatus};
 pub(crate) struct StakingActor {
     pub(crate) workflow: Staking,
     pub(crate) effects: StakingEffects,
+    pub(crate) host: Host,
     /// The state at start, from which the admitted validators and the status are published.
     pub(crate) startup_snapshot: Option<std::sync::Arc<ChainSnapshot>>,
     /// Heights that were not processed before the restart. They are processed first.
@@ -29,7 +31,11 @@ impl StakingActor {
         let input = Committed {
             height: committed.height,
             events: committed.events.clone(),
-            status: ValidatorStatus::of(&snapshot.state, own),
+            status: ValidatorStatus::of(
+                &snapshot.state,
+                own,
+                self.host.report(snapshot.state.params()),
+            ),
         };
         for intent in self.workflow.step(&input) {
             self.effects.perform(intent, snapshot);

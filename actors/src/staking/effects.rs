@@ -4,6 +4,7 @@
 use palisade_metrics::{IntCounter, IntCounterVec, IntGaugeVec, Registry};
 use palisade_net::{NetHandle, ValidatorIdentity};
 use palisade_protocol::digest::ValidatorId;
+use palisade_protocol::events::Offence;
 use palisade_protocol::tx::TxBody;
 use tokio::sync::watch;
 
@@ -22,7 +23,7 @@ pub(crate) struct StakingMetrics {
 
 impl StakingMetrics {
     pub(crate) fn new(registry: &Registry) -> Result<Self, palisade_metrics::Error> {
-        let offences = ["double_vote", "double_proposal", "wrong_result"];
+        let offences = Vec::from_iter(Offence::ALL.iter().map(|offence| offence.name()));
         Ok(Self {
             state: registry.gauges(
                 "palisade_validator_state",

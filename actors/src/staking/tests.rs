@@ -86,11 +86,7 @@ fn only_the_own_held_slash_raises_an_alert() {
 fn only_events_of_the_own_validator_are_audited() {
     let me = id(b"me");
     let evidence = EvidenceId(Digest::ZERO);
-    let jailed = |validator| Event::Jailed {
-        validator,
-        reason: palisade_protocol::events::JailReason::Downtime,
-        until: Height(9),
-    };
+    let jailed = |validator| Event::Jailed { validator, until: Height(9) };
     let cases = [
         (jailed(me), Some("validator_jailed")),
         (jailed(id(b"other")), None),

@@ -3,6 +3,9 @@
 //! It tracks the status of this node's validator, and decides when to send a heartbeat. A heartbeat
 //! is a signature over a recent block, sent in an `Activate` transaction; bonded stake becomes active
 //! only through a heartbeat.
+//!
+//! Where only members validate, a job needs most or all of the set. A newcomer's heartbeat therefore waits
+//! until its host can run jobs, and the chain knows its memory.
 #![cfg_attr(
     not(test),
     deny(
@@ -17,11 +20,12 @@
 )]
 
 use palisade_ledger::State;
-use palisade_ledger::staking::Exit;
+use palisade_ledger::staking::{Exit, Validator};
 use palisade_protocol::codec::encode;
 use palisade_protocol::digest::{Digest, EvidenceId, JobId, ValidatorId, sha256};
-use palisade_protocol::events::Event;
+use palisade_protocol::events::{Availability, Event};
 use palisade_protocol::limits::HEARTBEAT_BLOCKS_MAX;
+use palisade_protocol::tx::HostStatus;
 use palisade_protocol::units::{Amount, Height};
 
 /// Number of blocks to wait for an `Activate` transaction to be included before sending a new one.
@@ -42,12 +46,14 @@ pub enum ValidatorState {
     Waiting,
     /// A member of the validator set.
     Active,
-    BelowMinBond {
+    /// On an open chain, slashes have left less than half of the minimum bond.
+    BondTooLow {
         /// The minimum bond of the chain.
         needed: Amount,
     },
+    /// It has missed too many turns.
     Jailed {
-        /// First height at which the validator can be unjailed.
+        /// First height at which a heartbeat can release the validator.
         until: Height,
     },
     /// The validator has unbonded all its stake, or its member has lost the right to validate.
@@ -65,11 +71,28 @@ impl ValidatorState {
             Self::Activating { .. } => "activating",
             Self::Waiting => "waiting",
             Self::Active => "active",
-            Self::BelowMinBond { .. } => "below_min_bond",
+            Self::BondTooLow { .. } => "bond_too_low",
             Self::Jailed { .. } => "jailed",
             Self::Gone => "gone",
             Self::Tombstoned { .. } => "tombstoned",
         }
+    }
+}
+
+/// What a node has found out about its host, and reports to the chain.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct HostReport {
+    pub status: HostStatus,
+    /// The longest model file for which it has memory.
+    pub model_bytes_max: u64,
+}
+
+impl HostReport {
+    /// Whether the host can run jobs, and the validator's record says so with the right memory.
+    fn is_ready_in(self, row: &Validator) -> bool {
+        self.status == HostStatus::Available
+            && row.availability == Availability::Available
+            && row.model_bytes_max == self.model_bytes_max
     }
 }
 
@@ -78,14 +101,15 @@ impl ValidatorState {
 pub struct ValidatorStatus {
     pub state: ValidatorState,
     pub bonded: Amount,
-    /// Whether stake can be activated now by a heartbeat.
+    /// Whether the node is to send a heartbeat now.
     pub awaits_heartbeat: bool,
 }
 
 impl ValidatorStatus {
-    /// Reads the status of validator `own` from the ledger's state.
+    /// Reads the status of validator `own` from the ledger's state. `host` is `None` while the node has not
+    /// checked its sandbox, or has no worker.
     #[must_use]
-    pub fn of(state: &State, own: Option<ValidatorId>) -> Self {
+    pub fn of(state: &State, own: Option<ValidatorId>, host: Option<HostReport>) -> Self {
         let Some((own, row)) = own.and_then(|own| Some((own, state.validators.get(&own)?))) else {
             return Self {
                 state: ValidatorState::Unregistered,
@@ -93,22 +117,26 @@ impl ValidatorStatus {
                 awaits_heartbeat: false,
             };
         };
-        let needed = state.params().self_bond_min;
+        let params = state.params();
         let validator_state = match (row.exit, row.jail) {
             (Some(Exit::Tombstoned(evidence)), _) => ValidatorState::Tombstoned { evidence },
             (Some(Exit::Gone | Exit::Removed), _) => ValidatorState::Gone,
             (None, Some(jail)) => ValidatorState::Jailed { until: jail.until },
-            (None, None) if row.self_bond() < needed => ValidatorState::BelowMinBond { needed },
-            (None, None) if !row.is_active(needed) => {
+            (None, None) if params.eligible_stake(row.bond) == Amount::ZERO => {
+                ValidatorState::BondTooLow { needed: params.self_bond_min }
+            }
+            (None, None) if !row.is_active() => {
                 ValidatorState::Activating { active_from: row.active_from }
             }
             (None, None) if state.scheduled_power(&own) == Amount::ZERO => ValidatorState::Waiting,
             (None, None) => ValidatorState::Active,
         };
+        let must_be_ready = row.active_stake == Amount::ZERO && state.takes_host_reports(row);
+        let is_ready = host.is_some_and(|host| host.is_ready_in(row));
         Self {
             state: validator_state,
-            bonded: row.bonded(),
-            awaits_heartbeat: row.awaits_heartbeat(state.height(), state.params()),
+            bonded: row.bond,
+            awaits_heartbeat: state.awaits_heartbeat(&own) && (is_ready || !must_be_ready),
         }
     }
 }
@@ -141,7 +169,8 @@ pub enum Intent {
         /// Whether this node's validator was slashed.
         own: bool,
     },
-    /// Alert the operator: the final answer of `job` differs from this validator's attestation.
+    /// Alert the operator: the final answer of `job` differs from this validator's attestation, or its
+    /// seal was false.
     Contradicted {
         job: JobId,
         /// The first height at which the slash can be executed.
@@ -222,8 +251,6 @@ impl Staking {
             | Event::AvailabilityChanged { validator, .. }
             | Event::SlashHeld { validator, .. }
             | Event::SlashCancelled { validator, .. }
-            | Event::CommissionChanged { validator, .. }
-            | Event::DelegationLimited { validator, .. }
             | Event::Proposed { validator, .. }
             | Event::Voted { validator, .. }
             | Event::Slashed { validator, .. }
@@ -260,8 +287,6 @@ impl Staking {
             Event::PayoutChanged { .. } => "validator_payout_changed",
             Event::OperatorReplaced { .. } => "validator_operator_replaced",
             Event::SlashCancelled { .. } => "validator_slash_cancelled",
-            Event::CommissionChanged { .. } => "validator_commission_changed",
-            Event::DelegationLimited { .. } => "validator_delegation_limited",
             Event::Proposed { .. } => "validator_proposed",
             Event::Voted { .. } => "validator_voted",
             _ => return intents,

@@ -13,11 +13,11 @@ use palisade_actors::snapshot::ChainSnapshot;
 use palisade_net::Multiaddr;
 use palisade_protocol::digest::{Address, ChainId, ValidatorId};
 use palisade_protocol::events::Event;
-use palisade_protocol::genesis::{Genesis, GenesisAccount, GenesisValidator};
+use palisade_protocol::genesis::{Genesis, GenesisAccount, GenesisMember, GenesisValidator};
 use palisade_protocol::history::Checkpoint;
 use palisade_protocol::keys::{PublicKey, SecretKey};
 use palisade_protocol::merkle::Frontier;
-use palisade_protocol::params::Params;
+use palisade_protocol::params::{Access, Params};
 use palisade_protocol::signed::Signed;
 use palisade_protocol::tx::{Transfer, Tx, TxBody};
 use palisade_protocol::units::{Amount, Height, TimeMs};
@@ -61,7 +61,7 @@ pub(crate) fn genesis(validators: u8) -> Genesis {
         session_pk: key(seed, "session").public(),
         peer_id: node_key(seed).peer_id().to_string(),
         self_bond: Amount::pal(1_000),
-        pool: None,
+        payout: None,
     };
     let params = Params {
         block_interval_ms: TimeMs(200),
@@ -82,17 +82,46 @@ pub(crate) fn genesis(validators: u8) -> Genesis {
         time_ms: TimeMs(1_790_000_000_000),
         conformance: palisade_protocol::engine::CONFORMANCE_DIGEST,
         history: Frontier::new(),
-        leases: Vec::new(),
+        models: Vec::new(),
         members: Vec::new(),
         listings: Vec::new(),
         protocol: 1,
         reward_pool: Amount::ZERO,
+        treasury: Amount::ZERO,
         guardian: None,
         params,
         accounts,
         validators: (1..=validators).map(validator).collect(),
     };
+    with_chain_id(&draft)
+}
+
+/// The genesis with the chain id that follows from its content.
+pub(crate) fn with_chain_id(draft: &Genesis) -> Genesis {
     Genesis::parse(draft.to_toml().as_bytes()).unwrap()
+}
+
+/// As [`genesis`], for a chain of members. Each founder and the joiner is one, and has the wallet with its
+/// seed. The first also has the wallet that pushes models.
+pub(crate) fn members_genesis(validators: u8) -> Genesis {
+    let member = |seed| GenesisMember {
+        name: format!("node-{seed}.example").parse().unwrap(),
+        account: operator(seed).public().address(),
+        may_validate: true,
+        wallets: vec![wallet(seed).public().address()],
+    };
+    let mut draft = genesis(validators);
+    draft.members = (1..=validators).chain([JOINER_SEED]).map(member).collect();
+    draft.members[0].wallets.push(wallet(WALLETS).public().address());
+    // The joiner's right to validate ends if it is unused for a voting period.
+    draft.params = Params {
+        access: Access::Members,
+        voting_blocks: 1_000,
+        slash_hold_blocks: 2_000,
+        unbonding_blocks: 10_000,
+        ..draft.params
+    };
+    with_chain_id(&draft)
 }
 
 pub(crate) fn transfer(to: Address, amount: Amount) -> TxBody {
@@ -147,14 +176,20 @@ impl Cluster {
         Self::new(count).start_all()
     }
 
+    /// Starts the founders of a chain of members.
+    pub(crate) fn start_members(count: u8) -> Self {
+        let mut cluster = Self::new(count);
+        cluster.genesis = members_genesis(count);
+        cluster.start_all()
+    }
+
     /// Starts four nodes, the last `byzantine` of which follow a byzantine profile from height 2 on.
     pub(crate) fn start_byzantine(
         byzantine: usize,
         profile: impl ByzantineProfile + 'static,
     ) -> Self {
-        let (name, mut cluster) = (profile.name(), Self::new(4));
-        cluster.profiles = Arc::new(OnlyProfile(Arc::new(profile)));
-        let cluster = cluster.start_all();
+        let name = profile.name();
+        let cluster = Self::new(4).with_profile(profile).start_all();
         cluster.wait_height(2);
         for index in 4 - byzantine..4 {
             let node = cluster.node(index);
@@ -163,7 +198,14 @@ impl Cluster {
         cluster
     }
 
-    fn start_all(mut self) -> Self {
+    /// Lets the nodes that are started from now on know this byzantine profile.
+    pub(crate) fn with_profile(mut self, profile: impl ByzantineProfile + 'static) -> Self {
+        self.profiles = Arc::new(OnlyProfile(Arc::new(profile)));
+        self
+    }
+
+    /// Starts the validators of the genesis.
+    pub(crate) fn start_all(mut self) -> Self {
         for index in 0..self.genesis.validators.len() {
             self.start_node(index);
         }

@@ -10,14 +10,14 @@ use palisade_actors::mempool::admission::{TxAdmission, TxSource};
 use palisade_actors::mempool::pool::Pool;
 use palisade_actors::verified_txs::VerifiedTxs;
 use palisade_ledger::{BuilderKeys, State};
-use palisade_protocol::digest::{Address, ChainId, sha256};
+use palisade_protocol::digest::{Address, ChainId, Digest, sha256};
 use palisade_protocol::genesis::{Genesis, GenesisAccount};
 use palisade_protocol::keys::SecretKey;
 use palisade_protocol::limits::BLOCK_BYTES_MAX;
 use palisade_protocol::manifest::ManifestRef;
 use palisade_protocol::signed::{Signed, Verified};
 use palisade_protocol::tx::{ACCOUNT_FEE, RegisterModel, Tx, TxBody};
-use palisade_protocol::units::{Amount, Height, Round, TimeMs};
+use palisade_protocol::units::{Amount, Height, Round};
 
 use crate::cluster::{WALLETS, genesis, transfer, wallet};
 use crate::node::key;
@@ -31,16 +31,24 @@ fn sign(key: &SecretKey, nonce: u64, fee: u64, body: TxBody, chain: &ChainId) ->
 }
 
 /// Registers a model of its own for each client and nonce, which takes half of the registry.
-fn largest_lease(state: &State, client: u8, nonce: u64) -> TxBody {
+fn largest_registration(state: &State, client: u8, nonce: u64) -> TxBody {
     let summary = sha256(format!("{client} {nonce}").as_bytes());
     let model = ManifestRef::new(state.params().model_bytes_max, summary);
-    TxBody::RegisterModel(RegisterModel { model, until: TimeMs(0), max_rent: Amount::pal(1) })
+    TxBody::RegisterModel(RegisterModel {
+        model,
+        file_proof: Digest::ZERO,
+        max_price: Amount::pal(100),
+    })
 }
 
 #[test]
 fn conflicting_transactions_do_not_fill_a_block() {
     let mut genesis = genesis(1);
-    genesis.params.rent_per_gib_day = Amount(1);
+    genesis.params.deposit_per_gib = Amount(1);
+    // The mempool reserves the price of each registration.
+    for account in &mut genesis.accounts {
+        account.balance = Amount::pal(100_000);
+    }
     let state = State::genesis(&genesis).unwrap();
     let mut pool = Pool::default();
     let mut offered_bytes = 0;
@@ -52,7 +60,7 @@ fn conflicting_transactions_do_not_fill_a_block() {
     for seed in 2..=WALLETS {
         let client = wallet(seed);
         for nonce in 0..TXS_PER_CLIENT {
-            let body = largest_lease(&state, seed, nonce);
+            let body = largest_registration(&state, seed, nonce);
             insert(sign(&client, nonce, 50_000, body, &genesis.chain_id));
         }
     }
@@ -69,9 +77,13 @@ fn conflicting_transactions_do_not_fill_a_block() {
     let txs = built.block.body.0.iter();
     let signer = |bytes: &Vec<u8>| Signed::<Tx>::from_bytes(bytes).unwrap().message.signer;
     let signers: Vec<_> = txs.map(signer).collect();
-    assert_eq!(signers.len(), 2, "one lease and the honest transfer");
+    assert_eq!(signers.len(), 2, "one registration and the honest transfer");
     assert!(signers.contains(&wallet(1).public()));
-    assert_eq!(built.dropped.len() + signers.len(), pool.len(), "the other leases are dropped");
+    assert_eq!(
+        built.dropped.len() + signers.len(),
+        pool.len(),
+        "the other registrations are dropped"
+    );
 }
 
 /// Goal: the mempool counts `ACCOUNT_FEE`, which a transfer to a new address burns, against the

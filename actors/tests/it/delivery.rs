@@ -750,3 +750,22 @@ fn an_output_outlives_the_record_of_its_job_and_a_missing_input_fails_its_job() 
         assert_eq!(output(&cluster, index, job.grant(&cluster, 2)), Err(OutputError::NotClient));
     }
 }
+
+/// Method: the node without a seat accepts the job, and later gets its output with one attester down.
+#[test]
+fn three_seats_of_four_members_get_the_input_and_any_of_them_serves_the_output() {
+    let mut cluster = Cluster::start_members(4);
+    push_model(&cluster, 0);
+    let job = Job::new(&cluster, 1, &[1; 4]);
+    let likely =
+        cluster.node(0).snapshot().state.likely_seats(&job.id, &model(&model_file()).root());
+    let spare = (0..4).find(|index| !likely.contains(&cluster.validator(*index))).unwrap();
+    job.post(&cluster, spare).unwrap();
+    let head = job.wait_final(&cluster, spare);
+    let attesters = seats(&cluster, &head);
+    assert!(attesters.len() == 3 && !attesters.contains(&spare), "{head:?}");
+    assert!(attesters.iter().all(|index| !is_on_disk(&cluster, *index, &job)));
+    cluster.stop_node(attesters[0]);
+    let fetched = output(&cluster, spare, job.grant(&cluster, 1));
+    assert_eq!(fetched, Ok(head.answer.unwrap().result_root));
+}

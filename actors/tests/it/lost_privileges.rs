@@ -7,10 +7,11 @@ use palisade_clock::wall;
 use palisade_net::{PeerInfo, Role};
 use palisade_protocol::output_grant::OutputGrant;
 use palisade_protocol::tx::{Bond, TxBody, Unbond};
-use palisade_protocol::units::{Amount, Shares};
+use palisade_protocol::units::Amount;
 
-use crate::cluster::{Cluster, is_signed_by, operator, transfer, wallet};
-use crate::node::{OBSERVER, key, node_key};
+use crate::cluster::{Cluster, is_signed_by, operator, transfer, wallet, with_chain_id};
+use crate::joined::joiner_registration;
+use crate::node::{JOINER, JOINER_SEED, OBSERVER, key, node_key};
 use crate::paid_job::{first_call, submit};
 
 /// What node `index` knows about the node `other`.
@@ -19,18 +20,20 @@ fn row(cluster: &Cluster, index: usize, other: usize) -> Option<PeerInfo> {
     cluster.node(index).network().peers.iter().find(|row| row.peer == peer).cloned()
 }
 
-fn withdraw_all_but_one_upal(cluster: &Cluster, index: usize) {
-    let row = &cluster.genesis.validators[index];
-    let (validator, shares) = (row.id(&cluster.genesis.chain_id), Shares(row.self_bond.0 - 1));
+fn withdraw_all(cluster: &Cluster, index: usize) {
+    let amount = cluster.genesis.validators[index].self_bond;
     let seed = u8::try_from(index + 1).unwrap();
-    cluster.submit(0, &operator(seed), TxBody::Unbond(Unbond { validator, shares }));
+    cluster.submit(0, &operator(seed), TxBody::Unbond(Unbond { amount }));
 }
 
-/// Method: the last validator is behind a sentry. Its return needs its session key's gossip to pass
-/// while it has no privileges.
+/// Method: the last validator is behind a sentry, and a newcomer with a higher bond takes its place in the
+/// full set. Its return needs its session key's gossip to pass while it has no privileges.
 #[test]
-fn a_validator_and_its_sentry_are_unstaked_peers_while_it_lacks_the_minimum_bond() {
+fn a_validator_and_its_sentry_are_unstaked_peers_while_it_is_outside_the_set() {
     let mut cluster = Cluster::new(4);
+    cluster.genesis.params.validators_max = 4;
+    cluster.genesis.validators[3].self_bond = Amount::pal(900);
+    cluster.genesis = with_chain_id(&cluster.genesis);
     cluster.configure = |index, config| {
         let peer = |index: usize| node_key(u8::try_from(index + 1).unwrap()).peer_id();
         if index == OBSERVER {
@@ -41,7 +44,7 @@ fn a_validator_and_its_sentry_are_unstaked_peers_while_it_lacks_the_minimum_bond
             config.static_peers.retain(|address| address.to_string().ends_with(&sentry));
         }
     };
-    for index in [0, 1, 2, OBSERVER, 3] {
+    for index in [0, 1, 2, JOINER, OBSERVER, 3] {
         cluster.start_node(index);
     }
     let wait_for_role = |role| {
@@ -50,7 +53,8 @@ fn a_validator_and_its_sentry_are_unstaked_peers_while_it_lacks_the_minimum_bond
         })
     };
     wait_for_role(Role::Sentry);
-    withdraw_all_but_one_upal(&cluster, 3);
+    let registration = joiner_registration(cluster.genesis.chain_id, Amount::pal(950));
+    cluster.submit(0, &operator(JOINER_SEED), registration);
     let left = wait_for_role(Role::Full).height;
     cluster.wait_height(left.0 + 2);
     assert!(row(&cluster, 3, OBSERVER).unwrap().is_own_sentry);
@@ -58,8 +62,7 @@ fn a_validator_and_its_sentry_are_unstaked_peers_while_it_lacks_the_minimum_bond
     let (to, amount) = (operator(4).public().address(), Amount::pal(500));
     cluster.submit(0, &wallet(1), transfer(to, amount));
     cluster.wait(0, "the transfer", |snapshot| snapshot.state.balance(&to) > amount);
-    let validator = cluster.genesis.validators[3].id(&cluster.genesis.chain_id);
-    cluster.submit(0, &operator(4), TxBody::Bond(Bond { validator, amount }));
+    cluster.submit(0, &operator(4), TxBody::Bond(Bond { amount }));
     wait_for_role(Role::Sentry);
 
     // A certificate has the first votes that form a quorum. This one takes two hops, so it is only
@@ -80,7 +83,7 @@ fn a_validator_that_has_left_the_set_finishes_its_seat_and_then_is_an_unstaked_p
     submit(&cluster);
     let leaving = first_call(&cluster).into_iter().max().unwrap();
     let id = cluster.validator(leaving);
-    withdraw_all_but_one_upal(&cluster, leaving);
+    withdraw_all(&cluster, leaving);
     let left = cluster.wait(0, "the new set", |now| now.next_validator_set().get(&id).is_none());
     cluster.wait_height(left.height.0 + 4);
     assert_eq!(row(&cluster, 0, leaving).unwrap().validator, Some(id));

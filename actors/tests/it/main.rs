@@ -16,6 +16,7 @@ mod joined;
 mod joined_by_snapshot;
 mod killed;
 mod lost_privileges;
+mod members;
 mod mempool;
 mod missing_tiles;
 mod node;

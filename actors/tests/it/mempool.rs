@@ -14,14 +14,17 @@ use palisade_protocol::digest::{Digest, sha256};
 use palisade_protocol::engine::ENGINE_ONNX;
 use palisade_protocol::genesis::Genesis;
 use palisade_protocol::job::{JobParams, JobSpec};
+use palisade_protocol::keys::SecretKey;
 use palisade_protocol::limits::{NONCE_AHEAD_MAX, REPORT_MODELS_MAX};
 use palisade_protocol::manifest::ManifestRef;
 use palisade_protocol::signed::{Signed, Verified};
-use palisade_protocol::tx::{HostStatus, Report, SubmitJob, Tx, TxBody, UnavailableReason};
+use palisade_protocol::tx::{
+    HostStatus, RemoveModel, Report, SubmitJob, Tx, TxBody, UnavailableReason,
+};
 use palisade_protocol::units::{Amount, Height, Round};
 
-use crate::cluster::{genesis, operator, transfer, wallet};
-use crate::node::key;
+use crate::cluster::{genesis, members_genesis, operator, transfer, wallet};
+use crate::node::{JOINER_SEED, key};
 use crate::paid_job::registration;
 
 const DRAINED: HostStatus = HostStatus::Unavailable(UnavailableReason::Drained);
@@ -59,7 +62,7 @@ impl Chain {
     }
 
     /// Commits a block from the mempool's transactions, and returns the number of those included.
-    fn commit(&mut self) -> usize {
+    pub(crate) fn commit(&mut self) -> usize {
         let candidates = self.mempool.pool().candidates();
         self.commit_with(&candidates)
     }
@@ -97,26 +100,40 @@ impl Chain {
 
     /// Commits a block in which the validator's operator registers a model.
     fn register(&mut self, model: ManifestRef) {
-        let (key, body) = (operator(1), registration(model));
+        self.send(&operator(1), registration(model, &operator(1)));
+    }
+
+    /// Commits a block with a transaction of this account.
+    pub(crate) fn send(&mut self, key: &SecretKey, body: TxBody) {
         let nonce = self.state().account(&key.public().address()).nonce;
         let tx = Tx::of_account(key.public(), nonce, Height(50), body);
-        assert_eq!(self.outcome(&Signed::sign(tx, &key, &self.genesis.chain_id)), "admitted");
+        assert_eq!(self.outcome(&Signed::sign(tx, key, &self.genesis.chain_id)), "admitted");
+        self.commit();
+    }
+
+    /// Commits a block with a report of the validator with this seed.
+    pub(crate) fn commit_report(&mut self, seed: u8, report: Report) {
+        let body = TxBody::Report(Report { seen: self.state().height(), ..report });
+        let chain = self.genesis.chain_id;
+        let tx = sign_validator_tx(&key(seed, "session"), &chain, body, Height(50), None);
+        assert_eq!(self.outcome(&tx), "admitted");
         self.commit();
     }
 
     /// Commits a registration, and then the validator's report that it holds the model.
     pub(crate) fn make_ready(&mut self, model: ManifestRef) {
         self.register(model);
-        let (seen, models_held) = (self.state().height(), vec![model.model_root()]);
-        let body = TxBody::Report(Report { seen, models_held, ..Report::default() });
-        self.offer(&sign_validator_tx(
-            &key(1, "session"),
-            &self.genesis.chain_id,
-            body,
-            Height(50),
-            None,
-        ));
-        self.commit();
+        self.commit_report(
+            1,
+            Report { models_held: vec![model.model_root()], ..Report::default() },
+        );
+    }
+
+    /// Commits the validator's report that the waiting claim is true.
+    fn confirm_claim(&mut self) {
+        let own = self.genesis.validators[0].id(&self.genesis.chain_id);
+        let claim_confirmed = self.state().claims_awaiting(own).next();
+        self.commit_report(1, Report { claim_confirmed, ..Report::default() });
     }
 
     /// The largest short job.
@@ -207,6 +224,32 @@ fn a_gossiped_job_waits_for_the_blocks_that_make_its_model_ready() {
     assert_eq!(chain.outcome(&chain.job(0, model(1))), "deferred");
     chain.make_ready(model(1));
     assert_eq!(chain.commit(), 1);
+}
+
+#[test]
+fn a_gossiped_job_waits_for_the_block_that_confirms_its_deposit() {
+    let mut chain = Chain::of(members_genesis(1));
+    chain.make_ready(model(1));
+    assert_eq!(chain.outcome(&chain.job(0, model(1))), "deferred");
+    chain.confirm_claim();
+    assert_eq!(chain.commit(), 1);
+}
+
+/// Another member's deposit keeps the model ready.
+#[test]
+fn a_job_leaves_the_pool_when_its_deposit_is_removed() {
+    let mut chain = Chain::of(members_genesis(1));
+    chain.make_ready(model(1));
+    chain.confirm_claim();
+    chain.send(&wallet(JOINER_SEED), registration(model(1), &wallet(JOINER_SEED)));
+    chain.confirm_claim();
+    // It waits for the nonce before it, which the removal takes.
+    assert_eq!(chain.outcome(&chain.job(1, model(1))), "admitted");
+    let removal =
+        chain.signed(0, TxBody::RemoveModel(RemoveModel { model: model(1).model_root() }));
+    assert_eq!(chain.commit_with(&[removal.verify(&chain.genesis.chain_id).unwrap().into()]), 1);
+    assert!(chain.state().is_ready(&model(1).model_root()));
+    assert!(chain.mempool.pool().is_empty());
 }
 
 #[test]

@@ -3,18 +3,20 @@
 //! helpers of this file to submit jobs.
 
 use palisade_protocol::codec::encode;
+use palisade_protocol::deposit::file_proof;
 use palisade_protocol::digest::Address;
 use palisade_protocol::engine::ENGINE_ONNX;
 use palisade_protocol::events::Event;
 use palisade_protocol::job::{JobParams, JobSpec, Outcome, input_proof};
 use palisade_protocol::job_files::root_of_output;
+use palisade_protocol::keys::SecretKey;
 use palisade_protocol::manifest::{
     DimSpec, FileDigest, InputManifest, InputSpec, MANIFEST_VERSION, ManifestRef, ModelKind,
     ModelManifest, OutputSpec,
 };
 use palisade_protocol::tensor::Dtype;
 use palisade_protocol::tx::{RegisterModel, SubmitJob, TxBody};
-use palisade_protocol::units::{Amount, Fuel, TimeMs};
+use palisade_protocol::units::{Amount, Fuel};
 use palisade_storage::blobs::Sender;
 
 use crate::cluster::{Cluster, WALLETS, wallet};
@@ -49,25 +51,29 @@ pub(crate) fn upload(cluster: &Cluster, index: usize, file: &[u8], manifest: Vec
     assert_eq!(blobs.put_manifest(sender, &manifest).unwrap().1, []);
 }
 
-/// Registers a model for the shortest lease.
-pub(crate) const fn registration(model: ManifestRef) -> TxBody {
-    TxBody::RegisterModel(RegisterModel { model, until: TimeMs(0), max_rent: Amount::pal(1) })
+/// Makes a deposit on a model, with a proof of the dummy model's file for the account `payer`.
+pub(crate) fn registration(model: ManifestRef, payer: &SecretKey) -> TxBody {
+    let file_proof = file_proof(&payer.public().address(), &model_file());
+    TxBody::RegisterModel(RegisterModel { model, file_proof, max_price: Amount::pal(1) })
 }
 
-/// Uploads the dummy model to a node and registers it, unless it has a lease. Waits until all running
-/// nodes see all running founders as its holders.
+/// Uploads the dummy model to a node and registers it, unless it is registered. Waits until all running
+/// nodes see that the deposit counts, and all running founders as holders.
 pub(crate) fn push_model(cluster: &Cluster, index: usize) {
     let (file, model) = (model_file(), model(&model_file()));
-    if cluster.node(index).snapshot().state.leases.contains(&model.root()) {
+    if cluster.node(index).snapshot().state.models.contains(&model.root()) {
         return;
     }
     upload(cluster, index, &file, encode(&model));
-    cluster.submit(index, &wallet(WALLETS), registration(model.reference()));
+    let payer = wallet(WALLETS);
+    cluster.submit(index, &payer, registration(model.reference(), &payer));
     let running = |count| (0..count).filter(|index: &usize| cluster.nodes[*index].is_some());
     let founders = running(cluster.genesis.validators.len()).count();
     for index in running(cluster.nodes.len()) {
         cluster.wait(index, "the holders of the model", |snapshot| {
-            snapshot.state.leases.get(&model.root()).is_some_and(|it| it.holders.len() >= founders)
+            let state = &snapshot.state;
+            state.models.get(&model.root()).is_some_and(|it| it.holders.len() >= founders)
+                && state.check_right_to_run(payer.public().address(), model.root()).is_ok()
         });
     }
 }

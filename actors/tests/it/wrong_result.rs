@@ -13,7 +13,7 @@ use crate::paid_job::{first_call, submit};
 
 /// Byzantine profile that changes the last byte of each output.
 #[derive(Debug)]
-struct FaultySeat;
+pub(crate) struct FaultySeat;
 
 impl ByzantineProfile for FaultySeat {
     fn name(&self) -> &'static str {
@@ -47,7 +47,7 @@ fn a_wrong_result_is_outvoted_and_slashed() {
     assert_eq!((validator, offence, amount), (faulty, Offence::WrongResult, Amount::pal(50)));
     let state = &cluster.node(honest).snapshot().state;
     let head = state.jobs.get(&job).unwrap();
-    assert!(head.is_contested());
+    assert!(head.is_contested);
     assert!(head.attesters().count() == 3 && head.attesters().all(|seat| seat.validator != faulty));
     let held = cluster
         .events(honest)

@@ -254,7 +254,7 @@ impl BlobStore {
             catalog = self.catalog();
             catalog.promised_bytes -= needed;
             catalog.assembling.remove(&(sender, root));
-            catalog.end_leased_upload(root, &outcome);
+            catalog.end_paid_upload(root, &outcome);
             self.0.assembled.notify_all();
             if was_pinned && !catalog.is_pinned(&root) {
                 catalog.remove_fetched(root);

@@ -11,7 +11,7 @@ use palisade_protocol::units::TimeMs;
 use super::assembly::Announcements;
 use super::eviction::EvictionOrder;
 use super::files::{Layout, TemporaryFile, remove};
-use super::uploads::LeasedUpload;
+use super::uploads::PaidUpload;
 use super::{BlobClass, Sender};
 
 /// Least size that an entry counts with, because each takes memory and a directory entry.
@@ -64,7 +64,7 @@ pub(super) struct Catalog {
     pub(super) pinned: Option<BTreeMap<Digest, TimeMs>>,
     pub(super) announcements: Announcements,
     pub(super) assembling: BTreeSet<(Sender, Digest)>,
-    pub(super) leased_uploads: BTreeMap<Digest, LeasedUpload>,
+    pub(super) paid_uploads: BTreeMap<Digest, PaidUpload>,
     /// Counted size of all entries and files.
     pub(super) bytes: u64,
     /// Size of the writes that are in progress.
@@ -92,7 +92,7 @@ impl Catalog {
             pinned: None,
             announcements: Announcements::default(),
             assembling: BTreeSet::new(),
-            leased_uploads: BTreeMap::new(),
+            paid_uploads: BTreeMap::new(),
             bytes: 0,
             promised_bytes: 0,
             deleted_inputs: Vec::new(),
@@ -100,7 +100,7 @@ impl Catalog {
         }
     }
 
-    /// Whether an open job or a lease names this root, or may name it as far as the store knows.
+    /// Whether an open job or the registry names this root, or may name it as far as the store knows.
     pub(super) fn is_pinned(&self, root: &Digest) -> bool {
         self.pinned.as_ref().is_none_or(|pinned| pinned.contains_key(root))
     }
@@ -147,7 +147,7 @@ impl Catalog {
         self.bytes += bytes;
         match account {
             Some(account) => self.order.add_upload(key, account, bytes),
-            // Fetched chunks are never evicted, and go with their job or lease.
+            // Fetched chunks are never evicted, and go with their job or their registered model.
             None if matches!(key, Key::Chunk(..)) => {}
             None => self.order.add_cached(key),
         }

@@ -1,10 +1,10 @@
 //! Decides what fits into the blob store, and what is evicted for it.
 //!
-//! An *upload* is what a client has sent and no job or lease has named yet. Uploads cost no fee, so those of
-//! one account have a quota, and all together get half of the capacity. Beyond that, the oldest uploads
-//! of other accounts are evicted: accounts cost little, and refusing the newest would let a few of
+//! An *upload* is what a client has sent and neither a job nor the registry has named yet. Uploads cost no
+//! fee, so those of one account have a quota, and all together get half of the capacity. Beyond that, the oldest
+//! uploads of other accounts are evicted: accounts cost little, and refusing the newest would let a few of
 //! them keep everybody out. Everything else is the *cache*, which is evicted least recently used
-//! first. What an open job or a lease names is never evicted.
+//! first. What an open job or the registry names is never evicted.
 
 use std::collections::BTreeMap;
 

@@ -1,11 +1,13 @@
-//! Deletes the private data of clients on time. Only models stay until they are evicted.
+//! Deletes the private data of clients on time. A model may be private too, so it stays only while it is
+//! in the registry.
 //!
 //! | data | deleted |
 //! |---|---|
 //! | an input | when a job that has proved its possession has ended |
-//! | an input or chunks that this node has fetched | when no open job or lease names them |
+//! | an input or chunks that this node has fetched | when neither an open job nor the registry names them |
 //! | an uploaded input | after an hour, or when the jobs that have named it within that hour have ended |
-//! | an uploaded chunk | after an hour, or with the lease that it was sent for |
+//! | an uploaded chunk | after an hour, or with the registered model that it was sent for |
+//! | a model | when it leaves the registry, or after an hour if it is not registered |
 //! | the copy in `disputed/` of an input whose job contradicted this validator | when the hold of its slash has ended |
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,7 +22,7 @@ use super::catalog::{Catalog, Key};
 use super::files::create_private;
 use super::{BlobClass, BlobError, BlobStore, Sender, io_error};
 
-/// Time for which an upload waits for a job that names it.
+/// Time for which an upload waits for a job or a registration that names it.
 pub const UPLOAD_RETENTION: Duration = Duration::from_secs(3_600);
 const DISPUTED_DIR: &str = "disputed";
 
@@ -43,9 +45,12 @@ impl std::fmt::Debug for DisputedInput {
 /// What the committed blocks mean for the stored blobs.
 #[derive(Clone, Debug, Default)]
 pub struct Retention {
-    /// The roots that open jobs and leases name. They are never evicted. An input has the time at
+    /// The roots that open jobs and the registry name. They are never evicted. An input has the time at
     /// which the oldest of its jobs was seen.
     pub pinned: BTreeMap<Digest, TimeMs>,
+    /// The time of the block from which `pinned` was read. A node that is catching up does not know the newer
+    /// registrations, so the age of an unregistered model is measured by this time.
+    pub block_time: TimeMs,
     /// Roots of inputs to delete now, even if they are pinned.
     pub ended: Vec<Digest>,
     pub disputed: Vec<DisputedInput>,
@@ -72,6 +77,7 @@ impl Catalog {
         }
         for root in before.into_keys().filter(|root| !pinned.contains_key(root)) {
             self.remove_fetched(root);
+            self.remove(Key::Manifest(BlobClass::Model, root));
         }
         self.pinned = Some(pinned);
     }
@@ -79,15 +85,15 @@ impl Catalog {
     /// Removes what was fetched for a root that no job names any more, except a whole model.
     pub(super) fn remove_fetched(&mut self, root: Digest) {
         self.remove_chunks_of(Sender::Peers(root));
-        self.leased_uploads.remove(&root);
+        self.paid_uploads.remove(&root);
         let input = self.manifests.get(&(BlobClass::Input, root));
         if input.is_some_and(|input| input.sender == Some(Sender::Peers(root))) {
             self.remove(Key::Manifest(BlobClass::Input, root));
         }
     }
 
-    fn sweep(&mut self, now: TimeMs) {
-        let (mut expired, mut cached) = (Vec::new(), Vec::new());
+    fn sweep(&mut self, now: TimeMs, block_time: TimeMs) {
+        let mut expired = Vec::new();
         for (&(class, root), manifest) in &self.manifests {
             let key = Key::Manifest(class, root);
             // Anybody can name a root, so a job that comes after the hour does not keep an input.
@@ -99,12 +105,14 @@ impl Catalog {
                     expired.extend((is_old || is_left_over).then_some(key));
                 }
                 BlobClass::Model => {
-                    let is_old = has_expired(manifest.written, now) && self.order.is_upload(&key);
-                    cached.extend(is_old.then_some(key));
+                    let is_old = has_expired(manifest.written, now.min(block_time));
+                    // Its download has ended just after it left the registry.
+                    let is_late = is_left_over && manifest.written < block_time;
+                    expired.extend((is_old && named_at.is_none() || is_late).then_some(key));
                 }
             }
         }
-        let mut fetched: BTreeSet<Digest> = self.leased_uploads.keys().copied().collect();
+        let mut fetched: BTreeSet<Digest> = self.paid_uploads.keys().copied().collect();
         for (&(sender, key), chunk) in &self.chunks {
             match sender {
                 Sender::Client(_) => expired
@@ -118,7 +126,6 @@ impl Catalog {
             }
         }
         expired.into_iter().for_each(|key| self.remove(key));
-        cached.into_iter().for_each(|key| self.order.add_cached(key));
     }
 }
 
@@ -145,7 +152,7 @@ impl BlobStore {
             catalog.remove_chunks_of(Sender::Peers(root));
         }
         if let Some(now) = retention.sweep_at {
-            catalog.sweep(now);
+            catalog.sweep(now, retention.block_time);
             // Other files have grown meanwhile.
             if let Err(error) = self.evict_to_fit(&mut catalog, 0, None) {
                 tracing::debug!(%error, "blobs.over_capacity");

@@ -10,7 +10,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::UNIX_EPOCH;
 
-use palisade_protocol::digest::{Digest, sha256};
+use palisade_protocol::deposit::FileProofHasher;
+use palisade_protocol::digest::{Address, Digest, sha256};
 use palisade_protocol::manifest::{FileDigest, MANIFEST_BYTES_MAX, verify_manifest};
 use palisade_protocol::units::{ByteLen, TimeMs};
 
@@ -25,7 +26,7 @@ pub struct BlobConfig {
     pub dir: PathBuf,
     /// Maximum total length of all blobs.
     pub quota_bytes: u64,
-    /// Maximum length of the uploads of one account that no job or lease has named.
+    /// Maximum length of the uploads of one account that neither a job nor the registry has named.
     pub upload_quota_bytes: u64,
     /// Disk space that stays free.
     pub reserve: ByteLen,
@@ -173,6 +174,28 @@ impl BlobStore {
     pub fn verify_file(&self, class: BlobClass, root: Digest) -> Result<(), BlobError> {
         let mut offsets = (0..self.file_of(class, root)?.size).step_by(CHUNK_BYTES);
         offsets.try_for_each(|offset| self.chunk(class, root, offset).map(drop))
+    }
+
+    /// Computes the [`file_proof`](palisade_protocol::deposit::file_proof) of a model for `payer`, with one
+    /// chunk in memory. Each chunk is verified, so a damaged copy gives an error and never a wrong proof.
+    /// Returns `None` if `is_cancelled` says so, which is asked before each chunk.
+    ///
+    /// # Errors
+    /// As [`Self::manifest`].
+    pub fn file_proof(
+        &self,
+        model: Digest,
+        payer: &Address,
+        is_cancelled: impl Fn() -> bool,
+    ) -> Result<Option<Digest>, BlobError> {
+        let mut hasher = FileProofHasher::new(payer);
+        for offset in (0..self.file_of(BlobClass::Model, model)?.size).step_by(CHUNK_BYTES) {
+            if is_cancelled() {
+                return Ok(None);
+            }
+            hasher.update(&self.chunk(BlobClass::Model, model, offset)?.bytes);
+        }
+        Ok(Some(hasher.finish()))
     }
 
     /// Reads the chunk of a manifest's file that starts at this offset in bytes.

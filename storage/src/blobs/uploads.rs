@@ -1,9 +1,9 @@
 //! The rules for what clients send, beyond those of `assembly`.
 //!
-//! A lease pays for one copy of its model on each node. Clients therefore send the chunks of a leased
-//! model as [`Sender::Peers`]: all accounts add to the same copy, which is neither evicted nor counted
-//! against their quotas. Only chunks that the manifest lacks are stored, and a false manifest is
-//! assembled once, so a lease cannot be used to write more than it has paid for.
+//! The fee of a registration pays for one copy of its model on each node. Clients therefore send the chunks
+//! of a registered model as [`Sender::Peers`]: all accounts add to the same copy, which is neither evicted nor
+//! counted against their quotas. Only chunks that the manifest lacks are stored, and a false manifest is
+//! assembled once, so a registration cannot be used to write more than it has paid for.
 
 use std::collections::BTreeMap;
 
@@ -14,9 +14,9 @@ use super::assembly::CheckedManifest;
 use super::catalog::Catalog;
 use super::{BlobClass, BlobError, BlobStore, Sender, capacity_for_models};
 
-/// A leased model whose manifest a client has sent.
+/// A registered model whose manifest a client has sent.
 #[derive(Debug)]
-pub(super) enum LeasedUpload {
+pub(super) enum PaidUpload {
     Open {
         size: u64,
         /// How often each chunk is still needed.
@@ -29,25 +29,25 @@ pub(super) enum LeasedUpload {
 /// The result of [`BlobStore::upload_chunk`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Receipt {
-    /// A leased model needed the chunk.
+    /// A registered model needed the chunk.
     Paid,
     Unpaid,
 }
 
 impl Catalog {
     /// Called after an assembly.
-    pub(super) fn end_leased_upload<T>(&mut self, root: Digest, outcome: &Result<T, BlobError>) {
-        let was_known = self.leased_uploads.remove(&root).is_some();
+    pub(super) fn end_paid_upload<T>(&mut self, root: Digest, outcome: &Result<T, BlobError>) {
+        let was_known = self.paid_uploads.remove(&root).is_some();
         if was_known && matches!(outcome, Err(BlobError::ManifestMismatch { .. })) {
-            self.leased_uploads.insert(root, LeasedUpload::False);
+            self.paid_uploads.insert(root, PaidUpload::False);
         }
     }
 
     /// Length of the models that cannot be evicted: those in use, and those that are being uploaded.
     fn reserved_bytes(&self) -> u64 {
         let pinned = self.pinned.iter().flat_map(BTreeMap::keys);
-        let size = |root: &Digest| match self.leased_uploads.get(root) {
-            Some(LeasedUpload::Open { size, .. }) => Some(*size),
+        let size = |root: &Digest| match self.paid_uploads.get(root) {
+            Some(PaidUpload::Open { size, .. }) => Some(*size),
             _ => Some(self.manifests.get(&(BlobClass::Model, *root))?.file.size),
         };
         pinned.filter_map(size).sum()
@@ -56,7 +56,7 @@ impl Catalog {
 
 impl BlobStore {
     /// As [`Self::put_manifest`], for a client. The caller must have checked that the root in
-    /// [`Sender::Peers`] has a lease.
+    /// [`Sender::Peers`] is in the registry.
     ///
     /// # Errors
     /// Also [`BlobError::NoSpace`] if a model will not fit, which a client needs to know before it
@@ -68,17 +68,18 @@ impl BlobStore {
     ) -> Result<(Digest, Vec<Digest>), BlobError> {
         let manifest = CheckedManifest::decode(bytes)?;
         let (root, size) = (manifest.root, manifest.file.size);
-        if let Sender::Peers(leased) = sender
-            && leased != root
+        if let Sender::Peers(registered) = sender
+            && registered != root
         {
-            return Err(BlobError::InvalidManifest(format!("its root is {root}, not {leased}")));
+            let detail = format!("its root is {root}, not {registered}");
+            return Err(BlobError::InvalidManifest(detail));
         }
         let catalog = self.catalog();
         if size > INPUT_BYTES_MAX && catalog.assembling.contains(&(sender, root)) {
             return Err(BlobError::Assembling { root });
         }
-        let is_begun = match catalog.leased_uploads.get(&root) {
-            Some(LeasedUpload::False) => return Err(manifest.mismatch()),
+        let is_begun = match catalog.paid_uploads.get(&root) {
+            Some(PaidUpload::False) => return Err(manifest.mismatch()),
             upload => upload.is_some(),
         };
         let missing = self.put_checked(catalog, sender, &manifest, bytes)?;
@@ -91,20 +92,20 @@ impl BlobStore {
         if !is_begun && used + needed > capacity {
             return Err(BlobError::NoSpace { needed, used, capacity });
         }
-        let is_false = matches!(catalog.leased_uploads.get(&root), Some(LeasedUpload::False));
+        let is_false = matches!(catalog.paid_uploads.get(&root), Some(PaidUpload::False));
         if sender.account().is_none() && !is_false {
             let mut wanted = BTreeMap::new();
             missing.iter().for_each(|key| *wanted.entry(*key).or_default() += 1);
-            catalog.leased_uploads.insert(root, LeasedUpload::Open { size, wanted });
+            catalog.paid_uploads.insert(root, PaidUpload::Open { size, wanted });
         }
         Ok((root, missing))
     }
 
-    /// As [`Self::put_chunk`], for a client. A chunk that a leased model does not need is ignored,
+    /// As [`Self::put_chunk`], for a client. A chunk that a registered model does not need is ignored,
     /// because another client may have been faster.
     ///
     /// # Errors
-    /// Also [`BlobError::Missing`] if the manifest of a leased model has to be sent first.
+    /// Also [`BlobError::Missing`] if the manifest of a registered model has to be sent first.
     pub fn upload_chunk(
         &self,
         sender: Sender,
@@ -125,15 +126,15 @@ impl BlobStore {
         })
     }
 
-    /// Returns whether a leased model needs this chunk, and if so passes its count to `update`.
+    /// Returns whether a registered model needs this chunk, and if so passes its count to `update`.
     fn with_wanted(
         &self,
         root: Digest,
         key: Digest,
         update: fn(&mut usize),
     ) -> Result<bool, BlobError> {
-        match self.catalog().leased_uploads.get_mut(&root) {
-            Some(LeasedUpload::Open { wanted, .. }) => {
+        match self.catalog().paid_uploads.get_mut(&root) {
+            Some(PaidUpload::Open { wanted, .. }) => {
                 Ok(wanted.get_mut(&key).filter(|count| **count > 0).map(update).is_some())
             }
             _ => Err(BlobError::Missing { key: root }),

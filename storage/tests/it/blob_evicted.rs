@@ -28,7 +28,7 @@ fn a_flood_of_uploads_evicts_only_other_uploads() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     let (cached, unused) = (
-        upload_model(&store, client(1), &file(1, 2)),
+        upload_input(&store, client(1), &file(1, 2)),
         upload_input(&store, client(1), &file(2, 1)),
     );
     let (needed, fetched) = (upload_input(&store, client(1), &file(3, 1)), file(4, 1));
@@ -38,7 +38,7 @@ fn a_flood_of_uploads_evicts_only_other_uploads() {
     store.retain(pinning(&[needed, root]));
     send_chunks(&store, Sender::Peers(root), &fetched).unwrap();
     flood(&store);
-    assert!(store.contains(Model, cached) && store.contains(Input, needed));
+    assert!(store.contains(Input, cached) && store.contains(Input, needed));
     assert_eq!(store.put_manifest(Sender::Peers(root), &manifest).unwrap().1, []);
     let deleted = store.retain(pinning(&[needed, root]));
     assert_eq!(deleted[0], unused.to_string(), "an eviction is audited");
@@ -68,21 +68,24 @@ fn a_file_counts_with_its_size_however_few_chunks_it_has() {
 }
 
 #[test]
-fn the_least_recently_used_model_that_no_job_names_is_evicted() {
+fn the_least_recently_used_file_is_evicted_but_never_a_registered_model() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
-    let roots = [1, 2, 3].map(|seed| {
-        let root = upload_model(&store, client(1), &file(seed, 5));
-        store.retain(pinning(&[root]));
+    let model = upload_model(&store, client(1), &file(1, 5));
+    store.retain(pinning(&[model]));
+    let [read, unread] = [2, 3].map(|seed| {
+        let root = upload_input(&store, client(1), &file(seed, 5));
+        store.retain(pinning(&[model, root]));
         root
     });
-    store.retain(pinning(&roots));
+    store.retain(pinning(&[model, read, unread]));
     let refused = send_chunks(&store, client(1), &file(4, 2));
     assert!(matches!(refused, Err(BlobError::NoSpace { .. })), "{refused:?}");
-    store.retain(pinning(&roots[..1]));
-    store.chunk(Model, roots[1], 0).unwrap();
+    store.retain(pinning(&[model]));
+    store.chunk(Input, read, 0).unwrap();
     upload_model(&store, client(1), &file(4, 2));
-    assert_eq!(roots.map(|root| store.contains(Model, root)), [true, true, false]);
+    assert!(store.contains(Model, model) && store.contains(Input, read));
+    assert!(!store.contains(Input, unread));
 }
 
 /// Method: the model takes most of the quota. Two uploads end together, and a third sends its chunks
@@ -113,7 +116,7 @@ fn the_input_of_an_admitted_job_is_the_last_upload_to_be_evicted() {
 }
 
 #[test]
-fn a_sweep_notices_that_the_file_of_a_leased_model_is_gone() {
+fn a_sweep_notices_that_the_file_of_a_registered_model_is_gone() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     let [kept, lost] = [b"kept", b"lost"].map(|bytes| upload_model(&store, client(1), bytes));

@@ -1,4 +1,4 @@
-//! Goal: a long upload loses no work, and a lease pays for one copy of its model and nothing else.
+//! Goal: a long upload loses no work, and a registration pays for one copy of its model and nothing else.
 
 use std::fs;
 
@@ -11,8 +11,8 @@ use palisade_storage::blobs::{BlobError, BlobStore, CHUNK_BYTES, Receipt, Retent
 use crate::blobs::{client, count_files, model, open, pinning, send_chunks};
 use crate::setup::noise;
 
-/// Begins the upload of a model under its lease.
-fn lease(store: &BlobStore, manifest: &[u8]) -> (Digest, Sender) {
+/// Begins the upload of a model that is registered.
+fn register(store: &BlobStore, manifest: &[u8]) -> (Digest, Sender) {
     let root = store.upload_manifest(client(1), manifest).unwrap().0;
     store.retain(pinning(&[root]));
     store.upload_manifest(Sender::Peers(root), manifest).unwrap();
@@ -24,10 +24,10 @@ fn after_a_crash_only_unsent_and_damaged_chunks_are_missing() {
     let bytes = noise(1, 3 * CHUNK_BYTES);
     let (file, chunks) = (FileDigest::of(&bytes), Vec::from_iter(bytes.chunks(CHUNK_BYTES)));
     let manifest = model("m", file.clone());
-    for is_leased in [false, true] {
+    for is_registered in [false, true] {
         let dir = tempfile::tempdir().unwrap();
         let store = open(dir.path());
-        let sender = if is_leased { lease(&store, &manifest).1 } else { client(1) };
+        let sender = if is_registered { register(&store, &manifest).1 } else { client(1) };
         send_chunks(&store, sender, chunks[0]).unwrap();
         let first = fs::read_dir(dir.path().join("tmp")).unwrap().next().unwrap().unwrap().path();
         send_chunks(&store, sender, chunks[1]).unwrap();
@@ -47,10 +47,10 @@ fn after_a_crash_only_unsent_and_damaged_chunks_are_missing() {
 }
 
 #[test]
-fn a_lease_pays_for_each_chunk_of_its_model_once() {
+fn a_registration_pays_for_each_chunk_of_its_model_once() {
     let dir = tempfile::tempdir().unwrap();
     let (store, manifest) = (open(dir.path()), model("m", FileDigest::of(b"model")));
-    let (root, sender) = lease(&store, &manifest);
+    let (root, sender) = register(&store, &manifest);
     store.set_upload_quota(0);
     let send = |bytes: &[u8]| store.upload_chunk(sender, sha256(bytes), bytes);
     let forged = store.upload_chunk(sender, sha256(b"model"), b"other");
@@ -68,11 +68,11 @@ fn a_lease_pays_for_each_chunk_of_its_model_once() {
 }
 
 #[test]
-fn a_false_manifest_gets_one_upload_for_its_lease() {
+fn a_false_manifest_gets_one_upload_for_its_registration() {
     let dir = tempfile::tempdir().unwrap();
     let manifest = model("m", FileDigest { sha256: Digest::ZERO, ..FileDigest::of(b"model") });
     let store = open(dir.path());
-    let (_, sender) = lease(&store, &manifest);
+    let (_, sender) = register(&store, &manifest);
     let send = || store.upload_chunk(sender, sha256(b"model"), b"model");
     send().unwrap();
     for _ in 0..2 {
@@ -87,7 +87,7 @@ fn a_model_that_will_not_fit_is_refused_before_its_first_chunk() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     let file = FileDigest { sha256: Digest::ZERO, size: 5 << 20, chunks: vec![Digest::ZERO; 20] };
-    lease(&store, &model("first", file.clone()));
+    register(&store, &model("first", file.clone()));
     let refused = store.upload_manifest(client(1), &model("second", file));
     assert!(matches!(refused, Err(BlobError::NoSpace { .. })), "{refused:?}");
 }

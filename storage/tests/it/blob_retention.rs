@@ -1,4 +1,4 @@
-//! Goal: inputs leave the disk on time, and nothing else does.
+//! Goal: inputs and unregistered models leave the disk on time, and nothing else does.
 
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -13,7 +13,7 @@ use palisade_storage::blobs::BlobClass::{Input, Model};
 use palisade_storage::blobs::{DisputedInput, Retention, Sender, UPLOAD_RETENTION};
 
 use crate::blobs::{
-    client, count_files, input, open, pinning, send_chunks, upload_input, upload_model,
+    client, count_files, input, model, open, pinning, send_chunks, upload_input, upload_model,
 };
 use crate::setup::noise;
 
@@ -101,6 +101,46 @@ fn uploads_that_no_job_names_are_deleted_after_an_hour_even_across_a_restart() {
     assert_eq!(sweep(10), expected);
     assert!(store.contains(Input, used) && store.contains(Model, model));
     assert_eq!((count_files(dir.path(), "inputs"), count_files(dir.path(), "tmp")), (2, 0));
+}
+
+#[test]
+fn a_model_is_deleted_when_it_leaves_the_registry() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path());
+    let [kept, dropped] = [1, 2].map(|seed| upload_model(&store, client(1), &noise(seed, 100)));
+    store.retain(pinning(&[kept, dropped]));
+    store.retain(pinning(&[kept]));
+    assert_eq!(store.held_models(), [kept].into());
+    assert_eq!(count_files(dir.path(), "models"), 2, "one file and its manifest");
+}
+
+/// The node may have been down when the model was dropped, and then have jumped to a snapshot.
+#[test]
+fn an_unregistered_model_is_deleted_after_an_hour_unless_the_node_is_behind() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path());
+    let [registered, other] = [1, 2].map(|seed| upload_model(&store, client(1), &noise(seed, 100)));
+    let store = open(dir.path());
+    let held_after_sweep = |block_minutes| {
+        let block_time = after_retention(dir.path(), block_minutes).unwrap();
+        let sweep_at = after_retention(dir.path(), 10);
+        store.retain(Retention { block_time, sweep_at, ..pinning(&[registered]) });
+        store.held_models()
+    };
+    assert_eq!(held_after_sweep(-1), [registered, other].into());
+    assert_eq!(held_after_sweep(10), [registered].into());
+}
+
+#[test]
+fn a_model_whose_download_ends_after_it_was_dropped_goes_with_the_next_sweep() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path());
+    let manifest = model("m", FileDigest::of(b"model"));
+    let root = store.put_manifest(client(1), &manifest).unwrap().0;
+    upload_model(&store, Sender::Peers(root), b"model");
+    let block_time = after_retention(dir.path(), -50).unwrap();
+    store.retain(Retention { block_time, sweep_at: Some(block_time), ..Retention::default() });
+    assert_eq!(count_files(dir.path(), "models"), 0);
 }
 
 #[test]

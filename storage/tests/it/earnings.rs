@@ -18,10 +18,10 @@ fn open(dir: &TempDir) -> StateStore {
     StateStore::open(&dir.path().join("state"), Backend::Sled).unwrap().0
 }
 
-/// Day 0 has the heights 1 to 4, and so on. Each block pays 1 upal for seats and 1 as commission.
+/// Day 0 has the heights 1 to 4, and so on. Each block pays 1 upal for seats and 1 as its reward.
 fn rows(heights: RangeInclusive<u64>) -> IndexRows {
     let validator = ValidatorId::derive(&ChainId(Digest([0; 32])), &OWNER, 0);
-    let earnings = [EarningKind::Seats, EarningKind::Commission].map(|kind| Earning {
+    let earnings = [EarningKind::Seats, EarningKind::Blocks].map(|kind| Earning {
         owner: OWNER,
         paid_to: PAYOUT,
         kind,

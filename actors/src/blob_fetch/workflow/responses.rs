@@ -107,7 +107,7 @@ impl Fetcher {
         };
         if let Some(chunk) = expected.filter(|chunk| sha256(&response.bytes) == *chunk) {
             self.piece_received(piece, sender, response.bytes.len());
-            self.leases.record_chunk(&artifact.root(), self.now.time);
+            self.models.record_chunk(&artifact.root(), self.now.time);
             return vec![Intent::Store(artifact, chunk, response.bytes)];
         }
         if expected.is_none()

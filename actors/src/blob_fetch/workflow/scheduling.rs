@@ -2,7 +2,7 @@
 //! Pure.
 //!
 //! Inputs go before models, and artifacts of one kind take turns, so the size that a file claims gives it
-//! no advantage. Jobs and leases can name files that do not exist. An artifact that no peer had therefore
+//! no advantage. Jobs and registrations can name files that do not exist. An artifact that no peer had therefore
 //! leaves half of the requests and most of the peers' rate limits to the others.
 
 use std::time::Duration;
@@ -76,7 +76,7 @@ impl Fetcher {
             (
                 self.priority(artifact),
                 pending.get(artifact).copied(),
-                self.leases.last_chunk_at(&artifact.root()),
+                self.models.last_chunk_at(&artifact.root()),
                 last_request,
             )
         });

@@ -152,7 +152,7 @@ impl Fetcher {
                 attempts.pauses,
                 (
                     artifact.is_input() && !attempts.has_served,
-                    self.leases.last_chunk_at(&artifact.root()),
+                    self.models.last_chunk_at(&artifact.root()),
                 ),
                 *artifact,
             );

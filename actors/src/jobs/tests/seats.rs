@@ -121,3 +121,12 @@ fn an_input_that_trickles_frees_its_seat_before_the_deadline_without_blame() {
         assert_eq!(said(&jobs.step(block(20, seats()))), statements);
     }
 }
+
+#[test]
+fn an_answer_is_not_sealed_with_another_trace() {
+    let mut jobs = queued(open([1]));
+    jobs.step(Input::RunEnded { job: job(1), end: Ok(Box::new(result(b"a"))) });
+    let attested = Some((result(b"a").answer, result(b"b").trace));
+    let intents = jobs.step(Input::Stored { job: job(1), attested });
+    assert_eq!(said(&intents), [(1, Decline(Unavailable))]);
+}

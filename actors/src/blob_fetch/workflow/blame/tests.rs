@@ -29,7 +29,8 @@ fn many_missing_inputs_are_blamed_as_soon_as_one() {
 fn the_download_of_a_model_does_not_excuse_a_missing_input() {
     let mut net = Simulation::new(&[LACKS, LACKS, slow_holder(200)], &[]);
     let model = net.model(1, 40);
-    net.fetcher.set_leases(&[model], ModelSpace { capacity_bytes: u64::MAX, held_bytes: 0 });
+    net.fetcher
+        .set_missing_models(&[model], ModelSpace { capacity_bytes: u64::MAX, held_bytes: 0 });
     let input = net.fetch_missing(1);
     assert_eq!(net.run_until_end(input, 10), BLAMED_IN_TIME);
 }

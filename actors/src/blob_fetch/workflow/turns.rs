@@ -1,4 +1,4 @@
-//! Chooses which leased models are fetched in the background. Pure.
+//! Chooses which registered models are fetched in the background. Pure.
 //!
 //! Anybody can register a model and never upload it, or serve it slowly. So models take short
 //! turns, and only those whose turn it is cost requests and memory. Their chunks stay in storage
@@ -35,7 +35,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(16);
 /// Pause after a failure of the disk.
 const STORAGE_PAUSE: Duration = Duration::from_secs(60);
 
-/// A leased model that this node does not store.
+/// A registered model that this node does not store.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct MissingModel {
     pub(crate) root: Digest,
@@ -43,11 +43,11 @@ pub(crate) struct MissingModel {
     pub(crate) holders: usize,
 }
 
-/// The space for leased models.
+/// The space for registered models.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ModelSpace {
     pub(crate) capacity_bytes: u64,
-    /// Length of the leased models that are stored.
+    /// Length of the registered models that are stored.
     pub(crate) held_bytes: u64,
 }
 
@@ -84,13 +84,13 @@ struct Turn {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Leases {
+pub(super) struct ModelTurns {
     pending: BTreeMap<Digest, Pending>,
     turns: BTreeMap<Digest, Turn>,
     space: ModelSpace,
 }
 
-impl Leases {
+impl ModelTurns {
     pub(super) fn is_empty(&self) -> bool {
         self.pending.is_empty()
     }
@@ -197,15 +197,16 @@ impl Leases {
 
 impl Fetcher {
     /// Replaces the models to fetch in the background.
-    pub(crate) fn set_leases(&mut self, missing: &[MissingModel], space: ModelSpace) {
-        let (leases, due) = (&mut self.leases, self.now.time);
-        let mut before = std::mem::take(&mut leases.pending);
+    pub(crate) fn set_missing_models(&mut self, missing: &[MissingModel], space: ModelSpace) {
+        let due = self.now.time;
+        let models = &mut self.models;
+        let mut before = std::mem::take(&mut models.pending);
         for &MissingModel { root, bytes, holders } in missing {
             let mut model =
                 before.remove(&root).unwrap_or(Pending { bytes, due, ..Pending::default() });
             if holders > model.holders {
                 model.holders = holders;
-                match (leases.turns.get_mut(&root), model.class) {
+                match (models.turns.get_mut(&root), model.class) {
                     (Some(turn), _) if turn.next == Class::Unserved => turn.next = Class::New,
                     (None, Class::New | Class::Unserved) => {
                         (model.class, model.due) = (Class::New, due)
@@ -213,9 +214,9 @@ impl Fetcher {
                     _ => {}
                 }
             }
-            leases.pending.insert(root, model);
+            models.pending.insert(root, model);
         }
-        leases.space = space;
+        models.space = space;
         before.into_keys().for_each(|root| self.end_turn(root));
     }
 
@@ -227,11 +228,11 @@ impl Fetcher {
     ) -> Vec<Intent> {
         let now = self.now.time;
         let over: Vec<Digest> =
-            self.leases.turns.keys().copied().filter(|root| self.is_turn_over(root)).collect();
+            self.models.turns.keys().copied().filter(|root| self.is_turn_over(root)).collect();
         for root in &over {
-            self.leases.turns.entry(*root).and_modify(|turn| turn.place = None);
+            self.models.turns.entry(*root).and_modify(|turn| turn.place = None);
         }
-        let begun = self.leases.fill_places(now);
+        let begun = self.models.fill_places(now);
         self.continue_or_end(&over);
         let running = self.transfers.keys().filter(|it| !it.is_input()).map(Artifact::root);
         for root in running.chain(begun.iter().copied()) {
@@ -256,7 +257,7 @@ impl Fetcher {
             self.transfers.contains_key(&artifact) && self.pieces_of(&artifact).next().is_none();
         let length = if is_unknown { SEARCH_TURN } else { TURN };
         !is_at_disk
-            && self.leases.turns.get(root).is_some_and(|turn| {
+            && self.models.turns.get(root).is_some_and(|turn| {
                 turn.place.is_none() || self.now.time.saturating_sub(turn.since) >= length
             })
     }
@@ -265,14 +266,14 @@ impl Fetcher {
     fn continue_or_end(&mut self, over: &[Digest]) {
         let mut overtime = Vec::new();
         for &root in over {
-            let Some(turn) = self.leases.turns.get(&root).copied() else { continue };
+            let Some(turn) = self.models.turns.get(&root).copied() else { continue };
             let artifact = Artifact::Model(root);
             let has_manifest = self.manifests.contains_key(&artifact);
             let is_awaited = [&self.requests, &self.unstaked.requests]
                 .iter()
                 .any(|it| it.count_since(&artifact, Duration::ZERO) > 0);
-            if has_manifest && self.leases.has_place(turn.next) {
-                self.leases.begin_turn(root, turn.next, self.now.time);
+            if has_manifest && self.models.has_place(turn.next) {
+                self.models.begin_turn(root, turn.next, self.now.time);
             } else if is_awaited && self.transfers.contains_key(&artifact) {
                 overtime.push((Reverse((has_manifest, turn.since)), root));
             } else {
@@ -284,7 +285,7 @@ impl Fetcher {
     }
 
     fn end_turn(&mut self, root: Digest) {
-        self.leases.end_turn(&root, self.now.time);
+        self.models.end_turn(&root, self.now.time);
         if !self.is_needed(&Artifact::Model(root)) {
             self.forget(&Artifact::Model(root));
         }
