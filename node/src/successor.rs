@@ -184,7 +184,7 @@ impl<'a> StoppedChain<'a> {
         }
         file::private_dir(&data)?;
         file::write_private(&old_data.join("genesis.toml"), &self.chain.bytes)?;
-        // The leases continue, so the node keeps its models and reports them again.
+        // The deposits continue, so the node keeps its models and reports them again.
         let models = old_data.join(BLOBS).join(MODELS);
         if models.exists() {
             file::private_dir(&data.join(BLOBS))?;

@@ -3,9 +3,7 @@
 
 use std::time::Duration;
 
-use palisade_protocol::digest::BlockId;
 use palisade_protocol::keys::{PublicKey, Signature};
-use palisade_protocol::tx;
 use palisade_protocol::units::Height;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -20,7 +18,6 @@ pub const CHANGE_TIMEOUT: Duration = Duration::from_secs(40);
 pub const CHANGE_RESPONSE_TIMEOUT: Duration = CHANGE_TIMEOUT.saturating_add(Duration::from_secs(5));
 
 schema_tag!(ByzantineSchema = "palisade.byzantine/1");
-schema_tag!(HeartbeatSchema = "palisade.heartbeat/1");
 schema_tag!(RegistrationSchema = "palisade.registration/1");
 schema_tag!(RotationSchema = "palisade.rotation/1");
 schema_tag!(DrainSchema = "palisade.quiesce/1");
@@ -63,37 +60,6 @@ pub struct Byzantine {
     #[serde(deserialize_with = "Option::deserialize")]
     #[schema(required)]
     pub profile: Option<String>,
-}
-
-/// The newest block, signed with each key of the validator, for an `Unjail` transaction.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Heartbeat {
-    #[schema(inline)]
-    pub schema: HeartbeatSchema,
-    #[serde(with = "wire")]
-    #[schema(value_type = u64)]
-    pub height: Height,
-    #[serde(with = "wire")]
-    #[schema(value_type = wire::Hash)]
-    pub block: BlockId,
-    #[serde(with = "wire")]
-    #[schema(value_type = wire::Signature)]
-    pub consensus: Signature,
-    #[serde(with = "wire")]
-    #[schema(value_type = wire::Signature)]
-    pub session: Signature,
-}
-
-impl From<tx::Heartbeat> for Heartbeat {
-    fn from(tx::Heartbeat { height, block, consensus, session }: tx::Heartbeat) -> Self {
-        Self { schema: HeartbeatSchema, height, block, consensus, session }
-    }
-}
-
-impl From<Heartbeat> for tx::Heartbeat {
-    fn from(Heartbeat { height, block, consensus, session, .. }: Heartbeat) -> Self {
-        Self { height, block, consensus, session }
-    }
 }
 
 /// The transaction to which the proofs of possession of a registration are bound.
@@ -162,6 +128,9 @@ pub struct NewKey {
 #[serde(deny_unknown_fields)]
 pub struct DrainRequest {
     pub on: bool,
+    /// Start draining even if jobs, or those of a model, would stop without this validator.
+    #[serde(default)]
+    pub force: bool,
 }
 
 /// Whether a node is draining, so that it takes no new jobs.

@@ -56,10 +56,14 @@ pub struct Compartments {
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
     pub escrow: Amount,
-    /// Rewards that delegators have not claimed.
+    /// Locked for the models in the registry.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
-    pub unclaimed: Amount,
+    pub deposits: Amount,
+    /// What proposals can grant to members. An open chain has none.
+    #[serde(with = "wire")]
+    #[schema(value_type = wire::Amount)]
+    pub treasury: Amount,
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
     pub reward_pool: Amount,
@@ -71,14 +75,16 @@ pub struct Compartments {
 impl Compartments {
     /// The amounts with their names in JSON.
     #[must_use]
-    pub const fn entries(&self) -> [(&'static str, Amount); 7] {
-        let Self { balance, bonded, unbonding, escrow, unclaimed, reward_pool, burned } = *self;
+    pub const fn entries(&self) -> [(&'static str, Amount); 8] {
+        let Self { balance, bonded, unbonding, escrow, deposits, treasury, reward_pool, burned } =
+            *self;
         [
             ("balance", balance),
             ("bonded", bonded),
             ("unbonding", unbonding),
             ("escrow", escrow),
-            ("unclaimed", unclaimed),
+            ("deposits", deposits),
+            ("treasury", treasury),
             ("reward_pool", reward_pool),
             ("burned", burned),
         ]

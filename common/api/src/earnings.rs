@@ -1,4 +1,4 @@
-//! What an account has earned and lost as an operator or a delegator.
+//! What an account has earned and lost as the operator of a validator.
 
 use palisade_protocol::digest::{Address, Digest, ValidatorId};
 use palisade_protocol::earnings;
@@ -54,7 +54,7 @@ pub struct Earning {
     #[serde(with = "wire")]
     #[schema(value_type = wire::ValidatorId)]
     pub validator: ValidatorId,
-    /// The operator or delegator. For a compensation, the account that received it.
+    /// The validator's operator. For a compensation, the account that received it.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Address)]
     pub owner: Address,
@@ -69,12 +69,11 @@ pub struct Earning {
 }
 
 names! {
-    /// `rewards` of bonded stake count when they are claimed. A `compensation` is a part of another
-    /// validator's slash.
+    /// `seats` are the fees for running jobs, and `blocks` the rewards for building blocks. A
+    /// `compensation` is a part of another validator's slash.
     pub enum EarningKind {
         Seats = "seats",
-        Commission = "commission",
-        Rewards = "rewards",
+        Blocks = "blocks",
         Compensation = "compensation",
         Slash = "slash",
     }
@@ -84,8 +83,7 @@ impl From<earnings::EarningKind> for EarningKind {
     fn from(kind: earnings::EarningKind) -> Self {
         match kind {
             earnings::EarningKind::Seats => Self::Seats,
-            earnings::EarningKind::Commission => Self::Commission,
-            earnings::EarningKind::Rewards => Self::Rewards,
+            earnings::EarningKind::Blocks => Self::Blocks,
             earnings::EarningKind::Compensation => Self::Compensation,
             earnings::EarningKind::Slash => Self::Slash,
         }

@@ -8,7 +8,6 @@ use crate::accounts::{Account, AccountTransactionList, FaucetRequest, Payment};
 use crate::audit::{AuditAnchors, AuditCheckpoint, AuditProof, AuditRecords};
 use crate::blocks::{Block, BlockList, Certificate};
 use crate::chain::{Chain, ChainParams, Explanation};
-use crate::delegations::DelegationList;
 use crate::delivery::JobSubmission;
 use crate::earnings::EarningList;
 use crate::error_code::ErrorCode::{self, *};
@@ -24,7 +23,7 @@ use crate::models::{ManifestResult, ModelDetails, ModelList};
 use crate::network::{Network, PeerList};
 use crate::openapi::operation::{Operation, Tag};
 use crate::openapi::parameters::*;
-use crate::registry::{Lease, LeaseList};
+use crate::registry::{Registry, RegistryEntry};
 use crate::sandbox::Sandbox;
 use crate::search::SearchResults;
 use crate::stake_preview::{StakePreview, StakePreviewRequest};
@@ -128,7 +127,10 @@ const TX_REFUSED: &[ErrorCode] = &[
     JobNotYours,
     JobNotQueued,
     JobPaused,
+    ListingSuspended,
+    ListingWithdrawn,
     MemberRequired,
+    ModelNoDeposit,
 ];
 
 endpoints! {
@@ -247,7 +249,7 @@ endpoints! {
     /// All validators.
     ListValidators = GET "/v1/validators" -> ValidatorList in Validators;
 
-    /// A validator, with its operator's stake that is unbonding.
+    /// A validator, with its stake that is unbonding.
     GetValidator = GET "/v1/validators/{id}" -> ValidatorDetails in Validators
         .parameter(validator_id())
         .errors(&[ValidatorUnknown]);
@@ -265,31 +267,19 @@ endpoints! {
         .parameter(validator_id())
         .errors(&[ValidatorUnknown]);
 
-    /// The delegations to a validator, by address.
-    ListDelegators = GET "/v1/validators/{id}/delegations" -> DelegationList in Validators
-        .parameter(validator_id())
-        .parameter(limit())
-        .parameter(after_delegator())
-        .errors(&[ValidatorUnknown, ApiBadRequest, AccountMalformed]);
-
-    /// All delegations of an account, with their rewards.
-    ListDelegations = GET "/v1/accounts/{address}/delegations" -> DelegationList in Validators
-        .parameter(in_path::<wire::Address>("address"))
-        .errors(&[AccountMalformed]);
-
     /// The effect that a staking transaction would have on voting power and on the quorum.
     ///
     /// The transaction is not signed, so the node cannot submit it. It is refused with the errors that the
     /// ledger would give.
     PreviewStake = POST "/v1/stake/preview" -> StakePreview in Validators
         .json_body::<StakePreviewRequest>()
-        .errors(&[ApiBadRequest, TxInsufficientBalance, TxZeroAmount, StakingUnknownValidator])
-        .errors(&[StakingNotBonded, StakingChangeTooSmall, StakingDelegationLimit, StakingGone]);
+        .errors(&[ApiBadRequest, TxInsufficientBalance, TxZeroAmount, StakingNotOperator])
+        .errors(&[StakingNotBonded, StakingChangeTooSmall, StakingBelowMinBond, StakingTooManyUnbonding]);
 
     /// Protocol version, coming upgrade, pause and guardian.
     GetGovernance = GET "/v1/governance" -> Governance in Governance;
 
-    /// The members of the chain, and whether others may use it.
+    /// The members of the chain, whether others may use it, and its treasury.
     ListMembers = GET "/v1/members" -> MemberList in Governance;
 
     /// The names that members have given to models.
@@ -337,7 +327,7 @@ endpoints! {
 
     /// Earnings and slashes of an account by day, oldest first.
     ///
-    /// What it has earned or lost as an operator or a delegator, and what it has received as a payout
+    /// What it has earned or lost as an operator, and what it has received as a payout
     /// address. A node keeps these sums for 800 days, also if it prunes their blocks. A page has up to 1,000 rows.
     ListEarnings = GET "/v1/accounts/{address}/earnings" -> EarningList in Validators
         .parameter(in_path::<wire::Address>("address"))
@@ -444,13 +434,13 @@ endpoints! {
 
     /// Upload a chunk of a model or input.
     ///
-    /// With `lease`, a chunk that the node lacks does not count against the rate limit or the
-    /// account's quota, and is kept as long as the lease. The manifest must have been sent with the
-    /// same `lease` since the node started; otherwise the error is `blob.missing`.
+    /// With `model`, a chunk that the node lacks does not count against the rate limit or the
+    /// account's quota, and is kept as long as that model is registered. The manifest must have been
+    /// sent with the same `model` since the node started; otherwise the error is `blob.missing`.
     PutChunk = PUT "/v1/blobs/{sha256}" in Files
         .must_be_signed()
         .parameter(in_path::<wire::Hash>("sha256"))
-        .parameter(lease())
+        .parameter(registered_model())
         .bytes_body("256 KiB of a file, or less at its end.")
         .status(201, "Stored.")
         .errors(UNAUTHORIZED)
@@ -475,11 +465,11 @@ endpoints! {
     /// chunk that occurs several times in the file must be uploaded once for each occurrence.
     /// Chunks are kept for an hour, also across a restart of the node. While the node verifies a
     /// large file, the answer is `blob.assembling`. For a model above 8 MiB, register it first and
-    /// add `lease`.
+    /// add `model`.
     PutManifest = POST "/v1/blobs/manifests" -> ManifestResult in Files
         .see("transactions.md#manifests", "Encoding of manifests")
         .must_be_signed()
-        .parameter(lease())
+        .parameter(registered_model())
         .bytes_body("The manifest of a model, at most 2304 KiB, or of an input, at most 320 KiB.")
         .errors(UNAUTHORIZED)
         .errors(&[AuthRole, BlobMissing, ApiBodyTooLarge, ModelRefused, BlobQuota, StorageFailed])
@@ -498,18 +488,20 @@ endpoints! {
         .link("file", "getChunk", "sha256")
         .errors(&[ModelUnknown]);
 
-    /// The lease and the holders of a model.
+    /// The deposits and the holders of a model.
     ///
-    /// This succeeds for any root, even if the model has no lease or this node does not store it.
-    GetLease = GET "/v1/models/{root}/lease" -> Lease in Files
+    /// This succeeds for any root, even if the model is not registered or this node does not store it.
+    GetRegistryEntry = GET "/v1/registry/{root}" -> RegistryEntry in Files
         .parameter(in_path::<wire::Hash>("root"))
-        .errors(&[ModelUnknown]);
+        .parameter(depositor())
+        .errors(&[ModelUnknown, AccountMalformed]);
 
-    /// The registry: all models that have a lease.
-    ListLeases = GET "/v1/leases" -> LeaseList in Files
+    /// The registry: all models on which somebody has a deposit.
+    ListRegistry = GET "/v1/registry" -> Registry in Files
         .parameter(limit())
         .parameter(after("Only models after this root"))
-        .errors(&[ApiBadRequest]);
+        .parameter(depositor())
+        .errors(&[ApiBadRequest, AccountMalformed]);
 
     /// All accepted evidence of double signing.
     ListEvidence = GET "/v1/evidence" -> EvidenceList in Validators

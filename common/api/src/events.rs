@@ -7,11 +7,11 @@
 use std::collections::BTreeMap;
 
 use palisade_protocol::digest::{Address, BlockId, Digest, EvidenceId, JobId, TxId, ValidatorId};
-use palisade_protocol::events::{self as ledger, Domain, JailReason};
+use palisade_protocol::events::{self as ledger, Domain};
 use palisade_protocol::governance::ProposalState;
 use palisade_protocol::job::DeclineReason;
 use palisade_protocol::names::{ListingName, MemberName};
-use palisade_protocol::units::{Amount, Height, TimeMs};
+use palisade_protocol::units::{Amount, Height};
 use serde::{Deserialize, Serialize};
 use utoipa::openapi::schema::{AnyOf, ArrayBuilder, ObjectBuilder, Type};
 use utoipa::openapi::{Ref, RefOr, Schema};
@@ -140,18 +140,13 @@ events! {
         Registered { validator: ValidatorId, operator: Address, self_bond: Amount, active_from: Height }
             = Registered { validator, operator, self_bond, active_from };
         Activated { validator: ValidatorId, stake: Amount } = Activated { validator, stake };
-        Bonded { validator: ValidatorId, delegator: Address, amount: Amount, bonded: Amount }
-            = Bonded { validator, delegator, amount, bonded };
-        Unbonding { validator: ValidatorId, delegator: Address, amount: Amount, matures: Height }
-            = Unbonding { validator, delegator, amount, matures };
-        Unbonded { validator: ValidatorId, delegator: Address, amount: Amount }
-            = Unbonded { validator, delegator, amount };
-        RewardsClaimed { validator: ValidatorId, delegator: Address, to: Address, amount: Amount }
-            = RewardsClaimed { validator, delegator, to, amount };
-        CommissionChanged { validator: ValidatorId, rate_bps: u16, from: Height }
-            = CommissionChanged { validator, rate_bps, from };
-        Jailed { validator: ValidatorId, reason: JailReason, until: Height }
-            = Jailed { validator, reason, until };
+        Bonded { validator: ValidatorId, amount: Amount, bonded: Amount }
+            = Bonded { validator, amount, bonded };
+        Unbonding { validator: ValidatorId, amount: Amount, matures: Height }
+            = Unbonding { validator, amount, matures };
+        Unbonded { validator: ValidatorId, to: Address, amount: Amount }
+            = Unbonded { validator, to, amount };
+        Jailed { validator: ValidatorId, until: Height } = Jailed { validator, until };
         Unjailed { validator: ValidatorId } = Unjailed { validator };
         AvailabilityChanged { validator: ValidatorId, availability: Availability }
             = AvailabilityChanged { validator, availability };
@@ -171,8 +166,6 @@ events! {
         KeysRotated { validator: ValidatorId, serial: u32 } = KeysRotated { validator, serial };
         PeerChanged { validator: ValidatorId, peer_id: String } = PeerChanged { validator, peer_id };
         AuditGap { validator: ValidatorId, records: u64 } = AuditGap { validator, records };
-        DelegationLimited { validator: ValidatorId, limit: Option<Amount> }
-            = DelegationLimited { validator, limit };
         PayoutChanged { validator: ValidatorId, to: Address } = PayoutChanged { validator, to };
         OperatorReplaced { validator: ValidatorId, from: Address, to: Address }
             = OperatorReplaced { validator, from, to };
@@ -189,17 +182,22 @@ events! {
         Queued { job: JobId, client: Address, tx: TxId } = Queued { job, client, tx };
         Called { job: JobId, validators: Vec<ValidatorId> } = Called { job, validators };
         Contested { job: JobId } = Contested { job };
+        Disagreed { job: JobId, sides: Vec<Vec<ValidatorId>> } = Disagreed { job, sides };
         Final { job: JobId, client: Address, answer: Answer } = Final { job, client, answer };
         Settled { job: JobId, client: Address } = Settled { job, client };
         Failed { job: JobId, client: Address, code: FailCode } = Failed { job, client, code };
         Cancelled { job: JobId, client: Address } = Cancelled { job, client };
         Expired { job: JobId, client: Address } = Expired { job, client };
         Displaced { job: JobId, client: Address } = Displaced { job, client };
-        ModelRegistered { model: Digest, payer: Address, until_ms: TimeMs, rent: Amount }
-            = ModelRegistered { model, payer, until: until_ms, rent };
+        ModelRegistered { model: Digest, payer: Address, fee: Amount, deposit: Amount }
+            = ModelRegistered { model, payer, fee, deposit };
+        DepositConfirmed { model: Digest, payer: Address } = DepositConfirmed { model, payer };
+        DepositRemoved { model: Digest, payer: Address } = DepositRemoved { model, payer };
+        DepositReturned { model: Digest, to: Address, amount: Amount }
+            = DepositReturned { model, to, amount };
         ModelHeld { model: Digest, validator: ValidatorId } = ModelHeld { model, validator };
         ModelLost { model: Digest, validator: ValidatorId } = ModelLost { model, validator };
-        LeaseEnded { model: Digest } = LeaseEnded { model };
+        ModelDropped { model: Digest } = ModelDropped { model };
     }
     Execution(ExecutionEvent) {
         Attested { job: JobId, validator: ValidatorId, answer: Answer, tx: TxId }
@@ -229,6 +227,7 @@ events! {
         Admitted { member: MemberName, account: Address, may_validate: bool }
             = Admitted { member, account, may_validate };
         Expelled { member: MemberName } = Expelled { member };
+        Granted { member: MemberName, to: Address, amount: Amount } = Granted { member, to, amount };
         RightEnded { member: MemberName } = RightEnded { member };
         WalletOffered { member: MemberName, wallet: Address } = WalletOffered { member, wallet };
         WalletAccepted { member: MemberName, wallet: Address } = WalletAccepted { member, wallet };
@@ -259,7 +258,7 @@ macro_rules! as_is {
         }
     )*};
 }
-as_is!(bool, u16, u32, u64, String, Answer, Availability, EvidenceKind, FailCode, Offence);
+as_is!(bool, u32, u64, String, Answer, Availability, EvidenceKind, FailCode, Offence);
 
 /// The type of a member of an event.
 trait Member {
@@ -294,8 +293,8 @@ macro_rules! members {
 members! {
     inline {
         bool: bool;
-        u32: u16, u32;
-        u64: Height, TimeMs, u64;
+        u32: u32;
+        u64: Height, u64;
         String: String;
     }
     named {
@@ -307,7 +306,6 @@ members! {
         wire::ValidatorId: ValidatorId;
         named::DeclineReason: DeclineReason;
         named::Domain: Domain;
-        named::JailReason: JailReason;
         named::ProposalState: ProposalState;
         Answer: Answer;
         Availability: Availability;
@@ -397,6 +395,7 @@ mod tests {
             ledger::Event::Expired { job, client: Address::default() },
             ledger::Event::EvidenceExpired { evidence: EvidenceId::ZERO },
             ledger::Event::Called { job, validators: vec![validator] },
+            ledger::Event::Disagreed { job, sides: vec![vec![validator], vec![validator]] },
             ledger::Event::AvailabilityChanged {
                 validator,
                 availability: ledger::Availability::Silent,

@@ -120,11 +120,13 @@ pub struct Slash {
 }
 
 names! {
-    /// The reason for which a validator is slashed.
+    /// The reason for which a validator is slashed. A `false_seal` shows that it has copied the answer
+    /// of another validator.
     pub enum Offence {
         DoubleVote = "double_vote",
         DoubleProposal = "double_proposal",
         WrongResult = "wrong_result",
+        FalseSeal = "false_seal",
     }
 }
 
@@ -134,6 +136,7 @@ impl From<events::Offence> for Offence {
             events::Offence::DoubleVote => Self::DoubleVote,
             events::Offence::DoubleProposal => Self::DoubleProposal,
             events::Offence::WrongResult => Self::WrongResult,
+            events::Offence::FalseSeal => Self::FalseSeal,
         }
     }
 }

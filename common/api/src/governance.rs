@@ -10,6 +10,7 @@ use palisade_protocol::units::{Amount, Height, TimeMs};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::amount::format_pal;
 use crate::duration::format_duration;
 use crate::wire::{self, schema_tag};
 use crate::{named, printable};
@@ -141,12 +142,26 @@ pub enum Action {
         #[schema(value_type = wire::Address)]
         account: Address,
         may_validate: bool,
+        /// Paid to `account` from the treasury, as far as that reaches.
+        #[serde(with = "wire")]
+        #[schema(value_type = wire::Amount)]
+        grant: Amount,
     },
     #[schema(title = "Expel")]
     Expel {
         #[serde(with = "wire")]
         #[schema(value_type = wire::MemberName)]
         name: MemberName,
+    },
+    /// Pays from the treasury to the account of a member.
+    #[schema(title = "Grant")]
+    Grant {
+        #[serde(with = "wire")]
+        #[schema(value_type = wire::MemberName)]
+        name: MemberName,
+        #[serde(with = "wire")]
+        #[schema(value_type = wire::Amount)]
+        amount: Amount,
     },
 }
 
@@ -173,10 +188,11 @@ impl From<governance::Action> for Action {
             Signed::CancelUpgrade => Self::CancelUpgrade,
             Signed::CancelSlashes { validators } => Self::CancelSlashes { validators },
             Signed::SetPause { blocks } => Self::SetPause { blocks },
-            Signed::Admit { name, account, may_validate } => {
-                Self::Admit { name, account, may_validate }
+            Signed::Admit { name, account, may_validate, grant } => {
+                Self::Admit { name, account, may_validate, grant }
             }
             Signed::Expel { name } => Self::Expel { name },
+            Signed::Grant { name, amount } => Self::Grant { name, amount },
         }
     }
 }
@@ -206,15 +222,26 @@ impl Action {
             Self::CancelUpgrade => "cancel the pending upgrade".to_owned(),
             Self::CancelSlashes { validators } => {
                 let ids = joined(validators.iter().map(|id| id.to_text()), ", ");
-                format!("cancel the held slashes for wrong results of {ids}")
+                format!("cancel the held slashes for wrong results and false seals of {ids}")
             }
             Self::SetPause { blocks: 0 } => "end the pause".to_owned(),
             Self::SetPause { blocks } => format!("pause new jobs for {}", period(*blocks)),
-            Self::Admit { name, account, may_validate } => {
+            Self::Admit { name, account, may_validate, grant } => {
                 let right = if *may_validate { "with" } else { "without" };
-                format!("admit {name} with the account {account}, {right} the right to validate")
+                let admission = format!(
+                    "admit {name} with the account {account}, {right} the right to validate"
+                );
+                match *grant {
+                    Amount::ZERO => admission,
+                    Amount(upal) => {
+                        format!("{admission}, and grant it {} from the treasury", format_pal(upal))
+                    }
+                }
             }
             Self::Expel { name } => format!("expel {name}"),
+            Self::Grant { name, amount } => {
+                format!("grant {name} {} from the treasury", format_pal(amount.0))
+            }
         }
     }
 }
@@ -286,6 +313,7 @@ impl Proposal {
             ActionFailure::UnknownMember => "no member had this name",
             ActionFailure::TooManyMembers => "the chain had the most members that it can have",
             ActionFailure::LastValidator => "the chain would have been left without a validator",
+            ActionFailure::TreasuryShort => "the treasury had less than the grant",
         })
     }
 
@@ -299,6 +327,7 @@ impl Proposal {
             ProposalState::Rejected => "too few had voted yes by",
             ProposalState::Vetoed => "more than half voted no at",
             ProposalState::Failed => "the action was no longer valid at",
+            ProposalState::Superseded => "another proposal about this member was executed at",
         }
     }
 }

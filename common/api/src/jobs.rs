@@ -24,7 +24,7 @@ schema_tag!(JobPriceSchema = "palisade.job-price/1");
 
 names! {
     /// How far a validator is with its run of a job. `missed`: it did not answer in time, or could
-    /// not show that it ran the model. `dropped`: it was removed for a wrong result in another job.
+    /// not show that it ran the model. `dropped`: it was removed from the validators by a vote.
     /// `overdue`: it was late when the job became final, and has not reported since. `released`:
     /// its answer is no longer needed.
     pub enum SeatState {
@@ -35,6 +35,45 @@ names! {
         Dropped = "dropped",
         Overdue = "overdue",
         Released = "released",
+    }
+}
+
+names! {
+    /// The share of a job's `total_stake` that an answer must exceed. Where only members validate,
+    /// it is `two_thirds`. On an open chain it is a `third`, or `half` for a contested job as long as
+    /// further validators can be called.
+    pub enum Threshold {
+        Third = "third",
+        Half = "half",
+        TwoThirds = "two_thirds",
+    }
+}
+
+impl From<attestation::Threshold> for Threshold {
+    fn from(threshold: attestation::Threshold) -> Self {
+        match threshold {
+            attestation::Threshold::Third => Self::Third,
+            attestation::Threshold::Half => Self::Half,
+            attestation::Threshold::TwoThirds => Self::TwoThirds,
+        }
+    }
+}
+
+impl From<Threshold> for attestation::Threshold {
+    fn from(threshold: Threshold) -> Self {
+        match threshold {
+            Threshold::Third => Self::Third,
+            Threshold::Half => Self::Half,
+            Threshold::TwoThirds => Self::TwoThirds,
+        }
+    }
+}
+
+impl Threshold {
+    /// The share in words, as in "more than two thirds".
+    #[must_use]
+    pub fn in_words(self) -> &'static str {
+        attestation::Threshold::from(self).in_words()
     }
 }
 
@@ -96,9 +135,9 @@ pub struct Job {
     #[serde(deserialize_with = "Option::deserialize")]
     #[schema(required)]
     pub answer: Option<Answer>,
-    /// Whether attestations have differed. An answer then needs more than half of `total_stake`
-    /// instead of a third, for as long as further validators can be called.
+    /// Whether attestations have differed. Further validators are then called.
     pub contested: bool,
+    pub threshold: Threshold,
     /// Stake that has attested the final answer or, until there is one, the leading answer.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
@@ -177,6 +216,25 @@ pub struct Job {
     pub phases: Option<Phases>,
     /// The validators that were assigned to the job, in the order of assignment.
     pub seats: Vec<Seat>,
+}
+
+impl Job {
+    /// The sides of a disagreement: the seats that have attested, in one group for each answer. It is
+    /// empty unless the job was contested and has ended for lack of attestations.
+    #[must_use]
+    pub fn disagreement(&self) -> Vec<Vec<&Seat>> {
+        let mut sides: Vec<Vec<&Seat>> = Vec::new();
+        if !self.contested || self.reason != Some(FailureReason::NotAttested) {
+            return sides;
+        }
+        for seat in self.seats.iter().filter(|seat| seat.answer.is_some()) {
+            match sides.iter_mut().find(|side| side.iter().any(|it| it.answer == seat.answer)) {
+                Some(side) => side.push(seat),
+                None => sides.push(vec![seat]),
+            }
+        }
+        sides
+    }
 }
 
 /// One validator's assignment to run a job.

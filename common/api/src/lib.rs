@@ -17,7 +17,6 @@ pub mod audit;
 pub mod auth;
 pub mod blocks;
 pub mod chain;
-pub mod delegations;
 pub mod delivery;
 pub mod duration;
 pub mod earnings;

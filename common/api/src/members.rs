@@ -3,7 +3,7 @@
 use palisade_protocol::digest::{Address, Digest, ValidatorId};
 use palisade_protocol::names::{ListingName, MemberName};
 use palisade_protocol::params::Access;
-use palisade_protocol::units::TimeMs;
+use palisade_protocol::units::{Amount, TimeMs};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -14,7 +14,7 @@ use crate::wire::{self, schema_tag};
 schema_tag!(MemberListSchema = "palisade.members/1");
 schema_tag!(ListingListSchema = "palisade.listings/1");
 
-/// The members of the chain, and whether its use is restricted to them.
+/// The members of the chain, whether its use is restricted to them, and who has its money.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MemberList {
     #[schema(inline)]
@@ -24,6 +24,28 @@ pub struct MemberList {
     pub access: Access,
     /// In the order of their names.
     pub members: Vec<Member>,
+    /// The money that proposals can grant to members. An open chain has none.
+    #[serde(with = "wire")]
+    #[schema(value_type = wire::Amount)]
+    pub treasury: Amount,
+    /// The ten largest balances, the largest first; empty on an open chain. The node compares the
+    /// accounts and wallets of all members, and the first 10,000 other accounts.
+    pub largest_balances: Vec<Balance>,
+}
+
+/// The balance of an account.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Balance {
+    #[serde(with = "wire")]
+    #[schema(value_type = wire::Address)]
+    pub address: Address,
+    /// The member whose account or wallet it is.
+    #[serde(with = "wire")]
+    #[schema(required, value_type = Option<wire::MemberName>)]
+    pub member: Option<MemberName>,
+    #[serde(with = "wire")]
+    #[schema(value_type = wire::Amount)]
+    pub balance: Amount,
 }
 
 /// An organisation that the chain knows by name.
@@ -66,7 +88,7 @@ impl MemberList {
     /// any name, so whoever votes on it has to see this.
     #[must_use]
     pub fn warning_about(&self, action: &Action) -> Option<String> {
-        let Action::Admit { name, account, may_validate } = action else {
+        let Action::Admit { name, account, may_validate, .. } = action else {
             return None;
         };
         let old = self.named(name)?;
@@ -119,4 +141,7 @@ pub struct Listing {
     /// Whether jobs are barred from using this name. That happens if its member was expelled, or
     /// was given a new account by a vote and has not listed the model again.
     pub suspended: bool,
+    /// Whether jobs are barred from using this name, because its member has removed its deposit on
+    /// the model and has not published the model again.
+    pub withdrawn: bool,
 }

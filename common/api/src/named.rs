@@ -53,6 +53,4 @@ by_name! {
     ProposalState = palisade_protocol::governance::ProposalState;
     /// Why the action of a proposal was no longer valid when it was due.
     ActionFailure = palisade_protocol::governance::ActionFailure;
-    /// Why a validator is jailed. After `downtime`, its node unjails it automatically. After `wrong_result`, the operator has to.
-    JailReason = palisade_protocol::events::JailReason;
 }

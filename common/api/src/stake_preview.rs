@@ -17,7 +17,7 @@ pub struct StakePreviewRequest {
     #[serde(with = "wire")]
     #[schema(value_type = wire::Address)]
     pub sender: Address,
-    /// Kind and fields of a `bond`, `unbond`, `register_validator` or `unjail`, encoded as in a transaction.
+    /// Kind and fields of a `bond`, `unbond` or `register_validator`, encoded as in a transaction.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Hex)]
     pub body: TxBody,

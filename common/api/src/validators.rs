@@ -1,7 +1,7 @@
 //! Validators: their stake, state and keys, and their upcoming work.
 
-use palisade_protocol::digest::{Address, JobId, ValidatorId};
-use palisade_protocol::events::{self, JailReason};
+use palisade_protocol::digest::{Address, Digest, JobId, ValidatorId};
+use palisade_protocol::events;
 use palisade_protocol::keys::PublicKey;
 use palisade_protocol::names::MemberName;
 use palisade_protocol::tx::UnavailableReason;
@@ -10,10 +10,9 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::evidence::Offence;
-use crate::governance::Deadline;
 use crate::jobs::SeatState;
+use crate::printable;
 use crate::wire::{self, names, schema_tag};
-use crate::{named, printable};
 
 /// A registered validator.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -36,50 +35,38 @@ pub struct Validator {
     pub payout: Address,
     pub state: ValidatorState,
     pub detail: ValidatorStateDetail,
-    /// All bonded stake, of its operator and its delegators.
+    /// Its operator's bond, without what is unbonding.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
     pub stake: Amount,
-    /// The part of `stake` that the validator's node has activated.
+    /// The part of `eligible_stake` that the validator's node has activated.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
     pub active_stake: Amount,
-    /// The part of `stake` that can be activated: up to `delegation_ratio_max` times `self_bond`.
+    /// The voting power that it can activate. On an open chain that is `stake`, or zero below half of
+    /// the minimum bond. Where only members validate, it is the minimum bond, whatever `stake` is.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
     pub eligible_stake: Amount,
-    /// The part of `stake` that belongs to the operator.
-    #[serde(with = "wire")]
-    #[schema(value_type = wire::Amount)]
-    pub self_bond: Amount,
     /// Its voting power in the newest validator set, which is in force within two blocks:
     /// `active_stake` if it is in that set, and otherwise zero.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
     pub power: Amount,
-    /// The most that delegators can together bond to it, if its operator has set a limit.
-    #[serde(with = "wire")]
-    #[schema(required, value_type = Option<wire::Amount>)]
-    pub delegation_limit: Option<Amount>,
-    /// Number of accounts with stake in it, the operator included.
-    pub delegations: u64,
-    /// The operator's part of the rewards of blocks, in basis points.
-    pub commission_bps: u16,
+    /// On a members' chain, its progress in fetching the models while it is not active yet.
     #[serde(deserialize_with = "Option::deserialize")]
     #[schema(required)]
-    pub commission_increase: Option<CommissionIncrease>,
+    pub joining: Option<Joining>,
     pub earnings: Earnings,
     /// Turns to propose that it has missed among its last 20.
     pub missed_turns: u32,
-    #[serde(with = "wire")]
-    #[schema(required, value_type = Option<named::JailReason>)]
-    pub jailed_for: Option<JailReason>,
-    /// First height at which it can leave jail.
+    /// If it is jailed for downtime, the first height at which its node can end that.
     #[serde(with = "wire")]
     #[schema(required, value_type = Option<u64>)]
     pub jailed_until: Option<Height>,
     pub availability: Availability,
-    /// Slashes that have not been executed yet. While there are any, the validator gets no jobs.
+    /// Slashes that have not been executed yet. While there are any, the validator is called for
+    /// jobs after the other available ones.
     pub held_slashes: Vec<HeldSlash>,
     /// Height from which its stake can be activated.
     #[serde(with = "wire")]
@@ -89,7 +76,7 @@ pub struct Validator {
     /// host.
     pub hosts: u16,
     /// The capacity that the chain uses when it assigns jobs: `hosts`, capped at the highest number
-    /// that more than a third of the voting power declares.
+    /// that as much voting power declares as a result needs.
     pub counted_hosts: u16,
     /// Number of jobs that are assigned to the validator and still await its answer.
     pub open_seats: u32,
@@ -132,28 +119,33 @@ impl Validator {
     }
 }
 
-/// A higher commission that does not apply yet.
+/// The models that a new validator of a members' chain must hold before it becomes active: the ready
+/// ones for which its host has the memory.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct CommissionIncrease {
-    pub rate_bps: u16,
-    pub from: Deadline,
+pub struct Joining {
+    pub models_held: u64,
+    pub models_needed: u64,
+    /// Total size of the models that it has reported as held.
+    pub bytes_held: u64,
+    pub bytes_needed: u64,
+    /// The roots of the models that would no longer be ready once it is active, because its host
+    /// lacks the memory for them.
+    #[serde(with = "wire")]
+    #[schema(value_type = Vec<wire::Hash>)]
+    pub models_stopped: Vec<Digest>,
 }
 
 /// All that a validator has ever earned.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Earnings {
-    /// Fees for running jobs, which go to the operator.
+    /// Fees for running jobs.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
     pub seats: Amount,
-    /// The operator's commission on block rewards.
+    /// Rewards for building blocks.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
-    pub commission: Amount,
-    /// Block rewards that are shared among all who have bonded stake.
-    #[serde(with = "wire")]
-    #[schema(value_type = wire::Amount)]
-    pub shared: Amount,
+    pub blocks: Amount,
 }
 
 names! {
@@ -174,7 +166,7 @@ names! {
     /// The state in the ledger, which distinguishes two kinds of candidates.
     pub enum ValidatorStateDetail {
         Activating = "activating",
-        BelowMinBond = "below_min_bond",
+        BondTooLow = "bond_too_low",
         Waiting = "waiting",
         Active = "active",
         Jailed = "jailed",
@@ -188,7 +180,7 @@ impl From<ValidatorStateDetail> for ValidatorState {
     fn from(detail: ValidatorStateDetail) -> Self {
         use ValidatorStateDetail as Detail;
         match detail {
-            Detail::Activating | Detail::BelowMinBond => Self::Candidate,
+            Detail::Activating | Detail::BondTooLow => Self::Candidate,
             Detail::Waiting => Self::Waiting,
             Detail::Active => Self::Active,
             Detail::Jailed => Self::Jailed,
@@ -235,12 +227,11 @@ impl From<events::Availability> for Availability {
     }
 }
 
-/// A slash that will be executed after a waiting period. For a wrong result it is taken from the
-/// operator's own stake, and for double signing from the delegators' stake too.
+/// A slash that will be executed after a waiting period.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct HeldSlash {
     pub offence: Offence,
-    /// The job whose final answer the validator has contradicted.
+    /// The job whose final answer the validator has contradicted or copied.
     #[serde(with = "wire")]
     #[schema(required, value_type = Option<wire::Hash>)]
     pub job: Option<JobId>,
@@ -265,7 +256,7 @@ pub struct ValidatorList {
 
 schema_tag!(ValidatorDetailsSchema = "palisade.validator/1");
 
-/// A validator, with its operator's stake that is unbonding.
+/// A validator, with its stake that is unbonding.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ValidatorDetails {
     #[schema(inline)]

@@ -130,18 +130,6 @@ impl Wire for units::Amount {
     }
 }
 
-impl Wire for units::Shares {
-    type Json = String;
-
-    fn to_json(&self) -> String {
-        self.to_string()
-    }
-
-    fn from_json(text: String) -> Result<Self, String> {
-        text.parse().map(Self).map_err(|_| "expected a decimal number of shares".to_owned())
-    }
-}
-
 impl Wire for TxKind {
     type Json = String;
 

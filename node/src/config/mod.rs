@@ -426,7 +426,8 @@ pub(crate) fn cores() -> u16 {
 
 impl SandboxSection {
     /// What jobs may use on this host.
-    pub(crate) fn resources(&self) -> Resources {
+    #[must_use]
+    pub fn resources(&self) -> Resources {
         let cores = cores();
         // The node needs a fraction of a core, and has priority over jobs. A larger host leaves it a whole one.
         let cores = if cores > 2 { cores - 1 } else { cores };

@@ -13,15 +13,11 @@ use super::names::validator_link;
 use super::scale::Scale;
 
 /// CSS class and meaning of each part of a bar, from left to right.
-const SOURCES: [(&str, &str); 3] = [
-    ("seats", "seats in jobs"),
-    ("commission", "commission"),
-    ("shared", "block rewards for all stake"),
-];
+const SOURCES: [(&str, &str); 2] = [("seats", "seats in jobs"), ("blocks", "block rewards")];
 
-/// All that a validator has earned, for its operator and its delegators.
+/// All that a validator has earned.
 pub(super) const fn total(earnings: &Earnings) -> Amount {
-    earnings.seats.saturating_add(earnings.commission).saturating_add(earnings.shared)
+    earnings.seats.saturating_add(earnings.blocks)
 }
 
 /// Draws a stacked bar for each of the `rows_max` validators that have earned most.
@@ -49,8 +45,7 @@ pub(super) fn chart(validators: &[Validator], rows_max: usize) -> Markup {
 
 fn row(validator: &Validator, scale: Scale) -> Markup {
     let earned = &validator.earnings;
-    let for_operator = earned.seats.saturating_add(earned.commission);
-    let edges = [Amount::ZERO, earned.seats, for_operator, total(earned)].map(|at| scale.at(at.0));
+    let edges = [Amount::ZERO, earned.seats, total(earned)].map(|at| scale.at(at.0));
     let bars = html! {
         @for ((class, _), ends) in SOURCES.iter().zip(edges.windows(2)) {
             (bar(class, ends[0], ends[1]))
@@ -68,18 +63,13 @@ mod tests {
     #[test]
     fn the_highest_earnings_are_stacked_by_source() {
         let validator = |(id, seats)| Validator {
-            earnings: Earnings {
-                seats: Amount::pal(seats),
-                commission: Amount::pal(1),
-                shared: Amount::pal(2),
-            },
+            earnings: Earnings { seats: Amount::pal(seats), blocks: Amount::pal(3) },
             ..samples::validator(id)
         };
         let chart = chart(&[(1, 2), (2, 0), (3, 6)].map(validator), 2).into_string();
         for part in [
             "class=\"seats\" x=\"0%\" width=\"60%\"",
-            "class=\"commission\" x=\"60%\" width=\"10%\"",
-            "class=\"shared\" x=\"70%\" width=\"20%\"",
+            "class=\"blocks\" x=\"60%\" width=\"30%\"",
             "x=\"100%\" y=\"100%\" dy=\"16\">10</text>",
             "PAL earned so far, top 2 of 3 validators",
         ] {

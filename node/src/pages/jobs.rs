@@ -5,7 +5,7 @@ use maud::{Markup, html};
 use palisade_api::events::{
     EscrowEvent, Event, EventFields, ExecutionEvent, JobEvent, StakingEvent,
 };
-use palisade_api::jobs::{Job, JobList, JobStatus};
+use palisade_api::jobs::{Job, JobList, JobStatus, Threshold};
 use palisade_api::phases::format_seconds;
 use palisade_protocol::units::ByteLen;
 
@@ -91,7 +91,7 @@ pub(crate) fn show(job: &Job, events: &[Event], names: &Names) -> Markup {
         }
         section { h2 { "Seats" } (seats(job, events, names)) }
         div #dispute {
-            @if job.contested { section { h2 { "Dispute" } (answers(job)) } }
+            @if job.contested { section { h2 { "Dispute" } (disagreement(job, names)) (answers(job)) } }
         }
         div.columns {
             section #result { h2 { "Request and result" } (request_and_result(job, names)) }
@@ -191,17 +191,17 @@ fn support(job: &Job) -> Markup {
     let answer = if job.answer.is_some() { "final" } else { "leading" };
     let needed = if is_final_without_half(job) {
         "a third, because no validator was left to call"
-    } else if job.contested {
+    } else if job.threshold == Threshold::Half {
         "half, because attestations differ"
     } else {
-        "a third"
+        job.threshold.in_words()
     };
     let leading = tally(job).into_iter().map(|(_, support)| support).max();
     html! {
         @if !job.seats.is_empty() {
             "Validators with " (job.attested_stake.format()) " of " (job.total_stake.format())
             " have attested the " (answer) " answer. It needs more than " (needed) "."
-            @if leading.is_some_and(|support| support.validators == 1) {
+            @if job.threshold != Threshold::TwoThirds && leading.is_some_and(|support| support.validators == 1) {
                 " One validator alone needs more than two thirds."
             }
         }
@@ -227,6 +227,26 @@ fn seats(job: &Job, events: &[Event], names: &Names) -> Markup {
         ]
     });
     table("seat-rows", rows, "None.")
+}
+
+/// Names the sides of a job that has ended in a disagreement.
+fn disagreement(job: &Job, names: &Names) -> Markup {
+    let sides = job.disagreement();
+    html! {
+        @if !sides.is_empty() {
+            div #disagreement {
+                p {
+                    "No answer got enough attestations, so the job was refunded and nobody was slashed. "
+                    "The chain cannot tell which side is right:"
+                }
+                ul {
+                    @for side in &sides {
+                        li { @for seat in side { (names.validator(seat.validator)) " " } }
+                    }
+                }
+            }
+        }
+    }
 }
 
 /// Renders a table with one row for each answer that was attested.
@@ -364,6 +384,7 @@ mod tests {
     fn a_dispute_lists_each_answer_with_its_stake() {
         let job = Job {
             contested: true,
+            threshold: Threshold::Half,
             attested_stake: Amount::pal(2),
             total_stake: Amount::pal(3),
             answer: Some(samples::answer(1)),
@@ -379,5 +400,27 @@ mod tests {
         assert_shows(&job, &parts);
         let job = Job { total_stake: Amount::pal(4), ..job };
         assert_shows(&job, &["more than a third, because no validator was left", "threshold 33"]);
+    }
+
+    #[test]
+    fn a_disagreement_of_members_shows_two_thirds_and_both_sides() {
+        let job = Job {
+            status: JobStatus::Failed,
+            reason: Some(FailureReason::NotAttested),
+            contested: true,
+            threshold: Threshold::TwoThirds,
+            attested_stake: Amount::pal(2),
+            total_stake: Amount::pal(4),
+            seats: vec![attested(1, 1), attested(2, 9), attested(3, 1), attested(4, 9)],
+            ..samples::job()
+        };
+        let link = |number| Names::default().validator(samples::validator_id(number)).into_string();
+        let sides = format!("<li>{} {} </li><li>{} {} </li>", link(1), link(3), link(2), link(4));
+        let page = show(&job, &[], &Names::default()).into_string();
+        for part in ["It needs more than two thirds.", "threshold 66.7 %", &sides] {
+            assert!(page.contains(part), "{part}: {page}");
+        }
+        let running = Job { status: JobStatus::Running, reason: None, ..job };
+        assert!(!show(&running, &[], &Names::default()).0.contains("id=\"disagreement\""));
     }
 }

@@ -1,7 +1,7 @@
 //! Explorer page for the members, and the models that they have listed.
 
 use maud::{Markup, html};
-use palisade_api::members::{ListingList, MemberList};
+use palisade_api::members::{Listing, ListingList, MemberList};
 use palisade_protocol::params::Access;
 
 use super::format::{Format as _, Text};
@@ -29,7 +29,7 @@ pub(crate) fn list(members: &MemberList, listings: &ListingList, names: &Names) 
             cell("listing", Text(&listing.name)),
             cell("model", names.model(listing.model)),
             cell("listed", listing.time_ms),
-            cell("jobs can name it", if listing.suspended { "no: suspended" } else { "yes" }),
+            cell("jobs can name it", usability(listing)),
         ]
     });
     let access = match members.access {
@@ -41,12 +41,39 @@ pub(crate) fn list(members: &MemberList, listings: &ListingList, names: &Names) 
     html! {
         p.note #access { (access) }
         section { (table("member-rows", member_rows, "None.")) }
+        @if members.access == Access::Members { (money(members)) }
         section {
             h2 { "Listed models" }
             (table("listing-rows", listing_rows, "None."))
             @if let Some(next) = &listings.next {
                 p.more { a href={ "?from=" (next.as_str()) } { "More" } }
             }
+        }
+    }
+}
+
+const fn usability(listing: &Listing) -> &'static str {
+    if listing.suspended {
+        "no: suspended"
+    } else if listing.withdrawn {
+        "no: withdrawn"
+    } else {
+        "yes"
+    }
+}
+
+fn money(members: &MemberList) -> Markup {
+    let rows = members.largest_balances.iter().map(|row| {
+        [cell("account", row.address), cell("member", &row.member), cell("balance", row.balance)]
+    });
+    html! {
+        section {
+            h2 { "Treasury and largest balances" }
+            p #treasury {
+                "The treasury has " (members.treasury.format())
+                ". Only a proposal of more than two thirds can pay from it."
+            }
+            (table("balance-rows", rows, "None."))
         }
     }
 }

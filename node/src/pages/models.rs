@@ -2,8 +2,8 @@
 
 use maud::{Markup, html};
 use palisade_api::models::{ModelDetails, ModelList};
-use palisade_api::registry::{Lease, LeaseList, LeaseState};
-use palisade_protocol::units::ByteLen;
+use palisade_api::registry::{DEPOSITS_SHOWN_MAX, ModelState, Registry, RegistryEntry};
+use palisade_protocol::units::{Amount, ByteLen};
 
 use super::chart::Meter;
 use super::format::{Format as _, FullId, Id, State, Text};
@@ -15,14 +15,16 @@ const CLAIMS: &str =
     "A model's name and licence are its uploader's claims. Only its root identifies it.";
 
 /// Renders one page of the registry and of the models that this node stores.
-pub(crate) fn list(registry: &LeaseList, stored: &ModelList, names: &Names) -> Markup {
-    let leases = registry.leases.iter().map(|lease| {
+pub(crate) fn list(registry: &Registry, stored: &ModelList, names: &Names) -> Markup {
+    let entries = registry.models.iter().map(|entry| {
         [
-            cell("model", names.model(lease.root)),
-            cell("state", State(lease.state.name())),
-            cell("held by", held_share(lease)),
-            cell("size", lease.size.map(ByteLen)),
-            cell("lease ends", lease.until_ms),
+            cell("model", names.model(entry.root)),
+            cell("state", State(entry.state.name())),
+            cell("held by", held_share(entry)),
+            cell("size", entry.size.map(ByteLen)),
+            cell("deposits", deposited(entry)),
+            cell("last use", entry.used_ms),
+            cell("dropped", drop_time(entry)),
         ]
     });
     let rows = stored.models.iter().map(|model| {
@@ -44,57 +46,94 @@ pub(crate) fn list(registry: &LeaseList, stored: &ModelList, names: &Names) -> M
         section {
             h2 { "Registry" }
             p #registry {
-                "Leases take " (ByteLen(used).format()) " of " (ByteLen(max).format())
-                " (" (Fraction::of(used, max).text()) "). Rent rises as the registry fills."
+                "Models take " (ByteLen(used).format()) " of " (ByteLen(max).format())
+                " (" (Fraction::of(used, max).text()) "). Fee and deposit rise as the registry fills."
             }
-            (table("lease-rows", leases, empty))
+            (table("registry-rows", entries, empty))
         }
         section { h2 { "Stored on this node" } (table("model-rows", rows, "None.")) }
         (next_page_link(after))
     }
 }
 
-/// The holders' share of the voting power, against the half that makes a model ready.
-fn held_share(lease: &Lease) -> Meter {
-    let value = Fraction::of(lease.held_power.0, lease.total_power.0);
-    Meter { value, threshold: Some(Fraction::of(1, 2)) }
+/// The holders' share of the voting power, against the share that makes a model ready.
+fn held_share(entry: &RegistryEntry) -> Meter {
+    let share = |power: Amount| Fraction::of(power.0, entry.total_power.0);
+    Meter { value: share(entry.held_power), threshold: Some(share(entry.needed_power)) }
 }
 
-/// Renders a model's lease and holders, and its `details` if this node has its manifest.
-pub(crate) fn show(lease: &Lease, details: Option<&ModelDetails>, names: &Names) -> Markup {
-    let holders = lease.holders.iter().map(|holder| {
+/// The sum of the deposits on a model. The document may lack some if its list is full.
+fn deposited(entry: &RegistryEntry) -> Markup {
+    let amounts = entry.deposits.iter().map(|deposit| deposit.amount);
+    html! {
+        @if entry.deposits.len() == DEPOSITS_SHOWN_MAX { "at least " }
+        (amounts.reduce(Amount::saturating_add).format())
+    }
+}
+
+/// When a model is dropped if nothing happens.
+fn drop_time(entry: &RegistryEntry) -> Markup {
+    match entry.state {
+        ModelState::Removing => html! { "soon" },
+        _ if entry.is_listed => html! { "never" },
+        _ => entry.ready_by_ms.or(entry.dropped_at_ms).format(),
+    }
+}
+
+/// Renders a model's deposits and holders, and its `details` if this node has its manifest.
+pub(crate) fn show(entry: &RegistryEntry, details: Option<&ModelDetails>, names: &Names) -> Markup {
+    let holders = entry.holders.iter().map(|holder| {
         [cell("validator", names.validator(holder.validator)), cell("voting power", holder.power)]
     });
-    let meaning = match lease.state {
-        LeaseState::Ready => "jobs can use it",
-        LeaseState::Pending if lease.size > Some(lease.loadable_bytes_max) => {
+    let deposits = entry.deposits.iter().map(|deposit| {
+        [
+            cell("member", &deposit.member),
+            cell("paid by", deposit.payer),
+            cell("amount", deposit.amount),
+            cell("state", State(deposit.state.name())),
+            cell("listed", if deposit.is_listed { "yes" } else { "no" }),
+        ]
+    });
+    let meaning = match entry.state {
+        ModelState::Ready => "jobs can use it",
+        ModelState::Pending if entry.size > Some(entry.loadable_bytes_max) => {
             "too few validators have the memory for it"
         }
-        LeaseState::Pending => "too few validators hold it",
-        LeaseState::Unregistered => "jobs need a lease first",
+        ModelState::Pending => "too few validators hold it",
+        ModelState::Removing => "its deposits were removed, so it gets no new jobs",
+        ModelState::Unregistered => "jobs need a deposit first",
     };
-    let held = held_share(lease).value.text();
-    let size = lease.size.or(details.map(|details| details.model.size));
+    let condition = match entry.state {
+        ModelState::Unregistered => "",
+        ModelState::Removing => "when its open jobs have ended",
+        _ if entry.is_listed => "while a member lists it",
+        _ if entry.ready_by_ms.is_some() => "unless it becomes ready",
+        _ => "unless it gets a job",
+    };
+    let held = held_share(entry);
+    let needed = html! {
+        "of the voting power; it needs over " (held.threshold.map(Fraction::text).format())
+    };
+    let size = entry.size.or(details.map(|details| details.model.size));
     html! {
-            (FullId(lease.root).format())
-            (tiles(&[
-                tile("state", "State", State(lease.state.name()), meaning),
-                tile("held", "Held by", held, "of the voting power; it needs over half"),
-                match lease.ready_by_ms.filter(|deadline| Some(*deadline) < lease.until_ms) {
-     None => tile("lease", "Lease ends", lease.until_ms, "anybody can extend it"),
-     deadline => tile("lease", "Lease ends", deadline, "unless the model becomes ready"),
-    },
-                tile("size", "Size", size.map(ByteLen), ""),
-            ]))
-            section { h2 { "Holders" } (table("holder-rows", holders, "None.")) }
-            div #file {
-                @if let Some(details) = details {
-                    (file(details))
-                } @else {
-                    p { "This node does not store the file, and no peer has sent its manifest yet. So it cannot show its name, inputs or outputs." }
-                }
+        (FullId(entry.root).format())
+        (tiles(&[
+            tile("state", "State", State(entry.state.name()), meaning),
+            tile("held", "Held by", held.value.text(), needed),
+            tile("used", "Last use", entry.used_ms, "a job or a deposit"),
+            tile("dropped", "Dropped", drop_time(entry), condition),
+            tile("size", "Size", size.map(ByteLen), ""),
+        ]))
+        section { h2 { "Deposits" } (table("deposit-rows", deposits, "None.")) }
+        section { h2 { "Holders" } (table("holder-rows", holders, "None.")) }
+        div #file {
+            @if let Some(details) = details {
+                (file(details))
+            } @else {
+                p { "This node does not store the file, and no peer has sent its manifest yet. So it cannot show its name, inputs or outputs." }
             }
         }
+    }
 }
 
 /// Renders the manifest of a model, with its input and output tensors.

@@ -80,7 +80,7 @@ impl Overview<'_> {
         let sum = |stake: fn(&Validator) -> Amount| {
             validators.iter().map(stake).fold(Amount::ZERO, Amount::saturating_add)
         };
-        let bonded = html! { "of " (sum(|row| row.stake).format()) " bonded" };
+        let bonded = html! { (sum(|row| row.stake).format()) " are bonded" };
         let (job_states, job_note) = match jobs.len() {
             0 => ("none recently".to_owned(), String::new()),
             count => (

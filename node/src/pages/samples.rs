@@ -2,7 +2,9 @@
 
 use palisade_api::blocks::{Block, BlockSchema};
 use palisade_api::evidence::{Evidence, EvidenceKind};
-use palisade_api::jobs::{Answer, Job, JobSchema, JobStatus, PaymentState, Seat, SeatState};
+use palisade_api::jobs::{
+    Answer, Job, JobSchema, JobStatus, PaymentState, Seat, SeatState, Threshold,
+};
 use palisade_api::models::{Model, ModelKind};
 use palisade_api::status::{Check, CheckScope, SandboxStatus, Status, StatusSchema, SyncStatus};
 use palisade_api::txs::Heights;
@@ -33,14 +35,9 @@ pub(super) fn validator(number: u8) -> Validator {
         active_stake: Amount::ZERO,
         eligible_stake: Amount::ZERO,
         power: Amount::ZERO,
-        delegation_limit: None,
-        self_bond: Amount::ZERO,
-        delegations: 1,
-        commission_bps: 0,
-        commission_increase: None,
+        joining: None,
         earnings: palisade_api::validators::Earnings::default(),
         missed_turns: 0,
-        jailed_for: None,
         jailed_until: None,
         availability: Availability::Available.into(),
         held_slashes: Vec::new(),
@@ -100,6 +97,7 @@ pub(super) fn job() -> Job {
         reason: None,
         answer: None,
         contested: false,
+        threshold: Threshold::Third,
         attested_stake: Amount::ZERO,
         total_stake: Amount::ZERO,
         engine: 2,

@@ -14,7 +14,7 @@ use std::fmt::Write as _;
 
 use maud::{Markup, html};
 use palisade_api::events::{Event, EventFields, ExecutionEvent};
-use palisade_api::jobs::{Answer, Job, Seat};
+use palisade_api::jobs::{Answer, Job, Seat, Threshold};
 use palisade_protocol::attestation::Support;
 use palisade_protocol::units::{Amount, Height};
 
@@ -28,12 +28,18 @@ const LANES_MAX: usize = 16;
 
 /// Whether the job was contested, and became final without half of the stake because no validator was left.
 pub(super) fn is_final_without_half(job: &Job) -> bool {
-    job.contested && job.answer.is_some() && job.attested_stake <= job.total_stake.share(1, 2)
+    job.threshold == Threshold::Half
+        && job.answer.is_some()
+        && job.attested_stake <= job.total_stake.share(1, 2)
 }
 
 /// The share of the stake that an answer must exceed.
 pub(super) fn threshold(job: &Job) -> Fraction {
-    Fraction::of(1, if job.contested && !is_final_without_half(job) { 2 } else { 3 })
+    match job.threshold {
+        Threshold::TwoThirds => Fraction::of(2, 3),
+        Threshold::Half if !is_final_without_half(job) => Fraction::of(1, 2),
+        Threshold::Half | Threshold::Third => Fraction::of(1, 3),
+    }
 }
 
 /// Each attested answer with the validators behind it, in the order of their seats.
@@ -239,6 +245,7 @@ mod tests {
             end_height: None,
             answer: None,
             contested: true,
+            threshold: Threshold::Half,
             ..job(seats)
         };
         let parts = [

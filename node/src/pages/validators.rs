@@ -1,14 +1,12 @@
 //! Explorer pages for the list of validators, and for one validator with its recent signatures,
-//! earnings, delegators, slashes and evidence.
+//! earnings, slashes and evidence.
 
 use std::cmp::Reverse;
 
 use maud::{Markup, html};
-use palisade_api::amount::format_rate;
-use palisade_api::delegations::DelegationList;
 use palisade_api::evidence::{Evidence, Slash};
-use palisade_api::validators::{Validator, ValidatorDetails, ValidatorState};
-use palisade_protocol::units::Amount;
+use palisade_api::validators::{Joining, Validator, ValidatorDetails, ValidatorState};
+use palisade_protocol::units::{Amount, ByteLen};
 
 use super::chart::{Meter, legend, signatures};
 use super::earnings;
@@ -16,7 +14,7 @@ use super::evidence::{evidence_table, slash_table};
 use super::format::{Format as _, FullId, Id, State, Text};
 use super::names::{Names, validator_link};
 use super::scale::Fraction;
-use super::table::{cell, fields, next_page_link, table, tile, tiles};
+use super::table::{cell, fields, table, tile, tiles};
 
 /// Number of validators in the chart of earnings.
 const EARNERS_MAX: usize = 20;
@@ -34,7 +32,6 @@ pub(crate) fn list(validators: &[Validator]) -> Markup {
             cell("state", state(validator)),
             cell("stake", validator.stake),
             cell("share of voting power", Meter { value: share, threshold: None }),
-            cell("commission", format_rate(validator.commission_bps)),
             cell("availability", State(validator.availability.state.name())),
             cell("hosts", u32::from(validator.hosts)),
             cell("open seats", validator.open_seats),
@@ -54,23 +51,20 @@ fn state(validator: &Validator) -> Markup {
     }
 }
 
-/// Renders the delegations to a validator, or those of an account.
-pub(crate) fn delegations(list: &DelegationList, names: &Names) -> Markup {
-    let rows = list.delegations.iter().map(|row| {
-        let unbonding = row.unbonding.iter().map(|entry| entry.amount);
-        [
-            cell("delegator", row.delegator),
-            cell("validator", names.validator(row.validator)),
-            cell("stake", row.stake),
-            cell("rewards", row.rewards),
-            cell("unbonding", unbonding.reduce(Amount::saturating_add)),
-        ]
-    });
+/// Says how far a new validator is with the chain's models.
+fn joining(progress: &Joining, names: &Names) -> Markup {
     html! {
-        section {
-            h2 { "Delegations" }
-            (table("delegation-rows", rows, "None."))
-            (next_page_link(list.after))
+        p {
+            "It gets voting power after it has fetched the chain's models. It holds "
+            (progress.models_held) " of " (progress.models_needed) " ("
+            (ByteLen(progress.bytes_held).format()) " of " (ByteLen(progress.bytes_needed).format()) ")."
+        }
+        @if !progress.models_stopped.is_empty() {
+            p {
+                strong { "Warning: " }
+                "its host lacks the memory for these models, which will then no longer be ready:"
+                @for root in &progress.models_stopped { " " (names.model(*root)) }
+            }
         }
     }
 }
@@ -79,7 +73,6 @@ pub(crate) fn delegations(list: &DelegationList, names: &Names) -> Markup {
 /// validator signed it. `evidence` and `slashes` cover all validators and are filtered here.
 pub(crate) fn show(
     details: &ValidatorDetails,
-    delegators: &DelegationList,
     is_signed: &[bool],
     evidence: &[Evidence],
     slashes: &[Slash],
@@ -94,7 +87,6 @@ pub(crate) fn show(
             cell("offence", Text(slash.offence)),
             cell("job", slash.job),
             cell("amount", slash.amount),
-            cell("taken from", if slash.job.is_some() { "the operator" } else { "all stake" }),
             cell("held until", slash.until.0),
         ]
     });
@@ -103,11 +95,11 @@ pub(crate) fn show(
     html! {
         (FullId(validator.id.to_text()).format())
         (summary(validator))
+        div #joining { @if let Some(progress) = &validator.joining { (joining(progress, &names)) } }
         section #uptime { h2 { "Signatures" } (uptime(is_signed)) }
         (properties(validator))
-        (delegations(delegators, &names))
         div.columns {
-            section { h2 { "Unbonding by the operator" } (table("unbonding", unbonding, "Nothing.")) }
+            section { h2 { "Unbonding" } (table("unbonding", unbonding, "Nothing.")) }
             section { h2 { "Held slashes" } (table("held-slashes", held, "None.")) }
         }
         section { h2 { "Slashes" } (slash_table(slashes, &names)) }
@@ -116,14 +108,7 @@ pub(crate) fn show(
 }
 
 fn summary(validator: &Validator) -> Markup {
-    let active = html! { (validator.power.format()) " of it is voting power" };
-    let next_commission = html! {
-        @if let Some(next) = &validator.commission_increase {
-            (format_rate(next.rate_bps)) " from " (next.from.format())
-        } @else {
-            "of the rewards of blocks"
-        }
-    };
+    let active = html! { "its voting power is " (validator.power.format()) };
     let note = match validator.state {
         ValidatorState::Waiting => "the set is full, so its stake earns nothing",
         _ => "",
@@ -132,8 +117,7 @@ fn summary(validator: &Validator) -> Markup {
     tiles(&[
         tile("state", "State", state(validator), note),
         tile("stake", "Stake", validator.stake, active),
-        tile("earned", "Earned", earned, "for its operator and its delegators"),
-        tile("commission", "Commission", format_rate(validator.commission_bps), next_commission),
+        tile("earned", "Earned", earned, "in seats and blocks"),
     ])
 }
 
@@ -154,14 +138,11 @@ fn properties(validator: &Validator) -> Markup {
     html! {
         div.columns #properties {
             section {
-                h2 { "Earnings and stake" }
+                h2 { "Earnings" }
                 (fields(&[
                     cell("earned in seats", validator.earnings.seats),
-                    cell("earned as commission", validator.earnings.commission),
-                    cell("earned for all stake", validator.earnings.shared),
-                    cell("operator's stake", validator.self_bond),
-                    cell("delegations", validator.delegations),
-                    cell("delegation limit", validator.delegation_limit),
+                    cell("earned in blocks", validator.earnings.blocks),
+                    cell("paid to", validator.payout),
                 ]))
             }
             section {
@@ -193,23 +174,17 @@ fn properties(validator: &Validator) -> Markup {
 #[cfg(test)]
 mod tests {
     use palisade_api::validators::{HeldSlash, ValidatorDetailsSchema};
-    use palisade_protocol::digest::JobId;
+    use palisade_protocol::digest::{Digest, JobId};
     use palisade_protocol::events::Availability;
     use palisade_protocol::units::Height;
 
     use super::*;
     use crate::pages::samples;
 
-    const NO_DELEGATIONS: DelegationList = DelegationList {
-        schema: palisade_api::delegations::DelegationListSchema,
-        delegations: Vec::new(),
-        after: None,
-    };
-
     #[test]
     fn availability_and_held_slashes_are_shown() {
         let slash = HeldSlash {
-            offence: palisade_api::evidence::Offence::WrongResult,
+            offence: palisade_api::evidence::Offence::FalseSeal,
             job: Some(JobId::ZERO),
             amount: Amount::pal(5),
             until: Height(700),
@@ -223,8 +198,26 @@ mod tests {
         assert!(page.contains(">silent<") && page.contains(">5 PAL<"), "{page}");
         let details =
             ValidatorDetails { schema: ValidatorDetailsSchema, validator, unbonding: Vec::new() };
-        let page = show(&details, &NO_DELEGATIONS, &[], &[], &[]).into_string();
-        for part in [">silent<", ">the operator<", "/jobs/0000", ">5 PAL<", ">700<"] {
+        let page = show(&details, &[], &[], &[]).into_string();
+        for part in [">silent<", ">false_seal<", "/jobs/0000", ">5 PAL<", ">700<"] {
+            assert!(page.contains(part), "{part}: {page}");
+        }
+    }
+
+    #[test]
+    fn a_joining_validator_shows_its_progress_and_the_models_that_would_stop() {
+        let joining = Joining {
+            models_held: 1,
+            models_needed: 3,
+            bytes_held: 10,
+            bytes_needed: 30,
+            models_stopped: vec![Digest([7; 32])],
+        };
+        let validator = Validator { joining: Some(joining), ..samples::validator(1) };
+        let details =
+            ValidatorDetails { schema: ValidatorDetailsSchema, validator, unbonding: Vec::new() };
+        let page = show(&details, &[], &[], &[]).into_string();
+        for part in ["It holds 1 of 3", ">30 B<", "no longer be ready: <a", "/models/0707"] {
             assert!(page.contains(part), "{part}: {page}");
         }
     }
@@ -251,8 +244,7 @@ mod tests {
             unbonding: Vec::new(),
         };
         let evidence = [1, 2].map(samples::evidence);
-        let page =
-            show(&details, &NO_DELEGATIONS, &[true, false, true], &evidence, &[]).into_string();
+        let page = show(&details, &[true, false, true], &evidence, &[]).into_string();
         assert!(page.contains("Signed 2 of the last 3") && page.contains(escaped), "{page}");
         assert!(page.contains(&a) && !page.contains(&b), "{page}");
     }

@@ -244,7 +244,7 @@ pub fn segment_sizes(config: &Config, genesis: &Genesis) -> SegmentSizes {
     sizes.for_retention(config.storage.blocks_kept(&genesis.params).unwrap_or(u64::MAX))
 }
 
-/// What one account may upload before a job or lease names it: the largest model and input, and 4 MiB for
+/// What one account may upload before a job or deposit names it: the largest model and input, and 4 MiB for
 /// manifests and small files.
 pub(crate) const fn upload_quota_bytes(params: &Params) -> u64 {
     params.model_bytes_max.saturating_add(params.input_bytes_max).saturating_add(4 << 20)

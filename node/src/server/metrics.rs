@@ -43,10 +43,11 @@ pub(crate) struct ApiMetrics {
     availability: IntGaugeVec,
     held_slash: Gauge,
     available_stake: Gauge,
+    can_run_jobs: IntGauge,
     job_records: IntGauge,
     queued: IntGaugeVec,
     queued_max: Gauge,
-    leased_bytes: Gauge,
+    registry_used: Gauge,
     registry_capacity: Gauge,
     paused: IntGauge,
     proposals_to_vote: IntGauge,
@@ -143,7 +144,11 @@ impl ApiMetrics {
             )?,
             available_stake: registry.float_gauge(
                 "palisade_jobs_available_stake_ratio",
-                "Share of the voting power that is available for jobs and has no held slash",
+                "Share of the voting power that votes and is available for jobs",
+            )?,
+            can_run_jobs: registry.gauge(
+                "palisade_jobs_can_run",
+                "1 if the validators that vote and are available can make a result final",
             )?,
             job_records: registry.gauge(
                 "palisade_jobs_records",
@@ -158,8 +163,8 @@ impl ApiMetrics {
                 "palisade_jobs_queued_max",
                 "Jobs that the queue of a lane can hold",
             )?,
-            leased_bytes: registry
-                .float_gauge("palisade_registry_leased_bytes", "Total size of registered models")?,
+            registry_used: registry
+                .float_gauge("palisade_registry_used_bytes", "Total size of registered models")?,
             registry_capacity: registry.float_gauge(
                 "palisade_registry_capacity_bytes",
                 "Limit for the total size of registered models",
@@ -250,6 +255,9 @@ impl ApiMetrics {
         self.chain.with_label_values(&[shared.chain.genesis.chain_name.as_str(), &id, role]).set(1);
         self.block_time
             .set(to_float(shared.chain.genesis.params.idle_block_interval_ms.0) / 1000.0);
+        let away =
+            if report.sync.is_synced() { shared.validators_away(snapshot) } else { Vec::new() };
+        self.update_capacity_gauges(snapshot, &away);
         self.update_ledger_gauges(snapshot);
         self.update_scheduling_gauges(snapshot);
         self.update_governance_gauges(&snapshot.state, &shared.governance_status(snapshot));
@@ -275,7 +283,7 @@ impl ApiMetrics {
             self.queued.with_label_values(&[lane.name()]).set(count(state.queue_len(lane)));
         }
         self.queued_max.set(to_float(state.params().queue_jobs_max));
-        self.leased_bytes.set(to_float(state.registry_bytes()));
+        self.registry_used.set(to_float(state.registry_bytes()));
         self.registry_capacity.set(to_float(state.params().registry_bytes_max));
     }
 
@@ -290,12 +298,25 @@ impl ApiMetrics {
         self.held_slash.set(to_float(held.fold(0, u64::saturating_add)));
     }
 
+    fn update_capacity_gauges(&self, snapshot: &ChainSnapshot, away: &[ValidatorId]) {
+        let state = &snapshot.state;
+        let set = snapshot.next_validator_set();
+        let is_available = |id: &ValidatorId| {
+            state.validators.get(id).is_some_and(|row| {
+                row.is_active()
+                    && Availability::from(row.availability).state == AvailabilityState::Available
+            })
+        };
+        let present =
+            set.members().iter().filter(|it| is_available(&it.id) && !away.contains(&it.id));
+        let power = present.map(|member| member.power).fold(0, u64::saturating_add);
+        self.available_stake.set(to_float(power) / to_float(set.total_power().max(1)));
+        self.can_run_jobs.set(state.can_run_jobs_without(away).into());
+    }
+
     fn update_ledger_gauges(&self, snapshot: &ChainSnapshot) {
         let state = &snapshot.state;
         let set = snapshot.next_validator_set();
-        let callable = set.members().iter().filter(|member| state.is_callable(&member.id));
-        let power = callable.map(|member| member.power).fold(0, u64::saturating_add);
-        self.available_stake.set(to_float(power) / to_float(set.total_power().max(1)));
         let largest = set.members().iter().map(|member| member.power).max().unwrap_or(0);
         self.largest_power.set(to_float(largest) / to_float(set.total_power().max(1)));
         self.job_records.set(i64::try_from(state.jobs.len()).unwrap_or(i64::MAX));

@@ -22,6 +22,8 @@ mod openapi_tests;
 mod request;
 mod response;
 mod routes;
+#[cfg(test)]
+mod test_chain;
 mod worker;
 
 pub(crate) use api_state::{ApiState, Budgets};

@@ -12,9 +12,9 @@ use palisade_protocol::manifest::{CHUNK_BYTES, MANIFEST_BYTES_MAX};
 use super::access::roles::{Role, Scope};
 use super::api_state::ApiState;
 use super::handlers::{
-    accounts, admin, audit, blobs, blocks, chain, delegations, earnings, events, evidence, faucet,
-    governance, health, history, job_output, job_price, jobs, members, models, network, pages,
-    registry, sandbox, search, stake_preview, txs, validators,
+    accounts, admin, audit, blobs, blocks, chain, earnings, events, evidence, faucet, governance,
+    health, history, job_output, job_price, jobs, members, models, network, pages, registry,
+    sandbox, search, stake_preview, txs, validators,
 };
 use super::limits::rate_limits::CostClass;
 use super::request::ApiRequest;
@@ -139,8 +139,6 @@ routes! {
     GET "/v1/validators/{}" Public [Anyone] All Read 0 => sync validators::show as GetValidator;
     GET "/v1/validators/{}/proof" Public [Anyone] All Job 0 => async validators::proof as GetValidatorProof;
     GET "/v1/validators/{}/duties" Public [Anyone] All Heavy 0 => sync validators::duties as GetDuties;
-    GET "/v1/validators/{}/delegations" Public [Anyone] All Heavy 0 => sync delegations::to_validator as ListDelegators;
-    GET "/v1/accounts/{}/delegations" Public [Anyone] All Heavy 0 => sync delegations::of_account as ListDelegations;
     POST "/v1/stake/preview" Public [Anyone] All Heavy 4 * KIB => async stake_preview::preview as PreviewStake;
     GET "/v1/governance" Public [Anyone] All Read 0 => sync governance::show as GetGovernance;
     GET "/v1/members" Public [Anyone] All Heavy 0 => sync members::list as ListMembers;
@@ -166,8 +164,8 @@ routes! {
     POST "/v1/blobs/manifests" Public [Client Validator] All Blob MANIFEST_BYTES_MAX => async blobs::manifest as PutManifest;
     GET "/v1/models" Public [Anyone] All Heavy 0 => async models::list as ListModels;
     GET "/v1/models/{}" Public [Anyone] All Read 0 => async models::show as GetModel;
-    GET "/v1/models/{}/lease" Public [Anyone] All Read 0 => sync registry::show as GetLease;
-    GET "/v1/leases" Public [Anyone] All Heavy 0 => sync registry::list as ListLeases;
+    GET "/v1/registry/{}" Public [Anyone] All Read 0 => sync registry::show as GetRegistryEntry;
+    GET "/v1/registry" Public [Anyone] All Heavy 0 => sync registry::list as ListRegistry;
     GET "/v1/evidence" Public [Anyone] All Heavy 0 => sync evidence::list as ListEvidence;
     GET "/v1/evidence/{}" Public [Anyone] All Read 0 => sync evidence::show as GetEvidence;
     GET "/v1/evidence/{}/raw" Public [Anyone] All Read 0 => async evidence::raw as GetEvidenceMessages;
@@ -226,7 +224,6 @@ routes! {
     POST "/v1/admin/log-level" Admin [Operator] All Read 4 * KIB => sync admin::log_level;
     POST "/v1/admin/reload" Admin [Operator] All Read 4 * KIB => async admin::reload;
     POST "/v1/admin/quiesce" Admin [Operator] All Read 4 * KIB => sync admin::drain;
-    POST "/v1/admin/heartbeat" Admin [Operator] All Read 4 * KIB => async admin::heartbeat;
     POST "/v1/admin/registration" Admin [Operator] All Read 4 * KIB => async admin::registration;
     POST "/v1/admin/rotation" Admin [Operator] All Read 4 * KIB => async admin::rotation;
     POST "/v1/admin/byzantine" Admin [Operator] Local Read 4 * KIB => sync admin::byzantine;

@@ -103,11 +103,11 @@ impl FailureReason {
             Self::InputRefused => "the input is not a list of requests that fit the job",
             Self::EngineRefused => "the engine does not support this model",
             Self::InputNotShown => "the client did not prove that it has the input",
-            Self::InputMissing => "more than a third of the voting power did not get the input",
+            Self::InputMissing => "as many validators as a result needs did not get the input",
             Self::RunAborted => {
-                "the sandboxes of more than a third of the voting power stopped the model"
+                "the sandboxes of as many validators as a result needs stopped the model"
             }
-            Self::NotAttested => "too few validators attested a result",
+            Self::NotAttested => "too few validators attested the same result",
             Self::Upgrade => "it still ran when the chain was upgraded",
             Self::Cancelled => "its client withdrew it",
             Self::Expired => {

@@ -80,8 +80,9 @@ pub(crate) fn proposal_id() -> ParameterBuilder {
     path("id", integer().minimum(Some(1)))
 }
 
-pub(crate) fn after_delegator() -> ParameterBuilder {
-    query("after", Ref::from_schema_name(wire::Address::name()), "`after` of the previous page.")
+pub(crate) fn depositor() -> ParameterBuilder {
+    let description = "The account whose deposit, or whose member's, is returned as `own_deposit`.";
+    query("account", Ref::from_schema_name(wire::Address::name()), description)
 }
 
 pub(crate) fn from_listing() -> ParameterBuilder {
@@ -129,9 +130,9 @@ pub(crate) fn chunk_offset() -> ParameterBuilder {
     query("offset", offset, "Where the chunk begins in the file.")
 }
 
-pub(crate) fn lease() -> ParameterBuilder {
+pub(crate) fn registered_model() -> ParameterBuilder {
     let description = "The root of the registered model that this is a part of.";
-    query("lease", Ref::from_schema_name(wire::Hash::name()), description)
+    query("model", Ref::from_schema_name(wire::Hash::name()), description)
 }
 
 pub(crate) fn topics() -> ParameterBuilder {

@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use palisade_api::admin::{
     self, BanList, BanListSchema, BanRequest, BanResult, BanResultSchema, Byzantine,
-    ByzantineRequest, ByzantineSchema, Drain, DrainRequest, DrainSchema, Heartbeat, LogLevel,
-    LogLevelRequest, LogLevelSchema, NodeConfig, NodeConfigSchema, NodeKey, NodeKeys,
-    NodeKeysSchema, Registration, RegistrationRequest, RegistrationSchema, Reload, ReloadSchema,
-    Reloaded, Rotation, RotationRequest, RotationSchema,
+    ByzantineRequest, ByzantineSchema, Drain, DrainRequest, DrainSchema, LogLevel, LogLevelRequest,
+    LogLevelSchema, NodeConfig, NodeConfigSchema, NodeKey, NodeKeys, NodeKeysSchema, Registration,
+    RegistrationRequest, RegistrationSchema, Reload, ReloadSchema, Reloaded, Rotation,
+    RotationRequest, RotationSchema,
 };
 use palisade_api::{ErrorCode, Problem};
 use palisade_keystore::KeyRole;
@@ -53,19 +53,6 @@ pub(crate) fn byzantine(
     );
     let profile = shared.node.byzantine_profile().map(str::to_owned);
     Ok(Byzantine { schema: ByzantineSchema, profile })
-}
-
-/// `POST /v1/admin/heartbeat`: signs the newest block with each key of the validator. In an `Unjail`
-/// transaction, this heartbeat is the proof that the node is running.
-pub(crate) async fn heartbeat(shared: Arc<ApiState>, _: ApiRequest) -> Result<Heartbeat, Problem> {
-    let unregistered = || {
-        Problem::new(
-            ErrorCode::CheckRegistered,
-            "no validator has this node's keys, or the chain has no block yet",
-        )
-    };
-    run_blocking(move || shared.node.heartbeat().ok_or_else(unregistered)?.map(Heartbeat::from))
-        .await
 }
 
 /// `POST /v1/admin/registration`: the encoded body of a transaction that registers this node as a
@@ -187,6 +174,10 @@ const fn api_role(role: KeyRole) -> admin::KeyRole {
 /// of the response says whether the node is draining. The path keeps the former name of `palisade drain`.
 pub(crate) fn drain(shared: &Arc<ApiState>, request: &ApiRequest) -> Result<Drain, Problem> {
     let body: DrainRequest = request.json()?;
+    // Clients repeat the request until the node is drained.
+    if body.on && !body.force && !shared.is_draining() {
+        shared.check_drain()?;
+    }
     shared.set_draining(body.on);
     Ok(Drain { schema: DrainSchema, quiet: body.on, drained: shared.is_drained() })
 }

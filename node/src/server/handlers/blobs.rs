@@ -40,12 +40,12 @@ fn upload_problem(error: BlobError) -> Problem {
     Problem::new(code, error)
 }
 
-/// The lease that the upload names, or else the account that signed it. The route requires a signature.
+/// The registered model that the upload names, or else the account that signed it. The route requires a signature.
 fn sender(shared: &ApiState, request: &ApiRequest) -> Result<Sender, Problem> {
-    if let Some(root) = request.query.get("lease") {
-        let malformed = |_| Problem::new(ErrorCode::ApiBadRequest, "?lease is not a model root");
+    if let Some(root) = request.query.get("model") {
+        let malformed = |_| Problem::new(ErrorCode::ApiBadRequest, "?model is not a model root");
         let root: Digest = root.parse().map_err(malformed)?;
-        let sender = shared.snapshot().state.leases.get(&root).map(|_| Sender::Peers(root));
+        let sender = shared.snapshot().state.models.get(&root).map(|_| Sender::Peers(root));
         return sender.ok_or_else(|| Problem::new(ErrorCode::ModelNotRegistered, root));
     }
     let sender = request.caller.account().map(Sender::Client);

@@ -28,7 +28,7 @@ pub(crate) fn status(shared: &Arc<ApiState>, request: &ApiRequest) -> Result<Sta
     let standing = validator.and_then(|id| {
         let row = snapshot.state.validators.get(&id)?;
         let state = state_detail(&id, row, &snapshot.state).into();
-        Some(Standing { id, state, stake: row.bonded(), availability: row.availability.into() })
+        Some(Standing { id, state, stake: row.bond, availability: row.availability.into() })
     });
     let pool = shared.pool.as_ref().filter(|_| request.caller.sees_all());
     Ok(Status {
@@ -78,12 +78,10 @@ pub(crate) fn chain(shared: &Arc<ApiState>, _: &ApiRequest) -> Result<Chain, Pro
     };
     let compartments = Compartments {
         balance: sum(&mut state.accounts.iter().map(|(_, row)| row.balance)),
-        bonded: sum(&mut state.validators.iter().map(|(_, row)| row.bonded())),
-        unbonding: sum(&mut state
-            .validators
-            .iter()
-            .map(|(_, row)| row.pool.tokens.saturating_sub(row.bonded()))),
-        unclaimed: sum(&mut state.validators.iter().map(|(_, row)| row.pool.unclaimed)),
+        bonded: sum(&mut state.validators.iter().map(|(_, row)| row.bond)),
+        unbonding: sum(&mut state.unbonding.iter().map(|(_, row)| row.amount)),
+        deposits: sum(&mut state.deposits.iter().map(|(_, row)| row.amount)),
+        treasury: pools.treasury,
         escrow: sum(&mut state
             .live_jobs()
             .filter_map(|id| Some(state.jobs.get(&id)?.amounts.held))),

@@ -138,7 +138,8 @@ fn api_job(state: &State, id: &JobId, head: &JobHead, spec: &JobSpec) -> Job {
         waiting_for: waiting_for(state, head, spec),
         payment: if head.phase.is_end() { PaymentState::Settled } else { PaymentState::Locked },
         answer: head.answer.map(Into::into),
-        contested: head.is_contested(),
+        contested: head.is_contested,
+        threshold: head.threshold().into(),
         attested_stake: support.stake,
         total_stake: head.total_stake,
         engine: spec.engine,
@@ -187,7 +188,7 @@ fn waiting_for(state: &State, head: &JobHead, spec: &JobSpec) -> Option<String> 
         Phase::Running if head.waits_for_capacity => {
             "the job needs further validators, which are busy with other jobs"
         }
-        Phase::Running if head.is_contested() => {
+        Phase::Running if head.is_contested => {
             "attestations differ, so further validators are called"
         }
         Phase::Running => "the seats run the model",
@@ -198,11 +199,8 @@ fn waiting_for(state: &State, head: &JobHead, spec: &JobSpec) -> Option<String> 
 
 /// Why a member of the validator set is not in the first call of a job; `None` if it can be.
 fn obstacle(state: &State, id: &ValidatorId, head: &JobHead) -> Option<&'static str> {
-    if state.is_callable(id) {
-        let lease = state.leases.get(&head.model_root)?;
-        return (!lease.is_held_by(id)).then_some("without the model");
-    }
     let row = state.validators.get(id)?;
+    let model = state.models.get(&head.model_root)?;
     Some(match Availability::from(row.availability).state {
         AvailabilityState::Drained => "drained",
         AvailabilityState::SandboxFailed => "without a working sandbox",
@@ -210,10 +208,12 @@ fn obstacle(state: &State, id: &ValidatorId, head: &JobHead) -> Option<&'static 
         AvailabilityState::DiskShort => "short of disk space",
         AvailabilityState::NoWorkers => "without workers",
         AvailabilityState::Silent => "silent since a missed seat",
-        AvailabilityState::Available if state.held_slashes_of(id).next().is_some() => {
-            "with a held slash"
+        AvailabilityState::Available if !row.is_active() => "leaving the set",
+        AvailabilityState::Available if !state.has_memory_for(id, model.model.file_bytes) => {
+            "without the memory for the model"
         }
-        AvailabilityState::Available => "leaving the set",
+        AvailabilityState::Available if !model.is_held_by(id) => "without the model",
+        AvailabilityState::Available => return None,
     })
 }
 

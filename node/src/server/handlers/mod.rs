@@ -6,7 +6,6 @@ pub(super) mod audit;
 pub(super) mod blobs;
 pub(super) mod blocks;
 pub(super) mod chain;
-pub(super) mod delegations;
 pub(super) mod earnings;
 pub(super) mod events;
 pub(super) mod evidence;

@@ -89,8 +89,8 @@ pub(super) async fn summaries(shared: Arc<ApiState>, roots: BTreeSet<Digest>) ->
     .await
 }
 
-/// `GET /v1/models/{root}`: name, licence, inputs and outputs of a model that this node stores, or that has a
-/// lease.
+/// `GET /v1/models/{root}`: name, licence, inputs and outputs of a model that this node stores, or that is
+/// registered.
 pub(crate) async fn show(
     shared: Arc<ApiState>,
     request: ApiRequest,
@@ -109,13 +109,13 @@ pub(crate) async fn show(
 
 fn no_manifest(shared: &ApiState, root: Digest) -> Problem {
     let state = &shared.snapshot().state;
-    if state.leases.get(&root).is_none() {
+    if state.models.get(&root).is_none() {
         return Problem::new(ErrorCode::ModelUnknown, root);
     }
     let hint = match state.is_ready(&root) {
         true => "Try again, or use a validator's node: palisade --api URL.",
         false => "Wait until its upload has ended: palisade model show ROOT shows its state.",
     };
-    let text = format!("{root} has a lease, but no peer has sent its manifest to this node yet");
+    let text = format!("{root} is registered, but no peer has sent its manifest to this node yet");
     Problem::new(ErrorCode::ModelUnknown, text).hint(hint)
 }

@@ -12,8 +12,8 @@ use palisade_api::{ErrorCode, Problem};
 use palisade_protocol::keys::PublicKey;
 
 use super::{
-    accounts, audit, blocks, chain, delegations, evidence, governance, jobs, members, models,
-    network, registry, sandbox, search, txs, validators,
+    accounts, audit, blocks, chain, evidence, governance, jobs, members, models, network, registry,
+    sandbox, search, txs, validators,
 };
 use crate::history::index_problem;
 use crate::pages::{self, Asset, Names, Overview, shortened};
@@ -89,8 +89,7 @@ pub(crate) async fn validator(shared: Arc<ApiState>, request: ApiRequest) -> Api
     let signed = shared.history.signed_blocks(is_validator_key);
     let evidence = evidence::list(&shared, &request)?.evidence;
     let slashes = evidence::slashes(&shared, &request)?.slashes;
-    let delegations = delegations::to_validator(&shared, &request)?;
-    let body = pages::validators::show(&details, &delegations, &signed, &evidence, &slashes);
+    let body = pages::validators::show(&details, &signed, &evidence, &slashes);
     page(&shared, &request, &format!("Validator {}", details.validator.label()), &body)
 }
 
@@ -221,22 +220,23 @@ pub(crate) async fn audit_log(shared: Arc<ApiState>, mut request: ApiRequest) ->
 pub(crate) async fn model_list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let list = models::list(shared.clone(), request.clone()).await?;
     let registry = registry::list(&shared, &request)?;
-    let roots = registry.leases.iter().map(|lease| lease.root).collect();
+    let roots = registry.models.iter().map(|entry| entry.root).collect();
     let names = Names::new(&[], &models::summaries(shared.clone(), roots).await);
     page(&shared, &request, "Models", &pages::models::list(&registry, &list, &names))
 }
 
 pub(crate) async fn model(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
-    let (lease, names) = (registry::show(&shared, &request)?, validator_names(&shared, &request)?);
+    let entry = registry::show(&shared, &request)?;
+    let names = validator_names(&shared, &request)?;
     match models::show(shared.clone(), request.clone()).await {
         Ok(details) => {
             let title = format!("Model {}", details.model.name);
-            page(&shared, &request, &title, &pages::models::show(&lease, Some(&details), &names))
+            page(&shared, &request, &title, &pages::models::show(&entry, Some(&details), &names))
         }
-        Err(_) if lease.until_ms.is_some() => {
-            let title = format!("Model {}", shortened(&lease.root.to_string()));
-            let source = format!("/v1/models/{}/lease", lease.root);
-            let body = pages::models::show(&lease, None, &names);
+        Err(_) if entry.size.is_some() => {
+            let title = format!("Model {}", shortened(&entry.root.to_string()));
+            let source = format!("/v1/registry/{}", entry.root);
+            let body = pages::models::show(&entry, None, &names);
             page_with_source(&shared, &request, &title, &source, &body)
         }
         Err(problem) => Err(problem),
@@ -255,9 +255,7 @@ pub(crate) async fn account(shared: Arc<ApiState>, request: ApiRequest) -> ApiRe
         }
         Err(problem) => return Err(problem),
     };
-    let delegations = delegations::of_account(&shared, &request)?;
-    let delegations = pages::validators::delegations(&delegations, &names);
-    page(&shared, &request, "Account", &maud::html! { (body) (delegations) })
+    page(&shared, &request, "Account", &body)
 }
 
 pub(crate) async fn transaction(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {

@@ -83,8 +83,8 @@ fn find_by_id(shared: &ApiState, range: &IdRange) -> Result<Vec<SearchResult>, P
     let evidence = evidence.map(|row| SearchResult::new(SearchKind::Evidence, row.id));
     found.extend(evidence.take(LISTED_MAX));
     let snapshot = shared.snapshot();
-    let leased = snapshot.state.leases.iter().map(|(root, _)| *root);
-    let mut models: BTreeSet<_> = leased.filter(|root| range.contains(root)).collect();
+    let registered = snapshot.state.models.iter().map(|(root, _)| *root);
+    let mut models: BTreeSet<_> = registered.filter(|root| range.contains(root)).collect();
     models.extend(shared.models.stored_in(range, shared.node.storage().blobs()));
     let models = models.iter().map(|root| SearchResult::new(SearchKind::Model, root));
     found.extend(models.take(LISTED_MAX));

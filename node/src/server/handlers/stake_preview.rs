@@ -107,17 +107,17 @@ fn reward_warning(
     row: &Validator,
     detail: ValidatorStateDetail,
 ) -> Option<String> {
-    use ValidatorStateDetail::{Active, BelowMinBond, Waiting};
+    use ValidatorStateDetail::{Active, BondTooLow, Waiting};
     let name = printable(&row.moniker);
     let cause = match detail {
-        Active if row.eligible_stake(effect.state.params()) == row.bonded() => return None,
+        Active if row.bond <= effect.state.params().eligible_stake(row.bond) => return None,
         Active => {
             return Some(format!(
-                "the operator's bond limits the power of {name}, so further stake only dilutes its rewards"
+                "all members have the same power, so the bond of {name} above the minimum earns nothing"
             ));
         }
         Waiting => "waiting outside the full validator set",
-        BelowMinBond => "below the minimum bond of its operator",
+        BondTooLow => "below half of the minimum bond",
         other => other.name(),
     };
     Some(format!("{name} would be {cause}, so its stake earns nothing"))

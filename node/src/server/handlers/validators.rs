@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use palisade_api::history::StateProof;
 use palisade_api::validators::{
-    CommissionIncrease, Duties, DutiesSchema, Earnings, HeldSlash, PendingSeat, Validator,
+    Duties, DutiesSchema, Earnings, HeldSlash, Joining, PendingSeat, Unbonding, Validator,
     ValidatorDetails, ValidatorDetailsSchema, ValidatorList, ValidatorListSchema,
     ValidatorStateDetail,
 };
@@ -14,11 +14,9 @@ use palisade_ledger::jobs::Seat;
 use palisade_ledger::{State, staking};
 use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::limits::SET_DELAY_BLOCKS;
-use palisade_protocol::params::Lane;
+use palisade_protocol::params::{Access, Lane};
 use palisade_protocol::units::{Amount, Fuel, Height, Round};
 
-use super::delegations;
-use super::governance::deadline;
 use super::jobs::seat_state;
 use crate::server::api_state::ApiState;
 use crate::server::request::ApiRequest;
@@ -60,7 +58,7 @@ pub(crate) async fn proof(
     shared.history.prove(|state| state.prove_validator(&id)).await
 }
 
-/// `GET /v1/validators/{id}`: one validator, with its operator's stake that is unbonding.
+/// `GET /v1/validators/{id}`: one validator, with its stake that is unbonding.
 pub(crate) fn show(
     shared: &Arc<ApiState>,
     request: &ApiRequest,
@@ -70,8 +68,12 @@ pub(crate) fn show(
     let validator = snapshot.state.validators.get(&id);
     let validator = validator
         .ok_or_else(|| Problem::new(ErrorCode::ValidatorUnknown, request.path_param(0)))?;
-    let own = delegations::describe(&snapshot.state, id, validator.operator);
-    let unbonding = own.map(|own| own.unbonding).unwrap_or_default();
+    let unbonding = snapshot.state.unbonding_of(&id).map(|(_, entry)| Unbonding {
+        amount: entry.amount,
+        matures: entry.matures.height,
+        matures_ms: entry.matures.time_ms,
+    });
+    let unbonding = unbonding.collect();
     let validator =
         describe(shared, &id, validator, &snapshot.state, &snapshot.state.counted_hosts());
     Ok(ValidatorDetails { schema: ValidatorDetailsSchema, validator, unbonding })
@@ -90,7 +92,6 @@ fn describe(
     let detail = state_detail(id, validator, state);
     let held = state.held_slashes_of(id).map(|(_, row)| row);
     let open = || Lane::ALL.iter().map(|lane| state.open_seats(id, *lane));
-    let commission = validator.commission.at(state.height(), state.head().time_ms);
     let earned = validator.earnings;
     Validator {
         id: *id,
@@ -100,24 +101,13 @@ fn describe(
         payout: state.payout_of(id).unwrap_or(validator.operator),
         state: detail.into(),
         detail,
-        stake: validator.bonded(),
+        stake: validator.bond,
         active_stake: validator.active_stake,
-        eligible_stake: validator.eligible_stake(state.params()),
-        self_bond: validator.self_bond(),
+        eligible_stake: state.params().eligible_stake(validator.bond),
         power: state.scheduled_power(id),
-        delegation_limit: validator.delegation_limit,
-        delegations: validator.pool.delegations,
-        commission_bps: commission.rate_bps,
-        commission_increase: commission
-            .increase
-            .map(|(rate_bps, from)| CommissionIncrease { rate_bps, from: deadline(from) }),
-        earnings: Earnings {
-            seats: earned.seats,
-            commission: earned.commission,
-            shared: earned.shared,
-        },
+        joining: joining(id, validator, state),
+        earnings: Earnings { seats: earned.seats, blocks: earned.blocks },
         missed_turns: validator.turns.missed.count_ones(),
-        jailed_for: validator.jail.map(|jail| jail.reason),
         jailed_until: validator.jail.map(|jail| jail.until),
         availability: validator.availability.into(),
         held_slashes: held
@@ -140,6 +130,33 @@ fn describe(
         rotations: state.keys_at(id, Height::MAX).map_or(0, |keys| keys.serial),
         last_vote: shared.node.seen_votes().height_of(&validator.consensus_pk),
     }
+}
+
+/// How far a member's validator is with the models that it must hold to become active.
+pub(crate) fn joining(
+    id: &ValidatorId,
+    validator: &staking::Validator,
+    state: &State,
+) -> Option<Joining> {
+    if state.params().access == Access::Open || validator.is_active() || validator.exit.is_some() {
+        return None;
+    }
+    let mut progress = Joining {
+        models_held: 0,
+        models_needed: 0,
+        bytes_held: 0,
+        bytes_needed: 0,
+        models_stopped: state.models_stopped_by(id),
+    };
+    for (_, row) in state.models_before_activation(id) {
+        progress.models_needed += 1;
+        progress.bytes_needed += row.model.file_bytes;
+        if row.is_held_by(id) {
+            progress.models_held += 1;
+            progress.bytes_held += row.model.file_bytes;
+        }
+    }
+    Some(progress)
 }
 
 /// `GET /v1/validators/{id}/duties`: voting power, next heights to propose, and pending seats.
@@ -183,4 +200,39 @@ fn seats(id: &ValidatorId, state: &State) -> Vec<PendingSeat> {
         deadline: seat.deadline,
     };
     state.pending_seats(id).map(row).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use palisade_protocol::tx::Report;
+
+    use super::*;
+    use crate::server::test_chain::{
+        NEWCOMER, genesis, hold, id, model, register_newcomer, report,
+    };
+
+    #[test]
+    fn a_newcomer_shows_the_models_that_it_holds_lacks_and_would_stop() {
+        let mut genesis = genesis(Access::Members, 2);
+        genesis.models = vec![model(10), model(20), model(5_000)];
+        let roots: Vec<_> = genesis.models.iter().map(|it| it.model.model_root()).collect();
+        let state = register_newcomer(&hold(&State::genesis(&genesis).unwrap(), &[0, 1], &roots));
+        let own = Report {
+            model_bytes_max: Some(1_000),
+            models_held: vec![roots[0]],
+            ..Report::default()
+        };
+        let state = report(&state, &[NEWCOMER], &own);
+
+        let of = |number| joining(&id(number), state.validators.get(&id(number)).unwrap(), &state);
+        let expected = Joining {
+            models_held: 1,
+            models_needed: 2,
+            bytes_held: 10,
+            bytes_needed: 30,
+            models_stopped: vec![roots[2]],
+        };
+        assert_eq!(of(NEWCOMER), Some(expected));
+        assert_eq!(of(0), None);
+    }
 }

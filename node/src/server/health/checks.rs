@@ -7,7 +7,7 @@
 //! - voting: `keys`, `sync`, `peers`, `chain_time`, `clock`, `version`, `registered`, `stake`, `active`, `jail`,
 //!   `doppelganger`, `signing`, `turns`, and `signer` on a node with a remote one;
 //! - seats: `sandbox`, `models` (the processor can run them), `conformance`, `disk`, `quiesce` (the
-//!   node is not draining), `held_slash`, `available`, `registry` and `memory` (the leased models fit).
+//!   node is not draining), `held_slash`, `available`, `registry` and `memory` (the registered models fit).
 //!   A node with workers has `broker` and `workers` instead of the first three, and also `attested`.
 //!
 //! Other roles earn nothing. They have only the checks from `sync` to `version`, and `disk`; a seed, which does
@@ -22,12 +22,13 @@ use palisade_api::ErrorCode;
 use palisade_api::amount::format_pal;
 use palisade_api::pool::WorkerPool;
 use palisade_api::status::{self, CheckScope};
+use palisade_api::validators::Joining;
 use palisade_executor::{Backend, Capacity, Offer};
 use palisade_ledger::State;
 use palisade_ledger::staking::{Exit, Validator};
 use palisade_net::PeerInfo;
 use palisade_protocol::digest::ValidatorId;
-use palisade_protocol::events::{Availability, JailReason};
+use palisade_protocol::events::Availability;
 use palisade_protocol::keys::PublicKey;
 use palisade_protocol::units::{Amount, Height};
 use palisade_storage::blobs::capacity_for_models;
@@ -36,6 +37,7 @@ use super::sync_state::SyncReport;
 use crate::config::NodeRole;
 use crate::history::Turns;
 use crate::server::api_state::ApiState;
+use crate::server::handlers::validators::joining;
 
 /// Number of recent blocks at which this node must have voted at least once.
 const SIGNING_BLOCKS: u64 = 20;
@@ -77,6 +79,14 @@ struct Check {
     /// The error code to report if the check fails. It also selects the hint for the operator.
     code: ErrorCode,
     detail: String,
+}
+
+impl Check {
+    /// Whether it keeps the node from voting or from taking seats. A validator that has missed seats still
+    /// gets the next ones, and one with a held slash is called after the others.
+    fn is_blocking(&self) -> bool {
+        !self.ok && !matches!(self.code, ErrorCode::CheckAttested | ErrorCode::CheckHeldSlash)
+    }
 }
 
 /// Results of all checks at one moment.
@@ -263,7 +273,8 @@ impl HealthReport {
         validator: &Validator,
     ) {
         use CheckScope::Votes;
-        let min_bond = snapshot.state.params().self_bond_min;
+        let eligible = snapshot.state.params().eligible_stake(validator.bond);
+        let has_exited = validator.exit.is_some();
         let state_name = snapshot.state.state_name(id, validator);
         let removal = removal(&snapshot.state, validator);
         let code_or =
@@ -276,35 +287,32 @@ impl HealthReport {
             let least = format_pal(least.unwrap_or(0));
             (false, format!("waiting: the set is full, and its smallest member has {least}"))
         } else {
-            let (own, needed) = (format_pal(validator.self_bond().0), format_pal(min_bond.0));
-            (
-                validator.self_bond() >= min_bond,
-                format!("{own} bonded by the operator, {needed} needed"),
-            )
+            let bond = format_pal(validator.bond.0);
+            let detail = match state_name {
+                "bond_too_low" => {
+                    let minimum = format_pal(snapshot.state.params().self_bond_min.0);
+                    format!("{bond} bonded, which is less than half of the minimum of {minimum}")
+                }
+                _ => format!("{bond} bonded"),
+            };
+            (eligible > Amount::ZERO && !has_exited, detail)
         };
         self.add(Votes, "stake", code, is_enough, detail);
-        let is_excluded = matches!(state_name, "jailed" | "tombstoned" | "gone");
-        self.add(
-            Votes,
-            "active",
-            code_or(ErrorCode::CheckActive),
-            validator.active_stake >= min_bond,
-            activation_detail(
-                validator,
-                validator.eligible_stake(snapshot.state.params()),
-                snapshot.height,
-            ),
-        );
-        match validator
-            .jail
-            .filter(|jail| jail.reason == JailReason::Downtime && validator.exit.is_none())
-        {
+        let is_active = validator.active_stake > Amount::ZERO && !has_exited;
+        let models = joining(id, validator, &snapshot.state);
+        let detail = match models.as_ref().and_then(missing_models) {
+            Some(detail) => detail,
+            None if has_exited => "no stake is active".to_owned(),
+            None => activation_detail(validator, eligible, snapshot.height),
+        };
+        self.add(Votes, "active", code_or(ErrorCode::CheckActive), is_active, detail);
+        match validator.jail.filter(|_| !has_exited) {
             Some(jail) => {
                 let detail =
                     format!("jailed for downtime; this node ends that at height {}", jail.until);
                 self.add(Votes, "jail", ErrorCode::CheckActive, false, detail);
             }
-            None => self.add(Votes, "jail", ErrorCode::CheckJail, !is_excluded, state_name),
+            None => self.add(Votes, "jail", ErrorCode::CheckJail, !has_exited, state_name),
         }
         let passed = !shared.node.is_checking_for_doppelganger();
         let detail = match passed {
@@ -371,10 +379,15 @@ impl HealthReport {
         let (own, state) = (shared.validator(snapshot), &snapshot.state);
         let held = own.and_then(|id| state.held_slashes_of(&id).next());
         let detail = held.map_or("none".to_owned(), |(_, slash)| {
-            let cause =
-                slash.job().map_or_else(|| "double signing".to_owned(), |job| format!("job {job}"));
-            let (amount, until) = (format_pal(slash.amount.0), slash.until.height);
-            format!("{amount} for {cause}, held until height {until} at least")
+            let amount = format_pal(slash.amount.0);
+            let held = format!("held until height {} at least", slash.until.height);
+            match slash.job() {
+                Some(job) => format!(
+                    "{amount} for {} in job {job}, {held}; until then it is called last for jobs",
+                    slash.offence().name()
+                ),
+                None => format!("{amount} for double signing, {held}"),
+            }
         });
         self.add(Seats, "held_slash", ErrorCode::CheckHeldSlash, held.is_none(), detail);
         // This comes last, so that a cause on this host is reported before its effect on the chain.
@@ -391,16 +404,19 @@ impl HealthReport {
 
     /// Clients decide the size of the registry, so this check never makes the validator unavailable.
     fn add_registry_check(&mut self, shared: &ApiState, snapshot: &ChainSnapshot) {
-        let sizes = || snapshot.state.leases.iter().map(|(_, lease)| lease.model.file_bytes);
+        let sizes = || snapshot.state.models.iter().map(|(_, row)| row.model.file_bytes);
         let needed = capacity_for_models(sizes().sum(), sizes().max().unwrap_or(0));
         let capacity = shared.node.storage().blobs().capacity();
-        let detail =
-            format!("leased models need {} of {} MiB", needed.div_ceil(1 << 20), capacity >> 20);
+        let detail = format!(
+            "registered models need {} of {} MiB",
+            needed.div_ceil(1 << 20),
+            capacity >> 20
+        );
         let ok = needed <= capacity || shared.registered_validator(snapshot).is_none();
         self.add(CheckScope::Seats, "registry", ErrorCode::CheckRegistry, ok, detail);
     }
 
-    /// Fails only if no model fits. Anybody can lease a long one, and the validator still earns with the others.
+    /// Fails only if no model fits. Anybody can push a long one, and the validator still earns with the others.
     fn add_memory_check(&mut self, shared: &ApiState, snapshot: &ChainSnapshot) {
         let (state, params) = (&snapshot.state, snapshot.state.params());
         let (capacity, subject) = match shared.pool.as_ref().map(Backend::offer) {
@@ -413,13 +429,13 @@ impl HealthReport {
             Some(None) => return,
         };
         let longest = capacity.model_bytes_max(params);
-        let too_long = state.leases.iter().filter(|(_, lease)| lease.model.file_bytes > longest);
+        let too_long = state.models.iter().filter(|(_, row)| row.model.file_bytes > longest);
         let too_long = shared.registered_validator(snapshot).map_or(0, |_| too_long.count());
         let mib = longest.min(params.model_bytes_max) >> 20;
         let detail = match too_long {
             0 => format!("{subject}enough for models of up to {mib} MiB"),
             _ => format!(
-                "{subject}enough for models of up to {mib} MiB, so no seats for {too_long} of the leased ones"
+                "{subject}enough for models of up to {mib} MiB, so no seats for {too_long} of the registered ones"
             ),
         };
         self.add(CheckScope::Seats, "memory", ErrorCode::CheckMemory, longest > 0, detail);
@@ -437,9 +453,7 @@ impl HealthReport {
 
     fn passes(&self, scope: CheckScope) -> bool {
         let mut checks = self.checks.iter().filter(|check| check.scope == scope);
-        // A validator that has missed seats still gets the next ones.
-        self.role == NodeRole::Validator
-            && checks.all(|check| check.ok || check.code == ErrorCode::CheckAttested)
+        self.role == NodeRole::Validator && !checks.any(Check::is_blocking)
     }
 
     /// Whether this node can earn money: it votes and can take seats.
@@ -447,9 +461,11 @@ impl HealthReport {
         self.can_vote() && self.can_take_seats()
     }
 
-    /// The error code of the first check that failed.
+    /// The error code of the first check that failed. A slash is held for weeks, so those that keep the
+    /// node from working come before it.
     pub(crate) fn first_failure(&self) -> Option<ErrorCode> {
-        self.checks.iter().find(|check| !check.ok).map(|check| check.code)
+        let blocking = self.checks.iter().find(|check| check.is_blocking());
+        blocking.or_else(|| self.checks.iter().find(|check| !check.ok)).map(|check| check.code)
     }
 
     /// All checks as `/v1/status` lists them.
@@ -509,19 +525,34 @@ fn stake_error_code(state_name: &str, code: ErrorCode) -> ErrorCode {
     }
 }
 
-/// Describes how much of a validator's bonded stake has voting power, and when the rest gets it.
+/// Describes the models for which the activation of a member's validator waits; `None` if it has all.
+fn missing_models(joining: &Joining) -> Option<String> {
+    let Joining { models_held, models_needed, bytes_held, bytes_needed, .. } = *joining;
+    (models_held < models_needed).then(|| {
+        format!(
+            "fetches the chain's models first: it holds {models_held} of {models_needed} ({} of {} MiB)",
+            bytes_held >> 20,
+            bytes_needed.div_ceil(1 << 20)
+        )
+    })
+}
+
+/// Describes how much of a validator's `eligible` stake has voting power, and when the rest gets it.
 /// Stake becomes active through a heartbeat, a transaction that proves that the node is running.
 fn activation_detail(row: &Validator, eligible: Amount, height: Height) -> String {
-    let (active, bonded) = (format_pal(row.active_stake.0), format_pal(row.bonded().0));
-    if row.active_stake == row.bonded() {
-        format!("all of {bonded} is active")
+    let active = format_pal(row.active_stake.0);
+    let all = format_pal(eligible.0);
+    if eligible == Amount::ZERO {
+        "no stake is active, because the bond is too low".to_owned()
+    } else if row.active_stake == eligible && eligible == row.bond {
+        format!("all of {all} is active")
     } else if row.active_stake == eligible {
-        format!("{active} of {bonded} is active; more needs a higher bond of the operator")
+        format!("has a voting power of {active}, like every member")
     } else if row.active_from > height {
         let from = row.active_from;
-        format!("{active} of {bonded} is active; this node activates the rest at height {from}")
+        format!("{active} of {all} is active; this node activates the rest at height {from}")
     } else {
-        format!("{active} of {bonded} is active until a block includes this node's heartbeat")
+        format!("{active} of {all} is active until a block includes this node's heartbeat")
     }
 }
 
@@ -587,9 +618,22 @@ mod tests {
     #[test]
     fn too_little_stake_has_a_remedy_for_each_cause() {
         let remedy = |state_name| stake_error_code(state_name, ErrorCode::CheckStake).info().hint;
-        assert!(remedy("below_min_bond").contains("palisade validator bond"));
+        assert!(remedy("bond_too_low").contains("palisade validator bond"));
         assert!(remedy("gone").contains("palisade --home NEW"));
         assert!(remedy("tombstoned").contains("palisade validator status"));
+    }
+
+    #[test]
+    fn a_held_slash_does_not_keep_a_validator_from_its_work() {
+        let failed = |code| Check {
+            name: "",
+            scope: CheckScope::Seats,
+            ok: false,
+            code,
+            detail: String::new(),
+        };
+        assert!(!failed(ErrorCode::CheckHeldSlash).is_blocking());
+        assert!(failed(ErrorCode::CheckAvailable).is_blocking());
     }
 
     #[test]

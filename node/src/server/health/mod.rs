@@ -2,7 +2,8 @@
 
 mod certificates;
 pub(super) mod checks;
-pub(super) mod new_jobs;
+pub(super) mod job_capacity;
+mod new_jobs;
 pub(super) mod peer_heights;
 mod summary;
 pub(super) mod sync_state;

@@ -7,7 +7,7 @@
 //!
 //! The buckets are small, because requests are free. A transaction pays a fee, so each one that the
 //! mempool admits earns *credits*: further requests, for the next transaction and for the result of
-//! its job. A paying client is thus limited only by the mempool. Likewise, each chunk that a leased
+//! its job. A paying client is thus limited only by the mempool. Likewise, each chunk that a registered
 //! model lacked earns the request for the next one.
 
 use std::collections::HashMap;
@@ -223,7 +223,7 @@ impl<C: Clock + Clone> RateLimits<C> {
         self.accounts.credit(account, CREDITS_PER_TX);
     }
 
-    /// Gives back a signed request that a lease has paid for.
+    /// Gives back a signed request that a model's fee has paid for.
     pub(crate) fn refund(&self, client: IpAddr, account: Address) {
         self.ips.credit(network_of(client), 1);
         self.accounts.credit(account, 1);
