@@ -57,6 +57,20 @@ groups:
           summary: A gateway's account is running out of money.
           description: "At its recent spending, the balance of {{ $labels.instance }} lasts three days at most."
           runbook_url: http://127.0.0.1:8645/runbooks#gateway-balance-low
+      # The rate is the median of what the balance has lost in 24 hours, sampled every hour for a week. A
+      # top-up or a deposit changes only 24 of these samples, so with at least 60 it cannot be the median.
+      - alert: PalisadeGatewayRunningDry
+        expr: |
+          palisade_gateway_balance_upal
+          / (quantile_over_time(0.5, ((palisade_gateway_balance_upal offset 1d >= 0) - (palisade_gateway_balance_upal >= 0))[7d:1h]) > 0)
+          < 30
+          and count_over_time(((palisade_gateway_balance_upal offset 1d >= 0) - (palisade_gateway_balance_upal >= 0))[7d:1h]) >= 60
+        for: 1h
+        labels: { severity: warning, incident_level: INC-3 }
+        annotations:
+          summary: A gateway's wallet will be empty within a month.
+          description: "At its present rate, the balance of {{ $labels.instance }} lasts {{ $value | printf \"%.0f\" }} more days. A grant needs a vote, so ask for it now."
+          runbook_url: http://127.0.0.1:8645/runbooks#gateway-running-dry
       # Any client can make its own jobs fail, so this pages nobody. Clients raise low limits by themselves.
       - alert: PalisadeJobsFailing
         expr: |
@@ -126,7 +140,7 @@ groups:
         labels: { severity: critical, incident_level: INC-2 }
         annotations:
           summary: Our validator is about to be slashed.
-          description: "{{ $labels.instance }} has given a wrong result or signed twice. It gets no seats, and loses stake when the hold ends."
+          description: "{{ $labels.instance }} has attested a wrong or copied result, or has signed twice. It loses stake when the hold ends."
           runbook_url: http://127.0.0.1:8645/runbooks#slash-held
       - alert: PalisadeUpgradeUnprepared
         expr: palisade_upgrade_unprepared == 1
@@ -135,13 +149,14 @@ groups:
           summary: An upgrade has passed, and a node is not prepared.
           description: "{{ $labels.instance }} stops at the upgrade's height unless you run palisade upgrade prepare."
           runbook_url: http://127.0.0.1:8645/runbooks#upgrade-unprepared
-      # The checks that have no alert of their own, unless a more urgent one explains them.
+      # The checks that have no alert of their own, unless a more urgent one explains them. A held slash
+      # explains no other check, because the validator keeps working.
       - alert: PalisadeCheckFailing
         expr: |
-          palisade_check_ok == 0
+          palisade_check_ok{check!="held_slash"} == 0
           unless (palisade_check_ok{check="attested"} and on(job, instance) palisade_pool_worker_healthy == 0)
           unless ignoring(scope, check)
-          palisade_check_ok{check=~"peers|chain_time|jail|sandbox|conformance|broker|workers|disk|signer|held_slash"} == 0
+          palisade_check_ok{check=~"peers|chain_time|jail|sandbox|conformance|broker|workers|disk|signer"} == 0
         for: 15m
         labels: { severity: warning, incident_level: INC-3 }
         annotations:
@@ -160,7 +175,7 @@ groups:
           description: "{{ $labels.instance }} has answered {{ $value | humanizePercentage }} of its seats too late or not at all."
           runbook_url: http://127.0.0.1:8645/runbooks#validator-missing-seats
       - alert: PalisadeModelsMissing
-        expr: palisade_leased_models{state="missing"} > 0
+        expr: palisade_registered_models{state="missing"} > 0
         for: 1h
         labels: { severity: warning, incident_level: INC-3 }
         annotations:
@@ -265,6 +280,33 @@ groups:
           summary: The chain is close to losing its quorum.
           description: "{{ $value | humanizePercentage }} of the voting power is online. At two thirds, the chain stops."
           runbook_url: http://127.0.0.1:8645/runbooks#online-stake-low
+      # The node applies the chain's own threshold. One that is not in sync knows only an old state.
+      - alert: PalisadeJobsCannotRun
+        expr: |
+          palisade_jobs_available_stake_ratio
+          and palisade_jobs_can_run == 0
+          unless ignoring(scope, check) palisade_check_ok{check="sync"} == 0
+        for: 5m
+        labels: { severity: critical, incident_level: INC-2 }
+        annotations:
+          summary: Too few validators can run jobs.
+          description: "{{ $value | humanizePercentage }} of the voting power is available for jobs, which is too little for a result. palisade chain validators shows who is missing."
+          runbook_url: http://127.0.0.1:8645/runbooks#jobs-cannot-run
+      # The series of new sides begins at 1, which increase() does not see. It is not new if it was only
+      # missing an hour ago because the scrape failed.
+      - alert: PalisadeJobDisagreement
+        expr: |
+          increase(palisade_job_disagreements_total[1h]) > 0
+          or (
+            palisade_job_disagreements_total > 0
+            unless palisade_job_disagreements_total offset 1h
+            unless on(job, instance) up offset 1h == 0
+          )
+        labels: { severity: critical, incident_level: INC-2 }
+        annotations:
+          summary: Validators have attested different results, and none became final.
+          description: "A job has ended in a disagreement: {{ $labels.sides }}. Nobody is slashed for it. The log event job_disagreed of {{ $labels.instance }} names the job."
+          runbook_url: http://127.0.0.1:8645/runbooks#job-disagreement
       - alert: PalisadeJobsPaused
         expr: palisade_governance_paused == 1
         labels: { severity: critical, incident_level: INC-2 }
@@ -300,5 +342,5 @@ groups:
         labels: { severity: warning, incident_level: INC-3 }
         annotations:
           summary: One validator has more than a third of the voting power.
-          description: "With {{ $value | humanizePercentage }} it can stop the chain, and blocks and results depend on its honesty."
+          description: "With {{ $value | humanizePercentage }} it can stop the chain, and blocks depend on its honesty."
           runbook_url: http://127.0.0.1:8645/runbooks#voting-power-high

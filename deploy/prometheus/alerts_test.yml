@@ -167,11 +167,14 @@ tests:
     input_series:
       - { series: 'palisade_validator_held_slash_upal{instance="a"}', values: 500x40 }
       - { series: 'palisade_slashing_held{instance="a"}', values: 1x40 }
+      - { series: 'palisade_check_ok{instance="a",check="held_slash"}', values: 0x40 }
+      - { series: 'palisade_check_ok{instance="a",check="clock"}', values: 0x40 }
     promql_expr_test:
       - expr: *firing
         eval_time: 40m
         exp_samples:
           - { labels: '{alertname="PalisadeSlashHeld",instance="a"}', value: 1 }
+          - { labels: '{alertname="PalisadeCheckFailing",instance="a",check="clock"}', value: 1 }
   - name: UpgradeUnprepared
     interval: 1m
     input_series:
@@ -206,8 +209,8 @@ tests:
   - name: ModelsMissing
     interval: 1m
     input_series:
-      - { series: 'palisade_leased_models{instance="a",state="missing"}', values: 1x70 }
-      - { series: 'palisade_leased_models{instance="a",state="pending"}', values: 9x70 }
+      - { series: 'palisade_registered_models{instance="a",state="missing"}', values: 1x70 }
+      - { series: 'palisade_registered_models{instance="a",state="pending"}', values: 9x70 }
     promql_expr_test:
       - expr: *firing
         eval_time: 65m
@@ -374,6 +377,47 @@ tests:
         eval_time: 40m
         exp_samples:
           - { labels: '{alertname="PalisadeOnlineStakeLow",instance="a"}', value: 1 }
+  - name: JobsCannotRun
+    interval: 1m
+    input_series:
+      - { series: 'palisade_jobs_available_stake_ratio{instance="a"}', values: 0.5x40 }
+      - { series: 'palisade_jobs_can_run{instance="a"}', values: 0x40 }
+      - { series: 'palisade_jobs_available_stake_ratio{instance="open-chain"}', values: 0.5x40 }
+      - { series: 'palisade_jobs_can_run{instance="open-chain"}', values: 1x40 }
+      - { series: 'palisade_jobs_available_stake_ratio{instance="restart"}', values: 0.75x37 0.5x3 }
+      - { series: 'palisade_jobs_can_run{instance="restart"}', values: 1x37 0x3 }
+      - { series: 'palisade_jobs_available_stake_ratio{instance="behind"}', values: _x30 0.5x10 }
+      - { series: 'palisade_jobs_can_run{instance="behind"}', values: _x30 0x10 }
+      - { series: 'palisade_check_ok{instance="behind",scope="votes",check="sync"}', values: _x30 0x10 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 40m
+        exp_samples:
+          - { labels: '{alertname="PalisadeJobsCannotRun",instance="a"}', value: 1 }
+  - name: JobDisagreement
+    interval: 1m
+    input_series:
+      - { series: 'palisade_job_disagreements_total{instance="a",sides="other"}', values: 0x130 }
+      - { series: 'palisade_job_disagreements_total{instance="a",sides="a.example, b.example vs c.example, d.example"}', values: _x120 1x10 }
+      - { series: 'palisade_job_disagreements_total{instance="a",sides="a.example vs c.example"}', values: 1x120 2x9 }
+      - { series: 'palisade_job_disagreements_total{instance="long-ago",sides="a vs b"}', values: 1x130 }
+      - { series: 'palisade_job_disagreements_total{instance="unreachable",sides="a vs b"}', values: 1x60 stale _x18 1x50 }
+      - { series: 'up{instance="unreachable"}', values: 1x60 0x18 1x50 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 130m
+        exp_samples:
+          - { labels: '{alertname="PalisadeJobDisagreement",instance="a",sides="a.example, b.example vs c.example, d.example"}', value: 1 }
+          - { labels: '{alertname="PalisadeJobDisagreement",instance="a",sides="a.example vs c.example"}', value: 1 }
+    alert_rule_test:
+      - alertname: PalisadeJobDisagreement
+        eval_time: 120m
+        exp_alerts:
+          - exp_labels: { severity: critical, incident_level: INC-2, instance: "a", sides: "a.example, b.example vs c.example, d.example" }
+            exp_annotations:
+              summary: Validators have attested different results, and none became final.
+              description: "A job has ended in a disagreement: a.example, b.example vs c.example, d.example. Nobody is slashed for it. The log event job_disagreed of a names the job."
+              runbook_url: http://127.0.0.1:8645/runbooks#job-disagreement
   - name: JobsPaused
     interval: 1m
     input_series:
