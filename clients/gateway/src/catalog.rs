@@ -87,6 +87,9 @@ pub(crate) struct Catalog {
     transport: Transport,
     /// `None` allows whatever is imported or listed, now or later.
     allowed: Option<Vec<Entry>>,
+    /// The allowed listings that were withdrawn or suspended at the start, by their names here. Their
+    /// models may be gone from the nodes, so they are opened when they are published again.
+    awaited: BTreeMap<String, ListingName>,
     imported: Mutex<BTreeMap<Digest, Arc<Served>>>,
     /// The models that are used without being imported. Only the gateway's owner adds to them.
     added: Mutex<BTreeMap<Digest, Arc<Served>>>,
@@ -97,21 +100,34 @@ impl Catalog {
     /// Opens the models of `--model`, whose names keep their roots from now on. Without any, all imported
     /// and listed models are allowed.
     pub(crate) fn open(models: &[String], transport: &Transport) -> Result<Self, Problem> {
-        let (store, transport) = (Store::of_user(), transport.clone());
-        let (allowed, imported, added, listed) = Default::default();
-        let mut catalog = Self { store, transport, allowed, imported, added, listed };
+        let mut catalog = Self {
+            store: Store::of_user(),
+            transport: transport.clone(),
+            allowed: (!models.is_empty()).then(Vec::new),
+            awaited: BTreeMap::new(),
+            imported: Mutex::default(),
+            added: Mutex::default(),
+            listed: Mutex::default(),
+        };
+        let mut sources = BTreeMap::new();
         for model in models {
             let (name, source) = match model.split_once('=') {
                 Some((name, source)) => Store::check_name(name).map(|()| (name, source))?,
                 None => (model.as_str(), model.as_str()),
             };
-            let entry = catalog.open_source(source)?.entry(name);
-            let allowed = catalog.allowed.get_or_insert_default();
-            if allowed.iter().any(|other| other.name == name && *other != entry) {
+            if sources.insert(name, source).is_some_and(|other| other != source) {
                 let text = format!("--model gives the name {name} to two models");
                 return Err(Problem::new(ErrorCode::Usage, text).hint("Rename one of them."));
             }
-            allowed.push(entry);
+            match (catalog.open_source(source), source.parse()) {
+                (Ok(served), _) => catalog.allowed.get_or_insert_default().push(served.entry(name)),
+                // Another member can cause this, and must not keep the other models from being served.
+                (Err(problem), Ok(listing)) if is_out_of_force(&problem) => {
+                    tracing::warn!("{name} is not served until it is published again: {problem}");
+                    catalog.awaited.insert(name.to_owned(), listing);
+                }
+                (Err(problem), _) => return Err(problem),
+            }
         }
         Ok(catalog)
     }
@@ -136,9 +152,17 @@ impl Catalog {
     /// The listings that are served besides [`Self::list`]. There are none while no node answers.
     pub(crate) fn listings(&self) -> Vec<Entry> {
         let all = self.allowed.is_none().then(|| self.transport.listings().ok()).flatten();
-        let usable = all.into_iter().flatten().filter(|listing| !listing.suspended);
+        let usable =
+            all.into_iter().flatten().filter(|listing| !listing.suspended && !listing.withdrawn);
         let entry = |name: ListingName| Some(self.load_listed(&name).ok()?.entry(name.as_str()));
-        usable.take(LISTINGS_MAX).filter_map(|listing| entry(listing.name)).collect()
+        let listed = usable.take(LISTINGS_MAX).filter_map(|listing| entry(listing.name));
+        listed.chain(self.published_again()).collect()
+    }
+
+    fn published_again(&self) -> impl Iterator<Item = Entry> {
+        self.awaited
+            .iter()
+            .filter_map(|(name, listing)| Some(self.load_listed(listing).ok()?.entry(name)))
     }
 
     /// The allowed model with this name, listing or root.
@@ -147,7 +171,14 @@ impl Catalog {
         if let (None, Some(listing)) = (&self.allowed, &listing) {
             return Ok(self.load_listed(listing).map_err(not_served)?.entry(name));
         }
-        let (entries, root) = (self.list(), name.parse::<Digest>().ok());
+        let is_asked = |(own, awaited): &(&String, &ListingName)| {
+            *own == name || Some(*awaited) == listing.as_ref()
+        };
+        if let Some((own, awaited)) = self.awaited.iter().find(is_asked) {
+            return Ok(self.load_listed(awaited).map_err(not_served)?.entry(own));
+        }
+        let entries = self.list();
+        let root = name.parse::<Digest>().ok();
         let matching = entries.iter().filter(|entry| {
             entry.name == name
                 || Some(entry.root) == root
@@ -204,6 +235,7 @@ impl Catalog {
         }
         let card = |entry: &Entry| Card::from_bytes(&self.manifest_of(entry).ok()?.card);
         let mut entries = self.list();
+        entries.extend(self.published_again());
         entries.retain(|entry| card(entry).is_some_and(|card| card.task == task));
         let Some(first) = entries.first() else {
             let text = format!("no model for {task} is served; run palisade model import SOURCE");
@@ -249,10 +281,18 @@ impl Catalog {
     }
 }
 
+/// Whether a listing exists, and its member has to publish it again.
+fn is_out_of_force(problem: &Problem) -> bool {
+    matches!(problem.code, ErrorCode::ListingSuspended | ErrorCode::ListingWithdrawn)
+}
+
 /// The refusal for a listing that could not be opened.
 fn not_served(problem: Problem) -> Refusal {
     match problem.code {
-        ErrorCode::ListingUnknown | ErrorCode::ListingSuspended | ErrorCode::ModelUnknown => {
+        ErrorCode::ListingUnknown
+        | ErrorCode::ListingSuspended
+        | ErrorCode::ListingWithdrawn
+        | ErrorCode::ModelUnknown => {
             let refusal = Refusal::new(Code::ModelNotFound, &problem).of_param("model");
             Refusal { hint: Some(problem.hint), ..refusal }
         }

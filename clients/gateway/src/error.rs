@@ -161,7 +161,9 @@ impl Refusal {
 
     pub(crate) fn with_receipt(self, job: &ProvenJob, receipt: Receipt) -> Self {
         let hint = job.require_outputs().err().map(|problem| problem.hint);
-        Self { hint, receipt: Some(Box::new(receipt)), ..self }
+        let cause = if job.ended_in_disagreement() { "the validators disagreed, so " } else { "" };
+        let message = format!("{cause}{}", self.message);
+        Self { message, hint, receipt: Some(Box::new(receipt)), ..self }
     }
 
     pub(crate) fn status(&self) -> u16 {
@@ -203,7 +205,13 @@ impl Refusal {
         ];
         match self.code {
             Code::Sdk {
-                code: ErrorCode::AuthRole | ErrorCode::MemberRequired | ErrorCode::ListingSuspended,
+                code:
+                    ErrorCode::AuthRole
+                    | ErrorCode::MemberRequired
+                    | ErrorCode::ListingSuspended
+                    | ErrorCode::ListingWithdrawn
+                    | ErrorCode::ModelNotRegistered
+                    | ErrorCode::ModelNoDeposit,
                 ..
             } => true,
             Code::Sdk { code, status: 429 | 502 | 503 } => !waits.contains(&code),
@@ -216,13 +224,18 @@ impl From<Problem> for Refusal {
     fn from(problem: Problem) -> Self {
         let status = match problem.code {
             ErrorCode::InputRefused | ErrorCode::OutputRefused | ErrorCode::ModelRefused => 400,
-            ErrorCode::Usage | ErrorCode::FileUnreadable | ErrorCode::ModelLeaseTooLong => 400,
+            ErrorCode::Usage | ErrorCode::FileUnreadable => 400,
             ErrorCode::TxInsufficientBalance
             | ErrorCode::JobPriceLimit
             | ErrorCode::AuthRole
-            | ErrorCode::ModelRentTooHigh => 402,
-            ErrorCode::MemberRequired => 403,
-            ErrorCode::ListingSuspended => 404,
+            | ErrorCode::ModelPriceTooHigh => 402,
+            ErrorCode::MemberRequired | ErrorCode::ModelNoDeposit | ErrorCode::MemberNotAccount => {
+                403
+            }
+            // The SDK has pushed the model if it could, so a retry would not help.
+            ErrorCode::ListingSuspended
+            | ErrorCode::ListingWithdrawn
+            | ErrorCode::ModelNotRegistered => 404,
             ErrorCode::JobQueueFull => 429,
             ErrorCode::JobFailed => 422,
             ErrorCode::Internal | ErrorCode::StorageFailed | ErrorCode::StorageDenied => 500,

@@ -116,7 +116,8 @@ pub(crate) struct Metrics {
     pub(crate) joined: IntCounter,
     pub(crate) gathered: IntCounter,
     pub(crate) waiting: IntGauge,
-    pub(crate) rent: IntCounter,
+    pub(crate) model_fees: IntCounter,
+    pub(crate) model_deposits: IntCounter,
     pub(crate) spent: IntGauge,
     pub(crate) daily_limit: IntGauge,
     pub(crate) reserved: IntGauge,
@@ -177,9 +178,13 @@ impl Metrics {
                 "palisade_gateway_retries_waiting",
                 "Retries that wait for a running job.",
             )?,
-            rent: registry.counter(
-                "palisade_gateway_rent_upal_total",
-                "Upper bound on the rent paid to register models and renew their leases.",
+            model_fees: registry.counter(
+                "palisade_gateway_model_fees_upal_total",
+                "Upper bound on the fees paid to push models.",
+            )?,
+            model_deposits: registry.counter(
+                "palisade_gateway_model_deposits_upal_total",
+                "Upper bound on the deposits locked to push models. Returned deposits are not subtracted.",
             )?,
             spent: registry.gauge(
                 "palisade_gateway_spent_today_upal",

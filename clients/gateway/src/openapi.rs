@@ -41,6 +41,7 @@ use crate::timing::SERVER_TIMING;
     crate::client_api::status,
     crate::client_api::models::open_model,
     crate::client_api::models::push_model,
+    crate::client_api::models::remove_model,
     crate::client_api::jobs::submit_or_run,
     crate::client_api::jobs::fetch_result,
     crate::faults::set_fault,

@@ -69,7 +69,8 @@ pub struct Options {
     /// Serve every model that is imported or listed, now or later.
     #[arg(long, conflicts_with = "model")]
     all_models: bool,
-    /// The most that one request may cost, including the rent for its model, such as 0.5PAL.
+    /// The most that one request may cost, such as 0.5PAL. The fee for pushing its model counts. The
+    /// model's deposit does not, because it is returned.
     #[arg(long, default_value = "25PAL", value_name = "AMOUNT", value_parser = parse_amount)]
     request_limit: u64,
     /// The most to spend from midnight to midnight, UTC. On a local chain, 100PAL by default.

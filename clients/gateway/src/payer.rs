@@ -28,7 +28,7 @@ use palisade_api::{ErrorCode, Problem};
 use palisade_protocol::digest::{Address, sha256};
 use palisade_protocol::params::Params;
 use palisade_protocol::units::Amount;
-use palisade_sdk::{Client, PriorityFee, Wallet};
+use palisade_sdk::{Client, JobOrder, PriorityFee, Quote, Wallet};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 
@@ -168,6 +168,10 @@ impl Payer {
         self.client.params().map_err(|problem| self.explain(problem))
     }
 
+    fn quote(&self, order: &JobOrder<'_>) -> Result<Quote> {
+        self.client.quote_for(self.account(), order).map_err(|problem| self.explain(problem))
+    }
+
     pub(crate) fn is_ready(&self) -> bool {
         let chain = self.client.genesis().chain_id;
         let mut nodes = self.client.transport().each_node();
@@ -195,8 +199,20 @@ impl Payer {
                 format!("; the gateway's account {} needs more PAL", self.account())
             }
             ErrorCode::JobQueueFull if self.mode == Mode::Shared => OUTBID.to_owned(),
-            ErrorCode::ModelRentTooHigh => {
-                "; palisade model push NAME --max-rent AMOUNT pays it".to_owned()
+            ErrorCode::ModelPriceTooHigh => {
+                "; palisade model push NAME --max-price AMOUNT pays it".to_owned()
+            }
+            // Callers of a shared gateway do not get the SDK's hint.
+            ErrorCode::ModelNotRegistered | ErrorCode::ModelNoDeposit if self.mode == Mode::Shared => {
+                "; with the file, palisade model push FILE registers it, and a gateway that is started \
+                 after palisade model import FILE does so by itself"
+                    .to_owned()
+            }
+            ErrorCode::ListingWithdrawn => {
+                "; it works again after that member has run palisade model publish".to_owned()
+            }
+            ErrorCode::ModelRegistryFull if self.mode == Mode::Shared => {
+                "; palisade model list shows the deposits, and palisade model remove ends one".to_owned()
             }
             ErrorCode::MemberRequired => {
                 format!(

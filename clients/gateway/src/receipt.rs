@@ -4,6 +4,7 @@ use palisade_api::amount::format_pal;
 use palisade_api::jobs::{FailureReason, JobStatus};
 use palisade_api::printable;
 use palisade_proof::Proof;
+use palisade_protocol::params::ModelPrice;
 use palisade_protocol::statement;
 use palisade_protocol::units::Amount;
 use palisade_requests::Response;
@@ -22,7 +23,8 @@ pub(crate) struct Finished {
     pub(crate) fee: Amount,
     /// The cost of earlier attempts whose limits were too low.
     pub(crate) earlier_cost: Amount,
-    pub(crate) rent: Amount,
+    /// What was paid to push the model. The fee includes that of the transaction.
+    pub(crate) model_price: ModelPrice,
 }
 
 /// The proven end of a job. Amounts are in upal.
@@ -42,8 +44,10 @@ pub(crate) struct Receipt {
     pub(crate) cost: u64,
     /// What earlier attempts have cost, whose limits were too low.
     pub(crate) earlier_cost: u64,
-    /// The rent that this request paid to register the model, as a node reports it.
-    pub(crate) rent: u64,
+    /// What this request has paid to push the model, as a node reports it.
+    pub(crate) model_fee: u64,
+    /// What this request has locked for the model. It is returned when the model is removed or dropped.
+    pub(crate) model_deposit: u64,
     /// The member that submitted the job, if the account belongs to one.
     pub(crate) client_name: Option<String>,
     /// The listing by which the job has named its model.
@@ -66,7 +70,12 @@ pub(crate) struct Attester {
 
 impl Finished {
     pub(crate) fn of(proof: Proof) -> Self {
-        Self { proof, fee: Amount::ZERO, earlier_cost: Amount::ZERO, rent: Amount::ZERO }
+        Self {
+            proof,
+            fee: Amount::ZERO,
+            earlier_cost: Amount::ZERO,
+            model_price: ModelPrice::default(),
+        }
     }
 
     /// The response, unless it is an error. `at` is the position of the request in its call.
@@ -100,7 +109,8 @@ impl Finished {
             fuel: statement.run.map_or(0, |run| run.fuel.0),
             cost: statement.cost_max.saturating_add(self.fee).0,
             earlier_cost: self.earlier_cost.0,
-            rent: self.rent.0,
+            model_fee: self.model_price.fee.0,
+            model_deposit: self.model_price.deposit.0,
             client_name: statement.client_name.as_ref().map(ToString::to_string),
             listing: statement.listing.as_ref().map(|listed| listed.name.to_string()),
             validators: statement.attesters.iter().map(attester).collect(),

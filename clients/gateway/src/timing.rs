@@ -38,7 +38,7 @@ impl OrderClock {
 
     pub(crate) fn note(&mut self, charge: &Charge<'_>) {
         match charge {
-            Charge::Rent { .. } => return,
+            Charge::Model { .. } => return,
             Charge::Job(job) => self.timing.distribution_ms += in_ms(job.distribution),
             Charge::Ended { job, .. } => self.job_ended(job.phases().unwrap_or_default()),
         }

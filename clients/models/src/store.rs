@@ -246,8 +246,8 @@ fn unknown(name: &str) -> Problem {
     Problem::new(ErrorCode::ModelUnknown, format!("no model {name:?} is imported on this machine"))
         .hint(
             "palisade model import OWNER/NAME imports one from Hugging Face, and palisade model names \
-             lists your imports. A model on the network needs its whole root, or its listing: palisade model \
-             listings.",
+             lists your imports. To run a model of the network, name its whole root, or its listing: palisade \
+             model listings. To push or publish one, you need its file.",
         )
 }
 

@@ -15,6 +15,7 @@ from urllib.request import urlopen
 
 import numpy as np
 
+from palisade import Result
 from palisade.process import find_binary, run_command
 from palisade.testing import Network
 
@@ -86,6 +87,11 @@ def wait_until(condition: Callable[[], object]) -> None:
     while not condition():
         assert time.monotonic() < end, "the condition did not become true"
         time.sleep(0.05)
+
+
+def paid_for(result: Result) -> int:
+    """Returns all that has left the account for a result."""
+    return result.cost + result.model_fee + result.model_deposit
 
 
 def new_model(folder: Path) -> Path:

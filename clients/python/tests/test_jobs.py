@@ -13,7 +13,7 @@ import pytest
 from onnx import helper, numpy_helper
 
 from palisade import Amount, Client, JobError, MapError, PalisadeError, Result, verify
-from support import DIGITS, ECHO, EXAMPLES, IMAGES, LABELS, Net
+from support import DIGITS, ECHO, EXAMPLES, IMAGES, LABELS, Net, paid_for
 
 
 def model_of(nodes: list[Any], types: dict[str, Any], weights: Any = ()) -> Any:
@@ -117,11 +117,10 @@ def test_mistakes_are_named_and_cost_nothing(net: Net, client: Client) -> None:
         (lambda: client.run(ECHO, [1], timeout=-1), "not a time limit"),
         (lambda: client.map(ECHO, [[1], [[1]]]), r"inputs\[1\]: x has the shape \[1, 1\]"),
         (lambda: client.map(ECHO, [[1]], parallel=0), "parallel=0"),
-        (lambda: client.push(ECHO, days=100_000), "model.lease_too_long"),
-        (lambda: client.push(ECHO, days=20, max_rent=1), "model.rent_too_high"),
+        (lambda: client.push(ECHO, max_price=-1), "not an amount"),
         (lambda: client.job("17").result(), "64 hexadecimal digits"),
         (lambda: client.job(result), "result.proof.id"),
-        (lambda: client.push(ECHO, days=10**12), "days=1000000000000 is too large"),
+        (lambda: client.run(ECHO, [1], fuel_limit=1 << 64), r"fuel_limit=\d+ is too large"),
         (lambda: client.map(ECHO, wrong), "For one, use client.run"),
         (lambda: client.run(ECHO, "x.npy"), "np.load reads a file"),
         (lambda: client.run("see you soon", "echo"), "neither a file nor the name"),
@@ -181,7 +180,7 @@ def test_map_stops_after_a_failure_and_loses_nothing(net: Net, client: Client) -
     assert isinstance(result, Result)
     assert isinstance(error, JobError)
     assert unsent is None
-    assert before - net.balance(client.address) == result.cost + result.rent + error.cost
+    assert before - net.balance(client.address) == paid_for(result) + error.cost
     before = net.balance(client.address)
     with pytest.raises(MapError, match="fuel_exhausted") as caught:
         client.map(DIGITS, inputs, parallel=1, fuel_limit=1_000_000)

@@ -214,7 +214,7 @@ def test_clients_work_with_a_fresh_testnet(tmp_path: Path, monkeypatch: pytest.M
         (tmp_path / "src/app").mkdir(parents=True)
         monkeypatch.chdir("src/app")
         with Client.testnet() as new:
-            assert new.run(ECHO, [3], timeout=120).rent > 0
+            assert new.run(ECHO, [3], timeout=120).model_fee > 0
         assert existing.run(model, [4], timeout=120).outputs["y"] == 4
     finally:
         run_command("testnet", "down", "--purge")

@@ -5,13 +5,12 @@ from __future__ import annotations
 import json
 import subprocess
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 from urllib.request import Request, urlopen
 
 import pytest
 
-from palisade import Client, PalisadeError
+from palisade import Client, PalisadeError, UnavailableError
 from palisade.process import find_binary
 from support import DIGITS, ECHO, EXAMPLES, IMAGES, LABELS, Net
 
@@ -21,13 +20,12 @@ AUDITOR = "--key=client-1"
 
 @pytest.fixture(scope="module")
 def members(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Net]:
-    """audit.example has listed two models, and registered one. Nobody has imported them."""
+    """audit.example has listed two models. Nobody has imported them."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("XDG_DATA_HOME", str(tmp_path_factory.mktemp("data")))
         with Net(tmp_path_factory.mktemp("members"), "--access=members") as net:
             net.run(AUDITOR, "model", "publish", DIGITS, "digits", "--yes")
             net.run(AUDITOR, "model", "publish", ECHO, "audit.example/echo", "--yes")
-            net.run(AUDITOR, "model", "push", DIGITS)
             yield net
 
 
@@ -43,14 +41,15 @@ def error_of(net: Net, *arguments: object) -> Any:
 def test_a_wallet_asks_a_model_whose_file_it_lacks(members: Net) -> None:
     with members.client("client-2") as client:
         results = client.map(LISTING, IMAGES[:2])
-        by_root = client.run(client.model(LISTING).root, IMAGES[0])
+        with pytest.raises(PalisadeError, match=r"model\.no_deposit"):
+            client.run(client.model(LISTING).root, IMAGES[0])
     assert [result.outputs["label"][0] for result in results] == LABELS[:2]
     for proof in (result.proof for result in results):
         assert (proof.client_name, proof.listing) == ("bank.example", LISTING)
         names = {validator.name for validator in proof.validators}
-        assert len(names) >= 2
+        assert len(names) >= 3
         assert names <= {f"{node['name']}.example" for node in members.nodes}
-    assert by_root.proof.listing is None
+    assert [result.model_fee for result in results] == [0, 0]
 
 
 def test_the_command_line_needs_no_trial_run(members: Net) -> None:
@@ -61,17 +60,44 @@ def test_the_command_line_needs_no_trial_run(members: Net) -> None:
         assert all(name.endswith(".example") for name in shown["attester_names"])
 
 
-def test_a_listed_model_without_a_lease_needs_its_file(
-    members: Net, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setenv("XDG_DATA_HOME", str(tmp_path))
-    with members.client() as client:
-        with pytest.raises(PalisadeError, match=r"Ask audit\.example to run palisade model push"):
-            client.run("audit.example/echo", [1])
-        members.run("model", "import", ECHO)
-        result = client.run("audit.example/echo", [1])
-    assert result.rent > 0
-    assert result.proof.listing == "audit.example/echo"
+def test_a_file_needs_a_deposit_of_the_own_member(members: Net) -> None:
+    with members.client() as account, members.client("client-2") as wallet:
+        assert account.run(ECHO, [1]).model_deposit > 0
+        of_wallet = wallet.run(ECHO, [1])
+    assert (of_wallet.model_deposit, of_wallet.proof.listing) == (0, None)
+
+
+def test_a_withdrawn_listing_is_a_permanent_error_until_it_is_published_again(members: Net) -> None:
+    listing = "audit.example/echo"
+    with (
+        members.gateway(f"--model={listing}") as (url, token),
+        Client.gateway(url, token) as client,
+    ):
+        client.run(listing, [1])
+        with members.client("client-1") as auditor:
+            with pytest.raises(PalisadeError, match="only a node says"):
+                auditor.remove(listing)
+            auditor.remove(ECHO)
+        with pytest.raises(PalisadeError, match=r"listing\.withdrawn") as raised:
+            client.run(listing, [2])
+        assert not isinstance(raised.value, UnavailableError)
+        members.run(AUDITOR, "model", "publish", ECHO, listing, "--yes")
+        result = client.run(listing, [2])
+    assert (result.proof.listing, result.model_fee) == (listing, 0)
+
+
+def test_a_withdrawn_listing_does_not_keep_a_gateway_from_starting(members: Net) -> None:
+    listing = "audit.example/echo"
+    members.run(AUDITOR, "model", "remove", listing, "--yes")
+    with (
+        members.gateway(f"--model=echo={listing}", f"--model={LISTING}") as (url, token),
+        Client.gateway(url, token) as client,
+    ):
+        assert client.run(LISTING, IMAGES[0]).proof.listing == LISTING
+        with pytest.raises(PalisadeError, match="is withdrawn"):
+            client.run("echo", [3])
+        members.run(AUDITOR, "model", "publish", ECHO, listing, "--yes")
+        assert client.run("echo", [3]).proof.listing == listing
 
 
 def test_a_non_member_pays_nothing(members: Net) -> None:

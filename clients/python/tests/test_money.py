@@ -19,15 +19,15 @@ import numpy as np
 import pytest
 
 from palisade import Client, JobError, PalisadeError, QueueFullError, UnprovenError
-from support import DIGITS, ECHO, IMAGES, Net, Program, new_model
+from support import DIGITS, ECHO, IMAGES, Net, Program, new_model, paid_for
 
 
-def test_the_cost_has_rent_and_fees(net: Net, client: Client, tmp_path: Path) -> None:
+def test_the_cost_has_the_push_and_all_fees(net: Net, client: Client, tmp_path: Path) -> None:
     before = net.balance(client.address)
     result = client.run(new_model(tmp_path), [1], priority_fee=5_000)
-    assert result.rent > 0
+    assert result.model_deposit > result.model_fee > 0
     assert net.get(f"/v1/jobs/{result.proof.job}")["priority_fee"] == "5000"
-    assert before - net.balance(client.address) == result.cost + result.rent
+    assert before - net.balance(client.address) == paid_for(result)
 
 
 def test_all_attempts_count_in_the_cost_and_against_the_limit(net: Net, client: Client) -> None:
@@ -50,7 +50,7 @@ def test_several_programs_share_a_wallet(net: Net, client: Client, tmp_path: Pat
         client = Client.testnet()
         print(client.address), input()
         for result in client.map({str(new_model(tmp_path))!r}, [[1]] * 5):
-            print(result.proof.job, int(result.cost), int(result.rent))
+            print(result.proof.job, int(result.cost), int(result.model_fee + result.model_deposit))
     """
     before = net.balance(client.address)
     with ExitStack() as stack:
@@ -60,9 +60,9 @@ def test_several_programs_share_a_wallet(net: Net, client: Client, tmp_path: Pat
             program.proceed()
         fee = int(net.run("account", "transfer", client.address, "5upal")["fee"])
         rows = [program.read().split() for program in programs for _ in range(5)]
-    jobs, costs, rents = zip(*rows, strict=True)
-    assert (len(set(jobs)), rents.count("0")) == (15, 14)
-    assert before - net.balance(client.address) == sum(map(int, costs + rents)) + fee
+    jobs, costs, pushes = zip(*rows, strict=True)
+    assert (len(set(jobs)), pushes.count("0")) == (15, 14)
+    assert before - net.balance(client.address) == sum(map(int, costs + pushes)) + fee
 
 
 def test_a_job_outlives_its_client(client: Client) -> None:
@@ -74,12 +74,26 @@ def test_a_job_outlives_its_client(client: Client) -> None:
         result.proof.to_bytes(with_input=True)
 
 
-def test_push_pays_only_for_added_time(client: Client, tmp_path: Path) -> None:
+def test_push_pays_once_and_remove_returns_the_deposit(
+    net: Net, client: Client, tmp_path: Path
+) -> None:
     model = new_model(tmp_path)
-    first, longer = client.push(model), client.push(model, days=30)
-    assert longer.rent > 20 * first.rent > 0
-    assert longer.until_ms > first.until_ms
-    assert client.push(model, days=2).rent == client.run(model, [1], priority_fee="auto").rent == 0
+    with pytest.raises(PalisadeError, match=r"model\.price_too_high"):
+        client.push(model, max_price=1)
+    before = net.balance(client.address)
+    first = client.push(model)
+    again = client.push(model)
+    assert before - net.balance(client.address) == first.model_fee + first.model_deposit
+    assert again.model_fee == again.model_deposit == 0
+    assert client.run(model, [1], priority_fee="auto").model_fee == 0
+
+    before = net.balance(client.address)
+    client.remove(model)
+    transaction_fee = before + first.model_deposit - net.balance(client.address)
+    assert 0 < transaction_fee < first.model_deposit / 10
+    with pytest.raises(PalisadeError, match=r"model\.no_deposit"):
+        client.remove(model)
+    assert client.run(model, [1]).model_deposit > 0
 
 
 def test_a_wallet_of_the_command_line_pays(net: Net, client: Client, tmp_path: Path) -> None:

@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 import pytest
 
 from palisade import Client, UndecidedProofError, verify
-from support import ECHO, Net
+from support import ECHO, Net, paid_for
 
 
 def test_a_call_outlasts_dropped_connections_and_pays_once(net: Net) -> None:
@@ -36,7 +36,7 @@ def test_a_call_outlasts_dropped_connections_and_pays_once(net: Net) -> None:
             with Client(f"http://{own}", chain=net.genesis, account="client-1") as client:
                 before = net.balance(client.address)
                 result = client.run(ECHO, [1])
-                assert before - net.balance(client.address) == result.cost + result.rent
+                assert before - net.balance(client.address) == paid_for(result)
         finally:
             relay.shutdown()
 

@@ -15,7 +15,7 @@ from sklearn.pipeline import make_pipeline
 from sklearn.preprocessing import OrdinalEncoder
 
 from palisade import Client, Job, MapError, Model, PalisadeError, import_model, verify
-from support import Net
+from support import Net, paid_for
 
 RANDOM, COUNT = np.random.default_rng(1), 2_500
 FRAME = pd.DataFrame(
@@ -61,7 +61,7 @@ def test_a_regressor_on_a_matrix(client: Client) -> None:
     model = import_model(original, sample=x, name="regressor")
     results = client.map(model, x)
     assert [it.value for it in results] == pytest.approx(original.predict(x), abs=1e-5)
-    assert [it.rent > 0 for it in results] == [True] + [False] * 49
+    assert [it.model_fee > 0 for it in results] == [True] + [False] * 49
     assert client.run(model, x[7]).value == results[7].value
     assert repr(results[7]).startswith(f"Result(value={results[7].value};")
     with pytest.raises(PalisadeError, match="attribute value"):
@@ -94,7 +94,7 @@ def test_each_row_has_its_own_proof(net: Net, client: Client, model: Model, tmp_
     results = client.map(model, FRAME, references=[f"case {at}" for at in range(COUNT)])
     jobs = {result.proof.job for result in results}
     assert (len(jobs), len({result.proof.id for result in results})) == (3, COUNT)
-    paid = sum(result.cost + result.rent for result in results)
+    paid = sum(map(paid_for, results))
     assert before - net.balance(client.address) == paid
     scores = [result.labels["declined"] for result in results]
     assert scores == pytest.approx(ORIGINAL.predict_proba(FRAME)[:, 1], abs=1e-6)
@@ -120,5 +120,5 @@ def test_a_map_that_timed_out_is_paid_once(net: Net, client: Client, model: Mode
     alone = second.result()
     results = client.map(model, FRAME[:6], per_job=2)
     assert results[1].proof.id == alone.proof.id
-    paid = sum(result.cost + result.rent for result in results)
+    paid = sum(map(paid_for, results))
     assert before - net.balance(client.address) == paid

@@ -38,7 +38,9 @@ def test_it_reads_no_files_and_keeps_its_limits(gateway: tuple[str, str], client
     with pytest.raises(PalisadeError, match="model_not_found"):
         shared.model(client.model(ECHO).root)
     with pytest.raises(PalisadeError, match="private_only"):
-        shared.push("digits", days=30)
+        shared.push("digits")
+    with pytest.raises(PalisadeError, match="private_only"):
+        shared.remove("digits")
     with pytest.raises(PalisadeError, match="private_only"):
         shared.job(client.run(ECHO, [1]).proof.job).result()
     with pytest.raises(PalisadeError, match="request_limit"):

@@ -30,7 +30,7 @@ const NEXT_HEADER_INTERVALS: u32 = 4;
 /// time: they share a record of sent transactions on disk.
 ///
 /// Keep one client for many jobs. It and its clones share open connections, an event stream, the
-/// count of nonces, and what they know about prices, leases, fuel and verified headers.
+/// count of nonces, and what they know about prices, models, fuel and verified headers.
 #[derive(Clone, Debug)]
 pub struct Client {
     pub(crate) transport: Transport,

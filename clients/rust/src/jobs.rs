@@ -60,8 +60,9 @@ pub struct JobOrder<'a> {
     /// Runs tensor requests locally to measure their fuel, unless that is known from an earlier
     /// job.
     pub trial: Option<&'a dyn TrialRun>,
-    /// The most that the order may cost, apart from the fees of its transactions: the model's rent,
-    /// the priority fee and all attempts together. A job locks only its [`Quote::price`].
+    /// The most that the order may cost, apart from the fees of its transactions: the model's fee,
+    /// the priority fee and all attempts together. A job locks only its [`Quote::price`]. The model's
+    /// deposit does not count, because it is returned; [`PushOrder`](crate::PushOrder) has its limit.
     pub max_price: Option<Amount>,
     pub priority_fee: PriorityFee,
     /// Number of blocks that the job may wait for its start; by default [`EXPIRY_BLOCKS`] plus the
@@ -116,10 +117,16 @@ pub enum Conclusion {
 }
 
 impl SubmittedJob {
-    /// The rent that was paid for the order, computed from a node's figures.
+    /// As [`ProvenJob::model_fee`].
     #[must_use]
-    pub const fn rent(&self) -> Amount {
-        self.attempts.rent.expected
+    pub fn model_fee(&self) -> Amount {
+        self.attempts.model_price().fee
+    }
+
+    /// As [`ProvenJob::model_deposit`].
+    #[must_use]
+    pub fn model_deposit(&self) -> Amount {
+        self.attempts.model_price().deposit
     }
 
     /// The cost of the order's earlier jobs.
@@ -178,12 +185,12 @@ impl Client {
         result.require_outputs().map(|()| result)
     }
 
-    /// Pays for a job, and waits until a block includes it. A model that is not registered is first
-    /// uploaded as by [`Self::push_model`]. The nodes that are asked and the validators that are
+    /// Pays for a job, and waits until a block includes it. If the job needs that, its model is first
+    /// pushed as by [`Self::push_model`]. The nodes that are asked and the validators that are
     /// called can read the input.
     ///
     /// # Errors
-    /// `job.queue_full`, or as [`Self::check_access`], [`Self::quote`], [`Self::push_model`] and
+    /// `job.queue_full`, `listing.withdrawn`, or as [`Self::check_access`], [`Self::quote`], [`Self::push_model`] and
     /// [`Self::wait_until_ready`].
     pub fn submit(&self, wallet: &Wallet, order: &JobOrder<'_>) -> Result<SubmittedJob> {
         OpenOrder::new(self, wallet, *order)?.submit()

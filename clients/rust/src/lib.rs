@@ -36,7 +36,7 @@ pub use self::jobs::{
 };
 pub use self::models::{Input, LICENCE_UNKNOWN, Model, read_array};
 pub use self::payments::{Inclusion, SignedTx, unknown_tx};
-pub use self::registry::{LeaseOrder, Registration};
+pub use self::registry::{PushOrder, Registration};
 pub use self::sources::{CheckpointSource, HistorySource};
 pub use self::staking::StakeCheck;
 pub use self::transport::{

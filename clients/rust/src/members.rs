@@ -2,13 +2,12 @@
 //!
 //! A node's answers about these are not proven, so a false one must not cost the client much. A job
 //! names both the listing and the model's root, and the chain refuses it unless they match. So a
-//! false root cannot produce an answer. Nor can it cost rent: the client pays for the lease of a
-//! model that it knows only from a listing after one of its own jobs has proven that listing.
+//! false root cannot produce an answer. Nor can it cost a fee or a deposit, because a job that names
+//! a listing never pushes its model.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Mutex;
 
-use palisade_api::registry::LeaseState;
 use palisade_api::{ErrorCode, refuse};
 use palisade_ledger::TxError;
 use palisade_protocol::digest::{Address, Digest};
@@ -23,28 +22,29 @@ use crate::{Client, Model, Result, Transport, lock};
 pub(crate) struct KnownMembers {
     /// The client's own accounts that belong to a member, as a node has said.
     accounts: Mutex<BTreeSet<Address>>,
-    /// The listings that the statements of its jobs have shown.
-    listings: Mutex<BTreeMap<ListingName, Digest>>,
 }
 
 impl Model {
     /// The root that a member has listed under this name, as a node says.
     ///
     /// # Errors
-    /// `listing.unknown` or `listing.suspended`, unless another known node disagrees.
+    /// `listing.unknown`, `listing.suspended` or `listing.withdrawn`, unless another known node disagrees.
     pub fn root_of_listing(transport: &Transport, name: &ListingName) -> Result<Digest> {
-        transport.on_any_ready_node(|node| {
-            let listing = name.clone();
-            match node.listing(name)? {
-                Some(found) if found.suspended => {
-                    refuse!(ErrorCode::ListingSuspended, "{}", TxError::Suspended { listing })
-                }
-                Some(found) => Ok(found.model),
-                None => {
-                    refuse!(ErrorCode::ListingUnknown, "{}", TxError::UnknownListing { listing })
-                }
+        transport.on_any_ready_node(|node| Self::listed_root_at(node, name))
+    }
+
+    pub(crate) fn listed_root_at(node: &Transport, name: &ListingName) -> Result<Digest> {
+        let listing = name.clone();
+        match node.listing(name)? {
+            Some(found) if found.suspended => {
+                refuse!(ErrorCode::ListingSuspended, "{}", TxError::Suspended { listing })
             }
-        })
+            Some(found) if found.withdrawn => {
+                refuse!(ErrorCode::ListingWithdrawn, "{}", TxError::Withdrawn { listing })
+            }
+            Some(found) => Ok(found.model),
+            None => refuse!(ErrorCode::ListingUnknown, "{}", TxError::UnknownListing { listing }),
+        }
     }
 
     /// As [`Self::registered`], for the model that a member has listed. Its jobs name that listing.
@@ -56,21 +56,14 @@ impl Model {
     }
 
     /// As [`Self::listed`], for a program that has the files of some models. `own` opens the one with a
-    /// root, if it has that. Jobs can then upload and register the model.
+    /// root, if it has that. Its fuel can then be measured locally.
     pub fn listed_or_own(
         transport: &Transport,
         name: &ListingName,
         own: impl FnOnce(&Digest) -> Option<Result<Self>>,
     ) -> Result<Self> {
         let root = Self::root_of_listing(transport, name)?;
-        let registered = || {
-            let has_no_lease =
-                || transport.lease(&root).is_ok_and(|it| it.state == LeaseState::Unregistered);
-            Self::registered(transport, &root).map_err(|problem| match problem.code {
-                ErrorCode::ModelUnknown if has_no_lease() => problem.hint(ask_to_register(name)),
-                _ => problem,
-            })
-        };
+        let registered = || Self::registered(transport, &root);
         Ok(own(&root).unwrap_or_else(registered)?.with_listing(name.clone()))
     }
 
@@ -80,15 +73,6 @@ impl Model {
     pub fn with_listing(self, name: ListingName) -> Self {
         Self { listing: Some(name), ..self }
     }
-}
-
-/// The hint for a listed model that validators do not hold.
-pub(crate) fn ask_to_register(name: &ListingName) -> String {
-    format!(
-        "{name} is listed, but not registered. Ask {} to run palisade model push, or import the \
-         model yourself.",
-        name.member()
-    )
 }
 
 impl Client {
@@ -112,20 +96,13 @@ impl Client {
         lock(&self.members.accounts).insert(address);
         Ok(())
     }
+}
 
-    /// The model's listing, if only a node says that it has this root and the user does not have the file.
-    pub(crate) fn unproven_listing<'a>(&self, model: &'a Model) -> Option<&'a ListingName> {
-        let is_proven = |name| lock(&self.members.listings).get(name) == Some(&model.root());
-        model.listing.as_ref().filter(|name| model.file.is_empty() && !is_proven(*name))
+/// Checks that a proven job has the listing that its order has asked for, and no other.
+pub(crate) fn check_listing(model: &Model, proven: &Statement) -> Result<()> {
+    let listing = proven.listing.as_ref().map(|listed| &listed.name);
+    if listing != model.listing.as_ref() {
+        refuse!(ErrorCode::ProofFalse, "job {} has another listing than its order", proven.job);
     }
-
-    /// Checks that a proven job has the listing that its order has asked for, and no other.
-    pub(crate) fn confirm_listing(&self, model: &Model, proven: &Statement) -> Result<()> {
-        let listing = proven.listing.as_ref().map(|listed| &listed.name);
-        if listing != model.listing.as_ref() {
-            refuse!(ErrorCode::ProofFalse, "job {} has another listing than its order", proven.job);
-        }
-        lock(&self.members.listings).extend(listing.map(|name| (name.clone(), proven.model_root)));
-        Ok(())
-    }
+    Ok(())
 }

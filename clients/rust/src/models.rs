@@ -9,7 +9,7 @@ use std::io::{self, Write as _};
 use std::path::Path;
 use std::time::Duration;
 
-use palisade_api::registry::LeaseState;
+use palisade_api::registry::ModelState;
 use palisade_api::{ErrorCode, Problem, printable, refuse};
 use palisade_clock::Deadline;
 use palisade_keystore::file::read_user_file;
@@ -184,7 +184,7 @@ impl Model {
             .map_err(|error| refused(error.to_string()))
     }
 
-    /// Downloads the manifest of a stored or leased model, and verifies it against the root. There is no search
+    /// Downloads the manifest of a stored or registered model, and verifies it against the root. There is no search
     /// by the name in a manifest, because anybody can upload a model under any name.
     pub fn find(transport: &Transport, root: &Digest) -> Result<ModelManifest> {
         let manifest: ModelManifest =
@@ -197,12 +197,13 @@ impl Model {
         Ok(manifest)
     }
 
-    /// A model that the network holds, without its file. That is all that jobs need.
+    /// A model that the network holds, without its file. That is all that jobs need, except that a member
+    /// needs the file once, for its deposit, and that a model which was dropped cannot be pushed again.
     pub fn registered(transport: &Transport, root: &Digest) -> Result<Self> {
         // A node that does not store a ready model is asking its peers for the manifest.
         let is_on_its_way = |problem: &Problem| {
             problem.code == ErrorCode::ModelUnknown
-                && transport.lease(root).is_ok_and(|lease| lease.state == LeaseState::Ready)
+                && transport.registry_entry(root).is_ok_and(|it| it.state == ModelState::Ready)
         };
         let deadline = Deadline::after(MANIFEST_WAIT.min(transport.timeouts().retry));
         let mut is_reported = false;

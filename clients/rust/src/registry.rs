@@ -1,8 +1,12 @@
-//! Registers models, renews their leases, and waits until validators hold them.
+//! Pushes models to the registry, removes them, and waits until jobs can name them.
 //!
-//! A node's answers about a lease are not proven, so a false one must not cost the client much. The
-//! end of a lease is computed from a verified header, the ledger charges only for added time, and
-//! the transaction limits the rent. If a node stalls, the client moves on to the next one.
+//! Pushing costs a fee and locks a deposit. On an open chain, a job needs only a model that is ready,
+//! whoever has pushed it. Where only members have access, it also needs a deposit of the own member, unless
+//! it names a listing. A job that names a listing never pushes: the lister keeps the model stored.
+//!
+//! A node's answers about the registry are not proven, so a false one must not cost the client much. The
+//! ledger charges nothing to a sender that has a deposit already, and the transaction limits the price. If a
+//! node stalls, the client moves on to the next one.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -10,329 +14,381 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use palisade_api::amount::format_pal;
-use palisade_api::registry::{Lease, LeaseState};
+use palisade_api::registry::{DepositState, ModelState, RegistryEntry};
 use palisade_api::{ErrorCode, Problem, refuse};
 use palisade_clock::{Deadline, Stopwatch};
 use palisade_keystore::file::private_dir;
-use palisade_protocol::digest::Digest;
-use palisade_protocol::limits::LEASE_MS_MAX;
-use palisade_protocol::params::{Params, counted_bytes};
-use palisade_protocol::tx::{RegisterModel, TxBody};
-use palisade_protocol::units::{Amount, TimeMs};
+use palisade_protocol::digest::{Address, Digest};
+use palisade_protocol::params::{Access, ModelPrice, Params, counted_bytes};
+use palisade_protocol::tx::{RegisterModel, RemoveModel, TxBody};
+use palisade_protocol::units::Amount;
 use palisade_terminal::Task;
 
 use crate::jobs::Record;
-use crate::members::ask_to_register;
 use crate::payments::{Payment, Slot};
 use crate::transport::POLL_INTERVAL;
-use crate::{Charge, Client, Model, Result, SignedTx, Transport, Wallet, lock};
+use crate::{Charge, Client, Inclusion, Model, Result, SignedTx, Transport, Wallet, lock};
 
-/// Without a limit, a client pays at most this multiple of the rent in an empty registry.
-const RENT_FACTOR_MAX: u64 = 16;
-/// The default limit is never lower, so that filling the registry does not lock out small models, whose rent
-/// is still little.
-const RENT_LIMIT_MIN: Amount = Amount::pal(5);
-/// Time after which a renewal that has failed is tried again.
-const RENEWAL_PAUSE: Duration = Duration::from_secs(60);
+/// Without a limit, a client pays at most this multiple of the price in an empty registry. A small model
+/// reaches it when the registry is three quarters full.
+const PRICE_FACTOR_MAX: u64 = 16;
+/// The transaction allows this percentage of the expected price, because others may push their models first,
+/// or a validator may join.
+const PRICE_ALLOWED_PERCENT: u64 = 125;
+/// How long a client relies on a node's word that a model is ready. If that ends earlier, nodes refuse the
+/// next job, and the client looks again.
+const READY_AGE_MAX: Duration = Duration::from_secs(600);
 /// Number of turns that nodes get to make a model ready. A turn lasts this part of the transport's
 /// `retry` time, and another second for each MiB of the model.
 const TURNS: u32 = 18;
-/// Nodes take this much at once without a lease, and then 2 MiB a second. A larger model is therefore
-/// registered before it is uploaded.
+/// Nodes take this much at once for a model that is not registered, and then 2 MiB a second. A larger model
+/// is therefore registered before it is uploaded.
 const UNPAID_UPLOAD_BYTES_MAX: u64 = 8 << 20;
 /// Name of the folder in the state directory that has the lock files of registrations.
 const LOCKS_DIR: &str = "registering";
 
-/// The models that are ready, and when their leases need another look.
-pub(crate) type ReadyModels = Mutex<BTreeMap<Digest, Deadline>>;
+/// The models that jobs can name, and when each needs another look. The key is the root, with the account if
+/// its jobs need a deposit.
+pub(crate) type ReadyModels = Mutex<BTreeMap<(Digest, Option<Address>), Deadline>>;
 
 /// The terms of [`Client::push_model`].
 #[derive(Clone, Copy, Debug, Default)]
-pub struct LeaseOrder {
-    /// How long from now the model stays registered. By default the chain's shortest lease is taken,
-    /// unless half of that time is still left.
-    pub duration: Option<Duration>,
-    /// The most to pay; by default 5 PAL, or 16 times the rent in an empty registry if higher.
-    pub max_rent: Option<Amount>,
+pub struct PushOrder {
+    /// The most that fee and deposit may be together. By default it is 16 times their sum in an empty
+    /// registry, or the chain's `deposit_per_gib` if that is more.
+    pub max_price: Option<Amount>,
 }
 
-/// The result of [`Client::push_model`].
+/// The result of [`Client::push_model`]. Its amounts are computed from what a node reported just before, and
+/// are not proven.
 #[derive(Clone, Debug)]
 pub struct Registration {
-    /// The rent, computed from what a node reported just before. It is not proven.
-    pub rent: Amount,
-    /// `None` if the lease was long enough already.
+    /// What was paid for sending the model to the validators.
+    pub fee: Amount,
+    /// What was locked until the model is removed or dropped.
+    pub deposit: Amount,
+    /// `None` if the wallet or its member had a deposit already, so that nothing was paid.
     pub tx: Option<SignedTx>,
     /// As a node reports it afterwards.
-    pub lease: Lease,
+    pub entry: RegistryEntry,
 }
 
-/// The rent that a node's figures lead to, and the most that the transaction allows.
+/// The price that a node's figures lead to, and the most that the transaction allows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Rent {
-    pub(crate) expected: Amount,
-    pub(crate) max: Amount,
+pub(crate) struct PushCost {
+    pub(crate) expected: ModelPrice,
+    pub(crate) max: ModelPrice,
+}
+
+/// Why a model is pushed.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Purpose {
+    /// To have a deposit on it, even if others have one.
+    Deposit(PushOrder),
+    /// To run a job, and only if that needs it.
+    Job {
+        /// What the account needs besides. Without it, the fee would be paid in vain.
+        price: Amount,
+        /// What the limit of the order leaves for the model's fee. The deposit is returned, so only the
+        /// default of [`PushOrder::max_price`] limits it.
+        fee_max: Option<Amount>,
+    },
 }
 
 /// A model that a wallet wants registered.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct LeaseRequest<'a> {
+pub(crate) struct PushRequest<'a> {
     pub(crate) wallet: &'a Wallet,
     pub(crate) model: &'a Model,
-    pub(crate) order: LeaseOrder,
-    /// What the account needs besides the rent. Without it, the rent would be paid in vain.
-    pub(crate) job_price: Amount,
+    pub(crate) purpose: Purpose,
 }
 
-impl LeaseOrder {
-    fn span(&self, params: &Params) -> TimeMs {
-        let in_ms = |time: Duration| TimeMs(u64::try_from(time.as_millis()).unwrap_or(u64::MAX));
-        self.duration.map_or(params.lease_ms_min, in_ms).max(params.lease_ms_min)
-    }
-
-    /// The rent for a model of this length; `None` if its lease is long enough.
-    fn rent(&self, lease: &Lease, bytes: u64, params: &Params) -> Result<Option<Rent>> {
-        let (span, left) = (self.span(params), ms_left(lease));
-        if left >= self.duration.map_or(span.0.div_ceil(2), |_| span.0) {
-            return Ok(None);
-        }
-        let own = lease.size.map_or(0, |_| counted_bytes(bytes));
-        let others = lease.registry_bytes.saturating_sub(own);
-        let rents = [(others, TimeMs(span.0 - left)), (others, span), (0, span)];
-        let [Some(expected), Some(whole), Some(if_empty)] =
-            rents.map(|(others, span)| params.rent(others, bytes, span))
-        else {
+impl Purpose {
+    /// The cost of a deposit on a model with this many `bytes`, while other models take `others`.
+    fn cost(self, others: u64, bytes: u64, validators: usize, params: &Params) -> Result<PushCost> {
+        let prices = [others, 0].map(|others| params.model_price(others, bytes, validators));
+        let [Some(expected), Some(if_empty)] = prices else {
             refuse!(
                 ErrorCode::ModelRegistryFull,
-                "a model of {bytes} bytes does not fit: {others} of {} bytes are leased",
+                "a model of {bytes} bytes does not fit: other models take {others} of {} bytes",
                 params.registry_bytes_max
             );
         };
-        let default = Amount(if_empty.0.saturating_mul(RENT_FACTOR_MAX)).max(RENT_LIMIT_MIN);
-        let limit = self.max_rent.unwrap_or(default);
-        if expected > limit {
-            let (rent, limit) = (format_pal(expected.0), format_pal(limit.0));
-            let text = format!("the model's rent is {rent}, but the limit leaves {limit} for it");
-            return Err(Problem::new(ErrorCode::ModelRentTooHigh, text).hint(
-                "No rent was paid. To accept it: palisade model push MODEL --max-rent AMOUNT",
-            ));
+        let (max_price, fee_max) = match self {
+            Self::Deposit(order) => (order.max_price, None),
+            Self::Job { fee_max, .. } => (None, fee_max),
+        };
+        // The floor keeps a crowded registry from locking out small models, whose price is still little.
+        let default = if_empty.total().share(PRICE_FACTOR_MAX, 1).max(params.deposit_per_gib);
+
+        // The transaction limits only the sum. That limits the fee too, because both rise by the same factor.
+        let mut max = scaled(expected, PRICE_ALLOWED_PERCENT, 100);
+        for (subject, amount, limit) in [
+            ("fee and deposit are", expected.total(), Some(max_price.unwrap_or(default))),
+            ("fee is", expected.fee, fee_max),
+        ] {
+            let Some(limit) = limit.filter(|_| amount > Amount::ZERO) else { continue };
+            if amount > limit {
+                return Err(price_too_high(subject, amount, limit));
+            }
+            max = std::cmp::min_by_key(max, scaled(expected, limit.0, amount.0), |it| it.total());
         }
-        // Others may register their models first, which raises the price.
-        Ok(Some(Rent { expected, max: whole.saturating_add(whole).min(limit) }))
+        Ok(PushCost { expected, max })
     }
+}
+
+fn scaled(price: ModelPrice, numerator: u64, denominator: u64) -> ModelPrice {
+    ModelPrice {
+        fee: price.fee.share(numerator, denominator),
+        deposit: price.deposit.share(numerator, denominator),
+    }
+}
+
+fn price_too_high(subject: &str, amount: Amount, limit: Amount) -> Problem {
+    let [amount, limit] = [amount, limit].map(|one| format_pal(one.0));
+    let text = format!("the model's {subject} {amount}, but the limit leaves {limit} for that");
+    Problem::new(ErrorCode::ModelPriceTooHigh, text)
+        .hint("Nothing was paid. To accept the price: palisade model push MODEL --max-price AMOUNT")
 }
 
 const fn is_large(model: &Model) -> bool {
     model.manifest.file.size > UNPAID_UPLOAD_BYTES_MAX
 }
 
-fn ms_left(lease: &Lease) -> u64 {
-    lease.until_ms.map_or(0, |until| until.0.saturating_sub(lease.time_ms.0))
+/// Whether somebody keeps a deposit on the model.
+fn is_stored(entry: &RegistryEntry) -> bool {
+    matches!(entry.state, ModelState::Pending | ModelState::Ready)
+}
+
+fn own_deposit(entry: &RegistryEntry) -> Option<DepositState> {
+    entry.own_deposit.as_ref().map(|deposit| deposit.state)
+}
+
+/// Whether the account has a deposit that counts, or will once it is confirmed.
+fn has_deposit(entry: &RegistryEntry) -> bool {
+    is_stored(entry) && own_deposit(entry).is_some_and(|state| state != DepositState::Removed)
 }
 
 impl Client {
-    /// Uploads a model, which publishes it on an open chain, and pays for its lease. Jobs do this by
-    /// themselves, so it is needed only to prepare ahead of time, for a longer lease, or to pay the rent
-    /// for others. It is safe to repeat, because only added time is charged, and an interrupted upload
-    /// resumes. Before it adds days to a pending lease, it waits until the model is ready.
+    /// Uploads a model, which publishes it on an open chain, pays its fee and locks a deposit on it. Jobs do
+    /// this by themselves if they need it. Call it to prepare ahead of time, to keep a model stored that
+    /// others have pushed, or before you list a model.
+    ///
+    /// It is safe to repeat: a wallet or member that has a deposit pays nothing, and an interrupted upload
+    /// resumes. [`Self::wait_until_ready`] waits until the deposit counts.
     ///
     /// # Errors
-    /// `model.rent_too_high`, `model.registry_full`, `model.lease_too_long`, or as [`Self::transact`].
+    /// `model.price_too_high`, `model.registry_full`, `model.no_deposit` if only members have access and
+    /// `model` lacks its file, or as [`Self::transact`].
     pub fn push_model(
         &self,
         wallet: &Wallet,
         model: &Model,
-        order: LeaseOrder,
+        order: PushOrder,
     ) -> Result<Registration> {
-        if let Some(name) = self.unproven_listing(model) {
+        if let Some(name) = model.listing.as_ref().filter(|_| model.file.is_empty()) {
             let text = format!("only a node says that {name} is the model {}", model.root());
-            return Err(Problem::new(ErrorCode::Usage, text)
-                .hint("To pay its rent, import the model, or name it by its root."));
+            return Err(Problem::new(ErrorCode::Usage, text).hint(
+                "Jobs that name a listing need no deposit. To make one, import the model first.",
+            ));
         }
         self.check_access(wallet.address())?;
-        let params = self.params()?;
-        model.check_size(&params)?;
-        let (span, max) = (order.span(&params).0, LEASE_MS_MAX);
-        if span > max {
-            let (max, days) = (max / 86_400_000, span.div_ceil(86_400_000));
-            let text = format!("a lease can last at most {max} days, not {days}");
-            return Err(Problem::new(ErrorCode::ModelLeaseTooLong, text).hint(format!(
-                "Take the longest, and renew it later: palisade model push MODEL --days {max}"
-            )));
-        }
-        // Somebody else may have taken a pending lease long ago. It can then be dropped at any moment, with all
-        // the time that was added to it.
-        let lease = self.lease(model)?;
-        if lease.state == LeaseState::Pending
-            && span.saturating_sub(ms_left(&lease)) > params.lease_ms_min.0
-        {
-            self.offer_model(wallet, model);
-            if let Err(problem) = self.wait_until_ready(wallet, model)
-                && self.lease(model)?.state == LeaseState::Pending
-            {
-                return Err(problem);
-            }
-        }
-        let request = LeaseRequest { wallet, model, order, job_price: Amount::ZERO };
-        let (rent, tx) = self.register(request, &mut |_| Ok(()))?.unzip();
-        Ok(Registration { rent: rent.unwrap_or_default().expected, tx, lease: self.lease(model)? })
+        model.check_size(&self.params()?)?;
+        let request = PushRequest { wallet, model, purpose: Purpose::Deposit(order) };
+        let (cost, tx) = self.register(request, &mut |_| Ok(()))?.unzip();
+        let ModelPrice { fee, deposit } = cost.unwrap_or_default().expected;
+        let entry = self
+            .transport
+            .on_any_ready_node(|node| node.registry_entry_for(&model.root(), wallet.address()))?;
+        Ok(Registration { fee, deposit, tx, entry })
     }
 
-    /// Waits until a node reports that jobs can name a registered model. This pays nothing: `wallet`
-    /// signs the upload to another node, in case the first does not pass the file on.
+    /// Ends the deposit of the wallet or its member on a model, and withdraws that member's listings of it.
+    /// The deposit is returned once no open job depends on it. The fee is not.
+    ///
+    /// # Errors
+    /// `model.no_deposit`, `member.not_account` if the model is listed and `wallet` is not the member's
+    /// account, or as [`Self::transact`].
+    pub fn remove_model(&self, wallet: &Wallet, root: Digest) -> Result<Inclusion> {
+        let removed = self.include(wallet, &TxBody::RemoveModel(RemoveModel { model: root }));
+        self.forget_readiness(root);
+        removed
+    }
+
+    /// Waits until a node reports that the wallet's jobs can name a registered model, and that its deposit is
+    /// confirmed, if it has one. This pays nothing: `wallet` signs the upload to another node, in case the
+    /// first does not pass the file on.
     ///
     /// # Errors
     /// `model.not_ready` if that takes the transport's `retry` time and 18 seconds for each MiB.
-    pub fn wait_until_ready(&self, wallet: &Wallet, model: &Model) -> Result<Lease> {
-        self.await_holders(model, || {
+    pub fn wait_until_ready(&self, wallet: &Wallet, model: &Model) -> Result<RegistryEntry> {
+        let is_done = |entry: &RegistryEntry| {
+            self.can_run(model, entry) && own_deposit(entry) != Some(DepositState::Unconfirmed)
+        };
+        self.await_entry(wallet, model, is_done, || {
             self.offer_model(wallet, model);
             Ok(())
         })
     }
 
-    /// The rent that a job for this model would pay now.
-    pub(crate) fn rent_due(&self, model: &Model, order: LeaseOrder) -> Result<Rent> {
-        if self.is_known_ready(model) {
-            return Ok(Rent::default());
+    /// What a job would pay for its model now. Without an account, any deposit is taken for its own.
+    pub(crate) fn model_cost(
+        &self,
+        account: Option<Address>,
+        model: &Model,
+        purpose: Purpose,
+    ) -> Result<PushCost> {
+        if self.is_known_ready(account, model) {
+            return Ok(PushCost::default());
         }
         let params = self.params()?;
+        let root = model.root();
         self.transport.on_any_ready_node(|node| {
-            let lease = node.lease(&model.root())?;
-            self.note_lease(&lease, &params);
-            match self.rent(model, order, &lease, &params) {
-                Err(_) if lease.state == LeaseState::Ready => Ok(Rent::default()),
-                rent => rent.map(Option::unwrap_or_default),
+            let entry = match account {
+                Some(account) => node.registry_entry_for(&root, account)?,
+                None => node.registry_entry(&root)?,
+            };
+            if self.can_run(model, &entry) {
+                self.note_ready(account, model);
             }
+            if account.is_none() && is_stored(&entry) {
+                return Ok(PushCost::default());
+            }
+            Ok(self.cost_due(node, model, purpose, &entry, &params)?.unwrap_or_default())
         })
     }
 
-    /// As [`LeaseOrder::rent`]. None is paid for a model that a node may have chosen.
-    fn rent(
+    /// Does all that a model needs before a job can name it. Returns what was paid, which happens at most once.
+    pub(crate) fn make_ready(
         &self,
-        model: &Model,
-        order: LeaseOrder,
-        lease: &Lease,
-        params: &Params,
-    ) -> Result<Option<Rent>> {
-        match self.unproven_listing(model) {
-            None => order.rent(lease, model.manifest.file.size, params),
-            Some(name) if lease.state == LeaseState::Unregistered => {
-                let text = format!("model {} has no lease", lease.root);
-                Err(Problem::new(ErrorCode::ModelNotRegistered, text).hint(ask_to_register(name)))
-            }
-            Some(_) => Ok(None),
+        request: PushRequest<'_>,
+        record: Record<'_>,
+    ) -> Result<Option<PushCost>> {
+        let PushRequest { wallet, model, .. } = request;
+        let account = Some(wallet.address());
+        if self.is_known_ready(account, model) {
+            return Ok(None);
         }
-    }
-
-    /// Does all that a model needs before a job can name it. The rent is paid at most once.
-    pub(crate) fn make_ready(&self, request: LeaseRequest<'_>, record: Record<'_>) -> Result<Rent> {
-        let LeaseRequest { wallet, model, .. } = request;
-        if self.is_known_ready(model) {
-            return Ok(Rent::default());
-        }
-        let mut paid = match self.register(request, record) {
-            Ok(paid) => paid,
-            Err(problem) => return self.postpone_renewal(model, problem).map(|()| Rent::default()),
-        };
-        let lease = self.await_holders(model, || {
+        let mut paid = self.register(request, record)?;
+        let is_done = |entry: &RegistryEntry| self.can_run(model, entry);
+        self.await_entry(wallet, model, is_done, || {
             match paid {
                 Some(_) => self.offer_model(wallet, model),
-                // The last node may have invented the lease.
+                // The last node may have invented the deposit.
                 None => paid = self.register(request, record)?,
             }
             Ok(())
         })?;
-        let params = self.params()?;
-        match paid {
-            // Otherwise a node that understates the lease would cause a renewal for every job.
-            Some(_) => {
-                self.note_ready(lease.root, Duration::from_millis(params.lease_ms_min.0 / 2))
-            }
-            None => self.note_lease(&lease, &params),
-        }
-        Ok(paid.map(|(rent, _)| rent).unwrap_or_default())
+        self.note_ready(account, model);
+        Ok(paid.map(|(cost, _)| cost))
     }
 
-    pub(crate) fn forget_lease(&self, model: &Model) {
-        lock(&self.ready_models).remove(&model.root());
+    pub(crate) fn forget_readiness(&self, root: Digest) {
+        lock(&self.ready_models).retain(|(other, _), _| *other != root);
     }
 
-    fn is_known_ready(&self, model: &Model) -> bool {
-        lock(&self.ready_models).get(&model.root()).is_some_and(|until| !until.passed())
+    /// Whether jobs that name this model need a deposit of their own member.
+    fn needs_own_deposit(&self, model: &Model) -> bool {
+        self.genesis.params.access == Access::Members && model.listing.is_none()
     }
 
-    fn note_lease(&self, lease: &Lease, params: &Params) {
-        if lease.state == LeaseState::Ready {
-            let half = params.lease_ms_min.0 / 2;
-            let until_renewal = ms_left(lease).saturating_sub(half).min(half);
-            self.note_ready(lease.root, Duration::from_millis(until_renewal));
-        }
+    fn can_run(&self, model: &Model, entry: &RegistryEntry) -> bool {
+        entry.state == ModelState::Ready
+            && (!self.needs_own_deposit(model) || own_deposit(entry) == Some(DepositState::Active))
     }
 
-    fn note_ready(&self, root: Digest, time: Duration) {
+    /// The key in [`ReadyModels`].
+    fn readiness_key(&self, account: Option<Address>, model: &Model) -> (Digest, Option<Address>) {
+        (model.root(), account.filter(|_| self.needs_own_deposit(model)))
+    }
+
+    fn is_known_ready(&self, account: Option<Address>, model: &Model) -> bool {
+        let key = self.readiness_key(account, model);
+        lock(&self.ready_models).get(&key).is_some_and(|until| !until.passed())
+    }
+
+    fn note_ready(&self, account: Option<Address>, model: &Model) {
+        let key = self.readiness_key(account, model);
         let mut ready = lock(&self.ready_models);
         ready.retain(|_, until| !until.passed());
-        ready.insert(root, Deadline::after(time));
+        ready.insert(key, Deadline::after(READY_AGE_MAX));
     }
 
-    fn lease(&self, model: &Model) -> Result<Lease> {
-        self.transport.on_any_ready_node(|node| node.lease(&model.root()))
+    /// The cost of the deposit that `purpose` needs according to a node's entry; `None` if it needs none.
+    fn cost_due(
+        &self,
+        node: &Transport,
+        model: &Model,
+        purpose: Purpose,
+        entry: &RegistryEntry,
+        params: &Params,
+    ) -> Result<Option<PushCost>> {
+        let root = model.root();
+        let is_for_job = matches!(purpose, Purpose::Job { .. });
+        let uses_any_deposit = is_for_job && !self.needs_own_deposit(model);
+        if has_deposit(entry) || (uses_any_deposit && is_stored(entry)) {
+            return Ok(None);
+        }
+        if let Some(name) = model.listing.as_ref().filter(|_| is_for_job) {
+            // A listing in force keeps its model stored, so this names the cause unless the node lies.
+            Model::listed_root_at(node, name)?;
+            refuse!(ErrorCode::ModelNotRegistered, "the model {root} of {name} is not registered");
+        }
+        // On an open chain, a deposit needs no file if a node has it.
+        if model.file.is_empty() && (is_for_job || params.access == Access::Members) {
+            return Err(lacks_file(entry, params.access));
+        }
+        // The number of validators decides which part of the price is the fee, so it is not a node's word.
+        let validators = self.catch_up()?.set().len();
+        let bytes = model.manifest.file.size;
+        let own = entry.size.map_or(0, |_| counted_bytes(bytes));
+        purpose.cost(entry.registry_bytes.saturating_sub(own), bytes, validators, params).map(Some)
     }
 
-    /// Lets jobs use the rest of a lease that cannot be renewed. Otherwise whoever fills the registry
-    /// could stop jobs during time that is paid for.
-    fn postpone_renewal(&self, model: &Model, problem: Problem) -> Result<()> {
-        let lease = (problem.code != ErrorCode::TxInDoubt).then(|| self.lease(model).ok());
-        let Some(lease) = lease.flatten().filter(|lease| lease.state == LeaseState::Ready) else {
-            return Err(problem);
-        };
-        self.transport.progress(&format!("warning: the lease was not renewed: {}", problem.detail));
-        self.note_ready(lease.root, RENEWAL_PAUSE.min(Duration::from_millis(ms_left(&lease))));
-        Ok(())
-    }
-
-    /// Uploads the model unless it is ready, and pays the rent if any is due.
+    /// Uploads the model unless it is ready, and pays for a deposit if one is due.
     fn register(
         &self,
-        request: LeaseRequest<'_>,
+        request: PushRequest<'_>,
         record: Record<'_>,
-    ) -> Result<Option<(Rent, SignedTx)>> {
-        let (params, _turn) = (self.params()?, self.take_turn(request.model));
+    ) -> Result<Option<(PushCost, SignedTx)>> {
+        let params = self.params()?;
+        let _turn = self.take_turn(request.model);
         let mut nodes_left = self.transport.node_count();
         let paid = loop {
             // The node that takes the upload becomes the current one, and so gets the transaction.
             let due =
                 self.transport.on_any_ready_node(|node| self.stage(node, request, &params))?;
-            let Some(rent) = due else {
+            let Some(cost) = due else {
                 break None;
             };
-            match self.pay_rent(request, request.order.span(&params), rent, record) {
+            match self.pay_for_model(request, cost, record) {
                 // The node's figures were outdated or false.
-                Err(problem) if problem.code == ErrorCode::ModelRentTooHigh && nodes_left > 0 => {
+                Err(problem) if problem.code == ErrorCode::ModelPriceTooHigh && nodes_left > 0 => {
                     nodes_left -= 1;
                     self.transport.leave();
                 }
-                tx => break Some((rent, tx?)),
+                tx => break Some((cost, tx?)),
             }
         };
-        if is_large(request.model) {
-            self.upload_leased(request)?;
+        if is_large(request.model) && !request.model.file.is_empty() {
+            self.upload_registered(request)?;
         }
         Ok(paid)
     }
 
-    fn upload_leased(&self, LeaseRequest { wallet, model, .. }: LeaseRequest<'_>) -> Result<()> {
-        let (root, upload) = (model.root(), model.upload().under_lease());
+    fn upload_registered(&self, PushRequest { wallet, model, .. }: PushRequest<'_>) -> Result<()> {
+        let upload = model.upload().registered();
         let sent = self.transport.on_any_ready_node(|node| {
             node.check_ready()?;
-            match node.lease(&root)?.state {
-                LeaseState::Ready => Ok(()),
+            match node.registry_entry(&model.root())?.state {
+                ModelState::Ready => Ok(()),
                 _ => upload.send(&node.signed_by(wallet, self.genesis.chain_id)),
             }
         });
         sent.map_err(|problem| {
             let hint = format!(
-                "{} Repeating the command resumes the upload, without a second rent while the lease lasts.",
+                "{} Repeating the command resumes the upload. It costs no second fee while the model is \
+                 registered.",
                 problem.hint
             );
             problem.hint(hint)
@@ -353,57 +409,70 @@ impl Client {
         Some(file)
     }
 
-    /// Does all that is free at one node, and returns the rent that is due.
+    /// Does all that is free at one node, and returns the cost that is due.
     fn stage(
         &self,
         node: &Transport,
-        request: LeaseRequest<'_>,
+        PushRequest { wallet, model, purpose }: PushRequest<'_>,
         params: &Params,
-    ) -> Result<Option<Rent>> {
-        let LeaseRequest { wallet, model, order, job_price } = request;
+    ) -> Result<Option<PushCost>> {
+        let account = wallet.address();
         self.height_in(&node.check_ready()?)?;
-        let lease = node.lease(&model.root())?;
-        check_loadable(&lease, model)?;
-        let rent = self.rent(model, order, &lease, params)?;
-        if let Some(rent) = rent {
-            let account = wallet.address();
-            let needed = rent.expected.saturating_add(job_price);
+        let entry = node.registry_entry_for(&model.root(), account)?;
+        check_loadable(&entry, model)?;
+        let cost = self.cost_due(node, model, purpose, &entry, params)?;
+        if let Some(cost) = cost {
+            let (subject, job_price) = match purpose {
+                Purpose::Deposit(_) => ("the model with its fee and deposit", Amount::ZERO),
+                Purpose::Job { price, .. } => ("the job with the model's fee and deposit", price),
+            };
+            let needed = cost.expected.total().saturating_add(job_price);
             let balance = node.account(&account)?.balance;
             if balance <= needed {
-                let purpose = match job_price {
-                    Amount::ZERO => "the model's lease",
-                    _ => "the job with the model's rent",
-                };
-                return Err(self.lacks_funds(&account, balance, purpose, needed));
+                return Err(self.lacks_funds(&account, balance, subject, needed));
             }
         }
-        if lease.state != LeaseState::Ready {
-            let (node, upload) = (node.signed_by(wallet, self.genesis.chain_id), model.upload());
+        // Without the file, a client can only wait for whoever has pushed the model.
+        let only_waits = cost.is_none() && model.file.is_empty();
+        if entry.state != ModelState::Ready && !only_waits {
+            let node = node.signed_by(wallet, self.genesis.chain_id);
             if is_large(model) {
-                upload.offer(&node)?;
+                model.upload().offer(&node)?;
             } else {
-                upload.send(&node)?;
+                model.upload().send(&node)?;
             }
         }
-        Ok(rent)
+        Ok(cost)
     }
 
-    fn pay_rent(
+    fn pay_for_model(
         &self,
-        LeaseRequest { wallet, model, .. }: LeaseRequest<'_>,
-        span: TimeMs,
-        rent: Rent,
+        PushRequest { wallet, model, .. }: PushRequest<'_>,
+        cost: PushCost,
         record: Record<'_>,
     ) -> Result<SignedTx> {
-        let until = TimeMs(self.catch_up()?.time_ms().0.saturating_add(span.0));
-        let model = model.manifest.reference();
-        let body = TxBody::RegisterModel(RegisterModel { model, until, max_rent: rent.max });
-        let expected = format_pal(rent.expected.0);
-        self.transport.progress(&format!("registering the model for a rent of {expected}"));
+        let file_proof = match self.genesis.params.access {
+            Access::Open => Digest::ZERO,
+            Access::Members => model.upload().file_proof(&wallet.address())?,
+        };
+        let body = TxBody::RegisterModel(RegisterModel {
+            model: model.manifest.reference(),
+            file_proof,
+            max_price: cost.max.total(),
+        });
+        self.transport.progress(&format!(
+            "registering the model for a fee of {} and a deposit of {}",
+            format_pal(cost.expected.fee.0),
+            format_pal(cost.expected.deposit.0)
+        ));
         let (payment, _) = self.pay(wallet, |Slot { nonce, height, .. }| {
             let tx =
                 SignedTx::sign(&self.genesis.chain_id, &wallet.key, nonce, height, body.clone());
-            record(Charge::Rent { tx: &tx, cost_max: rent.max.saturating_add(tx.fee) })?;
+            record(Charge::Model {
+                tx: &tx,
+                cost_max: cost.max.fee.saturating_add(tx.fee),
+                deposit_max: cost.max.deposit,
+            })?;
             Ok(Payment::of(tx))
         })?;
         Ok(payment.tx)
@@ -412,36 +481,45 @@ impl Client {
     /// Uploads a registered model to the current node. Validators may be fetching it from another, so
     /// only the wait for them can fail.
     fn offer_model(&self, wallet: &Wallet, model: &Model) {
-        let upload = if is_large(model) { model.upload().under_lease() } else { model.upload() };
+        let upload = if is_large(model) { model.upload().registered() } else { model.upload() };
         drop(upload.send(&self.transport.pinned().signed_by(wallet, self.genesis.chain_id)));
     }
 
-    /// Polls the nodes in turn until the model is ready. `begin_turn` runs after each change of node.
-    fn await_holders(
+    /// Polls the nodes in turn until the model's entry `is_done`. `begin_turn` runs after each change of node.
+    fn await_entry(
         &self,
+        wallet: &Wallet,
         model: &Model,
+        is_done: impl Fn(&RegistryEntry) -> bool,
         mut begin_turn: impl FnMut() -> Result<()>,
-    ) -> Result<Lease> {
-        let (root, transport) = (model.root(), &self.transport);
+    ) -> Result<RegistryEntry> {
+        let root = model.root();
+        let transport = &self.transport;
         let short_turn = transport.timeouts().retry / TURNS;
         let turn = short_turn + Duration::from_secs(model.manifest.file.size >> 20);
-        let (mut turns, mut turn_start) = (1, Stopwatch::start());
+        let mut turns = 1;
+        let mut turn_start = Stopwatch::start();
         let task = Task::bytes("validators are fetching the model", model.manifest.file.size);
         loop {
-            let mut patience = turn;
-            let state = match transport.on_any_node(|node| node.lease(&root)) {
-                Ok(lease) if lease.state == LeaseState::Ready => return Ok(lease),
-                // The lease was dropped, or this node is behind. There is no download to wait for.
-                Ok(lease) if lease.state == LeaseState::Unregistered => {
-                    patience = short_turn;
-                    "it has no lease".to_owned()
+            let answer =
+                transport.on_any_node(|node| node.registry_entry_for(&root, wallet.address()));
+            // Without a deposit, it has ended or this node is behind. There is no download to wait for.
+            let (state, patience) = match answer {
+                Ok(entry) if is_done(&entry) => return Ok(entry),
+                Ok(entry) if !is_stored(&entry) => ("it is not registered".to_owned(), short_turn),
+                Ok(entry) if self.needs_own_deposit(model) && !has_deposit(&entry) => {
+                    ("this member has no deposit on it".to_owned(), short_turn)
                 }
-                Ok(lease) => {
-                    task.set(lease.fetched_bytes.unwrap_or(0));
-                    check_loadable(&lease, model)
-                        .map_or_else(|problem| problem.detail, |()| describe_holders(&lease))
+                Ok(entry) if entry.state == ModelState::Ready => {
+                    task.set(model.manifest.file.size);
+                    ("validators are checking that the depositor has the file".to_owned(), turn)
                 }
-                Err(problem) => problem.detail,
+                Ok(entry) => {
+                    task.set(entry.fetched_bytes.unwrap_or(0));
+                    let obstacle = check_loadable(&entry, model).err();
+                    (obstacle.map_or_else(|| describe_holders(&entry), |it| it.detail), turn)
+                }
+                Err(problem) => (problem.detail, turn),
             };
             task.detail(&state);
             if turn_start.elapsed() < patience {
@@ -449,11 +527,12 @@ impl Client {
             } else if turns < TURNS {
                 transport.leave();
                 begin_turn()?;
-                (turns, turn_start) = (turns + 1, Stopwatch::start());
+                turns += 1;
+                turn_start = Stopwatch::start();
             } else {
-                let text = format!("model {root}: {state}; nothing but its lease was paid for");
+                let text = format!("model {root}: {state}; no job was paid for");
                 return Err(Problem::new(ErrorCode::ModelNotReady, text).hint(format!(
-                    "Try again later, which costs no second rent while the lease lasts: \
+                    "Try again later, which costs no second fee while the model is registered: \
                      palisade model show {root}"
                 )));
             }
@@ -461,9 +540,24 @@ impl Client {
     }
 }
 
+/// The error for a model that needs a deposit, which the client cannot make without the file.
+fn lacks_file(entry: &RegistryEntry, access: Access) -> Problem {
+    let root = entry.root;
+    if access == Access::Members && is_stored(entry) {
+        let text = format!("this member has no deposit on model {root}, and lacks its file");
+        return Problem::new(ErrorCode::ModelNoDeposit, text);
+    }
+    let text = format!("model {root} is not registered, and this client lacks its file");
+    Problem::new(ErrorCode::ModelNotRegistered, text).hint(
+        "It was never pushed, was removed, or was dropped for lack of use. Whoever has its file can \
+         run palisade model push FILE.",
+    )
+}
+
 /// Saves the upload of a model that could not become ready.
-fn check_loadable(lease: &Lease, model: &Model) -> Result<()> {
-    let (bytes, max) = (model.manifest.file.size, lease.loadable_bytes_max);
+fn check_loadable(entry: &RegistryEntry, model: &Model) -> Result<()> {
+    let bytes = model.manifest.file.size;
+    let max = entry.loadable_bytes_max;
     if bytes > max {
         let error = palisade_ledger::TxError::ModelTooLargeForHosts { bytes, max };
         refuse!(ErrorCode::ModelTooLargeForHosts, "{error}");
@@ -471,7 +565,51 @@ fn check_loadable(lease: &Lease, model: &Model) -> Result<()> {
     Ok(())
 }
 
-fn describe_holders(lease: &Lease) -> String {
-    let percent = lease.held_power.share(100, lease.total_power.0.max(1)).0;
+fn describe_holders(entry: &RegistryEntry) -> String {
+    let percent = entry.held_power.share(100, entry.total_power.0.max(1)).0;
     format!("{percent} % of the voting power has all of it")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const FIRST_USE: Purpose = Purpose::Job { price: Amount::ZERO, fee_max: None };
+    /// The sizes of a small classifier and a small language model.
+    const MODEL_BYTES: [u64; 2] = [268_000_000, 540_000_000];
+
+    #[test]
+    fn the_default_limit_covers_real_models_in_a_half_full_registry() {
+        for params in [Params::local(), Params::network()] {
+            for bytes in MODEL_BYTES {
+                let half = params.registry_bytes_max / 2;
+                let cost = FIRST_USE.cost(half, bytes, 4, &params).unwrap();
+                assert_eq!(Some(cost.expected), params.model_price(half, bytes, 4));
+                let after_a_newcomer = params.model_price(half, bytes, 5).unwrap();
+                assert!(after_a_newcomer.total() <= cost.max.total());
+                let crowded = FIRST_USE.cost(half / 10 * 17, bytes, 4, &params);
+                assert_eq!(crowded.unwrap_err().code, ErrorCode::ModelPriceTooHigh);
+            }
+        }
+    }
+
+    #[test]
+    fn the_limit_of_a_job_bounds_the_fee_and_not_the_deposit() {
+        let params = Params::network();
+        let bytes = MODEL_BYTES[1];
+        let price = params.model_price(0, bytes, 4).unwrap();
+        let within = |fee_max| {
+            let purpose = Purpose::Job { price: Amount::ZERO, fee_max: Some(fee_max) };
+            purpose.cost(0, bytes, 4, &params).map(|cost| cost.max).map_err(|it| it.code)
+        };
+        assert!(price.deposit > price.fee);
+        assert_eq!(within(price.fee), Ok(price));
+        assert_eq!(within(price.fee.saturating_sub(Amount(1))), Err(ErrorCode::ModelPriceTooHigh));
+        // However full the registry really is, no price that the transaction allows has a higher fee.
+        let limit = price.fee.share(11, 10);
+        let max = within(limit).unwrap();
+        let prices = (0..100).map(|step| params.model_price(step << 26, bytes, 4).unwrap());
+        let allowed: Vec<_> = prices.filter(|real| real.total() <= max.total()).collect();
+        assert!((2..100).contains(&allowed.len()) && allowed.iter().all(|real| real.fee <= limit));
+    }
 }

@@ -1,10 +1,8 @@
-//! The transactions of delegators, and those of governance. Each method waits until a block has its
+//! The transactions of validators' operators, and those of governance. Each method waits until a block has its
 //! transaction, and fails like [`Client::transact`].
 
 use std::time::Duration;
 
-use palisade_api::amount::format_pal;
-use palisade_api::delegations::Delegation;
 use palisade_api::stake_preview::{Quorum, StakePreview, StakePreviewRequest};
 use palisade_api::validators::ValidatorState;
 use palisade_api::{ErrorCode, printable, refuse};
@@ -13,10 +11,8 @@ use palisade_ledger::state_proof::verify_validator;
 use palisade_protocol::codec::decode_canonical;
 use palisade_protocol::digest::{Address, Digest, ValidatorId};
 use palisade_protocol::governance::Action;
-use palisade_protocol::tx::{
-    Bond, ClaimRewards, LimitDelegation, Pause, Propose, TxBody, Unbond, Vote,
-};
-use palisade_protocol::units::{Amount, Shares};
+use palisade_protocol::tx::{Bond, Pause, Propose, TxBody, Unbond, Vote};
+use palisade_protocol::units::Amount;
 use palisade_terminal::Task;
 
 use crate::{Client, Inclusion, Result, Transport, Wallet, faulty_node};
@@ -62,43 +58,6 @@ impl Transport {
             std::thread::sleep(PREVIEW_INTERVAL);
         }
     }
-
-    /// An account's delegation to a validator, as the node reports it.
-    pub fn delegation(
-        &self,
-        delegator: &Address,
-        validator: ValidatorId,
-    ) -> Result<Option<Delegation>> {
-        Ok(self
-            .delegations(delegator)?
-            .delegations
-            .into_iter()
-            .find(|row| row.validator == validator))
-    }
-
-    /// The shares of a delegation that are worth `amount`, rounded down; without an amount, all of them.
-    ///
-    /// # Errors
-    /// `staking.not_bonded` if the delegation has less.
-    pub fn shares_worth(
-        &self,
-        delegator: &Address,
-        validator: ValidatorId,
-        amount: Option<Amount>,
-    ) -> Result<Shares> {
-        let (shares, stake) = self
-            .delegation(delegator, validator)?
-            .map(|row| (row.shares, row.stake))
-            .unwrap_or_default();
-        if shares == Shares::ZERO || amount > Some(stake) {
-            refuse!(
-                ErrorCode::StakingNotBonded,
-                "{delegator} has bonded {} to it",
-                format_pal(stake.0)
-            );
-        }
-        Ok(amount.map_or(shares, |amount| Shares(amount.share(shares.0, stake.0).0)))
-    }
 }
 
 impl Client {
@@ -119,37 +78,20 @@ impl Client {
         Ok(row.map(|row| row.operator))
     }
 
-    /// Delegates stake. It shares the validator's block rewards, and any slash for double signing.
-    pub fn bond(
+    /// Adds to the bond of the operator's validator.
+    pub fn bond(&self, operator: &Wallet, amount: Amount, check: StakeCheck) -> Result<Inclusion> {
+        self.change_stake(operator, &TxBody::Bond(Bond { amount }), check)
+    }
+
+    /// Withdraws stake from the operator's validator. It is paid out after the unbonding period. What remains
+    /// must be at least `self_bond_min`, or nothing, which ends the validator.
+    pub fn unbond(
         &self,
-        wallet: &Wallet,
-        validator: ValidatorId,
+        operator: &Wallet,
         amount: Amount,
         check: StakeCheck,
     ) -> Result<Inclusion> {
-        self.change_stake(wallet, &TxBody::Bond(Bond { validator, amount }), check)
-    }
-
-    /// Withdraws this much stake, or all. It is paid out after the unbonding period.
-    pub fn unbond(
-        &self,
-        wallet: &Wallet,
-        validator: ValidatorId,
-        amount: Option<Amount>,
-        check: StakeCheck,
-    ) -> Result<Inclusion> {
-        let shares = self.transport.shares_worth(&wallet.address(), validator, amount)?;
-        self.change_stake(wallet, &TxBody::Unbond(Unbond { validator, shares }), check)
-    }
-
-    /// Has the rewards of a delegation paid out.
-    pub fn claim_rewards(&self, wallet: &Wallet, validator: ValidatorId) -> Result<Inclusion> {
-        self.include(wallet, &TxBody::ClaimRewards(ClaimRewards { validator }))
-    }
-
-    /// Limits what delegators can together bond to the operator's validator. `None` removes the limit.
-    pub fn limit_delegation(&self, operator: &Wallet, limit: Option<Amount>) -> Result<Inclusion> {
-        self.include(operator, &TxBody::LimitDelegation(LimitDelegation { limit }))
+        self.change_stake(operator, &TxBody::Unbond(Unbond { amount }), check)
     }
 
     /// Opens a vote. `text_hash` is the SHA-256 of the text that gives the reasons.
@@ -181,7 +123,7 @@ impl Client {
         self.include(wallet, body)
     }
 
-    fn include(&self, wallet: &Wallet, body: &TxBody) -> Result<Inclusion> {
+    pub(crate) fn include(&self, wallet: &Wallet, body: &TxBody) -> Result<Inclusion> {
         self.transact(wallet, |_| Ok(body.clone())).map(|(_, inclusion)| inclusion)
     }
 }

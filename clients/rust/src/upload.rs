@@ -11,7 +11,8 @@ use std::time::Duration;
 use palisade_api::models::MISSING_CHUNKS_MAX;
 use palisade_api::{ErrorCode, Problem, refuse};
 use palisade_clock::Deadline;
-use palisade_protocol::digest::{Digest, sha256};
+use palisade_protocol::deposit::FileProofHasher;
+use palisade_protocol::digest::{Address, Digest, sha256};
 use palisade_protocol::manifest::{CHUNK_BYTES, FileDigest};
 use palisade_terminal::Task;
 
@@ -19,7 +20,7 @@ use crate::{ModelFile, Result, Transport, faulty_node, lock};
 
 /// How often a node can make the client send a whole file.
 const ATTEMPTS: usize = 3;
-/// Chunks of a leased model that are sent at once, so that the round trip does not limit the speed.
+/// Chunks of a registered model that are sent at once, so that the round trip does not limit the speed.
 const CONNECTIONS_MAX: usize = 8;
 /// The slowest verification that the client waits for.
 const ASSEMBLY_BYTES_PER_SECOND: u64 = 8 << 20;
@@ -31,8 +32,8 @@ pub(crate) struct Upload<'a> {
     manifest: Vec<u8>,
     digest: &'a FileDigest,
     file: ModelFile,
-    /// The root, if a lease pays for the upload.
-    lease: Option<Digest>,
+    /// The root, if the fee of a registered model has paid for the upload.
+    model: Option<Digest>,
 }
 
 /// What the connections of an upload share.
@@ -53,12 +54,24 @@ impl<'a> Upload<'a> {
         digest: &'a FileDigest,
         file: ModelFile,
     ) -> Self {
-        Self { root, manifest, digest, file, lease: None }
+        Self { root, manifest, digest, file, model: None }
     }
 
     /// The same upload for a registered model, whose speed nodes do not limit.
-    pub(crate) fn under_lease(self) -> Self {
-        Self { lease: Some(self.root), ..self }
+    pub(crate) fn registered(self) -> Self {
+        Self { model: Some(self.root), ..self }
+    }
+
+    /// The proof that `payer` has the file. Each chunk is checked, because a false proof would cost the
+    /// model's fee.
+    pub(crate) fn file_proof(&self, payer: &Address) -> Result<Digest> {
+        let task = Task::bytes("hashing the model for its deposit", self.digest.size);
+        let mut hasher = FileProofHasher::new(payer);
+        for (offset, hash) in (0..self.digest.size).step_by(CHUNK_BYTES).zip(&self.digest.chunks) {
+            hasher.update(&self.read(offset, hash)?);
+            task.set(offset);
+        }
+        Ok(hasher.finish())
     }
 
     /// Sends only the manifest, and returns the chunks to send next.
@@ -66,7 +79,7 @@ impl<'a> Upload<'a> {
     /// # Errors
     /// If the node refuses the manifest or has no space for the file, or neither side has the file.
     pub(crate) fn offer(&self, node: &Transport) -> Result<Vec<Digest>> {
-        let missing = node.post_manifest(&self.root, &self.manifest, self.lease)?;
+        let missing = node.post_manifest(&self.root, &self.manifest, self.model)?;
         if self.file.is_empty() && !missing.is_empty() {
             refuse!(ErrorCode::BlobMissing, "{} lacks the file of model {}", node.url(), self.root);
         }
@@ -78,7 +91,7 @@ impl<'a> Upload<'a> {
         let (size, chunks) = (self.digest.size, self.digest.chunks.len());
         let (task, patience) = (Task::bytes("uploading", size), Deadline::after(Duration::ZERO));
         let mut sending = Sending { queue: Vec::new(), sent: 0, failure: None, task, patience };
-        let mut connections = self.lease.map_or(1, |_| CONNECTIONS_MAX);
+        let mut connections = self.model.map_or(1, |_| CONNECTIONS_MAX);
         let mut rounds_left = ATTEMPTS * chunks.div_ceil(MISSING_CHUNKS_MAX);
         let (mut assembly_end, mut resumptions_left) = (None, ATTEMPTS + chunks / 64);
         loop {
@@ -100,7 +113,7 @@ impl<'a> Upload<'a> {
             };
             let Err(problem) = outcome else {
                 rounds_left -= 1;
-                connections = self.lease.map_or(1, |_| CONNECTIONS_MAX.min(2 * connections));
+                connections = self.model.map_or(1, |_| CONNECTIONS_MAX.min(2 * connections));
                 continue;
             };
             resumptions_left -= usize::from(sending.sent > sent_before);
@@ -118,7 +131,7 @@ impl<'a> Upload<'a> {
                     true
                 }
                 _ => {
-                    is_interruption(&problem) && self.lease.is_some() && !sending.patience.passed()
+                    is_interruption(&problem) && self.model.is_some() && !sending.patience.passed()
                 }
             };
             if !may_wait || resumptions_left == 0 {
@@ -157,7 +170,7 @@ impl<'a> Upload<'a> {
             while let Some((offset, hash)) = next() {
                 let outcome = self
                     .read(offset, &hash)
-                    .and_then(|chunk| node.put_chunk(&hash, &chunk, self.lease));
+                    .and_then(|chunk| node.put_chunk(&hash, &chunk, self.model));
                 let mut sending = lock(&shared);
                 if let Err(problem) = outcome {
                     sending.queue.push((offset, hash));

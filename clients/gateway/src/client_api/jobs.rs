@@ -51,7 +51,8 @@ struct JobQuery {
     /// both. `check` only validates the request, and costs nothing.
     #[param(inline)]
     step: Step,
-    /// The most to pay in upal for rent, priority fee and all attempts, without transaction fees.
+    /// The most to pay in upal for the model's fee, the priority fee and all attempts. Transaction fees
+    /// and the model's deposit do not count.
     max_price: Option<u64>,
     /// An amount such as `500upal`, or `auto`.
     priority_fee: Option<String>,
@@ -102,8 +103,10 @@ pub(crate) struct ResultRequest {
 #[derive(Serialize, ToSchema)]
 struct JobSubmitted {
     job: String,
-    /// What this request has paid to register the model, in upal.
-    rent: u64,
+    /// What this request has paid to push the model, in upal.
+    model_fee: u64,
+    /// What it has locked for the model, in upal.
+    model_deposit: u64,
     /// The part of the price limit that is still unspent. Pass it to the step `result`.
     max_price: Option<u64>,
     /// Whether further jobs would get better fuel limits by waiting for this one.
@@ -300,9 +303,15 @@ fn wait_for_end(client: &Client, id: &JobId) -> Result<ProvenJob, Problem> {
     }
 }
 
-fn submitted(SentJob { id, rent, max_price, is_fuel_guessed }: SentJob) -> HttpResponse {
-    let max_price = max_price.map(|limit| limit.0);
-    let body = JobSubmitted { job: id.to_string(), rent: rent.0, max_price, is_fuel_guessed };
+fn submitted(sent: SentJob) -> HttpResponse {
+    let SentJob { id, model_fee, model_deposit, max_price, is_fuel_guessed } = sent;
+    let body = JobSubmitted {
+        job: id.to_string(),
+        model_fee: model_fee.0,
+        model_deposit: model_deposit.0,
+        max_price: max_price.map(|limit| limit.0),
+        is_fuel_guessed,
+    };
     HttpResponse::json(&body).with_status(202).of_job(id)
 }
 

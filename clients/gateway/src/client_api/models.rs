@@ -1,15 +1,14 @@
-//! Opens models and registers them.
+//! Opens models, pushes them to the registry, and removes them.
 
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use palisade_api::ErrorCode;
 use palisade_protocol::manifest::{DimSpec, InputSpec};
 use palisade_protocol::names::ListingName;
 use palisade_protocol::units::Amount;
 use palisade_requests::Card;
-use palisade_sdk::{LeaseOrder, Model, Registration};
+use palisade_sdk::{Model, PushOrder, Registration};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -19,7 +18,6 @@ use crate::catalog::Served;
 use crate::error::{Code, Refusal, Result};
 use crate::inference::datatype::name_of;
 use crate::options::Mode;
-use crate::payer::DAY_SECONDS;
 use crate::request::HttpRequest;
 use crate::response::HttpResponse;
 
@@ -59,23 +57,35 @@ struct ModelInput<'a> {
 
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct LeaseRequest {
+pub(crate) struct PushRequest {
     /// The root or listing of an opened model.
     model: String,
-    /// How many days from now the lease should last. The default is the chain's shortest lease.
-    days: Option<u32>,
-    /// The most rent to pay, in upal. The default is 5 PAL, or 16 times the rent in an empty
-    /// registry if that is more.
-    max_rent: Option<u64>,
+    /// The most that fee and deposit may be together, in upal. The default is 16 times their sum in an
+    /// empty registry, or the chain's `deposit_per_gib` if that is more.
+    max_price: Option<u64>,
 }
 
-/// A registration as a node reports it. It is not proven.
+/// What a push has cost, in upal, as a node reports it. It is not proven. Both amounts are zero if the
+/// wallet or its member had a deposit already.
 #[derive(Serialize, ToSchema)]
-struct LeaseResponse {
-    /// What this request has paid with the transaction's fee, in upal.
-    rent: u64,
-    /// The end of the lease, as Unix time.
-    until_ms: u64,
+struct PushResponse {
+    /// The fee for sending the model to the validators, with that of the transaction.
+    model_fee: u64,
+    /// What is locked until the model is removed or dropped.
+    model_deposit: u64,
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct RemovalRequest {
+    /// The model's root. It need not be opened.
+    root: String,
+}
+
+#[derive(Serialize, ToSchema)]
+struct RemovalResponse {
+    /// The height of the block that has ended the deposit.
+    height: u64,
 }
 
 /// Open a model
@@ -103,28 +113,44 @@ pub(crate) fn open_model(
     }))
 }
 
-/// Register a model
+/// Push a model
 ///
-/// Only a private gateway does this. It is safe to repeat, because only added time is charged.
-#[utoipa::path(post, path = "/client/leases", tag = "Python package", request_body = LeaseRequest,
-    responses((status = 200, description = "Validators hold the model", body = LeaseResponse)))]
+/// Only a private gateway does this. It is safe to repeat, because a wallet or member that has a deposit
+/// pays nothing.
+#[utoipa::path(post, path = "/client/deposits", tag = "Python package", request_body = PushRequest,
+    responses((status = 200, description = "Validators hold the model", body = PushResponse)))]
 pub(crate) fn push_model(
     gateway: &Gateway,
     _: &HttpRequest,
-    body: LeaseRequest,
+    body: PushRequest,
 ) -> Result<HttpResponse> {
-    require_private(gateway, "pay rent in advance", "palisade model push NAME")?;
-    let (client, wallet) = (gateway.payer.client(), gateway.payer.wallet());
+    require_private(gateway, "push models in advance", "palisade model push NAME")?;
+    let client = gateway.payer.client();
+    let wallet = gateway.payer.wallet();
     let served = gateway.catalog.get(&body.model)?;
-    let order = LeaseOrder {
-        duration: body.days.map(|days| Duration::from_secs(u64::from(days) * DAY_SECONDS)),
-        max_rent: body.max_rent.map(Amount),
-    };
-    let Registration { rent, tx, .. } = client.push_model(wallet, &served.model, order)?;
-    let rent = rent.saturating_add(tx.map_or(Amount::ZERO, |tx| tx.fee)).0;
-    let until_ms =
-        client.wait_until_ready(wallet, &served.model)?.until_ms.map_or(0, |time| time.0);
-    Ok(HttpResponse::json(&LeaseResponse { rent, until_ms }))
+    let order = PushOrder { max_price: body.max_price.map(Amount) };
+    let Registration { fee, deposit, tx, .. } = client.push_model(wallet, &served.model, order)?;
+    client.wait_until_ready(wallet, &served.model)?;
+    let model_fee = fee.saturating_add(tx.map_or(Amount::ZERO, |tx| tx.fee)).0;
+    Ok(HttpResponse::json(&PushResponse { model_fee, model_deposit: deposit.0 }))
+}
+
+/// Remove a model
+///
+/// Only a private gateway does this. It ends the deposit of the wallet or its member, and withdraws that
+/// member's listings of the model. The deposit is returned once no open job depends on it.
+#[utoipa::path(post, path = "/client/removals", tag = "Python package", request_body = RemovalRequest,
+    responses((status = 200, description = "The deposit has ended", body = RemovalResponse)))]
+pub(crate) fn remove_model(
+    gateway: &Gateway,
+    _: &HttpRequest,
+    body: RemovalRequest,
+) -> Result<HttpResponse> {
+    require_private(gateway, "remove models", "palisade model remove NAME")?;
+    let wrong = |_| Refusal::invalid("root", "must have 64 hexadecimal digits");
+    let root = body.root.parse().map_err(wrong)?;
+    let inclusion = gateway.payer.client().remove_model(gateway.payer.wallet(), root)?;
+    Ok(HttpResponse::json(&RemovalResponse { height: inclusion.height.0 }))
 }
 
 fn open_named(gateway: &Gateway, name: &str) -> Result<Arc<Served>> {

@@ -7,6 +7,7 @@ use palisade_api::phases::seconds;
 use palisade_api::{ErrorCode, Problem};
 use palisade_proof::Proof;
 use palisade_protocol::job::JobSecret;
+use palisade_protocol::params::ModelPrice;
 use palisade_protocol::tx::fee_for;
 use palisade_protocol::units::Amount;
 use palisade_sdk::{Charge, JobOrder, OrderResult, ProvenJob, SentJob, SignedJob};
@@ -45,7 +46,7 @@ pub(super) struct Run<'a> {
     /// `None` for a shared job, whose members have each reserved their part.
     memory: Option<OutputMemory<'a>>,
     /// The fee of the transaction that has registered the model.
-    rent_fee: OnceLock<Amount>,
+    registration_fee: OnceLock<Amount>,
 }
 
 impl<'a> Run<'a> {
@@ -63,12 +64,12 @@ impl<'a> Run<'a> {
             for planned in
                 orders.iter().filter(|planned| attempt.recorded_job(planned.job_key).is_none())
             {
-                let quote = payer.client.quote(&planned.order).map_err(|it| payer.explain(it))?;
+                let quote = payer.quote(&planned.order)?;
                 total = total.saturating_add(quote.price).saturating_add(fee_for(TX_BYTES, 1));
             }
             reservation = Some(payer.spending.reserve(total, payer.limits.request)?);
         }
-        Ok(Self { payer, attempt, origin, reservation, memory, rent_fee: OnceLock::new() })
+        Ok(Self { payer, attempt, origin, reservation, memory, registration_fee: OnceLock::new() })
     }
 
     /// Runs the jobs on a few threads, of which this is one. After a failure no further job begins.
@@ -108,14 +109,14 @@ impl<'a> Run<'a> {
         take: impl Fn(usize, Finished) -> Result<T>,
     ) -> Result<Vec<T>> {
         if let Some(proofs) = self.kept(job)? {
-            let finished = self.finished(job, Amount::ZERO);
+            let finished = self.finished(job, ModelPrice::default());
             return (job.first..)
                 .zip(proofs)
                 .map(|(at, proof)| take(at, finished(proof)))
                 .collect();
         }
         let result = self.run(job).map_err(|refusal| self.naming(job, refusal))?;
-        let finished = self.finished(job, result.rent());
+        let finished = self.finished(job, model_price_of(&result));
         let answers = (job.first..).zip(result.answers());
         answers.map(|(at, answer)| take(at, finished(answer.proof()?))).collect()
     }
@@ -163,7 +164,8 @@ impl<'a> Run<'a> {
         })?;
         let last = result.last_job();
         if !last.has_outputs() {
-            let receipt = self.finished(job, result.rent())(last.proof().clone()).receipt();
+            let receipt =
+                self.finished(job, model_price_of(&result))(last.proof().clone()).receipt();
             let refusal = Refusal::of_outcome(
                 last.job(),
                 &last.statement().outcome,
@@ -195,7 +197,7 @@ impl<'a> Run<'a> {
                 )
             })
         });
-        let sent = sent.map(|sent| SentJob { rent: self.with_rent_fee(sent.rent), ..sent });
+        let sent = sent.map(|sent| SentJob { model_fee: self.with_tx_fee(sent.model_fee), ..sent });
         sent.map_err(|refusal| self.naming(job, refusal))
     }
 
@@ -205,15 +207,16 @@ impl<'a> Run<'a> {
         Refusal { id: refusal.id.or(signed), ..refusal }
     }
 
-    fn with_rent_fee(&self, rent: Amount) -> Amount {
-        rent.saturating_add(self.rent_fee.get().copied().unwrap_or_default())
+    fn with_tx_fee(&self, model_fee: Amount) -> Amount {
+        model_fee.saturating_add(self.registration_fee.get().copied().unwrap_or_default())
     }
 
     /// Adds the costs of an order to each of its proofs.
-    fn finished(&self, job: &Planned<'_>, rent: Amount) -> impl Fn(Proof) -> Finished {
-        let (signed, rent) = (self.attempt.recorded_job(job.job_key), self.with_rent_fee(rent));
+    fn finished(&self, job: &Planned<'_>, model: ModelPrice) -> impl Fn(Proof) -> Finished {
+        let signed = self.attempt.recorded_job(job.job_key);
+        let model_price = ModelPrice { fee: self.with_tx_fee(model.fee), ..model };
         let (fee, before) = signed.map_or((0, 0), |it| (it.fee, it.costs_before.iter().sum()));
-        move |proof| Finished { proof, fee: Amount(fee), earlier_cost: Amount(before), rent }
+        move |proof| Finished { proof, fee: Amount(fee), earlier_cost: Amount(before), model_price }
     }
 
     fn reservation(&self) -> Result<&Reservation<'_>> {
@@ -234,7 +237,6 @@ impl<'a> Run<'a> {
         let (earlier, mut refused, mut costs) =
             (attempt.recorded_job(job.job_key), None, Vec::new());
         let mut clock = OrderClock::start();
-        // The SDK continues after a refused renewal, so only the last refusal can be its error.
         let mut on_charge = |charge: Charge<'_>| {
             clock.note(&charge);
             refused = self.count(job.job_key, &charge, &mut costs).err();
@@ -252,10 +254,11 @@ impl<'a> Run<'a> {
     /// it has ended. `costs` collects those of the order.
     fn count(&self, job_key: JobKey, charge: &Charge<'_>, costs: &mut Vec<u64>) -> Result<()> {
         match *charge {
-            Charge::Rent { tx, cost_max } => {
-                self.reservation()?.hold_rent(tx.nonce, cost_max)?;
-                self.payer.metrics.rent.inc_by(cost_max.0);
-                self.rent_fee.get_or_init(|| tx.fee);
+            Charge::Model { tx, cost_max, deposit_max } => {
+                self.reservation()?.hold_model_fee(tx.nonce, cost_max)?;
+                self.payer.metrics.model_fees.inc_by(cost_max.0);
+                self.payer.metrics.model_deposits.inc_by(deposit_max.0);
+                self.registration_fee.get_or_init(|| tx.fee);
             }
             Charge::Job(SignedJob { id, tx, cost_max, record, .. }) => {
                 self.reservation()?.hold(tx.nonce, cost_max)?;
@@ -280,6 +283,10 @@ impl<'a> Run<'a> {
         }
         Ok(())
     }
+}
+
+fn model_price_of(result: &OrderResult) -> ModelPrice {
+    ModelPrice { fee: result.model_fee(), deposit: result.model_deposit() }
 }
 
 /// Logs only what is public on the chain, and so nothing of the job's requests or responses.

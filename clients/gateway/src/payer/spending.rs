@@ -1,7 +1,9 @@
 //! [`Spending`]: enforces the spending limits for a day and for one request.
 //!
 //! From the moment it is signed, a job counts with its maximum price. Its real cost replaces that
-//! once its statement is proven. Rent is never proven, so it always counts with its maximum.
+//! once its statement is proven. The fee for pushing a model is never proven, so it always counts with
+//! its maximum. The model's deposit does not count, because it is returned. The chain takes at most one for
+//! each model that is served, and the SDK limits its amount.
 //!
 //! A node that says it has rejected a job may be lying, so that frees nothing. Instead, amounts are
 //! stored by nonce. The chain includes only one transaction for each nonce, so a rejected job stops
@@ -93,7 +95,7 @@ impl Spending {
         self.state().spent
     }
 
-    /// `limit` is the most that the request may lock, with its rent and further attempts.
+    /// `limit` is the most that the request may lock, with its model's fee and further attempts.
     pub(super) fn reserve(&self, amount: Amount, limit: Amount) -> Result<Reservation<'_>> {
         check_request(amount, limit)?;
         let mut state = self.state();
@@ -152,12 +154,12 @@ impl Reservation<'_> {
         self.count(nonce, cost_max, &self.left)
     }
 
-    /// Counts a signed registration on top of the reservation. So rent is paid only if the limits also
-    /// cover the jobs, and parallel requests do not all reserve the rent that one of them pays.
-    pub(super) fn hold_rent(&self, nonce: u64, cost_max: Amount) -> Result<()> {
+    /// Counts a signed registration on top of the reservation. So the model's fee is paid only if the limits
+    /// also cover the jobs, and parallel requests do not all reserve the fee that one of them pays.
+    pub(super) fn hold_model_fee(&self, nonce: u64, cost_max: Amount) -> Result<()> {
         self.count(nonce, cost_max, &Mutex::default()).map_err(|mut refusal| {
             refusal.message +=
-                "; the model's rent counts too, unless palisade model push has paid it";
+                "; the model's fee counts too, unless palisade model push has paid it";
             refusal
         })
     }
@@ -238,16 +240,16 @@ mod tests {
     }
 
     #[test]
-    fn rent_and_further_attempts_stay_within_both_limits() {
-        for (limit, rent, code) in [(70, 20, Code::RequestLimit), (1_000, 50, Code::DailyLimit)] {
+    fn model_fee_and_further_attempts_stay_within_both_limits() {
+        for (limit, fee, code) in [(70, 20, Code::RequestLimit), (1_000, 50, Code::DailyLimit)] {
             let dir = tempfile::tempdir().unwrap();
             let spending = open(&dir, || 7);
             let reservation = spending.reserve(Amount(50), Amount(limit)).unwrap();
-            assert_eq!(reservation.hold_rent(0, Amount(rent + 1)).unwrap_err().code, code);
-            reservation.hold_rent(0, Amount(rent)).unwrap();
+            assert_eq!(reservation.hold_model_fee(0, Amount(fee + 1)).unwrap_err().code, code);
+            reservation.hold_model_fee(0, Amount(fee)).unwrap();
             reservation.hold(1, Amount(50)).unwrap();
             assert_eq!(reservation.hold(2, Amount(1)).unwrap_err().code, code);
-            assert_eq!(open(&dir, || 7).today(), Amount(50 + rent));
+            assert_eq!(open(&dir, || 7).today(), Amount(50 + fee));
         }
     }
 

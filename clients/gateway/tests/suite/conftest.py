@@ -42,7 +42,7 @@ def palisade(tmp_path_factory, listener):
         palisade = Palisade(program, net.folder)
         palisade.net = net
         palisade.json("model", "import", DIGITS)
-        # Tests count the transactions of digits jobs, so none of them should be the one that pays the rent.
+        # Tests count the transactions of digits jobs, so none of them should be the one that pushes the model.
         palisade.json("model", "push", "digits", "--key", "client-1")
         yield palisade
 
@@ -54,7 +54,7 @@ def minilm(palisade):
 
 @pytest.fixture(scope="session")
 def tiny(palisade):
-    """The models of `tiny.py`, with their rent paid, so that a request signs nothing but its jobs."""
+    """The models of `tiny.py`, pushed beforehand, so that a request signs nothing but its jobs."""
     imported = import_all(palisade)
     for name in imported:
         palisade.json("model", "push", name, "--key", "client-1")

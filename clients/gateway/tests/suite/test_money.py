@@ -368,12 +368,12 @@ def test_a_description_that_is_not_of_the_job_is_refused(start, node, change):
     assert node.lie.was_told and refused.status_code in (502, 503), refused.text
 
 
-@pytest.mark.parametrize("path", ["/v1/chain/params", "/v1/jobs/estimate", "/lease"])
+@pytest.mark.parametrize("path", ["/v1/chain/params", "/v1/jobs/estimate", "/v1/registry/"])
 def test_a_node_that_refuses_is_passed_over(start, node, node_url, path):
     refused = []
 
     def refuse(request, honest):
-        if not request.path.split("?")[0].endswith(path):
+        if not request.path.startswith(path):
             return honest()
         refused.append(request)
         return problem(403, "auth.role")

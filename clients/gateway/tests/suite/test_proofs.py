@@ -124,7 +124,7 @@ def test_a_rerun_needs_the_model_and_gives_the_same_bits(recipient, auditor, gat
 def test_a_proof_outlives_the_import_of_its_model(palisade, recipient, gateway):
     root = import_clerk(palisade, "removed", "Is {{ messages[0].content }}")["root"]
     job = gateway.openai.completions.create(model="removed", prompt="Loan:").id
-    palisade.json("model", "remove", "removed")
+    palisade.json("model", "forget", "removed")
     assert "approved unless audited" in recipient.reads(gateway.proof(job), root)
 
 

@@ -1,4 +1,4 @@
-"""Goal: rent and priority fees stay within the limits, and a job that loses its place can be retried.
+"""Goal: the fees for models and priority stay within the limits, and a job that loses its place can be retried.
 
 Method: a testnet of its own, on which no model is registered and the queue has one place.
 """
@@ -45,33 +45,48 @@ def editing(suffix, change):
     return lie
 
 
-def test_rent_is_paid_once_and_within_the_limits(own):
+def test_a_model_is_pushed_once_and_within_the_limits(own):
     for option in "--request-limit", "--daily-limit":
         # This covers the job alone.
         with Gateway(own, "--model", "digits", option, "70000upal") as gateway:
             refused = gateway.classify()
-            assert refused.status_code == 402 and option in refused.text and "rent" in refused.text, refused.text
+            assert refused.status_code == 402 and option in refused.text and "model's fee" in refused.text, refused.text
             assert gateway.metric("spent_today_upal") == 0
     nonce, balance = account(own.net.api(), gateway.account)
     assert nonce == 0
-    with Gateway(own) as gateway, ThreadPoolExecutor(3) as pool:
+    # This covers the jobs and the model's fee, but not its deposit besides.
+    with Gateway(own, "--request-limit", "200000upal") as gateway, ThreadPoolExecutor(3) as pool:
         assert [answer.status_code for answer in pool.map(gateway.classify, [None] * 3)] == [200] * 3
-        spent, rent = gateway.metric("spent_today_upal"), gateway.metric("rent_upal_total")
+        spent, fees = gateway.metric("spent_today_upal"), gateway.metric("model_fees_upal_total")
+        deposits = gateway.metric("model_deposits_upal_total")
     nonce, left = account(own.net.api(), gateway.account)
-    assert nonce == 4 and spent - rent < balance - left <= spent
+    (deposit,) = deposits_on_digits(own)
+    assert nonce == 4 and spent - fees < balance - left - deposit <= spent
+    assert 200_000 - fees < deposit <= deposits
     with Gateway(own) as gateway:
         assert gateway.metric("spent_today_upal") == spent
-        assert gateway.classify().status_code == 200 and gateway.metric("rent_upal_total") == 0
+        assert gateway.classify().status_code == 200 and gateway.metric("model_fees_upal_total") == 0
 
 
-def test_a_lease_that_ends_soon_is_renewed_unless_the_limit_forbids_it(palisade, start, node, node_url):
-    url = f"{node_url}/v1/models/{palisade.json('model', 'import', DIGITS)['root']}/lease"
-    node.lie = editing("/lease", lambda lease: {"until_ms": type(lease["time_ms"])(int(lease["time_ms"]) + 3_600_000)})
-    for limit, is_renewed in ("70000upal", False), ("1PAL", True):
-        before = int(httpx.get(url).json()["until_ms"])
-        with start("--api", node.url, "--request-limit", limit) as gateway:
-            assert gateway.classify().status_code == 200
-            assert (gateway.metric("rent_upal_total") > 0) == (int(httpx.get(url).json()["until_ms"]) > before) == is_renewed
+def deposits_on_digits(own):
+    entry = httpx.get(f"{own.net.api()}/v1/registry/{own.json('model', 'import', DIGITS)['root']}").json()
+    return [int(deposit["amount"]) for deposit in entry["deposits"]]
+
+
+def test_a_running_gateway_pushes_a_removed_model_again_if_it_has_the_file(own, tmp_path):
+    root = own.json("model", "import", DIGITS)["root"]
+    stranger = Palisade(own.program, own.folder, XDG_DATA_HOME=tmp_path / "no-models")
+    with Gateway(own) as gateway:
+        assert gateway.classify().status_code == 200
+        with Gateway(stranger, "--key", "client-1", "--model", f"digits={root}") as without_file:
+            assert without_file.classify().status_code == 200
+            own.json("model", "remove", "digits", "--yes")
+            wait_for(lambda: not deposits_on_digits(own))
+            refused = without_file.classify("same")
+            assert (refused.status_code, refused.headers["x-should-retry"]) == (404, "false"), refused.text
+            assert "palisade model push FILE" in refused.text
+            assert gateway.classify().status_code == 200 and len(deposits_on_digits(own)) == 1
+            assert without_file.classify("same").status_code == 200
 
 
 def test_a_node_cannot_choose_the_priority_fee(start, node, node_url):

@@ -18,11 +18,11 @@ Money = int | str
 """A text with its unit such as `"0.5 PAL"`, an `Amount`, or a whole number of upal."""
 
 
-def count(name: str, value: SupportsIndex, bits: int = 64) -> int:
-    """Returns a whole number above zero, which the gateway reads as an integer of `bits`."""
+def count(name: str, value: SupportsIndex) -> int:
+    """Returns a whole number above zero, which the gateway reads as an integer of 64 bits."""
     if not isinstance(value, SupportsIndex) or operator.index(value) < 1:
         raise PalisadeError("usage", f"{name}={value!r} is not a whole number above zero")
-    if operator.index(value) >> bits:
+    if operator.index(value) >> 64:
         raise PalisadeError("usage", f"{name}={value!r} is too large")
     return operator.index(value)
 

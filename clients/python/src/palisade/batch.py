@@ -117,7 +117,10 @@ class Group:
         self.job = None
 
     def _split(self, result: Result) -> list[Result]:
-        """Returns a result for each input. They share proof and cost; the first has the rent."""
+        """Returns a result for each input. They share proof and cost.
+
+        The first has the model's fee and deposit.
+        """
         for name, array in result.outputs.items():
             if array.shape[:1] != (sum(self.rows),):
                 detail = f"output {name} has shape {list(array.shape)}, not {sum(self.rows)} rows"
@@ -128,8 +131,10 @@ class Group:
         results, start = [], 0
         for at, rows in enumerate(self.rows):
             outputs = {name: array[start : start + rows] for name, array in result.outputs.items()}
-            cost, rent = Amount(share + (at < remainder)), Amount(0 if at else result.rent)
-            results.append(replace(result, outputs=outputs, cost=cost, rent=rent))
+            part = replace(result, outputs=outputs, cost=Amount(share + (at < remainder)))
+            if at:
+                part = replace(part, model_fee=Amount(0), model_deposit=Amount(0))
+            results.append(part)
             start += rows
         return results
 

@@ -105,7 +105,8 @@ class Client:
     def gateway(cls, url: str, token: str, *, ca: PathLike | None = None) -> Client:
         """Uses a gateway that is already running, with its wallet, limits and imported models.
 
-        You trust that gateway to verify the results. It refuses model files, `push` and `job`.
+        You trust that gateway to verify the results. It refuses model files, `push`, `remove`
+        and `job`.
         """
         return cls.__new__(cls)._open(lambda: RunningGateway(url, token, ca))
 
@@ -145,8 +146,8 @@ class Client:
     ) -> Job:
         """Submits a job, and returns once a node has accepted it.
 
-        `model` is as for `Client.model`. On its first use, this pays its rent and waits until the
-        validators have it.
+        `model` is as for `Client.model`. If the job needs that, this first pushes it, as `push`
+        does.
 
         For a table model, `inputs` is one row: a dictionary, a Series, a DataFrame of one row, or
         the values in the order of the model's columns. `None` and NaN are missing values.
@@ -160,9 +161,9 @@ class Client:
         `outputs` are the names of those to return, by default all.
 
         `fuel_limit` bounds the computation; by default the gateway chooses it. `max_price` limits
-        the rent and all attempts together, without transaction fees. `priority_fee` buys a better
-        place in the queue, and "auto" pays what a node suggests. Write amounts as "0.5 PAL"; an
-        `int` counts upal, which are millionths of a PAL.
+        the model's fee and all attempts together, without the model's deposit and transaction fees.
+        `priority_fee` buys a better place in the queue, and "auto" pays what a node suggests. Write
+        amounts as "0.5 PAL"; an `int` counts upal, which are millionths of a PAL.
 
         `reference` is your own label, such as a case number. The model does not read it, but the
         validators see it, and so does the reader of a proof that is saved with its input.
@@ -233,25 +234,36 @@ class Client:
         self,
         model: ModelSource,
         *,
-        days: int | None = None,
-        max_rent: Money | None = None,
+        max_price: Money | None = None,
         timeout: float | None = None,
     ) -> Registration:
-        """Registers a model ahead of its jobs, and waits until the validators have it.
+        """Pays a model's fee, locks a deposit on it, and waits until jobs can use it.
 
-        The lease then lasts `days` from now, by default the chain's shortest time. Only time that
-        is added is paid for, so it is safe to repeat this. The default of `max_rent` is
-        the higher of 5 PAL and 16 times the rent in an empty registry.
+        A wallet or member that has a deposit pays nothing, so it is safe to repeat this.
+        `max_price` limits fee and deposit together. Its default is 16 times their sum in an empty
+        registry, or the chain's `deposit_per_gib` if that is more.
         """
         deadline, gateway = Deadline(timeout), self._jobs().gateway
         model = open_model(gateway, model, deadline)
         body = {
             "model": model._selector,
-            "days": None if days is None else count("days", days, bits=32),
-            "max_rent": None if max_rent is None else upal("max_rent", max_rent),
+            "max_price": None if max_price is None else upal("max_price", max_price),
         }
-        lease = gateway.call("leases", body, deadline, "the validators to fetch the model")
-        return Registration(model.root, Amount(lease["rent"]), lease["until_ms"])
+        paid = gateway.call("deposits", body, deadline, "the validators to fetch the model")
+        return Registration(model.root, Amount(paid["model_fee"]), Amount(paid["model_deposit"]))
+
+    def remove(self, model: ModelSource, *, timeout: float | None = None) -> None:
+        """Ends the deposit of the wallet or its member on a model.
+
+        The deposit returns once no open job depends on it. This also withdraws the member's
+        listings of the model, which only its account may do.
+        """
+        deadline, gateway = Deadline(timeout), self._jobs().gateway
+        model = open_model(gateway, model, deadline)
+        if model.listing is not None:
+            detail = f"only a node says that {model.listing} is the model {model.root}"
+            raise PalisadeError("usage", detail, "Give its file, its imported name or its root.")
+        gateway.call("removals", {"root": model.root}, deadline, "a block to end the deposit")
 
     def job(self, identifier: str) -> Job:
         """Returns a job that any program has submitted with this wallet, by its id of 64 digits.

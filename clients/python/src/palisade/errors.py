@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 _HINTS = {
     "api.unreachable": "Check that the node runs, and its address. A retry does not pay again.",
     "job.price_limit": 'Nothing was sent. Raise max_price, as in "0.5 PAL"; an int counts upal.',
-    "model.rent_too_high": 'Allow it with client.push(model, max_rent="10 PAL"), or your amount.',
+    "model.price_too_high": 'Allow it with client.push(model, max_price="99 PAL"), or your amount.',
     "config.invalid": "Check that file. chain= takes the network's genesis.toml.",
     "key.unknown": 'Give wallet=FILE, or the name of a key, such as a testnet\'s "client-1".',
     "key.password": "The password is missing or wrong. Pass it as password=, without a line end.",
@@ -64,8 +64,10 @@ class JobError(PalisadeError):
     proof: JobProof
     cost: Amount
     """What was charged for the job, and for earlier attempts that ran out of fuel."""
-    rent: Amount
-    """What the call has paid to register the model."""
+    model_fee: Amount
+    """What the call has paid to push the model."""
+    model_deposit: Amount
+    """What it has locked for the model."""
 
 
 class MapError(PalisadeError):

@@ -181,7 +181,7 @@ class Job:
             # It decides which step is next.
             self._submission.exception()
         response = self._request("result" if self._submitted else "run")
-        outcomes = read_outcomes(response, self._submitted.get("rent", 0))
+        outcomes = read_outcomes(response, self._submitted)
         self.id = outcomes[0].proof.job if self._order else self.id
         return outcomes
 

@@ -33,13 +33,13 @@ class Serializable(Protocol):
 
 @dataclass(frozen=True)
 class Registration:
-    """A model's lease as a node reports it. It is not proven."""
+    """What `Client.push` has paid, as a node reports it. It is not proven."""
 
     root: str
-    rent: Amount
-    """What this call has paid."""
-    until_ms: int
-    """The end of the lease, in milliseconds since 1970."""
+    model_fee: Amount
+    """The fee for sending the model to the validators; 0 if there was a deposit already."""
+    model_deposit: Amount
+    """What this call has locked, until the model is removed or dropped."""
 
 
 @dataclass(frozen=True)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Literal
@@ -138,48 +138,65 @@ class Result(Answer):
     proof: JobProof
     cost: Amount
     """What the job cost, with attempts that ran out of fuel; of a shared job, a share."""
-    rent: Amount
-    """What this call has also paid to register the model, by a node's figures. Usually 0."""
+    model_fee: Amount
+    """What this call has also paid to push the model, by a node's figures. Usually 0."""
+    model_deposit: Amount
+    """What it has locked for the model. That returns when the model is removed or dropped."""
 
     def __repr__(self) -> str:
         shown = ", ".join(f"{name}={_describe(array)}" for name, array in self.outputs.items())
         for member in self.response.keys() & {"text", "labels", "value", "ranking", "entities"}:
             if member not in ("labels", "value") or self.response[member] not in (None, []):
                 shown = f"{member}={getattr(self, member, self.response[member])!r:.200}"
-        rent = f" and {self.rent} of rent" if self.rent else ""
-        return printable(f"Result({shown}; {self.cost}{rent})")
+        push = f", model fee {self.model_fee}, deposit {self.model_deposit}"
+        return printable(f"Result({shown}; {self.cost}{push if self.model_fee else ''})")
 
 
 Outcome = Result | JobError
 
 
-def read_outcomes(response: Response, earlier_rent: int) -> list[Outcome]:
-    """Converts the gateway's last word on a job. Raises `JobError` if that has no answer at all."""
+def read_outcomes(response: Response, submitted: Mapping[str, Any]) -> list[Outcome]:
+    """Converts the gateway's last word on a job. Raises `JobError` if that has no answer at all.
+
+    `submitted` is the gateway's answer to an earlier step, which may have pushed the model.
+    """
     if "answers" in response.document:
-        return list(_read_list(response, earlier_rent))
+        return list(_read_list(response, submitted))
     document, rest = response.document, response.binary
     receipt = document["receipt"]
     if receipt is None:
         raise response.error()
     cost = Amount(receipt["cost"] + receipt["earlier_cost"])
-    rent = Amount(receipt["rent"] + earlier_rent)
+    fee, deposit = _model_price(submitted, [receipt])
     if "response_bytes" not in document:
         code = "request.failed" if receipt["has_responses"] else "job.failed"
         error = JobError(code, document["detail"], document["hint"] or "")
-        error.proof, error.cost, error.rent = _read_proof(receipt, b""), cost, rent
+        error.proof, error.cost = _read_proof(receipt, b""), cost
+        error.model_fee, error.model_deposit = fee, deposit
         raise error
     size = document["response_bytes"]
     proof = _read_proof(receipt, bytes(rest[size:]), document.get("index", 0))
-    return [Result(*_read_answer(bytes(rest[:size])), proof, cost, rent)]
+    return [Result(*_read_answer(bytes(rest[:size])), proof, cost, fee, deposit)]
 
 
-def _read_list(response: Response, earlier_rent: int) -> Iterator[Outcome]:
-    """The requests share the cost equally, and the first has the rent."""
+def _model_price(
+    submitted: Mapping[str, Any], receipts: list[dict[str, Any]]
+) -> tuple[Amount, Amount]:
+    """The fee and the deposit of a call. The receipts of one order all repeat them."""
+    fee, deposit = (
+        Amount(submitted.get(name, 0) + max(receipt[name] for receipt in receipts))
+        for name in ("model_fee", "model_deposit")
+    )
+    return fee, deposit
+
+
+def _read_list(response: Response, submitted: Mapping[str, Any]) -> Iterator[Outcome]:
+    """The requests share the cost equally, and the first has the model's fee and deposit."""
     document, rest, end = response.document, bytes(response.binary), 0
     receipts, answers = document["receipts"], document["answers"]
     jobs = [vars(_read_proof(receipt, b"")) for receipt in receipts]
     share, remainder = divmod(document["cost"], len(answers))
-    rent = Amount(earlier_rent + max(it["rent"] for it in receipts))
+    fee, deposit = _model_price(submitted, receipts)
     for at, (job, index, answer_bytes, without_bytes, with_bytes) in enumerate(answers):
         start, without = end, end + answer_bytes
         with_input = without + without_bytes
@@ -193,11 +210,12 @@ def _read_list(response: Response, earlier_rent: int) -> Iterator[Outcome]:
         proof, cost = JobProof(**jobs[job] | own), Amount(share + (at < remainder))
         if detail := document["errors"].get(str(at)):
             error = JobError("request.failed", detail, "Change this input, and send it again.")
-            error.job, error.proof, error.cost, error.rent = proof.job, proof, cost, rent
+            error.job, error.proof, error.cost = proof.job, proof, cost
+            error.model_fee, error.model_deposit = fee, deposit
             yield error
         else:
-            yield Result(*_read_answer(rest[start:without]), proof, cost, rent)
-        rent = Amount(0)
+            yield Result(*_read_answer(rest[start:without]), proof, cost, fee, deposit)
+        fee = deposit = Amount(0)
 
 
 def _read_answer(encoded: bytes) -> tuple[dict[str, Any], dict[str, Array]]:

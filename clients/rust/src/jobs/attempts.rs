@@ -9,6 +9,7 @@ use palisade_api::amount::format_pal;
 use palisade_api::{ErrorCode, Exit, Problem};
 use palisade_clock::Deadline;
 use palisade_protocol::job::JobSecret;
+use palisade_protocol::params::ModelPrice;
 use palisade_protocol::tx::TxBody;
 use palisade_protocol::units::Amount;
 use palisade_requests::{RequestError, Response};
@@ -17,32 +18,44 @@ use super::batch::{Batch, Needs};
 use super::fuel::limit_max;
 use super::recorded::RecordedJob;
 use super::{Answer, JobOrder, OrderResult, ProvenJob, Quote, Record, in_doubt};
+use crate::members::check_listing;
 use crate::payments::{Payment, is_not_admitted};
-use crate::registry::{LeaseRequest, Rent};
+use crate::registry::{Purpose, PushCost, PushRequest};
 use crate::transport::POLL_INTERVAL;
-use crate::{Client, Input, LeaseOrder, Result, Wallet};
+use crate::{Client, Input, Result, Wallet};
 
 /// What an order has spent before its current job.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Attempts {
-    pub(super) rent: Rent,
+    /// Set once it has pushed its model. It does so only once, however often nodes say that it has to.
+    pub(super) push: Option<PushCost>,
     /// The proven cost of its earlier jobs.
     pub(super) cost: Amount,
 }
 
 impl Attempts {
+    pub(super) fn model_price(&self) -> ModelPrice {
+        self.push.unwrap_or_default().expected
+    }
+
+    pub(super) fn model_fee_max(&self) -> Amount {
+        self.push.unwrap_or_default().max.fee
+    }
+
     pub(super) fn spent(&self) -> Amount {
-        self.cost.saturating_add(self.rent.expected)
+        self.cost.saturating_add(self.model_price().fee)
     }
 
-    /// What is left of the order's limit. The rent is not proven, so its maximum counts.
+    /// What is left of the order's limit. The model's fee is not proven, so its maximum counts.
     pub(super) fn budget(&self, order: &JobOrder<'_>) -> Option<Amount> {
-        order.max_price.map(|limit| limit.saturating_sub(self.cost).saturating_sub(self.rent.max))
+        let spent_max = self.cost.saturating_add(self.model_fee_max());
+        order.max_price.map(|limit| limit.saturating_sub(spent_max))
     }
 
-    pub(super) fn lease_order(&self, order: &JobOrder<'_>, job_price: Amount) -> LeaseOrder {
-        let max_rent = self.budget(order).map(|budget| budget.saturating_sub(job_price));
-        LeaseOrder { duration: None, max_rent }
+    /// The terms on which the model may be pushed for a job with this price.
+    pub(super) fn push_for(&self, order: &JobOrder<'_>, price: Amount) -> Purpose {
+        let fee_max = self.budget(order).map(|budget| budget.saturating_sub(price));
+        Purpose::Job { price, fee_max }
     }
 }
 
@@ -98,18 +111,23 @@ impl<'a> OpenOrder<'a> {
     }
 
     pub(super) fn quote(&self) -> Result<Quote> {
-        self.client.quote_next(&self.order, &self.batch, &self.attempts)
+        self.client.quote_next(
+            Some(self.wallet.address()),
+            &self.order,
+            &self.batch,
+            &self.attempts,
+        )
     }
 
     pub(super) fn make_ready(&mut self, job_price: Amount, record: Record<'_>) -> Result<()> {
-        let order = self.attempts.lease_order(&self.order, job_price);
-        let request =
-            LeaseRequest { wallet: self.wallet, model: self.order.model, order, job_price };
+        if self.attempts.push.is_some() {
+            return Ok(());
+        }
+        let purpose = self.attempts.push_for(&self.order, job_price);
+        let request = PushRequest { wallet: self.wallet, model: self.order.model, purpose };
         let started = palisade_clock::now();
-        let (paid, rent) = (self.client.make_ready(request, record)?, &mut self.attempts.rent);
+        self.attempts.push = self.client.make_ready(request, record)?;
         self.distribution += started.elapsed();
-        rent.expected = rent.expected.saturating_add(paid.expected);
-        rent.max = rent.max.saturating_add(paid.max);
         Ok(())
     }
 
@@ -118,7 +136,7 @@ impl<'a> OpenOrder<'a> {
     /// A node that has refused the job could still have it included, so it is never signed anew here.
     /// If the registration takes its nonce, the wait for the job finds the proof of that.
     pub(super) fn readmit(&mut self, payment: &Payment<'_>, record: Record<'_>) -> Result<()> {
-        let (client, rent) = (self.client, self.attempts.rent);
+        let client = self.client;
         let job_price = match payment.tx.body() {
             Some(TxBody::SubmitJob(job)) => job.spec.max_price,
             _ => Amount::ZERO,
@@ -136,8 +154,8 @@ impl<'a> OpenOrder<'a> {
                 client.transport.leave();
                 std::thread::sleep(POLL_INTERVAL);
             }
-            if self.attempts.rent == rent {
-                client.forget_lease(self.order.model);
+            if self.attempts.push.is_none() {
+                client.forget_readiness(self.order.model.root());
                 self.make_ready(job_price, record)?;
             }
             deadline.get_or_insert(Deadline::after(client.transport.timeouts().retry));
@@ -149,7 +167,7 @@ impl<'a> OpenOrder<'a> {
         self.client.forget_prices();
         if self.attempts.spent() > Amount::ZERO {
             let spent = format_pal(self.attempts.spent().0);
-            problem.detail += &format!("; rent and earlier attempts have cost {spent}");
+            problem.detail += &format!("; the model's fee and earlier attempts have cost {spent}");
         }
         if problem.code == ErrorCode::JobQueueFull
             && let Ok(quote) = self.quote()
@@ -174,7 +192,7 @@ impl<'a> OpenOrder<'a> {
     /// Counts the cost of the current job, downloads its responses, and learns from them.
     pub(super) fn collect(&mut self, job: &ProvenJob, input: Arc<Input>) -> Result<()> {
         let job = job.with_model(&self.order.model.manifest)?.after(self.attempts);
-        self.client.confirm_listing(self.order.model, job.statement())?;
+        check_listing(self.order.model, job.statement())?;
         let download = || self.client.result(&job, self.wallet)?.with_input(input);
         let output = job
             .has_outputs()
@@ -279,7 +297,7 @@ impl<'a> OpenOrder<'a> {
 /// Whether a quote has failed because of the order's limit or its trial run. After any other error, such as
 /// that of a node, a call that repeats the order may get further.
 fn rules_out_a_job(problem: &Problem) -> bool {
-    [ErrorCode::JobPriceLimit, ErrorCode::ModelRentTooHigh].contains(&problem.code)
+    [ErrorCode::JobPriceLimit, ErrorCode::ModelPriceTooHigh].contains(&problem.code)
         || Exit::of(problem.exit_code) == Exit::JobFailed
 }
 

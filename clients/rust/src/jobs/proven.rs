@@ -23,6 +23,10 @@ use crate::{Client, JobResult, Result, Transport, lock, not_proven};
 /// Number of [`Certified`] checkpoints. A client's jobs end roughly in the order of their blocks.
 const CERTIFIED_KEPT: usize = 8;
 
+/// The beginning of the hint for a job that has [ended in a disagreement](ProvenJob::ended_in_disagreement).
+const DISAGREEMENT: &str = "The validators disagreed about its result, so it was refunded. Submit it again, \
+                            and tell their operators who attested what: ";
+
 /// The histories of the last verified headers. The jobs of one block share theirs, so its light block
 /// is decoded and verified only once.
 pub(crate) type Certified = Mutex<VecDeque<Checkpoint>>;
@@ -129,13 +133,19 @@ impl ProvenJob {
         self.statement().cost_max
     }
 
-    /// The rent that the call which ran this job has paid, computed from a node's figures.
+    /// The fee that the call which ran this job has paid to push its model, computed from a node's figures.
     #[must_use]
-    pub const fn rent(&self) -> Amount {
-        self.attempts.rent.expected
+    pub fn model_fee(&self) -> Amount {
+        self.attempts.model_price().fee
     }
 
-    /// [`Self::cost`], [`Self::rent`], and the cost of the order's earlier jobs.
+    /// The deposit that this call has locked for the model, likewise. It is returned, and so is no cost.
+    #[must_use]
+    pub fn model_deposit(&self) -> Amount {
+        self.attempts.model_price().deposit
+    }
+
+    /// [`Self::cost`], [`Self::model_fee`], and the cost of the order's earlier jobs.
     #[must_use]
     pub fn total_cost(&self) -> Amount {
         self.cost().saturating_add(self.attempts.spent())
@@ -143,6 +153,13 @@ impl ProvenJob {
 
     pub(super) fn is_out_of_fuel(&self) -> bool {
         self.statement().outcome == Outcome::FuelExhausted.name()
+    }
+
+    /// Whether the job was refunded because validators attested different results, of which none had enough
+    /// voting power.
+    #[must_use]
+    pub fn ended_in_disagreement(&self) -> bool {
+        self.statement().is_contested && self.status().1 == Some(FailureReason::NotAttested)
     }
 
     /// Whether each request has a response, which may be an error.
@@ -159,7 +176,8 @@ impl ProvenJob {
         let (job, outcome) = (self.job(), &self.statement().outcome);
         let cost = format_pal(self.total_cost().0);
         let text = format!("job {job} {}; {cost} was charged", JobStatus::describe(outcome));
-        let hint = format!("{}palisade job explain {job}", advice(outcome));
+        let advice = if self.ended_in_disagreement() { DISAGREEMENT } else { advice(outcome) };
+        let hint = format!("{advice}palisade job explain {job}");
         Err(Problem::new(ErrorCode::JobFailed, text).hint(hint))
     }
 

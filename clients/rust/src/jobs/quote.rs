@@ -10,19 +10,20 @@ use palisade_api::jobs::{JobPrice, PriceRequest};
 use palisade_api::{ErrorCode, Problem, refuse};
 use palisade_clock::Deadline;
 use palisade_protocol::call_order::first_call_max;
-use palisade_protocol::digest::Digest;
+use palisade_protocol::digest::{Address, Digest};
 use palisade_protocol::engine::{ENGINE_ONNX, ENGINE_PROBE};
 use palisade_protocol::job::{JobParams, JobSpec};
 use palisade_protocol::light_client::TrustedHeader;
 use palisade_protocol::limits::JOB_EXPIRY_BLOCKS_MAX;
 use palisade_protocol::manifest::{ManifestRef, ModelKind};
-use palisade_protocol::params::{Lane, Params};
+use palisade_protocol::params::{Access, Lane, Params};
 use palisade_protocol::units::{Amount, Fuel, Height};
 
 use super::attempts::Attempts;
 use super::batch::Batch;
 use super::fuel::limit_max;
 use super::{EXPIRY_BLOCKS, JobOrder};
+use crate::registry::PushCost;
 use crate::{Client, Result, lock};
 
 /// Time for which a node's price is used for further jobs of the same size.
@@ -73,24 +74,34 @@ pub struct Quote {
     pub suggested_priority_fee: Amount,
     /// The jobs that wait in its lane, as a node says.
     pub queued_jobs: u64,
-    /// What registering the model, or renewing its lease, would cost in addition.
-    pub rent: Amount,
+    /// What pushing the model would cost in addition; zero if the job does not need that.
+    pub model_fee: Amount,
+    /// What pushing the model would lock, until it is removed or dropped.
+    pub model_deposit: Amount,
     pub(super) is_fuel_guessed: bool,
     pub(super) expiry_blocks: u64,
 }
 
 impl Client {
-    /// Checks an order, and finds its fuel limit and its cost.
+    /// Checks an order, and finds its fuel limit and its cost. Where only members have access, it assumes
+    /// that a stored model needs no further deposit; [`Self::quote_for`] checks that.
     ///
     /// # Errors
-    /// `job.price_limit` or `model.rent_too_high` if it exceeds the order's `max_price`, and the
-    /// errors of its trial run and of [`Model::check_requests`](crate::Model::check_requests).
+    /// `job.price_limit` or `model.price_too_high` if it exceeds the order's `max_price`,
+    /// `model.not_registered` or `model.no_deposit` if the model would have to be pushed and lacks its file,
+    /// and the errors of its trial run and of [`Model::check_requests`](crate::Model::check_requests).
     pub fn quote(&self, order: &JobOrder<'_>) -> Result<Quote> {
-        self.quote_next(order, &Batch::first(order)?, &Attempts::default())
+        self.quote_next(None, order, &Batch::first(order)?, &Attempts::default())
+    }
+
+    /// As [`Self::quote`], for an order that this account will pay for.
+    pub fn quote_for(&self, account: Address, order: &JobOrder<'_>) -> Result<Quote> {
+        self.quote_next(Some(account), order, &Batch::first(order)?, &Attempts::default())
     }
 
     pub(super) fn quote_next(
         &self,
+        account: Option<Address>,
         order: &JobOrder<'_>,
         batch: &Batch<'_>,
         attempts: &Attempts,
@@ -105,12 +116,12 @@ impl Client {
             PriorityFee::Fixed(fee) => fee,
             PriorityFee::Auto => Amount::ZERO,
         };
-        let mut base = offer.max_price;
+        let mut base = with_spare_seat(offer.max_price, &spec, &params);
         if let Some(budget) = attempts.budget(order)
             && base.saturating_add(priority_fee) > budget
         {
             // With too high a price, one node could stop a job that the others would accept.
-            base = base.min(params.price_min(&spec, first_call_max(self.catch_up()?.set())));
+            base = base.min(price_min(&self.catch_up()?, &spec, &params));
             let price = base.saturating_add(priority_fee);
             if price > budget {
                 let (price, budget) = (format_pal(price.0), format_pal(budget.0));
@@ -120,10 +131,16 @@ impl Client {
                 );
             }
         }
-        let lease = attempts.lease_order(order, base.saturating_add(priority_fee));
-        let rent = self.rent_due(order.model, lease)?;
+        let push = match attempts.push {
+            Some(_) => PushCost::default(),
+            None => {
+                let purpose = attempts.push_for(order, base.saturating_add(priority_fee));
+                self.model_cost(account, order.model, purpose)?
+            }
+        };
         if order.priority_fee == PriorityFee::Auto {
-            let most = lease.max_rent.map_or(base, |left| left.saturating_sub(rent.max));
+            let others = base.saturating_add(push.max.fee);
+            let most = attempts.budget(order).map_or(base, |budget| budget.saturating_sub(others));
             priority_fee = offer.priority_fee.min(most);
         }
         Ok(Quote {
@@ -133,7 +150,8 @@ impl Client {
             priority_fee,
             suggested_priority_fee: offer.priority_fee,
             queued_jobs: offer.queued_jobs,
-            rent: rent.expected,
+            model_fee: push.expected.fee,
+            model_deposit: push.expected.deposit,
             is_fuel_guessed: limit.is_guess,
             expiry_blocks: order.expiry_blocks.unwrap_or(expiry_with_queue(offer.queue_blocks)),
         })
@@ -157,13 +175,12 @@ impl Client {
             model_root: Some(spec.model_root()),
         };
         let mut price = self.transport.on_any_ready_node(|node| node.job_price(&request))?;
-        let seats_max = u16::try_from(params.validators_max).unwrap_or(u16::MAX);
         // With too low a price, one node could make all the others reject the job.
-        let least = |header: TrustedHeader| params.price_min(spec, first_call_max(header.set()));
+        let least = |header: TrustedHeader| price_min(&header, spec, params);
         if price.max_price < least(self.trusted()?) {
             price.max_price = price.max_price.max(least(self.catch_up()?));
         }
-        price.max_price = price.max_price.min(params.price_min(spec, seats_max));
+        price.max_price = price.max_price.min(params.price_min(spec, seats_max(params)));
         let mut prices = lock(prices);
         prices.retain(|_, (_, until)| !until.passed());
         prices.insert(key, (price.clone(), Deadline::after(PRICE_AGE_MAX)));
@@ -177,7 +194,28 @@ impl Client {
     }
 }
 
-/// Rejects what the ledger would reject only after the rent is paid.
+/// The least price with which the validators of this header accept a job.
+fn price_min(header: &TrustedHeader, spec: &JobSpec, params: &Params) -> Amount {
+    params.price_min(spec, first_call_max(header.set(), params.access))
+}
+
+fn seats_max(params: &Params) -> u16 {
+    u16::try_from(params.validators_max).unwrap_or(u16::MAX)
+}
+
+/// Adds the price of one seat where only members validate. Two of three newcomers there raise the number of
+/// seats that a job needs, which would fail the jobs that were signed just before. The unused part is refunded.
+fn with_spare_seat(price: Amount, spec: &JobSpec, params: &Params) -> Amount {
+    match params.access {
+        Access::Open => price,
+        Access::Members => {
+            let mut prices = (1..=seats_max(params)).map(|seats| params.price_min(spec, seats));
+            prices.find(|next| *next > price).unwrap_or(price)
+        }
+    }
+}
+
+/// Rejects what the ledger would reject only after the model's fee is paid.
 fn check(order: &JobOrder<'_>, params: &Params) -> Result<()> {
     order.model.check_size(params)?;
     for (name, value, min, max) in [

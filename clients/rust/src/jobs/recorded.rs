@@ -53,9 +53,11 @@ struct RestoredJob<'a> {
 #[derive(Clone, Copy, Debug)]
 pub struct SentJob {
     pub id: JobId,
-    /// The rent that the call has paid, computed from a node's figures.
-    pub rent: Amount,
-    /// The order's `max_price` minus the rent that was paid. Use it as the limit of the call that
+    /// As [`ProvenJob::model_fee`].
+    pub model_fee: Amount,
+    /// As [`ProvenJob::model_deposit`].
+    pub model_deposit: Amount,
+    /// The order's `max_price` minus the model's fee. Use it as the limit of the call that
     /// continues the order.
     pub max_price: Option<Amount>,
     /// Whether its fuel limit may be far off, so that further jobs should wait to learn from this one.
@@ -65,8 +67,14 @@ pub struct SentJob {
 /// What [`Client::run_recorded`] tells its caller about money.
 #[derive(Clone, Copy, Debug)]
 pub enum Charge<'a> {
-    /// A registration of the model is about to be sent. `cost_max` includes the transaction's fee.
-    Rent { tx: &'a SignedTx, cost_max: Amount },
+    /// A registration of the model is about to be sent.
+    Model {
+        tx: &'a SignedTx,
+        /// The most that the model's fee and the transaction can cost.
+        cost_max: Amount,
+        /// The most that it locks in addition, until the model is removed or dropped.
+        deposit_max: Amount,
+    },
     /// A job is about to be sent.
     Job(SignedJob<'a>),
     /// A job has ended, and its output is about to be downloaded. A call that repeats the order reports
@@ -219,10 +227,15 @@ impl<'a> OpenOrder<'a> {
     }
 
     fn sent_job(&self, id: JobId) -> SentJob {
-        let rent = self.attempts.rent.expected;
-        let max_price =
-            self.order.max_price.map(|limit| limit.saturating_sub(self.attempts.rent.max));
-        SentJob { id, rent, max_price, is_fuel_guessed: false }
+        let model = self.attempts.model_price();
+        let fee_max = self.attempts.model_fee_max();
+        SentJob {
+            id,
+            model_fee: model.fee,
+            model_deposit: model.deposit,
+            max_price: self.order.max_price.map(|limit| limit.saturating_sub(fee_max)),
+            is_fuel_guessed: false,
+        }
     }
 
     /// Waits for the outcome of a job's transaction, and sends it again if nodes have dropped it.

@@ -252,16 +252,22 @@ impl OrderResult {
         &self.last
     }
 
-    /// The cost of all jobs and the rent, without the fees of transactions.
+    /// The cost of all jobs and the model's fee, without its deposit and the fees of transactions.
     #[must_use]
     pub fn total_cost(&self) -> Amount {
         self.last.total_cost()
     }
 
-    /// As [`ProvenJob::rent`].
+    /// As [`ProvenJob::model_fee`].
     #[must_use]
-    pub const fn rent(&self) -> Amount {
-        self.last.rent()
+    pub fn model_fee(&self) -> Amount {
+        self.last.model_fee()
+    }
+
+    /// As [`ProvenJob::model_deposit`].
+    #[must_use]
+    pub fn model_deposit(&self) -> Amount {
+        self.last.model_deposit()
     }
 }
 

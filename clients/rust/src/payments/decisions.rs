@@ -83,8 +83,13 @@ pub(super) fn is_refusal(problem: &Problem) -> bool {
 
 /// Whether a job was rejected only for the present state of its model or of the queue.
 pub(crate) fn is_not_admitted(problem: &Problem) -> bool {
-    [ErrorCode::ModelNotRegistered, ErrorCode::ModelNotReady, ErrorCode::JobQueueFull]
-        .contains(&problem.code)
+    [
+        ErrorCode::ModelNotRegistered,
+        ErrorCode::ModelNoDeposit,
+        ErrorCode::ModelNotReady,
+        ErrorCode::JobQueueFull,
+    ]
+    .contains(&problem.code)
 }
 
 /// Classifies an error from sending a transaction. A used nonce and an expiry are not rejections,

@@ -9,18 +9,17 @@ use palisade_api::accounts::{Account, AccountTransactionList, FaucetRequest, Pay
 use palisade_api::audit::{AuditAnchors, AuditCheckpoint};
 use palisade_api::blocks::{Block, BlockList};
 use palisade_api::chain::{Chain, ChainParams};
-use palisade_api::delegations::DelegationList;
 use palisade_api::delivery::{JobSubmission, OUTPUT_GRANT_HEADER};
 use palisade_api::earnings::EarningList;
 use palisade_api::endpoints::{
     Endpoint, EstimateJobPrice, GetAccount, GetAccountProof, GetAuditCheckpoint, GetBlock,
     GetChain, GetChainParams, GetCheckpointBlock, GetChunk, GetDuties, GetEvidence, GetGovernance,
-    GetHistoryPath, GetJob, GetLease, GetLightBlock, GetModel, GetNetwork, GetOutput, GetProposal,
-    GetSandbox, GetStatement, GetStatus, GetTransaction, GetValidator, GetValidatorProof,
-    ListAccountTransactions, ListAuditAnchors, ListBlocks, ListDelegations, ListDelegators,
-    ListEarnings, ListEvidence, ListJobEvents, ListJobs, ListLeases, ListListings, ListMembers,
-    ListModels, ListPeers, ListProposals, ListSlashes, ListValidators, PreviewStake, PutChunk,
-    PutManifest, RequestFaucet, Search, SimulateTransaction, SubmitJob, SubmitTransaction,
+    GetHistoryPath, GetJob, GetLightBlock, GetModel, GetNetwork, GetOutput, GetProposal,
+    GetRegistryEntry, GetSandbox, GetStatement, GetStatus, GetTransaction, GetValidator,
+    GetValidatorProof, ListAccountTransactions, ListAuditAnchors, ListBlocks, ListEarnings,
+    ListEvidence, ListJobEvents, ListJobs, ListListings, ListMembers, ListModels, ListPeers,
+    ListProposals, ListRegistry, ListSlashes, ListValidators, PreviewStake, PutChunk, PutManifest,
+    RequestFaucet, Search, SimulateTransaction, SubmitJob, SubmitTransaction,
 };
 use palisade_api::evidence::{Evidence, EvidenceItem, EvidenceList, SlashList};
 use palisade_api::governance::{Governance, ProposalDetails, ProposalList};
@@ -31,7 +30,7 @@ use palisade_api::members::{Listing, MemberList};
 use palisade_api::models::{ManifestResult, Model, ModelDetails};
 use palisade_api::network::{Network, PeerList};
 use palisade_api::phases::Phases;
-use palisade_api::registry::{Lease, LeaseList};
+use palisade_api::registry::{Registry, RegistryEntry};
 use palisade_api::sandbox::Sandbox;
 use palisade_api::search::SearchResults;
 use palisade_api::stake_preview::{StakePreview, StakePreviewRequest};
@@ -70,8 +69,9 @@ pub(crate) struct EncodedStatement {
     pub(crate) phases: Option<Phases>,
 }
 
-fn lease_query(lease: Option<Digest>) -> String {
-    lease.map(|root| format!("?lease={root}")).unwrap_or_default()
+/// The query of an upload for which the fee of a registered model has paid.
+fn model_query(model: Option<Digest>) -> String {
+    model.map(|root| format!("?model={root}")).unwrap_or_default()
 }
 
 impl Transport {
@@ -230,21 +230,6 @@ impl Transport {
         let duties = self.read::<GetDuties>(&id, "")?;
         require_same("validator", &id, &duties.validator.to_text())?;
         Ok(duties)
-    }
-
-    /// `GET /v1/validators/{id}/delegations`: one page.
-    pub fn delegators(&self, id: ValidatorId, after: Option<Address>) -> Result<DelegationList> {
-        let after = after.map(|after| format!("&after={after}")).unwrap_or_default();
-        self.read::<ListDelegators>(id.to_text(), &format!("?limit=100{after}"))
-    }
-
-    /// `GET /v1/accounts/{address}/delegations`.
-    pub fn delegations(&self, address: &Address) -> Result<DelegationList> {
-        let list = self.read::<ListDelegations>(address, "")?;
-        list.delegations
-            .iter()
-            .try_for_each(|row| require_same("account", address, &row.delegator))?;
-        Ok(list)
     }
 
     /// `GET /v1/governance`.
@@ -433,25 +418,36 @@ impl Transport {
         refuse!(ErrorCode::ApiBadRequest, "the list of models has more than {PAGES_MAX} pages")
     }
 
-    /// `GET /v1/models/{root}/lease`.
-    pub fn lease(&self, root: &Digest) -> Result<Lease> {
-        let lease = self.read::<GetLease>(root, "")?;
-        require_same("lease", root, &lease.root)?;
-        Ok(lease)
+    /// `GET /v1/registry/{root}`.
+    pub fn registry_entry(&self, root: &Digest) -> Result<RegistryEntry> {
+        self.read_registry_entry(root, "")
     }
 
-    /// `GET /v1/leases`: all pages.
-    pub fn leases(&self) -> Result<LeaseList> {
-        let mut list = self.read::<ListLeases>("", "?limit=100")?;
+    /// As [`Self::registry_entry`], with the deposit of this account or its member as `own_deposit`.
+    pub fn registry_entry_for(&self, root: &Digest, account: Address) -> Result<RegistryEntry> {
+        self.read_registry_entry(root, &format!("?account={account}"))
+    }
+
+    fn read_registry_entry(&self, root: &Digest, query: &str) -> Result<RegistryEntry> {
+        let entry = self.read::<GetRegistryEntry>(root, query)?;
+        require_same("model", root, &entry.root)?;
+        Ok(entry)
+    }
+
+    /// `GET /v1/registry`: all pages. With an account, each entry has its deposit as `own_deposit`.
+    pub fn registry(&self, account: Option<Address>) -> Result<Registry> {
+        let account = account.map(|account| format!("&account={account}")).unwrap_or_default();
+        let query = format!("?limit=100{account}");
+        let mut list = self.read::<ListRegistry>("", &query)?;
         for _ in 0..PAGES_MAX {
             let Some(after) = list.after else {
                 return Ok(list);
             };
-            let page = self.read::<ListLeases>("", &format!("?limit=100&after={after}"))?;
-            list.leases.extend(page.leases);
+            let page = self.read::<ListRegistry>("", &format!("{query}&after={after}"))?;
+            list.models.extend(page.models);
             list.after = page.after;
         }
-        refuse!(ErrorCode::ApiBadRequest, "the list of leases has more than {PAGES_MAX} pages")
+        refuse!(ErrorCode::ApiBadRequest, "the registry has more than {PAGES_MAX} pages")
     }
 
     pub(crate) fn model(&self, root: &Digest) -> Result<ModelDetails> {
@@ -464,9 +460,9 @@ impl Transport {
         &self,
         root: &Digest,
         manifest: &[u8],
-        lease: Option<Digest>,
+        model: Option<Digest>,
     ) -> Result<Vec<Digest>> {
-        let path = path::<PutManifest>("", &lease_query(lease));
+        let path = path::<PutManifest>("", &model_query(model));
         let answer = self.post_bytes(&path, BINARY, manifest, self.timeouts().file)?;
         let answer: ManifestResult = parse_json(&answer)?;
         require_same("manifest", root, &answer.root)?;
@@ -477,9 +473,9 @@ impl Transport {
         &self,
         sha256: &Digest,
         chunk: &[u8],
-        lease: Option<Digest>,
+        model: Option<Digest>,
     ) -> Result<()> {
-        self.put_bytes(&path::<PutChunk>(sha256, &lease_query(lease)), chunk).map(drop)
+        self.put_bytes(&path::<PutChunk>(sha256, &model_query(model)), chunk).map(drop)
     }
 
     /// A part of a stored file, from `offset` on.

@@ -101,7 +101,7 @@ fn a_job_takes_three_requests_on_an_open_connection_and_a_fresh_secret() {
 }
 
 #[test]
-fn many_jobs_share_the_nonce_the_lease_and_the_stream() {
+fn many_jobs_share_the_nonce_the_registry_entry_and_the_stream() {
     const JOBS: usize = 40;
     let net = Net::start();
     let ends = run_many(&patient_client(&net), JOBS, 25);
@@ -109,7 +109,7 @@ fn many_jobs_share_the_nonce_the_lease_and_the_stream() {
     assert_eq!((jobs.len(), net.included().len()), (JOBS, JOBS));
     let state = net.nodes[0].state();
     let count = |part| state.requests.iter().filter(|line| line.contains(part)).count();
-    assert_eq!(["/proof", "/lease", "/v1/events", "/statement"].map(count), [1, 1, 1, JOBS]);
+    assert_eq!(["/proof", "/registry/", "/v1/events", "/statement"].map(count), [1, 1, 1, JOBS]);
 }
 
 #[test]

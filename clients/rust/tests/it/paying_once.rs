@@ -159,7 +159,7 @@ fn one_node_of_three_that_lies_about_the_nonce_does_not_stop_a_client() {
 
 #[test]
 fn one_node_of_three_that_refuses_or_misquotes_does_not_stop_a_client() {
-    for part in ["/params", "/estimate", "/lease", "/accounts/", "/v1/tx", "/statement"] {
+    for part in ["/params", "/estimate", "/registry/", "/accounts/", "/v1/tx", "/statement"] {
         assert_is_passed_over(|_, liar| liar.lie(part, |_, _| problem(ErrorCode::AuthRole)));
     }
     assert_is_passed_over(|_, liar| liar.state().rejection_code = Some(ErrorCode::TxExpired));

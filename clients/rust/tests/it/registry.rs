@@ -1,13 +1,14 @@
-//! Goal: a job registers its model by itself, once and within its limit, whatever a node says about
-//! the lease. Method: fake nodes on the real ledger, and a model that it does not know.
+//! Goal: a job pushes its model by itself, once and within its limit, whatever a node says about
+//! the registry. Method: fake nodes on the real ledger, and a model that it does not know.
 
 use std::time::Duration;
 
 use palisade_api::ErrorCode;
-use palisade_protocol::units::{Amount, Fuel};
-use palisade_sdk::{Charge, JobOrder, LeaseOrder, Model, PriorityFee, Timeouts};
+use palisade_protocol::units::{Amount, Fuel, TimeMs};
+use palisade_sdk::{Charge, JobOrder, Model, PriorityFee, PushOrder, Timeouts};
+use palisade_sdk_fixtures::chain::Chain;
 use palisade_sdk_fixtures::example::genesis;
-use palisade_sdk_fixtures::fake_node::FakeNode;
+use palisade_sdk_fixtures::fake_node::{FakeNode, SharedChain, example_model};
 use serde_json::{Value, json};
 
 use crate::jobs::{SECRET, run, with_order};
@@ -20,37 +21,40 @@ fn with_new_model<T>(action: impl FnOnce(JobOrder<'_>) -> T) -> T {
     })
 }
 
-fn edit_leases(node: &FakeNode, edit: impl Fn(&mut Value) + Send + 'static) {
-    node.edit("palisade.lease/1", edit);
+fn edit_entries(node: &FakeNode, edit: impl Fn(&mut Value) + Send + 'static) {
+    node.edit("palisade.registry_entry/1", edit);
 }
 
-fn claim(lease: &mut Value, state: &str, ms_left: u64) {
-    lease["until_ms"] = json!(lease["time_ms"].as_u64().unwrap() + ms_left);
-    lease["state"] = json!(state);
+fn claim(entry: &mut Value, state: &str) {
+    entry["state"] = json!(state);
 }
 
-fn claim_crowded(lease: &mut Value) {
-    lease["registry_bytes"] = json!(genesis().params.registry_bytes_max / 40 * 39);
+fn balance(net: &Net) -> Amount {
+    net.chain.lock().state.balance(&wallet().address())
+}
+
+fn claim_crowded(entry: &mut Value) {
+    entry["registry_bytes"] = json!(genesis().params.registry_bytes_max / 40 * 39);
 }
 
 #[test]
-fn parallel_first_jobs_pay_one_rent_and_report_all_that_they_paid() {
+fn parallel_first_jobs_push_once_and_report_all_that_they_paid() {
     let net = Net::start();
-    let balance = || net.chain.lock().state.balance(&wallet().address()).0;
-    let before = balance();
+    let before = balance(&net);
     let reported: u64 = std::thread::scope(|scope| {
         let run = || with_new_model(|order| net.client(&[&net.nodes[0]]).run(&wallet(), &order));
         let commands = [(); 3].map(|()| scope.spawn(run));
-        commands.map(|command| command.join().unwrap().unwrap().total_cost().0).iter().sum()
+        let results = commands.map(|command| command.join().unwrap().unwrap());
+        results.iter().map(|result| result.total_cost().0 + result.model_deposit().0).sum()
     });
     assert_eq!(net.included().len(), 1 + 3);
     let txs: Vec<_> = net.chain.lock().payments().collect();
     let fees: u64 = txs.iter().rev().take(4).map(|(_, tx)| tx.message.fee.0).sum();
-    assert_eq!(before - balance(), reported + fees);
+    assert_eq!(before.0 - balance(&net).0, reported + fees);
 }
 
 #[test]
-fn no_rent_is_paid_for_a_job_that_cannot_follow() {
+fn no_fee_is_paid_for_a_job_that_cannot_follow() {
     let net = Net::start();
     let client = net.client(&[&net.nodes[0]]);
     with_new_model(|order| {
@@ -59,7 +63,7 @@ fn no_rent_is_paid_for_a_job_that_cannot_follow() {
         let priority_fee = PriorityFee::Fixed(Amount::pal(1_000_000));
         for (order, code) in [
             (within(quote.price.0 - 1), ErrorCode::JobPriceLimit),
-            (within(quote.price.0 + quote.rent.0 - 1), ErrorCode::ModelRentTooHigh),
+            (within(quote.price.0 + quote.model_fee.0 - 1), ErrorCode::ModelPriceTooHigh),
             (JobOrder { priority_fee, ..order }, ErrorCode::TxInsufficientBalance),
             (JobOrder { expiry_blocks: Some(1), ..order }, ErrorCode::Usage),
             (JobOrder { expiry_blocks: Some(10_001), ..order }, ErrorCode::Usage),
@@ -69,14 +73,16 @@ fn no_rent_is_paid_for_a_job_that_cannot_follow() {
             assert_eq!(client.run(&wallet(), &order).unwrap_err().code, code);
         }
         assert!(net.included().is_empty());
-        client.run(&wallet(), &within(quote.price.0 + quote.rent.0)).unwrap();
+        let result = client.run(&wallet(), &within(quote.price.0 + quote.model_fee.0)).unwrap();
+        assert_eq!(result.model_deposit(), quote.model_deposit);
+        assert!(quote.model_deposit > quote.model_fee, "the deposit is beyond the limit");
     });
 }
 
 #[test]
 fn a_model_that_validators_cannot_load_is_refused_unless_another_node_disagrees() {
     let net = Net::start();
-    edit_leases(&net.nodes[0], |lease| lease["loadable_bytes_max"] = json!(1));
+    edit_entries(&net.nodes[0], |entry| entry["loadable_bytes_max"] = json!(1));
     with_new_model(|order| {
         let refused = net.client(&[&net.nodes[0]]).run(&wallet(), &order).unwrap_err();
         assert_eq!(refused.code, ErrorCode::ModelTooLargeForHosts);
@@ -86,83 +92,145 @@ fn a_model_that_validators_cannot_load_is_refused_unless_another_node_disagrees(
 }
 
 #[test]
-fn a_rent_of_a_few_pal_needs_no_consent() {
+fn a_price_of_a_few_pal_needs_no_consent() {
     let net = Net::start();
-    let leased = genesis().params.registry_bytes_max / 10 * 9;
-    edit_leases(&net.nodes[0], move |lease| lease["registry_bytes"] = json!(leased));
+    let taken = genesis().params.registry_bytes_max / 10 * 8;
+    edit_entries(&net.nodes[0], move |entry| entry["registry_bytes"] = json!(taken));
     with_new_model(|order| net.client(&[&net.nodes[0]]).run(&wallet(), &order)).unwrap();
 }
 
 #[test]
-fn no_days_are_added_to_a_lease_that_stays_pending() {
+fn the_price_in_a_crowded_registry_needs_consent() {
     let net = Net::start();
-    edit_leases(&net.nodes[0], |lease| claim(lease, "pending", 80_000_000));
-    let timeouts = Timeouts { retry: Duration::from_secs(2), ..Timeouts::default() };
-    let client = net.client_with(&[&net.nodes[0]], timeouts);
-    let week = LeaseOrder { duration: Some(Duration::from_secs(7 * 86_400)), max_rent: None };
-    let refused =
-        with_new_model(|order| client.push_model(&wallet(), order.model, week)).unwrap_err();
-    assert_eq!((refused.code, net.included().len()), (ErrorCode::ModelNotReady, 0));
-}
-
-#[test]
-fn the_rent_of_a_crowded_registry_needs_consent() {
-    let net = Net::start();
-    edit_leases(&net.nodes[0], claim_crowded);
+    edit_entries(&net.nodes[0], claim_crowded);
     let client = net.client(&[&net.nodes[0]]);
     with_new_model(|order| {
         let refused = client.run(&wallet(), &order).unwrap_err();
-        assert!(refused.hint.contains("--max-rent") && net.included().is_empty(), "{refused}");
-        let terms = LeaseOrder { max_rent: Some(Amount::pal(50)), ..LeaseOrder::default() };
+        assert!(refused.hint.contains("--max-price") && net.included().is_empty(), "{refused}");
+        let terms = PushOrder { max_price: Some(Amount::pal(500)) };
         client.push_model(&wallet(), order.model, terms).unwrap();
         client.run(&wallet(), &order).unwrap();
     });
 }
 
 #[test]
-fn a_lease_is_renewed_in_its_second_half_and_used_up_if_that_costs_too_much() {
-    let half = genesis().params.lease_ms_min.0 / 2;
-    for (left, is_crowded, renewals) in
-        [(half, false, 0), (half - 1, false, 1), (half - 1, true, 0)]
-    {
-        let net = Net::start();
-        edit_leases(&net.nodes[0], move |lease| claim(lease, "ready", left));
-        if is_crowded {
-            edit_leases(&net.nodes[0], claim_crowded);
-        }
-        let client = net.client(&[&net.nodes[0]]);
-        run(&client);
-        run(&client);
-        assert_eq!(net.included().len(), 2 + renewals, "{left} {is_crowded}");
-    }
+fn a_full_registry_names_the_command_that_frees_space() {
+    let net = Net::start();
+    let all = genesis().params.registry_bytes_max;
+    edit_entries(&net.nodes[0], move |entry| entry["registry_bytes"] = json!(all));
+    let client = net.client(&[&net.nodes[0]]);
+    let refused = with_new_model(|order| client.run(&wallet(), &order)).unwrap_err();
+    assert_eq!(refused.code, ErrorCode::ModelRegistryFull);
+    assert!(refused.hint.contains("palisade model remove"), "{}", refused.hint);
 }
 
 #[test]
-fn one_node_of_three_that_lies_about_a_lease_neither_stops_a_job_nor_raises_its_rent() {
-    const YEAR_MS: u64 = 365 * 86_400_000;
-    let lies: [fn(&mut Value); 5] = [
-        |lease| claim(lease, "ready", YEAR_MS),
-        |lease| claim(lease, "pending", YEAR_MS),
-        |lease| claim(lease, "unregistered", 0),
-        |lease| lease["time_ms"] = json!(lease["time_ms"].as_u64().unwrap() + YEAR_MS / 20),
+fn a_job_uses_the_deposit_of_others_and_a_push_makes_one_that_a_removal_returns() {
+    let net = Net::start();
+    let client = net.client(&[&net.nodes[0]]);
+    assert_eq!(run(&client).proven().model_deposit(), Amount::ZERO);
+    assert_eq!(net.included().len(), 1);
+
+    let model = example_model("demo/echo");
+    let before = balance(&net);
+    let pushed = client.push_model(&wallet(), &model, PushOrder::default()).unwrap();
+    assert_eq!(pushed.entry.own_deposit.unwrap().amount, pushed.deposit);
+    let paid = pushed.fee.0 + pushed.tx.unwrap().fee.0;
+    assert_eq!(before.0 - balance(&net).0, paid + pushed.deposit.0);
+    assert!(client.push_model(&wallet(), &model, PushOrder::default()).unwrap().tx.is_none());
+
+    client.remove_model(&wallet(), model.root()).unwrap();
+    let removal_fee = net.chain.lock().payments().last().unwrap().1.message.fee;
+    assert_eq!(before.0 - balance(&net).0, paid + removal_fee.0);
+}
+
+#[test]
+fn a_dropped_model_is_pushed_again_by_a_client_that_has_its_file() {
+    const IDLE_SECONDS: u64 = 20;
+    let mut genesis = genesis();
+    genesis.params.model_idle_ms = TimeMs(IDLE_SECONDS * 1_000);
+    let net = Net::on(SharedChain::new(Chain::new(genesis)));
+    let client = net.client(&[&net.nodes[0]]);
+    let first = run(&client);
+    let root = first.statement().model_root;
+    let without_file = &Model::registered(client.transport(), &root).unwrap();
+    let other = net.client(&[&net.nodes[0]]);
+    let run_without_file =
+        || with_order(|order| other.run(&wallet(), &JobOrder { model: without_file, ..order }));
+    run_without_file().unwrap();
+
+    net.chain.lock().idle(IDLE_SECONDS + 1);
+    assert!(!net.chain.lock().state.models.contains(&root));
+    let refused = run_without_file().unwrap_err();
+    assert_eq!(refused.code, ErrorCode::ModelNotRegistered);
+    assert!(refused.hint.contains("palisade model push FILE"), "{}", refused.hint);
+    assert_eq!(run(&client).proven().model_deposit(), first.proven().model_deposit());
+    assert_eq!(net.included().len(), 2 + 3, "two registrations and three jobs");
+}
+
+#[test]
+fn one_node_of_three_that_lies_about_a_model_neither_stops_a_job_nor_raises_its_price() {
+    let lies: [fn(&mut Value); 6] = [
+        |entry| claim(entry, "ready"),
+        |entry| claim(entry, "pending"),
+        |entry| claim(entry, "removing"),
+        |entry| claim(entry, "unregistered"),
+        |entry| entry["validators"] = json!(1),
         claim_crowded,
     ];
     let check = |lie: fn(&mut Value)| {
         let net = Net::start();
         let liar = FakeNode::start(&net.chain);
-        edit_leases(&liar, lie);
+        edit_entries(&liar, lie);
         let timeouts = Timeouts { retry: Duration::from_secs(60), ..Timeouts::default() };
         let client = net.client_with(&[&liar, &net.nodes[0], &net.nodes[1]], timeouts);
         let result = with_new_model(|order| client.run(&wallet(), &order)).unwrap();
         assert_eq!(net.included().len(), 2);
         let state = &net.chain.lock().state;
-        let until = state.leases.get(&result.last_job().statement().model_root).unwrap().until;
-        assert!(until <= state.head().time_ms.saturating_add(state.params().lease_ms_min));
+        let root = result.last_job().statement().model_root;
+        let deposit = state.deposit_of(wallet().address(), root).unwrap();
+        assert_eq!(deposit.amount, result.model_deposit());
     };
     std::thread::scope(|scope| drop(lies.map(|lie| scope.spawn(move || check(lie)))));
 }
 
-/// The node refuses the job for its model, and commits it as soon as the client turns to the lease.
+#[test]
+fn a_node_that_hides_a_deposit_costs_only_the_fee_of_a_transaction() {
+    let net = Net::start();
+    let client = net.client(&[&net.nodes[0]]);
+    let push =
+        |order: JobOrder<'_>| client.push_model(&wallet(), order.model, PushOrder::default());
+    with_new_model(push).unwrap();
+    let before = balance(&net);
+    edit_entries(&net.nodes[0], |entry| entry["own_deposit"] = Value::Null);
+    let again = with_new_model(push).unwrap();
+    assert_eq!(before.0 - balance(&net).0, again.tx.unwrap().fee.0);
+}
+
+/// The node says that the model is not registered whenever the client has a job to send.
+#[test]
+fn an_order_pushes_once_however_often_its_job_is_refused() {
+    let net = Net::start();
+    let node = &net.nodes[0];
+    node.state().refusal_of_jobs = Some(ErrorCode::ModelNotRegistered);
+    let mut pushes = 0;
+    let record = |charge: Charge<'_>| {
+        let is_push = matches!(charge, Charge::Model { .. });
+        pushes += usize::from(is_push);
+        edit_entries(node, move |entry| {
+            claim(entry, if is_push { "ready" } else { "unregistered" });
+            entry["own_deposit"] = Value::Null;
+        });
+        Ok(())
+    };
+    let timeouts = Timeouts { retry: Duration::from_secs(5), ..Timeouts::default() };
+    let client = net.client_with(&[node], timeouts);
+    let result = with_order(|order| client.run_recorded(&wallet(), &order, &SECRET, None, record));
+    assert_eq!(result.unwrap_err().code, ErrorCode::ModelNotRegistered);
+    assert_eq!((pushes, net.included().len()), (1, 1));
+}
+
+/// The node refuses the job for its model, and commits it as soon as the client pushes that.
 #[test]
 fn a_job_that_was_falsely_refused_for_its_model_is_not_signed_again() {
     let net = Net::start();
@@ -172,8 +240,9 @@ fn a_job_that_was_falsely_refused_for_its_model_is_not_signed_again() {
     let record = |charge: Charge<'_>| {
         if let Charge::Job(job) = charge {
             signed.push(job.id);
-            edit_leases(node, |lease| claim(lease, "ready", 1));
-        } else if let Charge::Rent { .. } = charge {
+            edit_entries(node, |entry| claim(entry, "unregistered"));
+        } else if let Charge::Model { .. } = charge {
+            edit_entries(node, |entry| claim(entry, "ready"));
             let mut state = node.state();
             (state.refusal_of_jobs, state.conflicting_tx) = (None, state.rejected.pop());
             state.rejected.clear();
@@ -184,5 +253,5 @@ fn a_job_that_was_falsely_refused_for_its_model_is_not_signed_again() {
         net.client(&[node]).run_recorded(&wallet(), &order, &SECRET, None, record)
     });
     assert_eq!(signed, [job.unwrap().last_job().job()]);
-    assert_eq!(net.included().len(), 2, "the job and a renewal");
+    assert_eq!(net.included().len(), 2, "the job and a registration");
 }

@@ -8,7 +8,7 @@ use palisade_protocol::job_files::{RequestLimits, decode_input};
 use palisade_protocol::units::{Amount, Fuel};
 use palisade_sdk::requests::{Activation, Card, InputUsage, Label, RequestBody, RequestError};
 use palisade_sdk::{
-    Charge, Client, Conclusion, JobOrder, LeaseOrder, Model, OrderResult, Request, Response,
+    Charge, Client, Conclusion, JobOrder, Model, OrderResult, PushOrder, Request, Response,
 };
 use palisade_sdk_fixtures::example::{self, genesis};
 use palisade_sdk_fixtures::fake_node::{example_model, problem};
@@ -71,7 +71,7 @@ fn asking(texts: &[&str], test: impl FnOnce(&Net, &Client, JobOrder<'_>)) {
     net.chain.lock().respond = classify;
     let client = net.client(&[&net.nodes[0]]);
     let model = example_model("demo/echo").with_card(card().to_bytes()).unwrap();
-    client.push_model(&wallet(), &model, LeaseOrder::default()).unwrap();
+    client.push_model(&wallet(), &model, PushOrder::default()).unwrap();
     let model = Model { file: Vec::new().into(), ..model };
     let requests: Vec<_> = texts.iter().copied().map(request).collect();
     test(&net, &client, JobOrder::new(&model, &requests));

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use palisade_model_files::npy::Array;
 use palisade_protocol::codec::encode;
+use palisade_protocol::deposit::file_proof;
 use palisade_protocol::digest::{Address, ChainId, Tag};
 use palisade_protocol::engine::ENGINE_ONNX;
 use palisade_protocol::job::{JobParams, JobSecret, JobSpec, input_proof};
@@ -54,10 +55,10 @@ fn computed_vectors() -> Vec<(&'static str, String)> {
     let id = |tx: Tx| Signed::sign(tx, &key, &chain).tx_id(&chain).to_string();
     let submission = tx(7, TxBody::SubmitJob(SubmitJob { spec: spec.clone() }));
     let transfer = tx(7, TxBody::Transfer(Transfer { to: Address([5; 20]), amount: Amount(3) }));
-    let lease = RegisterModel {
+    let registration = RegisterModel {
         model: model.manifest.reference(),
-        until: TimeMs(1_790_086_400_000),
-        max_rent: Amount(31_250),
+        file_proof: file_proof(&client, ECHO),
+        max_price: Amount(2_000_000),
     };
     vec![
         ("chain id", chain.to_string()),
@@ -76,7 +77,7 @@ fn computed_vectors() -> Vec<(&'static str, String)> {
         ("output grant", hex::encode(encode(&grant))),
         ("transfer id", id(Tx { fee: Amount(9), valid_until: Height(11), ..transfer })),
         ("cancel_job id", id(tx(8, TxBody::CancelJob(CancelJob { job })))),
-        ("register_model id", id(tx(6, TxBody::RegisterModel(lease)))),
+        ("register_model id", id(tx(6, TxBody::RegisterModel(registration)))),
     ]
 }
 

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use palisade_api::{ErrorCode, Problem};
 use palisade_protocol::digest::sha256;
 use palisade_protocol::manifest::CHUNK_BYTES;
-use palisade_sdk::{LeaseOrder, Model};
+use palisade_sdk::{Model, PushOrder};
 use palisade_sdk_fixtures::fake_node::{FakeNode, Response, example_model};
 use serde_json::json;
 
@@ -33,7 +33,7 @@ fn take_chunks(node: &FakeNode, missing: fn(usize) -> usize) -> Arc<AtomicUsize>
     let (stored, requests) = (Arc::new(AtomicUsize::new(0)), AtomicUsize::new(0));
     let (hash, counted, listed) =
         (sha256(&vec![0; CHUNK_BYTES]).to_string(), stored.clone(), stored.clone());
-    node.lie(&format!("{hash}?lease="), move |_, _| {
+    node.lie(&format!("{hash}?model="), move |_, _| {
         if requests.fetch_add(1, SeqCst) == 9 {
             return error(ErrorCode::BlobMissing);
         }
@@ -43,12 +43,12 @@ fn take_chunks(node: &FakeNode, missing: fn(usize) -> usize) -> Arc<AtomicUsize>
     node.edit("palisade.manifest/1", move |answer| {
         answer["missing"] = json!(vec![&hash; missing(listed.load(SeqCst))]);
     });
-    node.edit("palisade.lease/1", |lease| lease["state"] = json!("pending"));
+    node.edit("palisade.registry_entry/1", |entry| entry["state"] = json!("pending"));
     stored
 }
 
 fn push(net: &Net, model: &Model) -> Result<(), ErrorCode> {
-    let pushed = net.client(&[&net.nodes[0]]).push_model(&wallet(), model, LeaseOrder::default());
+    let pushed = net.client(&[&net.nodes[0]]).push_model(&wallet(), model, PushOrder::default());
     pushed.map(drop).map_err(|problem| problem.code)
 }
 
@@ -57,7 +57,7 @@ fn an_upload_resumes_and_waits_for_the_assembly() {
     let net = Net::start();
     let stored = take_chunks(&net.nodes[0], |stored| CHUNKS - stored);
     let offers = AtomicUsize::new(0);
-    net.nodes[0].lie("manifests?lease=", move |_, response| match offers.fetch_add(1, SeqCst) {
+    net.nodes[0].lie("manifests?model=", move |_, response| match offers.fetch_add(1, SeqCst) {
         1 => error(ErrorCode::ApiUnreachable),
         3 => error(ErrorCode::BlobAssembling),
         _ => response,
@@ -83,7 +83,7 @@ fn a_file_that_has_changed_is_not_published() {
 }
 
 #[test]
-fn no_rent_is_paid_without_the_file_or_without_space_for_it() {
+fn no_fee_is_paid_without_the_file_or_without_space_for_it() {
     let net = Net::start();
     take_chunks(&net.nodes[0], |_| 1);
     let absent = Model { file: Vec::new().into(), ..large_model() };
