@@ -33,11 +33,9 @@ pub(crate) enum Command {
     /// Create, import and export keys.
     #[command(subcommand)]
     Keys(cmd::keys::KeysCommand),
-    /// Delegate stake to a validator, and claim its rewards.
-    Stake(WithCheckpoint<cmd::stake::StakeCommand>),
     /// Propose changes to the chain, vote on them, or pause jobs.
     Gov(WithCheckpoint<cmd::gov::GovCommand>),
-    /// Admit and expel members, list them, and manage their wallets.
+    /// Admit, fund and expel members, and manage their wallets.
     Member(WithCheckpoint<cmd::member::MemberCommand>),
     /// Pay validators to run a model, and follow your jobs.
     Job(WithCheckpoint<cmd::job::JobCommand>),

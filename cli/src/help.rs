@@ -15,7 +15,7 @@ const ABOUT: &str = "Run ONNX models on a network of validators, and get a proof
 /// The commands by who needs them. The first group is for newcomers, and must fit on the first screen.
 const GROUPS: [(&str, &str); 6] = [
     ("Run models", "testnet run verify model gateway job proof explain"),
-    ("Manage an account", "init keys account faucet stake tx"),
+    ("Manage an account", "init keys account faucet tx"),
     ("Run a validator", "join status doctor validator node drain upgrade pool worker"),
     ("Configure a node", "config net certs signer sign-state sandbox audit health"),
     ("Govern a network", "found invite member gov chain evidence site genesis"),
@@ -44,15 +44,12 @@ const LOG: &str = "log-format verbose";
 /// An option with `!` is not listed: the command runs code that reads it, but refuses it or has no use for it.
 const USES: &[(&str, &[&str])] = &[
     (
-        "run, job, model push, model publish, gateway, proof fetch, account transfer, stake, gov, member, \
-         evidence submit, validator",
+        "run, job, model push, model remove, model publish, gateway, proof fetch, account transfer, gov, \
+         member, evidence submit, validator",
         &[NODE, KEY, "checkpoint"],
     ),
-    (
-        "validator join, validator unjail, validator rotate, validator takeover",
-        &[NODE, KEY, ADMIN, "checkpoint"],
-    ),
-    ("account, faucet, stake show", &[NODE, KEY]),
+    ("validator join, validator rotate, validator takeover", &[NODE, KEY, ADMIN, "checkpoint"]),
+    ("account, faucet", &[NODE, KEY]),
     (
         "job show, job explain, tx, site, chain params, chain block, chain checkpoint",
         &[NODE, "checkpoint"],

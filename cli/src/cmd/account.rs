@@ -40,7 +40,7 @@ pub(crate) enum AccountCommand {
         #[arg(long, value_name = "ID")]
         after: Option<TxId>,
     },
-    /// Export the earnings and slashes of an operator or a delegator as CSV, summed by day.
+    /// Export the earnings and slashes of an operator as CSV, summed by day.
     Earnings(earnings::EarningsArgs),
     /// Send PAL to another account.
     Transfer {

@@ -8,6 +8,7 @@ use palisade_api::blocks::Block;
 use palisade_api::chain::ChainParams;
 use palisade_api::duration::{format_blocks, format_duration};
 use palisade_api::evidence::Slash;
+use palisade_api::validators::{Validator, ValidatorState};
 use palisade_api::{ErrorCode, Exit, printable, refuse};
 use palisade_home::Chain;
 use palisade_protocol::digest::ChainId;
@@ -18,7 +19,6 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::Context;
-use super::stake::validator_lines;
 use crate::client::node_client::NodeClient;
 use crate::output::from_error;
 
@@ -40,7 +40,7 @@ pub(crate) enum ChainCommand {
         #[arg(long, value_name = "N")]
         size: Option<u64>,
     },
-    /// List the validators with their state, stake, commission and last vote.
+    /// List the validators with their state, stake and last vote.
     Validators,
     /// List the penalties that were taken from validators' stake.
     Slashes,
@@ -214,6 +214,28 @@ fn chain_lines(chain: &palisade_api::chain::Chain) -> String {
 /// Formats lines of `label value`, with control characters escaped.
 pub(crate) fn labelled_lines(lines: &[(&str, String)]) -> String {
     list_lines(lines, |(label, value)| format!("{label:<16} {}", printable(value)))
+}
+
+fn validator_lines(row: &Validator) -> String {
+    let held = row.held_slashes.iter();
+    let held = held.map(|slash| format!(", with a held slash of {}", format_pal(slash.amount.0)));
+    let vote =
+        row.last_vote.map_or_else(|| "no recent vote".to_owned(), |at| format!("voted at {at}"));
+    let jobs = match row.state {
+        ValidatorState::Active => format!("; for jobs: {}", row.availability.state),
+        _ => String::new(),
+    };
+    format!(
+        "{} {}\n  the validator is {}{}\n  stake {}, voting power {}\n  \
+         {vote}; {} of its last 20 turns missed{jobs}",
+        row.label(),
+        row.id.to_text(),
+        row.state,
+        held.collect::<String>(),
+        format_pal(row.stake.0),
+        format_pal(row.power.0),
+        row.missed_turns
+    )
 }
 
 fn slash_line(row: &Slash) -> String {

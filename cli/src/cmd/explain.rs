@@ -104,9 +104,9 @@ const JOB_ENDS: &[(&str, &str, &str)] = &[
     ),
     (
         "input_missing",
-        "A seat had the time and bandwidth for the input, but did not get it. If more than a third of \
-         the voting power says so and there is no result, the client pays the base price, the bytes and \
-         a tenth of the fuel limit for each seat of the first call",
+        "A seat had the time and bandwidth for the input, but did not get it. If as much voting \
+         power says so as a result needs, the client pays the base price, the bytes and a \
+         tenth of the fuel limit for each seat of the first call",
         "Run palisade job submit again, through a node that has peers and stays up until the job is final.",
     ),
     (
@@ -120,14 +120,20 @@ const JOB_ENDS: &[(&str, &str, &str)] = &[
         "For its operator: palisade status --why.",
     ),
     (
+        "false_seal",
+        "A seat attested the right result, but its seal shows that it has not run the job. It is not \
+         paid, and is slashed as for a wrong result",
+        "For its operator: palisade job explain JOB, and install an unmodified release.",
+    ),
+    (
         "dropped",
-        "A seat no longer counts, because its holder attested a wrong result of another job",
-        "palisade validator status ID shows the held slash.",
+        "A seat no longer counts, because its holder was removed from the members",
+        "palisade gov list shows the proposal that has removed it.",
     ),
     (
         "run_aborted",
-        "The job failed: the sandboxes of more than a third of the voting power stopped its load or \
-         run. Its client pays for the whole work and the load, for each seat of the first call",
+        "The job failed: the sandboxes of as much voting power as a result needs stopped its load \
+         or run. Its client pays for the whole work and the load, for each seat of the first call",
         "palisade job explain JOB names the limit, and palisade model run FILE tries the model for free.",
     ),
     (
@@ -138,7 +144,8 @@ const JOB_ENDS: &[(&str, &str, &str)] = &[
     ),
     (
         "not_attested",
-        "The job failed: too few validators attested the same result. Its price is refunded",
+        "The job failed: too few validators attested the same result. Its price is refunded, and \
+         nobody is slashed",
         "Submit it again; palisade job explain JOB shows what each seat did.",
     ),
     (
@@ -148,8 +155,9 @@ const JOB_ENDS: &[(&str, &str, &str)] = &[
     ),
     (
         "contested",
-        "Two attestations of a job differ, so an answer needs more than half of the voting power for as \
-         long as further validators can be called",
+        "Two attestations of a job differ, so further validators are called. For as long as any are \
+         left, an answer needs more than half of the voting power on an open chain. On a members' \
+         chain it always needs more than two thirds",
         "palisade job explain JOB shows who attested what.",
     ),
     (
@@ -167,8 +175,8 @@ const JOB_ENDS: &[(&str, &str, &str)] = &[
     ),
     (
         "held_slash",
-        "A validator attested a wrong result. Until the hold ends, it keeps its vote and gets no \
-         seat; then its operator's stake is slashed, and it is jailed",
+        "A validator attested a wrong result, or one that it had copied. Until the hold ends, it is \
+         called after the others, and then it loses a part of its stake. It keeps its vote",
         "For its operator: palisade job explain JOB, and palisade doctor to test the engine.",
     ),
 ];

@@ -8,6 +8,7 @@ use palisade_api::{ErrorCode, Exit, Problem, refuse};
 use palisade_home::Chain;
 use palisade_keystore::KeyRole;
 use palisade_protocol::genesis::{GenesisValidator, founding};
+use palisade_protocol::governance::MEMBER_FUNDS;
 use palisade_protocol::names::MemberName;
 use palisade_protocol::params::{Access, Params};
 use palisade_protocol::units::Amount;
@@ -24,10 +25,16 @@ pub(crate) struct FoundArgs {
     /// Let anybody with the money validate, submit jobs and get the weights of models.
     #[arg(long)]
     open: bool,
-    /// Your account's money besides its bond, from which you pay the bonds of newcomers and jobs. No more is
-    /// ever created.
-    #[arg(long, value_name = "AMOUNT", value_parser = parse_amount, default_value = "1000000PAL")]
-    treasury: u64,
+    /// With --open: your account's money besides its bond. No more is ever created. Without --open, you get
+    /// what every member gets, and the rest is in a treasury that only votes can pay from.
+    #[arg(
+        long,
+        value_name = "AMOUNT",
+        value_parser = parse_amount,
+        default_value = "1000000PAL",
+        requires = "open"
+    )]
+    balance: u64,
 }
 
 pub(crate) fn run(context: &Context, args: &FoundArgs) -> Result<Exit> {
@@ -48,7 +55,8 @@ pub(crate) fn run(context: &Context, args: &FoundArgs) -> Result<Exit> {
 
     let setup = Setup::with_keys(context, service)?;
     if !is_resumed {
-        home.create(genesis(&setup, rules, &name, Amount(args.treasury))?.as_bytes())?;
+        let balance = if args.open { Amount(args.balance) } else { MEMBER_FUNDS };
+        home.create(genesis(&setup, rules, &name, balance)?.as_bytes())?;
     }
     let chain = home.chain()?;
     context.output.progress(&format!("{}, hash {}", args.chain, chain.id));
@@ -58,9 +66,18 @@ pub(crate) fn run(context: &Context, args: &FoundArgs) -> Result<Exit> {
              final. Until others join, {} are enough for that",
             format_pal(chain.genesis.params.self_bond_min.0)
         ));
+    } else if !is_resumed {
+        context.output.progress(&format!(
+            "{name} starts with {} besides its bond, as every member does. The treasury has {}, from which \
+             only a vote of more than two thirds can pay",
+            format_pal(MEMBER_FUNDS.0),
+            format_pal(chain.genesis.treasury.0)
+        ));
     }
     setup.start_node(&chain, &config)?;
-    context.output.progress("a new chain has its first block after a minute");
+    if !is_resumed {
+        context.output.progress("a new chain has its first block after a minute");
+    }
     match status::wait_until_earning(context, &context.node_client()?)? {
         Some(status) => invite::print(context, &status, &[]),
         None => Ok(Exit::Unavailable),
@@ -87,12 +104,7 @@ fn rules(args: &FoundArgs) -> Result<String> {
     Ok(rules)
 }
 
-fn genesis(
-    setup: &Setup<'_>,
-    rules: String,
-    name: &MemberName,
-    treasury: Amount,
-) -> Result<String> {
+fn genesis(setup: &Setup<'_>, rules: String, name: &MemberName, balance: Amount) -> Result<String> {
     let Some(operator) = setup.operator.as_ref().map(|key| key.public().address()) else {
         let problem = Problem::new(ErrorCode::KeyUnknown, "this home has no operator key");
         return Err(problem.hint("palisade keys new --role operator").into());
@@ -104,10 +116,10 @@ fn genesis(
         session_pk: setup.public_key(KeyRole::Session)?,
         peer_id: palisade_home::peer_id::of(&setup.public_key(KeyRole::Peer)?),
         self_bond: Params::network().self_bond_min,
-        pool: None,
+        payout: None,
     };
     let rules = rules
-        + &format!("[[account]]\naddress = \"{operator}\"\nbalance = {}\n", treasury.0)
+        + &format!("[[account]]\naddress = \"{operator}\"\nbalance = {}\n", balance.0)
         + &format!(
             "[[member]]\nname = \"{name}\"\naccount = \"{operator}\"\nmay_validate = true\n"
         );

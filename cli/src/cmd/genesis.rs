@@ -100,8 +100,8 @@ pub(crate) enum GenesisCommand {
     },
     /// Write the genesis of a successor to this home's chain, which has stopped for good.
     ///
-    /// Balances, members and listings carry over, and open jobs are refunded. The node must be stopped. All nodes at the same
-    /// height write the same file.
+    /// Balances, the treasury, members, deposits and listings carry over, and open jobs are refunded. The node
+    /// must be stopped. All nodes at the same height write the same file.
     Export(successor::ExportArgs),
     /// Check the genesis of a successor against this node's own state, and move the home to it.
     ///

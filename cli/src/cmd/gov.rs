@@ -11,6 +11,8 @@ use palisade_api::validators::Validator;
 use palisade_api::{ErrorCode, Exit, refuse};
 use palisade_clock::timestamp::rfc3339;
 use palisade_keystore::KeyRole;
+use palisade_protocol::governance::ProposalState;
+use palisade_protocol::names::MemberName;
 use palisade_protocol::tx::{Pause, TxBody, Vote};
 use palisade_protocol::units::Amount;
 
@@ -64,7 +66,8 @@ pub(crate) fn run(context: &Context, command: &GovCommand) -> Result<Exit> {
         GovCommand::Vote { id, choice, yes, sender } => {
             let proposal = node.transport.proposal(*id)?.proposal;
             if !proposal.state.is_open() {
-                refuse!(ErrorCode::GovNotOpen, "proposal {id} is {}", proposal.state.name());
+                let all = node.transport.proposals()?.proposals;
+                refuse!(ErrorCode::GovNotOpen, "{}", describe_end(&proposal, &all));
             }
             output.progress(&format!("proposal {id}: {}", in_words(node, &proposal.action)));
             let warnings = warnings_about(node, &proposal)?;
@@ -82,7 +85,7 @@ pub(crate) fn run(context: &Context, command: &GovCommand) -> Result<Exit> {
         }
         GovCommand::List => {
             let (list, members) = (node.transport.proposals()?, node.transport.members()?);
-            let line = |row: &Proposal| proposal_line(node, &members, row);
+            let line = |row: &Proposal| proposal_line(node, &members, row, &list.proposals);
             output.document(&list, || list_lines(&list.proposals, line));
         }
         GovCommand::Status => {
@@ -105,6 +108,40 @@ pub(super) fn describe_deadline(deadline: &Deadline) -> String {
     format!("height {} and {}", deadline.height, rfc3339(deadline.time_ms.0 / 1_000))
 }
 
+/// The member that an action admits, expels or pays.
+pub(super) const fn member_of(action: &Action) -> Option<&MemberName> {
+    match action {
+        Action::Admit { name, .. } | Action::Expel { name } | Action::Grant { name, .. } => {
+            Some(name)
+        }
+        _ => None,
+    }
+}
+
+/// How a closed proposal has ended. `all` are the proposals that the chain has.
+pub(super) fn describe_end(row: &Proposal, all: &[Proposal]) -> String {
+    let reason = reason_of(row, all).map(|text| format!(": {text}")).unwrap_or_default();
+    format!("proposal {} is {}{reason}", row.id, row.state.name())
+}
+
+/// Why a proposal has failed or was superseded.
+fn reason_of(row: &Proposal, all: &[Proposal]) -> Option<String> {
+    if row.state != ProposalState::Superseded {
+        return row.failure_text().map(str::to_owned);
+    }
+    let is_cause = |other: &&Proposal| {
+        other.state == ProposalState::Executed
+            && other.due.height == row.due.height
+            && member_of(&other.action) == member_of(&row.action)
+    };
+    Some(match all.iter().find(is_cause) {
+        Some(cause) => {
+            format!("proposal {} passed first, to {}", cause.id, cause.action.in_words(None))
+        }
+        None => "another proposal about the same member passed first".to_owned(),
+    })
+}
+
 fn percent(part: Amount, proposal: &Proposal) -> String {
     let per_mille = part.share(1_000, proposal.total.0).0;
     format!("{}.{} %", per_mille / 10, per_mille % 10)
@@ -118,11 +155,17 @@ fn warnings_about(node: &NodeClient, proposal: &Proposal) -> Result<Vec<String>>
     if proposal.state.is_open() { warnings::about(node, &proposal.action) } else { Ok(Vec::new()) }
 }
 
-fn proposal_line(node: &NodeClient, members: &MemberList, row: &Proposal) -> String {
+fn proposal_line(
+    node: &NodeClient,
+    members: &MemberList,
+    row: &Proposal,
+    all: &[Proposal],
+) -> String {
     let warning = members.warning_about(&row.action).filter(|_| row.state.is_open());
     let warning = warning.map(|text| format!("\n      warning: {text}")).unwrap_or_default();
+    let reason = reason_of(row, all).map(|text| format!("\n      {text}")).unwrap_or_default();
     format!(
-        "{:>4}  {:<9} {:>7} yes  {}{warning}",
+        "{:>4}  {:<10} {:>7} yes  {}{warning}{reason}",
         row.id,
         row.state.name(),
         percent(row.yes, row),
@@ -161,7 +204,8 @@ fn proposal_lines(
         ("proposer", format!("{}, at height {}", proposal.proposer.to_text(), proposal.submitted)),
         ("text hash", proposal.text_hash.to_string()),
     ]);
-    lines.extend(proposal.failure_text().map(|reason| ("failure", reason.to_owned())));
+    let all = node.transport.proposals()?.proposals;
+    lines.extend(reason_of(proposal, &all).map(|reason| ("reason", reason)));
     let validators = node.transport.validators()?.validators;
     lines.extend(voters.iter().map(|voter| {
         let row = validators.iter().find(|row| row.id == voter.validator);

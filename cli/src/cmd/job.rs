@@ -40,7 +40,7 @@ use crate::client::node_client::NodeClient;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum JobCommand {
-    /// Print the fuel limit and the price of a job, and the rent that its model needs.
+    /// Print the fuel limit and the price of a job, and what it costs to push its model.
     Estimate(Box<SubmitArgs>),
     /// Submit a job. Only nodes that handle it see requests and answers. On an open chain, the model becomes
     /// public.

@@ -1,12 +1,15 @@
 //! `palisade join`: makes this host a validator of the chain of an invitation.
 //!
 //! ```text
-//! genesis -> keys -> node runs -> in sync -> application -> vote -> money -> registration -> earning
+//! genesis -> keys -> node runs -> in sync -> application -> vote -> money -> registration -> models -> earning
 //! ```
+//! On a members' chain the money comes from the treasury, with the vote.
+//!
 //! Only the port for peers is used: the genesis comes through it, and the node passes the registration on.
 //! The stake is bonded last, when the node no longer depends on this command. A validator that vanished with a
 //! closed terminal would stop a chain of fewer than four.
 
+pub(super) mod models;
 pub(super) mod obstacle;
 
 use std::time::Duration;
@@ -35,7 +38,7 @@ use super::invite::Invitation;
 use super::member::application::Application;
 use super::member::warnings;
 use super::setup::{self, HostArgs, Service, Setup};
-use super::{Context, node, registration, status, validator};
+use super::{Context, member, node, registration, status, validator};
 use crate::client::node_client::NodeClient;
 use crate::output::from_error;
 
@@ -161,6 +164,7 @@ impl Newcomer<'_> {
                 syncing = None;
                 if !std::mem::replace(&mut has_shown_members, true) {
                     output.progress(&describe_members(&transport.members()?));
+                    models::warn_before_bonding(self.context, self.node, self.chain, &status)?;
                 }
                 self.check_name(key.public().address())?;
                 let bond = self.bond()?;
@@ -170,12 +174,16 @@ impl Newcomer<'_> {
                     }
                     Some(Obstacle::OtherHost) => return Err(Obstacle::OtherHost.problem().into()),
                     Some(obstacle) => {
-                        let text = format!("waiting: {}", obstacle.problem().detail);
+                        let Problem { detail, hint, .. } = obstacle.problem();
+                        let text = format!("waiting: {detail}");
                         if text != reported {
                             if obstacle.needs_vote() {
                                 self.apply(key)?;
                             }
                             output.progress(&printable(&text));
+                            if !obstacle.needs_vote() {
+                                output.progress(&format!("next: {hint}"));
+                            }
                             reported = text;
                         }
                     }
@@ -191,7 +199,7 @@ impl Newcomer<'_> {
 
     fn bond(&self) -> Result<Amount> {
         let mut params = self.chain.genesis.params.clone();
-        params.self_bond_min = obstacle::minimum_bond(self.node)?;
+        params.self_bond_min = member::minimum_bond(self.node)?;
         let bond = self.bond.unwrap_or(params.self_bond_min.0);
         registration::check_self_bond(bond, &params, "palisade join INVITATION")?;
         Ok(Amount(bond))
@@ -218,7 +226,8 @@ impl Newcomer<'_> {
     fn apply(&self, operator: &SecretKey) -> Result<()> {
         let Some(name) = self.name.clone() else { return Ok(()) };
         let (account, may_validate) = (operator.public().address(), true);
-        let admission = Action::Admit { name: name.clone(), account, may_validate };
+        let admission =
+            Action::Admit { name: name.clone(), account, may_validate, grant: Amount::ZERO };
         for text in warnings::about(self.node, &admission)? {
             self.context.output.notice(&format!("warning: {text}"));
         }
@@ -239,6 +248,10 @@ impl Newcomer<'_> {
 
     fn register(&self, operator: SecretKey, self_bond: Amount) -> Result<()> {
         let (context, wallet) = (self.context, Wallet::new(operator));
+        let members = self.node.transport.members()?;
+        if members.access == Access::Members {
+            context.output.progress(&describe_money(&members));
+        }
         context.output.progress(&validator::describe_risks(self.chain, self_bond.0));
         let sent = self.node.client(self.chain).transact(&wallet, |nonce| {
             let registrant = Registrant { chain: self.chain.id, operator: wallet.address(), nonce };
@@ -269,6 +282,17 @@ fn no_operator_key() -> Problem {
          (docs/operations/manual-setup.md). Otherwise run palisade keys new --role operator, and repeat this \
          command.",
     )
+}
+
+/// A founder that is still alone can pay itself from the treasury, which a newcomer should see.
+fn describe_money(list: &MemberList) -> String {
+    let mut text =
+        format!("the treasury has {}; the largest balances:", format_pal(list.treasury.0));
+    for row in &list.largest_balances {
+        let owner = row.member.as_ref().map_or("no member", MemberName::as_str);
+        text += &format!("\n  {owner:<32} {:>20}  {}", format_pal(row.balance.0), row.address);
+    }
+    text
 }
 
 fn describe_members(list: &MemberList) -> String {

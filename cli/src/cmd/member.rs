@@ -1,19 +1,22 @@
-//! `palisade member …`: admits and expels members, and manages their wallets.
+//! `palisade member …`: admits and expels members, grants them money, and manages their wallets.
 
 pub(crate) mod application;
-mod funding;
+mod ballot;
 mod vote;
 pub(super) mod warnings;
 
 use anyhow::Result;
 use clap::Subcommand;
 use palisade_api::Exit;
+use palisade_api::amount::format_pal;
 use palisade_api::members::{Member, MemberList};
 use palisade_keystore::KeyRole;
 use palisade_protocol::digest::Address;
 use palisade_protocol::names::MemberName;
 use palisade_protocol::params::Access;
 use palisade_protocol::tx::{AcceptWallet, AddWallet, RemoveWallet, TxBody};
+use palisade_protocol::units::Amount;
+use palisade_sdk::faulty_node;
 use serde::Serialize;
 
 use self::application::Application;
@@ -30,14 +33,20 @@ pub(crate) enum MemberCommand {
     /// Vote to admit an applicant. Signed with the operator's key.
     ///
     /// It shows who applies, proposes the admission unless somebody has, and votes yes. The applicant is a
-    /// member once more than two thirds of the voting power have done so. Repeating it is harmless.
+    /// member once more than two thirds of the voting power have done so, and then gets its grant from the
+    /// treasury. Repeating it is harmless.
     Admit(vote::AdmitArgs),
     /// Vote to expel a member, with its wallets and its validator. Signed with the operator's key.
     ///
     /// It proposes the expulsion unless somebody has, and votes yes. More than two thirds of the voting
     /// power must do so.
     Expel(vote::ExpelArgs),
-    /// List the members with their accounts, validators and wallets.
+    /// Vote to pay a member from the treasury. Signed with the operator's key.
+    ///
+    /// It proposes the grant unless somebody has, and votes yes. More than two thirds of the voting power must
+    /// do so, with the same amount. Repeating it pays nothing more.
+    Grant(vote::GrantArgs),
+    /// List the members with their accounts, validators and wallets, and show the treasury.
     List,
     /// Print an application for membership, signed with a key of this home. It needs no node.
     ///
@@ -85,6 +94,7 @@ pub(crate) fn run(context: &Context, command: &MemberCommand) -> Result<Exit> {
     match command {
         MemberCommand::Admit(args) => vote::admit(context, node, args),
         MemberCommand::Expel(args) => vote::expel(context, node, args),
+        MemberCommand::Grant(args) => vote::grant(context, node, args),
         MemberCommand::List => {
             let list = node.transport.members()?;
             context.output.document(&list, || list_text(&list));
@@ -104,10 +114,19 @@ pub(crate) fn run(context: &Context, command: &MemberCommand) -> Result<Exit> {
     }
 }
 
+/// The minimum bond as it is now. A proposal may have changed that of the genesis.
+pub(super) fn minimum_bond(node: &NodeClient) -> Result<Amount> {
+    let minimum = node.transport.params()?.params.get("self_bond_min").copied();
+    Ok(Amount(minimum.ok_or_else(|| faulty_node("the parameters lack self_bond_min"))?))
+}
+
 fn list_text(list: &MemberList) -> String {
     let access = match list.access {
-        Access::Members => "only members may validate and submit jobs",
-        Access::Open => "the chain is open: anybody may validate and submit jobs",
+        Access::Members => format!(
+            "only members may validate and submit jobs; the treasury has {}",
+            format_pal(list.treasury.0)
+        ),
+        Access::Open => "the chain is open: anybody may validate and submit jobs".to_owned(),
     };
     format!("{access}\n{}", list_lines(&list.members, member_lines))
 }

@@ -55,7 +55,6 @@ pub(crate) mod sign_state;
 #[cfg(node)]
 pub(crate) mod signer;
 pub(crate) mod site;
-pub(crate) mod stake;
 mod stake_preview;
 #[cfg(node)]
 pub(crate) mod status;
@@ -147,7 +146,6 @@ pub(crate) fn run(command: Command, context: &Context) -> Result<Exit> {
         Command::Run(args) => job::run::run(context, &args),
         Command::Init(args) => init::run(context, &args),
         Command::Keys(command) => keys::run(context, &command),
-        Command::Stake(group) => run_group(context, &group, stake::run),
         Command::Gov(group) => run_group(context, &group, gov::run),
         Command::Member(group) => run_group(context, &group, member::run),
         Command::Job(group) => run_group(context, &group, job::run),

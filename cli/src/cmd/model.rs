@@ -1,16 +1,17 @@
-//! `palisade model …`: imports models, runs them locally, registers and lists them, and shows their leases.
+//! `palisade model …`: imports models, runs them locally, and pushes, lists and removes them.
 
 mod card;
 mod import;
 pub(super) mod listings;
 mod registry;
+mod remove;
 mod run;
 mod source;
 
 use anyhow::Result;
 use clap::Subcommand;
 use palisade_api::models::ModelDetails;
-use palisade_api::registry::Lease;
+use palisade_api::registry::RegistryEntry;
 use palisade_api::{ErrorCode, Exit, printable};
 use palisade_models::Store;
 use palisade_sdk::Model;
@@ -26,24 +27,33 @@ pub(crate) enum ModelCommand {
     Import(import::ImportArgs),
     /// List the names of imported models.
     Names,
-    /// Forget the name of an imported model, and delete its files unless it has another.
-    Remove {
+    /// Forget the name of an imported model, and delete its files on this machine unless it has another.
+    Forget {
         /// Name of the model, or the root of one that has lost its name to a later import.
         name: String,
     },
     /// Run a model on this machine as a validator would, without a node or a chain.
     Run(Box<run::RunArgs>),
-    /// Upload a model, pay for its lease, and wait until validators hold it. A job does this by itself
-    /// if its model is not registered.
+    /// Upload a model, pay its fee and deposit, and wait until jobs can use it.
+    ///
+    /// A job does this by itself if necessary. Validators store the model for as long as somebody has a deposit on
+    /// it. A model that is not listed is dropped after a long time without a job, and its deposits are returned.
     Push(registry::PushArgs),
-    /// Bind a name of your member to a model for ever, and so vouch for it. Jobs and proofs can then name
-    /// it. This uploads nothing.
+    /// Take back your deposit on a model, and withdraw your member's listings of it.
+    ///
+    /// The deposit returns once the model's open jobs have ended. Unless somebody else has a deposit on the model,
+    /// new jobs are refused at once. Only the member's account can remove a model that it has listed.
+    Remove(remove::RemoveArgs),
+    /// Bind a name of your member to a model for ever, and so vouch for it. Jobs and proofs can then name it.
+    ///
+    /// It pushes the model first, unless your member has a deposit on it. It also restores a listing that was
+    /// withdrawn or suspended. If the member's account is offline, push the model with one of its wallets first.
     Publish(listings::PublishArgs),
     /// Show the models that members have listed, as the node reports them.
     Listings,
-    /// List the models that are registered or that the node stores, with their leases.
+    /// List the models that are registered or that the node stores, with their deposits and last use.
     List,
-    /// Show task, inputs, outputs, licence, origin, lease and holders of a model.
+    /// Show task, inputs, outputs, licence, origin, deposits and holders of a model.
     Show {
         /// An .onnx file, the name of an imported model, a member's listing, or the root of a model that the node stores.
         model: String,
@@ -53,7 +63,7 @@ pub(crate) enum ModelCommand {
 /// The output of `model show`.
 #[derive(Serialize)]
 struct ShowDocument {
-    /// From the manifest, which the root authenticates. Absent if only the lease is known.
+    /// From the manifest, which the root authenticates. Absent if only its entry in the registry is known.
     #[serde(flatten)]
     details: Option<ModelDetails>,
     schema: &'static str,
@@ -61,7 +71,7 @@ struct ShowDocument {
     #[serde(flatten)]
     card: Option<CardDocument>,
     /// As the node reports it; null if no node answers.
-    lease: Option<Lease>,
+    registry: Option<RegistryEntry>,
 }
 
 pub(crate) fn run(context: &Context, command: &ModelCommand) -> Result<Exit> {
@@ -69,7 +79,8 @@ pub(crate) fn run(context: &Context, command: &ModelCommand) -> Result<Exit> {
         ModelCommand::Run(args) => return run::run(context, args),
         ModelCommand::Import(args) => return import::import(context, args),
         ModelCommand::Names => return Ok(import::names(context)),
-        ModelCommand::Remove { name } => return import::remove(context, name),
+        ModelCommand::Forget { name } => return import::forget(context, name),
+        ModelCommand::Remove(args) => return remove::run(context, args),
         ModelCommand::Publish(args) => return listings::publish(context, args),
         ModelCommand::Listings => listings::list(context)?,
         ModelCommand::Push(args) => registry::push(context, args)?,
@@ -107,12 +118,13 @@ fn show(context: &Context, name: &str) -> Result<()> {
         (None, Err(_)) => store.root_of(name)?,
     };
     // An imported model is shown without a node too.
-    let lease = node.as_ref().ok().and_then(|node| node.transport.lease(&root).ok());
+    let entry = node.as_ref().ok().and_then(|node| node.transport.registry_entry(&root).ok());
+    let listings = node.as_ref().ok().and_then(|node| node.transport.listings().ok());
     let manifest = if let Some(model) = file {
         Some(model.manifest)
     } else if store.contains(&root) {
         Some(store.manifest(&root)?)
-    } else if lease.as_ref().is_some_and(|lease| lease.size.is_some()) {
+    } else if entry.as_ref().is_some_and(|entry| entry.size.is_some()) {
         palisade_sdk::optional(Model::find(&node?.transport, &root))?
     } else {
         Some(Model::find(&node?.transport, &root)?)
@@ -125,15 +137,17 @@ fn show(context: &Context, name: &str) -> Result<()> {
     for (key, value) in card.iter().flat_map(CardDocument::rows) {
         text += &format!("\n{key:<16} {}", printable(&value));
     }
-    if let Some(lease) = &lease {
-        text += &format!("\n{:<16} {}", "lease", registry::describe(lease));
-        for holder in &lease.holders {
+    if let Some(entry) = &entry {
+        text += &format!("\n{:<16} {}", "registry", registry::describe_state(entry));
+        for (key, value) in registry::details(entry, &listings.unwrap_or_default()) {
+            text += &format!("\n{key:<16} {value}");
+        }
+        for holder in &entry.holders {
             text += &format!("\n{:<16} {}", "holder", printable(&holder.moniker));
         }
     }
-    context
-        .output
-        .document(&ShowDocument { details, schema: "palisade.model/1", card, lease }, || text);
+    let document = ShowDocument { details, schema: "palisade.model/1", card, registry: entry };
+    context.output.document(&document, || text);
     Ok(())
 }
 
@@ -163,7 +177,7 @@ mod tests {
         manifest.name = "\x1b[2J\nx".to_owned();
         manifest.licence = "\u{202e}TIM".to_owned();
         manifest.inputs[0].name = "\u{9b}2J".to_owned();
-        let shown = registry::format_models(&[(&manifest).into()], &[]);
+        let shown = registry::format_models(&[(&manifest).into()], &[], &[]);
         assert!(shown.ends_with(" B  \\u{1b}[2J\\nx"), "{shown}");
         let shown = format_model(&(&manifest).into()).unwrap();
         assert_eq!(shown.lines().count(), 8, "{shown}");

@@ -67,7 +67,7 @@ pub(crate) struct DrainArgs {
     /// Return at once, without waiting until the node can be stopped.
     #[arg(long, conflicts_with = "off")]
     no_wait: bool,
-    /// Drain even if the chain would stop without this node, because other validators are off.
+    /// Drain even if blocks, all jobs or the jobs of a model would stop without this node.
     #[arg(long, conflicts_with = "off")]
     force: bool,
 }
@@ -183,7 +183,10 @@ pub(crate) fn drain(context: &Context, args: &DrainArgs) -> Result<Exit> {
 
 /// Drains the node, calls `restart`, and lets the node take jobs again.
 pub(super) fn while_drained(context: &Context, restart: impl FnOnce() -> Result<()>) -> Result<()> {
-    let args = |off| DrainArgs { off, force: false, no_wait: false };
+    super::quorum::check_stop(context)?;
+    // The restart is short, and a chain of up to three validators could otherwise never have one.
+    context.output.progress("jobs that need this validator wait until it has restarted");
+    let args = |off: bool| DrainArgs { off, force: !off, no_wait: false };
     change_drain(context, &args(false))?;
     let restarted = restart();
     restarted.and(change_drain(context, &args(true)).map(drop))
@@ -193,7 +196,7 @@ fn change_drain(context: &Context, args: &DrainArgs) -> Result<Drain> {
     if !args.off && !args.force {
         super::quorum::check_stop(context)?;
     }
-    let request = DrainRequest { on: !args.off };
+    let request = DrainRequest { on: !args.off, force: args.force };
     let ask = || admin::post::<Drain>(context, None, "/v1/admin/quiesce", &request);
     let mut state = ask()?;
     let must_wait = |state: &Drain| request.on && !args.no_wait && state.quiet && !state.drained;

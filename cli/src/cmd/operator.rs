@@ -24,7 +24,8 @@ pub(crate) enum OperatorCommand {
     /// Make this host a validator of the chain to which you are invited.
     ///
     /// Creates the keys, starts the node, and prints your application. It bonds the stake once the members
-    /// have voted and the money is there. It can be interrupted and repeated.
+    /// have voted and the money is there, which on a members' chain comes with the vote. The node then fetches the
+    /// models, and gets voting power. The command can be interrupted and repeated.
     Join(join::JoinArgs),
     /// Create the genesis file of a new or a restarted chain.
     #[command(subcommand)]

@@ -7,7 +7,7 @@ use anyhow::Result;
 use palisade_api::{ErrorCode, Exit, Problem};
 use palisade_home::Chain;
 use palisade_keystore::KeyRole;
-use palisade_protocol::digest::{Address, ValidatorId};
+use palisade_protocol::digest::Address;
 use palisade_protocol::limits::VALID_UNTIL_BLOCKS_MAX;
 use palisade_protocol::tx::{Registrant, TxBody};
 use palisade_protocol::units::Height;
@@ -178,17 +178,4 @@ pub(super) fn own_operator(context: &Context, node: &NodeClient) -> Result<Addre
         return Err(problem.hint(NAME_THE_SIGNER).into());
     };
     Ok(node.transport.validator(&id.to_text())?.validator.operator)
-}
-
-/// Bounds the time that a false nonce costs [`has_registered`], to seconds.
-const NONCES_SEARCHED: u64 = 10_000_000;
-
-/// Whether an account has registered this validator before it came to its nonce. The id shows that, so a node
-/// cannot pass off another's validator as the operator's own.
-pub(super) fn has_registered(
-    id: ValidatorId,
-    Registrant { chain, operator, nonce }: &Registrant,
-) -> bool {
-    (0..NONCES_SEARCHED.min(*nonce))
-        .any(|earlier| ValidatorId::derive(chain, operator, earlier) == id)
 }

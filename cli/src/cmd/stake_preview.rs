@@ -1,13 +1,16 @@
 //! Shows the node's preview of a staking transaction before it is signed or sent.
 
 use anyhow::Result;
-use palisade_api::stake_preview::{StakePreview, StakePreviewRequest};
+use palisade_api::stake_preview::StakePreview;
+#[cfg(node)]
+use palisade_api::stake_preview::StakePreviewRequest;
 use palisade_api::{ErrorCode, Exit, printable};
 use palisade_protocol::digest::Address;
 use palisade_protocol::tx::TxBody;
 use palisade_protocol::units::Amount;
 
 use super::Context;
+#[cfg(node)]
 use super::sender::Sender;
 use crate::client::node_client::NodeClient;
 
@@ -20,6 +23,7 @@ pub(crate) struct ForceArgs {
 
 impl ForceArgs {
     /// Checks a transaction that a command has built. One that is signed offline is checked when it is sent.
+    #[cfg(node)]
     pub(super) fn check(
         &self,
         context: &Context,
@@ -65,6 +69,7 @@ impl ForceArgs {
 }
 
 /// Prints the preview, and refuses nothing.
+#[cfg(node)]
 pub(super) fn show(context: &Context, node: &NodeClient, sender: Address, body: &TxBody) {
     let request = StakePreviewRequest { sender, body: body.clone(), since: None };
     match node.transport.stake_preview(&request) {

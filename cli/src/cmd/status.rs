@@ -19,8 +19,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::gov::describe_deadline;
+use super::join::models::ModelProgress;
 use super::join::obstacle::{self, Obstacle};
-use super::{Context, setup};
+use super::{Context, member, setup};
 use crate::admin;
 use crate::client::node_client::NodeClient;
 
@@ -52,7 +53,7 @@ enum Goal {
 }
 
 /// The checks that can come to pass without this node's operator.
-const PASSING_BY_THEMSELVES: [ErrorCode; 16] = [
+const PASSING_BY_THEMSELVES: [ErrorCode; 17] = [
     ErrorCode::CheckActive,
     ErrorCode::CheckAttested,
     ErrorCode::CheckAvailable,
@@ -61,6 +62,7 @@ const PASSING_BY_THEMSELVES: [ErrorCode; 16] = [
     ErrorCode::CheckClock,
     ErrorCode::CheckCommitAge,
     ErrorCode::CheckDoppelganger,
+    ErrorCode::CheckHeldSlash,
     ErrorCode::CheckKeys,
     ErrorCode::CheckPeers,
     ErrorCode::CheckSentries,
@@ -185,7 +187,7 @@ fn fetch_explained(context: &Context, node: &NodeClient) -> Result<Status> {
     let problem = if reason == Some(ErrorCode::CheckRegistered)
         && let Some(account) = account()
     {
-        let bond = obstacle::minimum_bond(node)?;
+        let bond = member::minimum_bond(node)?;
         Obstacle::find(node, &status, account, bond)?.map(|it| it.problem())
     } else if reason == Some(ErrorCode::CheckRightEnded) {
         Some(obstacle::after_removal(&node.transport.members()?, account()))
@@ -241,6 +243,7 @@ fn print_reached(context: &Context, status: Option<Status>, why: bool) -> Exit {
 
 /// Returns the first status that meets the goal. If the node halts, prints why and returns `None`.
 fn wait_until(context: &Context, node: &NodeClient, goal: Goal) -> Result<Option<Status>> {
+    let mut models = ModelProgress::default();
     let mut waiting: Option<(Option<ErrorCode>, Task)> = None;
     loop {
         if print_halt(context).is_some() {
@@ -264,10 +267,14 @@ fn wait_until(context: &Context, node: &NodeClient, goal: Goal) -> Result<Option
         if needs_person(obstacle) {
             return Err(first_failing_check(obstacle.code, &status.checks).into());
         }
-        waiting.take_if(|(code, _)| *code != obstacle.code);
-        let start = || Task::new(format!("waiting for {}", printable(&obstacle.check)));
-        let (_, task) = waiting.get_or_insert_with(|| (obstacle.code, start()));
-        task.detail(printable(&obstacle.detail));
+        if obstacle.check != "sync" && models.show(context, node, &status)? {
+            waiting = None;
+        } else {
+            waiting.take_if(|(code, _)| *code != obstacle.code);
+            let start = || Task::new(format!("waiting for {}", printable(&obstacle.check)));
+            let (_, task) = waiting.get_or_insert_with(|| (obstacle.code, start()));
+            task.detail(printable(&obstacle.detail));
+        }
         std::thread::sleep(WATCH_INTERVAL);
     }
 }
@@ -338,7 +345,7 @@ fn format_status(status: &Status, with_checks: bool) -> String {
     let mut lines = vec![
         match (status.can_earn, &status.reason) {
             (true, None) => "can earn".to_owned(),
-            (true, Some(reason)) => format!("can earn, but misses seats: {reason}"),
+            (true, Some(reason)) => format!("can earn, but gets fewer seats: {reason}"),
             (_, None) if !is_validator(status) => format!("healthy, with the role {}", status.role),
             (_, Some(reason)) if !is_validator(status) => format!("unhealthy: {reason}"),
             (false, Some(reason)) => format!("cannot earn: {reason}"),

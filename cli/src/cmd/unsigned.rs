@@ -7,24 +7,23 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
-use palisade_api::amount::{format_pal, format_rate};
+use palisade_api::amount::format_pal;
 use palisade_api::governance::Action;
 use palisade_api::{ErrorCode, Exit, Problem, printable, refuse};
 use palisade_keystore::file::{self, read_user_file};
 use palisade_protocol::codec::{decode_canonical, encode};
-use palisade_protocol::digest::{Address, ChainId, ValidatorId};
+use palisade_protocol::digest::{Address, ChainId};
 use palisade_protocol::genesis::founding;
 use palisade_protocol::keys::SecretKey;
 use palisade_protocol::limits::SIGNED_TX_BYTES_MAX;
 use palisade_protocol::params::Params;
 use palisade_protocol::signed::Signed;
-use palisade_protocol::tx::{Registrant, ReplaceOperator, Tx, TxBody, Unbond};
+use palisade_protocol::tx::{Registrant, ReplaceOperator, Tx, TxBody};
 use palisade_protocol::units::Height;
 use serde::{Deserialize, Serialize};
 
 use super::Context;
 use super::entry_file::entry_text;
-use super::sender::has_registered;
 use super::write_new;
 use crate::client::node_client::decrypt;
 use crate::output::from_error;
@@ -156,12 +155,12 @@ pub(super) fn sign(context: &Context, args: &SignArgs) -> Result<Exit> {
         false => format!("{from}, on chain {chain}, until height {valid_until}:"),
     }];
     for tx in &txs {
-        let registrant = Registrant { chain, operator: from, nonce: tx.nonce };
         if let TxBody::ReplaceOperator(body) = &tx.body {
+            let registrant = Registrant { chain, operator: from, nonce: tx.nonce };
             let consent = registrant.check_key(&body.operator);
             consent.map_err(|_| malformed(&"the new operator key has not signed this"))?;
         }
-        let words = in_words(&tx.body, &registrant, genesis.as_ref().map(|it| &it.params))
+        let words = in_words(&tx.body, genesis.as_ref().map(|it| &it.params))
             .ok_or_else(|| malformed(&"this kind is not signed offline"))?;
         let cost = format!(" (nonce {}, fee {})", tx.nonce, format_pal(tx.fee.0));
         lines.push(format!("  {words}{}", if is_entry { "" } else { &cost }));
@@ -204,7 +203,7 @@ fn consent(context: &Context, old: &Registrant, to: Address, yes: bool) -> Resul
 
 pub(super) fn replacement_in_words(to: Address) -> String {
     format!(
-        "give the validator, and all your stake in it, to {to} for good, and cancel any pending key rotation"
+        "give the validator, with all its stake, to {to} for good, and cancel any pending key rotation"
     )
 }
 
@@ -225,34 +224,18 @@ fn signed_lines(txs: Vec<Tx>, key: &SecretKey, chain: &ChainId) -> String {
     txs.into_iter().map(|tx| hex::encode(Signed::sign(tx, key, chain).to_bytes()) + "\n").collect()
 }
 
-/// All that a transaction does; `None` for the kinds that no command writes unsigned.
-fn in_words(body: &TxBody, signer: &Registrant, params: Option<&Params>) -> Option<String> {
+/// All that a transaction does; `None` for the kinds that are not signed offline.
+fn in_words(body: &TxBody, params: Option<&Params>) -> Option<String> {
     let key_line = |role: &str, key: &dyn std::fmt::Display| format!("\n    {role:<9} {key}");
-    // Without a network, only the id shows whose a validator is, and it does not follow a replaced key.
-    let named = |id: ValidatorId| match has_registered(id, signer) {
-        true => format!("the validator {}, which this key has registered", id.to_text()),
-        false => format!("the validator {}, which ANOTHER key has registered", id.to_text()),
-    };
     Some(match body {
         TxBody::Transfer(body) => format!("send {} to {}", format_pal(body.amount.0), body.to),
         TxBody::Bond(body) => {
-            format!("add {} to the stake of {}", format_pal(body.amount.0), named(body.validator))
+            format!("add {} to the stake of this key's validator", format_pal(body.amount.0))
         }
-        TxBody::Unbond(Unbond { validator, shares }) => {
-            format!(
-                "withdraw {shares} shares ({} less past slashes) from {}",
-                format_pal(shares.0),
-                named(*validator)
-            )
-        }
-        TxBody::ClaimRewards(body) => format!("claim the rewards from {}", named(body.validator)),
-        TxBody::SetCommission(body) => {
-            format!("set the validator's commission to {}", format_rate(body.rate_bps))
-        }
-        TxBody::LimitDelegation(body) => match body.limit {
-            Some(limit) => format!("limit the validator's delegation to {}", format_pal(limit.0)),
-            None => "remove the validator's delegation limit".to_owned(),
-        },
+        TxBody::Unbond(body) => format!(
+            "withdraw {} from the stake of this key's validator, which exits for good if that is all of it",
+            format_pal(body.amount.0)
+        ),
         TxBody::Propose(body) => format!(
             "propose to {}, or vote yes if that is already proposed; text hash {}",
             Action::from(body.action.clone()).in_words(params),
@@ -261,6 +244,15 @@ fn in_words(body: &TxBody, signer: &Registrant, params: Option<&Params>) -> Opti
         TxBody::Vote(body) => {
             format!("vote {} on proposal {}", if body.yes { "yes" } else { "no" }, body.proposal)
         }
+        TxBody::RegisterModel(body) => format!(
+            "pay a fee and lock a deposit, together at most {}, for the model {}",
+            format_pal(body.max_price.0),
+            body.model.model_root()
+        ),
+        TxBody::RemoveModel(body) => format!(
+            "take back the deposit on the model {}, and withdraw all listings that this key's member has of it",
+            body.model
+        ),
         TxBody::ListModel(body) => {
             format!("vouch for the model {}, and name it {} for ever", body.model, body.name)
         }
@@ -272,7 +264,6 @@ fn in_words(body: &TxBody, signer: &Registrant, params: Option<&Params>) -> Opti
             format!("become a wallet of {}, whose name this account's jobs then carry", body.member)
         }
         TxBody::RemoveWallet(body) => format!("remove the wallet {} from its member", body.wallet),
-        TxBody::Unjail(_) => "release the validator from jail".to_owned(),
         TxBody::SetPayout(body) => {
             format!("pay all future earnings of the validator to {}", body.to)
         }

@@ -11,20 +11,16 @@ use palisade_api::amount::{format_pal, parse_amount};
 use palisade_api::duration::{format_blocks, format_duration};
 use palisade_api::status::{Status, SyncStatus};
 use palisade_api::validators::{
-    AvailabilityState, Unbonding, Validator, ValidatorState, ValidatorStateDetail,
+    AvailabilityState, Joining, Unbonding, Validator, ValidatorState, ValidatorStateDetail,
 };
-use palisade_api::{ErrorCode, Exit, Problem, refuse};
+use palisade_api::{ErrorCode, Exit, Problem, governance, refuse};
 use palisade_clock::Deadline;
 use palisade_home::Chain;
 use palisade_keystore::{KeyRole, file};
 use palisade_node::keys::rotation;
 use palisade_protocol::digest::{Address, ValidatorId};
-use palisade_protocol::events::JailReason;
-use palisade_protocol::limits::COMMISSION_BPS_MAX;
 use palisade_protocol::params::Params;
-use palisade_protocol::tx::{
-    Bond, ChangePeer, LimitDelegation, Registrant, SetCommission, SetPayout, TxBody,
-};
+use palisade_protocol::tx::{Bond, ChangePeer, Registrant, SetPayout, TxBody, Unbond};
 use palisade_protocol::units::{Amount, Height};
 use palisade_sdk::faulty_node;
 use serde::Serialize;
@@ -32,14 +28,16 @@ use serde::Serialize;
 use super::Context;
 use super::account::{IncludedTx, address_of};
 use super::chain::labelled_lines;
+use super::gov::describe_deadline;
 use super::registration::{self, Host, check_self_bond};
-use super::sender::{Sender, SenderArgs, has_registered};
-use super::stake::{self, UnbondArgs};
+use super::sender::{Sender, SenderArgs};
 use super::stake_preview::{self, ForceArgs};
-use crate::admin;
 use crate::client::node_client::NodeClient;
 
+const MIB: u64 = 1 << 20;
 const SCHEMA: &str = "palisade.validator/1";
+/// Bounds the time that a false nonce costs [`has_registered`], to seconds.
+const NONCES_SEARCHED: u64 = 10_000_000;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum ValidatorCommand {
@@ -64,34 +62,9 @@ pub(crate) enum ValidatorCommand {
         sender: SenderArgs,
     },
     /// Withdraw stake. It remains slashable until the unbonding period ends.
+    ///
+    /// What remains must be at least the minimum bond, or nothing.
     Unbond(UnbondArgs),
-    /// Pay the rewards of the operator's own stake to the payout address.
-    Claim(SenderArgs),
-    /// Set the operator's share of the block rewards.
-    ///
-    /// A lower commission applies at once, and a higher one after the unbonding period.
-    Commission {
-        /// From 0 to 100, such as 7.5.
-        #[arg(value_name = "PERCENT", value_parser = parse_percent)]
-        rate_bps: u16,
-        #[command(flatten)]
-        sender: SenderArgs,
-    },
-    /// Limit the stake that delegators can together bond to this home's validator.
-    ///
-    /// The operator's own stake does not count, and stake that is already delegated stays.
-    LimitDelegation {
-        /// The limit, such as 50000PAL. With 0PAL, the validator accepts no further delegation.
-        #[arg(value_parser = parse_amount, required_unless_present = "off")]
-        amount: Option<u64>,
-        /// Remove the limit.
-        #[arg(long, conflicts_with = "amount")]
-        off: bool,
-        #[command(flatten)]
-        sender: SenderArgs,
-    },
-    /// Return from jail after the jail period. The node must be running.
-    Unjail(SenderArgs),
     /// Replace the consensus and session keys with new ones from the running node or its signer.
     Rotate {
         /// Replace only this key. `peer` generates no key: it publishes the peer id of the running
@@ -113,8 +86,8 @@ pub(crate) enum ValidatorCommand {
     },
     /// Replace the operator key. The old key and the new key both sign.
     ///
-    /// The validator keeps its id, its delegators and its held slashes, and the operator's stake in it moves to
-    /// the new key. The balance of the old account does not. With --unsigned, run `palisade tx sign` first with
+    /// The validator keeps its id and its held slashes, and its stake belongs to the new key from then on.
+    /// The balance of the old account does not move. With --unsigned, run `palisade tx sign` first with
     /// the new key and then with the old one; otherwise both must be in this home.
     ReplaceOperator {
         /// Address of the new key, from `palisade keys new --role operator`.
@@ -149,6 +122,20 @@ pub(crate) struct JoinArgs {
     sender: SenderArgs,
 }
 
+#[derive(clap::Args, Debug)]
+pub(crate) struct UnbondArgs {
+    /// Amount to withdraw, such as 100PAL.
+    #[arg(value_parser = parse_amount, required_unless_present = "all")]
+    amount: Option<u64>,
+    /// Withdraw all stake. The validator then exits for good.
+    #[arg(long, conflicts_with = "amount")]
+    all: bool,
+    #[command(flatten)]
+    force: ForceArgs,
+    #[command(flatten)]
+    sender: SenderArgs,
+}
+
 pub(crate) fn run(context: &Context, command: &ValidatorCommand) -> Result<Exit> {
     let node = &context.node_client()?;
     let operator = |args| Sender::with_role(context, node, args, KeyRole::Operator);
@@ -168,42 +155,16 @@ pub(crate) fn run(context: &Context, command: &ValidatorCommand) -> Result<Exit>
         }
         ValidatorCommand::Bond { amount, force, sender } => {
             let operator = operator(sender)?;
-            let validator = operated_id(node, &operator)?;
-            let body = TxBody::Bond(Bond { validator, amount: Amount(*amount) });
+            operated_validator(node, &operator)?;
+            let body = TxBody::Bond(Bond { amount: Amount(*amount) });
             force.check(context, node, &operator, &body)?;
             operator.send_one(SCHEMA, &body)
         }
-        ValidatorCommand::LimitDelegation { amount, sender, .. } => {
-            let body = LimitDelegation { limit: amount.map(Amount) };
-            operator(sender)?.send_one(SCHEMA, &TxBody::LimitDelegation(body))
-        }
         ValidatorCommand::Unbond(args) => {
             let operator = operator(&args.sender)?;
-            operator.send_one(
-                SCHEMA,
-                &stake::unbond(context, node, &operator, operated_id(node, &operator)?, args)?,
-            )
-        }
-        ValidatorCommand::Claim(sender) => {
-            let operator = operator(sender)?;
-            operator.send_one(
-                SCHEMA,
-                &stake::claim(context, node, &operator, operated_id(node, &operator)?)?,
-            )
-        }
-        &ValidatorCommand::Commission { rate_bps, ref sender } => {
-            context
-                .output
-                .progress("an increase waits for the unbonding period: palisade validator status");
-            operator(sender)?.send_one(SCHEMA, &TxBody::SetCommission(SetCommission { rate_bps }))
-        }
-        ValidatorCommand::Unjail(sender) => {
-            let (operator, path) = (operator(sender)?, "/v1/admin/heartbeat");
-            // The node's signatures of a recent block prove to the ledger that it is running.
-            let heartbeat: palisade_api::admin::Heartbeat =
-                admin::post(context, operator.wallet(), path, &serde_json::Map::new())?;
-            let body = TxBody::Unjail(heartbeat.into());
-            stake_preview::show(context, node, operator.address(), &body);
+            let stake = operated_validator(node, &operator)?.stake;
+            let body = TxBody::Unbond(Unbond { amount: args.amount.map_or(stake, Amount) });
+            args.force.check(context, node, &operator, &body)?;
             operator.send_one(SCHEMA, &body)
         }
         ValidatorCommand::ReplaceOperator { to, yes, sender } => {
@@ -216,17 +177,8 @@ pub(crate) fn run(context: &Context, command: &ValidatorCommand) -> Result<Exit>
     }
 }
 
-/// Converts a percentage with up to two decimals to basis points.
-fn parse_percent(text: &str) -> Result<u16, &'static str> {
-    let number = text.trim_end_matches(['%', ' ']);
-    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    let bps = format!("{whole}{fraction:0<2}").parse().ok();
-    bps.filter(|bps| !whole.is_empty() && fraction.len() <= 2 && *bps <= COMMISSION_BPS_MAX)
-        .ok_or("expected 0 to 100, with at most two decimals")
-}
-
-/// The id of the sender's validator; of one that has exited only if it has no other.
-fn operated_id(node: &NodeClient, sender: &Sender<'_>) -> Result<ValidatorId> {
+/// The sender's validator; one that has exited only if it has no other.
+fn operated_validator(node: &NodeClient, sender: &Sender<'_>) -> Result<Validator> {
     node.transport.wait_until_ready()?;
     let operator = sender.address();
     let account = Registrant {
@@ -239,10 +191,17 @@ fn operated_id(node: &NodeClient, sender: &Sender<'_>) -> Result<ValidatorId> {
     match rows.max_by_key(|row| {
         !matches!(row.state, ValidatorState::Unbonding | ValidatorState::Tombstoned)
     }) {
-        Some(row) if has_registered(row.id, &account) => Ok(row.id),
-        Some(row) => check_operator(node, sender, row.id).map(|()| row.id),
+        Some(row) if has_registered(row.id, &account) => Ok(row),
+        Some(row) => check_operator(node, sender, row.id).map(|()| row),
         None => Err(not_operator(operator).into()),
     }
+}
+
+/// Whether an account has registered this validator before it came to its nonce. The id shows that, so a node
+/// cannot pass off another's validator as the operator's own.
+fn has_registered(id: ValidatorId, Registrant { chain, operator, nonce }: &Registrant) -> bool {
+    (0..NONCES_SEARCHED.min(*nonce))
+        .any(|earlier| ValidatorId::derive(chain, operator, earlier) == id)
 }
 
 fn not_operator(account: Address) -> Problem {
@@ -336,7 +295,7 @@ pub(super) fn describe_risks(chain: &Chain, self_bond: u64) -> String {
     let params = &chain.genesis.params;
     format!(
         "bond {}; double signing costs at least 5 % of the stake and bans the validator for good; a wrong \
-         result costs 5 % of your own stake, at least {}, and jails the validator after a hold of {}; \
+         result or a copied one costs 5 % of the stake, at least {}, after a hold of {}; \
          unbonding takes at least {}",
         format_pal(self_bond),
         format_pal(params.wrong_slash_min.0),
@@ -386,23 +345,26 @@ fn status_lines(
         ("member", row.member.as_ref().map_or_else(|| "none".to_owned(), ToString::to_string)),
         ("moniker", row.moniker.clone()),
         ("state", row.state.to_string()),
-        ("stake", format!("{}, of which {} votes", pal(row.stake), pal(row.power))),
-        ("own stake", format!("{}, one of {} delegations", pal(row.self_bond), row.delegations)),
-        ("commission", stake::describe_commission(row)),
+        ("stake", pal(row.stake)),
+        ("voting power", pal(row.power)),
         (
             "earned",
             format!(
-                "{} in seats, {} as commission, {} for all stake",
+                "{} for seats, {} for blocks",
                 pal(row.earnings.seats),
-                pal(row.earnings.commission),
-                pal(row.earnings.shared)
+                pal(row.earnings.blocks)
             ),
         ),
     ];
-    lines.extend(row.delegation_limit.map(|limit| ("delegation limit", pal(limit))));
-    lines.extend(unbonding.iter().map(|entry| ("unbonding", stake::describe_unbonding(entry))));
+    if let Some(joining) = &row.joining {
+        lines.push(("models", describe_models(joining)));
+        let stopped = joining.models_stopped.iter();
+        lines.extend(stopped.map(|root| ("would stop", format!("{root}, for lack of memory"))));
+    }
+    lines.extend(unbonding.iter().map(|entry| ("unbonding", describe_unbonding(entry))));
     lines.extend(row.held_slashes.iter().map(|slash| {
-        let cause = slash.job.map_or_else(|| slash.offence.to_string(), |job| format!("job {job}"));
+        let job = slash.job.map(|job| format!(" in job {job}")).unwrap_or_default();
+        let cause = format!("{}{job}", slash.offence);
         ("held slash", format!("{} until height {}, for {cause}", pal(slash.amount), slash.until))
     }));
     lines.extend(row.jailed_until.map(|until| ("jailed until", height(until))));
@@ -421,6 +383,22 @@ fn status_lines(
     lines.extend(row.next_keys_from.map(|from| ("new keys from", height(from))));
     lines.push(("next", next.clone()));
     labelled_lines(&lines)
+}
+
+/// How far a newcomer is with the models that it must hold before it gets voting power.
+pub(super) fn describe_models(joining: &Joining) -> String {
+    format!(
+        "{} of {} fetched, {} of {} MiB",
+        joining.models_held,
+        joining.models_needed,
+        joining.bytes_held.div_ceil(MIB),
+        joining.bytes_needed.div_ceil(MIB)
+    )
+}
+
+fn describe_unbonding(entry: &Unbonding) -> String {
+    let matures = governance::Deadline { height: entry.matures, time_ms: entry.matures_ms };
+    format!("{}, paid out from {} on", format_pal(entry.amount.0), describe_deadline(&matures))
 }
 
 /// The id of this home's validator, or of the queried node's if the home has no consensus key.
@@ -456,19 +434,27 @@ fn next_step(validator: &Validator, height: Height, params: Option<&Params>) -> 
     let Validator { eligible_stake: stake, active_stake, active_from, .. } = *validator;
     let new_stake = format_pal(stake.0.saturating_sub(active_stake.0));
     let ahead = |at: Option<Height>| at.filter(|at| *at > height);
+    let is_fetching_models =
+        validator.joining.as_ref().is_some_and(|it| it.models_held < it.models_needed);
     match (validator.state, ahead(validator.jailed_until), ahead(validator.next_keys_from)) {
         (Tombstoned, ..) => "none: a tombstoned validator cannot return".to_owned(),
-        (Jailed, ..) if validator.jailed_for == Some(JailReason::Downtime) => {
-            "keep the node running: it ends the jail for downtime after its term".to_owned()
-        }
         (Jailed, Some(until), _) => {
             let wait = params.map(|params| format_blocks(until.0 - height.0, params));
             let wait = wait.map(|wait| format!(", within about {wait}")).unwrap_or_default();
-            format!("can unjail at height {until}{wait}")
+            format!("keep the node running: its heartbeat ends the jail from height {until} on{wait}")
         }
-        (Jailed, None, _) => "palisade validator unjail".to_owned(),
-        _ if validator.detail == ValidatorStateDetail::BelowMinBond => {
+        (Jailed, None, _) => "keep the node running and synced: its heartbeat ends the jail".to_owned(),
+        _ if validator.detail == ValidatorStateDetail::BondTooLow => {
             "palisade validator bond AMOUNT".to_owned()
+        }
+        _ if is_fetching_models => {
+            "keep the node running: it gets voting power once it has fetched the models".to_owned()
+        }
+        // A newcomer gets voting power only when it can run jobs.
+        _ if validator.joining.is_some()
+            && validator.availability.state != AvailabilityState::Available =>
+        {
+            step_to_get_seats(validator)
         }
         (.., Some(from)) => {
             format!("keep the node with the new keys running: they sign from height {from} on")
@@ -489,7 +475,7 @@ fn next_step(validator: &Validator, height: Height, params: Option<&Params>) -> 
     }
 }
 
-/// The next step of a validator that votes.
+/// What a validator has to do to get jobs.
 fn step_to_get_seats(validator: &Validator) -> String {
     let held = validator.held_slashes.iter().find_map(|held| Some((held, held.job?)));
     match (held, validator.availability.state) {
@@ -509,7 +495,7 @@ fn step_to_get_seats(validator: &Validator) -> String {
 
 #[cfg(test)]
 mod tests {
-    use ValidatorStateDetail::{Activating, Active, BelowMinBond, Gone, Jailed};
+    use ValidatorStateDetail::{Activating, Active, BondTooLow, Gone, Jailed};
     use palisade_api::validators::{Availability, HeldSlash};
     use palisade_protocol::digest::{Address, Digest, JobId};
     use palisade_protocol::keys::SecretKey;
@@ -529,15 +515,10 @@ mod tests {
             stake: Amount(stake),
             active_stake: Amount(active),
             eligible_stake: Amount(stake),
-            self_bond: Amount(stake),
-            delegations: 1,
             power: Amount(active),
-            delegation_limit: None,
-            commission_bps: 0,
-            commission_increase: None,
+            joining: None,
             earnings: palisade_api::validators::Earnings::default(),
             missed_turns: 0,
-            jailed_for: None,
             jailed_until: None,
             availability: Availability { state: AvailabilityState::Available },
             held_slashes: Vec::new(),
@@ -568,13 +549,13 @@ mod tests {
         assert!(step(&topped_up, 20).contains("heartbeat activates 1 PAL"));
         let mut fully_active = row(1, Active, 5, 5);
         assert_eq!(step(&fully_active, 20), "palisade status --check");
-        assert_eq!(step(&row(1, BelowMinBond, 5, 0), 20), "palisade validator bond AMOUNT");
+        assert_eq!(step(&row(1, BondTooLow, 5, 0), 20), "palisade validator bond AMOUNT");
         assert!(step(&row(1, Gone, 0, 0), 20).contains("new keys"));
         fully_active.next_keys_from = Some(Height(27));
         assert!(step(&fully_active, 20).contains("they sign from height 27"));
         let jailed = Validator { jailed_until: Some(Height(23)), ..row(1, Jailed, 5, 5) };
-        assert_eq!(step(&jailed, 20), "can unjail at height 23, within about 6.0 s");
-        assert_eq!(step(&jailed, 23), "palisade validator unjail");
+        assert!(step(&jailed, 20).ends_with("the jail from height 23 on, within about 6.0 s"));
+        assert!(step(&jailed, 23).ends_with("its heartbeat ends the jail"));
     }
 
     #[test]
@@ -594,12 +575,21 @@ mod tests {
     }
 
     #[test]
-    fn a_commission_is_a_percentage_with_two_decimals() {
-        for (text, bps) in [("0", 0), ("7.5", 750), ("0.01", 1), ("100%", 10_000)] {
-            assert_eq!(parse_percent(text), Ok(bps));
-        }
-        for text in ["", "%", "100.01", "0.001", "-1", "1e1", "99999"] {
-            assert!(parse_percent(text).is_err(), "{text}");
-        }
+    fn a_newcomer_waits_for_its_models_before_its_heartbeat() {
+        let joining = |models_held| Joining {
+            models_held,
+            models_needed: 2,
+            bytes_held: 5,
+            bytes_needed: 3 * MIB,
+            models_stopped: Vec::new(),
+        };
+        let step = |models_held| {
+            let newcomer =
+                Validator { joining: Some(joining(models_held)), ..row(1, Activating, 5, 0) };
+            next_step(&newcomer, Height(20), None)
+        };
+        assert!(step(1).ends_with("once it has fetched the models"));
+        assert!(step(2).contains("its heartbeat activates"));
+        assert_eq!(describe_models(&joining(1)), "1 of 2 fetched, 1 of 3 MiB");
     }
 }

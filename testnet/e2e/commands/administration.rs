@@ -150,7 +150,8 @@ fn commands_administer_a_node_on_another_host() {
     };
     let peers = send("auditor", &["net", "peers"]);
     assert_eq!(peers.status.code(), Some(0), "{peers:?}");
-    let drained = send("operator", &["drain"]);
+    // No job runs without the only validator, so it takes --force.
+    let drained = send("operator", &["drain", "--force"]);
     assert_eq!(drained.status.code(), Some(0), "{drained:?}");
     let drained: Value = serde_json::from_str(&stdout(&drained)).unwrap();
     assert_eq!(drained["quiet"], true);

@@ -62,7 +62,8 @@ fn every_alert_has_a_runbook() {
     let (alerts, urls) = (field("alert: Palisade"), field("runbook_url: "));
     assert_eq!(alerts.len(), urls.len());
     // `promtool` runs the test cases of the alerts; this only checks that each alert has one.
-    let cases = read_repo_file("deploy/prometheus/alerts_test.yml");
+    let cases = read_repo_file("deploy/prometheus/alerts_test.yml")
+        + &read_repo_file("deploy/prometheus/alerts_days_test.yml");
     for alert in &alerts {
         let case = format!("\n  - name: {alert}\n");
         assert!(cases.contains(&case), "{alert} has no case that fires it");

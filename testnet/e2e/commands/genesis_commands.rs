@@ -65,19 +65,25 @@ fn all_founders_build_the_same_genesis() {
 
     let built = build(dir, &entries, "genesis.toml");
     assert_eq!(built.status.code(), Some(0), "{built:?}");
-    for part in ["access: only members", "4 members", "founder-4.example", "25 % of the power"] {
+    for part in [
+        "access: only members",
+        "4 members",
+        "founder-4.example",
+        "25 % of the power",
+        "treasury 1000000000 PAL",
+    ] {
         assert_contains(&stdout(&built), part);
     }
 
     // The summary also lists the balances of accounts that the rules fund.
-    let treasury = SecretKey::from_bytes(&[1; 32]).unwrap().public().address().to_string();
+    let client = SecretKey::from_bytes(&[1; 32]).unwrap().public().address().to_string();
     let account_section =
-        format!("[[account]]\naddress = \"{treasury}\"\nbalance = 700000000\n# [[account]]");
+        format!("[[account]]\naddress = \"{client}\"\nbalance = 700000000\n# [[account]]");
     let original_rules = std::fs::read_to_string(dir.join("rules.toml")).unwrap();
     replace_in_rules(dir, "# [[account]]", &account_section);
-    let summary_with_treasury = stdout(&build(dir, &entries, "rich.toml"));
-    let is_shown = |line: &str| line.contains("700 PAL") && line.contains(&treasury);
-    assert!(summary_with_treasury.lines().any(is_shown), "{summary_with_treasury}");
+    let summary_with_client = stdout(&build(dir, &entries, "rich.toml"));
+    let is_shown = |line: &str| line.contains("700 PAL") && line.contains(&client);
+    assert!(summary_with_client.lines().any(is_shown), "{summary_with_client}");
     std::fs::write(dir.join("rules.toml"), original_rules).unwrap();
 
     // Every founder builds the same file, and `check` shows the same summary.

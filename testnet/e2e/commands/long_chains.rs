@@ -89,7 +89,7 @@ fn assert_accounts_list_their_transactions(node: &Node, blocks: u64) {
         query = format!("?limit=20&after={after}");
     }
     let heights = listed.iter().map(|tx| tx["height"].as_u64().unwrap());
-    // A job takes three transactions: its cancellation, its submission, and the lease of its model.
+    // A job takes three transactions: its cancellation, its submission, and the registration of its model.
     let txs_at = |at: u64| if at.is_multiple_of(500) { vec![at, at, at - 2] } else { vec![at] };
     let expected = (1..=blocks).rev().filter(|height| height.is_multiple_of(50)).flat_map(txs_at);
     assert!(heights.eq(expected), "{listed:?}");

@@ -9,11 +9,11 @@ use palisade_fixtures::manifests;
 use palisade_fixtures::node::Node;
 use palisade_fixtures::route_table::rows;
 use palisade_protocol::codec::encode;
-use palisade_protocol::digest::sha256;
+use palisade_protocol::digest::{Digest, sha256};
 use palisade_protocol::manifest::{FileDigest, ModelKind, ModelManifest};
 use palisade_protocol::signed::Signed;
 use palisade_protocol::tx::{HostKeys, RegisterModel, Registrant, Tx, TxBody};
-use palisade_protocol::units::{Amount, Height, TimeMs};
+use palisade_protocol::units::{Amount, Height};
 use palisade_testnet::home::{KeySource, NodeKeys};
 
 use crate::authorization::OCTET_STREAM_HEADER;
@@ -42,7 +42,7 @@ const ELEMENT_IDS: [(&str, &str); 18] = [
     ("/peers", "graph peer-rows"),
     ("/sandbox", "kill-rows"),
     ("/audit", "audit-rows verify verdict"),
-    ("/models", "registry lease-rows model-rows"),
+    ("/models", "registry registry-rows model-rows"),
     ("/docs", "search routes"),
     ("/runbooks", "incident-response halted jobs-failing"),
     ("/search", "search"),
@@ -187,18 +187,21 @@ fn untrusted_names_are_escaped() {
 fn a_registered_model_has_a_page_and_metrics_without_its_file() {
     let node = Node::start();
     let model = manifests::model("absent", ModelKind::Onnx, FileDigest::of(b"never uploaded"));
-    let until = TimeMs(palisade_clock::wall().0 + 3_600_000);
-    let body = RegisterModel { model: model.reference(), until, max_rent: Amount::pal(1) };
+    let body = RegisterModel {
+        model: model.reference(),
+        file_proof: Digest::ZERO,
+        max_price: Amount::pal(100),
+    };
     send(&node, "client-0", TxBody::RegisterModel(body));
     let path = format!("/models/{}", model.root());
-    poll(TIMEOUT, || (browser_get(&node, &path).0 == 200).then_some(())).expect("the lease");
-    let page = checked_page(&node, &path, 200, "state held lease holder-rows");
+    poll(TIMEOUT, || (browser_get(&node, &path).0 == 200).then_some(())).expect("the registration");
+    let page = checked_page(&node, &path, 200, "state held used dropped deposit-rows holder-rows");
     assert!(page.contains(">pending<") && page.contains("does not store the file"), "{page}");
-    let list = checked_page(&node, "/models", 200, "registry lease-rows");
+    let list = checked_page(&node, "/models", 200, "registry registry-rows");
     assert!(list.contains(&path) && list.contains("16.7 MB"), "{list}");
     let (status, text) = browser_get(&node, &format!("/search?q={}", model.root()));
     assert!(status == 303 && text.contains(&path), "{text}");
-    assert!(node.scrape().contains("registry_leased_bytes 16777216\n"));
+    assert!(node.scrape().contains("registry_used_bytes 16777216\n"));
 }
 
 #[test]

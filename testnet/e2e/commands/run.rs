@@ -45,7 +45,8 @@ fn a_folder_is_imported_once_and_each_answer_keeps_its_proof() {
     }
     let [answer, receipt] = &run(&node, &["model", "red apples"], b"")[..] else { panic!() };
     assert!(answer.ends_with(" %"), "{answer}");
-    assert!(receipt.ends_with(" PAL rent · run by alice.example · proof.json"), "{receipt}");
+    assert_contains(receipt, " PAL model fee + ");
+    assert!(receipt.ends_with(" PAL deposit · run by alice.example · proof.json"), "{receipt}");
 
     let root = &stdout(&run_line(dir, "model names"))[..64];
     let stored = dir.join(format!("xdg/palisade/models/{root}/model.onnx"));

@@ -74,9 +74,7 @@ pub(super) fn run(context: &Context, node: &NodeClient, args: &EarningsArgs) -> 
     let read = || read_rows(&node.transport, &account, args);
     let (rows, end) = context.output.while_busy("reading the earnings", read)?;
     let through = rfc3339(end.0 / 1_000);
-    context
-        .output
-        .progress(&format!("{account} through {through}; rewards count once they are claimed"));
+    context.output.progress(&format!("{account} through {through}"));
     let (schema, account) = ("palisade.account-earnings/1", account.to_string());
     let export = Export { schema, account, through, rows };
     context.output.document(&export, || {

@@ -18,7 +18,7 @@ pub(crate) struct ExportArgs {
     /// Name of the successor chain: a-z, 0-9 and -.
     #[arg(long)]
     name: String,
-    /// Members, monikers or ids of the validators to leave out. Their stake returns to its owners, and their
+    /// Members, monikers or ids of the validators to leave out. Their stake returns to their operators, and their
     /// members lose the right to validate.
     #[arg(long, value_name = "VALIDATOR", value_delimiter = ',')]
     without: Vec<String>,

@@ -35,7 +35,14 @@ struct Summary<'a> {
     members: Vec<MemberRow<'a>>,
     /// The number of listings, which only a successor has.
     listings: usize,
+    /// The number of registered models, which only a successor has.
+    models: usize,
+    /// The money that is locked for these models.
+    #[serde(serialize_with = "as_text")]
+    deposits: Amount,
     accounts: Vec<AccountRow>,
+    #[serde(serialize_with = "as_text")]
+    treasury: Amount,
     #[serde(serialize_with = "as_text")]
     supply: Amount,
     block_interval_ms: u64,
@@ -102,7 +109,7 @@ pub(super) fn print_summary(
             moniker: &founder.moniker,
             member: genesis.member_with_account(&founder.operator).map(|it| it.name.as_str()),
             operator: founder.operator,
-            stake: founder.bonded(),
+            stake: founder.self_bond,
             peer_id: &founder.peer_id,
             percent: u128::from(founder.power(params).0) * 100 / u128::from(total_power.max(1)),
             // Blocks need votes with more than two thirds of the power.
@@ -110,12 +117,12 @@ pub(super) fn print_summary(
             here: own_keys.contains(&founder.consensus_pk.to_string()),
         })
         .collect();
-    // Founders get a small balance for fees by default. List their accounts only if they have more.
+    // All founders get the same balance by default. List their accounts only if they have another.
     let founder_balance = founding::founder_balance(&genesis.params);
     let mut accounts: Vec<AccountRow> = genesis
         .accounts
         .iter()
-        .filter(|account| account.balance > founder_balance || !is_founder(genesis, account))
+        .filter(|account| account.balance != founder_balance || !is_founder(genesis, account))
         .map(|account| AccountRow { address: account.address, balance: account.balance })
         .collect();
     accounts.sort_by_key(|account| Reverse(account.balance));
@@ -125,6 +132,7 @@ pub(super) fn print_summary(
         may_validate: member.may_validate,
         wallets: member.wallets.iter().map(Address::to_string).collect(),
     });
+    let deposits = genesis.models.iter().flat_map(|model| &model.deposits);
     let mut warnings = Vec::from_iter(takeover::risk(genesis));
     if genesis.time_ms.0.saturating_sub(palisade_clock::wall().0) > CLOCK_TOLERANCE_MS {
         warnings.push("the start is in the future, and no block comes before it".to_owned());
@@ -139,7 +147,10 @@ pub(super) fn print_summary(
         founders,
         members: members.collect(),
         listings: genesis.listings.len(),
+        models: genesis.models.len(),
+        deposits: deposits.fold(Amount::ZERO, |sum, deposit| sum.saturating_add(deposit.amount)),
         accounts,
+        treasury: genesis.treasury,
         supply,
         block_interval_ms: params.block_interval_ms.0,
         warnings,
@@ -173,6 +184,14 @@ fn to_text(genesis: &Genesis, summary: &Summary<'_>) -> String {
     if !summary.members.is_empty() {
         lines.push(format!("{} members, {} listings", summary.members.len(), summary.listings));
         lines.extend(summary.members.iter().map(member_line));
+    }
+    if summary.models > 0 {
+        let deposits = format_pal(summary.deposits.0);
+        lines.push(format!("{} models, with deposits of {deposits}", summary.models));
+    }
+    if genesis.params.access == Access::Members {
+        let treasury = format_pal(summary.treasury.0);
+        lines.push(format!("treasury {treasury}, from which only a vote can pay"));
     }
     if !summary.accounts.is_empty() {
         lines.push("money that is not bonded".to_owned());

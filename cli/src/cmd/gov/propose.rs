@@ -5,10 +5,10 @@ use std::path::PathBuf;
 use anyhow::{Context as _, Result};
 use clap::Subcommand;
 use palisade_api::governance::Proposal;
-use palisade_api::{ErrorCode, Exit};
+use palisade_api::{ErrorCode, Exit, Problem};
 use palisade_keystore::KeyRole;
 use palisade_keystore::file::read_user_file;
-use palisade_protocol::digest::{Digest, sha256};
+use palisade_protocol::digest::{Digest, ValidatorId, sha256};
 use palisade_protocol::governance::{Action, Guardian, Upgrade};
 use palisade_protocol::tx::{Propose, TxBody};
 use palisade_protocol::units::Height;
@@ -18,7 +18,6 @@ use crate::client::node_client::NodeClient;
 use crate::cmd::Context;
 use crate::cmd::account::{IncludedTx, address_of};
 use crate::cmd::sender::{Sender, SenderArgs};
-use crate::cmd::stake::find_validator;
 
 const TEXT_BYTES_MAX: u64 = 16 << 20;
 
@@ -67,7 +66,7 @@ pub(crate) enum ProposeCommand {
     },
     /// Cancel the pending upgrade. Needs over half of the voting power.
     CancelUpgrade(ProposeArgs),
-    /// Cancel pending slashes for wrong results. Needs over half of the voting power.
+    /// Cancel pending slashes for wrong results and false seals. Needs over half of the voting power.
     CancelSlashes {
         /// Ids of the validators.
         #[arg(required = true, value_name = "VALIDATOR")]
@@ -102,6 +101,21 @@ fn parse_change(text: &str) -> Result<(String, u64)> {
         name.to_owned(),
         value.parse().context("the value must be a whole number; money is in upal")?,
     ))
+}
+
+/// The validator with this id. Anybody can take any moniker, so one counts only on a local chain.
+fn find_validator(node: &NodeClient, name: &str) -> Result<ValidatorId> {
+    if name.starts_with("palval1") {
+        return Ok(node.transport.validator(name)?.validator.id);
+    }
+    let mut rows = node.transport.validators()?.validators;
+    rows.retain(|row| row.moniker == name);
+    match &rows[..] {
+        [only] if node.chain()?.genesis.is_local() => Ok(only.id),
+        _ => Err(Problem::new(ErrorCode::ValidatorUnknown, name)
+            .hint("Give its id, because anybody can take any moniker: palisade chain validators.")
+            .into()),
+    }
 }
 
 #[derive(Serialize)]
@@ -149,7 +163,7 @@ pub(super) fn run(context: &Context, node: &NodeClient, command: &ProposeCommand
         }
         ProposeCommand::CancelUpgrade(args) => (Action::CancelUpgrade, args),
         ProposeCommand::CancelSlashes { validators, args } => {
-            let ids = validators.iter().map(|name| Ok(find_validator(node, name)?.id));
+            let ids = validators.iter().map(|name| find_validator(node, name));
             (Action::CancelSlashes { validators: ids.collect::<Result<_>>()? }, args)
         }
         ProposeCommand::Pause { blocks, args } => {

@@ -83,9 +83,12 @@ fn answers(requests: &[Request], result: &OrderResult, save: &SaveArgs) -> Strin
 
 /// This is always the last line, so a text that a model writes cannot take its place.
 fn receipt(time: Duration, job: &EndedJob, result: &OrderResult, saved: &Saved) -> String {
-    let mut cost = rounded(result.total_cost().saturating_sub(result.rent()));
-    if result.rent() > Amount::ZERO {
-        cost += &format!(" + {} rent", rounded(result.rent()));
+    let mut cost = rounded(result.total_cost().saturating_sub(result.model_fee()));
+    if result.model_fee() > Amount::ZERO {
+        cost += &format!(" + {} model fee", rounded(result.model_fee()));
+    }
+    if result.model_deposit() > Amount::ZERO {
+        cost += &format!(" + {} deposit", rounded(result.model_deposit()));
     }
     let validators = text::attester_names(job.report(), &job.proven().statement().attesters);
     let proof = saved.proof_location().map(|path| printable(&path.to_string_lossy()));

@@ -4,12 +4,13 @@ use palisade_api::amount::format_pal;
 use palisade_api::events::{
     EscrowEvent, Event, EventFields, ExecutionEvent, JobEvent, StakingEvent,
 };
-use palisade_api::jobs::{Answer, FailureReason, Job, JobStatus};
+use palisade_api::evidence::Offence;
+use palisade_api::jobs::{Answer, FailureReason, Job, JobStatus, Threshold};
 use palisade_api::phases::{Phases, format_seconds};
 use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::job::Outcome;
 
-use super::text::{name_of, names_of};
+use super::text::{describe_sides, name_of, names_of};
 
 /// One line for each event, with its height.
 pub(super) fn tell(job: &Job, events: &[Event]) -> String {
@@ -39,9 +40,19 @@ impl Story<'_> {
             EventFields::Jobs(event) => self.about_job(event),
             EventFields::Execution(event) => self.about_seat(event),
             EventFields::Escrow(event) => self.about_money(event),
-            EventFields::Staking(StakingEvent::SlashHeld { validator, amount, until, .. }) => {
+            EventFields::Staking(StakingEvent::SlashHeld {
+                validator,
+                offence,
+                amount,
+                until,
+                ..
+            }) => {
+                let deed = match offence {
+                    Offence::FalseSeal => "a copied result, as its false seal shows",
+                    _ => "a wrong result",
+                };
                 format!(
-                    "{} attested a wrong result: a slash of {} is held until height {until} at least",
+                    "{} attested {deed}: a slash of {} is held until height {until} at least",
                     name_of(self.job, validator),
                     format_pal(amount.0)
                 )
@@ -76,8 +87,18 @@ impl Story<'_> {
             JobEvent::Called { validators, .. } => self.call(validators),
             JobEvent::Contested { .. } => {
                 self.needs_more = true;
-                "dispute: answers differ, so one needs more than half of the voting power"
-                    .to_owned()
+                // The job's threshold is the present one, which may have fallen back to a third.
+                let needed = match self.job.threshold {
+                    Threshold::TwoThirds => Threshold::TwoThirds.in_words(),
+                    Threshold::Third | Threshold::Half => Threshold::Half.in_words(),
+                };
+                format!(
+                    "dispute: answers differ, and one needs more than {needed} of the voting power"
+                )
+            }
+            JobEvent::Disagreed { sides, .. } => {
+                let sides = describe_sides(self.job, sides.iter().cloned()).unwrap_or_default();
+                format!("no answer has enough voting power, so nobody is slashed: {sides}")
             }
             JobEvent::Final { answer, .. } => JobStatus::describe(answer.outcome.name()),
             JobEvent::Settled { .. } => "the payment is settled".to_owned(),
@@ -86,7 +107,10 @@ impl Story<'_> {
             JobEvent::ModelRegistered { .. }
             | JobEvent::ModelHeld { .. }
             | JobEvent::ModelLost { .. }
-            | JobEvent::LeaseEnded { .. } => "the registry of models changed".to_owned(),
+            | JobEvent::DepositConfirmed { .. }
+            | JobEvent::DepositRemoved { .. }
+            | JobEvent::DepositReturned { .. }
+            | JobEvent::ModelDropped { .. } => "the registry of models changed".to_owned(),
             JobEvent::Cancelled { .. } => JobStatus::describe(FailureReason::Cancelled.name()),
             JobEvent::Expired { .. } => JobStatus::describe(FailureReason::Expired.name()),
         }
@@ -122,7 +146,7 @@ impl Story<'_> {
                 (validator, "missed its seat: its seal does not show a run of its own".to_owned())
             }
             ExecutionEvent::Dropped { validator, .. } => {
-                (validator, "no longer counts, after a wrong result in another job".to_owned())
+                (validator, "no longer counts, as it was removed from the members".to_owned())
             }
             ExecutionEvent::TraceRevealed { validator, .. } => {
                 (validator, "revealed the trace, with which the seals are checked".to_owned())
@@ -169,6 +193,17 @@ mod tests {
 
     use super::*;
     use crate::cmd::job::text::tests::{ANSWER, running_job};
+
+    #[test]
+    fn a_disagreement_names_both_sides() {
+        let described = running_job();
+        let [alice, bob, carol] = [0, 1, 2].map(|seat| described.seats[seat].validator);
+        let sides = vec![vec![alice, carol], vec![bob]];
+        let fields = EventFields::Jobs(JobEvent::Disagreed { job: described.id, sides });
+        let event = Event { schema: EventSchema, height: Height(5), index: 0, fields };
+        let story = tell(&described, &[event]).replace("\\u{1b}", "");
+        assert!(story.ends_with("nobody is slashed: alice and carol against bob"), "{story}");
+    }
 
     #[test]
     fn late_and_declined_seats_and_false_seals_are_told_apart() {

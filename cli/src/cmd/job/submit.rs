@@ -55,8 +55,8 @@ pub(super) struct OrderArgs {
     /// from a trial run on this machine.
     #[arg(long, help_heading = "Cost")]
     fuel_limit: Option<u64>,
-    /// The most to spend on the job, its priority fee, retries and the model's rent, such as 1.5PAL or
-    /// 300000upal.
+    /// The most to spend on the job, its priority fee, retries, and the fee for pushing the model, such as
+    /// 1.5PAL or 300000upal. The model's deposit does not count, because it is returned.
     #[arg(long, value_name = "AMOUNT", value_parser = parse_amount, help_heading = "Cost")]
     max_price: Option<u64>,
     /// Fee for starting before other queued jobs; none by default. `auto` takes the node's suggestion,
@@ -98,7 +98,8 @@ struct EstimateDocument {
     priority_fee: String,
     suggested_priority_fee: String,
     queued_jobs: u64,
-    rent: String,
+    model_fee: String,
+    model_deposit: String,
     outcome: Option<&'static str>,
     remark: Option<String>,
 }
@@ -110,7 +111,8 @@ pub(super) struct SubmitDocument {
     tx: IncludedTx,
     job: String,
     job_id: String,
-    rent: String,
+    model_fee: String,
+    model_deposit: String,
     plan: EstimateDocument,
 }
 
@@ -204,7 +206,8 @@ impl<'a> Submission<'a> {
             tx: IncludedTx::new("palisade.job-submit/1", &job.tx, &job.inclusion),
             job: job.id.to_string(),
             job_id: job.id.to_string(),
-            rent: job.rent().to_string(),
+            model_fee: job.model_fee().to_string(),
+            model_deposit: job.model_deposit().to_string(),
             plan: self.plan(&job.quote),
         }
     }
@@ -224,7 +227,8 @@ impl<'a> Submission<'a> {
             priority_fee: quote.priority_fee.to_string(),
             suggested_priority_fee: quote.suggested_priority_fee.to_string(),
             queued_jobs: quote.queued_jobs,
-            rent: quote.rent.to_string(),
+            model_fee: quote.model_fee.to_string(),
+            model_deposit: quote.model_deposit.to_string(),
             outcome: self.estimate.get().map(|estimate| estimate.outcome),
             remark: self.estimate.get().map(|estimate| estimate.remark.clone()),
         }
@@ -260,9 +264,8 @@ impl TrialRun for Submission<'_> {
 
 fn format_quote(quote: &Quote, run: Option<&Estimate>) -> String {
     let outcome = run.map_or("not run", |run| run.outcome);
-    let [price, fee, suggested, rent] =
-        [quote.price, quote.priority_fee, quote.suggested_priority_fee, quote.rent]
-            .map(|it| format_pal(it.0));
+    let [price, fee, suggested] =
+        [quote.price, quote.priority_fee, quote.suggested_priority_fee].map(|it| format_pal(it.0));
     let (fuel, lane, queued) = (quote.fuel_limit, quote.lane.name(), quote.queued_jobs);
     let lines = [
         Some(format!("outcome {outcome}, fuel {fuel} in the {lane} lane, locks {price}")),
@@ -270,7 +273,13 @@ fn format_quote(quote: &Quote, run: Option<&Estimate>) -> String {
         Some("it pays for its run, for a tenth of its unused fuel, and for a load if the model was idle; \
               the rest is refunded".to_owned()),
         (quote.priority_fee.0 > 0).then(|| format!("that includes a priority fee of {fee}")),
-        (quote.rent.0 > 0).then(|| format!("the model's lease costs {rent} of rent in addition")),
+        (quote.model_fee.0 > 0 || quote.model_deposit.0 > 0).then(|| {
+            format!(
+                "the model is pushed first, for a fee of {} and a deposit of {}, which is returned",
+                format_pal(quote.model_fee.0),
+                format_pal(quote.model_deposit.0)
+            )
+        }),
         (queued > 0).then(|| match quote.suggested_priority_fee.0 {
             0 => format!("jobs in the queue: {queued}; they wait for validators to become available"),
             _ => format!("jobs in the queue: {queued}; a priority fee of {suggested} passes them"),

@@ -3,7 +3,7 @@
 use palisade_api::amount::format_pal;
 use palisade_api::duration::format_duration;
 use palisade_api::events::{Event, EventFields, ExecutionEvent};
-use palisade_api::jobs::{Job, JobStatus, PaymentState, Seat, SeatState};
+use palisade_api::jobs::{Job, JobStatus, PaymentState, Seat, SeatState, Threshold};
 use palisade_api::phases::format_seconds;
 use palisade_api::printable;
 use palisade_protocol::digest::ValidatorId;
@@ -52,6 +52,16 @@ pub(super) fn names_of(job: &Job, validators: impl IntoIterator<Item = Validator
     join(&validators.into_iter().map(|id| name_of(job, &id)).collect::<Vec<_>>())
 }
 
+/// Sets the validators that have attested one answer against those of the others; `None` without any.
+pub(super) fn describe_sides(
+    job: &Job,
+    sides: impl Iterator<Item = impl IntoIterator<Item = ValidatorId>>,
+) -> Option<String> {
+    sides
+        .map(|side| names_of(job, side))
+        .reduce(|earlier, side| format!("{earlier} against {side}"))
+}
+
 fn join(names: &[String]) -> String {
     match names {
         [] => "nobody".to_owned(),
@@ -83,7 +93,12 @@ pub(super) fn status_line(job: &Job) -> String {
     match (job.status, job.reason, &job.waiting_for) {
         (JobStatus::Running, ..) => {
             let open = holders(job, |seat| seat.state == SeatState::Open);
-            let needed = if job.contested { "half, as answers differ" } else { "a third" };
+            let cause = if job.contested && job.threshold == Threshold::Half {
+                ", as answers differ"
+            } else {
+                ""
+            };
+            let needed = format!("{}{cause}", job.threshold.in_words());
             match job.attested_stake.0 {
                 0 => format!("running on {open}"),
                 _ => format!(
@@ -93,7 +108,16 @@ pub(super) fn status_line(job: &Job) -> String {
             }
         }
         (JobStatus::Queued, _, Some(text)) => format!("queued: {}", printable(text)),
-        (JobStatus::Failed, Some(reason), _) => JobStatus::describe(reason.name()),
+        (JobStatus::Failed, Some(reason), _) => {
+            let sides = job.disagreement();
+            let sides = sides.iter().map(|side| side.iter().map(|seat| seat.validator));
+            match describe_sides(job, sides) {
+                Some(sides) => {
+                    format!("{}; answers differ: {sides}", JobStatus::describe(reason.name()))
+                }
+                None => JobStatus::describe(reason.name()),
+            }
+        }
         (status, ..) => status.to_string(),
     }
 }
@@ -231,7 +255,8 @@ fn seat_status(job: &Job, seat: &Seat, has_false_seal: bool) -> String {
         SeatState::Open => format!("open until height {}", seat.deadline),
         SeatState::Attested if seat.wrong => "attested a wrong result".to_owned(),
         SeatState::Attested if has_false_seal => {
-            "attested with a false seal, which shows no run of its own: missed, not paid".to_owned()
+            "attested with a false seal, which shows no run of its own: not paid, and slashed"
+                .to_owned()
         }
         SeatState::Attested if seat.paid.0 > 0 => {
             format!("attested, paid {}", format_pal(seat.paid.0))
@@ -244,7 +269,7 @@ fn seat_status(job: &Job, seat: &Seat, has_false_seal: bool) -> String {
             format!("declined: {}", seat.declined.map_or("no reason", |reason| reason.name()))
         }
         SeatState::Missed => "missed".to_owned(),
-        SeatState::Dropped => "dropped after a wrong result in another job".to_owned(),
+        SeatState::Dropped => "dropped, as its holder was removed from the members".to_owned(),
         SeatState::Overdue => "late, and silent so far".to_owned(),
         SeatState::Released => "not needed".to_owned(),
     }
@@ -294,6 +319,7 @@ pub(super) mod tests {
             payment: PaymentState::Locked,
             reason: None,
             answer: None,
+            threshold: Threshold::Third,
             contested: false,
             attested_stake: Amount::ZERO,
             total_stake: Amount(6),
@@ -328,6 +354,8 @@ pub(super) mod tests {
             status_line(&job),
             "running on alice and bob; 16.6 % of the voting power has attested, and it takes at least two validators with more than a third"
         );
+        let among_members = Job { threshold: Threshold::TwoThirds, ..job.clone() };
+        assert!(status_line(&among_members).ends_with("with more than two thirds"));
         assert_eq!(cost_line(&job), "at most 0.03 PAL, which is locked");
         assert!(!format_job(&job, None, &[]).contains("null"));
     }
@@ -372,6 +400,15 @@ pub(super) mod tests {
         let text = format_job(&job, None, &false_seals);
         assert!(text.contains("alice        first call, attested, not paid"), "{text}");
         assert!(text.contains("bob          first call, attested with a false seal"), "{text}");
+    }
+
+    #[test]
+    fn a_job_that_ends_in_a_disagreement_names_both_sides() {
+        let reason = Some(FailureReason::NotAttested);
+        let mut job = Job { status: JobStatus::Failed, reason, contested: true, ..running_job() };
+        job.seats[0].answer = Some(ANSWER);
+        job.seats[1].answer = Some(Answer { fuel: Fuel(8), ..ANSWER });
+        assert!(status_line(&job).ends_with("; answers differ: alice against bob"));
     }
 
     #[test]

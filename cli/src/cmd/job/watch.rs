@@ -11,6 +11,7 @@ use palisade_api::amount::format_pal;
 use palisade_api::jobs::{Job, JobStatus};
 use palisade_api::{ErrorCode, Exit, Problem, printable};
 use palisade_protocol::digest::JobId;
+use palisade_protocol::params::ModelPrice;
 use palisade_protocol::units::Amount;
 use palisade_sdk::proof::Proof;
 use palisade_sdk::{Answer, Client, EndedJob, Input, JobResult, OrderResult, ProvenJob, Transport};
@@ -43,9 +44,11 @@ pub(super) struct WatchDocument {
     attesters: Vec<String>,
     #[serde(flatten)]
     names: Names,
-    /// What this command has paid for the model's lease.
-    rent: String,
-    /// `cost`, `rent`, and the cost of this command's earlier jobs, which ran out of fuel.
+    /// What this command has paid for pushing the model.
+    model_fee: String,
+    /// What this command has locked for the model. It is no cost, because it is returned.
+    model_deposit: String,
+    /// `cost`, `model_fee`, and the cost of this command's earlier jobs, which ran out of fuel.
     total_cost: String,
     /// One for each request. Empty if the job has no output, or if somebody else is its client.
     results: Vec<ResultDocument>,
@@ -68,7 +71,8 @@ struct ResultDocument {
 pub(super) struct Summary<'a> {
     job: &'a EndedJob,
     answers: Vec<Answer<'a>>,
-    rent: Amount,
+    /// What this command has paid and locked for the model.
+    model: ModelPrice,
     /// The cost of the earlier jobs.
     earlier: Amount,
 }
@@ -152,7 +156,7 @@ pub(super) fn run(
     };
     let answers: Vec<_> = result.iter().flat_map(JobResult::answers).collect();
     save.check_count(answers.len())?;
-    let summary = Summary { job, answers, rent: Amount::ZERO, earlier: Amount::ZERO };
+    let summary = Summary { job, answers, model: ModelPrice::default(), earlier: Amount::ZERO };
     summary.report(context, node, save)?;
     summary.exit(result.as_ref().map_or(Ok(()), JobResult::require_answers))
 }
@@ -223,9 +227,10 @@ fn hand_over_on_interrupt(context: &Context, job: Watched) {
 
 impl<'a> Summary<'a> {
     pub(super) fn of_order(job: &'a EndedJob, result: &'a OrderResult) -> Self {
-        let rent = result.rent();
-        let earlier = result.total_cost().saturating_sub(rent).saturating_sub(job.proven().cost());
-        Self { job, answers: result.answers().collect(), rent, earlier }
+        let model = ModelPrice { fee: result.model_fee(), deposit: result.model_deposit() };
+        let earlier =
+            result.total_cost().saturating_sub(model.fee).saturating_sub(job.proven().cost());
+        Self { job, answers: result.answers().collect(), model, earlier }
     }
 
     /// `JobFailed` if the statement proves that the job has failed. Otherwise `answered` decides: the SDK's
@@ -278,10 +283,11 @@ impl<'a> Summary<'a> {
             schema: "palisade.job-watch/1",
             job: id.clone(),
             job_id: id,
-            rent: self.rent.to_string(),
+            model_fee: self.model.fee.to_string(),
+            model_deposit: self.model.deposit.to_string(),
             total_cost: proven
                 .cost()
-                .saturating_add(self.rent)
+                .saturating_add(self.model.fee)
                 .saturating_add(self.earlier)
                 .to_string(),
             attesters: attesters.map(|attester| attester.validator.to_text()).collect(),
@@ -347,7 +353,11 @@ impl<'a> Summary<'a> {
         }
         lines.extend(asked_line(proven.statement()));
         lines.extend(attesters_line(report, Some(&proven.statement().attesters)));
-        let extras = [(self.earlier, "for earlier attempts"), (self.rent, "of rent for the model")];
+        let extras = [
+            (self.earlier, "for earlier attempts"),
+            (self.model.fee, "for pushing the model"),
+            (self.model.deposit, "as a deposit on it"),
+        ];
         let extras = extras.iter().filter(|(amount, _)| amount.0 > 0);
         let extras: Vec<_> =
             extras.map(|(amount, why)| format!(", and {} {why}", format_pal(amount.0))).collect();

@@ -12,7 +12,6 @@ use palisade_protocol::names::MemberName;
 use palisade_protocol::params::Access;
 use palisade_protocol::tx::VALIDATOR_FEE;
 use palisade_protocol::units::Amount;
-use palisade_sdk::faulty_node;
 
 use crate::client::node_client::NodeClient;
 
@@ -29,13 +28,9 @@ pub(crate) enum Obstacle {
         account: Address,
         balance: Amount,
         needed: Amount,
+        /// The account's member, if the chain has a treasury that can pay it.
+        member: Option<MemberName>,
     },
-}
-
-/// The minimum bond as it is now. A proposal may have changed that of the genesis.
-pub(crate) fn minimum_bond(node: &NodeClient) -> Result<Amount> {
-    let minimum = node.transport.params()?.params.get("self_bond_min").copied();
-    Ok(Amount(minimum.ok_or_else(|| faulty_node("the parameters lack self_bond_min"))?))
 }
 
 /// The way back for a node whose validator was removed. `account` is that of the home's operator key.
@@ -78,15 +73,16 @@ impl Obstacle {
             return Ok(Some(Self::OtherHost));
         }
         let list = node.transport.members()?;
-        match list.members.into_iter().find(|member| member.account == account) {
-            _ if list.access == Access::Open => {}
+        let member = match list.members.into_iter().find(|member| member.account == account) {
+            _ if list.access == Access::Open => None,
             None => return Ok(Some(Self::NotAdmitted(account))),
             Some(member) if !member.may_validate => return Ok(Some(Self::NoRight(member.name))),
-            Some(_) => {}
-        }
+            Some(member) => Some(member.name),
+        };
         let (balance, needed) =
             (node.transport.account(&account)?.balance, bond.saturating_add(FEES));
-        Ok((balance < needed).then_some(Self::Money { account, balance, needed }))
+        let member = member.filter(|_| list.treasury >= needed.saturating_sub(balance));
+        Ok((balance < needed).then_some(Self::Money { account, balance, needed, member }))
     }
 
     pub(super) const fn needs_vote(&self) -> bool {
@@ -111,14 +107,18 @@ impl Obstacle {
                     format!("{name} is a member, but needs a vote for the right to validate");
                 Problem::new(ErrorCode::CheckRightEnded, text)
             }
-            Self::Money { account, balance, needed } => {
+            Self::Money { account, balance, needed, member } => {
                 let (has, needs) = (format_pal(balance.0), format_pal(needed.0));
                 let lacking = format_pal(needed.0.saturating_sub(balance.0)).replace(' ', "");
                 let text = format!("{account} has {has}, and needs {needs} for the bond and fees");
-                Problem::new(ErrorCode::CheckRegistered, text).hint(format!(
-                    "Ask somebody to run palisade account transfer {account} {lacking}; palisade join \
-                     INVITATION then bonds it."
-                ))
+                let request = match member {
+                    Some(name) => format!(
+                        "Ask the members to run palisade member grant {name} AMOUNT, with at least {lacking}"
+                    ),
+                    None => format!("Ask somebody to run palisade account transfer {account} {lacking}"),
+                };
+                Problem::new(ErrorCode::CheckRegistered, text)
+                    .hint(format!("{request}; palisade join INVITATION then bonds it."))
             }
         }
     }

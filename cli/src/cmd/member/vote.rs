@@ -1,31 +1,25 @@
-//! `palisade member admit` and `expel`: one command for each member, whoever comes first.
-//!
-//! Proposing an action that is already open is a yes vote on it. So these commands send only `Propose`, and
-//! two members who begin at once still vote on one proposal. An offline machine also sees the action, where
-//! a `Vote` would show it only a number.
+//! `palisade member admit`, `expel` and `grant`: they show what a vote would do, and then cast it.
 
 use anyhow::Result;
-use palisade_api::governance::{self, ProposalDetails};
+use palisade_api::amount::{format_pal, parse_amount};
+use palisade_api::governance;
 use palisade_api::members::MemberList;
-use palisade_api::validators::Validator;
 use palisade_api::{ErrorCode, Exit, Problem};
 use palisade_keystore::KeyRole;
-use palisade_protocol::digest::{Address, Digest, ValidatorId};
-use palisade_protocol::governance::{Action, ProposalState};
+use palisade_protocol::digest::ValidatorId;
+use palisade_protocol::governance::{Action, MEMBER_FUNDS, ProposalState};
 use palisade_protocol::names::MemberName;
 use palisade_protocol::params::Access;
-use palisade_protocol::tx::{Propose, TxBody};
 use palisade_protocol::units::Amount;
 use serde::Serialize;
 
 use super::application::Application;
-use super::funding::Funding;
+use super::ballot::{Ballot, IfDecided, is_same_matter};
 use super::warnings;
 use crate::client::node_client::NodeClient;
-use crate::cmd::gov::describe_deadline;
-use crate::cmd::sender::{BodyFn, Sender, SenderArgs};
+use crate::cmd::gov::{describe_deadline, describe_end, member_of};
+use crate::cmd::sender::{Sender, SenderArgs};
 use crate::cmd::{Context, quorum};
-use crate::output::as_text;
 
 /// The fewest equal validators that make blocks while one of them is off.
 const FAULT_TOLERANT_VALIDATORS: usize = 4;
@@ -35,11 +29,13 @@ pub(crate) struct AdmitArgs {
     /// The line that `palisade join` or `palisade member apply` has printed.
     #[arg(value_name = "LINE")]
     application: String,
-    /// Wait until the vote has passed, and then send the applicant money for fees, and the minimum bond if it
-    /// will validate. It gets this once, however many members ask for it. If you lack the money, the command
-    /// only votes.
-    #[arg(long, conflicts_with = "unsigned")]
-    fund: bool,
+    /// What the treasury pays the applicant, such as 50000PAL. By default what the open proposal for this
+    /// application says. A new proposal grants 3000000PAL, plus the minimum bond to a validator, and nothing to a
+    /// name that is a member already.
+    #[arg(long, value_name = "AMOUNT", value_parser = parse_amount)]
+    grant: Option<u64>,
+    #[command(flatten)]
+    removal: RemovalArgs,
     #[command(flatten)]
     vote: VoteArgs,
 }
@@ -49,19 +45,46 @@ pub(crate) struct ExpelArgs {
     /// The member's name.
     name: MemberName,
     #[command(flatten)]
+    removal: RemovalArgs,
+    #[command(flatten)]
     vote: VoteArgs,
 }
 
 #[derive(clap::Args, Debug)]
-struct VoteArgs {
+pub(crate) struct GrantArgs {
+    /// The member's name.
+    name: MemberName,
+    /// What its account gets, such as 1000000PAL.
+    #[arg(value_parser = parse_amount)]
+    amount: u64,
+    #[command(flatten)]
+    vote: VoteArgs,
+}
+
+#[derive(clap::Args, Debug)]
+struct RemovalArgs {
     /// Vote even if that removes a validator without which the chain would stop.
     #[arg(long)]
     force: bool,
+}
+
+#[derive(clap::Args, Debug)]
+struct VoteArgs {
+    /// Open a new proposal, although the members have already decided on this.
+    #[arg(long)]
+    again: bool,
     /// Do not ask for confirmation.
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
     sender: SenderArgs,
+}
+
+impl VoteArgs {
+    fn ballot<'a>(&self, node: &'a NodeClient, action: Action) -> Result<Ballot<'a>> {
+        let if_decided = if self.again { IfDecided::ProposeAgain } else { IfDecided::Accept };
+        Ballot::new(node, action, if_decided)
+    }
 }
 
 #[derive(Serialize)]
@@ -70,95 +93,230 @@ struct Voted<'a> {
     member: &'a str,
     /// `None` if the chain no longer has the proposal, or the genesis made the member.
     proposal: Option<u64>,
-    /// Whether the member is now admitted, or expelled.
+    /// Whether the member is now admitted, expelled or paid.
     passed: bool,
-    /// What this command has sent to the applicant.
-    #[serde(serialize_with = "as_text")]
-    funded: Amount,
+    /// What that proposal takes from the treasury; `None` for an expulsion.
+    grant: Option<String>,
 }
 
 pub(super) fn admit(context: &Context, node: &NodeClient, args: &AdmitArgs) -> Result<Exit> {
     let application = Application::verify(&args.application, &node.chain()?.id)?;
-    let (name, account) = (&application.name, application.key.address());
+    let name = &application.name;
+    let account = application.key.address();
     let may_validate = application.may_validate;
-    let ballot = Ballot::new(node, Action::Admit { name: name.clone(), account, may_validate })?;
+    let admission = |grant| Action::Admit { name: name.clone(), account, may_validate, grant };
+    node.transport.wait_until_ready()?;
+    let members = node.transport.members()?;
+    let usual = usual_grant(node, &members, &application)?;
+    let proposed = proposed_grants(node, &admission(usual).into())?;
+    let grant = choose_grant(args.grant.map(Amount), &proposed, usual)?;
+    let ballot = args.vote.ballot(node, admission(grant))?;
+    if ballot.has_passed()? {
+        return report(context, node, &ballot, name);
+    }
     context.output.notice(&format!(
-        "{name} applies as {}\n  account      {account}\n  fingerprint  {}\n\
+        "{name} applies as {}\n  account      {account}\n  fingerprint  {}\n  grant        {}\n\
          Anybody can apply under any name. Ask {name} for the fingerprint over another channel, such as \
          a call.",
         if may_validate { "a validator" } else { "a client, without the right to validate" },
-        application.fingerprint()
+        application.fingerprint(),
+        format_pal(grant.0)
     ));
     let sender = Sender::with_role(context, node, &args.vote.sender, KeyRole::Operator)?;
-    let funding = args.fund.then(|| Funding::new(context, node, &sender, &application));
-    let funding = funding.transpose()?.flatten();
 
-    let members = node.transport.members()?;
-    let has_to_vote = ballot.awaits(sender.address())?;
     // Whoever has voted already sees them too: the name may have been taken since.
-    let mut warnings = warnings::about(node, &ballot.shown)?;
-    let mut leaving = None;
-    if has_to_vote {
+    warn(context, warnings::about(node, &ballot.shown)?);
+    if ballot.awaits(sender.address())? {
         let present = members.named(name).and_then(|member| member.validator);
-        leaving = present.filter(|_| members.warning_about(&ballot.shown).is_some());
+        let leaving = present.filter(|_| members.warning_about(&ballot.shown).is_some());
         if members.access == Access::Members && (may_validate || leaving.is_some()) {
             let others = voting_besides(node, present)?;
-            warnings.extend(small_set_warning(others + usize::from(may_validate)));
-            if may_validate && others == 1 {
-                warnings.push(format!(
-                    "a job needs both validators, so jobs pause while {name} downloads the models"
-                ));
-            }
+            warn(context, small_set_warning(others + usize::from(may_validate)));
         }
-    }
-    warnings.iter().for_each(|text| context.output.notice(&format!("warning: {text}")));
-    if has_to_vote || funding.is_some() {
+        warn(context, grant_warning(grant, &proposed, usual));
+        let is_new_account = members.named(name).is_some_and(|old| old.account != account);
+        if members.access == Access::Members && is_new_account && grant == Amount::ZERO {
+            context.output.notice(&format!(
+                "note: the new account gets no money. If it needs some, add --grant AMOUNT, or run palisade \
+                 member grant {name} AMOUNT after the admission"
+            ));
+        }
         context.confirm(args.vote.yes)?;
-    }
-    if has_to_vote {
-        check_quorum(node, leaving, &args.vote)?;
+        check_quorum(node, leaving, &args.removal)?;
         if sender.wallet().is_none() {
             return ballot.write_unsigned(&sender);
         }
         ballot.cast(&sender)?;
     }
-    let funded = funding.map(|funding| funding.send_after(&ballot)).transpose()?;
-    ballot.report(context, name, funded.unwrap_or(Amount::ZERO))
+    report(context, node, &ballot, name)
+}
+
+/// What a newcomer needs to take part for years without anybody's help. An open chain has no treasury.
+fn usual_grant(node: &NodeClient, members: &MemberList, applied: &Application) -> Result<Amount> {
+    if members.access == Access::Open || members.named(&applied.name).is_some() {
+        return Ok(Amount::ZERO);
+    }
+    let bond = if applied.may_validate { super::minimum_bond(node)? } else { Amount::ZERO };
+    Ok(bond.saturating_add(MEMBER_FUNDS))
+}
+
+/// An open proposal for the application that the command has got.
+struct ProposedGrant {
+    proposal: u64,
+    grant: Amount,
+}
+
+fn proposed_grants(
+    node: &NodeClient,
+    admission: &governance::Action,
+) -> Result<Vec<ProposedGrant>> {
+    let mut rows = node.transport.proposals()?.proposals;
+    rows.retain(|row| row.state.is_open() && is_same_matter(&row.action, admission));
+    let proposed = rows
+        .iter()
+        .filter_map(|row| Some(ProposedGrant { proposal: row.id, grant: grant_of(&row.action)? }));
+    Ok(proposed.collect())
+}
+
+const fn grant_of(action: &governance::Action) -> Option<Amount> {
+    match *action {
+        governance::Action::Admit { grant, .. } => Some(grant),
+        governance::Action::Grant { amount, .. } => Some(amount),
+        _ => None,
+    }
+}
+
+/// Another grant would be another proposal, and split the votes. So a later voter follows the open proposal.
+fn choose_grant(
+    given: Option<Amount>,
+    proposed: &[ProposedGrant],
+    usual: Amount,
+) -> Result<Amount, Problem> {
+    match (given, proposed) {
+        (Some(grant), _) | (None, &[ProposedGrant { grant, .. }]) => Ok(grant),
+        (None, []) => Ok(usual),
+        (None, several) => {
+            let text =
+                format!("this application is proposed more than once: {}", list_grants(several));
+            Err(Problem::new(ErrorCode::Usage, text)
+                .hint("Choose the proposal that gets your vote with --grant AMOUNT."))
+        }
+    }
+}
+
+fn list_grants(proposed: &[ProposedGrant]) -> String {
+    let describe =
+        |it: &ProposedGrant| format!("proposal {} grants {}", it.proposal, format_pal(it.grant.0));
+    proposed.iter().map(describe).collect::<Vec<_>>().join(", ")
+}
+
+fn grant_warning(grant: Amount, proposed: &[ProposedGrant], usual: Amount) -> Option<String> {
+    if proposed.is_empty() {
+        return None;
+    }
+    if proposed.iter().all(|it| it.grant != grant) {
+        let others = list_grants(proposed);
+        return Some(format!("this opens ANOTHER proposal for the same application; {others}"));
+    }
+    (grant != usual).then(|| {
+        format!(
+            "the proposer has chosen a grant of {}, not the usual {}",
+            format_pal(grant.0),
+            format_pal(usual.0)
+        )
+    })
 }
 
 pub(super) fn expel(context: &Context, node: &NodeClient, args: &ExpelArgs) -> Result<Exit> {
     let name = &args.name;
-    let ballot = Ballot::new(node, Action::Expel { name: name.clone() })?;
+    node.transport.wait_until_ready()?;
+    let ballot = args.vote.ballot(node, Action::Expel { name: name.clone() })?;
     let members = node.transport.members()?;
     let Some(member) = members.named(name) else {
-        if ballot.newest()?.is_none() {
-            let problem = Problem::new(ErrorCode::GovBadAction, format!("{name} is not a member"));
-            return Err(problem.hint("palisade member list").into());
+        if ballot.proposal()?.is_none() {
+            return Err(not_a_member(name).into());
         }
-        return ballot.report(context, name, Amount::ZERO);
+        return report(context, node, &ballot, name);
     };
     let sender = Sender::with_role(context, node, &args.vote.sender, KeyRole::Operator)?;
     if ballot.awaits(sender.address())? {
         context.output.notice(&format!(
             "expel {name}, with the account {}\nIts validator and wallets are removed, its queued jobs \
-             are refunded, and its listings are suspended. Its money remains its own.",
+             are refunded, its deposits on models are returned, and its listings are suspended. Its money \
+             remains its own.",
             member.account
         ));
         if member.validator.is_some() {
-            let warning = small_set_warning(voting_besides(node, member.validator)?);
-            warning.iter().for_each(|text| context.output.notice(&format!("warning: {text}")));
+            warn(context, small_set_warning(voting_besides(node, member.validator)?));
         }
         context.confirm(args.vote.yes)?;
-        check_quorum(node, member.validator, &args.vote)?;
+        check_quorum(node, member.validator, &args.removal)?;
         if sender.wallet().is_none() {
             return ballot.write_unsigned(&sender);
         }
         ballot.cast(&sender)?;
     }
-    ballot.report(context, name, Amount::ZERO)
+    report(context, node, &ballot, name)
 }
 
-fn check_quorum(node: &NodeClient, leaving: Option<ValidatorId>, args: &VoteArgs) -> Result<()> {
+pub(super) fn grant(context: &Context, node: &NodeClient, args: &GrantArgs) -> Result<Exit> {
+    let name = &args.name;
+    let amount = Amount(args.amount);
+    node.transport.wait_until_ready()?;
+    let members = node.transport.members()?;
+    let member = members.named(name).ok_or_else(|| not_a_member(name))?;
+    let ballot = args.vote.ballot(node, Action::Grant { name: name.clone(), amount })?;
+    let sender = Sender::with_role(context, node, &args.vote.sender, KeyRole::Operator)?;
+    if ballot.awaits(sender.address())? {
+        let treasury = format_pal(members.treasury.0);
+        if amount > members.treasury {
+            let text = format!("the treasury has {treasury}, not {}", format_pal(amount.0));
+            let hint = format!(
+                "Any account can pay instead: palisade account transfer {} AMOUNT",
+                member.account
+            );
+            return Err(Problem::new(ErrorCode::GovBadAction, text).hint(hint).into());
+        }
+        context.output.notice(&format!(
+            "pay {} of the treasury's {treasury} to {name}, whose account {} has {}",
+            format_pal(amount.0),
+            member.account,
+            format_pal(node.transport.account(&member.account)?.balance.0)
+        ));
+        warn(context, closing_warnings(node, &ballot.shown)?);
+        context.confirm(args.vote.yes)?;
+        if sender.wallet().is_none() {
+            return ballot.write_unsigned(&sender);
+        }
+        ballot.cast(&sender)?;
+    }
+    report(context, node, &ballot, name)
+}
+
+/// Names the open proposals about the same member, which an action supersedes if it passes first.
+fn closing_warnings(node: &NodeClient, action: &governance::Action) -> Result<Vec<String>> {
+    let mut rows = node.transport.proposals()?.proposals;
+    rows.retain(|row| {
+        row.state.is_open() && row.action != *action && member_of(&row.action) == member_of(action)
+    });
+    let warnings = rows.iter().map(|row| {
+        format!("if this passes, it closes proposal {}, to {}", row.id, row.action.in_words(None))
+    });
+    Ok(warnings.collect())
+}
+
+fn not_a_member(name: &MemberName) -> Problem {
+    Problem::new(ErrorCode::GovBadAction, format!("{name} is not a member"))
+        .hint("palisade member list")
+}
+
+fn warn(context: &Context, warnings: impl IntoIterator<Item = String>) {
+    for text in warnings {
+        context.output.notice(&format!("warning: {text}"));
+    }
+}
+
+fn check_quorum(node: &NodeClient, leaving: Option<ValidatorId>, args: &RemovalArgs) -> Result<()> {
     let Some(id) = leaving else {
         return Ok(());
     };
@@ -184,128 +342,96 @@ fn small_set_warning(validators: usize) -> Option<String> {
     })
 }
 
-/// The vote on one admission or expulsion, as the node sees it at each call.
-pub(super) struct Ballot<'a> {
-    node: &'a NodeClient,
-    action: Action,
-    /// The same action in the form of the API.
-    shown: governance::Action,
-}
-
-impl<'a> Ballot<'a> {
-    fn new(node: &'a NodeClient, action: Action) -> Result<Self> {
-        node.transport.wait_until_ready()?;
-        Ok(Self { node, shown: action.clone().into(), action })
-    }
-
-    /// The newest proposal with this action.
-    pub(super) fn newest(&self) -> Result<Option<ProposalDetails>> {
-        let rows = self.node.transport.proposals()?.proposals;
-        let row = rows.iter().find(|row| row.action == self.shown);
-        Ok(row.map(|row| self.node.transport.proposal(row.id)).transpose()?)
-    }
-
-    fn open(&self) -> Result<Option<ProposalDetails>> {
-        Ok(self.newest()?.filter(|details| details.proposal.state.is_open()))
-    }
-
-    fn has_passed(&self) -> Result<bool> {
-        Ok(is_in_effect(&self.action, &self.node.transport.members()?))
-    }
-
-    /// Whether the action lacks the yes vote of this operator, and has not passed without it.
-    fn awaits(&self, operator: Address) -> Result<bool> {
-        let voters = self.open()?.map(|details| details.voters).unwrap_or_default();
-        let has_voted = self.node.transport.validators()?.validators.iter().any(|row| {
-            row.operator == operator
-                && voters.iter().any(|voter| voter.validator == row.id && voter.yes == Some(true))
-        });
-        Ok(!has_voted && !self.has_passed()?)
-    }
-
-    fn body(&self) -> TxBody {
-        TxBody::Propose(Propose { action: self.action.clone(), text_hash: Digest::ZERO })
-    }
-
-    /// The first transaction opens the proposal, unless another member has. The second is then the vote.
-    fn cast(&self, sender: &Sender<'_>) -> Result<()> {
-        for _ in 0..2 {
-            if !self.awaits(sender.address())? {
-                break;
-            }
-            // The chain refuses it if the votes of others have passed the action meanwhile.
-            if let Err(error) = sender.send(&[&|_| Ok(self.body())], |_, _| {})
-                && !self.has_passed().unwrap_or(false)
-            {
-                return Err(error);
-            }
+/// Prints that the action has passed, or whose votes it waits for. Fails if it has closed without effect.
+fn report(
+    context: &Context,
+    node: &NodeClient,
+    ballot: &Ballot<'_>,
+    name: &MemberName,
+) -> Result<Exit> {
+    // In this order, a proposal that passes in between counts as passed.
+    let details = ballot.proposal()?;
+    let passed = ballot.has_passed()?;
+    let (done, command) = match ballot.shown {
+        governance::Action::Expel { .. } => {
+            ("is no longer a member".to_owned(), format!("expel {name}"))
         }
-        Ok(())
-    }
-
-    fn write_unsigned(&self, sender: &Sender<'_>) -> Result<Exit> {
-        let body: BodyFn<'_> = &|_| Ok(self.body());
-        let count = if self.open()?.is_some() { 1 } else { 2 };
-        sender.send(&[body; 2][..count], |_, _| {})
-    }
-
-    /// The names of the validators that have not voted yes.
-    pub(super) fn missing_votes(&self, details: &ProposalDetails) -> Result<String> {
-        let is_missing = |row: &&Validator| {
-            details.voters.iter().any(|voter| voter.validator == row.id && voter.yes != Some(true))
-        };
-        let rows = self.node.transport.validators()?.validators;
-        let mut names: Vec<String> = rows.iter().filter(is_missing).map(Validator::label).collect();
-        names.sort_unstable();
-        Ok(names.join(", "))
-    }
-
-    fn report(&self, context: &Context, name: &MemberName, funded: Amount) -> Result<Exit> {
-        // In this order, a proposal that passes in between counts as passed.
-        let (newest, passed) = (self.newest()?, self.has_passed()?);
-        let (done, command) = match self.action {
-            Action::Expel { .. } => ("is no longer a member", format!("expel {name}")),
-            _ => ("is a member", "admit LINE".to_owned()),
-        };
-        let text = match &newest {
-            _ if passed => format!("{name} {done}"),
-            Some(details) if details.proposal.state == ProposalState::Voting => format!(
-                "proposal {} has your yes vote, and needs more than two thirds by {}\n\
-                 next: enough of {} run palisade member {command}",
-                details.proposal.id,
-                describe_deadline(&details.proposal.due),
-                self.missing_votes(details)?
-            ),
-            other => return Err(not_passed(other.as_ref()).into()),
-        };
-        let (member, proposal) = (name.as_str(), newest.map(|details| details.proposal.id));
-        let document = Voted { schema: "palisade.member-vote/1", member, proposal, passed, funded };
-        context.output.document(&document, || text);
-        Ok(Exit::Ok)
-    }
-}
-
-fn is_in_effect(action: &Action, members: &MemberList) -> bool {
-    match action {
-        Action::Admit { name, account, may_validate } => {
-            members.named(name).is_some_and(|member| {
-                (member.account, member.may_validate) == (*account, *may_validate)
-            })
+        governance::Action::Grant { amount, .. } => {
+            let amount = format_pal(amount.0);
+            let by = details.as_ref().map(|it| {
+                format!(
+                    " by proposal {}, at {}",
+                    it.proposal.id,
+                    describe_deadline(&it.proposal.due)
+                )
+            });
+            let done = format!(
+                "was paid {amount}{}\nThe same amount is proposed once more only with --again.",
+                by.unwrap_or_default()
+            );
+            (done, format!("grant {name} {}", amount.replace(' ', "")))
         }
-        Action::Expel { name } => members.named(name).is_none(),
-        _ => false,
-    }
-}
-
-/// The error for a proposal that has closed without its effect.
-pub(super) fn not_passed(details: Option<&ProposalDetails>) -> Problem {
-    let detail = match details.map(|details| &details.proposal) {
-        Some(row) => {
-            let reason = row.failure_text().map(|text| format!(": {text}")).unwrap_or_default();
-            format!("proposal {} is {}{reason}", row.id, row.state.name())
-        }
-        None => "the node has no proposal with this action".to_owned(),
+        _ => ("is a member".to_owned(), "admit LINE".to_owned()),
     };
-    Problem::new(ErrorCode::GovNotOpen, detail)
-        .hint("palisade gov list shows the proposals. Repeat the command to propose it again.")
+    let text = match &details {
+        _ if passed => format!("{name} {done}"),
+        Some(details) if details.proposal.state == ProposalState::Voting => format!(
+            "proposal {} has your yes vote, and needs more than two thirds by {}\n\
+             next: enough of {} run palisade member {command}",
+            details.proposal.id,
+            describe_deadline(&details.proposal.due),
+            ballot.missing_votes(details)?
+        ),
+        closed => {
+            let detail = match closed {
+                Some(it) => describe_end(&it.proposal, &node.transport.proposals()?.proposals),
+                None => "the node has no proposal with this action".to_owned(),
+            };
+            let problem = Problem::new(ErrorCode::GovNotOpen, detail);
+            return Err(problem.hint("palisade gov list shows what was decided.").into());
+        }
+    };
+    let proposal = details.as_ref().map(|details| &details.proposal);
+    let document = Voted {
+        schema: "palisade.member-vote/1",
+        member: name.as_str(),
+        proposal: proposal.map(|row| row.id),
+        passed,
+        grant: proposal.and_then(|row| grant_of(&row.action)).map(|grant| grant.to_string()),
+    };
+    context.output.document(&document, || text);
+    Ok(Exit::Ok)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const USUAL: Amount = Amount::pal(30);
+
+    fn proposed(pal: &[u64]) -> Vec<ProposedGrant> {
+        let row =
+            |(proposal, pal): (u64, &u64)| ProposedGrant { proposal, grant: Amount::pal(*pal) };
+        (1..).zip(pal).map(row).collect()
+    }
+
+    #[test]
+    fn a_later_voter_follows_the_open_proposal_and_is_warned_of_an_unusual_grant() {
+        assert_eq!(choose_grant(None, &[], USUAL), Ok(USUAL));
+        assert_eq!(choose_grant(None, &proposed(&[900]), USUAL), Ok(Amount::pal(900)));
+        let warning = grant_warning(Amount::pal(900), &proposed(&[900]), USUAL).unwrap();
+        assert!(warning.ends_with("900 PAL, not the usual 30 PAL"), "{warning}");
+        assert_eq!(grant_warning(USUAL, &proposed(&[30]), USUAL), None);
+    }
+
+    #[test]
+    fn among_rival_grants_the_voter_chooses() {
+        let rivals = proposed(&[30, 900]);
+        let refused = choose_grant(None, &rivals, USUAL).unwrap_err();
+        assert!(refused.detail.ends_with("proposal 1 grants 30 PAL, proposal 2 grants 900 PAL"));
+        assert_eq!(choose_grant(Some(USUAL), &rivals, USUAL), Ok(USUAL));
+        assert!(
+            grant_warning(Amount::pal(5), &rivals, USUAL).unwrap().contains("ANOTHER proposal")
+        );
+    }
 }

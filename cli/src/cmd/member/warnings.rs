@@ -2,6 +2,7 @@
 //! one that is or was somebody else's.
 
 use anyhow::Result;
+use palisade_api::amount::format_pal;
 use palisade_api::governance::{Action, Proposal};
 use palisade_protocol::governance::ProposalState;
 
@@ -11,11 +12,18 @@ const LISTINGS_SHOWN: usize = 5;
 
 /// The warnings about an action, if it were to pass now. Only an admission has any.
 pub(crate) fn about(node: &NodeClient, action: &Action) -> Result<Vec<String>> {
-    let Action::Admit { name, account, .. } = action else {
+    let Action::Admit { name, account, grant, .. } = action else {
         return Ok(Vec::new());
     };
     let members = node.transport.members()?;
     let mut warnings = Vec::from_iter(members.warning_about(action));
+    if *grant > members.treasury {
+        warnings.push(format!(
+            "the treasury has only {}, so {name} gets that instead of {}",
+            format_pal(members.treasury.0),
+            format_pal(grant.0)
+        ));
+    }
     let present = members.named(name);
     let proposals = node.transport.proposals()?.proposals;
 
@@ -51,7 +59,7 @@ pub(crate) fn about(node: &NodeClient, action: &Action) -> Result<Vec<String>> {
     };
     warnings.extend(proposals.iter().filter(is_rival).map(|Proposal { id, .. }| {
         format!(
-            "proposal {id} would give {name} ANOTHER ACCOUNT, and the one that passes last keeps the name. \
+            "proposal {id} would give {name} ANOTHER ACCOUNT, and the one that passes first closes the other. \
              To vote against it: palisade gov vote {id} no"
         )
     }));

@@ -1,4 +1,4 @@
-//! `palisade model import`, `names` and `remove`: the models that this user has on this machine.
+//! `palisade model import`, `names` and `forget`: the models that this user has on this machine.
 
 use std::sync::Arc;
 
@@ -172,7 +172,7 @@ impl ImportDocument<'_> {
     }
 }
 
-/// The output of `model names` and `model remove`.
+/// The output of `model names` and `model forget`.
 #[derive(Serialize)]
 struct NamesDocument {
     schema: &'static str,
@@ -276,11 +276,11 @@ pub(super) fn names(context: &Context) -> Exit {
     Exit::Ok
 }
 
-pub(super) fn remove(context: &Context, name: &str) -> Result<Exit> {
+pub(super) fn forget(context: &Context, name: &str) -> Result<Exit> {
     let store = Store::of_user();
     let models = vec![NameDocument::new(&store, name.to_owned(), &store.root_of(name)?)];
     store.remove(name)?;
-    let document = NamesDocument { schema: "palisade.model-remove/1", models };
-    context.output.document(&document, || format!("removed {name}"));
+    let document = NamesDocument { schema: "palisade.model-forget/1", models };
+    context.output.document(&document, || format!("{name} is forgotten"));
     Ok(Exit::Ok)
 }

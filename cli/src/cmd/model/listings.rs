@@ -5,17 +5,20 @@ use std::path::Path;
 use anyhow::Result;
 use palisade_api::amount::format_pal;
 use palisade_api::members::{Listing, ListingList, ListingListSchema};
-use palisade_api::registry::LeaseState;
+use palisade_api::registry::DepositState;
 use palisade_api::{ErrorCode, Exit, Problem, refuse};
 use palisade_clock::timestamp::rfc3339;
 use palisade_ledger::TxError;
 use palisade_models::Store;
 use palisade_protocol::digest::Digest;
 use palisade_protocol::names::{ListingName, MemberName};
+use palisade_protocol::params::{Access, ModelPrice};
 use palisade_protocol::tx::{LISTING_FEE, ListModel, TxBody};
-use palisade_sdk::{LICENCE_UNKNOWN, Transport};
+use palisade_sdk::{LICENCE_UNKNOWN, Model, Transport, Wallet};
 use serde::Serialize;
 
+use super::registry::PriceArgs;
+use crate::client::node_client::NodeClient;
 use crate::cmd::Context;
 use crate::cmd::account::IncludedTx;
 use crate::cmd::sender::{Sender, SenderArgs};
@@ -28,6 +31,8 @@ pub(crate) struct PublishArgs {
     model: String,
     /// Name of the listing, such as toxic-bert, or with your member's name audit.example/toxic-bert.
     name: String,
+    #[command(flatten)]
+    price: PriceArgs,
     /// Do not ask for confirmation.
     #[arg(long)]
     yes: bool,
@@ -46,6 +51,9 @@ struct PublishDocument<'a> {
     schema: Option<&'static str>,
     listing: &'a str,
     root: String,
+    /// What this command has paid and locked to push the model.
+    model_fee: String,
+    model_deposit: String,
 }
 
 pub(super) fn publish(context: &Context, args: &PublishArgs) -> Result<Exit> {
@@ -65,40 +73,110 @@ pub(super) fn publish(context: &Context, args: &PublishArgs) -> Result<Exit> {
     if member.account != address || name.member() != member.name {
         refuse!(ErrorCode::ListingNotYours, "{}", TxError::NotLister { member: name.member() });
     }
-    let print = |tx: Option<IncludedTx>| {
-        let schema = tx.is_none().then_some(SCHEMA);
-        let document =
-            PublishDocument { tx, schema, listing: name.as_str(), root: root.to_string() };
-        let next = || next_step(&node.transport, &args.model, &name, &root);
-        context.output.document(&document, || format!("{name} is {root}\nnext: {}", next()));
+    let print = |tx: Option<IncludedTx>, paid: ModelPrice| {
+        let document = PublishDocument {
+            schema: tx.is_none().then_some(SCHEMA),
+            tx,
+            listing: name.as_str(),
+            root: root.to_string(),
+            model_fee: paid.fee.to_string(),
+            model_deposit: paid.deposit.to_string(),
+        };
+        context
+            .output
+            .document(&document, || format!("{name} is {root}\nnext: palisade run {name} INPUT"));
     };
     match node.transport.listing(&name)? {
         Some(Listing { model, .. }) if model != root => {
             refuse!(ErrorCode::ListingTaken, "{}", TxError::Listed { listing: name.clone(), model })
         }
-        Some(Listing { suspended: false, .. }) => {
-            print(None);
+        Some(Listing { suspended: false, withdrawn: false, .. }) => {
+            print(None, ModelPrice::default());
             return Ok(Exit::Ok);
         }
         _ => {}
     }
+    let deposit = node.transport.registry_entry_for(&root, address)?.own_deposit;
+    let state = deposit.map(|deposit| deposit.state);
+    let push = match (state, sender.wallet()) {
+        (Some(DepositState::Active), _) => None,
+        (_, Some(wallet)) => Some((wallet, model_to_push(context, &args.model, &root)?)),
+        (_, None) => return Err(push_first(&member.name, &args.model, state).into()),
+    };
     // With an offline key, `tx sign` asks.
     if sender.wallet().is_some() {
         context.output.notice(&format!(
-            "{} vouches for the model {root}.\n{name} will name it for ever: a listing can be neither \
-             changed nor removed. It costs {}.",
+            "{} vouches for the model {root}.\n{name} will name it for ever: a listing can be withdrawn, \
+             but never given to another model. It costs {}.",
             member.name,
             format_pal(LISTING_FEE.0)
         ));
+        if push.is_some() {
+            context.output.notice(match members.access {
+                Access::Members => "The model is pushed first, for a fee and a deposit. All validators get its file.",
+                Access::Open => "The model is pushed first, for a fee and a deposit. Its file becomes PUBLIC.",
+            });
+        }
         context.confirm(args.yes)?;
     }
+    let paid = match &push {
+        Some((wallet, model)) => push_and_wait(context, &node, wallet, model, &args.price)?,
+        None => ModelPrice::default(),
+    };
     let body = TxBody::ListModel(ListModel { name: name.clone(), model: root });
     sender.send(&[&|_| Ok(body.clone())], |tx, included| {
-        print(Some(IncludedTx::new(SCHEMA, tx, included)));
+        print(Some(IncludedTx::new(SCHEMA, tx, included)), paid);
     })
 }
 
-/// A listing cannot be taken back, so its root never comes from a node.
+/// The model with its file, without which there is no deposit.
+fn model_to_push(context: &Context, model: &str, root: &Digest) -> Result<Model> {
+    if model.parse::<Digest>().is_ok() && !Store::of_user().contains(root) {
+        let text = format!("a listing needs a deposit on {root}, and this machine lacks the model");
+        return Err(Problem::new(ErrorCode::ModelNoDeposit, text)
+            .hint("Name the model by its file, or import it: palisade model import SOURCE")
+            .into());
+    }
+    super::open(context, model, None)
+}
+
+/// Returns what was paid, once the deposit counts.
+fn push_and_wait(
+    context: &Context,
+    node: &NodeClient,
+    wallet: &Wallet,
+    model: &Model,
+    price: &PriceArgs,
+) -> Result<ModelPrice> {
+    let client = node.client(&node.chain()?);
+    let pushed = client.push_model(wallet, model, price.order())?;
+    client.wait_until_ready(wallet, model)?;
+    context.output.progress(&format!(
+        "pushed the model, for a fee of {} and a deposit of {}",
+        format_pal(pushed.fee.0),
+        format_pal(pushed.deposit.0)
+    ));
+    Ok(ModelPrice { fee: pushed.fee, deposit: pushed.deposit })
+}
+
+/// The error for an offline account whose member has no deposit that counts. Uploads are signed one by one,
+/// so they need a key on this machine.
+fn push_first(member: &MemberName, model: &str, state: Option<DepositState>) -> Problem {
+    let text = match state {
+        Some(DepositState::Unconfirmed) => {
+            format!("validators have not confirmed the deposit of {member} yet")
+        }
+        _ => format!(
+            "a listing needs a deposit of {member} on the model, and an offline key cannot push it"
+        ),
+    };
+    Problem::new(ErrorCode::ModelNoDeposit, text).hint(format!(
+        "First run palisade model push {model} with a wallet of {member} (palisade member wallet add), and \
+         then repeat this command."
+    ))
+}
+
+/// A name stays bound to its model, so its root never comes from a node.
 fn own_root(context: &Context, model: &str) -> Result<Digest> {
     if model.ends_with(".onnx") {
         return Ok(super::read_file(model, None, LICENCE_UNKNOWN)?.root());
@@ -123,12 +201,12 @@ fn full_name(member: &MemberName, name: &str) -> Result<ListingName, Problem> {
     })
 }
 
-fn next_step(transport: &Transport, model: &str, name: &ListingName, root: &Digest) -> String {
-    let has_file = model.parse::<Digest>().is_err() || Store::of_user().contains(root);
-    if has_file && transport.lease(root).is_ok_and(|it| it.state == LeaseState::Unregistered) {
-        format!("palisade model push {model}, so that others can use it")
-    } else {
-        format!("palisade run {name} INPUT")
+/// Why jobs cannot name a listing, to be appended to its name. Empty if they can.
+pub(super) const fn describe_bar(listing: &Listing) -> &'static str {
+    match listing {
+        Listing { suspended: true, .. } => "  (suspended)",
+        Listing { withdrawn: true, .. } => "  (withdrawn)",
+        _ => "",
     }
 }
 
@@ -137,12 +215,13 @@ pub(super) fn list(context: &Context) -> Result<()> {
     let document = ListingList { schema: ListingListSchema, listings, next: None };
     let imported = Store::of_user().list();
     let width = document.listings.iter().map(|it| it.name.as_str().len()).max().unwrap_or(0);
-    let line = |Listing { name, model, time_ms, suspended }: &Listing| {
+    let line = |listing: &Listing| {
+        let Listing { name, model, time_ms, .. } = listing;
         let mut line = format!("{name:<width$}  {model}  {:.10}", rfc3339(time_ms.0 / 1_000));
         if let Some(own) = imported.iter().find(|own| own.root == *model) {
             line += &format!("  imported as {}", own.name);
         }
-        line + if *suspended { "  (suspended)" } else { "" }
+        line + describe_bar(listing)
     };
     context.output.document(&document, || match &document.listings[..] {
         [] => "none\nnext, as a member: palisade model publish MODEL NAME".to_owned(),
@@ -155,7 +234,9 @@ pub(super) fn list(context: &Context) -> Result<()> {
 /// can list any root, under any name.
 pub(in crate::cmd) fn suggest_listing(context: &Context, transport: &Transport, root: &Digest) {
     let mut all = transport.listings().into_iter().flatten();
-    if let Some(Listing { name, .. }) = all.find(|it| it.model == *root && !it.suspended) {
+    if let Some(Listing { name, .. }) =
+        all.find(|it| it.model == *root && !it.suspended && !it.withdrawn)
+    {
         context.output.progress(&format!(
             "note: this model is listed. With --model {name}, the proof would show that name."
         ));

@@ -6,7 +6,7 @@ use palisade_ledger::TxError;
 use palisade_protocol::digest::Address;
 use palisade_protocol::tx::{Registrant, ReplaceOperator, TxBody};
 
-use super::{SCHEMA, operated_id};
+use super::{SCHEMA, operated_validator};
 use crate::client::node_client::NodeClient;
 use crate::cmd::Context;
 use crate::cmd::account::IncludedTx;
@@ -21,10 +21,10 @@ pub(super) fn run(
     yes: bool,
 ) -> Result<Exit> {
     let old = Sender::new(context, node, args, |chain| node.operator_other_than(chain, to))?;
-    let validator = operated_id(node, &old)?;
+    let validator = operated_validator(node, &old)?.id;
     // The ledger would refuse this only after two offline keys have signed.
     let is_operator = node.transport.validators()?.validators.iter().any(|row| row.operator == to);
-    if is_operator || node.transport.delegation(&to, validator)?.is_some() {
+    if is_operator {
         refuse!(ErrorCode::StakingOperatorTaken, "{}", TxError::OperatorTaken { address: to });
     }
     let id = validator.to_text();
