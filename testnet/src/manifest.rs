@@ -290,12 +290,6 @@ impl Manifest {
                 format!("{stake} upal is below the minimum bond of {stake_min}"),
             ));
         }
-        if !node.byzantine.is_empty() && stake == stake_min {
-            return Err(invalid_value(
-                key(),
-                "a byzantine node needs more than the minimum bond, or any slash takes it below",
-            ));
-        }
         if node.byzantine.len() > 1 {
             return Err(invalid_value(
                 format!("node.{name}.byzantine"),
@@ -322,7 +316,7 @@ impl Manifest {
         let (mut faulty, mut total) = (0_u128, 0_u128);
         for (name, node) in &self.node {
             let bond = self.stake(name)?;
-            let stake = u128::from(params.eligible_stake(bond, bond).0);
+            let stake = u128::from(params.eligible_stake(bond).0);
             faulty += if node.start_at.is_some() || !node.byzantine.is_empty() { stake } else { 0 };
             total += stake;
         }
@@ -390,7 +384,9 @@ mod tests {
         assert_eq!(manifest.stake("alice"), Ok(Amount::pal(100_000)));
         let entries = manifest.params().unwrap().entries().into_iter();
         for ((name, value), (_, original)) in entries.zip(Params::network().entries()) {
-            let is_term = name.ends_with("_blocks") || name.ends_with("_ms");
+            // A developer expects the models to be there after a break.
+            let is_term =
+                name != "model_idle_ms" && (name.ends_with("_blocks") || name.ends_with("_ms"));
             let quarter_of_an_hour = if name.ends_with("_ms") { 900_000 } else { 1_800 };
             assert_eq!(value != original, is_term && original >= quarter_of_an_hour, "{name}");
         }

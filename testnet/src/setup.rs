@@ -10,6 +10,7 @@ use palisade_protocol::genesis::{
 };
 use palisade_protocol::keys::SecretKey;
 use palisade_protocol::merkle::Frontier;
+use palisade_protocol::params::Access;
 use palisade_protocol::units::{Amount, TimeMs};
 
 use crate::error;
@@ -28,6 +29,9 @@ pub(crate) const CLIENTS: u32 = 4;
 /// Balance of each operator for fees, in addition to its stake.
 const OPERATOR_BALANCE: Amount = Amount::pal(100);
 const FAUCET_BALANCE: Amount = Amount::pal(1_000_000);
+/// The treasury of a testnet for members. It is as large as that of a chain that `palisade found` creates,
+/// because admissions have the same grant on both.
+const TREASURY: Amount = Amount::pal(1_000_000_000);
 /// Peer-to-peer port. All nodes use the same port, on different IP addresses.
 pub(crate) const P2P_PORT: u16 = 8640;
 
@@ -268,7 +272,12 @@ impl<'a> Setup<'a> {
             session_pk: node.keys.session.public(),
             peer_id: node.peer_id.clone(),
             self_bond: node.stake,
-            pool: None,
+            payout: None,
+        };
+        let params = self.manifest.params()?;
+        let treasury = match params.access {
+            Access::Open => Amount::ZERO,
+            Access::Members => TREASURY,
         };
         Ok(Genesis {
             history: Frontier::new(),
@@ -279,10 +288,11 @@ impl<'a> Setup<'a> {
             conformance: palisade_protocol::engine::CONFORMANCE_DIGEST,
             protocol: palisade_ledger::PROTOCOL_VERSION,
             reward_pool: self.manifest.reward_pool()?,
+            treasury,
             guardian: None,
-            params: self.manifest.params()?,
+            params,
             accounts: funded,
-            leases: Vec::new(),
+            models: Vec::new(),
             members: members(nodes, accounts, client)?,
             listings: Vec::new(),
             validators: nodes.iter().map(validator).collect(),

@@ -476,6 +476,7 @@ mod tests {
 
     fn settled_job() -> Job {
         Job {
+            threshold: palisade_api::jobs::Threshold::Third,
             schema: JobSchema,
             id: JobId::ZERO,
             height: Height(9),

@@ -41,10 +41,10 @@ fn forged_evidence_only_costs_its_fee() {
             assert!(code.starts_with("evidence."), "{node}: {result}");
         }
     }
-    // The builder of a block earns half of its fees, and its operator gets a tenth of that at once.
+    // The builder of a block earns half of its fees.
     let fee = FORGED_EVIDENCE_FEE.0;
     let lost = before - net.balance("alice", &operator);
-    assert_eq!(lost, (fee - fee / 2 / 10) * forged.len() as u64, "{} false reports", forged.len());
+    assert_eq!(lost, (fee - fee / 2) * forged.len() as u64, "{} false reports", forged.len());
     net.assert_no_penalties(&NAMES);
     net.assert_no_peer_incidents(&NAMES);
     net.assert_holds(&["agree"]);

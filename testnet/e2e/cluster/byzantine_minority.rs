@@ -29,7 +29,7 @@ fn a_minority_that_serves_slowly_and_builds_empty_blocks_stops_no_jobs() {
     assert_eq!(attacker.put("model", &encode(&slow.model), &slow.file).status, 200);
     let early = attacker.post_job(&attacker.spec_of(&slow, DIGITS_FUEL), &slow).unwrap_err();
     assert_eq!(early.body["code"], "model.not_registered", "no seat waits for a download");
-    assert_eq!(attacker.register(slow.model.reference()).status, 202);
+    assert_eq!(attacker.register(&slow.model, &slow.file).status, 202);
     run_honest_job();
 
     for node in ["bob", "carol"] {

@@ -31,7 +31,7 @@ fn job_with_seat(net: &Cluster, digits: &JobFiles, node: &str) -> Job {
 }
 
 /// The job is contested, and the three others make the true answer final. The client pays for two seats
-/// as always. The slash is held and then burned.
+/// as always. The slash is held and then burned, and the validator stays in the set.
 #[test]
 fn wrong_result_is_outvoted_and_slashed_after_the_hold() {
     let net = Cluster::without_reward_pool("wrong-result");
@@ -75,15 +75,9 @@ fn wrong_result_is_outvoted_and_slashed_after_the_hold() {
             "{slash:?} {held}"
         );
         for (name, row) in net.validators(node) {
-            let (stake, state) = if name == FAULTY {
-                (STAKE - amount, ValidatorState::Jailed)
-            } else {
-                (STAKE, ValidatorState::Active)
-            };
-            assert_eq!((row.stake.0, row.state), (stake, state), "{name}");
+            let stake = if name == FAULTY { STAKE - amount } else { STAKE };
+            assert_eq!((row.stake.0, row.state), (stake, ValidatorState::Active), "{name}");
         }
-        let until = slash.height.0 + params.jail_wrong_blocks;
-        assert_eq!(net.validators(node)[FAULTY].jailed_until.unwrap().0, until, "{node}");
     }
     // As the builder of a block, the faulty validator still earns half of its fees.
     assert!(net.operator_balance(FAULTY) - balance < reward);
@@ -92,9 +86,9 @@ fn wrong_result_is_outvoted_and_slashed_after_the_hold() {
 }
 
 #[test]
-fn copied_and_silent_seats_are_unpaid_and_count_as_missed() {
-    // With this slack, no honest seat is replaced on a busy machine.
-    let genesis = "seat_slack_blocks = 30";
+fn copied_and_silent_seats_are_unpaid_and_a_copy_is_slashed() {
+    // The hold outlasts the test. With this slack, no honest seat is replaced on a busy machine.
+    let genesis = "slash_hold_ms = \"60m\"\nunbonding_ms = \"90m\"\nseat_slack_blocks = 30";
     let net = Cluster::with_network_rules("lazy", genesis, &[]);
     let digits = JobFiles::digits(&net);
 
@@ -104,6 +98,9 @@ fn copied_and_silent_seats_are_unpaid_and_count_as_missed() {
     let copy = seat_of(job, "carol").unwrap();
     assert_eq!((&copy.answer, copy.paid.0), (&job.answer, 0), "{job:?}");
     assert_eq!(net.wait_for_event(job, "Missed")["validator"], copy.validator.to_text());
+    let held = &net.validators("alice")["carol"].held_slashes;
+    let held: Vec<_> = held.iter().map(|slash| (slash.offence, slash.job)).collect();
+    assert_eq!(held, [(Offence::FalseSeal, Some(job.id))]);
 
     net.testnet("byzantine", &[FAULTY, "silent-seat"]);
     let job = job_with_seat(&net, &digits, FAULTY);
@@ -161,10 +158,13 @@ fn another_engine_takes_no_seats_or_is_one_offence() {
     }
     net.assert_no_penalties(&["alice"]);
 
-    // It gets no seat even in a dispute in which the honest validators have only half of the power.
+    // It is called last, in a dispute in which the honest validators have only half of the power. Its
+    // second wrong result adds no slash.
     net.testnet("byzantine", &["carol", "wrong-result"]);
     let job = job_with_seat(&net, &digits, "carol");
-    assert!(job.contested && seat_of(&job, FAULTY).is_none(), "{job:?}");
+    assert!(job.contested, "{job:?}");
+    let last = job.seats.last().unwrap();
+    assert_eq!((last.moniker.as_deref(), last.wrong), (Some(FAULTY), true), "{job:?}");
     assert_eq!(net.validators("alice")[FAULTY].held_slashes.len(), 1);
     net.assert_no_peer_incidents(&HONEST);
 

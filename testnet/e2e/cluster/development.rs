@@ -44,12 +44,13 @@ fn assert_statuses(api: &str, expected: [u16; 4]) {
     }
 }
 
-fn classify_digit(gateway: &GatewayReport) {
+/// Asks the gateway for the digit in a blank image. `model` is a name of the example model `digits`.
+pub(crate) fn classify_digit(gateway: &GatewayReport, model: &str) {
     let image =
         json!({"name": "image", "datatype": "FP32", "shape": [1, 1, 8, 8], "data": vec![0; 64]});
     let body = json!({ "inputs": [image] }).to_string();
     let request = format!(
-        "POST /v2/models/digits/infer HTTP/1.1\r\nHost: localhost:9000\r\nAuthorization: Bearer {}\r\n\
+        "POST /v2/models/{model}/infer HTTP/1.1\r\nHost: localhost:9000\r\nAuthorization: Bearer {}\r\n\
          Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
         gateway.token.0,
         body.len()
@@ -104,7 +105,7 @@ fn the_foreground_shows_the_jobs_of_gateway_and_commands() {
     cli.json(&["model", "import", arg(&model)]);
     let api = forward(&parse::<Endpoints>(&cli.json(&["testnet", "endpoints"])).api);
     std::thread::scope(|scope| {
-        scope.spawn(|| classify_digit(&gateway));
+        scope.spawn(|| classify_digit(&gateway, "digits"));
         let job = ["--api", &api, "job", "submit", "--model", arg(&model), "--input", arg(&input)];
         let output = cli.command(&job).current_dir(cli.path("src/app")).output().unwrap();
         assert!(output.status.success(), "{output:?}");

@@ -62,12 +62,12 @@ fn jobs_for_models_that_were_never_uploaded_are_refused() {
     };
     for files in &absent {
         assert_eq!(refusal(files), "model.not_registered");
-        assert_eq!(client.register(files.model.reference()).status, 202);
+        assert_eq!(client.register(&files.model, &files.file).status, 202);
     }
     for files in &absent {
-        net.wait_until("the mempool knows the lease", || refusal(files) == "model.not_ready");
+        net.wait_until("the mempool knows the deposit", || refusal(files) == "model.not_ready");
     }
-    // Their leases hold up neither another model nor its job.
+    // These models hold up neither another model nor its job.
     let echo = JobFiles::read("demo/echo.onnx", echo_array(16));
     net.register(&echo.model, &echo.file);
     net.wait_until_settled(&[Client::new(&net, "client-0").submit_digits(&echo)]);

@@ -55,7 +55,8 @@ fn run_job(net: &Cluster, model: &str, input: &str, folder: &Path) -> Value {
     // The command returns when the job is final, which can be before its seats are paid.
     let settled = &net.wait_until_settled(&[text(&job["id"]).to_owned()])[0];
     assert_eq!(number(&job["cost"]), settled.cost.unwrap().0);
-    assert_payments(net, settled, input_bytes, before - number(&job["rent"]));
+    let for_model = number(&job["model_fee"]) + number(&job["model_deposit"]);
+    assert_payments(net, settled, input_bytes, before - for_model);
     job
 }
 

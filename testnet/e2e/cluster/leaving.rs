@@ -1,6 +1,5 @@
-//! Goal: after a validator has unbonded stake, `palisade status --check` suggests the right next
-//! command. Method: unbond first below the minimum stake and then completely, using the home of a
-//! testnet node, and check the hints.
+//! Goal: a validator cannot withdraw to below the minimum bond, and after it has left, `palisade status
+//! --check` suggests the right next command. Method: unbond in the home of a testnet node, and check the hints.
 
 use palisade_fixtures::cli::{CommandOutput, arg};
 use palisade_fixtures::cluster::{Cluster, WAIT_TIMEOUT, poll};
@@ -27,10 +26,9 @@ fn status_suggests_the_next_command_after_unbonding() {
         found.assert_error(8, code)
     };
 
-    transact(&["validator", "unbond", "950PAL"]);
-    assert!(wait_for_hint("check.stake").contains("palisade validator bond"));
-    transact(&["validator", "bond", "60PAL"]);
-    transact(&["validator", "unbond", "110PAL"]);
+    run(&["validator", "unbond", "950PAL"]).assert_error(5, "staking.below_min_bond");
+    transact(&["validator", "unbond", "900PAL"]);
+    transact(&["validator", "unbond", "100PAL"]);
     assert!(wait_for_hint("check.left").contains("palisade --home NEW join"));
 
     // Joining again with the old keys fails with the reason and a hint.

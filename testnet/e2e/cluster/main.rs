@@ -17,6 +17,7 @@ mod byzantine_pace;
 mod byzantine_seats;
 mod byzantine_slow_files;
 mod commits;
+mod consortium;
 mod crash;
 mod damage;
 mod development;

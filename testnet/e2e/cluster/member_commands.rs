@@ -1,42 +1,42 @@
-//! Goal: one command for each member admits or expels, repeating it is harmless, and `--fund` pays once.
+//! Goal: one command for each member admits, pays or expels, and repeating it is harmless.
 //! Method: run `palisade member` in the homes of a testnet on which only members validate.
-
-use std::process::Stdio;
 
 use palisade_api::governance::ProposalList;
 use palisade_api::members::{Member, MemberList};
-use palisade_fixtures::cli::{CommandOutput, arg, list, number, parse, text};
+use palisade_fixtures::cli::{CommandOutput, arg, list, parse, text};
 use palisade_fixtures::cluster::Cluster;
 use palisade_fixtures::command::assert_contains;
+use palisade_protocol::governance::MEMBER_FUNDS;
 use palisade_protocol::units::Amount;
 
 /// A voting period that outlasts the test, and the periods that must be longer.
 const LONG_VOTES: &str = "voting_blocks = 1_000\nslash_hold_blocks = 2_000\n\
     unbonding_blocks = 5_000";
 
-fn at(net: &Cluster, node: &str, args: &[&str]) -> CommandOutput {
+/// Runs a command in the home of a node.
+pub(crate) fn at(net: &Cluster, node: &str, args: &[&str]) -> CommandOutput {
     let home = net.file(&format!("nodes/{node}"));
     net.cli.run(&[&["--home", arg(&home)], args].concat())
 }
 
 #[track_caller]
-fn succeeds(output: CommandOutput) -> CommandOutput {
+pub(crate) fn succeeds(output: CommandOutput) -> CommandOutput {
     assert_eq!(output.code, 0, "{}", output.stderr);
     output
 }
 
 /// Waits until all running nodes have what one of them has now.
-fn wait_for_all(net: &Cluster, node: &str) {
+pub(crate) fn wait_for_all(net: &Cluster, node: &str) {
     net.wait(&format!("height >= {}", net.height(node)));
 }
 
-fn member(net: &Cluster, name: &str) -> Option<Member> {
+pub(crate) fn member(net: &Cluster, name: &str) -> Option<Member> {
     let members: MemberList = parse(&net.ask("alice", &["member", "list"]));
     members.named(&name.parse().unwrap()).cloned()
 }
 
 #[test]
-fn members_admit_an_applicant_and_fund_it_once() {
+fn members_admit_an_applicant_and_the_treasury_pays_each_grant_once() {
     let net = Cluster::members_only("admit", LONG_VOTES);
     let (genesis, hash) = (net.file("genesis.toml"), &net.endpoints().chain_id);
     let make_home = "set -eu; umask 077; echo secret > password
@@ -52,12 +52,6 @@ fn members_admit_an_applicant_and_fund_it_once() {
     let applied = apply("eve.example");
     let (line, account) = (text(&applied["application"]), text(&applied["account"]));
     let operator = |node: &str| net.validators("alice")[node].operator.to_string();
-    for node in ["alice", "bob"] {
-        net.ask("alice", &["account", "transfer", &operator(node), "300PAL"]);
-    }
-    // A small gift must not keep the applicant from getting its bond.
-    net.ask("alice", &["account", "transfer", account, "1PAL"]);
-    wait_for_all(&net, "alice");
 
     let impostor =
         at(&net, "alice", &["member", "admit", text(&apply("bob.example")["application"])]);
@@ -75,36 +69,33 @@ fn members_admit_an_applicant_and_fund_it_once() {
     assert_eq!(succeeds(at(&net, "alice", &["member", "admit", line])).document, first.document);
     assert_eq!(nonce(), before);
 
-    // Two members wait for the same vote, and both want to pay.
-    let funders = ["alice", "bob"].map(|node| {
-        let home = net.file(&format!("nodes/{node}"));
-        let args = ["--home", arg(&home), "member", "admit", line, "--fund", "--yes"];
-        net.cli.command(&args).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
-    });
     let proposals = || parse::<ProposalList>(&net.ask("alice", &["gov", "list"])).proposals;
-    net.wait_until("bob has voted", || proposals()[0].yes == Amount::pal(200));
-    assert_eq!(net.balance("alice", account), Amount::pal(1).0);
-    // Carol cannot pay, and votes all the same.
-    let last = succeeds(at(&net, "carol", &["member", "admit", line, "--fund", "--yes"]));
-    assert_contains(&last.stderr, "this only votes");
-    assert_eq!(last.document["passed"], true);
-    let sent = funders.map(|child| succeeds(child.wait_with_output().unwrap().into()));
-    assert_eq!(
-        sent.iter().map(|it| number(&it.document["funded"])).sum::<u64>(),
-        Amount::pal(100).0
-    );
+    let admit = ["member", "admit", line, "--yes"];
     wait_for_all(&net, "alice");
-    assert_eq!(net.balance("alice", account), Amount::pal(101).0);
+    assert_eq!(succeeds(at(&net, "bob", &admit)).document["passed"], false);
+    wait_for_all(&net, "bob");
+    assert_eq!(net.balance("alice", account), 0);
+    assert_eq!(succeeds(at(&net, "carol", &admit)).document["passed"], true);
+    wait_for_all(&net, "carol");
+    // A vote that comes too late neither opens another proposal nor pays again.
+    assert_eq!(succeeds(at(&net, "mallory", &admit)).document["passed"], true);
+    wait_for_all(&net, "mallory");
+    let grant = MEMBER_FUNDS.saturating_add(net.genesis().params.self_bond_min);
+    assert_eq!(net.balance("alice", account), grant.0);
     assert_eq!(proposals().len(), 1);
     let eve = member(&net, "eve.example").unwrap();
     assert_eq!((eve.account.to_string().as_str(), eve.may_validate), (account, true));
 
-    // Spending the money does not earn a second payment.
-    let api = net.api("alice");
-    let home = ["--home", "eve", "--password-file", "password", "--api", &api];
-    net.cli.json(&[&home[..], &["account", "transfer", "client-0", "100PAL"]].concat());
-    let again = succeeds(at(&net, "alice", &["member", "admit", line, "--fund", "--yes"]));
-    assert_eq!(number(&again.document["funded"]), 0);
+    let further = Amount::pal(500);
+    for (node, passed) in [("alice", false), ("bob", false), ("carol", true)] {
+        let args = ["member", "grant", "eve.example", "500PAL", "--yes"];
+        assert_eq!(succeeds(at(&net, node, &args)).document["passed"], passed, "{node}");
+        wait_for_all(&net, node);
+    }
+    let granted = grant.saturating_add(further);
+    assert_eq!(net.balance("alice", account), granted.0);
+    assert_eq!(net.compartments("alice").treasury, net.genesis().treasury.saturating_sub(granted));
+    net.assert_holds(&["supply_conserved"]);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Goal: registered models reach the validators however slowly they come, and nobody is blamed for that.
 
-use palisade_api::registry::LeaseState;
+use palisade_api::registry::ModelState;
 use palisade_api::status::Status;
 use palisade_api::validators::AvailabilityState;
 use palisade_fixtures::cli::{arg, parse};
@@ -33,7 +33,11 @@ fn restart_with(net: &Cluster, node: &str, (section, key): (&str, &str), value: 
 }
 
 fn is_holder(net: &Cluster, client: &Client, node: &str, root: &Digest) -> bool {
-    client.lease(root).holders.iter().any(|it| it.validator.to_string() == net.validator_id(node))
+    client
+        .registry_entry(root)
+        .holders
+        .iter()
+        .any(|it| it.validator.to_string() == net.validator_id(node))
 }
 
 /// Method: the model is large enough that the uploads overlap.
@@ -50,20 +54,20 @@ fn parallel_submissions_of_one_large_new_model_all_succeed() {
 }
 
 /// Method: one client registers a model of 41 chunks and stops after 30, the node is killed, and the
-/// command line of another account sends the rest.
+/// command line of another account makes its own deposit and sends only the rest.
 #[test]
 fn an_upload_resumes_after_its_client_and_its_node_have_died() {
     let net = Cluster::with_jobs("resumed-upload");
     let (client, files) = (Client::new(&net, "client-1"), padded_digits(10));
     let (root, model) = (files.model.root(), net.cli.path("digits.onnx"));
-    let offer = || client.post(&format!("/v1/blobs/manifests?lease={root}"), &encode(&files.model));
+    let offer = || client.post(&format!("/v1/blobs/manifests?model={root}"), &encode(&files.model));
     assert_eq!(offer().body["code"], "model.not_registered");
-    assert_eq!(client.register(files.model.reference()).status, 202);
-    net.wait_until("the lease", || client.lease(&root).state == LeaseState::Pending);
+    assert_eq!(client.register(&files.model, &files.file).status, 202);
+    net.wait_until("the deposit", || client.registry_entry(&root).state == ModelState::Pending);
     net.wait(&format!("height >= {}", client.height() + 2));
     assert_eq!(offer().status, 200);
     for chunk in files.file.chunks(CHUNK_BYTES).take(30) {
-        assert_eq!(client.upload_under_lease(&root, chunk).status, 201);
+        assert_eq!(client.upload_model_chunk(&root, chunk).status, 201);
     }
     net.testnet("fault", &["kill", "alice"]);
     net.testnet("fault", &["resume", "alice"]);
@@ -71,7 +75,7 @@ fn an_upload_resumes_after_its_client_and_its_node_have_died() {
 
     std::fs::write(&model, &files.file).unwrap();
     let log = net.try_ask("alice", &["model", "push", arg(&model)]).stderr;
-    assert!(log.contains("11 chunks sent") && !log.contains("registering"), "{log}");
+    assert!(log.contains("11 chunks sent"), "{log}");
     net.wait_for_holders(&root);
 }
 
@@ -99,8 +103,8 @@ fn long_a_validator_reports_a_lost_model_and_fetches_it_again_when_it_has_space(
     let net = Cluster::with_jobs("lost-model");
     let (client, files) = (Client::new(&net, "client-0"), padded_digits(2));
     let root = files.model.root();
-    assert_eq!(client.register(files.model.reference()).status, 202);
-    net.wait_until("the lease", || client.lease(&root).state == LeaseState::Pending);
+    assert_eq!(client.register(&files.model, &files.file).status, 202);
+    net.wait_until("the deposit", || client.registry_entry(&root).state == ModelState::Pending);
     assert_eq!(client.put("model", &encode(&files.model), &files.file).status, 200);
     net.wait_for_holders(&root);
 

@@ -63,7 +63,7 @@ fn the_operator_key_is_replaced_and_no_earning_is_lost() {
     at_host(&net, "tx sign asked --to signed --yes").assert_error(3, "key.unknown");
     succeeds(at_desk(&net, "tx sign asked --to accepted --yes"));
     let shown = succeeds(at_host(&net, "tx sign accepted --to signed --yes")).stderr;
-    assert!(shown.contains(&format!("all your stake in it, to {second}")), "{shown}");
+    assert!(shown.contains(&format!("with all its stake, to {second}")), "{shown}");
     succeeds(at_host(&net, "tx send signed --wait"));
     at_host(&net, "validator bond 1PAL").assert_error(5, "staking.not_operator");
     succeeds(at_desk(&net, "validator bond 1PAL"));
@@ -72,11 +72,11 @@ fn the_operator_key_is_replaced_and_no_earning_is_lost() {
     succeeds(at_desk(&net, &format!("validator replace-operator {third} --yes")));
     let bob = || net.validators("alice")["bob"].clone();
     assert_eq!((bob().id, bob().operator.to_string()), (before.id, third.clone()));
-    assert_eq!(bob().self_bond.0, before.self_bond.0 + 1_000_000);
+    assert_eq!(bob().stake.0, before.stake.0 + 1_000_000);
     let earned = bob().earnings;
     net.wait_until("bob is paid for a seat and a block", || {
         net.wait_for_job(&net.submit_digits("digit-00.npy", &[]).id);
-        bob().earnings.seats > earned.seats && bob().earnings.commission > earned.commission
+        bob().earnings.seats > earned.seats && bob().earnings.blocks > earned.blocks
     });
 
     // The totals stop growing once bob builds no more blocks.
@@ -88,7 +88,7 @@ fn the_operator_key_is_replaced_and_no_earning_is_lost() {
     };
     net.wait_until("the index has the ledger's totals", || {
         let totals = bob().earnings;
-        (sum(&[], "seats"), sum(&[], "commission")) == (totals.seats.0, totals.commission.0)
+        (sum(&[], "seats"), sum(&[], "blocks")) == (totals.seats.0, totals.blocks.0)
     });
-    assert_eq!(sum(&["--from", "2001-01-01"], "commission"), bob().earnings.commission.0);
+    assert_eq!(sum(&["--from", "2001-01-01"], "blocks"), bob().earnings.blocks.0);
 }

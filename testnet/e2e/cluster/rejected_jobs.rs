@@ -38,7 +38,7 @@ fn assert_invalid_limits_are_rejected(net: &Cluster) {
     }
     let estimate = run_job_command(net, "estimate", arg(&image), &[]).document;
     let price = number(&estimate["max_price"]);
-    for (limit, code) in [(price - 1, "job.price_limit"), (price, "model.rent_too_high")] {
+    for (limit, code) in [(price - 1, "job.price_limit"), (price, "model.price_too_high")] {
         let flags = ["--max-price", &format!("{limit}upal")];
         run_job_command(net, "submit", arg(&image), &flags).assert_error(5, code);
     }

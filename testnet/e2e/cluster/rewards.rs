@@ -26,7 +26,7 @@ fn long_a_timestamp_that_is_ahead_does_not_raise_the_reward_of_its_block() {
     }
 
     let (row, genesis) = (&net.validators("alice")[AHEAD], net.genesis());
-    let earned = row.earnings.commission.0 + row.earnings.shared.0;
+    let earned = row.earnings.blocks.0;
     let (mut pool, mut times, mut due) = (genesis.reward_pool, vec![genesis.time_ms.0], 0);
     // The last block that `earned` includes.
     let last = (1..=net.height("alice")).find(|height| {

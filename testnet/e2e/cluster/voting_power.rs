@@ -1,23 +1,24 @@
 //! Goal: nobody stops the chain, or bonds stake that earns nothing, without being told first. Method:
-//! try both with the command line and the SDK, which ask a node for a preview.
+//! try both with the command line, which asks a node for a preview.
 
-use palisade_api::ErrorCode;
 use palisade_api::validators::ValidatorState;
-use palisade_fixtures::cli::{arg, text};
+use palisade_fixtures::cli::text;
 use palisade_fixtures::cluster::Cluster;
 use palisade_fixtures::command::assert_contains;
 use palisade_fixtures::metrics::metric;
 use palisade_protocol::units::Amount;
-use palisade_sdk::{StakeCheck, Wallet};
 
 use crate::extra_node::ExtraNode;
 use crate::joining::MAKE_HOMES;
+use crate::member_commands::{at, succeeds};
 
 /// A full set, in which bob has 40 % of the power.
 fn two_validators(name: &'static str) -> Cluster {
     let manifest = r#"
         chain_name = "palisade-local-1"
-        genesis = { block_time = "300ms", validators_max = 2 }
+        genesis.block_time = "300ms"
+        genesis.validators_max = 2
+        genesis.fund.operator-alice = "600 PAL"
         node.alice.stake = "300 PAL"
         node.bob.stake = "200 PAL"
     "#;
@@ -32,44 +33,25 @@ fn wait_for_power(net: &Cluster, name: &str, pal: u64) {
 }
 
 #[test]
-fn a_delegator_cannot_stop_the_chain_unwarned() {
+fn an_operator_cannot_stop_the_chain_unwarned() {
     let net = two_validators("unbonding");
-    let (sdk, wallet) = (net.sdk(), Wallet::dev("client-0").unwrap());
-    let alice = net.validators("alice")["alice"].id;
-    let bonded = net.try_ask("alice", &["stake", "bond", "alice", "500PAL"]);
+    let bonded = succeeds(at(&net, "alice", &["validator", "bond", "500PAL"]));
     assert_contains(&bonded.stderr, "warning: alice would hold 80 % of the power");
     wait_for_power(&net, "alice", 800);
     let share = || metric(&net.endpoint("bob").metrics, "staking_largest_power_ratio", &[]);
     net.wait_until("the metric of the alert", || (share() - 0.8).abs() < 1e-9);
-    net.testnet("fault", &["kill", "bob"]);
 
+    net.testnet("fault", &["kill", "bob"]);
     // Exactly two thirds are too little.
-    let refused = net.try_ask("alice", &["stake", "unbond", "alice", "400PAL"]);
+    let refused = at(&net, "alice", &["validator", "unbond", "400PAL"]);
     assert_contains(&refused.assert_error(5, "quorum.at_risk"), "not voting: bob");
-    let refused = sdk.unbond(&wallet, alice, None, StakeCheck::Preview).unwrap_err();
-    assert_eq!(refused.code, ErrorCode::QuorumAtRisk);
-    sdk.unbond(&wallet, alice, Some(Amount::pal(399)), StakeCheck::Preview).unwrap();
-    net.ask("alice", &["stake", "unbond", "alice", "--all", "--force"]);
+    succeeds(at(&net, "alice", &["validator", "unbond", "399PAL"]));
+    succeeds(at(&net, "alice", &["validator", "unbond", "101PAL", "--force"]));
     assert_eq!(net.validators("alice")["alice"].power, Amount::pal(300));
 }
 
 #[test]
-fn a_delegation_limit_is_signed_offline_and_holds() {
-    let net = two_validators("delegation-limit");
-    let home = net.file("nodes/alice");
-    let operator = |args: &[&str]| net.cli.json(&[&["--home", arg(&home)], args].concat());
-    operator(&["validator", "limit-delegation", "50PAL", "--unsigned", "unsigned"]);
-    operator(&["tx", "sign", "unsigned", "--to", "signed", "--yes"]);
-    operator(&["tx", "send", "signed", "--wait"]);
-    assert_eq!(net.validators("alice")["alice"].delegation_limit, Some(Amount::pal(50)));
-    let bond = ["stake", "bond", "alice", "51PAL"];
-    net.try_ask("alice", &bond).assert_error(5, "staking.delegation_limit");
-    operator(&["validator", "limit-delegation", "--off"]);
-    net.ask("alice", &bond);
-}
-
-#[test]
-fn a_validator_outside_a_full_set_is_waiting_and_its_delegators_are_told() {
+fn a_validator_outside_a_full_set_is_waiting_and_its_operator_is_told() {
     let net = two_validators("waiting");
     let _node = ExtraNode::start(&net, MAKE_HOMES);
     let operator = |args: &[&str]| {
@@ -77,8 +59,8 @@ fn a_validator_outside_a_full_set_is_waiting_and_its_delegators_are_told() {
     };
     let key = operator(&["keys", "list"]).document["keys"][0].take();
     let address = text(&key["address"]);
-    net.ask("alice", &["account", "transfer", address, "200PAL"]);
-    let is_paid = || operator(&["account", "show", address]).document["balance"] == "200000000";
+    net.ask("alice", &["account", "transfer", address, "300PAL"]);
+    let is_paid = || operator(&["account", "show", address]).document["balance"] == "300000000";
     net.wait_until("the new node knows of the transfer", is_paid);
     let joined = operator(&["validator", "join", "--self-bond", "100PAL", "--yes"]);
     assert_contains(&joined.stderr, "warning: eve would be waiting");
@@ -89,15 +71,11 @@ fn a_validator_outside_a_full_set_is_waiting_and_its_delegators_are_told() {
     let is_told = || operator(&["status", "--check"]).stderr.contains("the set is full");
     net.wait_until("its node says why it earns nothing", is_told);
 
-    let (balance, wallet) = (net.balance("alice", "client-0"), Wallet::dev("client-0").unwrap());
-    net.try_ask("alice", &["stake", "bond", "eve", "99PAL"])
-        .assert_error(5, "staking.earns_nothing");
-    let refused = net.sdk().bond(&wallet, row.id, Amount::pal(99), StakeCheck::Preview);
-    assert_eq!(refused.unwrap_err().code, ErrorCode::StakingEarnsNothing);
-    assert_eq!(net.balance("alice", "client-0"), balance);
+    operator(&["validator", "bond", "99PAL"]).assert_error(5, "staking.earns_nothing");
+    assert_eq!(eve().unwrap().stake, Amount::pal(100));
 
     // This much takes bob's place.
-    net.ask("alice", &["stake", "bond", "eve", "101PAL"]);
+    succeeds(operator(&["validator", "bond", "101PAL"]));
     wait_for_power(&net, "eve", 201);
     let state = || metric(&net.endpoint("bob").metrics, "validator_state", &[("state", "waiting")]);
     net.wait_until("bob waits", || state() > 0.0);

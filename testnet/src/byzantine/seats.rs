@@ -16,8 +16,8 @@ impl ByzantineProfile for SilentSeat {
     }
 
     fn report(&self, report: Report, _: &State, _: &ByzantineContext) -> Option<Report> {
-        let has_models = !report.models_held.is_empty();
-        has_models.then_some(Report { entries: Vec::new(), ..report })
+        let is_about_models = !report.models_held.is_empty() || report.claim_confirmed.is_some();
+        is_about_models.then_some(Report { entries: Vec::new(), ..report })
     }
 }
 

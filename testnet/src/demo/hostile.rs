@@ -4,7 +4,7 @@
 //! Three jobs use the test engine `probe`, which attacks the sandbox instead of running a model.
 //! They try to open a socket, to read secret files of the host, and to start processes. The sandbox
 //! must stop each attack, its client must pay for it, no process may be left, and no validator may be
-//! slashed or jailed.
+//! slashed.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -66,7 +66,7 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
     })?;
     check_nobody_punished(demo)?;
     let tier = demo.client.json::<SandboxReport>(&["doctor", "--sandbox"])?.tier;
-    let detail = format!("tier {tier}: {} attacks contained, nobody slashed or jailed", ids.len());
+    let detail = format!("tier {tier}: {} attacks contained, nobody slashed", ids.len());
     holds(detail, Data { tier, attacks })
 }
 

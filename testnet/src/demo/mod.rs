@@ -111,8 +111,7 @@ fn holds(summary: String, data: impl Serialize) -> CheckResult {
     Ok((summary, serde_json::to_value(data)?))
 }
 
-/// Names and functions of the checks, in the order in which they run. The crash must come before
-/// the wrong result: once mallory is jailed, a quorum needs all three remaining validators.
+/// Names and functions of the checks, in the order in which they run.
 const FACTS: [(&str, Check); 8] = [
     ("validators_commit", commits::check),
     ("job_paid", paid::check),

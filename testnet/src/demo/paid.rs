@@ -77,14 +77,13 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
     )
 }
 
-/// audit.example lists and registers the model. The client, bank.example, never has its file.
+/// audit.example pushes and lists the model. The client, bank.example, never has its file.
 fn ask_listed_model(demo: &DemoNet) -> anyhow::Result<JobId> {
     let model = Model::by_name("demo/digits").context("no such model")?;
     let (file, inputs) = model.write(&demo.net.dir.file("models"))?;
     let file = file.display().to_string();
-    for command in [&["publish", &file, LISTING, "--yes"][..], &["push", &file]] {
-        demo.client.json::<IgnoredAny>(&[&["--key", "client-1", "model"], command].concat())?;
-    }
+    let publish = ["--key", "client-1", "model", "publish", &file, LISTING, "--yes"];
+    demo.client.json::<IgnoredAny>(&publish)?;
     let watch = false;
     Ok(demo.client.submit_with(LISTING.as_ref(), &inputs, watch, &["--no-estimate"])?.id)
 }

@@ -1,7 +1,8 @@
 //! Check 7 of `palisade demo`: the total supply is unchanged, and all nodes have the same state.
 //!
 //! Every token is in exactly one compartment: account balances, bonded stake, unbonding stake,
-//! escrow, the fee pool or burned tokens. Their sum must equal the supply at genesis.
+//! escrow, deposits on models, the reward pool, the treasury or burned tokens. Their sum must equal the
+//! supply at genesis.
 
 use std::time::Duration;
 

@@ -1,9 +1,9 @@
-//! Check 5 of `palisade demo`: a wrong result does not become final, and its validator is slashed and
-//! jailed.
+//! Check 5 of `palisade demo`: a wrong result does not become final, and its validator is slashed.
 //!
 //! The check switches one validator to the byzantine profile `wrong-result` and submits jobs until that
 //! validator attests one. The job is then contested, and the other three validators make the true
-//! answer final. The slash is held for some seconds, and then executed.
+//! answer final. The slash is held for some seconds, and then executed. It takes only money, so the
+//! validator stays in the set.
 
 use std::time::Duration;
 
@@ -51,15 +51,13 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
     let slash = executed_slash(demo, job.id)?;
     ensure!(slash.amount == held, "{} upal slashed, but {held} held", slash.amount);
     ensure!(slash.height >= until, "slashed at height {}, but held until {until}", slash.height);
-    check_jailed_everywhere(demo)?;
-    let stake_after = demo.validator(demo.api(), FAULTY)?.stake;
-    ensure!(stake_after.0 + held.0 == stake.0, "stake fell from {stake} to {stake_after}");
+    check_stake_everywhere(demo, stake.saturating_sub(held))?;
 
     let (id, height) = (job.id.to_string(), slash.height.0);
     let held_at = job.end_height.context("the job has not ended")?.0;
     let detail = format!(
         "{FAULTY} attested a wrong result in job {} and was outvoted; {} PAL held at height \
-         {held_at}, slashed at {height}, jailed",
+         {held_at}, slashed at {height}",
         &id[..12],
         held.0 / UPAL_PER_PAL
     );
@@ -120,16 +118,15 @@ fn executed_slash(demo: &DemoNet, job: JobId) -> Result<Slash> {
     }
 }
 
-/// Checks that every node reports the faulty validator as jailed, with the same `jailed_until`.
-fn check_jailed_everywhere(demo: &DemoNet) -> Result<()> {
-    let mut terms = Vec::new();
+/// Checks that every node reports the faulty validator as active, with the stake that the slash has `left`.
+fn check_stake_everywhere(demo: &DemoNet, left: Amount) -> Result<()> {
     for name in VALIDATORS {
         let api = demo.api_of(name)?;
-        terms.push(demo.wait("the status `jailed`", Duration::from_secs(5), || {
-            let row = demo.validator(api, FAULTY).ok()?;
-            (row.state == ValidatorState::Jailed).then_some(row.jailed_until)
-        })?);
+        let row = demo.wait("the slash on every node", Duration::from_secs(5), || {
+            demo.validator(api, FAULTY).ok().filter(|row| row.stake <= left)
+        })?;
+        ensure!(row.stake == left, "{name} reports a stake of {} upal, not {left}", row.stake);
+        ensure!(row.state == ValidatorState::Active, "{name} reports {FAULTY} as {}", row.state);
     }
-    ensure!(terms.windows(2).all(|pair| pair[0] == pair[1]), "jail terms differ: {terms:?}");
     Ok(())
 }

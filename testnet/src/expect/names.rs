@@ -71,7 +71,8 @@ pub(super) const FUNCTIONS: [Function; 25] = [
 ];
 
 /// Names of offences in the API.
-pub(super) const OFFENCES: [&str; 3] = ["double_vote", "double_proposal", "wrong_result"];
+pub(super) const OFFENCES: [&str; 4] =
+    ["double_vote", "double_proposal", "wrong_result", "false_seal"];
 /// Values of the optional second argument of `evidence`. The chain stores only accepted evidence,
 /// so `evidence(offence, accepted)` is the same as `evidence(offence)`.
 pub(super) const EVIDENCE_OUTCOMES: [&str; 1] = ["accepted"];

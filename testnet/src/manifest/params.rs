@@ -34,7 +34,8 @@ pub enum Preset {
     #[default]
     Local,
     /// [`Params::network`], except for the terms that no testnet would see the end of:
-    /// unbonding, age of evidence, slash hold, jail and those of governance are those of [`Params::local`].
+    /// unbonding, age of evidence, slash hold, jail for downtime and those of governance are those of
+    /// [`Params::local`].
     Network,
 }
 
@@ -50,7 +51,6 @@ impl Preset {
                 evidence_age_ms: local.evidence_age_ms,
                 slash_hold_blocks: local.slash_hold_blocks,
                 slash_hold_ms: local.slash_hold_ms,
-                jail_wrong_blocks: local.jail_wrong_blocks,
                 jail_absence_blocks: local.jail_absence_blocks,
                 voting_blocks: local.voting_blocks,
                 voting_ms: local.voting_ms,

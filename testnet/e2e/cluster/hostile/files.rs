@@ -158,7 +158,7 @@ fn send_false_manifests() -> JobDelay {
         let claimed = digits.with_model_file(digits.bundle.clone());
         let peer = net.connect_peer(90, "127.4.12.2");
         *peer.world.blob.lock().unwrap() = encode(&claimed.model);
-        assert_eq!(thief.register(claimed.model.reference()).status, 202);
+        assert_eq!(thief.register(&claimed.model, &claimed.file).status, 202);
         cluster.wait_until("alice has the manifest, and asks for its file", || {
             peer.world.accesses.lock().unwrap().len() >= 2
         });
@@ -184,7 +184,7 @@ fn send_false_manifests() -> JobDelay {
         let large: Vec<u8> = (0..40).flat_map(|byte| vec![byte; CHUNK_BYTES]).collect();
         upload_public_file(&net, "client-2", &large);
 
-        assert!(thief.lease(&claimed.model.root()).holders.is_empty());
+        assert!(thief.registry_entry(&claimed.model.root()).holders.is_empty());
         for name in NAMES {
             let (api, path) = (net.api(name), format!("/v1/blobs/{}", input.sha256));
             let (status, text) = http_exchange(connect_from("127.4.12.1", &api), &get(&api, &path));

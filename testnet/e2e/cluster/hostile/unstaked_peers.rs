@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use libp2p::Multiaddr;
-use palisade_api::validators::ValidatorStateDetail;
+use palisade_api::validators::ValidatorState;
 use palisade_fixtures::cli::{arg, list, text};
 use palisade_fixtures::client::Client;
 use palisade_fixtures::cluster::{Cluster, NAMES};
@@ -20,7 +20,6 @@ use palisade_protocol::digest::{Digest, ValidatorId, sha256};
 use palisade_protocol::keys::SecretKey;
 use palisade_protocol::tensor::Dtype;
 use palisade_protocol::tx::{HostKeys, Registrant, TxBody, Unbond};
-use palisade_protocol::units::Shares;
 use palisade_sdk::npy;
 use serde_json::Value;
 use tokio::runtime::Runtime;
@@ -68,7 +67,7 @@ fn operator(seed: u8) -> SecretKey {
     SecretKey::from_bytes(&[seed; 32]).unwrap()
 }
 
-/// Registers all [`ENTRIES`]. All but the last then withdraw their stake, except for 1 upal.
+/// Registers all [`ENTRIES`]. All but the last then withdraw their stake.
 fn register_entries(net: &Cluster) {
     let mut client = Client::new(net, "client-1");
     let bond = client.genesis.params.self_bond_min;
@@ -87,21 +86,15 @@ fn register_entries(net: &Cluster) {
     }
     for seed in ENTRIES.start..ENTRIES.end - 1 {
         client.key = operator(seed);
-        let validator = palisade_protocol::digest::ValidatorId::derive(
-            &client.chain,
-            &client.key.public().address(),
-            0,
-        );
-        send(&client, TxBody::Unbond(Unbond { validator, shares: Shares(bond.0 - 1) }));
+        send(&client, TxBody::Unbond(Unbond { amount: bond }));
     }
     net.wait_until("the stake is withdrawn", || {
         let rows = net.validators("alice").into_values();
-        rows.filter(|row| row.detail == ValidatorStateDetail::BelowMinBond).count()
-            == ENTRIES.len() - 1
+        rows.filter(|row| row.state == ValidatorState::Unbonding).count() == ENTRIES.len() - 1
     });
 }
 
-/// An entry with 1 upal, and one with the minimum bond, present valid proofs and then misbehave.
+/// An entry that has withdrawn its stake, and one with the minimum bond, present valid proofs and then misbehave.
 fn registered_validators_are_unstaked_peers(net: &Cluster) -> [Node; 2] {
     register_entries(net);
     let peers = || net.ask("alice", &["net", "peers"]);

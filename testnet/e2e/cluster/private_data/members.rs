@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use palisade_api::ErrorCode;
 use palisade_api::chain::Chain;
 use palisade_api::jobs::{Job, SeatState};
-use palisade_api::registry::LeaseState;
+use palisade_api::registry::ModelState;
 use palisade_fixtures::cli::{arg, list, parse, text};
 use palisade_fixtures::client::{ApiResponse, Client, DIGITS_FUEL, JobFiles, digit_batch, get};
 use palisade_fixtures::cluster::{Cluster, seat_of};
@@ -38,7 +38,7 @@ use crate::joining::MAKE_HOMES;
 /// No vote, and no right to validate, expires on a busy machine.
 const LONG_VOTES: &str =
     "voting_ms = 600_000\nslash_hold_ms = 1_200_000\nunbonding_ms = 3_600_000\n";
-/// The account with nine tenths of all money. It belongs to no member.
+/// The account with nine tenths of all money outside the treasury. It belongs to no member.
 const OUTSIDER: &str = "faucet";
 /// A node of each role that outsiders can reach.
 const REACHABLE: [&str; 3] = ["alice", SENTRY, FULL];
@@ -127,7 +127,7 @@ const fn weights(files: &JobFiles) -> BlobRequest {
 fn push(net: &Cluster, account: &str, node: &str, files: &JobFiles) {
     let client = Client::at(net, account, node);
     assert_eq!(client.put("model", &encode(&files.model), &files.file).status, 200);
-    assert_eq!(client.register(files.model.reference()).status, 202);
+    assert_eq!(client.register(&files.model, &files.file).status, 202);
     net.wait_for_holders(&files.model.root());
 }
 
@@ -155,12 +155,13 @@ fn a_non_member_with_nine_tenths_of_all_money_gets_no_vote_no_job_and_no_weights
     let net =
         Topology { access: "members", genesis: LONG_VOTES, public, hidden }.start(|_, _, _| ());
     let supply = parse::<Chain>(&net.ask("alice", &["chain", "show"])).genesis_supply;
-    assert!(net.balance("alice", &net.account(OUTSIDER).address) > supply.share(9, 10).0);
+    let outside_treasury = supply.saturating_sub(net.genesis().treasury);
+    assert!(net.balance("alice", &net.account(OUTSIDER).address) > outside_treasury.share(9, 10).0);
 
     // The sentry stores the second model, and must relay the first.
     let ((files, mark), (stored, other_mark)) = (marked_digits(), marked_digits());
     push(&net, "client-0", FULL, &files);
-    push(&net, "client-1", SENTRY, &stored);
+    push(&net, "operator-alice", SENTRY, &stored);
     let (unused, _) = marked_digits();
     push(&net, "client-0", "alice", &unused);
     let (root, input) = (files.model.root(), example("digits/samples/digit-00.npy"));
@@ -232,25 +233,24 @@ fn assert_outsider_is_refused(net: &Cluster, node: &str, files: &JobFiles) {
     let registrant = Registrant { chain: client.chain, operator, nonce: client.nonce() };
     let peer = node_key(50).peer_id().to_string();
     let registration = registrant.register("alice.example".to_owned(), peer, amount, keys);
-    let validator = net.validators("alice")["alice"].id;
     let name = "outsider.example".parse().unwrap();
-    let action = Action::Admit { name, account: operator, may_validate: true };
+    let action = Action::Admit { name, account: operator, may_validate: true, grant: amount };
     for (body, code) in [
         (TxBody::RegisterValidator(registration), "member.may_not_validate"),
-        (TxBody::Bond(Bond { validator, amount }), "member.no_delegation"),
+        (TxBody::Bond(Bond { amount }), "staking.not_operator"),
         (TxBody::Propose(Propose { action, text_hash: Digest::ZERO }), "staking.not_operator"),
     ] {
         assert_eq!(send(&client, body).body["code"], code, "{node}");
     }
     let (spec, root) = (client.spec_of(files, DIGITS_FUEL), files.model.root());
     let mut responses = vec![
-        client.register(files.model.reference()),
+        client.register(&files.model, &files.file),
         client.submit_job(&spec).unwrap_err(),
         client.post_job(&spec, files).unwrap_err(),
         client.upload(&files.bundle),
-        client.upload_under_lease(&root, &files.file),
+        client.upload_model_chunk(&root, &files.file),
         client.post("/v1/blobs/manifests", &encode(&files.input)),
-        client.post(&format!("/v1/blobs/manifests?lease={root}"), &encode(&files.model)),
+        client.post(&format!("/v1/blobs/manifests?model={root}"), &encode(&files.model)),
     ];
     // On an open chain, this key may upload without an account.
     client.key = session_key_of("alice");
@@ -371,19 +371,20 @@ fn a_validator_that_is_admitted_later_gets_the_models() {
         net.cli.json(&[&["--home", "desk", "--password-file", "password"], args].concat())
     };
     let account = text(&as_operator(&["keys", "list"])["keys"][0]["address"]).to_owned();
-    let (name, may_validate) = ("eve.example".parse().unwrap(), true);
-    pass(&net, Action::Admit { name, account: account.parse().unwrap(), may_validate }, &["alice"]);
+    let admission = Action::Admit {
+        name: "eve.example".parse().unwrap(),
+        account: account.parse().unwrap(),
+        may_validate: true,
+        grant: Amount::pal(200),
+    };
+    pass(&net, admission, &["alice"]);
     let client = Client::new(&net, "client-0");
-    net.wait_until("the admission", || {
-        client.get("/v1/members").body.to_string().contains("eve.example")
-    });
-    net.ask("alice", &["account", "transfer", &account, "200PAL"]);
-    net.wait_until("the new node knows of the transfer", || {
+    net.wait_until("the new node knows of the grant", || {
         as_operator(&["account", "show", &account])["balance"] == "200000000"
     });
     as_operator(&["validator", "join", "--self-bond", "100PAL", "--yes"]);
     net.wait_until("both validators hold the model", || {
-        let lease = client.lease(&files.model.root());
-        lease.state == LeaseState::Ready && lease.holders.len() == 2
+        let entry = client.registry_entry(&files.model.root());
+        entry.state == ModelState::Ready && entry.holders.len() == 2
     });
 }

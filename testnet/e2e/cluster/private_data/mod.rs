@@ -273,7 +273,7 @@ fn search_responses(net: &Cluster, jobs: &[MarkedJob], search: &Search<Label>) {
                 assert!(!is_refused, "{node} {path}: {}", String::from_utf8_lossy(&response));
                 // An error may repeat a hash that the request has, but must not confirm it.
                 let asked = search.in_bytes(path.as_bytes());
-                let answers_any_hash = path.contains("search") || path.ends_with("/lease");
+                let answers_any_hash = path.contains("search") || path.contains("/registry/");
                 assert!(asked.is_empty() || status == 404 || answers_any_hash, "{node} {path}");
                 let found = search.in_bytes(&response);
                 assert!(found.is_subset(&asked), "{node} {path}: {found:?}");
@@ -305,7 +305,7 @@ fn requests_to(net: &Cluster, route: &str, jobs: &[&MarkedJob]) -> (String, Vec<
         }
         _ if !route.contains("{}") => vec![String::new()],
         "jobs" => of_each(|job| job.id.to_string()),
-        "blobs" | "models" => {
+        "blobs" | "models" | "registry" => {
             files().chain(of_each(|job| job.model_root.to_string()).pop()).collect()
         }
         "blocks" => of_each(|job| job.inclusion_height.0.to_string()),
