@@ -16,7 +16,7 @@ use palisade_protocol::units::{Height, Round};
 use palisade_protocol::vote::CommitCertificate;
 
 use super::keys::Keyring;
-use super::plan::{Plan, Role};
+use super::plan::{CrashKind, Plan, Role};
 use super::rng::Rng;
 use super::time::Micros;
 use super::trace::Trace;
@@ -86,6 +86,8 @@ pub(crate) enum AppEffect {
     Write { file: u8, bytes: Vec<u8>, token: u64 },
     ClientTimer { after: Micros, token: u64 },
     Submit { to: usize, bytes: Arc<[u8]> },
+    Crash { node: usize, kind: CrashKind },
+    Start { node: usize },
     Fail(Violation),
 }
 
@@ -144,6 +146,16 @@ impl Context<'_> {
     /// Submits a client's message to a node; it is lost if the node is down.
     pub(crate) fn submit(&mut self, to: usize, bytes: Arc<[u8]>) {
         self.effects.push(AppEffect::Submit { to, bytes });
+    }
+
+    /// Ends the process of a node, which stays down until [`Self::start`].
+    pub(crate) fn crash(&mut self, node: usize, kind: CrashKind) {
+        self.effects.push(AppEffect::Crash { node, kind });
+    }
+
+    /// Starts a node, unless it is up.
+    pub(crate) fn start(&mut self, node: usize) {
+        self.effects.push(AppEffect::Start { node });
     }
 
     /// Reports an invariant that does not hold, which ends the run.

@@ -7,8 +7,10 @@
 //!   hosts          what each validator reports; `machine` and `downloads` say how long that takes
 //!   network        chain and hosts together, and the promises that every attack must leave intact
 //!   play           one batch of jobs under one strategy
+//!   copying        what a validator has left that copies its answers, on both kinds of chain
 //!   congestion     attacks on hosts and queues
-//!   squatting      attacks on the registry of models
+//!   squatting      attacks on the space in the registry of models
+//!   churn          pushing and removing models over and over
 //!   stake          attacks on slashes and rewards
 //!   turns          attacks on the order of proposers
 //!   stats, table   means with 95 % confidence intervals, and the report as text
@@ -20,7 +22,9 @@
 //! when they work honestly. All arithmetic uses integers, so a seed gives the same report everywhere.
 
 mod chain;
+mod churn;
 mod congestion;
+mod copying;
 mod downloads;
 mod hosts;
 mod machine;
@@ -39,10 +43,13 @@ mod turns;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
+use palisade_protocol::params::Access;
 use serde::Serialize;
 
 use crate::rng::Rng;
+use churn::ChurnRow;
 use congestion::{ATTACK_BLOCKS, CongestionRow};
+use copying::CopyingRow;
 use play::{BatchResult, play_batch};
 use squatting::SquattingRow;
 use stake::{ClockRow, SlashRow};
@@ -53,12 +60,32 @@ use turns::TurnsRow;
 
 /// Number of batches of jobs per strategy. Each batch gives one sample for the confidence interval.
 const BATCHES: u64 = 20;
-/// Assumed cost of one run, in thousandths of the reward of its seat.
+/// Assumed cost of work, in thousandths of what the chain charges for it. That is the reward of its seat for
+/// a run, and `byte_price_per_mib` for the download of a model.
 const RUN_COST_PERMILLE: u64 = 500;
+
+/// A part of the report, which can be measured alone.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub enum Part {
+    /// Cheating in jobs.
+    Cheating,
+    /// What copying answers earns, on both kinds of chain.
+    Copying,
+    /// Keeping hosts and queues busy.
+    Congestion,
+    /// Occupying the registry, and pushing and removing models over and over.
+    Registry,
+    /// Slashes and rewards.
+    Stake,
+    /// Turns to propose.
+    Turns,
+}
 
 /// Parameters of the measurement.
 #[derive(Debug, Clone)]
 pub struct EconomicsArgs {
+    /// The parts to measure; all if it is empty.
+    pub parts: Vec<Part>,
     /// The sizes of the validator set, each from 4 to 100.
     pub validators: Vec<usize>,
     /// Jobs of each strategy, rounded up to a multiple of the number of batches.
@@ -93,19 +120,21 @@ struct Section {
 }
 
 /// The results of all strategies; serialises as `palisade.economics/1`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct EconomicsReport {
     schema: &'static str,
     seed: u64,
     jobs: u64,
     sections: Vec<Section>,
+    copying: Vec<CopyingRow>,
     congestion: Vec<CongestionRow>,
     squatting: Vec<SquattingRow>,
+    churn: Vec<ChurnRow>,
     slashes: Vec<SlashRow>,
-    clock_ahead: ClockRow,
+    clock_ahead: Option<ClockRow>,
     turns: Vec<TurnsRow>,
-    /// The rows without a result for a job that honest hosts can run, or with a
-    /// positive edge although the strategy harms others.
+    /// The rows that break a promise: a job that honest hosts can run has no result, a harmful strategy has a
+    /// positive edge, copying does not lose money, or an attack on the registry is too cheap.
     pub violations: Vec<String>,
 }
 
@@ -115,37 +144,79 @@ pub struct EconomicsReport {
 /// If the ledger refuses a valid transaction or breaks an invariant, a wrong result is final, an honest
 /// validator is slashed, or an honest client pays for a job without a result.
 pub fn report(args: &EconomicsArgs) -> Result<EconomicsReport, String> {
-    let (jobs, seed) = (args.jobs.div_ceil(BATCHES).max(1), args.seed);
-    let sections =
-        args.validators.iter().map(|count| Section::play(&STRATEGIES, *count, jobs, seed));
-    let sections: Vec<_> = sections.collect::<Result<_, _>>()?;
-    let named = |name| move |error| format!("{name}: {error}");
-    let congestion = congestion::ATTACKS
-        .iter()
-        .chain(&congestion::LARGE_ATTACKS)
-        .chain(&congestion::HOST_ATTACKS)
-        .map(|attack| attack.play(ATTACK_BLOCKS, seed).map_err(named(attack.name)));
-    let squatting =
-        squatting::ATTACKS.iter().map(|attack| attack.play(seed).map_err(named(attack.name)));
-    let turns = turns::ATTACKS
-        .iter()
-        .map(|attack| attack.play(turns::BLOCKS, seed).map_err(named(attack.name)));
-    Ok(EconomicsReport {
+    let jobs = args.jobs.div_ceil(BATCHES).max(1);
+    let seed = args.seed;
+    let mut report = EconomicsReport {
         schema: "palisade.economics/1",
         seed,
         jobs: jobs * BATCHES,
-        violations: sections.iter().flat_map(|section| section.violations.clone()).collect(),
-        sections,
-        congestion: congestion.collect::<Result<_, _>>()?,
-        squatting: squatting.collect::<Result<_, _>>()?,
-        slashes: stake::slashes(seed)?,
-        clock_ahead: stake::clock_ahead(seed)?,
-        turns: turns.collect::<Result<_, _>>()?,
-    })
+        ..EconomicsReport::default()
+    };
+    let is_wanted = |part| args.parts.is_empty() || args.parts.contains(&part);
+    let named = |name| move |error| format!("{name}: {error}");
+    if is_wanted(Part::Cheating) {
+        for &validators in &args.validators {
+            report.sections.push(Section::play(&STRATEGIES, validators, jobs, seed)?);
+        }
+    }
+    if is_wanted(Part::Copying) {
+        for case in copying::CASES {
+            report.copying.push(case.play(jobs, seed)?);
+        }
+    }
+    if is_wanted(Part::Congestion) {
+        let attacks = congestion::ATTACKS.iter().chain(&congestion::LARGE_ATTACKS);
+        for attack in attacks.chain(&congestion::HOST_ATTACKS) {
+            report.congestion.push(attack.play(ATTACK_BLOCKS, seed).map_err(named(attack.name))?);
+        }
+    }
+    if is_wanted(Part::Registry) {
+        for attack in squatting::ATTACKS {
+            report.squatting.push(attack.play(seed).map_err(named(attack.name))?);
+        }
+        for attack in churn::ATTACKS {
+            report.churn.push(attack.play(seed).map_err(named(attack.name))?);
+        }
+    }
+    if is_wanted(Part::Stake) {
+        report.slashes = stake::slashes(seed)?;
+        report.clock_ahead = Some(stake::clock_ahead(seed)?);
+    }
+    if is_wanted(Part::Turns) {
+        for attack in turns::ATTACKS {
+            report.turns.push(attack.play(turns::BLOCKS, seed).map_err(named(attack.name))?);
+        }
+    }
+    report.violations = report.find_violations();
+    Ok(report)
+}
+
+impl EconomicsReport {
+    fn find_violations(&self) -> Vec<String> {
+        let cheating = self.sections.iter().flat_map(|section| section.violations.clone());
+        cheating
+            .chain(self.copying.iter().filter_map(CopyingRow::violation))
+            .chain(squatting::violations(&self.squatting))
+            .chain(self.churn.iter().filter_map(ChurnRow::violation))
+            .collect()
+    }
+}
+
+/// Plays a strategy in [`BATCHES`] batches of `jobs` jobs. The same `seed` gives every strategy the same jobs
+/// and proposers.
+fn play_batches(
+    strategy: &Strategy,
+    access: Access,
+    validators: usize,
+    jobs: u64,
+    seed: u64,
+) -> Result<Vec<BatchResult>, String> {
+    let seeds = (0..BATCHES).map(|batch| Rng::new(seed).fork(batch).draw());
+    seeds.map(|seed| play_batch(strategy, access, validators, jobs, seed)).collect()
 }
 
 impl Section {
-    /// Plays each strategy in batches of `jobs` jobs.
+    /// Plays each strategy on an open chain, in batches of `jobs` jobs.
     fn play(
         strategies: &[Strategy],
         validators: usize,
@@ -155,11 +226,9 @@ impl Section {
         let context = |strategy: &Strategy, text: &str| {
             format!("{}, {validators} validators: {text}", strategy.name)
         };
-        // A strategy and its baseline use the same seeds, and therefore the same jobs and proposers.
-        let play = |strategy: &Strategy| -> Result<Vec<BatchResult>, String> {
-            let seeds = (0..BATCHES).map(|batch| Rng::new(seed).fork(batch).draw());
-            let batches = seeds.map(|seed| play_batch(strategy, validators, jobs, seed));
-            batches.collect::<Result<_, _>>().map_err(|error| context(strategy, &error))
+        let play = |strategy: &Strategy| {
+            play_batches(strategy, Access::Open, validators, jobs, seed)
+                .map_err(|error| context(strategy, &error))
         };
         let (mut baselines, mut rows, mut violations) = (BTreeMap::new(), Vec::new(), Vec::new());
         for strategy in strategies {

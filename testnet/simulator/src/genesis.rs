@@ -3,7 +3,7 @@
 use palisade_protocol::digest::ChainId;
 use palisade_protocol::engine::CONFORMANCE_DIGEST;
 use palisade_protocol::genesis::{Genesis, GenesisAccount, GenesisValidator};
-use palisade_protocol::limits::{LEASE_BYTES_MIN, VALIDATORS_MAX};
+use palisade_protocol::limits::{COUNTED_BYTES_MIN, VALIDATORS_MAX};
 use palisade_protocol::merkle::Frontier;
 use palisade_protocol::params::Params;
 use palisade_protocol::units::{Amount, Fuel, TimeMs};
@@ -14,7 +14,7 @@ use crate::keys::{Keyring, Purpose};
 const OPERATOR_BALANCE: Amount = Amount::pal(50);
 
 /// The parameters of simulated clusters. Blocks are slow and periods are short, so that a run of few
-/// blocks sees faults, the end of holds, leases and unbonding, and the deletion of records.
+/// blocks sees faults, the end of holds and unbonding, and the deletion of records and idle models.
 pub(crate) fn cluster_params() -> Params {
     Params {
         block_interval_ms: TimeMs(500),
@@ -44,12 +44,11 @@ pub(crate) fn cluster_params() -> Params {
         pause_ms: TimeMs(2_000),
         reward_divisor: 1_000,
         slash_hold_ms: TimeMs(2_500),
-        jail_wrong_blocks: 4,
         queue_jobs_max: 6,
         // Nine models fit.
-        registry_bytes_max: 10 * LEASE_BYTES_MIN,
-        rent_per_gib_day: Amount::pal(1_000),
-        lease_ms_min: TimeMs(4_000),
+        registry_bytes_max: 10 * COUNTED_BYTES_MIN,
+        deposit_per_gib: Amount::pal(1),
+        model_idle_ms: TimeMs(6_000),
         model_warm_ms: TimeMs(3_000),
         job_record_blocks: 16,
         ..Params::local()
@@ -73,7 +72,7 @@ pub(crate) fn genesis(
         // The peer id is a placeholder, because the simulation does not use libp2p.
         peer_id: "16Uiu2HAm".to_owned(),
         self_bond: *bond,
-        pool: None,
+        payout: None,
     });
     let clients = (0..).map(|index| address(Purpose::Client, index)).zip(balances.iter().copied());
     let operators =
@@ -86,11 +85,12 @@ pub(crate) fn genesis(
         time_ms: TimeMs(START_MS),
         conformance: CONFORMANCE_DIGEST,
         history: Frontier::new(),
-        leases: Vec::new(),
+        models: Vec::new(),
         members: Vec::new(),
         listings: Vec::new(),
         protocol: palisade_ledger::PROTOCOL_VERSION,
         reward_pool: Amount::ZERO,
+        treasury: Amount::ZERO,
         guardian: None,
         params,
         accounts: accounts.collect(),

@@ -6,6 +6,7 @@
 //!   scenario, cluster_state     the random scenario of a seed; state shared by all nodes
 //!   membership                  which runs have named members, and their genesis
 //!   clients/                    clients, operators and reporters of evidence
+//!   consortium                  in place of those three: a year of a members' chain
 //!   workflows                   drives the five workflows and performs their effects
 //!   sandbox, seat_faults        simulated job execution; byzantine behaviour in jobs
 //!   forgery                     forged evidence and other invalid messages
@@ -18,6 +19,7 @@
 
 mod clients;
 mod cluster_state;
+pub(crate) mod consortium;
 mod disk;
 mod forgery;
 mod invariants;
@@ -137,8 +139,12 @@ impl LedgerApp {
         let set = applied.state.validator_set(header.height.plus(2));
         let members = set.map(|set| set.members().to_vec()).unwrap_or_default();
         let powers = members.iter().map(|member| (member.id, member.power));
-        clients::height_committed(shared, cx);
-        if !shared.facts.is_safe(powers) {
+        match &mut shared.consortium {
+            Some(consortium) => consortium.check_block(&mut shared.checks, applied)?,
+            None => clients::height_committed(shared, cx),
+        }
+        // Colluders cheat only in jobs, so consensus keeps its guarantees.
+        if !shared.facts.is_safe(powers) && shared.facts.collusion.is_none() {
             cx.log(|| "faulty validators hold a third: the run is inconclusive".to_owned());
             shared.is_inconclusive = true;
         }
@@ -150,6 +156,9 @@ impl App for LedgerApp {
     type Shared = ClusterState;
 
     fn shared(plan: &Plan, keys: &Keyring, rng: &mut Rng) -> ClusterState {
+        if plan.is_consortium {
+            return consortium::cluster(plan, keys, rng);
+        }
         ClusterState::new(plan, keys, rng)
     }
 
@@ -339,7 +348,10 @@ impl App for LedgerApp {
     }
 
     fn client_timer(shared: &mut ClusterState, cx: &mut Context<'_>, token: u64) {
-        clients::timer(shared, cx, token);
+        match shared.consortium {
+            Some(_) => consortium::timer(shared, cx, token),
+            None => clients::timer(shared, cx, token),
+        }
     }
 
     fn root(&self) -> Digest {
@@ -351,10 +363,16 @@ impl App for LedgerApp {
     }
 
     fn describe_unfinished(shared: &ClusterState) -> String {
-        clients::describe_unfinished(shared)
+        match &shared.consortium {
+            Some(consortium) => consortium.describe_unfinished(),
+            None => clients::describe_unfinished(shared),
+        }
     }
 
     fn check_end(shared: &mut ClusterState) -> Result<(), Violation> {
+        if shared.consortium.is_some() {
+            consortium::check_end(&shared.checks)?;
+        }
         shared.checks.at_end(&shared.facts, &shared.newest)
     }
 }

@@ -42,9 +42,10 @@ mod world;
 
 pub use app::Violation;
 pub use keys::Signatures;
-pub use plan::{Profile, Setup};
+pub use ledger_app::consortium::Milestone;
+pub use plan::{Collusion, Profile, Setup};
 pub use rng::mix;
-pub use run::{SimulationOutcome, run_consensus_layer, run_ledger_layer};
+pub use run::{SimulationOutcome, run_consensus_layer, run_consortium, run_ledger_layer};
 pub use time::Micros;
 pub use trace::Tracing;
 pub use world::Counts;

@@ -4,6 +4,7 @@
 //! *member* is a validator of the genesis set. Each member runs on one node, or on two if it has
 //! `Role::Twin`.
 
+mod collusion;
 mod draw;
 mod profile;
 mod sets;
@@ -11,6 +12,8 @@ mod sets;
 use palisade_protocol::units::Height;
 use palisade_protocol::validators::ValidatorSet;
 
+pub(crate) use collusion::Cheat;
+pub use collusion::Collusion;
 pub use profile::Profile;
 pub(crate) use sets::id_of;
 
@@ -20,7 +23,7 @@ use super::time::Micros;
 /// The parameters of a run. Together with the seed they determine all its events.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Setup {
-    /// Number of validators at genesis.
+    /// Number of validators at genesis. [`Profile::Collusion`] needs [`Collusion::VALIDATORS`].
     pub nodes: usize,
     /// The height that every honest node must reach at least.
     pub heights: u64,
@@ -152,6 +155,10 @@ pub(crate) struct Plan {
     pub(crate) sets_change: bool,
     /// Share of blocks that are too large to be sent with their proposal (without a ledger only).
     pub(crate) large_block_permille: u64,
+    /// Whether the run is a year of a consortium, whose story adds the crashes while it runs.
+    pub(crate) is_consortium: bool,
+    /// Set exactly under `Profile::Collusion`.
+    pub(crate) collusion: Option<Collusion>,
 }
 
 impl Plan {

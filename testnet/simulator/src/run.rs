@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use super::agreement_app::AgreementApp;
 use super::app::{App, Violation};
 use super::keys::Signatures;
-use super::ledger_app::LedgerApp;
+use super::ledger_app::{LedgerApp, consortium};
 use super::plan::{Plan, Profile, Setup};
 use super::time::Micros;
 use super::trace::Tracing;
@@ -36,7 +36,7 @@ pub struct SimulationOutcome {
 }
 
 impl SimulationOutcome {
-    /// The command that repeats this run. `layer` is the layer that it ran in, `"1"` or `"2"`.
+    /// The command that repeats this run. `layer` is the layer that it ran in, `"1"` or `"2"`, or `"consortium"`.
     #[must_use]
     pub fn replay(&self, layer: &str) -> String {
         let Setup { nodes, heights, profile, signatures } = self.setup;
@@ -45,26 +45,37 @@ impl SimulationOutcome {
             Signatures::Real => " --real-signatures",
         };
         let (seed, profile) = (self.seed, profile.name());
-        format!(
-            "cargo run --release -p palisade-simulator -- --layer {layer} --seed {seed} --n {nodes} --heights {heights} --profile {profile}{real} --trace"
-        )
+        let scenario = match layer {
+            "consortium" => format!("--consortium --seed {seed}"),
+            _ => format!(
+                "--layer {layer} --seed {seed} --n {nodes} --heights {heights} --profile {profile}"
+            ),
+        };
+        format!("cargo run --release -p palisade-simulator -- {scenario}{real} --trace")
     }
 }
 
 /// Runs a seed of layer 1: consensus alone.
 #[must_use]
 pub fn run_consensus_layer(seed: u64, setup: Setup, tracing: Tracing) -> SimulationOutcome {
-    run::<AgreementApp>(seed, setup, tracing)
+    run::<AgreementApp>(Plan::draw(seed, setup), tracing)
 }
 
 /// Runs a seed of layer 2: with the ledger, the mempool and the workflows.
 #[must_use]
 pub fn run_ledger_layer(seed: u64, setup: Setup, tracing: Tracing) -> SimulationOutcome {
-    run::<LedgerApp>(seed, setup, tracing)
+    run::<LedgerApp>(Plan::draw(seed, setup), tracing)
 }
 
-fn run<A: App>(seed: u64, setup: Setup, tracing: Tracing) -> SimulationOutcome {
-    let mut world = World::<A>::new(Plan::draw(seed, setup), tracing);
+/// Runs a year of a consortium on layer 2. The seed decides who does what, and the faults.
+#[must_use]
+pub fn run_consortium(seed: u64, signatures: Signatures, tracing: Tracing) -> SimulationOutcome {
+    run::<LedgerApp>(consortium::plan(seed, signatures), tracing)
+}
+
+fn run<A: App>(plan: Plan, tracing: Tracing) -> SimulationOutcome {
+    let Plan { seed, setup, .. } = plan;
+    let mut world = World::<A>::new(plan, tracing);
     world.run();
     SimulationOutcome {
         seed,

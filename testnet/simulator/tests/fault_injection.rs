@@ -25,16 +25,15 @@ const CONSENSUS: [InjectedFault; 10] = [
     SingleSyncSource,
 ];
 /// Faults in the ledger and the workflows, in the order of the second table.
-const LEDGER_AND_WORKFLOWS: [InjectedFault; 11] = [
+const LEDGER_AND_WORKFLOWS: [InjectedFault; 10] = [
     DoubleSlash,
     MissingRefund,
-    ContestedByThird,
+    FinalByThird,
     UncheckedSeal,
     ExpiredEvidence,
     EarlyMaturity,
     UncountedMisses,
-    EarlyLeaseEnd,
-    RepeatedClaim,
+    EarlyModelDrop,
     SkippedTimelock,
     EarlyTrace,
 ];

@@ -8,11 +8,11 @@ use palisade_protocol::block::{Body, HEADER_BYTES};
 use palisade_protocol::digest::{Address, Digest, JobId, ValidatorId, sha256};
 use palisade_protocol::engine::ENGINE_ONNX;
 use palisade_protocol::events::Event;
-use palisade_protocol::genesis::Genesis;
+use palisade_protocol::genesis::{Genesis, GenesisMember};
 use palisade_protocol::job::{JobParams, JobSpec};
 use palisade_protocol::limits::{BLOCK_BYTES_MAX, JOB_EXPIRY_BLOCKS_MAX, VALIDATORS_MAX};
 use palisade_protocol::manifest::ManifestRef;
-use palisade_protocol::params::Params;
+use palisade_protocol::params::{Access, Params};
 use palisade_protocol::signed::{Signed, Verified};
 use palisade_protocol::tx::{Heartbeat, KeyKind, RegisterModel, SubmitJob, Tx, TxBody};
 use palisade_protocol::units::{Amount, Fuel, Round, TimeMs};
@@ -77,6 +77,21 @@ pub(super) fn model(file_bytes: u64, number: u64) -> ManifestRef {
     ManifestRef::new(file_bytes, sha256(&number.to_be_bytes()))
 }
 
+/// The members of a chain for members: one for each validator, and one whose wallets are all clients.
+fn members(genesis: &Genesis, clients: usize) -> Result<Vec<GenesisMember>, String> {
+    let member = |name: &str, account, may_validate, wallets| {
+        let name = format!("{name}.example").parse().map_err(|_| format!("{name} is no name"))?;
+        Ok(GenesisMember { name, account, may_validate, wallets })
+    };
+    let wallets = genesis.accounts[1..clients].iter().map(|row| row.address).collect();
+    let of_clients = member("clients", genesis.accounts[0].address, false, wallets);
+    let validators = genesis.validators.iter();
+    validators
+        .map(|row| member(&row.moniker, row.operator, true, Vec::new()))
+        .chain([of_clients])
+        .collect()
+}
+
 pub(super) struct Chain {
     pub(super) state: State,
     pub(super) keys: Keyring,
@@ -96,7 +111,11 @@ impl Chain {
         let ChainSetup { seed, bonds, params, reward_pool, attacker_accounts } = setup;
         let keys = Keyring::new(seed, Signatures::Simulated);
         let balances = vec![CLIENT_BALANCE; 2 + attacker_accounts];
-        let genesis = Genesis { reward_pool, ..genesis(seed, &keys, params, &bonds, &balances) };
+        let mut genesis =
+            Genesis { reward_pool, ..genesis(seed, &keys, params, &bonds, &balances) };
+        if genesis.params.access == Access::Members {
+            genesis.members = members(&genesis, balances.len())?;
+        }
         let validators = genesis.validators.iter().map(|row| row.id(&genesis.chain_id)).collect();
         let attackers = genesis.accounts[2..balances.len()].iter().map(|row| row.address).collect();
         let state = State::genesis(&genesis).map_err(|error| error.to_string())?;
@@ -150,9 +169,9 @@ impl Chain {
         self.send(client, TxBody::SubmitJob(SubmitJob { spec }));
     }
 
-    /// Asks for the shortest lease, at any rent.
+    /// Pushes a model at any price. There is no file to prove, so hosts confirm every claim.
     pub(super) fn register(&mut self, payer: Signer, model: ManifestRef) {
-        let body = RegisterModel { model, until: TimeMs::ZERO, max_rent: CLIENT_BALANCE };
+        let body = RegisterModel { model, file_proof: Digest::ZERO, max_price: CLIENT_BALANCE };
         self.send(payer, TxBody::RegisterModel(body));
     }
 

@@ -201,7 +201,7 @@ pub(super) struct CongestionRow {
     pub(super) attack: &'static str,
     /// Blocks until the last job has ended.
     pub(super) blocks: u64,
-    /// What the attacker has lost in that time, in upal, without the rent of its models.
+    /// What the attacker has lost in that time, in upal, without the fees for pushing its models.
     pub(super) cost: i64,
     pub(super) without_fee: Service,
     pub(super) with_fee: Service,

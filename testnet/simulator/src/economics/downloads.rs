@@ -20,10 +20,12 @@ struct Download {
 pub(super) struct Downloads {
     pending: Vec<Download>,
     pub(super) stored: BTreeSet<Digest>,
+    /// All that one host has received so far.
+    pub(super) bytes: u64,
 }
 
 impl Downloads {
-    /// Makes the file of a model available. Hosts fetch it once it has a lease.
+    /// Makes the file of a model available. Hosts fetch it once it is registered.
     pub(super) fn offer(&mut self, model: ManifestRef, source_bytes_per_block: u64) {
         let (bytes_left, model) = (model.file_bytes, model.model_root());
         self.pending.push(Download { model, bytes_left, source_bytes_per_block });
@@ -31,14 +33,15 @@ impl Downloads {
 
     /// Transfers at most this many bytes.
     pub(super) fn advance(&mut self, state: &State, mut bytes: u64) {
-        let leased = self.pending.iter_mut().filter(|it| state.leases.contains(&it.model));
+        let registered = self.pending.iter_mut().filter(|it| state.models.contains(&it.model));
         let mut wanted: Vec<_> =
-            leased.map(|it| (it.bytes_left.min(it.source_bytes_per_block), it)).collect();
+            registered.map(|it| (it.bytes_left.min(it.source_bytes_per_block), it)).collect();
         wanted.sort_by_key(|(most, _)| *most);
         for (sharers, (most, download)) in (1..=wanted.len() as u64).rev().zip(wanted) {
             let part = most.min(bytes / sharers);
             download.bytes_left -= part;
             bytes -= part;
+            self.bytes += part;
         }
         self.stored.extend(self.pending.extract_if(.., |it| it.bytes_left == 0).map(|it| it.model));
     }

@@ -100,7 +100,9 @@ impl Hosts {
                 Declaration::Flapping => chain.state.height().0.is_multiple_of(2),
             };
         let hosts = if overstates { HOSTS_MAX } else { self.hosts_of(&id) };
-        let mut view = ChainView::of(&chain.state, id, holds).with_hosts(&chain.state, hosts);
+        let mut view = ChainView::of(&chain.state, id, holds)
+            .with_hosts(&chain.state, hosts)
+            .with_claims(&chain.state, holds);
         if behaviour == Behaviour::Silent {
             view.seats.clear();
         }
@@ -136,6 +138,7 @@ impl Hosts {
             availability,
             entries,
             models_held: view.models.held,
+            claim_confirmed: view.claims.first().copied(),
             hosts: view.hosts,
             ..Report::default()
         };

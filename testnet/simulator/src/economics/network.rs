@@ -48,17 +48,32 @@ impl Network {
         Ok(Self { chain, hosts, interval, totals: BTreeMap::new() })
     }
 
-    /// Registers models whose download is not measured, and waits until they are ready.
+    /// Registers models whose download is not measured, and waits until the payer can run them.
     pub(super) fn publish(&mut self, payer: Signer, models: &[ManifestRef]) -> Result<(), String> {
         for model in models {
             self.chain.register(payer, *model);
             self.hosts.downloads.stored.insert(model.model_root());
         }
-        self.run_until(|chain| models.iter().all(|model| chain.state.is_ready(&model.model_root())))
+        let address = self.chain.address(payer);
+        self.run_until(|Chain { state, .. }| {
+            let mut roots = models.iter().map(ManifestRef::model_root);
+            roots.all(|root| {
+                state.is_ready(&root) && state.check_right_to_run(address, root).is_ok()
+            })
+        })
     }
 
     pub(super) fn totals(&self, client: Signer) -> JobTotals {
         self.totals.get(&self.chain.address(client)).copied().unwrap_or_default()
+    }
+
+    /// What the attacker's accounts have locked in deposits, in upal.
+    pub(super) fn attacker_deposits(&self) -> u64 {
+        let deposits = self.chain.state.deposits.iter().map(|(_, row)| row);
+        deposits
+            .filter(|row| self.chain.attackers.contains(&row.payer))
+            .map(|row| row.amount.0)
+            .sum()
     }
 
     /// What the attacker's accounts and validators own, minus the cost of their runs, in upal.
@@ -66,8 +81,9 @@ impl Network {
         let state = &self.chain.state;
         let mut sum: u64 =
             self.chain.attackers.iter().map(|address| state.balance(address).0).sum();
-        for row in self.hosts.members.iter().filter_map(|id| state.validators.get(id)) {
-            sum += state.balance(&row.operator).0 + row.pool.tokens.0 + row.pool.unclaimed.0;
+        sum += self.attacker_deposits();
+        for (id, row) in state.validators.iter().filter(|(id, _)| self.hosts.members.contains(id)) {
+            sum += state.balance(&row.operator).0 + state.slashable_stake(id).0;
         }
         sum.cast_signed() - self.hosts.cost.0.cast_signed()
     }

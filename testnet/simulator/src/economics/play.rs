@@ -4,6 +4,7 @@ use palisade_protocol::digest::sha256;
 use palisade_protocol::job::JobSpec;
 use palisade_protocol::limits::BLOCK_TIME_STEP_MS_MAX;
 use palisade_protocol::manifest::ManifestRef;
+use palisade_protocol::params::Access;
 use palisade_protocol::tx::{CancelJob, TxBody};
 use palisade_protocol::units::{Fuel, TimeMs};
 
@@ -35,13 +36,16 @@ pub(super) fn small_model() -> ManifestRef {
 
 pub(super) fn play_batch(
     strategy: &Strategy,
+    access: Access,
     validators: usize,
     jobs: u64,
     seed: u64,
 ) -> Result<BatchResult, String> {
     let (members, bonds) = strategy.group.bonds(validators);
     let mut setup = ChainSetup::new(seed, bonds);
-    (setup.params.slash_hold_blocks, setup.params.slash_hold_ms) = (1, SLASH_HOLD);
+    setup.params.access = access;
+    setup.params.slash_hold_blocks = 1;
+    setup.params.slash_hold_ms = SLASH_HOLD;
     let mut network = Network::new(setup, members, Conduct::HONEST)?;
     let others = &network.chain.validators[members..];
     match strategy.group {

@@ -1,5 +1,5 @@
-//! Attacks on the registry of models: what their leases cost for a day, and what an honest client then pays
-//! and waits for the first job of a new model.
+//! Attacks on the registry of models: what the attacker locks and pays, and what an honest client then locks,
+//! pays and waits for the first job of a new model.
 
 use serde::Serialize;
 
@@ -9,6 +9,9 @@ use super::downloads::FAST_SOURCE;
 use super::network::Network;
 use super::play::FUEL;
 use super::strategy::{Behaviour, Conduct, Group, Omission};
+
+/// An attacker must lock at least this many times what it adds to the deposit of the honest client.
+const LOCKED_RATIO_MIN: i64 = 10;
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Attack {
@@ -50,17 +53,39 @@ pub(super) const ATTACKS: [Attack; 8] = {
     ]
 };
 
-/// Amounts are in upal, with transaction fees.
+/// What somebody has spent on models, in upal.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+pub(super) struct Outlay {
+    /// Deposits, which are returned.
+    pub(super) locked: i64,
+    /// The fees of models and transactions, which are not.
+    pub(super) paid: i64,
+}
+
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(super) struct SquattingRow {
     pub(super) attack: &'static str,
-    pub(super) cost: i64,
-    /// What the honest client pays for its lease.
-    pub(super) rent: i64,
-    /// Blocks from its registration until its model is ready.
+    pub(super) attacker: Outlay,
+    pub(super) client: Outlay,
+    /// Blocks from the client's registration until its model is ready.
     pub(super) ready_blocks: u64,
     /// Blocks that its first job takes after that.
     pub(super) job_blocks: u64,
+}
+
+/// The attacks that lock too little for what they make the client lock. The first row is that without an attack.
+pub(super) fn violations(rows: &[SquattingRow]) -> Vec<String> {
+    let Some((calm, attacks)) = rows.split_first() else { return Vec::new() };
+    let is_cheap = |row: &&SquattingRow| {
+        row.attacker.locked < LOCKED_RATIO_MIN * (row.client.locked - calm.client.locked)
+    };
+    let text = |row: &SquattingRow| {
+        format!(
+            "{}: the attacker locks less than {LOCKED_RATIO_MIN} times what it makes a client lock",
+            row.attack
+        )
+    };
+    attacks.iter().filter(is_cheap).map(text).collect()
 }
 
 impl Attack {
@@ -73,7 +98,10 @@ impl Attack {
             network.hosts.downloads.offer(model, self.source);
         }
         network.finish_jobs()?;
-        let cost = wealth_before - network.attacker_wealth();
+        let attacker = Outlay {
+            locked: network.attacker_deposits().cast_signed(),
+            paid: wealth_before - network.attacker_wealth(),
+        };
 
         let (client, before) =
             (network.chain.address(Signer::Ordinary), network.chain.state.clone());
@@ -82,7 +110,7 @@ impl Attack {
         network.hosts.downloads.offer(own, FAST_SOURCE);
         network.run_until(|chain| chain.state.is_ready(&own.model_root()))?;
         let ready = network.chain.state.clone();
-        let mut roots = ready.leases.iter().map(|(root, _)| root);
+        let mut roots = ready.models.iter().map(|(root, _)| root);
         if roots.any(|root| ready.is_ready(root) && !network.hosts.downloads.stored.contains(root))
         {
             return Err("a model is ready that no honest validator holds".to_owned());
@@ -94,10 +122,14 @@ impl Attack {
         if totals.none > 0 {
             return Err("the first job of a ready model has no result".to_owned());
         }
+        let deposit =
+            ready.deposit_of(client, own.model_root()).ok_or("the client has no deposit")?;
+        let locked = deposit.amount.0.cast_signed();
+        let spent = (before.balance(&client).0 - ready.balance(&client).0).cast_signed();
         Ok(SquattingRow {
             attack: self.name,
-            cost,
-            rent: (before.balance(&client).0 - ready.balance(&client).0).cast_signed(),
+            attacker,
+            client: Outlay { locked, paid: spent - locked },
             ready_blocks: ready.height().0 - before.height().0,
             job_blocks: totals.blocks,
         })

@@ -1,9 +1,9 @@
 //! Attacks on slashes and rewards, each by the first validator of a chain.
 
 use palisade_protocol::events::Event;
-use palisade_protocol::params::Params;
-use palisade_protocol::tx::{Bond, TxBody, Unbond};
-use palisade_protocol::units::{Amount, Height, Round, Shares, TimeMs};
+use palisade_protocol::params::{Access, Params};
+use palisade_protocol::tx::{Bond, Transfer, TxBody, Unbond};
+use palisade_protocol::units::{Amount, Height, Round, TimeMs};
 use serde::Serialize;
 
 use super::chain::{ChainSetup, Signer};
@@ -14,9 +14,6 @@ use crate::ledger_app::double_vote;
 
 /// Holds and unbonding last for weeks, so this many blocks stand for a day.
 const DAY_BLOCKS: u64 = 8;
-/// How long an operator, or the thief of its key, keeps lying.
-const LYING_DAYS: u64 = 45;
-const DELEGATED: Amount = Amount::pal(50_000);
 
 /// Amounts are in upal.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -24,14 +21,8 @@ pub(super) struct SlashRow {
     pub(super) attack: &'static str,
     pub(super) slashes: u64,
     pub(super) operator_loss: i64,
-    /// Of a delegator that unbonds when the attack begins, if there is one.
-    pub(super) delegator: Option<Payout>,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-pub(super) struct Payout {
-    pub(super) loss: i64,
-    pub(super) days: u64,
+    /// The validator's voting power at the end.
+    pub(super) power: u64,
 }
 
 /// The shares of a validator whose clock is 950 ms ahead, in thousandths.
@@ -41,26 +32,36 @@ pub(super) struct ClockRow {
     pub(super) rewards_permille: u64,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Liar {
-    /// Has only the session key, so it cannot leave jail.
-    Thief,
-    Operator,
+/// A validator that lies in every seat that it gets, be it by its operator's will or with a stolen session key.
+struct Liar {
+    name: &'static str,
+    access: Access,
+    days: u64,
+    /// What its operator withdraws first.
+    withdrawn: Amount,
 }
 
+const LIARS: [Liar; 3] = {
+    let open =
+        Liar { name: "lie for 50 days", access: Access::Open, days: 50, withdrawn: Amount::ZERO };
+    let member = Liar { name: "the same, as a member", access: Access::Members, ..open };
+    let withdrawn = Amount::pal(20_000);
+    [
+        open,
+        member,
+        Liar { name: "withdraw, lie for 10 days", access: Access::Open, days: 10, withdrawn },
+    ]
+};
+
 pub(super) fn slashes(seed: u64) -> Result<Vec<SlashRow>, String> {
-    Ok(vec![
-        report_oneself(seed)?,
-        keep_lying("steal a session key", Liar::Thief, seed)?,
-        keep_lying("lie once a fortnight", Liar::Operator, seed)?,
-    ])
+    let lies = LIARS.iter().map(|liar| liar.play(seed));
+    std::iter::once(report_oneself(seed)).chain(lies).collect()
 }
 
 /// The network preset, with the periods of stake scaled to [`DAY_BLOCKS`].
 fn short_days() -> Params {
     let mut params = Params::network();
     let idle_day_blocks = 86_400_000 / params.idle_block_interval_ms.0;
-    params.jail_wrong_blocks = params.jail_wrong_blocks * DAY_BLOCKS / idle_day_blocks;
     for (blocks, time) in [
         (&mut params.unbonding_blocks, &mut params.unbonding_ms),
         (&mut params.evidence_age_blocks, &mut params.evidence_age_ms),
@@ -73,9 +74,12 @@ fn short_days() -> Params {
 }
 
 /// Adds stake to the first validator, and waits until it votes.
-fn delegate(network: &mut Network, delegator: Signer, amount: Amount) -> Result<(), String> {
-    let (validator, power) = (network.chain.validators[0], network.chain.state.starting_power());
-    network.chain.send(delegator, TxBody::Bond(Bond { validator, amount }));
+fn add_stake(network: &mut Network, amount: Amount) -> Result<(), String> {
+    let power = network.chain.state.starting_power();
+    let to = network.chain.address(Signer::Operator(0));
+    network.chain.send(MEMBERS_CLIENT, TxBody::Transfer(Transfer { to, amount }));
+    network.add_block()?;
+    network.chain.send(Signer::Operator(0), TxBody::Bond(Bond { amount }));
     network.add_block()?;
     network.chain.send(Signer::Session(0), TxBody::Activate(network.chain.heartbeat(0)));
     network.run_until(|chain| chain.state.starting_power() > power)
@@ -87,7 +91,7 @@ fn report_oneself(seed: u64) -> Result<SlashRow, String> {
     let bonds = [10_000, 100_000, 100_000, 100_000].map(Amount::pal).to_vec();
     let setup = ChainSetup { params: short_days(), ..ChainSetup::new(seed, bonds) };
     let mut network = Network::new(setup, 1, Conduct::HONEST)?;
-    delegate(&mut network, MEMBERS_CLIENT, Amount::pal(150_000))?;
+    add_stake(&mut network, Amount::pal(150_000))?;
     let (wealth_before, chain) = (network.attacker_wealth(), &mut network.chain);
     let key = chain.keys.consensus(0, 0);
     let evidence =
@@ -97,47 +101,45 @@ fn report_oneself(seed: u64) -> Result<SlashRow, String> {
     let slashes = network.chain.state.held_slashes.len() as u64;
     network.run_until(|chain| chain.state.held_slashes.is_empty())?;
     let operator_loss = wealth_before - network.attacker_wealth();
-    Ok(SlashRow { attack: "double-sign, report first", slashes, operator_loss, delegator: None })
+    let power = power_of_first(&network);
+    Ok(SlashRow { attack: "double-sign, report first", slashes, operator_loss, power })
 }
 
-/// The validator lies in every seat that it gets, while a job arrives in every second block.
-fn keep_lying(attack: &'static str, liar: Liar, seed: u64) -> Result<SlashRow, String> {
-    let (members, bonds) = Group::One.bonds(7);
-    let setup = ChainSetup { params: short_days(), ..ChainSetup::new(seed, bonds) };
-    let conduct = Conduct { behaviour: Behaviour::Lie, ..Conduct::HONEST };
-    let mut network = Network::new(setup, members, conduct)?;
-    network.publish(Signer::Ordinary, &[small_model()])?;
-    delegate(&mut network, Signer::Ordinary, DELEGATED)?;
-    let validator = network.chain.validators[0];
-    let unbond = Unbond { validator, shares: Shares(DELEGATED.0) };
-    network.chain.send(Signer::Ordinary, TxBody::Unbond(unbond));
+fn power_of_first(network: &Network) -> u64 {
+    network.chain.state.scheduled_power(&network.chain.validators[0]).0
+}
 
-    let mut row = SlashRow { attack, slashes: 0, operator_loss: 0, delegator: None };
-    for block in 0..LYING_DAYS * DAY_BLOCKS {
-        let chain = &mut network.chain;
-        let jail = chain.state.validators.get(&validator).and_then(|row| row.jail);
-        if liar == Liar::Operator && jail.is_some_and(|jail| jail.until <= chain.state.height()) {
-            chain.send(Signer::Operator(0), TxBody::Unjail(chain.heartbeat(0)));
+impl Liar {
+    /// A job arrives in every second block. The last slash is executed before the row is taken.
+    fn play(&self, seed: u64) -> Result<SlashRow, String> {
+        let (members, bonds) = Group::One.bonds(7);
+        let params = Params { access: self.access, ..short_days() };
+        let setup = ChainSetup { params, ..ChainSetup::new(seed, bonds) };
+        let conduct = Conduct { behaviour: Behaviour::Lie, ..Conduct::HONEST };
+        let mut network = Network::new(setup, members, conduct)?;
+        network.publish(Signer::Ordinary, &[small_model()])?;
+        if self.withdrawn > Amount::ZERO {
+            network
+                .chain
+                .send(Signer::Operator(0), TxBody::Unbond(Unbond { amount: self.withdrawn }));
         }
-        if block.is_multiple_of(2) {
-            chain.submit(Signer::Ordinary, chain.spec(small_model(), FUEL));
-        }
-        for event in network.add_block()? {
-            match event {
-                Event::SlashHeld { amount, .. } => {
+
+        let lying_blocks = self.days * DAY_BLOCKS;
+        let last_block = lying_blocks + network.chain.state.params().unbonding_blocks;
+        let mut row = SlashRow { attack: self.name, slashes: 0, operator_loss: 0, power: 0 };
+        for block in 0..last_block {
+            if block < lying_blocks && block.is_multiple_of(2) {
+                network.chain.submit(Signer::Ordinary, network.chain.spec(small_model(), FUEL));
+            }
+            for event in network.add_block()? {
+                if let Event::Slashed { amount, .. } = event {
                     row.slashes += 1;
                     row.operator_loss += amount.0.cast_signed();
                 }
-                Event::Unbonded { amount, .. } => {
-                    let loss = DELEGATED.0.cast_signed() - amount.0.cast_signed();
-                    row.delegator = Some(Payout { loss, days: block / DAY_BLOCKS });
-                }
-                _ => {}
             }
         }
+        Ok(SlashRow { power: power_of_first(&network), ..row })
     }
-    let payout = row.delegator.ok_or_else(|| format!("{attack}: the delegator is not paid out"))?;
-    Ok(SlashRow { operator_loss: row.operator_loss - payout.loss, ..row })
 }
 
 /// One of four validators stamps its blocks 950 ms ahead. The others use their clocks, as far as the time of

@@ -174,7 +174,12 @@ pub(super) const STRATEGIES: [Strategy; 24] = {
 impl Strategy {
     const HONEST: Self = Self::new("honest", Behaviour::Honest, Group::One, Signer::Ordinary);
 
-    const fn new(name: &'static str, behaviour: Behaviour, group: Group, client: Signer) -> Self {
+    pub(super) const fn new(
+        name: &'static str,
+        behaviour: Behaviour,
+        group: Group,
+        client: Signer,
+    ) -> Self {
         Self { name, behaviour, group, client }
     }
 

@@ -1,7 +1,9 @@
 //! The reports as text. docs/economics.md explains the columns.
 
+use super::churn::ChurnRow;
 use super::congestion::{CongestionRow, Service};
-use super::squatting::SquattingRow;
+use super::copying::CopyingRow;
+use super::squatting::{Outlay, SquattingRow};
 use super::stake::SlashRow;
 use super::throughput::Case;
 use super::turns::{Tally, TurnsRow};
@@ -28,20 +30,26 @@ impl EconomicsReport {
             ));
             lines.extend(section.rows.iter().map(StrategyRow::line));
         }
-        lines.push(CongestionRow::HEADING.to_owned());
-        lines.extend(self.congestion.iter().map(CongestionRow::line));
-        lines.push(SquattingRow::HEADING.to_owned());
-        lines.extend(self.squatting.iter().map(SquattingRow::line));
-        lines.push(SlashRow::HEADING.to_owned());
-        lines.extend(self.slashes.iter().map(SlashRow::line));
-        lines.push(format!(
-            "\na clock 950 ms ahead: {}/1000 of the blocks, {}/1000 of the rewards",
-            self.clock_ahead.blocks_permille, self.clock_ahead.rewards_permille
-        ));
-        lines.push(TurnsRow::HEADING.to_owned());
-        lines.extend(self.turns.iter().map(TurnsRow::line));
+        lines.extend(rows_with(CopyingRow::HEADING, &self.copying, CopyingRow::line));
+        lines.extend(rows_with(CongestionRow::HEADING, &self.congestion, CongestionRow::line));
+        lines.extend(rows_with(SquattingRow::HEADING, &self.squatting, SquattingRow::line));
+        lines.extend(rows_with(ChurnRow::HEADING, &self.churn, ChurnRow::line));
+        lines.extend(rows_with(SlashRow::HEADING, &self.slashes, SlashRow::line));
+        lines.extend(self.clock_ahead.map(|row| {
+            format!(
+                "\na clock 950 ms ahead: {}/1000 of the blocks, {}/1000 of the rewards",
+                row.blocks_permille, row.rewards_permille
+            )
+        }));
+        lines.extend(rows_with(TurnsRow::HEADING, &self.turns, TurnsRow::line));
         lines.join("\n")
     }
+}
+
+/// The lines of a table; none if its part of the report was not measured.
+fn rows_with<R>(heading: &str, rows: &[R], line: fn(&R) -> String) -> Vec<String> {
+    let heading = (!rows.is_empty()).then(|| heading.to_owned());
+    heading.into_iter().chain(rows.iter().map(line)).collect()
 }
 
 /// An amount of upal in PAL, with three decimals.
@@ -64,31 +72,51 @@ hosts and queues                  PAL blocks    blocks   upal none         block
     }
 }
 
+impl CopyingRow {
+    const HEADING: &str = "
+copying    validators  members  honest                  profit  verdict";
+
+    fn line(&self) -> String {
+        let Self { access, validators, members, honest, .. } = self;
+        let verdict = if self.profit.is_negative() { "loses money" } else { "DOES NOT LOSE" };
+        let profit = format!("{} ±{}", self.profit.mean, self.profit.half);
+        format!("{access:<10} {validators:>10}  {members:<7} {honest:>7} {profit:>23}  {verdict}")
+    }
+}
+
 impl SquattingRow {
     const HEADING: &str = "
-                             attacker                   an honest client's new model
-the registry                PAL a day    PAL a day   blocks until ready    first job";
+                                  attacker, PAL           an honest client's new model
+the registry                    locks      pays      locks      pays  ready after  first job";
 
     fn line(&self) -> String {
         let Self { attack, ready_blocks, job_blocks, .. } = self;
-        let (cost, rent) = (pal(self.cost), pal(self.rent));
-        format!("{attack:<26} {cost:>10} {rent:>12} {ready_blocks:>20} {job_blocks:>12}")
+        let [attacker, client] = [self.attacker, self.client]
+            .map(|Outlay { locked, paid }| format!("{:>10} {:>9}", pal(locked), pal(paid)));
+        format!("{attack:<26} {attacker} {client} {ready_blocks:>12} {job_blocks:>10}")
+    }
+}
+
+impl ChurnRow {
+    const HEADING: &str = "
+                                       attacker, PAL   honest validators
+push and remove 1 GiB         pays  gets back  loses         cost in PAL";
+
+    fn line(&self) -> String {
+        let [paid, back, loss, cost] =
+            [self.paid, self.paid - self.loss, self.loss, self.honest_cost].map(pal);
+        format!("{:<27} {paid:>6} {back:>10} {loss:>6} {cost:>19}", self.attack)
     }
 }
 
 impl SlashRow {
     const HEADING: &str = "
-                                       operator                  delegator
-stake                      slashes    loses PAL    loses PAL    waits days";
+stake                      slashes    loses PAL    votes with";
 
     fn line(&self) -> String {
         let Self { attack, slashes, .. } = self;
-        let delegator = self.delegator.map(|it| format!(" {:>12} {:>13}", pal(it.loss), it.days));
-        format!(
-            "{attack:<26} {slashes:>7} {:>12}{}",
-            pal(self.operator_loss),
-            delegator.unwrap_or_default()
-        )
+        let [loss, power] = [self.operator_loss, self.power.cast_signed()].map(pal);
+        format!("{attack:<26} {slashes:>7} {loss:>12} {power:>13}")
     }
 }
 

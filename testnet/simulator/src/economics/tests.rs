@@ -2,14 +2,14 @@
 
 use palisade_actors::jobs::view::{ChainView, SeatTask};
 use palisade_protocol::fault_injection::InjectedFault;
+use palisade_protocol::params::Access;
 use palisade_protocol::units::Amount;
 
 use super::chain::{ChainSetup, Signer};
 use super::network::Network;
 use super::play::{FUEL, play_batch, small_model};
-use super::stake::Payout;
 use super::strategy::{Behaviour, Conduct, Group, STRATEGIES, Strategy};
-use super::{Section, congestion, squatting, stake, throughput, turns};
+use super::{Section, churn, congestion, copying, squatting, stake, throughput, turns};
 
 fn strategy(name: &str) -> &'static Strategy {
     STRATEGIES.iter().find(|strategy| strategy.name == name).unwrap()
@@ -36,7 +36,7 @@ fn no_strategy_falsifies_or_blocks_a_result_or_gains_from_harm() {
 /// The 33 members have adjacent turns, in which they omit all honest attestations.
 #[test]
 fn adjacent_proposers_cannot_outlast_the_deadline_of_a_seat() {
-    let batch = play_batch(strategy("lie, others drained"), 100, 8, 0).unwrap();
+    let batch = play_batch(strategy("lie, others drained"), Access::Open, 100, 8, 0).unwrap();
     assert_eq!((batch.totals.jobs, batch.totals.none), (8, 0));
 }
 
@@ -93,13 +93,42 @@ fn large_jobs_do_not_delay_a_chat_with_a_small_model() {
 }
 
 #[test]
-fn attacks_on_the_registry_cost_more_than_they_add_to_a_lease() {
-    let [calm, attacks @ ..] = squatting::ATTACKS.map(|attack| attack.play(1).unwrap());
-    for row in &attacks {
-        assert!(row.cost > 5 * (row.rent - calm.rent), "{row:?}");
+fn a_squatter_locks_many_times_what_it_makes_a_client_lock() {
+    let mut rows = squatting::ATTACKS.map(|attack| attack.play(1).unwrap());
+    assert_eq!(squatting::violations(&rows), [""; 0]);
+    // Half of the registry locks 100 PAL for each of 32 GiB, times 64/64 times 64/32.
+    assert_eq!(rows[1].attacker.locked / upal(1), 6_400);
+    // The report can fail: here the attacker locks only as much as the client.
+    rows[1].attacker.locked = rows[1].client.locked;
+    assert_eq!(squatting::violations(&rows).len(), 1);
+}
+
+#[test]
+fn pushing_and_removing_costs_the_attacker_more_than_the_validators() {
+    let rows = churn::ATTACKS.map(|attack| attack.play(1).unwrap());
+    assert_eq!(rows.each_ref().map(churn::ChurnRow::violation), [None, None, None]);
+    let [outsider, validators @ ..] = rows;
+    assert_eq!(outsider.loss, outsider.paid);
+    for row in validators {
+        let back_percent = 100 * (row.paid - row.loss) / row.paid;
+        assert!((32..=34).contains(&back_percent), "{row:?}");
     }
-    // Half of the registry costs 32 GiB times 64/64 times 64/32.
-    assert_eq!(attacks[0].cost / upal(1), 64);
+}
+
+/// Goal: the report can fail. Method: lower the fee to what the downloads cost, of which a third comes back.
+#[test]
+fn a_fee_that_only_covers_the_downloads_is_reported() {
+    let [.., mut attack] = churn::ATTACKS;
+    attack.price_permille = super::RUN_COST_PERMILLE;
+    assert!(attack.play(1).unwrap().violation().is_some());
+}
+
+#[test]
+fn copying_loses_money_on_both_kinds_of_chain() {
+    for case in copying::CASES {
+        let row = case.play(2, 1).unwrap();
+        assert!(row.honest > 0 && row.violation().is_none(), "{row:?}");
+    }
 }
 
 #[test]
@@ -146,6 +175,11 @@ fn a_ledger_that_pays_for_copies_is_reported() {
     let expected =
         "copy an attestation, 4 validators: the strategy harms others and has a positive edge";
     assert!(violations.iter().any(|text| text == expected), "{violations:?}");
+    let [open, _, _, members, ..] = copying::CASES;
+    for case in [open, members] {
+        let row = case.play(2, 1).unwrap();
+        assert!(row.violation().is_some(), "{row:?}");
+    }
 }
 
 #[test]
@@ -162,7 +196,7 @@ fn the_members_hold_just_under_a_third() {
 
 #[test]
 fn the_same_seed_gives_the_same_batch() {
-    let play = |seed| play_batch(strategy("omit reports"), 16, 8, seed).unwrap();
+    let play = |seed| play_batch(strategy("omit reports"), Access::Open, 16, 8, seed).unwrap();
     assert_eq!(play(5), play(5));
     assert_ne!(play(5), play(6));
 }
@@ -172,15 +206,20 @@ fn upal(pal: u64) -> i64 {
 }
 
 #[test]
-fn slashes_cannot_be_dodged_or_turned_against_delegators() {
-    let [own_report, thief, operator] = &stake::slashes(1).unwrap()[..] else {
-        panic!("three rows")
+fn slashes_cannot_be_dodged_and_take_no_vote_from_a_member() {
+    let [own_report, liar, member, withdrawing] = &stake::slashes(1).unwrap()[..] else {
+        panic!("four rows")
     };
-    // The whole pool, minus the largest reward of a reporter.
-    assert_eq!(own_report.operator_loss, upal(160_000 - 1_000));
-    assert_eq!((thief.slashes, thief.operator_loss), (1, upal(1_500)));
-    assert_eq!(operator.slashes, 3);
-    assert_eq!([thief.delegator, operator.delegator], [Some(Payout { loss: 0, days: 21 }); 2]);
+    // The whole stake, minus the largest reward of a reporter.
+    assert_eq!((own_report.operator_loss, own_report.power), (upal(160_000 - 1_000), 0));
+    // One slash for each hold of 14 days, which leaves 95 % of the bond.
+    let left = upal(30_000) * 19_i64.pow(4) / 20_i64.pow(4);
+    for row in [liar, member] {
+        assert_eq!((row.slashes, row.operator_loss), (4, upal(30_000) - left), "{row:?}");
+    }
+    assert_eq!([liar.power, member.power].map(u64::cast_signed), [left, upal(10_000)]);
+    // The stake that is unbonding counts too.
+    assert_eq!((withdrawing.slashes, withdrawing.operator_loss), (1, upal(1_500)));
 }
 
 #[test]

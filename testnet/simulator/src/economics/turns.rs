@@ -5,7 +5,7 @@ use palisade_ledger::staking::Validator;
 use palisade_protocol::limits::{SET_DELAY_BLOCKS, UNBONDING_ENTRIES_MAX};
 use palisade_protocol::params::Params;
 use palisade_protocol::tx::{Bond, Transfer, TxBody, Unbond};
-use palisade_protocol::units::{Amount, Round, Shares, TimeMs};
+use palisade_protocol::units::{Amount, Round, TimeMs};
 use palisade_protocol::validators::ValidatorSet;
 use serde::Serialize;
 
@@ -17,8 +17,10 @@ pub(super) const BLOCKS: u64 = 5_000;
 const PARTS: u64 = 1_000_000;
 /// In PAL, the least bond with which a validator is in the set.
 const BOND_MIN: u64 = 10_000;
-/// A bond with which it is not.
+/// The least bond that the chain allows. The set is full, so a validator with it loses its place to a standby.
 const OUTSIDE: u64 = 9_000;
+/// The bonds of honest validators that wait for a place in the set.
+const STANDBYS: [u64; 8] = [9_500; 8];
 const UNEQUAL: &[u64] = &[200_000, 170_000, 130_000, 90_000, 60_000, 37_000, 13_000];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -76,7 +78,7 @@ pub(super) struct TurnsRow {
     pub(super) set_changes: u64,
     /// All of the attacker's validators together.
     pub(super) attacker: Tally,
-    /// The validator that has built the most blocks beyond its share.
+    /// The validator of the first set that has built the most blocks beyond its share.
     pub(super) luckiest: Tally,
 }
 
@@ -89,10 +91,11 @@ pub(super) struct Tally {
 
 impl Attack {
     pub(super) fn play(&self, blocks: u64, seed: u64) -> Result<TurnsRow, String> {
-        let bonds = [self.own, self.honest].concat();
-        let (mut chain, mut rng) = (funded_chain(&bonds, seed)?, Rng::new(seed));
-        chain.absent =
-            chain.validators.last().copied().filter(|_| self.tactic == Tactic::FollowAbsent);
+        let bonds = [self.own, self.honest, &STANDBYS].concat();
+        let places = bonds.len() - STANDBYS.len();
+        let mut chain = funded_chain(&bonds, places, seed)?;
+        let mut rng = Rng::new(seed);
+        chain.absent = (self.tactic == Tactic::FollowAbsent).then(|| chain.validators[places - 1]);
         let (mut parts, mut built, mut set_changes) =
             (vec![0; bonds.len()], vec![0; bonds.len()], 0);
         for _ in 0..blocks {
@@ -106,10 +109,12 @@ impl Attack {
             for (index, id) in chain.validators.iter().enumerate() {
                 parts[index] += Amount(PARTS).share(power(id), online).0;
                 let row = chain.state.validators.get(id).ok_or("unknown validator")?;
-                if row.awaits_heartbeat(height, chain.state.params()) {
+                if chain.state.awaits_heartbeat(id) {
                     txs.push((Signer::Session(index), TxBody::Activate(chain.heartbeat(index))));
-                } else if let Some(bond) = self.wanted_bond(&chain, index, &mut rng) {
-                    let change = change_bond(&chain, index, row, Amount::pal(bond));
+                } else if index < places
+                    && let Some(bond) = self.wanted_bond(&chain, index, &mut rng)
+                {
+                    let change = change_bond(row, Amount::pal(bond));
                     txs.extend(change.map(|body| (Signer::Operator(index), body)));
                 }
             }
@@ -120,7 +125,7 @@ impl Attack {
             share: (parts[from..to].iter().sum::<u64>() + PARTS / 2) / PARTS,
             built: built[from..to].iter().sum(),
         };
-        let each = (0..bonds.len()).map(|index| tally(index, index + 1));
+        let each = (0..places).map(|index| tally(index, index + 1));
         let luckiest =
             each.max_by_key(|it| it.built.saturating_sub(it.share)).ok_or("no validator")?;
         Ok(TurnsRow {
@@ -166,10 +171,13 @@ fn keeps_turn(chain: &Chain, index: usize) -> Option<bool> {
     Some(row.priorities.clone().advance(&ValidatorSet::new(members)) == id)
 }
 
-/// A chain that favours the attacker: operators have money to spare, and unbonding takes a few blocks.
-fn funded_chain(bonds: &[u64], seed: u64) -> Result<Chain, String> {
+/// A chain that favours the attacker: operators have money to spare, and unbonding takes a few blocks. Its set
+/// has this many `places`.
+fn funded_chain(bonds: &[u64], places: usize, seed: u64) -> Result<Chain, String> {
     let blocks = UNBONDING_ENTRIES_MAX as u64;
     let params = Params {
+        validators_max: places as u64,
+        self_bond_min: Amount::pal(OUTSIDE),
         unbonding_blocks: blocks,
         unbonding_ms: TimeMs(1),
         evidence_age_blocks: blocks - SET_DELAY_BLOCKS,
@@ -186,11 +194,11 @@ fn funded_chain(bonds: &[u64], seed: u64) -> Result<Chain, String> {
     Ok(chain)
 }
 
-fn change_bond(chain: &Chain, index: usize, row: &Validator, wanted: Amount) -> Option<TxBody> {
-    let (validator, bond) = (chain.validators[index], row.self_bond());
+fn change_bond(row: &Validator, wanted: Amount) -> Option<TxBody> {
+    let bond = row.bond;
     let amount = Amount(wanted.0.abs_diff(bond.0));
     if wanted > bond {
-        return Some(TxBody::Bond(Bond { validator, amount }));
+        return Some(TxBody::Bond(Bond { amount }));
     }
-    (wanted < bond).then_some(TxBody::Unbond(Unbond { validator, shares: Shares(amount.0) }))
+    (wanted < bond).then_some(TxBody::Unbond(Unbond { amount }))
 }

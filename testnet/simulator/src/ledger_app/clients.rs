@@ -1,4 +1,4 @@
-//! The simulated users of the chain: clients, delegators, members, validator operators and reporters of evidence.
+//! The simulated users of the chain: clients, members, validator operators and reporters of evidence.
 //!
 //! They are driven by timers (`timer`). Each action of the `Scenario` has a timer, and a periodic
 //! tick resends transactions and checks whether the run can end. Users read the newest state of any
@@ -27,7 +27,7 @@ use crate::keys::{Keyring, Purpose};
 use evidence::DelayedReport;
 use jobs::PlannedJob;
 
-/// The account that leases models which it never uploads.
+/// The account that pushes models which it never uploads.
 const SQUATTER: usize = CLIENTS;
 /// The account that reports evidence.
 const REPORTER: usize = CLIENTS + 1;
@@ -118,8 +118,8 @@ pub(super) fn timer(shared: &mut ClusterState, cx: &mut Context<'_>, token: u64)
     }
 }
 
-/// Submits the jobs whose models have become ready. In some runs, accounts also change the validator set,
-/// delegate and govern at each height.
+/// Submits the jobs whose models have become ready. In some runs, accounts also change the validator set
+/// and govern at each height.
 pub(super) fn height_committed(shared: &mut ClusterState, cx: &mut Context<'_>) {
     members::follow_operator_keys(shared, cx);
     jobs::submit_planned(shared, cx);
@@ -127,17 +127,19 @@ pub(super) fn height_committed(shared: &mut ClusterState, cx: &mut Context<'_>) 
     if cx.plan.sets_change && cx.now.ms() < until {
         operators::change_stakes(shared, cx);
     }
-    if shared.newest.height().0 < governance::last_height(cx.plan.seed) {
+    if shared.newest.height().0 < governance::last_height(cx.plan) {
         governance::act(shared, cx);
     }
 }
 
-/// Unjails validators, sends due evidence, cancels jobs, and resends the transactions that
+/// Sends due evidence, cancels jobs, removes models, and resends the transactions that
 /// are not in a block yet.
 fn tick(shared: &mut ClusterState, cx: &mut Context<'_>) {
-    operators::unjail_validators(shared, cx);
     evidence::send_due_reports(shared, cx);
-    jobs::cancel_queued_job(shared, cx);
+    if shared.facts.collusion.is_none() {
+        jobs::cancel_queued_job(shared, cx);
+        jobs::remove_model_in_use(shared, cx);
+    }
     let state = shared.newest.clone();
     let clients = &mut shared.clients;
     for wallet in clients.wallets.iter_mut().chain(&mut clients.operators) {
@@ -177,10 +179,11 @@ fn is_done(shared: &mut ClusterState, cx: &Context<'_>) -> bool {
 }
 
 fn silent_honest_validators(shared: &ClusterState) -> Vec<ValidatorId> {
-    let state = &shared.newest;
-    let silent = state.validators.iter().filter(|(_, row)| {
-        row.availability == Availability::Silent && row.is_active(state.params().self_bond_min)
-    });
+    let silent = shared
+        .newest
+        .validators
+        .iter()
+        .filter(|(_, row)| row.availability == Availability::Silent && row.is_active());
     silent.map(|(id, _)| *id).filter(|id| shared.facts.is_honest(id)).collect()
 }
 

@@ -12,12 +12,13 @@ use palisade_protocol::genesis::Genesis;
 use palisade_protocol::units::{Amount, Height, TimeMs};
 
 use super::clients::Clients;
+use super::consortium::Consortium;
 use super::invariants::LedgerChecks;
 use super::membership::Membership;
 use super::scenario::{Scenario, rotations};
 use crate::genesis::{cluster_params, genesis};
 use crate::keys::Keyring;
-use crate::plan::{Plan, Role};
+use crate::plan::{Collusion, Plan, Role};
 use crate::rng::Rng;
 
 /// Self-bond in PAL for each unit of voting power in the `Plan`.
@@ -50,9 +51,10 @@ pub(super) struct RunFacts {
     pub(super) validators: Vec<ValidatorId>,
     /// `None` if nobody on the chain has a name.
     pub(super) membership: Option<Membership>,
+    pub(super) collusion: Option<Collusion>,
     /// The members that `draw_byzantine` has not picked. Every other validator counts as faulty,
     /// including one that registers without a node.
-    honest: BTreeSet<ValidatorId>,
+    pub(super) honest: BTreeSet<ValidatorId>,
     pub(super) scenario: Scenario,
     /// The global stabilisation time (GST), after which the network is reliable.
     pub(super) gst_ms: u64,
@@ -64,12 +66,36 @@ pub(super) struct RunFacts {
 }
 
 impl RunFacts {
+    pub(super) fn new(
+        plan: &Plan,
+        validators: Vec<ValidatorId>,
+        honest: BTreeSet<ValidatorId>,
+        membership: Option<Membership>,
+        scenario: Scenario,
+    ) -> Self {
+        Self {
+            honest,
+            validators,
+            membership,
+            collusion: plan.collusion,
+            scenario,
+            gst_ms: plan.gst.ms(),
+            blocks: BTreeMap::new(),
+            proven_offences: BTreeMap::new(),
+            forged_reports: BTreeMap::new(),
+        }
+    }
+
     pub(super) fn is_honest(&self, id: &ValidatorId) -> bool {
         self.honest.contains(id)
     }
 
     pub(super) fn is_honest_member(&self, member: usize) -> bool {
         self.validators.get(member).is_some_and(|id| self.honest.contains(id))
+    }
+
+    pub(super) fn colluders(&self) -> Option<[ValidatorId; 2]> {
+        Some(self.collusion?.colluders.map(|(index, _)| self.validators[index]))
     }
 
     pub(super) fn block(&self, height: Height) -> Option<BlockFacts> {
@@ -116,6 +142,8 @@ pub(crate) struct ClusterState {
     pub(super) facts: RunFacts,
     pub(super) checks: LedgerChecks,
     pub(super) clients: Clients,
+    /// If the run has one, its members act in place of `clients`.
+    pub(super) consortium: Option<Consortium>,
     /// The ledger state after the highest block that any node has committed.
     pub(super) newest: State,
     /// The result of executing each block, cached for nodes that replay their block log.
@@ -143,8 +171,11 @@ pub(super) fn key_serial(state: &State, id: &ValidatorId) -> u32 {
 /// the power.
 ///
 /// A member with `Role::BadDisk` is thus honest for the consensus checks but faulty for the ledger
-/// checks, which accept that it is slashed or jailed.
+/// checks, which accept that it is slashed.
 fn draw_byzantine(plan: &Plan, rng: &mut Rng) -> Vec<bool> {
+    if let Some(collusion) = plan.collusion {
+        return (0..plan.members).map(|member| collusion.cheat_of(member).is_some()).collect();
+    }
     let is_faulty = |member: usize| plan.role(member) != Role::Honest;
     let mut byzantine: Vec<bool> = (0..plan.members).map(is_faulty).collect();
     if byzantine.contains(&true) || rng.chance_permille(200) {
@@ -166,14 +197,30 @@ fn draw_byzantine(plan: &Plan, rng: &mut Rng) -> Vec<bool> {
     byzantine
 }
 
+fn draw_scenario(
+    plan: &Plan,
+    byzantine: &[bool],
+    membership: Option<Membership>,
+    rng: &mut Rng,
+) -> Scenario {
+    // Clients act until six seconds after GST.
+    let span_ms = plan.gst.ms() + 6_000;
+    let mut scenario = Scenario::draw(byzantine, span_ms, rng);
+    scenario.actions.extend(rotations(plan, span_ms));
+    if membership.is_some() {
+        scenario.actions.extend(Membership::steps(span_ms));
+    }
+    scenario
+}
+
 impl ClusterState {
     pub(super) fn new(plan: &Plan, keys: &Keyring, rng: &mut Rng) -> Self {
         let mut byzantine = draw_byzantine(plan, rng);
         let membership = Membership::draw(plan, &mut byzantine);
-        // Clients act until six seconds after GST.
-        let span_ms = plan.gst.ms() + 6_000;
-        let mut scenario = Scenario::draw(&byzantine, span_ms, rng);
-        scenario.actions.extend(rotations(plan, span_ms));
+        let scenario = match plan.collusion {
+            Some(collusion) => Scenario::of_collusion(&collusion),
+            None => draw_scenario(plan, &byzantine, membership, rng),
+        };
         let bonds: Vec<Amount> = (0..plan.members)
             .map(|member| Amount::pal(plan.power.get(member).copied().unwrap_or(1) * PAL_PER_POWER))
             .collect();
@@ -187,30 +234,31 @@ impl ClusterState {
         let validators: Vec<ValidatorId> = ids.map(|row| row.id(&genesis.chain_id)).collect();
         if let Some(membership) = membership {
             membership.add_to(&mut genesis, plan, keys);
-            scenario.actions.extend(Membership::steps(span_ms));
         }
         let honest = validators
             .iter()
             .zip(&byzantine)
             .filter(|(_, is_byzantine)| !**is_byzantine)
-            .map(|(id, _)| *id);
+            .map(|(id, _)| *id)
+            .collect();
+        let facts = RunFacts::new(plan, validators, honest, membership, scenario);
+        Self::at_genesis(plan, keys, genesis, facts)
+    }
+
+    pub(super) fn at_genesis(
+        plan: &Plan,
+        keys: &Keyring,
+        genesis: Genesis,
+        facts: RunFacts,
+    ) -> Self {
         // `State::genesis` always accepts a genesis of this size.
         let genesis_state =
             State::genesis(&genesis).unwrap_or_else(|error| panic!("genesis: {error}"));
-        let facts = RunFacts {
-            honest: honest.collect(),
-            validators,
-            membership,
-            scenario,
-            gst_ms: plan.gst.ms(),
-            blocks: BTreeMap::new(),
-            proven_offences: BTreeMap::new(),
-            forged_reports: BTreeMap::new(),
-        };
         Self {
             checks: LedgerChecks::new(&genesis, &genesis_state),
             verified: VerifiedTxs::default(),
             clients: Clients::new(keys, plan.members, facts.scenario.actions.len()),
+            consortium: None,
             newest: genesis_state.clone(),
             applied: BTreeMap::new(),
             last_start_ms: 0,

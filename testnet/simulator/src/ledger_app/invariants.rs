@@ -3,15 +3,15 @@
 //!
 //! ```text
 //!   balances     replays every movement of money on a map                          M
-//!   stakes       evidence, unbonding, voting power                                 S2-S5, S8, S9
+//!   stakes       evidence, unbonding, voting power                                 S2-S6, S8, S9
 //!   jobs         calls, seats, results, traces, records                            J2, J3, J5-J7, J9, J10
-//!   settlement   payments, refunds, burns, slashes and jail terms, exactly         E1, E3, E4, S1, S6
+//!   settlement   payments, refunds, burns and slashes, exactly                     E1, E3, E4, S1
 //!   loads        which jobs pay for loading their models                           E5
-//!   registry     rents, leases, holders                                            K1-K3
+//!   rewards      the reward of each block                                          E6
+//!   registry     deposits, holders, the right to run, the models of newcomers      K1-K6
 //!   queue        length and order of the queues, capacity                          Q1-Q3
 //!   silence      who is silent, and until when                                     S10
-//!   delegations  values of shares, rewards of blocks, claims                       D1-D3
-//!   governance   thresholds, timelocks, the pause                                  G1-G4
+//!   governance   thresholds, timelocks, the pause, the treasury                    G1-G6
 //!   members      who may do what, rights, listings, removals, refunds              N1-N5
 //!   history      statements of decided jobs, the history in headers                H1-H3
 //! ```
@@ -24,7 +24,6 @@
 //! the same state root (invariant R).
 
 mod balances;
-mod delegations;
 mod governance;
 mod history;
 mod jobs;
@@ -33,6 +32,7 @@ mod members;
 mod powers;
 mod queue;
 mod registry;
+mod rewards;
 mod settlement;
 mod silence;
 mod stakes;
@@ -55,7 +55,6 @@ use palisade_protocol::units::Height;
 use super::cluster_state::RunFacts;
 use crate::app::Violation;
 use balances::Balances;
-use delegations::Delegations;
 use governance::Governance;
 use history::History;
 pub(super) use jobs::Jobs;
@@ -80,6 +79,24 @@ fn missing(key: impl std::fmt::Display) -> Violation {
     Violation::new("E2", format!("the ledger has no record of {key}"))
 }
 
+/// Whether `power` is as much of `total` as an undisputed result needs: more than a third on an open chain,
+/// and more than two thirds where only members validate.
+const fn is_quorum(access: Access, power: u64, total: u64) -> bool {
+    match access {
+        Access::Open => 3 * power > total,
+        Access::Members => 3 * power > 2 * total,
+    }
+}
+
+/// Whether `power` is as much of `total` as a disputed result or a ready model needs: more than half on an
+/// open chain, and more than two thirds where only members validate.
+const fn is_majority(access: Access, power: u64, total: u64) -> bool {
+    match access {
+        Access::Open => 2 * power > total,
+        Access::Members => 3 * power > 2 * total,
+    }
+}
+
 /// A block with the states before and after it.
 #[derive(Clone, Copy)]
 pub(super) struct BlockView<'a> {
@@ -96,6 +113,16 @@ impl BlockView<'_> {
 
     const fn height(&self) -> Height {
         self.block.header.height
+    }
+
+    fn access(&self) -> Access {
+        self.before.params().access
+    }
+
+    /// Whether a validator has exited before the end of this block, where validators are removed.
+    fn has_exited(&self, id: &ValidatorId) -> bool {
+        let [before, after] = [self.before, self.after()].map(|it| it.validators.get(id)?.exit);
+        before.is_some() || after.is_some_and(|exit| exit != Exit::Removed)
     }
 
     /// The reports in the block, with their senders.
@@ -160,7 +187,6 @@ pub(super) struct LedgerChecks {
     settlement: Settlement,
     loads: Loads,
     registry: Registry,
-    delegations: Delegations,
     governance: Governance,
     members: Members,
     history: History,
@@ -176,8 +202,7 @@ impl LedgerChecks {
             jobs: Jobs::default(),
             settlement: Settlement::default(),
             loads: Loads::default(),
-            registry: Registry::default(),
-            delegations: Delegations::default(),
+            registry: Registry::new(genesis),
             governance: Governance::default(),
             members: Members::new(genesis),
             history: History::new(genesis),
@@ -187,6 +212,8 @@ impl LedgerChecks {
 
     /// Checks a height that no node had committed before.
     pub(super) fn check_block(&mut self, view: &BlockView<'_>) -> CheckResult {
+        // It comes first, because a wrong result also has honest validators slashed.
+        jobs::check_results(view)?;
         for event in &view.applied.events {
             self.count(tally_name(event), 1);
             if punishes_replaced_key(view.after(), event) {
@@ -194,7 +221,7 @@ impl LedgerChecks {
             }
             if let Event::Final { job, .. } = event
                 && let head = view.head(job)?
-                && head.is_contested()
+                && head.is_contested
             {
                 let power: u64 = head.attesters().map(|seat| seat.stake.0).sum();
                 self.count("final_by_fallback", (2 * power <= head.total_stake.0).into());
@@ -202,8 +229,9 @@ impl LedgerChecks {
         }
         self.check_forged_reports(view)?;
         let state = view.after();
-        let outlasted = state.leases.iter().filter(|(_, row)| row.until <= state.head().time_ms);
-        self.count("lease_outlasted", outlasted.count() as u64);
+        let outlasting = state.deposits.iter().filter(|(_, row)| row.is_removed());
+        self.count("deposit_waits_for_jobs", outlasting.count() as u64);
+        self.count_colluders(view);
         let waiting = state.jobs.iter().filter(|(_, head)| head.waits_for_capacity);
         self.count("waits_for_capacity", waiting.count() as u64);
         state.check_invariants().map_err(|breach| Violation::new("I1-I7", breach))?;
@@ -212,17 +240,33 @@ impl LedgerChecks {
         })?;
         self.balances.check(view)?;
         self.stakes.check(view)?;
-        self.delegations.check(view)?;
+        rewards::check(view)?;
         self.governance.check(view)?;
-        let losses = self.members.check(view)?;
+        // Who owns a deposit, and who may name a listing, can change from one transaction to the next.
+        self.registry.begin_block(view);
+        for tx in view.accepted_txs() {
+            self.registry.check_transaction(view, &mut self.members, &tx)?;
+            self.members.check_transaction(view, &tx)?;
+        }
+        let losses = self.members.check_end_of_block(view)?;
         self.count_changes_of_members(view, &losses);
-        self.registry.check(view)?;
+        self.registry.check_end_of_block(view, &self.members, &losses)?;
+        self.count("false_claim_ignored", self.registry.false_claims() as u64);
         self.jobs.check(view, &losses)?;
         self.loads.check(view)?;
         queue::check(view, &self.loads, &losses)?;
         self.settlement.check(view, &losses)?;
         silence::check(view)?;
         self.history.check(view, &self.members)
+    }
+
+    /// Counts the jobs that start on both validators of a [collusion](crate::plan::Collusion).
+    fn count_colluders(&mut self, view: &BlockView<'_>) {
+        let Some(colluders) = view.facts.colluders() else { return };
+        let started =
+            view.after().jobs.iter().filter(|(_, it)| it.started() == Some(view.height()));
+        let on_both = started.filter(|(_, it)| colluders.iter().all(|id| it.seat(id).is_some()));
+        self.count("started_on_both_colluders", on_both.count() as u64);
     }
 
     /// Counts the cases of the rules for members that no single event shows.

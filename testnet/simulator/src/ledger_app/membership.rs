@@ -1,12 +1,15 @@
 //! The runs whose chain has named members, and their genesis. In the others, nobody has a name.
 
 use palisade_protocol::digest::Address;
-use palisade_protocol::genesis::{Genesis, GenesisAccount, GenesisListing, GenesisMember};
+use palisade_protocol::genesis::{
+    Genesis, GenesisAccount, GenesisDeposit, GenesisListing, GenesisMember, GenesisModel,
+};
 use palisade_protocol::names::{ListingName, MemberName};
 use palisade_protocol::params::{Access, Params};
 use palisade_protocol::units::{Amount, TimeMs};
 
 use super::scenario::{Action, JobKind};
+use crate::app::START_MS;
 use crate::keys::{Keyring, Purpose};
 use crate::plan::{Plan, Role};
 use crate::rng::Rng;
@@ -17,6 +20,8 @@ const STEP_MS: usize = 500;
 const EXTRA_MS: u64 = 2_000;
 /// Balance of the account that can replace an operator's.
 const SPARE_BALANCE: Amount = Amount::pal(50);
+/// The treasury of a chain for members. A few grants empty it.
+pub(super) const TREASURY: Amount = Amount::pal(100);
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Membership {
@@ -48,6 +53,21 @@ pub(super) const fn spare_operator(plan: &Plan, index: usize) -> usize {
     plan.members + index
 }
 
+/// Lets the first member without a node, whose account is `payer`, list the model of plain jobs.
+fn add_listed_model(genesis: &mut Genesis, payer: Address) {
+    let model = JobKind::Plain.model();
+    let time_ms = TimeMs(START_MS);
+    let name = listing_name(&client_name(0), 0);
+    genesis.listings.push(GenesisListing { name, model: model.model_root(), time_ms });
+    let deposit = GenesisDeposit {
+        member: Some(client_name(0)),
+        payer,
+        amount: Amount::pal(1),
+        listed_ms: Some(time_ms),
+    };
+    genesis.models.push(GenesisModel { model, used_ms: time_ms, deposits: vec![deposit] });
+}
+
 impl Membership {
     /// A quarter of the runs are for members only, and 15 % are open and have members. It uses a separate random
     /// generator, so that it does not affect the other runs.
@@ -55,6 +75,9 @@ impl Membership {
     /// Half of these runs have no byzantine validators besides those of the `Plan`. Otherwise honest validators
     /// could hardly ever join late or be expelled, because the faulty ones would hold a third without them.
     pub(super) fn draw(plan: &Plan, byzantine: &mut [bool]) -> Option<Self> {
+        if plan.collusion.is_some() {
+            return Some(Self { access: Access::Members, newcomer: None });
+        }
         let mut rng = Rng::new(plan.seed).fork(u32::from_be_bytes(*b"memb").into());
         let wanted = match rng.below(20) {
             0..5 => Access::Members,
@@ -83,7 +106,7 @@ impl Membership {
         (250..span_ms + EXTRA_MS).step_by(STEP_MS).map(|at| (at, Action::MembersAct))
     }
 
-    /// Adds the first members and a listing to a genesis, and takes the newcomer's validator out of it.
+    /// Adds the first members and a listed model to a genesis, and takes the newcomer's validator out of it.
     pub(super) fn add_to(self, genesis: &mut Genesis, plan: &Plan, keys: &Keyring) {
         genesis.params = Params {
             access: self.access,
@@ -102,7 +125,7 @@ impl Membership {
             may_validate,
             wallets: wallets.to_vec(),
         };
-        // Most accounts that submit jobs or lease models have a name. The second member has a right to
+        // Most accounts that submit jobs or push models have a name. The second member has a right to
         // validate, but no node.
         genesis.members = vec![
             member(client_name(0), client(0), false, &[client(2), client(3)]),
@@ -113,11 +136,10 @@ impl Membership {
         for index in (first..plan.members).filter(|index| Some(*index) != self.newcomer) {
             genesis.members.push(member(operator_name(index), operator(index), true, &[]));
         }
-        genesis.listings.push(GenesisListing {
-            name: listing_name(&client_name(0), 0),
-            model: JobKind::Plain.model().model_root(),
-            time_ms: TimeMs(1),
-        });
+        add_listed_model(genesis, client(0));
+        if self.access == Access::Members {
+            genesis.treasury = TREASURY;
+        }
 
         let newcomer = self.newcomer.map(|index| genesis.validators.remove(index));
         for account in &mut genesis.accounts {

@@ -3,7 +3,8 @@
 
 use palisade_executor::SeatResult;
 use palisade_protocol::attestation::Answer;
-use palisade_protocol::digest::{JobId, sha256};
+use palisade_protocol::deposit::{FileClaim, file_proof};
+use palisade_protocol::digest::{Address, Digest, JobId, sha256};
 use palisade_protocol::job::{DeclineReason, JobSpec, Outcome};
 use palisade_protocol::manifest::ManifestRef;
 
@@ -42,6 +43,15 @@ pub(super) fn run(
     }
     let duration_ms = if rng.chance_permille(plan.slow_permille) { SLOW_MS } else { duration_ms };
     (duration_ms, Ok(correct_result(job, spec)))
+}
+
+/// The proof that `payer` has the file of a model. The root stands in for that file.
+pub(super) fn true_proof(payer: &Address, model: &Digest) -> Digest {
+    file_proof(payer, model.as_bytes())
+}
+
+pub(super) fn is_true_claim(claim: &FileClaim) -> bool {
+    claim.proof == true_proof(&claim.payer, &claim.model)
 }
 
 impl JobKind {

@@ -4,19 +4,23 @@
 use palisade_protocol::limits::HOSTS_MAX;
 
 use super::seat_faults::SeatFault;
-use crate::plan::Plan;
+use crate::plan::{Collusion, Plan};
 use crate::rng::Rng;
 
 /// Accounts that request ordinary jobs.
 pub(super) const CLIENTS: usize = 3;
+/// In a collusion, this account tries job ids until the chain would start its job on both colluders.
+pub(super) const COLLUDERS_CLIENT: usize = 0;
 /// Accounts that request many jobs at once.
 pub(super) const BURST_CLIENTS: usize = 4;
 /// Interval at which operators and clients check the chain.
 pub(super) const TICK_INTERVAL_MS: u64 = 1_000;
 /// Height that a long run waits for, so that stake unbonded early in the run is paid out.
 const LONG_RUN_HEIGHT: u64 = 60;
-/// Time over which a long run gets further jobs, so that validators return from jail.
+/// Time over which a long run gets further jobs, so that offenders are called again after their holds.
 const LONG_RUN_MS: u64 = 25_000;
+/// The times in milliseconds of the jobs in a collusion: before, during and after the absence of a validator.
+const COLLUSION_JOBS_MS: [u64; 4] = [1_000, 2_500, 4_500, 8_500];
 
 /// Kinds of jobs that hosts or the ledger treat differently.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -69,7 +73,7 @@ pub(super) enum Action {
         client: usize,
         jobs: usize,
     },
-    /// Leases for models that are never uploaded, possibly more than the registry holds.
+    /// Deposits on models that are never uploaded, possibly more than the registry holds.
     Squat {
         models: u8,
     },
@@ -80,7 +84,7 @@ pub(super) enum Action {
         member: usize,
         pal: u64,
     },
-    /// Unbonds `permille` thousandths of the validator's bonded stake.
+    /// Unbonds `permille` thousandths of the validator's bond, or all of it if less than the minimum would stay.
     Unbond {
         member: usize,
         permille: u64,
@@ -89,7 +93,7 @@ pub(super) enum Action {
     RotateKey {
         member: usize,
     },
-    /// Each account may propose or vote on a member, change wallets or list a model.
+    /// Each account may propose or vote on a member, change wallets, or push, list or remove a model.
     MembersAct,
     /// A report that accuses `member` of a double vote, with invalid signatures.
     ForgedEvidence {
@@ -175,6 +179,21 @@ impl Scenario {
         let min_height = if is_long_run { LONG_RUN_HEIGHT } else { 0 };
         Self { hosts, actions, min_height }
     }
+
+    /// The colluders' client and an ordinary one submit jobs, and nothing else happens.
+    pub(super) fn of_collusion(collusion: &Collusion) -> Self {
+        let host = |member| HostPlan {
+            fault: collusion.cheat_of(member).map_or(SeatFault::None, SeatFault::of),
+            ..HostPlan::RELIABLE
+        };
+        let job = |client| Action::Job { client, kind: JobKind::Plain };
+        let actions = COLLUSION_JOBS_MS.map(|at| [(at, job(COLLUDERS_CLIENT)), (at, job(1))]);
+        Self {
+            hosts: (0..Collusion::VALIDATORS).map(host).collect(),
+            actions: actions.concat(),
+            min_height: 0,
+        }
+    }
 }
 
 /// Draws load and attacks: floods of transactions and jobs, stake without a node, forged and late
@@ -230,6 +249,18 @@ pub(super) fn rotations(plan: &Plan, span_ms: u64) -> Vec<(u64, Action)> {
 }
 
 impl HostPlan {
+    pub(super) const RELIABLE: Self = Self {
+        fault: SeatFault::None,
+        slots: 2,
+        hosts: 2,
+        changes_hosts_until_ms: 0,
+        slow_permille: 0,
+        decline_permille: 0,
+        drained_ms: (0, 0),
+        download_ms_max: 250,
+        loses_models_until_ms: 0,
+    };
+
     pub(super) const fn declared_hosts(&self, now_ms: u64) -> u16 {
         if now_ms < self.changes_hosts_until_ms && now_ms / 1_000 % 3 == 2 { 1 } else { self.hosts }
     }

@@ -4,11 +4,13 @@
 use palisade_executor::{RunOrder, SeatResult};
 use palisade_ledger::State;
 use palisade_ledger::jobs::{Phase, SeatState};
-use palisade_protocol::digest::ValidatorId;
+use palisade_protocol::attestation::Answer;
+use palisade_protocol::digest::{Digest, JobId, ValidatorId};
 use palisade_protocol::job::DeclineReason;
 use palisade_protocol::tx::{Report, ReportEntry, Statement};
 
 use super::sandbox;
+use crate::plan::Cheat;
 use crate::results::invented;
 use crate::rng::Rng;
 
@@ -17,9 +19,9 @@ pub(super) enum SeatFault {
     None,
     /// Each run gives another wrong result, also after a restart.
     RandomResult,
-    /// Attests the same wrong result as all other validators with this fault.
+    /// Attests the same wrong result as all other validators with this fault, without waiting for a run.
     SharedWrongResult,
-    /// Sends the answer and the seal of another seat, and nothing until there are some.
+    /// Sends the answer and the seal of another seat, and nothing until there are some. It prefers a wrong one.
     CopiedAttestation,
     WithheldTrace,
     /// Sends no entries.
@@ -32,11 +34,20 @@ pub(super) enum SeatFault {
     OmittedReports,
     /// Builds its blocks without any transaction.
     EmptyBlocks,
-    /// Reports that it holds every registered model, and then declines its seats.
+    /// Reports that it holds every registered model, confirms every claim, and then declines its seats.
     FalseHolder,
 }
 
 impl SeatFault {
+    pub(super) const fn of(cheat: Cheat) -> Self {
+        match cheat {
+            Cheat::Lie => Self::SharedWrongResult,
+            Cheat::Copy => Self::CopiedAttestation,
+            Cheat::WithholdResult => Self::Silent,
+            Cheat::WithholdTrace => Self::WithheldTrace,
+        }
+    }
+
     pub(super) fn draw(rng: &mut Rng) -> Self {
         use SeatFault::*;
         // A repeated fault is more likely.
@@ -86,11 +97,7 @@ impl SeatFault {
                 entries.retain(|entry| !matches!(entry.statement, Statement::RevealTrace(_)));
             }
             Self::CopiedAttestation => entries.retain_mut(|entry| {
-                let mut seats = state.jobs.get(&entry.job).into_iter().flat_map(|head| &head.seats);
-                let copy = seats.find_map(|seat| match seat.state {
-                    SeatState::Attested(other) => Some((other.answer, other.seal)),
-                    _ => None,
-                });
+                let copy = attestation_to_copy(state, &entry.job);
                 copy.map(|(answer, seal)| entry.statement = Statement::Attest { answer, seal })
                     .is_some()
             }),
@@ -113,4 +120,14 @@ impl SeatFault {
             _ => {}
         }
     }
+}
+
+/// The answer and the seal of a seat of this job. A wrong answer comes first.
+fn attestation_to_copy(state: &State, job: &JobId) -> Option<(Answer, Digest)> {
+    let correct = sandbox::correct_result(job, &state.requests.get(job)?.spec).answer;
+    let attestations = state.jobs.get(job)?.seats.iter().filter_map(|seat| match seat.state {
+        SeatState::Attested(other) => Some((other.answer, other.seal)),
+        _ => None,
+    });
+    attestations.min_by_key(|(answer, _)| *answer == correct)
 }

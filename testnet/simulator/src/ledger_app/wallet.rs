@@ -157,7 +157,7 @@ fn cost(tx: &Tx) -> Amount {
         TxBody::Bond(bond) => bond.amount,
         TxBody::RegisterValidator(register) => register.self_bond,
         TxBody::RotateKey(_) => VALIDATOR_FEE,
-        TxBody::RegisterModel(register) => register.max_rent,
+        TxBody::RegisterModel(register) => register.max_price,
         TxBody::SubmitJob(job) => job.spec.max_price,
         _ => Amount::ZERO,
     };

@@ -16,11 +16,14 @@ use palisade_actors::escrow::workflow::{self as escrow, Escrow};
 use palisade_actors::evidence::pairs;
 use palisade_actors::evidence::workflow::{self as evidence, Evidence};
 use palisade_actors::jobs::view::ChainView;
-use palisade_actors::jobs::workflow::{self as jobs, Jobs};
-use palisade_actors::staking::workflow::{self as staking, Committed, Staking, ValidatorStatus};
+use palisade_actors::jobs::workflow::{self as jobs, ClaimVerdict, Jobs};
+use palisade_actors::staking::workflow::{
+    self as staking, Committed, HostReport, Staking, ValidatorStatus,
+};
 use palisade_executor::SeatResult;
 use palisade_executor::workflow::{self as execution, Scheduler};
 use palisade_ledger::State;
+use palisade_protocol::deposit::FileClaim;
 use palisade_protocol::digest::{Digest, EvidenceId, JobId};
 use palisade_protocol::events::{Domain, Event};
 use palisade_protocol::evidence::EvidenceKind;
@@ -33,6 +36,7 @@ use palisade_storage::attestations::Attestation;
 use super::LedgerApp;
 use super::cluster_state::{ClusterState, ProvenOffence};
 use super::disk::{ATTESTATIONS_FILE, Attestations, PAIRS_FILE, StoredPairs};
+use super::sandbox::is_true_claim;
 use super::scenario::HostPlan;
 use super::seat_faults::SeatFault;
 use super::seat_liveness::SeatLiveness;
@@ -49,6 +53,8 @@ enum Operation {
     Fetch(Artifact, bool),
     /// The background download of the model with this root.
     Download(Digest),
+    /// The hashing of a model's file, to check the claim of a depositor.
+    CheckClaim(FileClaim),
     Run(JobId, Result<Box<SeatResult>, DeclineReason>),
     StoreAttestation(Attestation),
     ReportTimer,
@@ -138,6 +144,28 @@ impl Workflows {
         processed.minus(cx.rng.below(3))
     }
 
+    fn host_status(&self, cx: &Context<'_>) -> HostStatus {
+        let (from, until) = self.plan.drained_ms;
+        if (from..until).contains(&cx.now.ms()) {
+            HostStatus::Unavailable(UnavailableReason::Drained)
+        } else {
+            HostStatus::Available
+        }
+    }
+
+    /// What the check of a depositor's claim finds on a node that stores these models.
+    fn verdict(&self, claim: &FileClaim, stored: &BTreeSet<Digest>) -> ClaimVerdict {
+        if self.plan.fault == SeatFault::FalseHolder {
+            ClaimVerdict::True
+        } else if !stored.contains(&claim.model) {
+            ClaimVerdict::Unreadable
+        } else if is_true_claim(claim) {
+            ClaimVerdict::True
+        } else {
+            ClaimVerdict::False
+        }
+    }
+
     /// Builds the messages that tell the jobs workflow about the host and the newest state.
     fn seat_messages(
         &mut self,
@@ -145,30 +173,32 @@ impl Workflows {
         cx: &Context<'_>,
         view: ChainView,
     ) -> [WorkflowMessage; 2] {
-        let (from, until) = self.plan.drained_ms;
-        let is_drained = (from..until).contains(&cx.now.ms());
+        let host = self.host_status(cx);
+        let is_drained = host != HostStatus::Available;
         self.liveness.follow(shared, cx, &view);
         let is_overloaded =
             self.jobs.waiting() > SEATS_PER_SLOT * self.plan.slots.saturating_sub(1).max(1);
         if is_drained || is_overloaded || !self.hanging_runs.is_empty() {
             view.seats.iter().for_each(|seat| self.liveness.allow_decline(seat.order.job));
         }
-        let host = if is_drained {
-            HostStatus::Unavailable(UnavailableReason::Drained)
-        } else {
-            HostStatus::Available
-        };
         [jobs::Input::Host(host), jobs::Input::Committed(Box::new(view))].map(WorkflowMessage::Jobs)
     }
 
     /// Steps the staking and escrow workflows. Returns whether an `Activate` transaction is to be sent.
-    fn step_staking_and_escrow(&mut self, state: &State, height: Height, events: &[Event]) -> bool {
+    fn step_staking_and_escrow(
+        &mut self,
+        cx: &Context<'_>,
+        state: &State,
+        height: Height,
+        events: &[Event],
+    ) -> bool {
         let own = state.session_holder(&self.session.public());
         self.staking.set_validator(own);
+        let host = HostReport { status: self.host_status(cx), model_bytes_max: u64::MAX };
         let input = Committed {
             height,
             events: in_domain(events, Domain::Staking),
-            status: ValidatorStatus::of(state, own),
+            status: ValidatorStatus::of(state, own, Some(host)),
         };
         // `Activate` is the only staking intent that has an effect on the chain.
         let intents = self.staking.step(&input);
@@ -240,7 +270,7 @@ impl LedgerApp {
         height: Height,
         events: &[Event],
     ) {
-        if self.workflows.step_staking_and_escrow(self.executor.state(), height, events) {
+        if self.workflows.step_staking_and_escrow(cx, self.executor.state(), height, events) {
             self.activate(shared, cx);
         }
         let input = evidence::Input::Committed {
@@ -257,7 +287,9 @@ impl LedgerApp {
         let holds = |root: &Digest| claims_all || shared.stored_models[cx.node].contains(root);
         let (state, hosts) =
             (self.executor.state(), self.workflows.plan.declared_hosts(cx.now.ms()));
-        let view = ChainView::of(state, self.own, holds).with_hosts(state, hosts);
+        let view = ChainView::of(state, self.own, holds)
+            .with_hosts(state, hosts)
+            .with_claims(state, holds);
         let messages = self.workflows.seat_messages(shared, cx, view);
         self.run_workflows(shared, cx, messages.into());
     }
@@ -295,6 +327,10 @@ impl LedgerApp {
             }
             Some(Operation::Fetch(artifact, held)) => {
                 WorkflowMessage::Jobs(jobs::Input::Fetched { artifact, held })
+            }
+            Some(Operation::CheckClaim(claim)) => {
+                let verdict = self.workflows.verdict(&claim, &shared.stored_models[cx.node]);
+                WorkflowMessage::Jobs(jobs::Input::ClaimChecked { claim, verdict })
             }
             Some(Operation::Run(job, end)) => {
                 self.workflows.hanging_runs.remove(&job);

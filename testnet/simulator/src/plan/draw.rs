@@ -4,7 +4,9 @@
 //! crashes and partitions begin before the global stabilisation time (`gst`), and faulty validators
 //! hold less than a third of the voting power, so consensus must stay safe and make progress.
 
-use super::{Crash, CrashKind, DiskFile, Links, Partition, Plan, Profile, Role, Setup, sets};
+use super::{
+    Collusion, Crash, CrashKind, DiskFile, Links, Partition, Plan, Profile, Role, Setup, sets,
+};
 use crate::rng::Rng;
 use crate::time::Micros;
 
@@ -17,6 +19,11 @@ const GOOD_LINKS: Links = Links {
 
 /// Longest time between a crash and the restart.
 const DOWNTIME_MAX: Micros = Micros::from_ms(1_500);
+
+/// The time for which an honest node is away under `Profile::Collusion`. It leaves after it has reported the
+/// model of the genesis, so that the chain still calls it.
+const AWAY_FROM: Micros = Micros::from_ms(2_000);
+const AWAY_UNTIL: Micros = Micros::from_ms(8_000);
 
 const BYZANTINE_ROLES: [Role; 12] = [
     Role::Silent,
@@ -54,17 +61,34 @@ pub(super) fn plan(seed: u64, setup: Setup) -> Plan {
         skew_ms: vec![0; members],
         sync_max: Micros::from_ms(4),
         sets_change: profile == Profile::Sets,
+        is_consortium: false,
         large_block_permille: if rng.chance_permille(100) && profile != Profile::Calm {
             200
         } else {
             0
         },
+        collusion: None,
     };
-    if profile != Profile::Calm {
-        add_faults(&mut plan, profile, &mut rng);
+    match profile {
+        Profile::Calm => {}
+        Profile::Collusion => add_collusion(&mut plan),
+        _ => add_faults(&mut plan, profile, &mut rng),
     }
     plan.skew_ms.resize(plan.nodes(), 0);
     plan
+}
+
+fn add_collusion(plan: &mut Plan) {
+    assert_eq!(plan.members, Collusion::VALIDATORS, "the validators of a collusion");
+    let collusion = Collusion::of(plan.seed);
+    plan.collusion = Some(collusion);
+    plan.gst = AWAY_UNTIL;
+    plan.crashes.extend(collusion.away.map(|node| Crash {
+        at: AWAY_FROM,
+        node,
+        downtime: Micros(AWAY_UNTIL.0 - AWAY_FROM.0),
+        kind: CrashKind::Process,
+    }));
 }
 
 fn add_faults(plan: &mut Plan, profile: Profile, rng: &mut Rng) {

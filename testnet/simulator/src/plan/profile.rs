@@ -1,5 +1,5 @@
 //! Fault profiles, selected with `--profile`. A profile decides which kinds of faults the `Plan` of
-//! a run contains. All but `Calm` also add, at random, clock skew, slow disks, unequal voting
+//! a run contains. All but `Calm` and `Collusion` also add, at random, clock skew, slow disks, unequal voting
 //! powers and lossy links.
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, clap::ValueEnum)]
@@ -27,10 +27,12 @@ pub enum Profile {
     Sets,
     /// Byzantine validators, partitions, crashes and, in half of the runs, changing sets.
     Everything,
+    /// Two of four members lie about results, copy or withhold them. Not part of `mixed`.
+    Collusion,
 }
 
 impl Profile {
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 12] = [
         Self::Mixed,
         Self::Calm,
         Self::Lossy,
@@ -42,6 +44,7 @@ impl Profile {
         Self::Twins,
         Self::Sets,
         Self::Everything,
+        Self::Collusion,
     ];
 
     /// The name on the command line.
@@ -59,6 +62,7 @@ impl Profile {
             Self::Twins => "twins",
             Self::Sets => "sets",
             Self::Everything => "everything",
+            Self::Collusion => "collusion",
         }
     }
 

@@ -9,6 +9,7 @@ use palisade_protocol::units::Height;
 
 use super::{Event, ProcessEvent, WireMessage, World};
 use crate::app::{App, AppEffect, Context, Sender, Violation};
+use crate::plan::Crash;
 use crate::time::Micros;
 
 impl<A: App> World<A> {
@@ -67,6 +68,11 @@ impl<A: App> World<A> {
                 let delay = Micros(self.rng.between(500, 5_000));
                 self.queue.put(self.now.plus(delay), Event::Submit { to, bytes });
             }
+            AppEffect::Crash { node, kind } => {
+                self.queue.put(self.now, Event::Crash(self.plan.crashes.len()));
+                self.plan.crashes.push(Crash { at: self.now, node, downtime: Micros(0), kind });
+            }
+            AppEffect::Start { node } => self.queue.put(self.now, Event::Start(node)),
             AppEffect::Fail(violation) => self.fail(violation),
         }
     }

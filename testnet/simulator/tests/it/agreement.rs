@@ -34,10 +34,11 @@ fn invariants_hold_with_seven_validators() {
 }
 
 #[test]
-fn the_mixed_profile_draws_every_other_profile() {
+fn the_mixed_profile_draws_every_other_profile_but_collusion() {
     let drawn: std::collections::BTreeSet<Profile> =
         (0..200).map(|number| Profile::Mixed.drawn(number)).collect();
-    assert_eq!(drawn.len(), Profile::ALL.len() - 1);
+    assert_eq!(drawn.len(), Profile::ALL.len() - 2);
+    assert!(!drawn.contains(&Profile::Collusion));
 }
 
 #[test]

@@ -11,7 +11,7 @@ fn simulator(args: &[&str]) -> Output {
 
 #[test]
 fn invalid_arguments_are_explained() {
-    let cases: [(&[&str], &str); 16] = [
+    let cases: [(&[&str], &str); 18] = [
         (&[], "--seed"),
         (&["--seeds", "5..5"], "holds no seed"),
         (&["--seeds", "9..3"], "holds no seed"),
@@ -27,6 +27,8 @@ fn invalid_arguments_are_explained() {
         (&["--seed", "1", "--threads", "0"], "is not in"),
         (&["--seed", "1", "--profile", "byzantyne"], "'byzantine'"),
         (&["--seed", "1", "--layer", "3"], "possible values"),
+        (&["--seed", "1", "--profile", "collusion", "--n", "7"], "needs --n 4"),
+        (&["--economics", "--part", "nothing"], "possible values"),
         (&["--economics", "--jobs", "0"], "is not in"),
     ];
     for (args, expected) in cases {

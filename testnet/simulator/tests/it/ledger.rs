@@ -32,7 +32,7 @@ fn invariants_hold_under_every_profile_with_a_ledger() {
 /// name in `tally`, and each expected name must occur in some run.
 #[test]
 fn seeds_reach_every_job_outcome_and_every_penalty() {
-    const EXPECTED: [&str; 42] = [
+    const EXPECTED: &[&str] = &[
         "Settled",
         "Contested",
         "final_by_fallback",
@@ -43,20 +43,20 @@ fn seeds_reach_every_job_outcome_and_every_penalty() {
         "Displaced",
         "ModelHeld",
         "ModelLost",
-        "LeaseEnded",
-        "DelegationLimited",
-        "lease_outlasted",
+        "ModelDropped",
+        "DepositRemoved",
+        "DepositReturned",
+        "deposit_waits_for_jobs",
         "input_missing",
         "run_aborted",
         "not_attested",
         "SlashHeld",
         "SlashPaid",
         "wrong_result",
+        "false_seal",
         "double_vote",
         "Accepted",
         "Tombstoned",
-        "Jailed",
-        "Unjailed",
         "silent",
         "unavailable",
         "available",
@@ -64,8 +64,6 @@ fn seeds_reach_every_job_outcome_and_every_penalty() {
         "TraceRevealed",
         "lies_refused",
         "honest_seats",
-        "RewardsClaimed",
-        "CommissionChanged",
         "SlashCancelled",
         "scheduled",
         "executed",
@@ -76,10 +74,9 @@ fn seeds_reach_every_job_outcome_and_every_penalty() {
         "Paused",
         "Resumed",
     ];
-    let mut missing: BTreeSet<&str> = EXPECTED.into();
+    let mut missing: BTreeSet<&str> = EXPECTED.iter().copied().collect();
     let mut tally: BTreeMap<&str, u64> = BTreeMap::new();
-    // Few seeds reach `final_by_fallback`, so one that is known to do so comes first.
-    for seed in std::iter::once(213).chain(0..400) {
+    for seed in 0..400 {
         // Two liars in one job take seven validators.
         for (nodes, profile) in [(4, Profile::Byzantine), (7, Profile::Mixed)] {
             let outcome = run_checked(seed, nodes, profile);
@@ -141,7 +138,13 @@ fn members_are_admitted_and_expelled_under_faults() {
         "result_with_listing",
         "member.required",
         "member.may_not_validate",
-        "member.no_delegation",
+        "DepositConfirmed",
+        "false_claim_ignored",
+        "model.no_deposit",
+        "listing.withdrawn",
+        "Granted",
+        "superseded",
+        "gov.not_open",
         "gov.not_voter",
         "listing.taken",
         "listing.not_yours",
@@ -168,8 +171,6 @@ fn a_run_with_a_ledger_depends_only_on_its_seed() {
 /// Regression test: each of these seeds once violated an invariant, for the reason in its comment.
 #[test]
 fn ledger_seeds_that_once_failed() {
-    // An operator with less than the minimum stake sent `Unjail` for ever.
-    run_checked(555, 4, Profile::Mixed);
     // A validator missed a seat in the block that called it.
     run_checked_for(5, 64, 4, Profile::Mixed);
     // The run ended between the proof of an offence and the check that waits for its punishment.

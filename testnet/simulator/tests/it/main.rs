@@ -3,4 +3,6 @@
 
 mod agreement;
 mod arguments;
+mod collusion;
+mod consortium;
 mod ledger;

@@ -3,6 +3,7 @@
 use clap::{Parser, ValueEnum};
 use palisade_protocol::limits::VALIDATORS_MAX;
 use palisade_simulator::Profile;
+use palisade_simulator::economics::Part;
 
 /// Run simulated clusters with injected faults and check their invariants.
 #[derive(Debug, Parser)]
@@ -37,6 +38,9 @@ pub(crate) struct Args {
     /// Number of threads; the results do not depend on it.
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u16).range(1..=64))]
     pub(crate) threads: u16,
+    /// Run a year of a consortium for each seed: members join, leave, are away, are slashed and run dry.
+    #[arg(long, conflicts_with_all = ["nodes", "heights", "profile", "layer", "economics", "throughput"])]
+    pub(crate) consortium: bool,
     /// Measure what attacks earn and cost, instead of simulating clusters. Ignores `--n`,
     /// `--heights`, `--profile`, `--layer` and `--threads`.
     #[arg(long, conflicts_with_all = ["seeds", "trace", "real_signatures"])]
@@ -45,6 +49,9 @@ pub(crate) struct Args {
     /// arguments as `--economics`.
     #[arg(long, conflicts_with_all = ["seeds", "trace", "real_signatures", "economics"])]
     pub(crate) throughput: bool,
+    /// Measure only these parts of the economics report, separated by commas.
+    #[arg(long, value_enum, value_delimiter = ',', requires = "economics")]
+    pub(crate) part: Vec<Part>,
     /// Number of jobs per strategy, split into 20 batches.
     #[arg(long, default_value_t = 160, requires = "economics")]
     #[arg(value_parser = clap::value_parser!(u64).range(20..=20_000))]
@@ -113,7 +120,11 @@ and the command that repeats them. Progress goes to stderr, the result to stdout
   simulator --seeds 0..2000 --n 4            many seeds, on two threads
   simulator --seed 485 --n 4 --trace         one seed, one line for each event
   simulator --seeds 0..200 --profile twins   one kind of fault
+  simulator --seeds 0..288 --profile collusion --layer 2
+                                             every way for two of four members to cheat
+  simulator --consortium --seeds 0..8        a year of a consortium for each seed
   simulator --economics                      what attacks earn and cost
+  simulator --economics --part registry      one part of that report
   simulator --throughput                     jobs a second that the rules allow
 
 docs/simulator.md lists the faults and the invariants.";

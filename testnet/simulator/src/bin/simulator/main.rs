@@ -13,10 +13,12 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use clap::Parser as _;
+use clap::error::ErrorKind;
+use clap::{CommandFactory as _, Parser as _};
 use palisade_simulator::economics::{self, EconomicsArgs};
 use palisade_simulator::{
-    Setup, Signatures, SimulationOutcome, Tracing, run_consensus_layer, run_ledger_layer,
+    Collusion, Profile, Setup, Signatures, SimulationOutcome, Tracing, run_consensus_layer,
+    run_consortium, run_ledger_layer,
 };
 use serde::Serialize;
 
@@ -36,6 +38,10 @@ struct Layer {
 
 const CONSENSUS_LAYER: Layer = Layer { name: "1", run: run_consensus_layer };
 const LEDGER_LAYER: Layer = Layer { name: "2", run: run_ledger_layer };
+const CONSORTIUM: Layer = Layer {
+    name: "consortium",
+    run: |seed, setup, tracing| run_consortium(seed, setup.signatures, tracing),
+};
 
 /// The requested runs: every seed in every layer.
 #[derive(Debug)]
@@ -64,6 +70,7 @@ impl Runs {
                 },
             },
             layers: match args.layer {
+                _ if args.consortium => vec![CONSORTIUM],
                 LayerChoice::Agreement => vec![CONSENSUS_LAYER],
                 LayerChoice::Everything => vec![LEDGER_LAYER],
                 LayerChoice::Both => vec![CONSENSUS_LAYER, LEDGER_LAYER],
@@ -80,6 +87,9 @@ impl Runs {
             _ => format!("seeds {start}..{end}"),
         };
         let layers: Vec<&str> = self.layers.iter().map(|layer| layer.name).collect();
+        if layers == [CONSORTIUM.name] {
+            return format!("{seeds}, a year of a consortium");
+        }
         let (nodes, heights) = (self.setup.nodes, self.setup.heights);
         let (profile, layers) = (self.setup.profile.name(), layers.join(" and "));
         format!("{seeds}, {nodes} validators, profile {profile}, {heights} heights, layer {layers}")
@@ -88,6 +98,10 @@ impl Runs {
 
 fn main() -> ExitCode {
     let args = Args::parse();
+    if args.profile == Profile::Collusion && args.nodes != Collusion::VALIDATORS {
+        let text = format!("--profile collusion needs --n {}", Collusion::VALIDATORS);
+        Args::command().error(ErrorKind::ArgumentConflict, text).exit();
+    }
     let result = if args.economics || args.throughput { measure(&args) } else { simulate(&args) };
     result.unwrap_or_else(|error| {
         print_stderr(&format!("error: {error}"));
@@ -135,7 +149,9 @@ fn measure(args: &Args) -> Result<ExitCode, String> {
     let seed = args.seed.unwrap_or(1);
     let violations = if args.economics {
         let validators = vec![4, 16, 100];
-        let report = economics::report(&EconomicsArgs { validators, jobs: args.jobs, seed })?;
+        let parts = args.part.clone();
+        let report =
+            economics::report(&EconomicsArgs { parts, validators, jobs: args.jobs, seed })?;
         print(args.output, &report, || report.table())?;
         report.violations
     } else {

@@ -5,10 +5,10 @@
 
 use std::collections::BTreeMap;
 
-use palisade_simulator::{SimulationOutcome, Violation, mix};
+use palisade_simulator::{Milestone, SimulationOutcome, Violation, mix};
 use serde::Serialize;
 
-use crate::{Layer, Runs};
+use crate::{CONSORTIUM, Layer, Runs};
 
 /// A run in which an invariant did not hold.
 #[derive(Debug, Clone, Serialize)]
@@ -205,9 +205,15 @@ impl SimulationReport {
             self.events,
             self.digest
         )];
-        lines.extend(self.layers.iter().map(|(name, totals)| {
+        // A year takes many seconds.
+        let layers = self.layers.iter().filter(|(name, _)| **name != CONSORTIUM.name);
+        lines.extend(layers.map(|(name, totals)| {
             let (count, per_s) = (totals.scenarios, totals.scenarios_per_cpu_s);
             format!("layer {name}: {count} scenarios, {per_s} per CPU second")
+        }));
+        lines.extend(Milestone::ALL.iter().filter_map(|milestone| {
+            let times = self.tally.get(milestone.description())?;
+            Some(format!("{times:>7} {}", milestone.description()))
         }));
         lines.join("\n")
     }

@@ -1,18 +1,16 @@
-//! Clients that delegate, claim and act as the guardian, and operators that propose and vote. All choose at
+//! Clients that act as the guardian, and operators that propose and vote. All choose at
 //! random, and often what the ledger must refuse: extreme numbers, and transactions of another role.
 
 use palisade_ledger::State;
 use palisade_protocol::digest::{Digest, ValidatorId};
 use palisade_protocol::governance::{Action, Guardian, Upgrade};
-use palisade_protocol::tx::{
-    Bond, ClaimRewards, LimitDelegation, Pause, Propose, SetCommission, TxBody, Unbond, Vote,
-};
-use palisade_protocol::units::{Amount, Shares};
+use palisade_protocol::tx::{Bond, Pause, Propose, TxBody, Unbond, Vote};
+use palisade_protocol::units::Amount;
 
-use super::operators::active_stakes_with;
 use super::{BURST_FIRST, RICH_CLIENT, send_without_retry, submit};
 use crate::app::Context;
 use crate::ledger_app::cluster_state::ClusterState;
+use crate::plan::Plan;
 use crate::rng::Rng;
 
 /// The last of these cannot be changed by a proposal.
@@ -21,18 +19,18 @@ const PARAMETERS: [&str; 10] = [
     "fuel_price_per_million",
     "short_capacity",
     "reward_divisor",
-    "jail_wrong_blocks",
+    "byte_price_per_mib",
     "registry_bytes_max",
-    "rent_per_gib_day",
+    "deposit_per_gib",
     "validators_max",
     "model_bytes_max",
     "unbonding_blocks",
 ];
 
 /// The height until which all this goes on: in one run of three 40, and otherwise 0.
-pub(super) fn last_height(seed: u64) -> u64 {
-    let mut rng = Rng::new(seed).fork(u32::from_be_bytes(*b"govn").into());
-    if rng.chance_permille(333) { 40 } else { 0 }
+pub(super) fn last_height(plan: &Plan) -> u64 {
+    let mut rng = Rng::new(plan.seed).fork(u32::from_be_bytes(*b"govn").into());
+    if plan.collusion.is_none() && rng.chance_permille(333) { 40 } else { 0 }
 }
 
 pub(super) fn act(shared: &mut ClusterState, cx: &mut Context<'_>) {
@@ -40,7 +38,9 @@ pub(super) fn act(shared: &mut ClusterState, cx: &mut Context<'_>) {
         let body = match cx.rng.below(10) {
             0 => of_operator(shared, cx.rng, ValidatorId::ZERO),
             1 | 2 => Some(TxBody::Pause(Pause)),
-            3..7 => of_delegator(shared, cx.rng, client),
+            // A client has no validator whose stake it could change.
+            3 => Some(TxBody::Bond(Bond { amount: Amount(or_extreme(cx.rng, 1_000_000)) })),
+            4 => Some(TxBody::Unbond(Unbond { amount: Amount(or_extreme(cx.rng, 1_000_000)) })),
             _ => None,
         };
         if let Some(body) = body {
@@ -62,26 +62,6 @@ fn or_extreme(rng: &mut Rng, usual: u64) -> u64 {
     *[0, 1, u64::MAX].get(rng.index(20)).unwrap_or(&usual)
 }
 
-/// `None` if faulty validators would then hold a third of the stake.
-fn of_delegator(shared: &ClusterState, rng: &mut Rng, client: usize) -> Option<TxBody> {
-    let (state, validators) = (&shared.newest, &shared.facts.validators);
-    let validator = validators[(client + rng.index(2)) % validators.len()];
-    let own = state.delegation(validator, shared.clients.wallets[client].address()).shares.0;
-    let (row, amount) = (state.validators.get(&validator)?, rng.between(400_000, 1_500_000));
-    let (body, stake) = match rng.below(3) {
-        0 => (
-            TxBody::Bond(Bond { validator, amount: Amount(or_extreme(rng, amount)) }),
-            row.bonded().0 + amount,
-        ),
-        1 => {
-            let shares = Shares(or_extreme(rng, own.min(amount)));
-            (TxBody::Unbond(Unbond { validator, shares }), row.bonded().0.saturating_sub(amount))
-        }
-        _ => return Some(TxBody::ClaimRewards(ClaimRewards { validator })),
-    };
-    shared.facts.is_safe(active_stakes_with(state, validator, stake)).then_some(body)
-}
-
 fn of_operator(shared: &ClusterState, rng: &mut Rng, own: ValidatorId) -> Option<TxBody> {
     let state = &shared.newest;
     // Everybody has second thoughts about every fourth proposal, once it has passed.
@@ -97,19 +77,13 @@ fn of_operator(shared: &ClusterState, rng: &mut Rng, own: ValidatorId) -> Option
     }
     // `members` votes on the others, because an expulsion must not give faulty validators a third.
     let changes_rules =
-        |number: &u64| state.proposals.get(number).is_some_and(|row| !row.action.changes_members());
+        |number: &u64| state.proposals.get(number).is_some_and(|row| row.action.member().is_none());
     if let Some(proposal) = state.proposals_awaiting(own).find(changes_rules) {
         return Some(TxBody::Vote(Vote { proposal, yes: rng.chance_permille(900) }));
     }
     Some(match rng.below(12) {
         0..4 => TxBody::Propose(Propose { action: action(shared, rng), text_hash: Digest::ZERO }),
         4 => TxBody::Vote(Vote { proposal: rng.below(6), yes: rng.chance_permille(500) }),
-        5 => TxBody::SetCommission(SetCommission { rate_bps: rng.below(12_000).try_into().ok()? }),
-        6 => TxBody::ClaimRewards(ClaimRewards { validator: own }),
-        7 => {
-            let limit = rng.chance_permille(500).then(|| Amount(or_extreme(rng, 2_000_000)));
-            TxBody::LimitDelegation(LimitDelegation { limit })
-        }
         _ => return None,
     })
 }

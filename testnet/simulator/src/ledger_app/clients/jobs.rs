@@ -1,28 +1,33 @@
-//! Registration of models, and submission and cancellation of jobs, by the simulated clients.
+//! Registration and removal of models, and submission and cancellation of jobs, by the simulated clients.
 
 use palisade_ledger::State;
 use palisade_ledger::jobs::Phase;
-use palisade_protocol::digest::{Digest, sha256};
+use palisade_protocol::digest::{Address, Digest, ValidatorId, sha256};
 use palisade_protocol::engine::ENGINE_ONNX;
 use palisade_protocol::job::{JobParams, JobSpec};
 use palisade_protocol::manifest::ManifestRef;
 use palisade_protocol::names::ListingName;
-use palisade_protocol::tx::{CancelJob, RegisterModel, SubmitJob, TxBody};
-use palisade_protocol::units::{Amount, Fuel, Height, TimeMs};
+use palisade_protocol::tx::{CancelJob, RegisterModel, RemoveModel, SubmitJob, TxBody};
+use palisade_protocol::units::{Amount, Fuel, Height};
 
 use super::{SQUATTER, send, send_without_retry};
 use crate::app::Context;
 use crate::ledger_app::cluster_state::ClusterState;
-use crate::ledger_app::scenario::JobKind;
+use crate::ledger_app::sandbox::true_proof;
+use crate::ledger_app::scenario::{COLLUDERS_CLIENT, JobKind};
 use crate::rng::Rng;
 
 /// Fuel limit of a short job.
 const FUEL: Fuel = Fuel(200_000_000);
 
-/// Blocks for which a client waits for its model. The registry may be full, or new leases paused.
+/// Blocks for which a client waits for its model. The registry may be full, or the chain paused.
 const READY_WAIT_BLOCKS: u64 = 16;
+/// A client allows the price of a model to rise to this multiple, because others may push theirs first.
+const PRICE_MARGIN: u64 = 4;
+/// Number of job ids among which the colluders' client chooses.
+const JOB_IDS: u8 = 16;
 
-/// A job that waits for its model to become ready.
+/// A job that waits for its model to become ready, and for its deposit to be confirmed.
 #[derive(Debug)]
 pub(super) struct PlannedJob {
     client: usize,
@@ -30,25 +35,34 @@ pub(super) struct PlannedJob {
     until: Height,
 }
 
-/// Submits a job once its model is ready. Registers the model if necessary, and sometimes renews its lease.
+/// Submits a job once its client can run the model. Pushes the model if necessary, and sometimes if not.
 pub(super) fn request_job(
     shared: &mut ClusterState,
     cx: &mut Context<'_>,
     client: usize,
     kind: JobKind,
 ) {
-    let (state, planned) = (&shared.newest, &mut shared.clients.planned_jobs);
+    let is_ready = can_run(shared, client, kind);
+    let state = &shared.newest;
+    let planned = &mut shared.clients.planned_jobs;
     let is_awaited = planned.iter().any(|job| (job.client, job.kind) == (client, kind));
     planned.push(PlannedJob { client, kind, until: state.height().plus(READY_WAIT_BLOCKS) });
-    if !is_awaited && (!state.is_ready(&kind.model().model_root()) || cx.rng.chance_permille(500)) {
+    if !is_awaited && (!is_ready || cx.rng.chance_permille(500)) {
         register(shared, cx, client, kind.model());
     }
     submit_planned(shared, cx);
 }
 
+/// Whether a client can run the model of this kind of job without a listing.
+fn can_run(shared: &ClusterState, client: usize, kind: JobKind) -> bool {
+    let root = kind.model().model_root();
+    let address = shared.clients.wallets[client].address();
+    shared.newest.is_ready(&root) && shared.newest.check_right_to_run(address, root).is_ok()
+}
+
 pub(super) fn submit_planned(shared: &mut ClusterState, cx: &mut Context<'_>) {
     for job in std::mem::take(&mut shared.clients.planned_jobs) {
-        if shared.newest.is_ready(&job.kind.model().model_root()) {
+        if can_run(shared, job.client, job.kind) {
             submit_job(shared, cx, job.client, job.kind);
         } else if shared.newest.height() < job.until {
             shared.clients.planned_jobs.push(job);
@@ -64,26 +78,53 @@ pub(super) fn squat(shared: &mut ClusterState, cx: &mut Context<'_>, models: u8)
 }
 
 fn register(shared: &mut ClusterState, cx: &mut Context<'_>, client: usize, model: ManifestRef) {
-    let body = lease(&shared.newest, cx.rng, model);
+    let body = registration(&shared.newest, model, &shared.clients.wallets[client].address());
     send(shared, cx, client, body);
 }
 
-/// The registration of a model for a random time.
-pub(super) fn lease(state: &State, rng: &mut Rng, model: ManifestRef) -> TxBody {
-    let until = state.head().time_ms.saturating_add(TimeMs(rng.below(20_000)));
-    TxBody::RegisterModel(RegisterModel { model, until, max_rent: Amount::pal(1) })
+/// The registration of a model with the file proof of `prover`, which is true only if that account sends it.
+pub(super) fn registration(state: &State, model: ManifestRef, prover: &Address) -> TxBody {
+    let max_price = state.model_price(&model).unwrap_or_default().total().share(PRICE_MARGIN, 1);
+    let file_proof = true_proof(prover, &model.model_root());
+    TxBody::RegisterModel(RegisterModel { model, file_proof, max_price })
 }
 
 fn submit_job(shared: &mut ClusterState, cx: &mut Context<'_>, client: usize, kind: JobKind) {
-    let body = submission(&shared.newest, cx.rng, kind);
+    let mut spec = draw_spec(&shared.newest, cx.rng, kind);
+    if client == COLLUDERS_CLIENT
+        && let Some(colluders) = shared.facts.colluders()
+    {
+        spec = choose_seats(shared, spec, &colluders);
+    }
+    let body = TxBody::SubmitJob(SubmitJob { spec });
     if kind == JobKind::Underpaid {
         return send_without_retry(shared, cx, client, body);
     }
     send(shared, cx, client, body);
 }
 
-/// The submission of a job with a random price, priority fee, expiry and listing.
+/// Varies the input of a job of the colluders' client, so that it starts on as many of them as possible.
+fn choose_seats(shared: &mut ClusterState, spec: JobSpec, colluders: &[ValidatorId]) -> JobSpec {
+    let state = &shared.newest;
+    let wallet = &mut shared.clients.wallets[COLLUDERS_CLIENT];
+    let nonce = wallet.next_nonce(state);
+    let own_seats = |spec: &JobSpec| {
+        let job = spec.job_id(&state.chain_id(), &wallet.address(), nonce);
+        let seats = state.likely_seats(&job, &spec.model_root());
+        seats.iter().filter(|id| colluders.contains(id)).count()
+    };
+    let inputs = (0..JOB_IDS).map(|variant| ManifestRef::new(1, sha256(&[variant])));
+    let variants = inputs.map(|input| JobSpec { input, ..spec.clone() });
+    variants.max_by_key(own_seats).unwrap_or(spec)
+}
+
+/// The submission of a job by [`draw_spec`].
 pub(super) fn submission(state: &State, rng: &mut Rng, kind: JobKind) -> TxBody {
+    TxBody::SubmitJob(SubmitJob { spec: draw_spec(state, rng, kind) })
+}
+
+/// A job with a random price, priority fee, expiry and listing.
+pub(super) fn draw_spec(state: &State, rng: &mut Rng, kind: JobKind) -> JobSpec {
     let mut spec = JobSpec {
         model: kind.model(),
         engine: ENGINE_ONNX,
@@ -100,10 +141,10 @@ pub(super) fn submission(state: &State, rng: &mut Rng, kind: JobKind) -> TxBody 
         JobKind::Underpaid => state.price_min(&spec).saturating_sub(Amount(1)),
         _ => state.price_min(&spec).saturating_add(Amount(rng.below(50_000))),
     };
-    TxBody::SubmitJob(SubmitJob { spec })
+    spec
 }
 
-/// Any listing, for three jobs in ten. It may be of another model, or suspended.
+/// Any listing, for three jobs in ten. It may be of another model, suspended or withdrawn.
 fn draw_listing(state: &State, rng: &mut Rng) -> Option<ListingName> {
     if state.listings.is_empty() || rng.chance_permille(700) {
         return None;
@@ -117,9 +158,22 @@ pub(super) fn cancel_queued_job(shared: &mut ClusterState, cx: &mut Context<'_>)
     let Some((job, head)) = queued.filter(|_| cx.rng.chance_permille(500)) else {
         return;
     };
-    let body = TxBody::CancelJob(CancelJob { job: *job });
+    send_as(shared, cx, head.client, TxBody::CancelJob(CancelJob { job: *job }));
+}
+
+/// Sometimes lets the client of a running job remove its deposit on the job's model.
+pub(super) fn remove_model_in_use(shared: &mut ClusterState, cx: &mut Context<'_>) {
+    let running = shared.newest.jobs.iter().find(|(_, head)| head.phase == Phase::Running);
+    if let Some((_, head)) = running.filter(|_| cx.rng.chance_permille(150)) {
+        let body = TxBody::RemoveModel(RemoveModel { model: head.model_root });
+        send_as(shared, cx, head.client, body);
+    }
+}
+
+/// Sends a transaction once, from the client with this address.
+fn send_as(shared: &mut ClusterState, cx: &mut Context<'_>, address: Address, body: TxBody) {
     let mut wallets = shared.clients.wallets.iter();
-    if let Some(client) = wallets.position(|wallet| wallet.address() == head.client) {
+    if let Some(client) = wallets.position(|wallet| wallet.address() == address) {
         send_without_retry(shared, cx, client, body);
     }
 }

@@ -1,15 +1,16 @@
-//! What accounts do on a chain with members: operators admit, expel and replace their keys, members add wallets
-//! and list models, and the richest account tries to do without a membership. All choose at random, and often
-//! what the ledger must refuse. An `index` is that of a validator in `RunFacts::validators`.
+//! What accounts do on a chain with members: operators admit, expel, grant and replace their keys, members add
+//! wallets and push, list and remove models, and the richest account tries to do without a membership. All choose
+//! at random, and often what the ledger must refuse. An `index` is that of a validator in
+//! `RunFacts::validators`.
 
 use palisade_ledger::State;
 use palisade_protocol::digest::{Address, Digest, ValidatorId};
-use palisade_protocol::governance::Action;
-use palisade_protocol::names::MemberName;
+use palisade_protocol::governance::{Action, ProposalState};
+use palisade_protocol::job::JobSpec;
 use palisade_protocol::params::Access;
 use palisade_protocol::tx::{
-    AcceptWallet, AddWallet, Bond, ListModel, Propose, RemoveWallet, ReplaceOperator, TxBody,
-    Unbond, Vote,
+    AcceptWallet, AddWallet, Bond, ListModel, Propose, RemoveModel, RemoveWallet, ReplaceOperator,
+    SubmitJob, TxBody, Unbond, Vote,
 };
 use palisade_protocol::units::Amount;
 
@@ -18,7 +19,9 @@ use super::{CLIENTS, RICH_CLIENT, jobs, submit};
 use crate::app::Context;
 use crate::keys::Purpose;
 use crate::ledger_app::cluster_state::ClusterState;
-use crate::ledger_app::membership::{client_name, listing_name, operator_name, spare_operator};
+use crate::ledger_app::membership::{
+    TREASURY, client_name, listing_name, operator_name, spare_operator,
+};
 use crate::ledger_app::scenario::JobKind;
 use crate::ledger_app::wallet::{Wallet, refusal};
 use crate::rng::Rng;
@@ -101,22 +104,16 @@ fn propose(action: Action) -> TxBody {
     TxBody::Propose(Propose { action, text_hash: Digest::ZERO })
 }
 
-/// The open proposals that admit or expel.
+/// The open proposals about members.
 fn open_actions(state: &State) -> impl Iterator<Item = (u64, &Action)> {
     let actions = state.open_proposals().map(|(number, row)| (number, &row.action));
-    actions.filter(|(_, action)| action.changes_members())
-}
-
-const fn subject(action: &Action) -> Option<&MemberName> {
-    match action {
-        Action::Admit { name, .. } | Action::Expel { name } => Some(name),
-        _ => None,
-    }
+    actions.filter(|(_, action)| action.member().is_some())
 }
 
 /// The validator that an action may take out of the set.
 fn validator_at_risk(state: &State, action: &Action) -> Option<ValidatorId> {
-    state.members.get(subject(action)?)?.validator
+    let name = action.member().filter(|_| !matches!(action, Action::Grant { .. }))?;
+    state.members.get(name)?.validator
 }
 
 /// Whether faulty validators stay below a third after this action, whichever other proposals pass. Removing the
@@ -141,20 +138,28 @@ fn draw_account(shared: &ClusterState, rng: &mut Rng) -> Address {
 
 fn draw_action(shared: &ClusterState, rng: &mut Rng) -> Option<Action> {
     let (state, facts) = (&shared.newest, &shared.facts);
+    // The treasury may lack that much.
+    let grant = Amount(rng.below(TREASURY.0));
     if let Some(index) = facts.membership.and_then(|membership| membership.newcomer)
         && !state.validators.contains(&facts.validators[index])
         && rng.chance_permille(600)
     {
         let account = shared.clients.operators[index].address();
-        return Some(Action::Admit { name: operator_name(index), account, may_validate: true });
+        let name = operator_name(index);
+        return Some(Action::Admit { name, account, may_validate: true, grant });
     }
-    let (name, row) = pick(rng, state.members.iter())?;
+    // Of two proposals about one member, the first to be executed must close the other.
+    let disputed = open_actions(state).find_map(|(_, action)| action.member());
+    let disputed = disputed.filter(|name| state.members.contains(name) && rng.chance_permille(700));
+    let candidates = state.members.iter().filter(|(name, _)| disputed.is_none_or(|it| it == *name));
+    let (name, row) = pick(rng, candidates)?;
     let (name, account) = (name.clone(), draw_account(shared, rng));
     let may_validate = rng.chance_permille(500);
-    Some(match rng.below(10) {
-        0..3 => Action::Admit { name: client_name(rng.index(4)), account, may_validate },
-        3 => Action::Admit { name, account, may_validate },
-        4 => Action::Admit { name, account: row.account, may_validate: !row.may_validate },
+    Some(match rng.below(12) {
+        0..3 => Action::Admit { name: client_name(rng.index(4)), account, may_validate, grant },
+        3 => Action::Admit { name, account, may_validate, grant },
+        4 => Action::Admit { name, account: row.account, may_validate: !row.may_validate, grant },
+        5 | 6 => Action::Grant { name, amount: grant },
         _ => Action::Expel { name },
     })
 }
@@ -162,7 +167,7 @@ fn draw_action(shared: &ClusterState, rng: &mut Rng) -> Option<Action> {
 /// While a member is about to be expelled or admitted again, it submits a job, and so does another account. Some
 /// jobs then run, and some are queued, in the block in which the proposal passes.
 fn request_jobs_during(shared: &mut ClusterState, cx: &mut Context<'_>, action: &Action) {
-    let Some(row) = subject(action).and_then(|name| shared.newest.members.get(name)) else {
+    let Some(row) = action.member().and_then(|name| shared.newest.members.get(name)) else {
         return;
     };
     let wallets = shared.clients.wallets.iter().enumerate();
@@ -189,7 +194,7 @@ fn of_operator(shared: &mut ClusterState, cx: &mut Context<'_>, index: usize) ->
         return Some(match cx.rng.below(20) {
             // It tries to escape its removal by exiting first.
             0..3 if can_leave && validator_at_risk(state, action) == Some(id) => {
-                TxBody::Unbond(Unbond { validator: id, shares: row.pool.own_shares })
+                TxBody::Unbond(Unbond { amount: row.bond })
             }
             0..5 if is_safe => propose(action.clone()),
             roll => TxBody::Vote(Vote { proposal, yes: is_safe && roll < 19 }),
@@ -205,6 +210,13 @@ fn of_operator(shared: &mut ClusterState, cx: &mut Context<'_>, index: usize) ->
             yes: false,
         })),
         2..5 => of_account(shared, cx.rng, registrant.operator),
+        // A late vote, which must not undo the proposal that has closed this one.
+        5..9 => {
+            let closed =
+                state.proposals.iter().filter(|(_, it)| it.state == ProposalState::Superseded);
+            let (proposal, _) = pick(cx.rng, closed)?;
+            Some(TxBody::Vote(Vote { proposal: *proposal, yes: true }))
+        }
         _ => None,
     }
 }
@@ -225,6 +237,8 @@ fn of_client(shared: &mut ClusterState, cx: &mut Context<'_>, client: usize) -> 
             Some(registration(cx, &registrant, NO_NODE + 1 + client, state.params().self_bond_min))
         }
         1..5 => of_account(shared, cx.rng, address),
+        5 | 6 => Some(of_depositor(shared, cx.rng, address)),
+        7..10 => of_listed_model(state, cx.rng, address),
         _ => None,
     }
 }
@@ -250,19 +264,55 @@ fn of_account(shared: &ClusterState, rng: &mut Rng, sender: Address) -> Option<T
     })
 }
 
+/// A deposit with a true, a copied or an invented proof, the removal of a deposit, or a job that does not
+/// wait for one.
+fn of_depositor(shared: &ClusterState, rng: &mut Rng, sender: Address) -> TxBody {
+    let state = &shared.newest;
+    let kind = if rng.chance_permille(700) { JobKind::Plain } else { JobKind::Long };
+    let model = kind.model();
+    match rng.below(8) {
+        0 | 1 => jobs::registration(state, model, &sender),
+        2 => {
+            let depositors = state.deposits_on(model.model_root()).map(|(_, row)| row.payer);
+            jobs::registration(state, model, &pick(rng, depositors).unwrap_or(sender))
+        }
+        3 => jobs::registration(state, model, &Address([0; 20])),
+        4 | 5 => TxBody::RemoveModel(RemoveModel { model: model.model_root() }),
+        _ => jobs::submission(state, rng, kind),
+    }
+}
+
+/// A job that names a withdrawn listing, or the removal of a deposit on which a listing rests. Only a member's
+/// account may remove that, and its wallets try too.
+fn of_listed_model(state: &State, rng: &mut Rng, sender: Address) -> Option<TxBody> {
+    let model = JobKind::Plain.model().model_root();
+    let withdrawn = state.listings.iter().filter(|(name, row)| state.is_withdrawn(name, row));
+    if let Some((name, _)) = pick(rng, withdrawn) {
+        let listing = Some(name.clone());
+        let spec = JobSpec { listing, ..jobs::draw_spec(state, rng, JobKind::Plain) };
+        return Some(TxBody::SubmitJob(SubmitJob { spec }));
+    }
+    let is_listed = state.deposit_of(sender, model)?.listed_ms().is_some();
+    (is_listed && rng.chance_permille(300)).then_some(TxBody::RemoveModel(RemoveModel { model }))
+}
+
 /// An attempt of the richest account to do what only members may.
 fn of_outsider(shared: &mut ClusterState, cx: &mut Context<'_>) -> TxBody {
-    let (state, validators) = (&shared.newest, &shared.facts.validators);
+    let state = &shared.newest;
     let registrant = shared.clients.wallets[RICH_CLIENT].registrant(state);
     let (account, amount) = (registrant.operator, state.balance(&registrant.operator).share(9, 10));
-    let validator = validators[cx.rng.index(validators.len())];
     match (cx.rng.below(6), open_actions(state).next()) {
         (0, _) => registration(cx, &registrant, NO_NODE, amount),
-        (1, _) => TxBody::Bond(Bond { validator, amount }),
-        (2, _) => jobs::lease(state, cx.rng, JobKind::Plain.model()),
+        (1, _) => TxBody::Bond(Bond { amount }),
+        (2, _) => jobs::registration(state, JobKind::Plain.model(), &account),
         (3, _) => jobs::submission(state, cx.rng, JobKind::Plain),
         (4, Some((proposal, _))) => TxBody::Vote(Vote { proposal, yes: true }),
         (_, Some((_, action))) => propose(action.clone()),
-        (_, None) => propose(Action::Admit { name: client_name(4), account, may_validate: true }),
+        (_, None) => propose(Action::Admit {
+            name: client_name(4),
+            account,
+            may_validate: true,
+            grant: TREASURY,
+        }),
     }
 }

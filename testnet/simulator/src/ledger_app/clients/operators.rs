@@ -1,10 +1,10 @@
-//! The simulated operators of validators: they bond, unbond, unjail and rotate keys. A `member` is
+//! The simulated operators of validators: they bond, unbond and rotate keys. A `member` is
 //! the index of a validator of the genesis.
 
 use palisade_ledger::State;
 use palisade_protocol::digest::ValidatorId;
-use palisade_protocol::tx::{Bond, Heartbeat, HostKeys, Registrant, RotateKey, TxBody, Unbond};
-use palisade_protocol::units::{Amount, Shares};
+use palisade_protocol::tx::{Bond, HostKeys, Registrant, RotateKey, TxBody, Unbond};
+use palisade_protocol::units::Amount;
 
 use crate::app::Context;
 use crate::keys::Purpose;
@@ -20,11 +20,7 @@ fn send(shared: &mut ClusterState, cx: &mut Context<'_>, member: usize, body: Tx
 }
 
 /// The stakes of the active validators in upal, as they would be if validator `id` had `stake`.
-pub(super) fn active_stakes_with(
-    state: &State,
-    id: ValidatorId,
-    stake: u64,
-) -> Vec<(ValidatorId, u64)> {
+fn active_stakes_with(state: &State, id: ValidatorId, stake: u64) -> Vec<(ValidatorId, u64)> {
     state
         .active_validators()
         .into_iter()
@@ -39,15 +35,15 @@ pub(super) fn bond(shared: &mut ClusterState, cx: &mut Context<'_>, member: usiz
     let Some(row) = state.validators.get(&id) else {
         return;
     };
-    let stake = row.bonded().saturating_add(amount);
+    let stake = state.params().eligible_stake(row.bond.saturating_add(amount));
     let stakes_after = active_stakes_with(state, id, stake.0);
     if shared.facts.is_safe(stakes_after) {
-        send(shared, cx, member, TxBody::Bond(Bond { validator: id, amount }));
+        send(shared, cx, member, TxBody::Bond(Bond { amount }));
     }
 }
 
-/// Unbonds `permille` thousandths of the operator's stake, unless faulty validators would then
-/// hold a third of the stake.
+/// Unbonds `permille` thousandths of the bond, or all of it if less than the minimum would stay. Does nothing
+/// if faulty validators would then hold a third of the stake.
 pub(super) fn unbond(
     shared: &mut ClusterState,
     cx: &mut Context<'_>,
@@ -58,12 +54,16 @@ pub(super) fn unbond(
     let Some(row) = state.validators.get(&id) else {
         return;
     };
-    let shares = Shares(row.pool.own_shares.0 * permille / 1_000);
-    let amount = row.pool.value(shares);
-    let [bonded, own] = [row.bonded(), row.self_bond()].map(|it| it.saturating_sub(amount));
-    let stakes_after = active_stakes_with(state, id, state.params().eligible_stake(bonded, own).0);
+    let mut amount = row.bond.share(permille, 1_000);
+    let left = row.bond.saturating_sub(amount);
+    let mut stake = state.params().eligible_stake(left);
+    if left < state.params().self_bond_min {
+        amount = row.bond;
+        stake = Amount::ZERO;
+    }
+    let stakes_after = active_stakes_with(state, id, stake.0);
     if shared.facts.is_safe(stakes_after) {
-        send(shared, cx, member, TxBody::Unbond(Unbond { validator: id, shares }));
+        send(shared, cx, member, TxBody::Unbond(Unbond { amount }));
     }
 }
 
@@ -133,33 +133,5 @@ pub(super) fn change_stakes(shared: &mut ClusterState, cx: &mut Context<'_>) {
             let permille = cx.rng.between(1, permille_max);
             unbond(shared, cx, member, permille);
         }
-    }
-}
-
-/// Balance that covers the fee of `Unjail`. An operator with less leaves its validator in jail.
-const UNJAIL_BALANCE_MIN: Amount = Amount(5_000);
-
-/// Unjails the validators whose term has ended.
-pub(super) fn unjail_validators(shared: &mut ClusterState, cx: &mut Context<'_>) {
-    let state = shared.newest.clone();
-    let (height, block) = (state.height(), state.head().block);
-    for member in 0..shared.facts.validators.len() {
-        let id = shared.facts.validators[member];
-        let validator = state.validators.get(&id).filter(|row| row.exit.is_none());
-        let is_term_over =
-            validator.and_then(|row| row.jail).is_some_and(|jail| jail.until <= height.next());
-        let has_min_bond =
-            validator.is_some_and(|row| row.self_bond() >= state.params().self_bond_min);
-        let wallet = &mut shared.clients.operators[member];
-        let is_idle = wallet.waiting(&state).is_empty();
-        let can_pay = state.account(&wallet.address()).balance >= UNJAIL_BALANCE_MIN;
-        if !is_term_over || !has_min_bond || !is_idle || !can_pay || height.0 == 0 {
-            continue;
-        }
-        let consensus = cx.keys.consensus(member, key_serial(&state, &id));
-        let session = cx.keys.secret(Purpose::Session, member);
-        let chain = state.chain_id();
-        let heartbeat = Heartbeat::sign(&chain, &id, (height, block), &consensus, &session);
-        send(shared, cx, member, TxBody::Unjail(heartbeat));
     }
 }

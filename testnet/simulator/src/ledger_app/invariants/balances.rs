@@ -24,19 +24,22 @@ pub(super) struct Balances {
 /// Returns the amounts of all compartments that are not empty.
 fn amounts_in(state: &State) -> BTreeMap<Compartment, u64> {
     let pools = state.pools();
-    let accounts = state.accounts.iter();
-    let validators = state.validators.iter();
-    let jobs = state.jobs.iter();
-    let all = accounts
-        .map(|(address, row)| (Compartment::Balance(*address), row.balance))
-        .chain(validators.flat_map(|(id, row)| {
-            [
-                (Compartment::Stake(*id), row.pool.tokens),
-                (Compartment::Unclaimed(*id), row.pool.unclaimed),
-            ]
-        }))
-        .chain(jobs.map(|(job, head)| (Compartment::Escrow(*job), head.amounts.held)))
-        .chain([(Compartment::RewardPool, pools.reward_pool), (Compartment::Burned, pools.burned)]);
+    let accounts = state.accounts.iter().map(|(to, row)| (Compartment::Balance(*to), row.balance));
+    let bonds = state.validators.iter().map(|(id, row)| (Compartment::Bond(*id), row.bond));
+    let unbonding = state
+        .unbonding
+        .iter()
+        .map(|(&(id, number), row)| (Compartment::Unbonding(id, number), row.amount));
+    let deposits = state
+        .deposits
+        .iter()
+        .map(|((model, owner), row)| (Compartment::Deposit(*model, owner.clone()), row.amount));
+    let jobs = state.jobs.iter().map(|(job, head)| (Compartment::Escrow(*job), head.amounts.held));
+    let all = accounts.chain(bonds).chain(unbonding).chain(deposits).chain(jobs).chain([
+        (Compartment::RewardPool, pools.reward_pool),
+        (Compartment::Treasury, pools.treasury),
+        (Compartment::Burned, pools.burned),
+    ]);
     all.filter(|(_, amount)| *amount != Amount::ZERO)
         .map(|(compartment, amount)| (compartment, amount.0))
         .collect()
@@ -80,10 +83,10 @@ impl Balances {
         if rest == 0 {
             self.replayed.remove(from);
         } else {
-            self.replayed.insert(*from, rest);
+            self.replayed.insert(from.clone(), rest);
         }
         if amount.0 > 0 {
-            *self.replayed.entry(*to).or_default() += amount.0;
+            *self.replayed.entry(to.clone()).or_default() += amount.0;
         }
         ensure(*from != Compartment::Burned, "I8", || format!("{movement:?} moves burned money"))
     }

@@ -5,14 +5,18 @@
 //! - G2: parameters, held slashes and the pause change only as proposals and the guardian say.
 //! - G3: no job is accepted or started during a pause.
 //! - G4: only validators vote, and proposing an action that is open is a yes vote for it.
+//! - G5: executing a proposal about a member closes exactly the other open proposals about that name.
+//! - G6: the treasury pays exactly the grants of executed proposals, and receives nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use palisade_ledger::governance::Proposal;
+use palisade_ledger::money::Compartment;
 use palisade_ledger::staking::Exit;
 use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::events::Event;
 use palisade_protocol::governance::{Action, ProposalState};
+use palisade_protocol::names::MemberName;
 use palisade_protocol::params::Access;
 use palisade_protocol::tx::TxBody;
 use palisade_protocol::units::{Height, TimeMs};
@@ -37,6 +41,16 @@ pub(super) struct Governance {
 fn set_at(view: &BlockView<'_>, height: Height) -> Powers {
     let set = view.before.set_at(height).unwrap_or_default();
     set.members().iter().map(|it| (it.id, it.power)).collect()
+}
+
+/// The member that an action is about.
+const fn subject(action: &Action) -> Option<&MemberName> {
+    match action {
+        Action::Admit { name, .. } | Action::Expel { name } | Action::Grant { name, .. } => {
+            Some(name)
+        }
+        _ => None,
+    }
 }
 
 impl Ballot {
@@ -81,8 +95,7 @@ impl Ballot {
             passes &= if is_urgent { 2 * yes > total } else { 3 * yes > 2 * total };
             is_vetoed |= 2 * no > total;
         }
-        let is_immediate =
-            is_urgent || matches!(action, Action::Admit { .. } | Action::Expel { .. });
+        let is_immediate = is_urgent || subject(action).is_some();
         match state {
             ProposalState::Voting => false,
             ProposalState::Rejected => !passes,
@@ -91,6 +104,8 @@ impl Ballot {
                 is_first && passes && !is_immediate
             }
             ProposalState::Vetoed => is_vetoed,
+            // It does not depend on the votes. G5 checks it.
+            ProposalState::Superseded => true,
             _ if is_immediate => passes,
             _ => self.scheduled.is_some_and(|(height, time)| {
                 !is_vetoed
@@ -149,6 +164,8 @@ impl Governance {
             }
         }
         check_repeated_actions(view)?;
+        check_superseded(view)?;
+        check_treasury(view, &executed)?;
         check_effects(view, &executed)?;
         check_pause(view)
     }
@@ -181,6 +198,48 @@ fn check_repeated_actions(view: &BlockView<'_>) -> CheckResult {
         })?;
     }
     Ok(())
+}
+
+fn check_superseded(view: &BlockView<'_>) -> CheckResult {
+    // The members about which this block has executed a proposal so far.
+    let mut decided = BTreeSet::new();
+    for event in &view.applied.events {
+        let Event::ProposalChanged { proposal, state } = *event else { continue };
+        let row = view.after().proposals.get(&proposal).ok_or_else(|| missing(proposal))?;
+        let name = subject(&row.action);
+        let is_outdated = name.is_some_and(|name| decided.contains(name));
+        ensure(is_outdated == (state == ProposalState::Superseded), "G5", || {
+            format!("{:?} is {} after proposals about {decided:?}", row.action, state.name())
+        })?;
+        decided.extend(name.filter(|_| state == ProposalState::Executed));
+    }
+    view.after().open_proposals().try_for_each(|(number, row)| {
+        ensure(subject(&row.action).is_none_or(|name| !decided.contains(name)), "G5", || {
+            format!("proposal {number} stays open, and a late vote could execute {:?}", row.action)
+        })
+    })
+}
+
+fn check_treasury(view: &BlockView<'_>, executed: &[&Action]) -> CheckResult {
+    let mut left = view.before.pools().treasury.0;
+    let mut expected = Vec::new();
+    for action in executed {
+        let (to, amount) = match action {
+            // An admission gets what is left, and never fails for lack of money.
+            Action::Admit { account, grant, .. } => (*account, grant.0.min(left)),
+            Action::Grant { name, amount } => {
+                (view.after().members.get(name).ok_or_else(|| missing(name))?.account, amount.0)
+            }
+            _ => continue,
+        };
+        left = left.saturating_sub(amount);
+        expected.extend((amount > 0).then_some((Compartment::Balance(to), amount)));
+    }
+    let moves = view.applied.moves.iter().filter(|it| it.from == Compartment::Treasury);
+    let paid: Vec<_> = moves.map(|it| (it.to.clone(), it.amount.0)).collect();
+    ensure(paid == expected && view.after().pools().treasury.0 == left, "G6", || {
+        format!("the treasury pays {paid:?}, the rules say {expected:?} and leave {left}")
+    })
 }
 
 fn check_effects(view: &BlockView<'_>, executed: &[&Action]) -> CheckResult {

@@ -166,7 +166,7 @@ impl Decision {
             }),
             // No seat is paid before the next block.
             cost_max: Amount(head.amounts.held.0 + head.amounts.burned.0 + head.amounts.fee.0),
-            is_contested: head.is_contested(),
+            is_contested: head.is_contested,
             attesters: attesters
                 .map(|seat| Attester {
                     validator: seat.validator,

@@ -1,9 +1,11 @@
 //! Invariants of jobs and their seats:
 //!
 //! - J2: calls follow the job's order and the validator set of its start, and suffice for a result.
+//!   Validators with a held slash come after the other available ones.
 //! - J3: a seat changes its state only as the rules allow, and in time.
 //! - J5: no node sends two answers for a job, or one that is not durable.
-//! - J6: a job is final exactly when an answer has enough stake, and fails only when nobody is left.
+//! - J6: a job is final exactly when an answer has enough stake, and fails only when nobody is left. If
+//!   the answers differed, it names the sides.
 //! - J7: no wrong answer is final.
 //! - J9: no honest node reveals a trace before the job is final.
 //! - J10: the records of ended jobs leave the state.
@@ -16,13 +18,13 @@ use palisade_ledger::staking::Exit;
 use palisade_protocol::attestation::Answer;
 use palisade_protocol::call_order::CallOrder;
 use palisade_protocol::digest::{JobId, ValidatorId};
-use palisade_protocol::events::{Availability, Event, FailCode, JailReason, Offence};
+use palisade_protocol::events::{Availability, Event, FailCode};
 use palisade_protocol::job::{Blame, DeclineReason};
 use palisade_protocol::params::Access;
 use palisade_protocol::validators::ValidatorSet;
 
 use super::members::Losses;
-use super::{BlockView, CheckResult, ensure};
+use super::{BlockView, CheckResult, ensure, is_majority, is_quorum, powers};
 use crate::app::Violation;
 use crate::ledger_app::sandbox::correct_result;
 
@@ -30,27 +32,51 @@ use crate::ledger_app::sandbox::correct_result;
 pub(in crate::ledger_app) struct Jobs {
     /// The validator set at the start of each running job.
     sets: BTreeMap<JobId, ValidatorSet>,
-    contested: BTreeSet<JobId>,
     /// The answer that each node has sent for each job, in any of its processes.
     sent: BTreeMap<(usize, JobId), Answer>,
 }
 
-/// Whether these seats make an answer final.
-fn suffice<'a>(seats: impl Iterator<Item = &'a Seat>, head: &JobHead, is_contested: bool) -> bool {
-    reaches(seats.map(|seat| seat.stake.0), head.total_stake.0, is_contested)
+/// Tells whether some power is enough of the total: [`is_quorum`] or [`is_majority`].
+type Rule = fn(Access, u64, u64) -> bool;
+
+/// The groups of holders from which a first call is made, in their order.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Group {
+    Available,
+    /// Available, with a held slash.
+    Offender,
+    Silent,
 }
 
-fn reaches(powers: impl Iterator<Item = u64>, total: u64, is_contested: bool) -> bool {
+/// Whether these seats make an answer final.
+fn suffice<'a>(
+    view: &BlockView<'_>,
+    seats: impl Iterator<Item = &'a Seat>,
+    head: &JobHead,
+    rule: Rule,
+) -> bool {
+    reaches(view.access(), seats.map(|seat| seat.stake.0), head.total_stake.0, rule)
+}
+
+fn reaches(access: Access, powers: impl Iterator<Item = u64>, total: u64, rule: Rule) -> bool {
     let (count, stake) = powers.fold((0, 0), |(count, stake), power| (count + 1, stake + power));
-    match count {
-        0 | 1 => 3 * stake > 2 * total,
-        _ if is_contested => 2 * stake > total,
-        _ => 3 * stake > total,
+    if count > 1 { rule(access, stake, total) } else { 3 * stake > 2 * total }
+}
+
+/// Checks J7.
+pub(super) fn check_results(view: &BlockView<'_>) -> CheckResult {
+    for event in &view.applied.events {
+        if let Event::Final { job, answer, .. } = event {
+            ensure(*answer == correct_result(job, view.spec(job)?).answer, "J7", || {
+                format!("job {job} is final with a wrong answer")
+            })?;
+        }
     }
+    Ok(())
 }
 
 /// How a job without a result ends, and what it is blamed for.
-pub(super) fn end_without_result(head: &JobHead) -> (Phase, Option<Blame>) {
+pub(super) fn end_without_result(access: Access, head: &JobHead) -> (Phase, Option<Blame>) {
     use DeclineReason::{CpuLimit, Crashed, InputMissing, MemoryLimit, SandboxViolation};
     let declined = |reason| {
         let seats = head.seats.iter().filter(|seat| seat.state == SeatState::Declined(reason));
@@ -58,9 +84,9 @@ pub(super) fn end_without_result(head: &JobHead) -> (Phase, Option<Blame>) {
     };
     let aborted: u64 =
         [CpuLimit, MemoryLimit, SandboxViolation, Crashed].map(declined).iter().sum();
-    let (code, blame) = if 3 * aborted > head.total_stake.0 {
+    let (code, blame) = if is_quorum(access, aborted, head.total_stake.0) {
         (FailCode::RunAborted, Some(Blame::Run))
-    } else if 3 * (aborted + declined(InputMissing)) > head.total_stake.0 {
+    } else if is_quorum(access, aborted + declined(InputMissing), head.total_stake.0) {
         (FailCode::InputMissing, Some(Blame::Input))
     } else {
         (FailCode::NotAttested, None)
@@ -68,17 +94,20 @@ pub(super) fn end_without_result(head: &JobHead) -> (Phase, Option<Blame>) {
     (Phase::Failed(code), blame)
 }
 
-/// Whether a validator gets no seat in this block. Slashes are executed after the calls.
+/// Whether a validator gets no seat in this block.
 fn is_barred(view: &BlockView<'_>, id: &ValidatorId) -> bool {
-    let row = view.after().validators.get(id);
-    let (jail, exit) = (row.and_then(|row| row.jail), row.and_then(|row| row.exit));
+    match view.after().validators.get(id).and_then(|row| row.exit) {
+        Some(Exit::Removed | Exit::Tombstoned(_)) => true,
+        Some(Exit::Gone) => view.access() == Access::Members,
+        None => false,
+    }
+}
+
+/// Whether a slash is held against a validator during the calls of this block. Slashes are executed after them.
+fn is_offender(view: &BlockView<'_>, id: &ValidatorId) -> bool {
     let is_slash =
         |event: &Event| matches!(event, Event::Slashed { validator, .. } if validator == id);
-    view.after().held_slashes_of(id).next().is_some()
-        || view.applied.events.iter().any(is_slash)
-        || jail.is_some_and(|jail| jail.reason == JailReason::WrongResult)
-        || exit == Some(Exit::Removed)
-        || exit.is_some() && view.after().params().access == Access::Members
+    view.after().held_slashes_of(id).next().is_some() || view.applied.events.iter().any(is_slash)
 }
 
 impl Jobs {
@@ -126,7 +155,7 @@ impl Jobs {
                     format!("the answer of job {job} changes")
                 })?,
                 None if head.seats.is_empty() => {}
-                None => self.check_running(view, job, before, head)?,
+                None => self.check_running(view, job, head)?,
             }
         }
         ensure(state.requests.len() == state.jobs.len(), "J10", || {
@@ -135,13 +164,7 @@ impl Jobs {
     }
 
     /// Checks a job that has started or was running in this block.
-    fn check_running(
-        &mut self,
-        view: &BlockView<'_>,
-        job: &JobId,
-        before: Option<&JobHead>,
-        head: &JobHead,
-    ) -> CheckResult {
+    fn check_running(&mut self, view: &BlockView<'_>, job: &JobId, head: &JobHead) -> CheckResult {
         let set = match self.sets.remove(job) {
             Some(set) => set,
             None => check_first_call(view, job, head)?,
@@ -153,17 +176,10 @@ impl Jobs {
             format!("the seats of job {job} are not of the validator set of its start")
         })?;
 
-        // The events also have the answers that were dropped at the end of this block.
-        let new_answers = view.applied.events.iter().filter_map(|event| match event {
-            Event::Attested { job: attested, answer, .. } if attested == job => Some(*answer),
-            _ => None,
-        });
-        let old_answers = before.iter().flat_map(|before| &before.seats).filter_map(Seat::answer);
-        let answers: BTreeSet<Answer> = old_answers.chain(new_answers).collect();
-        if answers.len() > 1 {
-            self.contested.insert(*job);
-        }
-        let is_contested = self.contested.contains(job);
+        check_later_calls(view, job, head, &set)?;
+
+        let answers: BTreeSet<Answer> = head.seats.iter().filter_map(Seat::answer).collect();
+        let rule: Rule = if answers.len() > 1 { is_majority } else { is_quorum };
         let is_everyone_called =
             set.members().iter().all(|it| ids.contains(&it.id) || is_barred(view, &it.id));
         let was_open = |seat: &Seat| {
@@ -173,32 +189,27 @@ impl Jobs {
         // Once nobody is left, the rule for uncontested jobs applies again.
         let wins = |answer: &Answer| {
             let attesters = head.seats.iter().filter(|seat| seat.answer() == Some(*answer));
-            suffice(attesters, head, is_contested && !is_nobody_left)
+            suffice(view, attesters, head, if is_nobody_left { is_quorum } else { rule })
         };
         let winner = answers.iter().copied().find(wins);
         let expected = match winner {
             Some(_) => Phase::Final,
-            None if is_nobody_left => end_without_result(head).0,
+            None if is_nobody_left => end_without_result(view.access(), head).0,
             None => Phase::Running,
         };
         ensure((head.phase, head.answer) == (expected, winner), "J6", || {
             format!("job {job} is {:?}, the rules say {expected:?} with {winner:?}", head.phase)
         })?;
-        let correct = correct_result(job, view.spec(job)?).answer;
-        ensure(winner.is_none_or(|answer| answer == correct), "J7", || {
-            format!("job {job} is final with a wrong answer")
-        })?;
+        check_disagreement(view, job, head, &answers)?;
 
         if head.phase == Phase::Running {
             let can_win = |answer: Option<Answer>| {
                 let counts =
                     |seat: &&Seat| seat.is_open() || answer.is_some() && seat.answer() == answer;
-                suffice(head.seats.iter().filter(counts), head, is_contested)
+                suffice(view, head.seats.iter().filter(counts), head, rule)
             };
             let has_prospect = can_win(None) || answers.into_iter().map(Some).any(can_win);
-            // A validator whose slash is cancelled is called only when the job is next due.
-            let is_unchanged = before == Some(head);
-            let is_excused = is_everyone_called || is_unchanged || head.waits_for_capacity;
+            let is_excused = is_everyone_called || head.waits_for_capacity;
             ensure(has_prospect || is_excused, "J2", || {
                 format!("the seats of job {job} cannot give a result, and no others are called")
             })?;
@@ -208,6 +219,53 @@ impl Jobs {
     }
 }
 
+/// Checks that a job names the validators behind each answer exactly if it has failed with several.
+fn check_disagreement(
+    view: &BlockView<'_>,
+    job: &JobId,
+    head: &JobHead,
+    answers: &BTreeSet<Answer>,
+) -> CheckResult {
+    let side = |answer: &Answer| -> Vec<ValidatorId> {
+        let seats = head.seats.iter().filter(|seat| seat.answer() == Some(*answer));
+        seats.map(|seat| seat.validator).collect()
+    };
+    let has_disagreed = answers.len() > 1 && matches!(head.phase, Phase::Failed(_));
+    let expected = has_disagreed.then(|| answers.iter().map(side).collect::<Vec<_>>());
+    let named = view.applied.events.iter().find_map(|event| match event {
+        Event::Disagreed { job: failed, sides } if failed == job => Some(sides),
+        _ => None,
+    });
+    ensure(named == expected.as_ref(), "J6", || {
+        format!("job {job} names the sides {named:?}, the rules say {expected:?}")
+    })
+}
+
+/// Checks that an offender gets a later seat only once all other available validators have one.
+fn check_later_calls(
+    view: &BlockView<'_>,
+    job: &JobId,
+    head: &JobHead,
+    set: &ValidatorSet,
+) -> CheckResult {
+    let mut later = head.seats.iter().skip(head.first_call.into());
+    if !later.any(|seat| seat.called == view.height() && is_offender(view, &seat.validator)) {
+        return Ok(());
+    }
+    let is_preferred = |id: &ValidatorId| {
+        let row = view.after().validators.get(id);
+        row.is_some_and(|row| row.is_active() && row.availability == Availability::Available)
+            && view.before.is_member(id)
+            && !is_offender(view, id)
+    };
+    let ids = set.members().iter().map(|member| member.id);
+    let passed_over: Vec<_> =
+        ids.filter(|id| is_preferred(id) && head.seat(id).is_none()).collect();
+    ensure(passed_over.is_empty(), "J2", || {
+        format!("job {job} calls an offender before {passed_over:?}")
+    })
+}
+
 /// Checks the seats of a job that has just started, and returns its validator set.
 fn check_first_call(
     view: &BlockView<'_>,
@@ -215,19 +273,19 @@ fn check_first_call(
     head: &JobHead,
 ) -> Result<ValidatorSet, Violation> {
     let set = view.before.validator_set(view.height()).cloned().unwrap_or_default();
-    let candidates = |wanted| {
-        let order = CallOrder::new(&view.before.chain_id(), job, &set);
-        order.filter(move |(id, _)| availability_of_holder(view, job, id) == Some(wanted))
-    };
-    let power = candidates(Availability::Available).map(|(_, power)| power.0);
-    let are_enough = reaches(power, set.total_power(), false);
-    let order: Vec<_> = candidates(Availability::Available)
-        .chain(candidates(Availability::Silent).filter(|_| !are_enough))
-        .collect();
+    let mut order = Vec::new();
+    for group in [Group::Available, Group::Offender, Group::Silent] {
+        let all = CallOrder::new(&view.before.chain_id(), job, &set);
+        order.extend(all.filter(|(id, _)| group_of_holder(view, job, id) == Some(group)));
+        let powers = order.iter().map(|(_, power)| power.0);
+        if reaches(view.access(), powers, set.total_power(), is_quorum) {
+            break;
+        }
+    }
     let mut order = order.into_iter();
     let is_in_order = head.seats.iter().all(|seat| order.any(|(id, _)| id == seat.validator));
-    let is_least = suffice(head.seats.iter(), head, false)
-        && !suffice(head.seats.iter().rev().skip(1), head, false);
+    let is_least = suffice(view, head.seats.iter(), head, is_quorum)
+        && !suffice(view, head.seats.iter().rev().skip(1), head, is_quorum);
     let holds = is_in_order
         && is_least
         && (usize::from(head.first_call), head.total_stake.0)
@@ -236,12 +294,8 @@ fn check_first_call(
     Ok(set)
 }
 
-/// The availability of a validator at the start of a job; `None` unless it holds the model and may be called.
-fn availability_of_holder(
-    view: &BlockView<'_>,
-    job: &JobId,
-    id: &ValidatorId,
-) -> Option<Availability> {
+/// The group of a validator at the start of a job; `None` unless it holds the model and may be called.
+fn group_of_holder(view: &BlockView<'_>, job: &JobId, id: &ValidatorId) -> Option<Group> {
     let state = view.after();
     let mut current = view.before.validators.get(id)?.availability;
     for event in &view.applied.events {
@@ -253,9 +307,15 @@ fn availability_of_holder(
             _ => {}
         }
     }
-    let is_holder = state.leases.get(&state.jobs.get(job)?.model_root)?.holders.contains(id);
-    let is_active = state.validators.get(id)?.is_active(state.params().self_bond_min);
-    (is_holder && is_active && !is_barred(view, id)).then_some(current)
+    let is_holder = state.models.get(&state.jobs.get(job)?.model_root)?.holders.contains(id);
+    let is_active = powers::of(view, id) > 0 && !is_barred(view, id);
+    match current {
+        _ if !is_holder || !is_active => None,
+        Availability::Available if is_offender(view, id) => Some(Group::Offender),
+        Availability::Available => Some(Group::Available),
+        Availability::Silent => Some(Group::Silent),
+        Availability::Unavailable(_) => None,
+    }
 }
 
 /// Whether a seat may be in this state after the block, if it was in that of `old` before.
@@ -274,8 +334,6 @@ fn is_allowed(
             && seat.deadline > height
             && !is_barred(view, &seat.validator));
     };
-    let is_found_wrong =
-        view.after().held_slashes.contains(&(seat.validator, height, Offence::WrongResult));
     let is_running = head.phase == Phase::Running;
     let is_wait_over = head.phase.is_end()
         && head.decided.is_some_and(|at| at.plus(params.reveal_blocks) <= height);
@@ -290,10 +348,6 @@ fn is_allowed(
     Ok(match (old.state, seat.state) {
         (Open, Open | Missed | Overdue | Released) if is_removed => false,
         (Open, Dropped) if is_removed => true,
-        (Open | Attested(_), Dropped) => {
-            is_found_wrong && head.decided.is_none_or(|at| at == height)
-        }
-        (Open | Attested(_), Open | Attested(_)) if is_running && is_found_wrong => false,
         (Open, Open) => is_running && height < seat.deadline,
         (Open, Attested(_) | Declined(_)) => height <= seat.deadline,
         (Open, Missed) => height == seat.deadline,

@@ -1,7 +1,7 @@
 //! Invariants of members. The check keeps its own list of members, which
 //! follows the accepted transactions and the executed proposals.
 //!
-//! - N1: a transaction is accepted only if the list allows it, so no other account validates, delegates, votes,
+//! - N1: a transaction is accepted only if the list allows it, so no other account validates, bonds, votes,
 //!   registers a model or submits a job on a chain for members.
 //! - N2: the ledger's members, wallets, rights and listings are those of the list.
 //! - N3: on a chain for members, the set has only validators of members with that right, with equal power.
@@ -40,8 +40,9 @@ pub(super) struct Members {
     members: BTreeMap<MemberName, Member>,
     /// The model of each listing, and the time at which it was listed.
     pub(super) listings: BTreeMap<ListingName, (Digest, TimeMs)>,
-    /// The listings that were made before their member was expelled or got a new account by a vote.
-    suspended: BTreeSet<ListingName>,
+    /// The listings that no job may name. Since they were made, their member was expelled, got a new account
+    /// by a vote, or removed its deposit.
+    barred: BTreeSet<ListingName>,
     pub(super) validator_names: BTreeMap<ValidatorId, MemberName>,
     /// The name that the client of each job had at its submission.
     pub(super) client_names: BTreeMap<JobId, MemberName>,
@@ -54,16 +55,12 @@ pub(super) struct Losses {
     pub(super) validators: BTreeSet<ValidatorId>,
     /// The queued jobs that are refunded in full.
     pub(super) jobs: BTreeSet<JobId>,
-}
-
-/// Whether a validator has exited before the end of this block, where validators are removed.
-fn has_exited(view: &BlockView<'_>, id: &ValidatorId) -> bool {
-    let [before, after] = [view.before, view.after()].map(|it| it.validators.get(id)?.exit);
-    before.is_some() || after.is_some_and(|exit| exit != Exit::Removed)
+    /// The expelled members, each with its account and then its wallets.
+    pub(super) names: BTreeMap<MemberName, Vec<Address>>,
 }
 
 fn is_open(view: &BlockView<'_>) -> bool {
-    view.before.params().access == Access::Open
+    view.access() == Access::Open
 }
 
 fn remove(addresses: &mut Vec<Address>, address: Address) -> bool {
@@ -93,17 +90,32 @@ impl Members {
         self.members.insert(name.clone(), member);
     }
 
-    fn name_of(&self, address: Address) -> Option<MemberName> {
+    pub(super) fn name_of(&self, address: Address) -> Option<MemberName> {
         let mut members = self.members.iter();
         members.find(|(_, it)| it.addresses.contains(&address)).map(|(name, _)| name.clone())
     }
 
-    pub(super) fn check(&mut self, view: &BlockView<'_>) -> Result<Losses, Violation> {
+    /// The account and then the wallets of a member.
+    pub(super) fn addresses_of(&self, name: &MemberName) -> &[Address] {
+        self.members.get(name).map_or(&[], |member| &member.addresses)
+    }
+
+    /// Bars the listings of a member that has removed its deposit on this model.
+    pub(super) fn withdraw_listings(&mut self, name: &MemberName, model: Digest) {
+        let of_model = self.listings.iter().filter(|(_, (listed, _))| *listed == model);
+        let listings = of_model.map(|(listing, _)| listing);
+        self.barred.extend(listings.filter(|listing| listing.member() == *name).cloned());
+    }
+
+    pub(super) fn check_transaction(&mut self, view: &BlockView<'_>, tx: &Tx) -> CheckResult {
+        ensure(self.follow(view, tx), "N1", || format!("{tx:?} is accepted with {self:?}"))
+    }
+
+    pub(super) fn check_end_of_block(&mut self, view: &BlockView<'_>) -> Result<Losses, Violation> {
         let queued = view.before.jobs.iter().filter(|(_, head)| head.phase == Phase::Queued);
         let mut queued: BTreeSet<JobId> = queued.map(|(job, _)| *job).collect();
         let mut cancelled = BTreeSet::new();
         for tx in view.accepted_txs() {
-            ensure(self.follow(view, &tx), "N1", || format!("{tx:?} is accepted with {self:?}"))?;
             if let TxBody::CancelJob(body) = tx.body {
                 cancelled.insert(body.job);
             }
@@ -149,10 +161,7 @@ impl Members {
                 self.put(name, Member { validator, ..member });
                 is_open(view) || has_right
             }
-            TxBody::Bond(body) => {
-                is_open(view) || own.is_some_and(|(_, it)| it.validator == Some(body.validator))
-            }
-            TxBody::Propose(_) | TxBody::Vote(_) => {
+            TxBody::Bond(_) | TxBody::Propose(_) | TxBody::Vote(_) => {
                 is_open(view) || own.is_some_and(|(_, it)| it.validator.is_some())
             }
             TxBody::ReplaceOperator(body) => {
@@ -170,7 +179,7 @@ impl Members {
                 self.client_names.extend(name.clone().map(|name| (job, name)));
                 let is_listed = body.spec.listing.as_ref().is_none_or(|listing| {
                     let model = self.listings.get(listing).map(|(model, _)| *model);
-                    model == Some(body.spec.model_root()) && !self.suspended.contains(listing)
+                    model == Some(body.spec.model_root()) && !self.barred.contains(listing)
                 });
                 is_listed && (is_open(view) || name.is_some())
             }
@@ -198,8 +207,8 @@ impl Members {
             TxBody::ListModel(body) => {
                 let listing = (body.model, view.block.header.time_ms);
                 let old = self.listings.insert(body.name.clone(), listing);
-                let was_suspended = self.suspended.remove(&body.name);
-                let is_new = old.is_none_or(|(model, _)| was_suspended && model == body.model);
+                let was_barred = self.barred.remove(&body.name);
+                let is_new = old.is_none_or(|(model, _)| was_barred && model == body.model);
                 is_new && own.is_some_and(|(name, _)| *name == body.name.member())
             }
             _ => true,
@@ -219,8 +228,9 @@ impl Members {
         let listed: Vec<_> =
             self.listings.keys().filter(|it| it.member() == *name).cloned().collect();
         let &Action::Admit { account, may_validate, .. } = action else {
-            self.suspended.extend(listed);
+            self.barred.extend(listed);
             losses.validators.extend(old_validator);
+            losses.names.extend(old.map(|old| (name.clone(), old.addresses)));
             return Ok(Some(name));
         };
         ensure(self.name_of(account).is_none(), "N2", || {
@@ -229,7 +239,7 @@ impl Members {
         let kept = old.filter(|old| old.addresses[0] == account);
         let is_kept = kept.is_some();
         if !is_kept {
-            self.suspended.extend(listed);
+            self.barred.extend(listed);
         }
         let keeps_validator = is_kept && (may_validate || is_open(view));
         if !keeps_validator {
@@ -237,7 +247,7 @@ impl Members {
         }
         let mut validators = view.after().validators.iter();
         let validator = validators.find_map(|(id, row)| {
-            let stays = !has_exited(view, id) && !losses.validators.contains(id);
+            let stays = !view.has_exited(id) && !losses.validators.contains(id);
             (row.operator == account && stays).then_some(*id)
         });
         let member = kept.unwrap_or(Member { addresses: vec![account], ..Member::default() });
@@ -256,7 +266,7 @@ impl Members {
         active.retain(|id, _| !losses.validators.contains(id));
         let end = (height.plus(params.voting_blocks), now.saturating_add(params.voting_ms));
         for member in self.members.values_mut() {
-            let is_gone = member.validator.is_some_and(|id| has_exited(view, &id));
+            let is_gone = member.validator.is_some_and(|id| view.has_exited(&id));
             let is_used = member.validator.is_some_and(|id| {
                 let jail = view.before.validators.get(&id).and_then(|row| row.jail);
                 active.contains_key(&id) || jail.is_some_and(|jail| height < jail.until)
@@ -321,9 +331,9 @@ impl Members {
 fn check_removals(view: &BlockView<'_>, losses: &Losses) -> CheckResult {
     let mut is_set_reduced = false;
     for (id, row) in view.after().validators.iter() {
-        let is_due = losses.validators.contains(id) && !has_exited(view, id);
-        let is_removed = row.exit == Some(Exit::Removed) && !has_exited(view, id);
-        let has_left = row.pool.own_shares.0 == 0 && view.after().scheduled_power(id).0 == 0;
+        let is_due = losses.validators.contains(id) && !view.has_exited(id);
+        let is_removed = row.exit == Some(Exit::Removed) && !view.has_exited(id);
+        let has_left = row.bond.0 == 0 && view.after().scheduled_power(id).0 == 0;
         ensure(is_removed == is_due && (has_left || !is_due), "N4", || {
             format!("{id} is {row:?}, and the rules remove {:?}", losses.validators)
         })?;

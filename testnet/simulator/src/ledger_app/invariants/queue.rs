@@ -15,12 +15,12 @@ use std::collections::BTreeSet;
 use palisade_ledger::jobs::{JobHead, Phase, Seat};
 use palisade_protocol::digest::{JobId, ValidatorId};
 use palisade_protocol::events::Event;
-use palisade_protocol::limits::LEASE_BYTES_MIN;
+use palisade_protocol::limits::COUNTED_BYTES_MIN;
 use palisade_protocol::params::Lane;
 
 use super::loads::Loads;
 use super::members::Losses;
-use super::{BlockView, CheckResult, ensure};
+use super::{BlockView, CheckResult, ensure, is_quorum};
 use crate::app::Violation;
 
 pub(super) fn check(view: &BlockView<'_>, loads: &Loads, losses: &Losses) -> CheckResult {
@@ -101,7 +101,7 @@ fn counted_hosts(view: &BlockView<'_>, id: &ValidatorId) -> u64 {
     let declared = |id: &ValidatorId| view.after().validators.get(id).map_or(1, |row| row.hosts);
     let is_backed = |hosts: &u16| {
         let backers = set.members().iter().filter(|member| declared(&member.id) >= *hosts);
-        3 * backers.map(|member| member.power).sum::<u64>() > set.total_power()
+        is_quorum(view.access(), backers.map(|member| member.power).sum(), set.total_power())
     };
     (1..=declared(id)).take_while(is_backed).last().map_or(1, u64::from)
 }
@@ -164,7 +164,7 @@ fn check_capacity(view: &BlockView<'_>, lane: Lane, heads: &[&JobHead], new: &Se
             models.insert(head.model_root);
         }
     }
-    let (params, bytes) = (view.after().params(), models.len() as u64 * LEASE_BYTES_MIN);
+    let (params, bytes) = (view.after().params(), models.len() as u64 * COUNTED_BYTES_MIN);
     let memory = view.after().model_memory_of(&new.validator, lane);
     let capacity = params.capacity(lane).0 * counted_hosts(view, &new.validator);
     ensure(work <= capacity && bytes <= memory, "Q3", || {

@@ -1,12 +1,11 @@
-//! Computes the payments, slashes and jail terms that the rules require for one block, and compares
+//! Computes the payments and slashes that the rules require for one block, and compares
 //! them with the ledger's. The formulas are repeated here on purpose: the check must not depend on the
 //! code that it checks. All amounts are in upal.
 //!
 //! - E1: the payments, refunds and burns of jobs and slashes.
 //! - E3: no job costs more than its first call.
 //! - E4: a job without a result is not blamed if its input was available and it can be run.
-//! - S1: who is slashed, when, and by how much; a validator has one wrong result at a time.
-//! - S6: who is jailed, and for how long.
+//! - S1: who is slashed, when, and by how much; a validator has one slash for a job at a time.
 
 use std::collections::BTreeMap;
 
@@ -23,6 +22,7 @@ use palisade_protocol::units::{Height, TimeMs, UPAL_PER_PAL};
 use super::jobs::end_without_result;
 use super::loads::LOAD_WORK;
 use super::members::Losses;
+use super::stakes;
 use super::{BlockView, CheckResult, ensure, missing};
 use crate::app::Violation;
 use crate::ledger_app::sandbox::correct_result;
@@ -63,21 +63,6 @@ struct DoubleSigning {
     parts: u64,
 }
 
-/// What can be slashed of a validator. Matured stake counts, because it is paid out last.
-#[derive(Clone, Copy, Debug, Default)]
-struct Pool {
-    tokens: u64,
-    shares: u64,
-    /// The operator's shares, bonded and unbonding.
-    own_shares: u64,
-}
-
-impl Pool {
-    fn operator_part(self, amount: u64) -> u64 {
-        share(amount, self.own_shares, self.shares)
-    }
-}
-
 #[derive(Debug, Default)]
 pub(super) struct Settlement {
     /// By validator and height of the verdict.
@@ -92,8 +77,9 @@ struct Expected<'a> {
     view: &'a BlockView<'a>,
     flows: Flows,
     slashes: Vec<(ValidatorId, Offence, u64)>,
-    jailed: Vec<(ValidatorId, Height)>,
-    pools: BTreeMap<ValidatorId, Pool>,
+    /// The bonded and unbonding stake of each validator after the events so far. Matured stake counts,
+    /// because it is paid out last.
+    stakes: BTreeMap<ValidatorId, u64>,
     /// The operators that the events so far have put in place of others.
     operators: BTreeMap<ValidatorId, Address>,
 }
@@ -109,7 +95,11 @@ fn seat_price(params: &Params, fuel: u64, bytes: u64) -> u64 {
         + (bytes * params.byte_price_per_mib.0).div_ceil(1 << 20)
 }
 
-pub(super) fn has_valid_seal(job: &JobId, spec: &JobSpec, seat: &Seat) -> bool {
+const fn is_for_job(offence: Offence) -> bool {
+    matches!(offence, Offence::WrongResult | Offence::FalseSeal)
+}
+
+fn has_valid_seal(job: &JobId, spec: &JobSpec, seat: &Seat) -> bool {
     let seal = correct_result(job, spec).trace.seal(&seat.validator);
     matches!(seat.state, SeatState::Attested(attestation) if attestation.seal == seal)
 }
@@ -117,7 +107,7 @@ pub(super) fn has_valid_seal(job: &JobId, spec: &JobSpec, seat: &Seat) -> bool {
 impl Settlement {
     pub(super) fn check(&mut self, view: &BlockView<'_>, losses: &Losses) -> CheckResult {
         let mut expected = Expected::new(view);
-        let (mut slashes, mut jailed) = (Vec::new(), Vec::new());
+        let mut slashes = Vec::new();
         for event in &view.applied.events {
             match event {
                 Event::EvidenceAccepted { kind, validator, reporter, .. } => {
@@ -133,7 +123,7 @@ impl Settlement {
                         self.held.retain(|(id, verdict, offence), _| {
                             !validators.contains(id)
                                 || *verdict >= row.submitted
-                                || *offence != Offence::WrongResult
+                                || !is_for_job(*offence)
                         });
                     }
                 }
@@ -158,11 +148,14 @@ impl Settlement {
                 Event::Slashed { validator, offence, amount, .. } => {
                     slashes.push((*validator, *offence, amount.0));
                 }
-                Event::Jailed { validator, until, .. } => jailed.push((*validator, *until)),
+                Event::Bonded { validator, amount, .. }
+                | Event::Registered { validator, self_bond: amount, .. } => {
+                    *expected.stakes.entry(*validator).or_default() += amount.0;
+                }
                 _ => {}
             }
         }
-        self.add_ended_holds(&mut expected)?;
+        self.add_ended_holds(&mut expected);
 
         let held = view.after().held_slashes.iter().map(|(key, row)| (*key, row.amount.0));
         let rule = self.held.iter().map(|(key, row)| (*key, self.amount(&expected, key.0, row)));
@@ -170,9 +163,6 @@ impl Settlement {
         ensure(held == rule, "S1", || format!("held {held:?}, the rules say {rule:?}"))?;
         ensure(slashes == expected.slashes, "S1", || {
             format!("slashed {slashes:?}, the rules say {:?}", expected.slashes)
-        })?;
-        ensure(jailed == expected.jailed, "S6", || {
-            format!("jailed {jailed:?}, the rules say {:?}", expected.jailed)
         })?;
         expected.check_flows()
     }
@@ -204,16 +194,17 @@ impl Settlement {
         self.held.insert((validator, view.height(), offence), held);
     }
 
-    /// Double signing costs (3x)² of the whole pool, and at least 5 %.
+    /// Double signing costs (3x)² of the stake, and at least 5 %.
     fn amount(&self, expected: &Expected<'_>, id: ValidatorId, held: &HeldSlash) -> u64 {
         held.amount.unwrap_or_else(|| {
-            let (own, tokens) = (self.double_signings[&id], expected.pools[&id].tokens);
+            let own = self.double_signings[&id];
+            let stake = expected.stakes[&id];
             let near = self
                 .double_signings
                 .values()
                 .filter(|it| it.first <= own.last && own.first <= it.last);
             let x: u64 = near.map(|it| it.parts).sum();
-            share(tokens, (3 * x).min(PARTS).pow(2), PARTS.pow(2)).max(tokens / 20)
+            share(stake, (3 * x).min(PARTS).pow(2), PARTS.pow(2)).max(stake / 20)
         })
     }
 
@@ -232,22 +223,26 @@ impl Settlement {
             refund.ok_or_else(|| Violation::new("E3", format!("job {job} exceeds its price")))?;
         expected.add_flow(Compartment::Balance(head.client), Reason::Refund, refund);
         for seat in head.seats.iter().filter(|seat| is_wrong(head, seat)) {
-            let (id, pool) = (seat.validator, expected.pools[&seat.validator]);
-            let mut earlier = self.held.keys().filter(|(_, verdict, _)| *verdict < view.height());
-            let is_second =
-                earlier.any(|(other, _, offence)| (*other, *offence) == (id, Offence::WrongResult));
-            ensure(!is_second, "S1", || format!("{id} is found wrong again during its hold"))?;
-            let own = pool.operator_part(pool.tokens);
-            self.held.entry((id, view.height(), Offence::WrongResult)).or_insert(HeldSlash {
-                amount: Some((own / 20).max(view.after().params().wrong_slash_min.0).min(own)),
-                verdict_ms: view.block.header.time_ms,
-                reporter: None,
-            });
+            self.hold_for_job(expected, seat.validator, Offence::WrongResult);
         }
         Ok(())
     }
 
-    fn add_settled(&self, expected: &mut Expected<'_>, job: &JobId) -> CheckResult {
+    /// Holds 5 % of the stake, and at least the minimum, unless a slash for a job is held already.
+    fn hold_for_job(&mut self, expected: &Expected<'_>, id: ValidatorId, offence: Offence) {
+        if self.held.keys().any(|(other, _, held)| *other == id && is_for_job(*held)) {
+            return;
+        }
+        let view = expected.view;
+        let stake = expected.stakes[&id];
+        let amount = (stake / 20).max(view.after().params().wrong_slash_min.0).min(stake);
+        let verdict_ms = view.block.header.time_ms;
+        let held = HeldSlash { amount: Some(amount), verdict_ms, reporter: None };
+        self.held.insert((id, view.height(), offence), held);
+    }
+
+    /// Pays the correct seats, and holds a slash for each false seal.
+    fn add_settled(&mut self, expected: &mut Expected<'_>, job: &JobId) -> CheckResult {
         let view = expected.view;
         let (head, spec, (reward, price)) =
             (view.head(job)?, view.spec(job)?, expected.reward_and_price(job, &self.terms[job])?);
@@ -261,6 +256,11 @@ impl Settlement {
         ensure(has_trace || trace_deadline == Some(view.height()), "E1", || {
             format!("job {job} is settled without a trace, and not at its deadline")
         })?;
+        for seat in head.seats.iter().filter(|seat| has_trace && seat.answer() == head.answer) {
+            if !has_valid_seal(job, spec, seat) {
+                self.hold_for_job(expected, seat.validator, Offence::FalseSeal);
+            }
+        }
         let correct = |seats: &[Seat]| -> Vec<ValidatorId> {
             let attesters = seats.iter().filter(|seat| has_trace && seat.answer() == head.answer);
             attesters
@@ -288,8 +288,8 @@ impl Settlement {
         Ok(())
     }
 
-    /// Executes the slashes whose hold has ended in blocks and in time, and jails their validators.
-    fn add_ended_holds(&mut self, expected: &mut Expected<'_>) -> CheckResult {
+    /// Executes the slashes whose hold has ended in blocks and in time.
+    fn add_ended_holds(&mut self, expected: &mut Expected<'_>) {
         let view = expected.view;
         let (params, height) = (view.after().params(), view.height());
         let ended = self.held.extract_if(.., |(_, verdict, _), held| {
@@ -298,22 +298,15 @@ impl Settlement {
         });
         for ((id, _, offence), held) in ended.collect::<Vec<_>>() {
             let required = self.amount(expected, id, &held);
-            let (slashed, own_loss) = expected.slash(id, offence, required);
-            let payable = own_loss / 2;
+            let slashed = expected.slash(id, offence, required);
+            let mut burned = slashed;
             if let Some(reporter) = held.reporter {
-                let reward = share(slashed, 5, 100).min(1_000 * UPAL_PER_PAL).min(payable);
+                let reward = share(slashed, 5, 100).min(1_000 * UPAL_PER_PAL);
                 expected.add_flow(Compartment::Balance(reporter), Reason::SlashReporter, reward);
-                expected.add_flow(Compartment::Burned, Reason::SlashBurn, slashed - reward);
-                continue;
+                burned -= reward;
             }
-            expected.add_flow(Compartment::Burned, Reason::SlashBurn, slashed);
-
-            let until = height.plus(params.jail_wrong_blocks);
-            // A term that is running is not shortened.
-            let running = view.before.validators.get(&id).and_then(|row| row.jail);
-            expected.jailed.push((id, running.map_or(until, |jail| jail.until.max(until))));
+            expected.add_flow(Compartment::Burned, Reason::SlashBurn, burned);
         }
-        Ok(())
     }
 }
 
@@ -323,36 +316,11 @@ fn is_wrong(head: &JobHead, seat: &Seat) -> bool {
 
 impl<'a> Expected<'a> {
     fn new(view: &'a BlockView<'a>) -> Self {
-        let mut pools = BTreeMap::new();
-        for (id, row) in view.before.validators.iter() {
-            let unbonding =
-                view.before.unbonding_of(id).filter(|(_, it)| it.delegator == row.operator);
-            let own_shares =
-                row.pool.own_shares.0 + unbonding.map(|(_, it)| it.shares.0).sum::<u64>();
-            let mut pool =
-                Pool { tokens: row.pool.tokens.0, shares: row.pool.shares().0, own_shares };
-            let mut operator = row.operator;
-            for event in &view.applied.events {
-                match *event {
-                    Event::OperatorReplaced { validator, to, .. } if validator == *id => {
-                        operator = to
-                    }
-                    Event::Bonded { validator, delegator, amount, .. } if validator == *id => {
-                        pool.tokens += amount.0;
-                        pool.shares += amount.0;
-                        pool.own_shares += if delegator == operator { amount.0 } else { 0 };
-                    }
-                    _ => {}
-                }
-            }
-            pools.insert(*id, pool);
-        }
         Self {
             view,
             flows: Flows::new(),
             slashes: Vec::new(),
-            jailed: Vec::new(),
-            pools,
+            stakes: stakes::totals(view.before),
             operators: BTreeMap::new(),
         }
     }
@@ -384,25 +352,13 @@ impl<'a> Expected<'a> {
         Ok((reward, pay + share(pay, 2, 100)))
     }
 
-    /// Slashes `required`, or the liable stake if that is less. Returns that, and the operator's part of it.
-    fn slash(&mut self, validator: ValidatorId, offence: Offence, required: u64) -> (u64, u64) {
-        let pool = self.pools.entry(validator).or_default();
-        let (amount, own_loss) = if offence == Offence::WrongResult {
-            let amount = required.min(pool.operator_part(pool.tokens));
-            let kept = if amount == 0 {
-                pool.shares
-            } else {
-                share(pool.shares, pool.tokens - amount, pool.tokens)
-            };
-            pool.own_shares -= pool.shares - kept;
-            pool.shares = kept;
-            (amount, amount)
-        } else {
-            (required, pool.operator_part(required))
-        };
-        pool.tokens -= amount;
+    /// Slashes `required`, or the whole stake if that is less. Returns the amount.
+    fn slash(&mut self, validator: ValidatorId, offence: Offence, required: u64) -> u64 {
+        let stake = self.stakes.entry(validator).or_default();
+        let amount = required.min(*stake);
+        *stake -= amount;
         self.slashes.push((validator, offence, amount));
-        (amount, own_loss)
+        amount
     }
 
     /// Keeps the priority fee, burns what the job is to blame for, and refunds the rest.
@@ -412,7 +368,7 @@ impl<'a> Expected<'a> {
         ensure(is_at_fault || head.cost() <= spec.priority_fee, "E4", || {
             format!("job {job} is not at fault, and pays {} without a result", head.cost())
         })?;
-        let (_, blame) = end_without_result(head);
+        let (_, blame) = end_without_result(self.view.access(), head);
         let fuel = blame.map(|blame| match blame {
             Blame::Input => spec.fuel_limit.0 / 10,
             Blame::Run => params.work_of(spec).0 + LOAD_WORK,
@@ -435,7 +391,7 @@ impl<'a> Expected<'a> {
         for movement in
             self.view.applied.moves.iter().filter(|it| CHECKED_REASONS.contains(&it.reason))
         {
-            *actual.entry((movement.to, movement.reason)).or_default() += movement.amount.0;
+            *actual.entry((movement.to.clone(), movement.reason)).or_default() += movement.amount.0;
         }
         actual.keys().chain(self.flows.keys()).try_for_each(|flow| {
             let (moved, rule) = (actual.get(flow), self.flows.get(flow));

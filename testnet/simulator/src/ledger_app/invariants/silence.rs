@@ -4,7 +4,9 @@
 use std::collections::BTreeMap;
 
 use palisade_ledger::jobs::SeatState;
+use palisade_ledger::staking::Validator;
 use palisade_protocol::events::{Availability, Event};
+use palisade_protocol::params::Access;
 use palisade_protocol::tx::HostStatus;
 
 use super::{BlockView, CheckResult, ensure, missing};
@@ -29,12 +31,15 @@ pub(super) fn check(view: &BlockView<'_>) -> CheckResult {
             expected.insert(*validator, Availability::Silent);
         }
     }
-    let bond_min = view.after().params().self_bond_min;
+    // The status in a report counts while its validator is active. That of a member counts before that too.
+    let is_heard = |row: &Validator| match view.access() {
+        Access::Open => row.is_active(),
+        Access::Members => row.exit.is_none(),
+    };
     for (id, before) in view.before.validators.iter() {
         let after = view.after().validators.get(id).ok_or_else(|| missing(id))?;
-        // The status in a report counts only while its validator is active.
-        let is_active = before.is_active(bond_min) && after.is_active(bond_min);
-        ensure(!is_active || after.availability == expected[id], "S10", || {
+        let is_checked = is_heard(before) && is_heard(after);
+        ensure(!is_checked || after.availability == expected[id], "S10", || {
             format!("{id} is {:?}, the rules say {:?}", after.availability, expected[id])
         })?;
     }

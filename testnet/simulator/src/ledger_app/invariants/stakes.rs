@@ -2,21 +2,23 @@
 //!
 //! - S2: honest validators lose no stake, and are never found wrong or jailed.
 //! - S3: evidence is accepted only once and only before it expires, and tombstones the offender.
-//! - S4: unbonding stake is not paid out early.
+//! - S4: unbonding stake is not paid out early, or while a slash is held.
 //! - S5: proved offences are punished.
-//! - S8: voting power changes only by staking transactions and executed slashes.
+//! - S6: only downtime jails, and only its operator, evidence or a removal makes a validator exit.
+//! - S8: voting power follows from the staking transactions. A slash lowers it only on an open chain.
 //! - S9: a validator whose node never ran does not become active.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 
 use palisade_ledger::State;
 use palisade_ledger::money::{Compartment, Reason};
 use palisade_ledger::staking::Exit;
-use palisade_protocol::digest::{Address, EvidenceId, ValidatorId};
+use palisade_protocol::digest::{EvidenceId, ValidatorId};
 use palisade_protocol::events::Event;
+use palisade_protocol::tx::TxBody;
 use palisade_protocol::units::{Height, TimeMs};
 
-use super::{BlockView, CheckResult, ensure};
+use super::{BlockView, CheckResult, ensure, missing, powers};
 use crate::app::{START_MS, Violation};
 use crate::ledger_app::cluster_state::RunFacts;
 
@@ -29,14 +31,19 @@ struct UnbondingStart {
 
 #[derive(Debug, Default)]
 pub(super) struct Stakes {
-    /// The start of each unbonding that is not paid out yet, by validator and delegator, oldest first.
-    unbonding: BTreeMap<(ValidatorId, Address), VecDeque<UnbondingStart>>,
+    /// The start of each unbonding that is not paid out yet, by its compartment.
+    unbonding: BTreeMap<Compartment, UnbondingStart>,
     accepted_evidence: BTreeSet<EvidenceId>,
 }
 
 /// Bonded and unbonding stake of each validator.
-fn totals(state: &State) -> BTreeMap<ValidatorId, u64> {
-    state.validators.iter().map(|(id, row)| (*id, row.pool.tokens.0)).collect()
+pub(super) fn totals(state: &State) -> BTreeMap<ValidatorId, u64> {
+    let mut totals: BTreeMap<_, _> =
+        state.validators.iter().map(|(id, row)| (*id, row.bond.0)).collect();
+    for ((id, _), entry) in state.unbonding.iter() {
+        *totals.entry(*id).or_default() += entry.amount.0;
+    }
+    totals
 }
 
 impl Stakes {
@@ -46,6 +53,7 @@ impl Stakes {
         }
         self.check_unbonding(view)?;
         check_active_stake(view)?;
+        check_exclusions(view)?;
         check_voting_power(view)?;
         check_honest_stake(view)
     }
@@ -91,7 +99,7 @@ impl Stakes {
             format!("evidence {evidence} is {blocks} blocks and {age_ms} ms old and accepted")
         })?;
         let row = state.validators.get(offender).ok_or_else(missing)?;
-        let is_punished = matches!(row.exit, Some(Exit::Tombstoned(_))) && row.active_stake.0 == 0;
+        let is_punished = matches!(row.exit, Some(Exit::Tombstoned(_))) && row.bond.0 == 0;
         ensure(is_punished, "S3", || {
             format!("{offender} has committed a proved offence and is not tombstoned")
         })
@@ -102,31 +110,26 @@ impl Stakes {
     fn check_unbonding(&mut self, view: &BlockView<'_>) -> CheckResult {
         let (height, time) = (view.block.header.height, view.block.header.time_ms);
         let params = view.after().params();
-        for event in &view.applied.events {
-            if let Event::Unbonding { validator, delegator, .. } = *event {
-                self.unbonding
-                    .entry((validator, delegator))
-                    .or_default()
-                    .push_back(UnbondingStart { height, time });
+        for movement in &view.applied.moves {
+            if movement.reason == Reason::Unbond {
+                self.unbonding.insert(movement.to.clone(), UnbondingStart { height, time });
             }
-            if let Event::OperatorReplaced { validator, from, to } = *event
-                && let Some(starts) = self.unbonding.remove(&(validator, from))
-            {
-                self.unbonding.insert((validator, to), starts);
-            }
-            let Event::Unbonded { validator: id, delegator, .. } = *event else { continue };
-            let known = self.unbonding.get_mut(&(id, delegator)).and_then(VecDeque::pop_front);
-            let Some(began) = known else {
-                return Err(Violation::new(
-                    "S4",
-                    format!("unbonding of {delegator} from {id} never began"),
-                ));
+            let (Compartment::Unbonding(id, _), Reason::Matured) =
+                (&movement.from, movement.reason)
+            else {
+                continue;
+            };
+            let Some(began) = self.unbonding.remove(&movement.from) else {
+                return Err(Violation::new("S4", format!("an unbonding from {id} never began")));
             };
             let blocks = height.0.saturating_sub(began.height.0);
             let ms = time.0.saturating_sub(began.time.0);
             let has_matured = blocks >= params.unbonding_blocks && ms >= params.unbonding_ms.0;
             ensure(has_matured, "S4", || {
-                format!("unbonding of {delegator} from {id} matures after {blocks} blocks, {ms} ms")
+                format!("an unbonding from {id} matures after {blocks} blocks, {ms} ms")
+            })?;
+            ensure(view.after().held_slashes_of(id).next().is_none(), "S4", || {
+                format!("stake leaves {id} while a slash is held")
             })?;
         }
         Ok(())
@@ -157,21 +160,43 @@ fn check_active_stake(view: &BlockView<'_>) -> CheckResult {
     Ok(())
 }
 
-/// Checks that each change of voting power has a cause that is not a job. S1 checks that a slash is not
-/// executed before its hold has ended.
-fn check_voting_power(view: &BlockView<'_>) -> CheckResult {
-    let (before, after) = (view.before.active_validators(), view.after().active_validators());
-    let changed =
-        before.iter().chain(&after).filter(|it| !before.contains(it) || !after.contains(it));
-    for (id, _) in changed {
-        let has_cause = view.applied.events.iter().any(|event| match event {
-            Event::Activated { validator, .. }
-            | Event::Unbonding { validator, .. }
-            | Event::Unjailed { validator }
-            | Event::Slashed { validator, .. } => validator == id,
-            _ => false,
+/// Checks S6, and so that a slash for a job takes money and nothing else.
+fn check_exclusions(view: &BlockView<'_>) -> CheckResult {
+    let events = &view.applied.events;
+    for (id, before) in view.before.validators.iter() {
+        let after = view.after().validators.get(id).ok_or_else(|| missing(id))?;
+        let is_down = before.turns.down_since.is_some_and(|since| {
+            view.block.header.time_ms.saturating_sub(since) >= view.before.params().downtime_ms
         });
-        ensure(has_cause, "S8", || format!("the voting power of {id} changes without a cause"))?;
+        let is_jailed = before.jail.is_none() && after.jail.is_some();
+        let has_cause = match after.exit.filter(|_| after.exit != before.exit) {
+            None => true,
+            Some(Exit::Gone) => view.accepted_txs().any(|tx| {
+                matches!(tx.body, TxBody::Unbond(_)) && tx.signer.address() == after.operator
+            }),
+            Some(Exit::Tombstoned(_)) => events.iter().any(
+                |event| matches!(event, Event::EvidenceAccepted { validator, .. } if validator == id),
+            ),
+            // N4 checks its cause.
+            Some(Exit::Removed) => true,
+        };
+        ensure(has_cause && (is_down || !is_jailed), "S6", || {
+            format!("{id} has {:?} and {:?} without a cause", after.jail, after.exit)
+        })?;
+    }
+    Ok(())
+}
+
+/// Checks S8. S1 checks the slashes by which a bond has shrunk.
+fn check_voting_power(view: &BlockView<'_>) -> CheckResult {
+    for (id, row) in view.after().validators.iter() {
+        let limit =
+            if row.exit.is_none() { powers::eligible(view.before.params(), row.bond.0) } else { 0 };
+        let expected = powers::of(view, id).min(limit);
+        let power = if row.is_active() { row.active_stake.0 } else { 0 };
+        ensure(power == expected, "S8", || {
+            format!("{id} has a power of {power}, the rules say {expected}")
+        })?;
     }
     Ok(())
 }
@@ -183,12 +208,12 @@ fn check_honest_stake(view: &BlockView<'_>) -> CheckResult {
     let mut requested: BTreeMap<ValidatorId, i128> = BTreeMap::new();
     for movement in &view.applied.moves {
         let amount = i128::from(movement.amount.0);
-        match (movement.from, movement.to, movement.reason) {
-            (_, Compartment::Stake(id), Reason::Bond) => {
-                *requested.entry(id).or_default() += amount;
+        match (&movement.from, &movement.to, movement.reason) {
+            (_, Compartment::Bond(id), Reason::Bond) => {
+                *requested.entry(*id).or_default() += amount;
             }
-            (Compartment::Stake(id), _, Reason::Matured) => {
-                *requested.entry(id).or_default() -= amount;
+            (Compartment::Unbonding(id, _), _, Reason::Matured) => {
+                *requested.entry(*id).or_default() -= amount;
             }
             _ => {}
         }

@@ -19,10 +19,13 @@ use crate::app::{Context, Violation};
 use crate::ledger_app::cluster_state::{ClusterState, ProvenOffence};
 use crate::ledger_app::disk::{ATTESTATIONS_FILE, PAIRS_FILE};
 use crate::ledger_app::scenario::JobKind;
+use crate::ledger_app::seat_faults::SeatFault;
 use crate::ledger_app::{LedgerApp, sandbox, wire};
 
 /// Time until a killed run has ended.
 const KILL_MS: u64 = 5;
+/// The longest time that hashing the file of a model takes.
+const CLAIM_CHECK_MS_MAX: u64 = 100;
 
 impl Workflows {
     /// Registers an operation and returns the token that identifies it.
@@ -87,6 +90,10 @@ impl LedgerApp {
             jobs::Intent::Store { job, .. } | jobs::Intent::Load { job, .. } => {
                 queue.push_back(workflows.stored(job));
             }
+            jobs::Intent::CheckClaim(claim) => {
+                let duration_ms = cx.rng.between(1, CLAIM_CHECK_MS_MAX);
+                workflows.complete_after(cx, duration_ms, Operation::CheckClaim(claim));
+            }
             jobs::Intent::Report(report) => self.submit_report(shared, cx, report),
             jobs::Intent::SetReportTimer { after_ms } => {
                 workflows.complete_after(cx, after_ms, Operation::ReportTimer);
@@ -134,6 +141,8 @@ impl LedgerApp {
             execution::Intent::Start(order, Attempt::Full) => {
                 let job = order.job;
                 let (duration_ms, end) = sandbox::run(&job, &order.spec, &workflows.plan, cx.rng);
+                let is_liar = workflows.plan.fault == SeatFault::SharedWrongResult;
+                let duration_ms = if is_liar { 0 } else { duration_ms };
                 cx.log(|| format!("runs job {job} for {duration_ms} ms"));
                 if duration_ms >= sandbox::SLOW_MS {
                     workflows.hanging_runs.insert(job);

@@ -9,15 +9,19 @@ use crate::ledger_app::cluster_state::ClusterState;
 use crate::ledger_app::scenario::JobKind;
 
 impl LedgerApp {
-    /// Deletes the files whose leases have ended, loses some others, and downloads those that are missing.
+    /// Deletes the files of dropped models, loses some others, and downloads those that are missing.
     pub(super) fn follow_registry(&mut self, shared: &mut ClusterState, cx: &mut Context<'_>) {
         let (state, workflows) = (self.executor.state(), &mut self.workflows);
         let (plan, stored) = (workflows.plan, &mut shared.stored_models[cx.node]);
         let loss_permille = if cx.now.ms() < plan.loses_models_until_ms { 200 } else { 0 };
-        stored.retain(|root| state.leases.contains(root) && !cx.rng.chance_permille(loss_permille));
-        for (root, lease) in state.leases.iter().filter(|(root, _)| !stored.contains(*root)) {
-            let is_uploaded = JobKind::WEIGHTED.iter().any(|kind| kind.model() == lease.model);
-            if is_uploaded && !workflows.pending.values().any(|it| is_download_of(it, root)) {
+        stored.retain(|root| state.models.contains(root) && !cx.rng.chance_permille(loss_permille));
+        for (root, row) in state.models.iter().filter(|(root, _)| !stored.contains(*root)) {
+            let is_served = match shared.consortium {
+                // A newcomer gets no file before it has registered.
+                Some(_) => state.may_hold_models(&self.own),
+                None => JobKind::WEIGHTED.iter().any(|kind| kind.model() == row.model),
+            };
+            if is_served && !workflows.pending.values().any(|it| is_download_of(it, root)) {
                 let duration_ms = cx.rng.between(1, plan.download_ms_max);
                 workflows.complete_after(cx, duration_ms, Operation::Download(*root));
             }
