@@ -27,7 +27,7 @@ PAGES = {
     "/": "height health search finality validators jobs slash-banner charts job-rows earnings checkpoint",
     "/members": "access member-rows listing-rows",
     "/validators": "validator-rows earnings",
-    "/validators/": "state earned uptime delegation-rows held-slashes",
+    "/validators/": "state earned uptime joining held-slashes",
     "/proposals": "proposal-rows",
     "/proposals/": "state changes votes",
     "/blocks": "block-rows",
@@ -35,8 +35,8 @@ PAGES = {
     "/history?size=2": "checkpoint by-size requested missing-tiles",
     "/jobs": "filter job-rows",
     "/jobs/": "support timeline seat-rows dispute escrow proof",
-    "/models": "registry lease-rows model-rows",
-    "/models/": "state held lease holder-rows inputs outputs",
+    "/models": "registry registry-rows model-rows",
+    "/models/": "state held used dropped deposit-rows holder-rows inputs outputs",
     "/evidence": "evidence-rows",
     "/evidence/": "message-a message-b",
     "/accounts/": "transactions",
@@ -258,10 +258,11 @@ def test_a_models_name_is_text_beside_its_root(browser, api, links, path):
     assert not browser.find_elements(By.TAG_NAME, "img")
 
 
-def test_a_models_page_shows_its_lease_and_holders(browser, api, links):
+def test_a_models_page_shows_its_deposit_and_holders(browser, api, links):
     browser.get(api + links["/models/"])
     assert browser.find_element(By.ID, "state").text == "ready"
-    assert browser.find_element(By.ID, "lease").text.startswith("in ")
+    assert browser.find_element(By.ID, "dropped").text.startswith("in ")
+    assert "active" in browser.find_element(By.ID, "deposit-rows").text
     assert "alice" in browser.find_element(By.ID, "holder-rows").text
 
 

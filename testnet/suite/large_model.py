@@ -165,7 +165,8 @@ class Run:
 
     def as_paid_job(self, net):
         self.memory.watched |= dict.fromkeys(net.nodes(), "node")
-        print("rent:", self.palisade("push", "model", "push", NAME)["rent"], "upal")
+        pushed = self.palisade("push", "model", "push", NAME)
+        print({key: pushed[key] for key in ("model_fee", "model_deposit")})
         with self.started("gateway", self.program, "gateway", "--listen", "127.0.0.1:0") as process:
             with step("start of the gateway"):
                 address = json.loads(process.stdout.readline())

@@ -12,7 +12,7 @@ from formats.proofs import Checkpoint
 
 BECH32_DIGITS = "qpzry9x8gf2tvdw0s3jn54khce6mua7l"
 WALLET_KEY = 0
-TRANSFER, BOND, UNBOND, SUBMIT_JOB, REGISTER_MODEL = 0, 2, 3, 5, 18
+TRANSFER, BOND, UNBOND, SUBMIT_JOB, REGISTER_MODEL = 0, 2, 3, 5, 15
 
 
 class Key:

@@ -55,7 +55,7 @@ def read_blocks():
 BLOCKS = read_blocks()
 FOLLOWED = set()
 # The pages of `governance.py`, `custody.py` and `joining.py`. All others are those of `drills.py`.
-OF_GOVERNANCE = {"delegating", "engine-fault", "governing", "upgrades"}
+OF_GOVERNANCE = {"earnings", "engine-fault", "governing", "upgrades"}
 OF_CUSTODY = {"signer"}
 OF_JOINING = {"founding", "joining"}
 
@@ -254,7 +254,7 @@ def found(site, binary, retention, rules=(), accounts=(), guardian=None, make_si
     """
     founders = each(FOUNDERS, lambda name: Operator(site, name, binary, retention))
     first, last = founders[0], founders[-1]
-    text = write_rules(first, TERMS | dict(rules) | {"access": '"open"'})
+    text = write_rules(first, TERMS | dict(rules) | {"access": '"open"', "treasury": 0})
     client = first.variables["CLIENT"]
     # The drills need rich accounts instead of those of the page, and no member.
     text = text[: text.index("\n[[account]]")]

@@ -16,18 +16,22 @@ from formats.chain import BOND, REGISTER_MODEL, SUBMIT_JOB, TRANSFER, UNBOND, WA
 from formats.encoding import U64, Address, Hash, encode, read, tagged
 from formats.proofs import ProofFile
 
-LEASE_BYTES_MIN = 16 << 20
-DAY_MS = 86_400_000
+COUNTED_BYTES_MIN = 16 << 20
+MIB = 1 << 20
+GIB = 1 << 30
 # Blocks that one round reads from one node, within its rate limit.
 BLOCKS_PER_ROUND = 8
 
 
-def rent(params, model_bytes, other_models_bytes, span_ms):
-    """The rent in upal, by the formula of docs/reference/transactions.md."""
-    total, size = params["registry_bytes_max"], max(model_bytes, LEASE_BYTES_MIN)
-    free = total - sum(max(other, LEASE_BYTES_MIN) for other in other_models_bytes)
+def model_price(params, model_bytes, other_models_bytes):
+    """The fee and the deposit of a push together, in upal, by the formula of docs/reference/transactions.md."""
+    total = params["registry_bytes_max"]
+    size = max(model_bytes, COUNTED_BYTES_MIN)
+    free = total - sum(max(other, COUNTED_BYTES_MIN) for other in other_models_bytes)
     weight = math.ceil(math.ceil(Fraction(size * total, free)) * Fraction(total, free - size))
-    return math.ceil(Fraction(weight * span_ms * params["rent_per_gib_day"], DAY_MS << 30))
+    fee = len(book.FOUNDERS) * math.ceil(Fraction(weight * params["byte_price_per_mib"], MIB))
+    deposit = math.ceil(Fraction(weight * params["deposit_per_gib"], GIB))
+    return fee + deposit
 
 
 class Checker:
@@ -42,7 +46,7 @@ class Checker:
         # What the blocks say.
         self.balances, self.stakes = dict(balances), collections.Counter()
         self.included, self.submitted = collections.Counter(), collections.Counter()
-        self.leases = {}
+        self.depositors = collections.defaultdict(set)
         # What the clients were told.
         self.acknowledged, self.refused = set(), set()
         self.proven, self.outputs = collections.Counter(), 0
@@ -72,16 +76,18 @@ class Checker:
         self.ids.append(header.id)
         for encoded in transactions:
             if encoded[1] == WALLET_KEY:
-                self.apply(BytesIO(encoded), header.time_ms)
+                self.apply(BytesIO(encoded))
 
-    def apply(self, stream, time_ms):
+    def apply(self, stream):
         transaction = read(TransactionHead, stream)
-        sender, kind = self.addresses.get(address_of(transaction.signer)), transaction.kind
+        signer = address_of(transaction.signer)
+        sender = self.addresses.get(signer)
+        kind = transaction.kind
         if kind == SUBMIT_JOB and sender in self.balances:
             self.submitted[sender] += 1
             self.balances[sender] -= transaction.fee
         if kind == REGISTER_MODEL:
-            due = self.add_lease(read(tuple[U64, Hash], stream), read(U64, stream), time_ms)
+            due = self.add_deposit(read(tuple[U64, Hash], stream), signer)
             if sender in self.balances:
                 self.balances[sender] -= due + transaction.fee
         if kind not in (TRANSFER, BOND, UNBOND):
@@ -91,20 +97,20 @@ class Checker:
             self.balances[sender] -= amount + transaction.fee
             self.balances[to] += amount
         else:
-            # Without a slash, a share is worth one upal.
-            validator, amount = read(tuple[Hash, U64], stream)
-            self.stakes[validator] += {BOND: amount, UNBOND: -amount}[kind]
+            amount = read(U64, stream)
+            self.stakes[signer] += {BOND: amount, UNBOND: -amount}[kind]
         self.included[amount] += 1
 
-    def add_lease(self, model, until_ms, now_ms):
-        """Returns the rent of a registration. No run lasts long enough for a lease to expire.
+    def add_deposit(self, model, payer):
+        """Returns what a push costs: nothing if the payer has a deposit already. No run removes a model.
 
         `model` is the length of its file and the hash of its summary.
         """
-        start = self.leases.get(model, now_ms)
-        self.leases[model] = max(until_ms, self.leases.get(model, now_ms + self.params["lease_ms_min"]))
-        others = [other[0] for other in self.leases if other != model]
-        return rent(self.params, model[0], others, self.leases[model] - start)
+        if payer in self.depositors[model]:
+            return 0
+        self.depositors[model].add(payer)
+        others = [other[0] for other in self.depositors if other != model]
+        return model_price(self.params, model[0], others)
 
     def add_job(self, client, proof, outputs, priority_fee):
         """The cost in a statement includes the load, the reserved fuel and the priority fee."""
@@ -126,6 +132,6 @@ class Checker:
             found = {address: book.balance(host, address) for address in self.balances}
             assert found == self.balances, f"{host} has {found}, not {self.balances}"
             for row in book.validators(host).values():
-                assert int(row["stake"]) == 10_000 * book.PAL + self.stakes[id_bytes(row["id"])], row
+                assert int(row["stake"]) == 10_000 * book.PAL + self.stakes[id_bytes(row["operator"])], row
             money = book.get(host, "/v1/chain")
             assert sum(map(int, money["compartments"].values())) == int(money["genesis_supply"])

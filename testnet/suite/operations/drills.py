@@ -57,13 +57,13 @@ def a_new_operator_key(ada, bob, *_):
     for block in range(1, 4):
         shown = bob.follow("offline-key", "Replace the key", block, NEW=heir)
     after = validators(bob.host)["bob"]
-    assert (after["id"], after["operator"], after["self_bond"]) == (before["id"], heir, before["self_bond"]), shown
+    assert (after["id"], after["operator"], after["stake"]) == (before["id"], heir, before["stake"]), shown
     ada.sign(f"account transfer {heir} 200PAL")
     ada.host.must("palisade tx send tx.signed --wait")
     bob.address = bob.variables["OPERATOR"] = heir
     wait("the money", lambda: balance(bob.host, heir) >= 200 * PAL)
-    assert f"validator {before['id']}, which ANOTHER key" in bob.sign("validator bond 100PAL")
-    bob.sign("validator commission 9")
+    assert "to the stake of this key's validator" in bob.sign("validator bond 100PAL")
+    bob.sign(f"validator payout {heir}")
     bob.host.must("palisade tx send tx.signed --wait")
 
 
@@ -333,8 +333,9 @@ def a_move_while_the_chain_waits(ada, bob, cyd, dan):
 
 
 def two_hosts_are_lost_for_good(ada, bob, cyd, dan):
-    # The successor chain has to keep this delegation.
-    ada.host.type(f"palisade --home wallet stake bond {validators(ada.host)['ada']['id']} 100PAL")
+    # The successor chain has to keep this stake.
+    ada.sign("validator bond 100PAL")
+    ada.host.must("palisade tx send tx.signed --wait")
     wait("its power", lambda: int(validators(ada.host)["ada"]["power"]) == 10_100 * PAL)
     blocks_pass(ada.host, 2)
     survivors, client = [ada, bob], ada.variables["CLIENT"]
@@ -344,10 +345,9 @@ def two_hosts_are_lost_for_good(ada, bob, cyd, dan):
     wait("the same height", lambda: height(ada.host) == height(bob.host))
     book.assert_nobody_is_punished(ada.host)
     before = {address: balance(ada.host, address) for address in [client, dan.address]}
-    (stake,) = get(ada.host, f"/v1/accounts/{dan.address}/delegations")["delegations"]
-    (delegated,) = get(ada.host, f"/v1/accounts/{client}/delegations")["delegations"]
-    leases = lambda: [(it["root"], it["until_ms"]) for it in get(ada.host, "/v1/leases")["leases"]]
-    (lease,) = leases()
+    deposits = lambda: {it["root"]: it["deposits"] for it in get(ada.host, "/v1/registry")["models"]}
+    old_deposits = deposits()
+    (model,) = old_deposits
 
     # The survivors also upgrade, for which the chain can no longer vote.
     each(survivors, lambda it: it.host.install(NEXT))
@@ -356,13 +356,13 @@ def two_hosts_are_lost_for_good(ada, bob, cyd, dan):
     chain = book.hash_in(shown[0])
     each(survivors, lambda it: it.follow("chain-stopped", "2. Adopt", HASH=chain))
     ada.follow("chain-stopped", "3. Tell the clients", HASH=chain)
-    assert balance(bob.host, client) == before[client] + int(delegated["rewards"])
+    assert balance(bob.host, client) == before[client]
     powers = {name: int(row["power"]) for name, row in validators(bob.host).items()}
-    assert powers == {"ada": 10_100 * PAL, "bob": 10_000 * PAL} and leases() == [lease]
-    wait("the holders", lambda: get(bob.host, f"/v1/models/{lease[0]}/lease")["state"] == "ready")
+    assert powers == {"ada": 10_100 * PAL, "bob": 10_000 * PAL} and deposits() == old_deposits
+    wait("the holders", lambda: get(bob.host, f"/v1/registry/{model}")["state"] == "ready")
     voters = tomllib.loads((ada.media / "successor.toml").read_text())["validator"]
-    assert {int(row.get("pool", {}).get("power", row["self_bond"])) for row in voters} == set(powers.values())
-    assert balance(bob.host, dan.address) == before[dan.address] + 10_000 * PAL + int(stake["rewards"])
+    assert {row["self_bond"] for row in voters} == set(powers.values())
+    assert balance(bob.host, dan.address) == before[dan.address] + 10_000 * PAL
     assert "signature" in ada.host.type("palisade tx send tx.signed", code=5)
     ada.host.type(f"palisade --home wallet-2 {JOB} --watch --proof successor.json")
     for proof in ["proof.json", "successor.json"]:

@@ -6,6 +6,7 @@
 NEXT is the build with the feature `rehearsal`: the next protocol, and an engine with a fault.
 """
 
+import csv
 import hashlib
 import json
 import pathlib
@@ -49,21 +50,15 @@ def settled(host, job):
     return wait("the payment", lambda: (record := get(host, f"/v1/jobs/{job}"))["paid"] != "0" and record)
 
 
-def delegation_of(ada):
-    (row,) = ada.host.ask(f"{WALLET} stake show")["delegations"]
-    return row
-
-
-def delegation(ada, _bob, _cyd, dan):
-    ada.variables["VALIDATOR"] = validators(ada.host)["dan"]["id"]
-    ada.follow("delegating", "Choose a validator")
-    ada.follow("delegating", "Bond")
-    wait("power", lambda: validators(ada.host)["dan"]["active_stake"] == str(11_000 * PAL))
-    wait("rewards", lambda: int(delegation_of(ada)["rewards"]))
-    ada.follow("delegating", "Claim")
-    ada.follow("delegating", "Unbond")
-    dan.follow("delegating", "For operators")
-    assert validators(dan.host)["dan"]["commission_bps"] == 500
+def stake_and_earnings(ada, *_):
+    power = lambda: int(validators(ada.host)["ada"]["power"])
+    ada.follow("earnings", "Add to the bond")
+    wait("more power", lambda: power() == 11_000 * PAL)
+    ada.follow("earnings", "Withdraw a part")
+    wait("less power", lambda: power() == 10_600 * PAL)
+    ada.follow("earnings", "Export earnings and slashes")
+    with open(ada.media / "earnings.csv") as file:
+        assert "blocks" in {row["kind"] for row in csv.DictReader(file)}
 
 
 def a_parameter_changes(ada, bob, cyd, _):
@@ -99,7 +94,7 @@ def the_guardian_pauses(ada, *others):
     assert "gov.not_guardian" in ada.follow("governing", "Pause", code=5)
 
 
-def a_faulty_engine_costs_its_delegators_nothing(ada, bob, cyd, dan):
+def a_faulty_engine_costs_nothing(ada, bob, cyd, dan):
     held = lambda: validators(ada.host)["dan"]["held_slashes"]
 
     def slashes_after_a_job():
@@ -118,8 +113,7 @@ def a_faulty_engine_costs_its_delegators_nothing(ada, bob, cyd, dan):
     decide(ada, [ada, bob, cyd])
     wait("the cancellation", lambda: not validators(dan.host)["dan"]["held_slashes"])
     dan.follow("engine-fault", "4. Check")
-    own = delegation_of(ada)
-    assert (own["stake"], own["unbonding"][0]["amount"]) == (str(600 * PAL), str(400 * PAL))
+    assert validators(ada.host)["dan"]["stake"] == str(10_000 * PAL)
 
 
 def upgrade(ada, bob, cyd, dan):
@@ -188,10 +182,10 @@ def burned_in_a_block(host):
 
 
 DRILLS = [
-    delegation,
+    stake_and_earnings,
     a_parameter_changes,
     the_guardian_pauses,
-    a_faulty_engine_costs_its_delegators_nothing,
+    a_faulty_engine_costs_nothing,
     upgrade,
     a_new_node_joins,
 ]
@@ -212,7 +206,7 @@ def main(site):
     assert burned_in_a_block(ada.host) == 0
 
     checker, readers = Checker(ada.media / "genesis.toml", balances), clients.Loops()
-    # What the page on delegating bonds and unbonds.
+    # What the page on earnings bonds and unbonds.
     checker.acknowledged |= {1_000 * PAL, 400 * PAL}
     for host in hosts:
         readers.start(1, checker.read, host)

@@ -21,6 +21,8 @@ from machines import ROOT, Machine, each, isolated, say, wait
 BINARY = pathlib.Path(sys.argv[1]).resolve()
 SELECTED = sys.argv[2:]
 SECONDS_MAX = 300
+# What the page on founding grants.
+GRANT = 1_000_000 * PAL
 ((_, JOIN),) = BLOCKS["joining", "Become a validator"]
 APPLICATION = r"(palisade-apply:\S+)\n"
 # The test itself has the first address.
@@ -47,7 +49,7 @@ class Member(book.Operator):
         self.follow("systemd", "Install")
 
     def vote(self, application):
-        self.follow("founding", "3. Admit", 1, APPLICATION=application)
+        self.follow("founding", "3. Admit", APPLICATION=application)
 
     def join(self, invitation, watch, *, code=0, prefix=""):
         FOLLOWED.add(JOIN)
@@ -79,29 +81,24 @@ def invitation_of(member):
 
 
 def admit(application, members):
-    """All vote at the same time, and the first pays."""
-    first = members[0]
+    """All vote at the same time. The treasury pays the bond."""
+    first, *others = members
     if isinstance(first, Member):
-        pay = lambda: first.follow("founding", "3. Admit", 0, APPLICATION=application)
-        each(members, lambda it: pay() if it is first else it.vote(application))
+        each(members, lambda it: it.vote(application))
         return
-
     # The key of a ceremony's founder is offline.
-    def send(command):
-        first.sign(command)
-        first.host.must("palisade tx send tx.signed --wait")
-
-    send(f"member admit {application} --yes")
-    each(members[1:], lambda it: it.vote(application))
-    name = application.split(":")[1]
-    accounts = lambda: {it["name"]: it["account"] for it in book.get(first.host, "/v1/members")["members"]}
-    send(f"account transfer {wait('the vote', lambda: accounts().get(name))} 10100PAL")
+    first.sign(f"member admit {application} --yes")
+    first.host.must("palisade tx send tx.signed --wait")
+    each(others, lambda it: it.vote(application))
 
 
 def wait_for_earnings(newcomer, founder):
     row = lambda: validators(founder.host).get(newcomer.name, {})
-    wait(f"earnings of {newcomer}", lambda: int(row().get("earnings", {}).get("shared", 0)))
-    assert int(row()["self_bond"]) == int(row()["power"]) == 10_000 * PAL, row()
+    wait(f"earnings of {newcomer}", lambda: int(row().get("earnings", {}).get("blocks", 0)))
+    assert int(row()["stake"]) == int(row()["power"]) == 10_000 * PAL, row()
+    # All of a set of two or three must run a job, so a newcomer without a model would stop its jobs.
+    for model in book.get(founder.host, "/v1/registry")["models"]:
+        assert model["state"] == "ready", model
 
 
 def join(newcomer, members):
@@ -158,18 +155,30 @@ def pay_for_a_job(founder):
     assert "label i64 [1] = 4" in founder.follow("founding", "4. Pay for a job", 1, WALLET=wallet)
 
 
+def grant_money(member, voters):
+    host = voters[0].host
+    treasury = lambda: int(book.get(host, "/v1/members")["treasury"])
+    account = validators(host)[member.name]["operator"]
+    old_treasury = treasury()
+    old_balance = book.balance(host, account)
+    each(voters, lambda it: it.follow("founding", "Grant money to a member", MEMBER=member.name))
+    wait("the grant", lambda: treasury() == old_treasury - GRANT)
+    assert book.balance(host, account) >= old_balance + GRANT
+
+
 def move_the_key_offline(member):
     remedy = "palisade keys export main --role operator"
     assert remedy in member.host.run("palisade doctor").stdout
     # The password that the service has does not open the key.
     stored = "systemd-creds decrypt /etc/credstore.encrypted/keystore-password"
     member.host.must(f"umask 077; {stored} > stored")
-    assert "key.password" in member.host.run("palisade --password-file stored validator claim").stderr
+    payout = f"validator payout {validators(member.host)[member.name]['operator']}"
+    assert "key.password" in member.host.run(f"palisade --password-file stored {payout}").stderr
     member.offline = Machine(member.site, f"{member.host}-offline", member.media, networked=False)
     member.offline.install(BINARY)
     member.follow("joining", "Move the operator key offline")
     assert remedy not in member.host.run("palisade doctor").stdout
-    member.sign("validator claim")
+    member.sign(payout)
     member.host.must("palisade tx send tx.signed --wait")
 
 
@@ -184,13 +193,17 @@ def young(site):
     ada.variables["HASH"] = book.hash_in(ada.follow("founding", "1. Found"))
     say(f"{ada} has founded a chain in {time.monotonic() - started:.0f} s")
     assert book.hash_in(ada.follow("founding", "1. Found")) == ada.variables["HASH"]
+    # Each newcomer has to get this model before it becomes active.
+    copy_digits(ada)
+    pay_for_a_job(ada)
     members = [ada]
     for name in ["bob", "cyd", "dan"]:
         join(Member(site, name), members)
         assert "joining_by_blocks" in members[-1].host.log()
     assert height(ada.host) < 1_000 and ":" in ada.host.must("palisade node checkpoint")
-    copy_digits(ada)
-    pay_for_a_job(ada)
+    assert "label i64 [1] = 4" in ada.host.type("palisade --home wallet run digits.onnx digit-00.npy --no-proof")
+    # The founder has no part in it.
+    grant_money(ada, members[1:])
 
     eve = Member(site, "eve")
     join_with_interruptions(eve, members)
@@ -198,6 +211,9 @@ def young(site):
     wait("the expulsion", lambda: "cannot earn: check.expelled" in eve.host.must("palisade status"))
     members[-1].follow("joining", "Leave")
     wait("the exit", lambda: "cannot earn: check.left" in members[-1].host.must("palisade status"))
+    # Each of the three that are left is needed for every job.
+    wait("the smaller set", lambda: validators(ada.host)[members[-1].name]["power"] == "0")
+    assert "--force" in ada.host.type("palisade drain", code=5)
     move_the_key_offline(members[1])
     book.assert_nobody_is_punished(ada.host)
 

@@ -19,7 +19,7 @@ from machines import PASSWORD, Machine, each, isolated, say, wait
 BINARY, NEXT = (pathlib.Path(path).resolve() for path in sys.argv[1:])
 PASSWORD_FILE = "--password-file password"
 RULES = {"idle_block_interval_ms": 500, "timelock_blocks": 10, "timelock_ms": 5_000}
-DELEGATION_PAL = 85_000
+ADDED_BOND_PAL = 85_000
 GROWTH_BYTES_MAX = 1_000
 
 
@@ -76,22 +76,20 @@ def wait_for_tiles(host):
     wait(f"the tiles of {host}", lambda: status(host).get("missing_tiles") == 0)
 
 
-def change_delegation(ada, verb, stake_pal):
-    dan = lambda: validators(ada.host)["dan"]
-    ada.host.type(f"palisade --home wallet stake {verb} {dan()['id']} {DELEGATION_PAL}PAL")
-    wait("the new power", lambda: dan()["active_stake"] == str(stake_pal * PAL))
-    blocks_pass(ada.host, 3)
+def change_bond(operator, verb, power_pal):
+    operator.sign(f"validator {verb} {ADDED_BOND_PAL}PAL")
+    operator.host.must("palisade tx send tx.signed --wait")
+    wait("the new power", lambda: validators(operator.host)[operator.name]["power"] == str(power_pal * PAL))
+    blocks_pass(operator.host, 3)
 
 
 def two_thirds_of_the_stake_are_new(_users, ada, *_):
-    init = f"init --chain genesis.toml --genesis-hash {ada.variables['HASH']} --role client"
-    ada.host.must(f"palisade --home wallet {init}")
-    change_delegation(ada, "bond", 10_000 + DELEGATION_PAL)
+    change_bond(ada, "bond", 10_000 + ADDED_BOND_PAL)
     return ada
 
 
 def two_thirds_of_the_stake_leave(_users, ada, *_):
-    change_delegation(ada, "unbond", 10_000)
+    change_bond(ada, "unbond", 10_000)
     return ada
 
 

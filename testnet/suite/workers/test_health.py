@@ -18,10 +18,10 @@ from test_files import adder
 MIB = 1 << 20
 
 
-def network(workers, terms=""):
+def network(workers):
     """Four validators with the deadlines of a real network, of which only alice has a pool."""
     nodes = f"alice = {{ workers = {workers} }}, bob = {{}}, carol = {{}}, mallory = {{}}"
-    return f'genesis = {{ preset = "network"{terms} }}\nnode = {{ {nodes} }}\n'
+    return f'genesis = {{ preset = "network" }}\nnode = {{ {nodes} }}\n'
 
 
 def model_of(mebibytes):
@@ -97,7 +97,7 @@ def test_a_pool_that_is_connected_but_gets_no_tickets_fails_its_check(new_net):
 
 
 def test_the_cache_follows_the_free_space_and_metrics_say_what_the_chain_was_told(new_net):
-    net = new_net.start(network(workers=0, terms=", lease_ms_min = 20000"))
+    net = new_net.start(network(workers=0))
     client, disk = net.client(), net.folder / "small"
     disk.mkdir()
     on_small_disk = ["unshare", "--mount", "sh", "-c", 'mount -t tmpfs -o size=8m none "$0" && exec "$@"', disk]
@@ -106,17 +106,18 @@ def test_the_cache_follows_the_free_space_and_metrics_say_what_the_chain_was_tol
         disk = pathlib.Path(f"/proc/{worker.pid}/root{disk}")
         client.push(model_of(4))
         wait("the model", lambda: list(disk.glob("models/*.model")))
-        wait("the expired model to be deleted", lambda: not list(disk.glob("models/*.model")))
+        client.remove(model_of(4))
+        wait("the removed model to be deleted", lambda: not list(disk.glob("models/*.model")))
 
         (disk / "other").write_bytes(bytes(4 * MIB))
         with alerting.prometheus(net, {"small": worker.address}) as prometheus:
-            client.push(model_of(5), days=1)
+            client.push(model_of(5))
             prometheus.wait_for_alert("PalisadeWorkerCacheFull", instance="small", reason="disk")
             assert "the disk of the cache is full" in worker.readiness()
-            assert [net.node_metric(f'leased_models{{state="{state}"}}') for state in ("held", "missing")] == [0, 1]
+            assert [net.node_metric(f'registered_models{{state="{state}"}}') for state in ("held", "missing")] == [0, 1]
 
             (disk / "other").unlink()
-            wait("the chain to list alice", lambda: net.node_metric('leased_models{state="held"}') == 1)
+            wait("the chain to list alice", lambda: net.node_metric('registered_models{state="held"}') == 1)
             worker.wait_until_ready()
             prometheus.wait_until_quiet()
 
@@ -125,7 +126,7 @@ def test_the_cache_follows_the_free_space_and_metrics_say_what_the_chain_was_tol
 def test_cold_workers_behind_one_link_fetch_a_model_once_each(new_net, count, bytes_per_second):
     net = new_net.start(network(workers=1))
     net.client().push(model_of(1))
-    wait("alice to have the model", lambda: net.node_metric('leased_models{state="held"}') == 1)
+    wait("alice to have the model", lambda: net.node_metric('registered_models{state="held"}') == 1)
     with contextlib.ExitStack() as stack:
         link = stack.enter_context(SharedLink(net.process("alice-broker")["address"], bytes_per_second))
         workers = [stack.enter_context(net.added_worker(f"w{it}", "--broker", link.address)) for it in range(count)]

@@ -75,7 +75,7 @@ def test_wrong_answers_are_slashed_once_and_the_audit_log_names_the_worker(new_n
         jobs.extend(submit(client, 1) for _ in range(8))
         net.wait_for_blocks(1)
         claimed = [job for job in iter(liar.pull, None) if liar.claim(job) == "granted"]
-        # After the first lie, alice gets no further seats.
+        # After the first lie, alice is called last, and the other three are enough.
         if len(claimed) >= 2:
             replies = zip(claimed, liar.finish_at_once(claimed, INPUT_REFUSED), strict=True)
             lies.update(job.hex() for job, reply in replies if reply == "closed")
