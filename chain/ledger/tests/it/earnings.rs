@@ -22,7 +22,8 @@ fn sums(world: &World) -> BTreeMap<(Address, EarningKind), u64> {
 #[test]
 fn earnings_belong_to_the_operator_and_reach_its_payout_address() {
     let mut world = World::new().rewarding();
-    let (operator, payout) = (address("alice/operator"), address("payout"));
+    let operator = address("alice/operator");
+    let payout = address("payout");
     world.block(&[world.wallet("alice/operator", TxBody::SetPayout(SetPayout { to: payout }))]);
     let job = world.submit_to(&["alice"]);
     world.run(job);

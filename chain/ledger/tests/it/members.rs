@@ -448,7 +448,8 @@ fn admitting_a_name_again_takes_everything_from_the_thief_but_the_money() {
 fn an_expelled_validator_is_never_called_again_and_can_still_be_slashed() {
     let mut world = World::new().closed();
     let proposal = world.propose("alice", expel("mallory"));
-    let (seated, unseated) = (world.submit_to(&["mallory"]), world.submit_to(MAJORITY));
+    let seated = world.submit_to(&["mallory"]);
+    let unseated = world.submit_to(MAJORITY);
     assert_eq!(world.vote(MAJORITY, proposal, true), Executed);
     let expelled_at = world.height();
     assert_eq!(world.seat(seated, "mallory").state, SeatState::Dropped);

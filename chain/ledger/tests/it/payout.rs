@@ -20,7 +20,8 @@ fn earnings_go_to_the_payout_address_and_stake_to_the_operator() {
     let of_operators = |world: &World| -> Vec<Amount> {
         names.iter().map(|name| world.balance(&format!("{name}/operator"))).collect()
     };
-    let (before, payout) = (of_operators(&world), world.balance("payout"));
+    let before = of_operators(&world);
+    let payout = world.balance("payout");
 
     let job = world.submit(world.spec("job"));
     world.run(job);

@@ -33,7 +33,9 @@ fn a_block_earns_its_builder_by_the_interval_before_it_up_to_two_seconds() {
 #[test]
 fn a_clock_that_is_ahead_earns_no_more_than_its_blocks() {
     let mut world = World::new().rewarding();
-    let (mut clock, mut blocks, mut rewards) = (world.state.head().time_ms.0, [0; 2], [0; 2]);
+    let mut clock = world.state.head().time_ms.0;
+    let mut blocks = [0; 2];
+    let mut rewards = [0; 2];
     for _ in 0..400 {
         let roster = world.state.roster(world.height().next()).unwrap();
         let is_ahead = roster.proposer(Round::ZERO).unwrap().id == world.validator("mallory");

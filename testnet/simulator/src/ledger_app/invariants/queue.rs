@@ -164,7 +164,8 @@ fn check_capacity(view: &BlockView<'_>, lane: Lane, heads: &[&JobHead], new: &Se
             models.insert(head.model_root);
         }
     }
-    let (params, bytes) = (view.after().params(), models.len() as u64 * COUNTED_BYTES_MIN);
+    let params = view.after().params();
+    let bytes = models.len() as u64 * COUNTED_BYTES_MIN;
     let memory = view.after().model_memory_of(&new.validator, lane);
     let capacity = params.capacity(lane).0 * counted_hosts(view, &new.validator);
     ensure(work <= capacity && bytes <= memory, "Q3", || {
