@@ -82,6 +82,8 @@ pub(super) struct OpenOrder<'a> {
     pub(super) ended: Vec<RecordedJob>,
     /// The time spent on making the model ready since the last job was signed.
     pub(super) distribution: Duration,
+    /// Whether [`Client::run_many`] has priced the current job anew after a rejection.
+    pub(super) is_repriced: bool,
 }
 
 impl<'a> OpenOrder<'a> {
@@ -94,6 +96,7 @@ impl<'a> OpenOrder<'a> {
             order,
             secret: None,
             distribution: Duration::ZERO,
+            is_repriced: false,
             batch,
             attempts,
             responses,
@@ -200,6 +203,7 @@ impl<'a> OpenOrder<'a> {
             .transpose()
             .map_err(|problem| in_doubt(&job.job(), problem))?;
         self.attempts.cost = self.attempts.cost.saturating_add(job.cost());
+        self.is_repriced = false;
         let (Responses { result, needs }, limits) = (&mut self.responses, job.statement().limits);
         let result = result.get_or_insert_with(|| OrderResult::new(job.clone()));
         match output {
@@ -292,6 +296,21 @@ impl<'a> OpenOrder<'a> {
         result.obstacle = Some(problem);
         Ok(result)
     }
+}
+
+impl Client {
+    /// Prepares the wait for an underpriced job whose nonce another transaction has taken. Its order
+    /// can be signed at the new price only once a block proves that, or it might be paid for twice.
+    pub(super) fn expect_replacement(&self, payment: &Payment<'_>) {
+        self.forget_prices();
+        // If this fails, the order only sends the same transaction once more.
+        drop(self.forget_rejection(&payment.tx));
+    }
+}
+
+/// Whether a job was rejected for its price, which a proposal may have raised since it was cached.
+pub(super) fn is_underpriced(problem: &Problem) -> bool {
+    problem.code == ErrorCode::JobPriceTooLow
 }
 
 /// Whether a quote has failed because of the order's limit or its trial run. After any other error, such as

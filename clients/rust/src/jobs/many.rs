@@ -16,7 +16,7 @@ use palisade_protocol::digest::JobId;
 use palisade_protocol::limits::NONCE_AHEAD_MAX;
 
 use super::JobOrder;
-use super::attempts::OpenOrder;
+use super::attempts::{OpenOrder, is_underpriced};
 use super::pending::{JobEnd, PendingJob};
 use super::prepare::PreparedJob;
 use crate::payments::{is_not_admitted, is_retryable};
@@ -223,7 +223,9 @@ impl<'a, F: Fn(usize, Result<OrderResult>) + Sync> Run<'a, F> {
         let (mut pending, mut refused) = (Vec::new(), Vec::new());
         let sent = client.send_batch(wallet, batch.len(), |position, slot| {
             let (id, payment) = batch[position].1.sign(client, slot);
-            pending.push(PendingJob::new(client, id, Some(payment.clone()), &self.wake));
+            let job = PendingJob::new(client, id, Some(payment.clone()), &self.wake);
+            let is_nonce_taken = payment.tx.nonce < slot.nonce;
+            pending.push((job, is_nonce_taken));
             Ok(payment)
         });
         let sent = match sent {
@@ -234,7 +236,9 @@ impl<'a, F: Fn(usize, Result<OrderResult>) + Sync> Run<'a, F> {
                 return;
             }
         };
-        for (((order, _), mut job), sent) in batch.into_iter().zip(pending).zip(sent) {
+        for (((order, _), (mut job, is_nonce_taken)), sent) in
+            batch.into_iter().zip(pending).zip(sent)
+        {
             match sent {
                 Ok(sent) => {
                     if !sent.is_accepted {
@@ -243,10 +247,14 @@ impl<'a, F: Fn(usize, Result<OrderResult>) + Sync> Run<'a, F> {
                     self.put_back(order, job);
                 }
                 Err(problem) if is_not_admitted(&problem) => refused.push((order, job)),
-                Err(problem) => {
-                    let problem = order.1.explain_refusal(problem);
-                    self.fail(order, problem, flight);
+                Err(problem) if is_underpriced(&problem) && is_nonce_taken => {
+                    if let Some(payment) = &job.payment {
+                        client.expect_replacement(payment);
+                    }
+                    job.check_at_once();
+                    self.put_back(order, job);
                 }
+                Err(problem) => self.reprice_or_fail(order, problem, flight),
             }
         }
         refused.into_iter().for_each(|(order, job)| self.readmit(order, job, flight));
@@ -266,12 +274,28 @@ impl<'a, F: Fn(usize, Result<OrderResult>) + Sync> Run<'a, F> {
             job.payment.as_ref().map(|it| order.readmit(it, &mut |_| Ok(())))
         {
             if problem.code != ErrorCode::JobQueueFull {
-                let problem = order.explain_refusal(problem);
-                return self.fail((index, order), problem, flight);
+                return self.reprice_or_fail((index, order), problem, flight);
             }
             std::thread::sleep(QUEUE_PAUSE);
         }
         self.put_back((index, order), job);
+    }
+
+    /// Ends the order of a rejected job, unless this is the first rejection of its price. The order is
+    /// then prepared again, after `explain_refusal` has cleared the cached prices.
+    fn reprice_or_fail(
+        &self,
+        (index, mut order): Numbered<'a>,
+        problem: Problem,
+        flight: &mut Flight<'a>,
+    ) {
+        let problem = order.explain_refusal(problem);
+        if is_underpriced(&problem) && !order.is_repriced {
+            order.is_repriced = true;
+            flight.again.push_back((index, order));
+        } else {
+            self.fail((index, order), problem, flight);
+        }
     }
 
     fn fail(&self, (index, order): Numbered<'a>, problem: Problem, flight: &mut Flight<'a>) {

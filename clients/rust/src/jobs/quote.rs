@@ -188,7 +188,7 @@ impl Client {
     }
 
     /// Makes the next job ask for its price again. A rejected job may have had an outdated one.
-    pub(super) fn forget_prices(&self) {
+    pub(crate) fn forget_prices(&self) {
         lock(&self.preparations.prices).clear();
         *lock(&self.params.last) = None;
     }

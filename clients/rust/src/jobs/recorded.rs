@@ -12,7 +12,7 @@ use palisade_protocol::tx::{SubmitJob, TxBody};
 use palisade_protocol::units::Amount;
 use serde::{Deserialize, Serialize};
 
-use super::attempts::{OpenOrder, other_order};
+use super::attempts::{OpenOrder, is_underpriced, other_order};
 use super::pending::{JobEnd, PendingJob};
 use super::prepare::PreparedJob;
 use super::{JobOrder, OrderResult, PriorityFee, SubmittedJob, in_doubt};
@@ -93,7 +93,7 @@ impl Client {
     /// `earlier`. It downloads the responses of the recorded jobs again, and counts their cost against
     /// `max_price`. A request gets another job only with proof that the chain can never include its last
     /// one, or that it did not fit. A job that was rejected can also be replaced by one with its nonce and
-    /// another priority fee.
+    /// another price or priority fee.
     ///
     /// # Errors
     /// As [`Self::run`], and `usage` if `earlier` is not a record of this wallet for this order. A job
@@ -137,9 +137,9 @@ impl Client {
         {
             return require_applied(&found).map(|_| open.sent_job(id));
         }
-        let prepared = open.prepare(&mut record)?;
+        let mut prepared = open.prepare(&mut record)?;
         loop {
-            let (id, sent) = open.send(&prepared, &mut record, |id, _| id)?;
+            let (id, sent) = open.send(&mut prepared, &mut record, |id, _| id)?;
             if !sent.is_accepted {
                 match open.follow(&sent.payment, &mut record)? {
                     TxOutcome::Included(found) => drop(require_applied(&found)?),
@@ -158,11 +158,11 @@ impl<'a> OpenOrder<'a> {
     pub(super) fn run(&mut self, record: Record<'_>) -> Result<OrderResult> {
         let (client, (wake, woken)) = (self.client, channel());
         loop {
-            let prepared = self.prepare(record)?;
+            let mut prepared = self.prepare(record)?;
             let subscribe = |id, payment: &Payment<'a>| {
                 PendingJob::new(client, id, Some(payment.clone()), &wake)
             };
-            let (mut job, sent) = self.send(&prepared, record, subscribe)?;
+            let (mut job, sent) = self.send(&mut prepared, record, subscribe)?;
             if !sent.is_accepted {
                 job.check_at_once();
             }
@@ -187,9 +187,9 @@ impl<'a> OpenOrder<'a> {
     /// Pays for one job, and waits until a block includes it.
     pub(super) fn submit(&mut self) -> Result<SubmittedJob> {
         let record: Record<'_> = &mut |_| Ok(());
-        let prepared = self.prepare(record)?;
+        let mut prepared = self.prepare(record)?;
         loop {
-            let (id, Sent { payment, .. }) = self.send(&prepared, record, |id, _| id)?;
+            let (id, Sent { payment, .. }) = self.send(&mut prepared, record, |id, _| id)?;
             match self.follow(&payment, record)? {
                 TxOutcome::Included(found) => {
                     return Ok(SubmittedJob {
@@ -248,16 +248,37 @@ impl<'a> OpenOrder<'a> {
         }
     }
 
-    /// Signs and sends a job. `before` runs between the two.
+    /// As [`Self::sign_and_send`]. If nodes reject the job's price, `prepared` is replaced once by a job
+    /// at the current price, within the order's limit. That has the nonce of the rejected job, so at
+    /// most one of them is paid for.
     fn send<T>(
+        &mut self,
+        prepared: &mut PreparedJob<'a>,
+        record: Record<'_>,
+        before: impl Fn(JobId, &Payment<'a>) -> T,
+    ) -> Result<(T, Sent<'a>)> {
+        match self.sign_and_send(prepared, record, &before) {
+            Err(problem) if is_underpriced(&problem) => {
+                // The rejection has cleared the cached prices and parameters.
+                *prepared = self.prepare(record)?;
+                self.sign_and_send(prepared, record, &before)
+            }
+            sent => sent,
+        }
+    }
+
+    /// Signs and sends a job. `before` runs between the two.
+    fn sign_and_send<T>(
         &mut self,
         prepared: &PreparedJob<'a>,
         record: Record<'_>,
         before: impl Fn(JobId, &Payment<'a>) -> T,
     ) -> Result<(T, Sent<'a>)> {
         let mut signed = None;
+        let mut is_nonce_taken = false;
         let sent = self.client.send_one(self.wallet, |slot| {
             let (id, payment) = prepared.sign(self.client, slot);
+            is_nonce_taken = payment.tx.nonce < slot.nonce;
             let cost_max = prepared.quote.price.saturating_add(payment.tx.fee);
             let jobs = [&self.ended[..], &[self.entry(&payment.tx)]].concat();
             let bytes = serde_json::to_vec(&jobs).expect("it has only strings and numbers");
@@ -270,6 +291,12 @@ impl<'a> OpenOrder<'a> {
             (Ok(sent), Some((value, _))) => Ok((value, sent)),
             (Err(problem), Some((value, payment))) if is_not_admitted(&problem) => {
                 self.send_again(&payment, record)?;
+                Ok((value, Sent { payment, is_accepted: false }))
+            }
+            (Err(problem), Some((value, payment)))
+                if is_underpriced(&problem) && is_nonce_taken =>
+            {
+                self.client.expect_replacement(&payment);
                 Ok((value, Sent { payment, is_accepted: false }))
             }
             (Err(problem), _) => Err(self.explain_refusal(problem)),
@@ -298,8 +325,9 @@ impl<'a> OpenOrder<'a> {
 
     /// Collects the responses of all recorded jobs but the last, and sends that unless the node knows it.
     ///
-    /// Returns `None` if there is none, or if it was rejected and the order now has other terms. Signing
-    /// then gives the new job the nonce of the rejected one, or else continues with that one.
+    /// Returns `None` if there is none, or if it was rejected and the order now has other terms or a
+    /// higher price. Signing then gives the new job the nonce of the rejected one, or else continues with
+    /// that one.
     fn resume(
         &mut self,
         earlier: Option<&[u8]>,
@@ -323,7 +351,10 @@ impl<'a> OpenOrder<'a> {
         // The wait would repeat a rejected transaction until its timeout.
         let found = self.client.transport.tx(&payment.tx.id.to_string());
         if found.is_ok_and(|found| found.status == TransactionStatus::Unknown) {
-            self.send_again(payment, record)?;
+            match self.send_again(payment, record) {
+                Err(problem) if is_underpriced(&problem) => return Ok(None),
+                sent => sent?,
+            }
         } else {
             self.client.forget_rejection(&payment.tx)?;
         }

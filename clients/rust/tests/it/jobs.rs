@@ -9,9 +9,11 @@ use std::time::Duration;
 use palisade_api::ErrorCode;
 use palisade_protocol::genesis::Genesis;
 use palisade_protocol::job::JobSecret;
+use palisade_protocol::signed::Signed;
+use palisade_protocol::tx::{Tx, TxBody};
 use palisade_protocol::units::Fuel;
 use palisade_sdk::requests::RequestBody;
-use palisade_sdk::{Client, JobOrder, JobResult, OrderResult, Timeouts, Transport, Wallet};
+use palisade_sdk::{Charge, Client, JobOrder, JobResult, OrderResult, Timeouts, Transport, Wallet};
 use palisade_sdk_fixtures::chain::output;
 use palisade_sdk_fixtures::example::{agreed, genesis};
 use palisade_sdk_fixtures::fake_node::{StreamFault, example_file, example_model, problem};
@@ -128,6 +130,73 @@ fn a_rejected_job_leaves_its_nonce_to_the_next_order() {
     let ends = run_many(&net.client(&[&net.nodes[0]]), 6, 3);
     let errors: Vec<_> = ends.into_iter().filter_map(Result::err).collect();
     assert_eq!((errors, net.included().len()), (vec![ErrorCode::TxInsufficientBalance], 5));
+}
+
+/// Each way to pay for one job.
+const WAYS_TO_PAY: [fn(&Client) -> Result<(), ErrorCode>; 4] = [
+    |client| with_order(|order| client.run(&wallet(), &order)).map(drop).map_err(|it| it.code),
+    |client| with_order(|order| client.submit(&wallet(), &order)).map(drop).map_err(|it| it.code),
+    |client| run_many(client, 1, 1).remove(0).map(drop),
+    |client| send_recorded(client, None, &mut Vec::new()),
+];
+
+fn send_recorded(
+    client: &Client,
+    earlier: Option<&[u8]>,
+    stored: &mut Vec<u8>,
+) -> Result<(), ErrorCode> {
+    let store = |charge: Charge<'_>| -> palisade_sdk::Result<()> {
+        if let Charge::Job(job) = charge {
+            *stored = job.record.to_vec();
+        }
+        Ok(())
+    };
+    let sent = with_order(|order| client.send_recorded(&wallet(), &order, &SECRET, earlier, store));
+    sent.map(drop).map_err(|problem| problem.code)
+}
+
+#[test]
+fn a_job_is_priced_anew_if_its_cached_price_is_too_low() {
+    for pay in WAYS_TO_PAY {
+        let net = Net::start();
+        let node = &net.nodes[0];
+        let client = net.client(&[node]);
+        let cached = with_order(|order| client.quote(&order)).unwrap().price;
+        node.edit("palisade.job-price/1", |price| price["max_price"] = json!("999000000"));
+        node.state().rejection_code = Some(ErrorCode::JobPriceTooLow);
+        assert_eq!(pay(&client), Ok(()));
+        let included = net.included();
+        assert_eq!(included.len(), 1);
+        let tx = Signed::<Tx>::from_bytes(&included[0]).unwrap().message;
+        assert!(matches!(&tx.body, TxBody::SubmitJob(job) if job.spec.max_price > cached));
+        // With the nonce of the rejected job, no node can have both included.
+        let rejected = Signed::<Tx>::from_bytes(&node.state().rejected[0]).unwrap().message;
+        assert_eq!(tx.nonce, rejected.nonce);
+    }
+}
+
+#[test]
+fn a_job_is_priced_anew_only_once() {
+    for pay in WAYS_TO_PAY {
+        let net = Net::start();
+        let node = &net.nodes[0];
+        node.state().refusal_of_jobs = Some(ErrorCode::JobPriceTooLow);
+        assert_eq!(pay(&net.client(&[node])), Err(ErrorCode::JobPriceTooLow));
+        assert_eq!(node.state().rejected.len(), 2);
+    }
+}
+
+#[test]
+fn a_recorded_job_is_priced_anew_if_its_price_is_too_low() {
+    let net = Net::start();
+    let node = &net.nodes[0];
+    let client = net.client(&[node]);
+    let mut stored = Vec::new();
+    node.state().rejection_code = Some(ErrorCode::TxInsufficientBalance);
+    assert!(send_recorded(&client, None, &mut stored).is_err());
+    node.state().rejection_code = Some(ErrorCode::JobPriceTooLow);
+    assert_eq!(send_recorded(&client, Some(stored.as_slice()), &mut Vec::new()), Ok(()));
+    assert_eq!(net.included().len(), 1);
 }
 
 #[test]
