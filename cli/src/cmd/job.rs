@@ -2,6 +2,7 @@
 
 pub(crate) mod answer;
 mod inputs;
+mod node_watch;
 pub(super) mod outputs;
 mod probe;
 pub(super) mod requests;
@@ -234,6 +235,7 @@ struct Payer<'a> {
     client: Client,
     wallet: Wallet,
     order: JobOrder<'a>,
+    _node_watch: node_watch::NodeWatch,
 }
 
 impl<'a> Payer<'a> {
@@ -244,10 +246,11 @@ impl<'a> Payer<'a> {
         submission: &'a Submission<'_>,
     ) -> Result<Self> {
         let (client, wallet) = (node.client(chain), node.wallet(chain)?);
+        let node_watch = node_watch::NodeWatch::start(&node.transport);
         client.check_access(wallet.address())?;
         submission.quote(&client)?;
         watch::warn_if_chain_stops(context, &node.transport);
-        Ok(Self { client, wallet, order: submission.order() })
+        Ok(Self { client, wallet, order: submission.order(), _node_watch: node_watch })
     }
 
     fn submit(&self) -> Result<SubmittedJob, Problem> {
@@ -264,7 +267,7 @@ impl<'a> Payer<'a> {
         mut on_submitted: impl FnMut(&SubmittedJob),
         on_status: impl Fn(&Job, &str),
     ) -> Result<(SubmittedJob, EndedJob, OrderResult)> {
-        let Self { client, wallet, order } = self;
+        let Self { client, wallet, order, .. } = self;
         loop {
             on_submitted(&job);
             let ended = watch::wait(context, client, save.watched(&job), &on_status)

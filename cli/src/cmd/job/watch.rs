@@ -23,6 +23,7 @@ use signal_hook::low_level::emulate_default_handler;
 
 use super::SaveArgs;
 use super::answer::{self, AnswerDocument, Position};
+use super::node_watch::NodeWatch;
 use super::text::{Names, asked_line, attesters_line, cost_line, status_line};
 use crate::client::node_client::NodeClient;
 use crate::cmd::Context;
@@ -142,6 +143,7 @@ pub(super) fn run(
     let chain = node.chain()?;
     let client = node.client(&chain);
     warn_if_chain_stops(context, &node.transport);
+    let _node_watch = NodeWatch::start(&node.transport);
     let input = saved_input.map_or(WatchedInput::None, |file| WatchedInput::Saved(file.into()));
     let watched = Watched { id, input };
     let job = &wait(context, &client, watched, |report, line| context.output.event(report, line))?;

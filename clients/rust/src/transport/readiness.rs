@@ -67,6 +67,15 @@ impl Transport {
             .hint(ErrorCode::CheckCommitAge.info().hint))
     }
 
+    /// Whether the current node sends any response within `limit`, even an error. A frozen node still
+    /// accepts connections, so only a request can tell.
+    #[must_use]
+    pub fn answers_within(&self, limit: Duration) -> bool {
+        let mut node = self.pinned();
+        node.options.timeouts.health = limit;
+        node.get_any_status("/v1/status").is_ok()
+    }
+
     /// Waits until a known node is ready, and makes it the current node. Fails at once if no node
     /// answers at all, so it is meant for callers that have not sent a transaction yet.
     pub fn wait_until_ready(&self) -> Result<()> {
