@@ -97,7 +97,7 @@ fn send(context: &Context, client: &Client, txs: &[Vec<u8>], wait: bool) -> Resu
             continue;
         }
         context.output.progress(&format!("transaction {id}"));
-        let included = wait.then(|| client.resume(&id.to_string())).transpose()?;
+        let included = wait.then(|| client.wait_for_signed(bytes)).transpose()?;
         if let Some(included) = included.filter(|_| is_last) {
             print_tx(context, &included);
         }

@@ -162,6 +162,23 @@ impl Client {
         })
     }
 
+    /// Waits for a transaction of [`Self::send_signed`]. Fails unless it took effect.
+    ///
+    /// A node drops a transaction that has become invalid, such as a vote on a proposal that others have just
+    /// decided, and keeps no record of that. So it is sent once more, and the rejection gives the reason.
+    pub fn wait_for_signed(&self, bytes: &[u8]) -> Result<Transaction> {
+        let id = decode(bytes)?.tx_id(&self.genesis.chain_id).to_string();
+        let is_unknown =
+            || self.transport.tx(&id).is_ok_and(|found| found.status == TransactionStatus::Unknown);
+        match self.resume(&id) {
+            Err(problem) if problem.code == ErrorCode::TxInDoubt && is_unknown() => {
+                self.send_signed(bytes)?;
+                self.resume(&id)
+            }
+            outcome => outcome,
+        }
+    }
+
     /// Asks a node what a signed transaction would cause now, without sending it.
     pub fn simulate(&self, bytes: &[u8]) -> Result<Simulation> {
         self.transport.simulate_tx(&decode(bytes)?.tx_id(&self.genesis.chain_id), bytes)

@@ -109,8 +109,9 @@ def a_faulty_engine_costs_nothing(ada, bob, cyd, dan):
     metric_becomes(ada.host, "palisade_slashing_held", 1)
     assert "wrong result" in dan.follow("engine-fault", "1. Contain it", JOB=slash["job"])
     dan.follow("engine-fault", "2. Remove the cause")
-    ada.follow("engine-fault", "3. Cancel the slash")
-    decide(ada, [ada, bob, cyd])
+    ada.follow("engine-fault", "3. Cancel the slash", VALIDATOR=validators(ada.host)["dan"]["id"])
+    # Ada has added to her bond, so she and Bob have more than half. A third vote could come too late.
+    decide(ada, [ada, bob])
     wait("the cancellation", lambda: not validators(dan.host)["dan"]["held_slashes"])
     dan.follow("engine-fault", "4. Check")
     assert validators(ada.host)["dan"]["stake"] == str(10_000 * PAL)

@@ -207,6 +207,23 @@ pub(crate) fn conflicting_tx() -> Vec<u8> {
 }
 
 #[test]
+fn a_signed_transaction_that_a_node_has_dropped_is_sent_again() {
+    let net = Net::start();
+    let node = &net.nodes[0];
+    let client = net.client(&[node]);
+    let signed = conflicting_tx();
+    node.state().jobs_to_drop = 1;
+    client.send_signed(&signed).unwrap();
+
+    node.state().rejection_code = Some(ErrorCode::TxInsufficientBalance);
+    let rejection = client.wait_for_signed(&signed).unwrap_err();
+    assert_eq!(rejection.code, ErrorCode::TxInsufficientBalance, "{rejection}");
+
+    client.wait_for_signed(&signed).unwrap();
+    assert_eq!(net.included(), [signed]);
+}
+
+#[test]
 fn a_payment_is_signed_again_after_proof_that_its_nonce_is_used() {
     let net = Net::start();
     let client = net.client(&[&net.nodes[0]]);
