@@ -36,6 +36,7 @@ impl StakingActor {
                 own,
                 self.host.report(snapshot.state.params()),
             ),
+            host_problem: self.host.problems().first().copied(),
         };
         for intent in self.workflow.step(&input) {
             self.effects.perform(intent, snapshot);

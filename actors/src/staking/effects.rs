@@ -5,7 +5,7 @@ use palisade_metrics::{IntCounter, IntCounterVec, IntGaugeVec, Registry};
 use palisade_net::{NetHandle, ValidatorIdentity};
 use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::events::Offence;
-use palisade_protocol::tx::TxBody;
+use palisade_protocol::tx::{TxBody, UnavailableReason};
 use tokio::sync::watch;
 
 use crate::audit::{AuditTrail, actor_id};
@@ -64,6 +64,14 @@ impl StakingEffects {
         match intent {
             Intent::Publish(status) => self.publish(status),
             Intent::Activate => self.activate(snapshot),
+            Intent::ActivationBlocked(problem) => {
+                let hint = if problem == UnavailableReason::NoWorkers {
+                    "this validator gets voting power only when a worker is ready: start `palisade worker`; if one runs, read its log"
+                } else {
+                    "this validator gets voting power only when its host can run jobs: see `palisade status --why`"
+                };
+                tracing::warn!(reason = problem.name(), hint, "validator_activation_blocked");
+            }
             Intent::Contradicted { job, until } => {
                 self.metrics.contradicted.inc();
                 tracing::error!(%job, slash_held_until = %until, "attestation_contradicted");

@@ -3,6 +3,7 @@
 
 use palisade_protocol::digest::{Digest, EvidenceId, JobId, ValidatorId, sha256};
 use palisade_protocol::events::{Event, Offence};
+use palisade_protocol::tx::UnavailableReason;
 use palisade_protocol::units::{Amount, Height};
 
 use super::workflow::{Committed, Intent, Staking, ValidatorState, ValidatorStatus};
@@ -12,12 +13,17 @@ fn id(seed: &[u8]) -> ValidatorId {
 }
 
 fn active() -> ValidatorStatus {
-    ValidatorStatus { state: ValidatorState::Active, bonded: Amount(10), awaits_heartbeat: false }
+    ValidatorStatus {
+        state: ValidatorState::Active,
+        bonded: Amount(10),
+        awaits_heartbeat: false,
+        needs_ready_host: false,
+    }
 }
 
 /// The input for a committed block.
 fn committed(height: u64, events: Vec<Event>, status: ValidatorStatus) -> Committed {
-    Committed { height: Height(height), events, status }
+    Committed { height: Height(height), events, status, host_problem: None }
 }
 
 fn slashed(validator: ValidatorId) -> Event {
@@ -62,6 +68,30 @@ fn the_node_activates_pending_stake_with_a_heartbeat() {
     assert_eq!(found, [2, 8]);
     assert!(!is_sent(14, &active()));
     assert!(is_sent(15, &awaiting));
+}
+
+#[test]
+fn a_problem_that_blocks_the_activation_is_reported_once() {
+    let mut staking = Staking::new(Height(0));
+    let newcomer = ValidatorStatus { needs_ready_host: true, ..active() };
+    let no_workers = Some(UnavailableReason::NoWorkers);
+    let disk_short = Some(UnavailableReason::DiskShort);
+    let cases = [
+        (active(), no_workers, None),
+        (newcomer.clone(), no_workers, no_workers),
+        (newcomer.clone(), no_workers, None),
+        (newcomer.clone(), disk_short, disk_short),
+        (newcomer.clone(), None, None),
+        (newcomer, disk_short, disk_short),
+    ];
+    for (height, (status, host_problem, expected)) in (1..).zip(cases) {
+        let input = Committed { host_problem, ..committed(height, vec![], status) };
+        let reported = staking.step(&input).into_iter().find_map(|intent| match intent {
+            Intent::ActivationBlocked(problem) => Some(problem),
+            _ => None,
+        });
+        assert_eq!(reported, expected, "height {height}");
+    }
 }
 
 #[test]

@@ -25,7 +25,7 @@ use palisade_protocol::codec::encode;
 use palisade_protocol::digest::{Digest, EvidenceId, JobId, ValidatorId, sha256};
 use palisade_protocol::events::{Availability, Event};
 use palisade_protocol::limits::HEARTBEAT_BLOCKS_MAX;
-use palisade_protocol::tx::HostStatus;
+use palisade_protocol::tx::{HostStatus, UnavailableReason};
 use palisade_protocol::units::{Amount, Height};
 
 /// Number of blocks to wait for an `Activate` transaction to be included before sending a new one.
@@ -103,6 +103,8 @@ pub struct ValidatorStatus {
     pub bonded: Amount,
     /// Whether the node is to send a heartbeat now.
     pub awaits_heartbeat: bool,
+    /// Whether the validator gets voting power only once its host can run jobs.
+    pub needs_ready_host: bool,
 }
 
 impl ValidatorStatus {
@@ -115,6 +117,7 @@ impl ValidatorStatus {
                 state: ValidatorState::Unregistered,
                 bonded: Amount::ZERO,
                 awaits_heartbeat: false,
+                needs_ready_host: false,
             };
         };
         let params = state.params();
@@ -137,6 +140,7 @@ impl ValidatorStatus {
             state: validator_state,
             bonded: row.bond,
             awaits_heartbeat: state.awaits_heartbeat(&own) && (is_ready || !must_be_ready),
+            needs_ready_host: must_be_ready,
         }
     }
 }
@@ -149,6 +153,8 @@ pub struct Committed {
     pub events: Vec<Event>,
     /// Status of the node's own validator after this height.
     pub status: ValidatorStatus,
+    /// Why the host cannot run jobs now.
+    pub host_problem: Option<UnavailableReason>,
 }
 
 /// An action that the reducer asks the staking actor to perform.
@@ -157,6 +163,8 @@ pub enum Intent {
     Publish(ValidatorStatus),
     /// Sign and submit an `Activate` transaction with a heartbeat.
     Activate,
+    /// Tell the operator that the validator gets no voting power until this problem is solved.
+    ActivationBlocked(UnavailableReason),
     /// Write an event about this node's validator into the audit log.
     Audit {
         action: &'static str,
@@ -191,13 +199,15 @@ pub struct Staking {
     height: Height,
     /// Height at which the last `Activate` transaction was sent; `None` if no stake awaits one.
     activation_sent_at: Option<Height>,
+    /// The problem that blocks the activation, of which the operator has been told.
+    blocked_by: Option<UnavailableReason>,
 }
 
 impl Staking {
     /// Creates the reducer. `height` is the last height that was processed before this start.
     #[must_use]
     pub const fn new(height: Height) -> Self {
-        Self { validator: None, status: None, height, activation_sent_at: None }
+        Self { validator: None, status: None, height, activation_sent_at: None, blocked_by: None }
     }
 
     /// Sets the node's own validator, which may be registered while the node runs.
@@ -213,6 +223,7 @@ impl Staking {
             intents.push(Intent::Publish(input.status.clone()));
         }
         intents.extend(self.activate(input));
+        intents.extend(self.report_blocked_activation(input));
         if input.height > self.height {
             self.height = input.height;
             let events = input.events.iter();
@@ -233,6 +244,16 @@ impl Staking {
         }
         self.activation_sent_at = Some(input.height);
         Some(Intent::Activate)
+    }
+
+    /// A problem can last for many blocks, so it is reported only when it begins.
+    fn report_blocked_activation(&mut self, input: &Committed) -> Option<Intent> {
+        let problem = input.host_problem.filter(|_| input.status.needs_ready_host);
+        if problem == self.blocked_by {
+            return None;
+        }
+        self.blocked_by = problem;
+        problem.map(Intent::ActivationBlocked)
     }
 
     fn is_own(&self, event: &Event) -> bool {

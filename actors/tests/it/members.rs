@@ -1,4 +1,4 @@
-//! Goal: on a chain of members, a deposit counts only if its payer has the file, a removed model leaves the
+//! Goal: on a chain of members, a deposit counts only if its member has the file, a removed model leaves the
 //! disks, a newcomer is ready for jobs before it gets voting power, and a disagreement names its sides.
 
 use std::fs;
@@ -14,7 +14,7 @@ use palisade_protocol::tx::{HostStatus, RemoveModel, Report, TxBody, Unavailable
 use palisade_protocol::units::{Amount, Height};
 use palisade_storage::paths::BLOBS;
 
-use crate::cluster::{Cluster, WALLETS, genesis, members_genesis, operator, wallet};
+use crate::cluster::{Cluster, genesis, members_genesis, operator, wallet};
 use crate::joined::joiner_registration;
 use crate::mempool::Chain;
 use crate::node::{JOINER, JOINER_SEED};
@@ -46,7 +46,7 @@ fn only_a_true_claim_is_confirmed_despite_a_restart_a_damaged_copy_and_a_drain()
     push_model(&cluster, 0);
     let model = model(&model_file());
     let [copier, honest] = [2, 3].map(wallet);
-    cluster.submit(0, &copier, registration(model.reference(), &wallet(WALLETS)));
+    cluster.submit(0, &copier, registration(model.reference(), 1));
     for index in 0..4 {
         cluster.wait(index, "the copier's deposit", |now| {
             now.state.deposit_of(copier.public().address(), model.root()).is_some()
@@ -60,7 +60,7 @@ fn only_a_true_claim_is_confirmed_despite_a_restart_a_damaged_copy_and_a_drain()
     damaged[7] ^= 1;
     fs::write(model_path(&cluster, 1), damaged).unwrap();
     cluster.start_node(1);
-    cluster.submit(0, &honest, registration(model.reference(), &honest));
+    cluster.submit(0, &honest, registration(model.reference(), 3));
     let confirmed = cluster.wait(0, "the honest deposit", |now| {
         now.state.check_right_to_run(honest.public().address(), model.root()).is_ok()
     });
@@ -138,6 +138,7 @@ fn a_newcomer_sends_no_heartbeat_until_the_chain_shows_its_host_and_its_models()
     let status = HostStatus::Unavailable(UnavailableReason::SandboxFailed);
     assert!(!is_due(&chain, Some(HostReport { status, ..host })), "its sandbox has just failed");
     assert!(!is_due(&chain, None), "the host is not checked yet");
+    assert!(ValidatorStatus::of(chain.state(), Some(joiner), None).needs_ready_host);
 
     chain.commit_report(JOINER_SEED, Report { availability: Some(status), ..Report::default() });
     assert!(!is_due(&chain, Some(HostReport { status, ..host })), "it would stop all jobs");
@@ -152,6 +153,7 @@ fn on_an_open_chain_a_newcomer_reports_nothing_before_its_heartbeat() {
     let view = ChainView::of(chain.state(), joiner, |_| true).with_memory(chain.state(), 1);
     assert!(view.availability.is_none() && view.models.held.is_empty(), "{view:?}");
     assert!(ValidatorStatus::of(chain.state(), Some(joiner), None).awaits_heartbeat);
+    assert!(!ValidatorStatus::of(chain.state(), Some(joiner), None).needs_ready_host);
 }
 
 /// Method: two of four attest the same wrong answer, so neither side has more than two thirds.

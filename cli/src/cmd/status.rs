@@ -208,6 +208,18 @@ fn needs_person(check: &Check) -> bool {
     !check.ok && check.code.is_none_or(|code| !PASSING_BY_THEMSELVES.contains(&code))
 }
 
+fn lacks_workers(check: &Check) -> bool {
+    check.code == Some(ErrorCode::CheckWorkers)
+}
+
+/// The failing check to show. A lack of workers comes before the others that pass by themselves, because a
+/// newcomer gets neither models nor voting power without a worker.
+fn obstacle_to_earning<'a>(failing: &[&'a Check]) -> Option<&'a Check> {
+    let needing_person = failing.iter().find(|check| needs_person(check));
+    let workers = failing.iter().find(|check| lacks_workers(check));
+    needing_person.or(workers).or(failing.first()).copied()
+}
+
 /// Fails if the node could not earn even if it were registered, until somebody repairs it.
 pub(super) fn check_fit_to_register(status: &Status) -> Result<(), Problem> {
     check_role(status)?;
@@ -256,10 +268,10 @@ fn wait_until(context: &Context, node: &NodeClient, goal: Goal) -> Result<Option
         }
         let failing: Vec<&Check> = status.checks.iter().filter(|check| !check.ok).collect();
         // What a node says of its validator means little until it has the newest state.
-        let obstacle = failing.iter().find(|check| check.check == "sync").or(match goal {
+        let obstacle = failing.iter().copied().find(|check| check.check == "sync").or(match goal {
             Goal::Synced => None,
             Goal::Earning if status.can_earn => None,
-            Goal::Earning => failing.iter().find(|check| needs_person(check)).or(failing.first()),
+            Goal::Earning => obstacle_to_earning(&failing),
         });
         let Some(obstacle) = obstacle else {
             return Ok(Some(status));
@@ -267,7 +279,10 @@ fn wait_until(context: &Context, node: &NodeClient, goal: Goal) -> Result<Option
         if needs_person(obstacle) {
             return Err(first_failing_check(obstacle.code, &status.checks).into());
         }
-        if obstacle.check != "sync" && models.show(context, node, &status)? {
+        if obstacle.check != "sync"
+            && !lacks_workers(obstacle)
+            && models.show(context, node, &status)?
+        {
             waiting = None;
         } else {
             waiting.take_if(|(code, _)| *code != obstacle.code);
@@ -511,6 +526,24 @@ mod tests {
     use palisade_api::status::CheckScope;
 
     use super::*;
+
+    #[test]
+    fn a_lack_of_workers_is_shown_before_the_activation_that_it_blocks() {
+        let failed = |name: &str, code: ErrorCode| Check {
+            check: name.to_owned(),
+            scope: CheckScope::Seats,
+            ok: false,
+            code: Some(code),
+            detail: String::new(),
+            fix: None,
+        };
+        let active = failed("active", ErrorCode::CheckActive);
+        let workers = failed("workers", ErrorCode::CheckWorkers);
+        let disk = failed("disk", ErrorCode::CheckDisk);
+        assert_eq!(obstacle_to_earning(&[&active]).unwrap().check, "active");
+        assert_eq!(obstacle_to_earning(&[&active, &workers]).unwrap().check, "workers");
+        assert_eq!(obstacle_to_earning(&[&active, &workers, &disk]).unwrap().check, "disk");
+    }
 
     /// Goal: the error on stderr has the code of the failing check.
     #[test]

@@ -447,6 +447,12 @@ fn next_step(validator: &Validator, height: Height, params: Option<&Params>) -> 
         _ if validator.detail == ValidatorStateDetail::BondTooLow => {
             "palisade validator bond AMOUNT".to_owned()
         }
+        // Workers hold the models, so without one the fetching would never end.
+        _ if validator.joining.is_some()
+            && validator.availability.state == AvailabilityState::NoWorkers =>
+        {
+            "start palisade worker: the validator gets voting power only when a worker is ready".to_owned()
+        }
         _ if is_fetching_models => {
             "keep the node running: it gets voting power once it has fetched the models".to_owned()
         }
@@ -590,6 +596,10 @@ mod tests {
         };
         assert!(step(1).ends_with("once it has fetched the models"));
         assert!(step(2).contains("its heartbeat activates"));
+        let mut without_workers =
+            Validator { joining: Some(joining(0)), ..row(1, Activating, 5, 0) };
+        without_workers.availability.state = AvailabilityState::NoWorkers;
+        assert!(next_step(&without_workers, Height(20), None).starts_with("start palisade worker"));
         assert_eq!(describe_models(&joining(1)), "1 of 2 fetched, 1 of 3 MiB");
     }
 }
