@@ -39,8 +39,8 @@ pub fn sign_validator_tx(
 mod tests {
     use palisade_protocol::attestation::Answer;
     use palisade_protocol::audit::Anchor;
-    use palisade_protocol::deposit::FileClaim;
-    use palisade_protocol::digest::{Address, Digest, JobId};
+    use palisade_protocol::deposit::{FileClaim, NameHash};
+    use palisade_protocol::digest::{Digest, JobId};
     use palisade_protocol::job::Outcome;
     use palisade_protocol::limits::{
         ANCHOR_PROOF_HASHES_MAX, REPORT_ENTRIES_MAX, REPORT_MODELS_MAX,
@@ -70,7 +70,7 @@ mod tests {
                 model_lost: Some(hash),
                 claim_confirmed: Some(FileClaim {
                     model: hash,
-                    payer: Address([1; 20]),
+                    member: NameHash(hash),
                     proof: hash,
                 }),
                 model_bytes_max: Some(u64::MAX),

@@ -85,9 +85,9 @@ impl Claims {
                 },
             };
         }
-        // The payer's other claims go last, so that one that makes many delays the others by one check.
+        // The member's other claims go last, so that one that makes many delays the others by one check.
         self.queue.sort_by_key(|(other, progress)| {
-            other.payer == claim.payer && matches!(progress, Progress::Unchecked { .. })
+            other.member == claim.member && matches!(progress, Progress::Unchecked { .. })
         });
     }
 

@@ -165,15 +165,15 @@ impl JobsEffects {
 /// Hashes the file of a claim's model. Storage deletes a damaged copy, which is then fetched and checked
 /// again. `None` if the check was cancelled. Blocks.
 fn verdict_on(
-    &FileClaim { model, payer, proof }: &FileClaim,
+    &FileClaim { model, member, proof }: &FileClaim,
     blobs: &BlobStore,
     is_cancelled: impl Fn() -> bool,
 ) -> Option<ClaimVerdict> {
-    Some(match blobs.file_proof(model, &payer, is_cancelled).transpose()? {
+    Some(match blobs.file_proof(model, &member, is_cancelled).transpose()? {
         Ok(computed) if computed == proof => ClaimVerdict::True,
         Ok(_) => {
-            let hint = "this account has made a deposit on a model without showing that it has the file; the deposit will not count";
-            tracing::warn!(%model, %payer, hint, "claim_false");
+            let hint = "a member has made a deposit on this model without showing that it has the file; the deposit will not count, and palisade model show lists it as not confirmed";
+            tracing::warn!(%model, name_hash = %member.0, hint, "claim_false");
             ClaimVerdict::False
         }
         Err(error) => {

@@ -100,7 +100,7 @@ impl Chain {
 
     /// Commits a block in which the validator's operator registers a model.
     fn register(&mut self, model: ManifestRef) {
-        self.send(&operator(1), registration(model, &operator(1)));
+        self.send(&operator(1), registration(model, 1));
     }
 
     /// Commits a block with a transaction of this account.
@@ -241,7 +241,7 @@ fn a_job_leaves_the_pool_when_its_deposit_is_removed() {
     let mut chain = Chain::of(members_genesis(1));
     chain.make_ready(model(1));
     chain.confirm_claim();
-    chain.send(&wallet(JOINER_SEED), registration(model(1), &wallet(JOINER_SEED)));
+    chain.send(&wallet(JOINER_SEED), registration(model(1), JOINER_SEED));
     chain.confirm_claim();
     // It waits for the nonce before it, which the removal takes.
     assert_eq!(chain.outcome(&chain.job(1, model(1))), "admitted");

@@ -3,13 +3,12 @@
 //! helpers of this file to submit jobs.
 
 use palisade_protocol::codec::encode;
-use palisade_protocol::deposit::file_proof;
+use palisade_protocol::deposit::{NameHash, file_proof};
 use palisade_protocol::digest::Address;
 use palisade_protocol::engine::ENGINE_ONNX;
 use palisade_protocol::events::Event;
 use palisade_protocol::job::{JobParams, JobSpec, Outcome, input_proof};
 use palisade_protocol::job_files::root_of_output;
-use palisade_protocol::keys::SecretKey;
 use palisade_protocol::manifest::{
     DimSpec, FileDigest, InputManifest, InputSpec, MANIFEST_VERSION, ManifestRef, ModelKind,
     ModelManifest, OutputSpec,
@@ -51,9 +50,10 @@ pub(crate) fn upload(cluster: &Cluster, index: usize, file: &[u8], manifest: Vec
     assert_eq!(blobs.put_manifest(sender, &manifest).unwrap().1, []);
 }
 
-/// Makes a deposit on a model, with a proof of the dummy model's file for the account `payer`.
-pub(crate) fn registration(model: ManifestRef, payer: &SecretKey) -> TxBody {
-    let file_proof = file_proof(&payer.public().address(), &model_file());
+/// Makes a deposit on a model, with a proof of the dummy model's file for the member with this seed.
+pub(crate) fn registration(model: ManifestRef, member_seed: u8) -> TxBody {
+    let member = NameHash::of(&format!("node-{member_seed}.example").parse().unwrap());
+    let file_proof = file_proof(&member, &model_file());
     TxBody::RegisterModel(RegisterModel { model, file_proof, max_price: Amount::pal(1) })
 }
 
@@ -66,7 +66,7 @@ pub(crate) fn push_model(cluster: &Cluster, index: usize) {
     }
     upload(cluster, index, &file, encode(&model));
     let payer = wallet(WALLETS);
-    cluster.submit(index, &payer, registration(model.reference(), &payer));
+    cluster.submit(index, &payer, registration(model.reference(), 1));
     let running = |count| (0..count).filter(|index: &usize| cluster.nodes[*index].is_some());
     let founders = running(cluster.genesis.validators.len()).count();
     for index in running(cluster.nodes.len()) {

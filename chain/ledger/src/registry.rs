@@ -6,8 +6,8 @@
 //! pending     <-> ready          enough holders have the memory for it
 //! any          -> unregistered   its last deposit is returned
 //! ```
-//! The ledger returns all deposits by itself if a model does not become ready in time, or if nobody has
-//! listed it and it has had no job for `model_idle_ms`.
+//! The ledger returns all deposits on an unlisted model by itself if that does not become ready in time, or
+//! has had no job for `model_idle_ms`. A listed model stays.
 //!
 //! Enough holders are more than half of the voting power on an open chain. Hostile validators have less
 //! than a third, so an honest one holds every ready model and can supply the others. Where only members
@@ -25,7 +25,7 @@ use palisade_protocol::genesis::GenesisModel;
 use palisade_protocol::limits::VALIDATORS_MAX;
 use palisade_protocol::manifest::ManifestRef;
 use palisade_protocol::params::{Access, ModelPrice, counted_bytes};
-use palisade_protocol::units::{Amount, TimeMs};
+use palisade_protocol::units::{Amount, Height, TimeMs};
 
 pub use deposits::{Deposit, DepositState, Depositor};
 pub(crate) use deposits::{confirm_claim, record_listing, register, remove, remove_deposits_of};
@@ -48,9 +48,11 @@ const RETURNS_MAX: usize = 256;
 pub struct RegisteredModel {
     pub version: u8,
     pub model: ManifestRef,
+    /// The height of its first deposit; zero for the models of a genesis.
+    pub registered: Height,
     /// The block time of its last job or deposit.
     pub used_ms: TimeMs,
-    /// The block time at which it is dropped, unless it has become ready. Each new deposit
+    /// The block time at which it is dropped, unless it has become ready or is listed. Each new deposit
     /// renews it. `None` once the model has been ready, and for the models of a genesis.
     pub ready_by: Option<TimeMs>,
     /// The validators that have reported that they store the file, in ascending order. Some may have left
@@ -59,7 +61,7 @@ pub struct RegisteredModel {
 }
 
 impl Canonical for RegisteredModel {
-    const BYTES_MAX: usize = 80 + VALIDATORS_MAX * 32;
+    const BYTES_MAX: usize = 89 + VALIDATORS_MAX * 32;
 }
 
 impl Record for RegisteredModel {
@@ -72,7 +74,14 @@ impl RegisteredModel {
     /// A model without holders.
     #[must_use]
     pub const fn new(model: ManifestRef, used_ms: TimeMs) -> Self {
-        Self { version: 1, model, used_ms, ready_by: None, holders: Vec::new() }
+        Self {
+            version: 1,
+            model,
+            registered: Height::ZERO,
+            used_ms,
+            ready_by: None,
+            holders: Vec::new(),
+        }
     }
 
     #[must_use]
@@ -232,7 +241,7 @@ pub(crate) fn end_block(ctx: &mut Context) -> Result<(), InvariantBroken> {
                 ctx.state.put_model(RegisteredModel { ready_by: None, ..row.clone() });
                 false
             }
-            Some(deadline) => deadline <= now,
+            Some(deadline) => deadline <= now && !ctx.state.is_listed(root),
             None => row.used_ms.saturating_add(idle_ms) <= now && !ctx.state.is_listed(root),
         };
         if is_unused && !has_jobs(&ctx.state) {

@@ -8,10 +8,11 @@
 use std::collections::BTreeSet;
 use std::sync::Mutex;
 
+use palisade_api::registry::RegistryEntry;
 use palisade_api::{ErrorCode, refuse};
 use palisade_ledger::TxError;
 use palisade_protocol::digest::{Address, Digest};
-use palisade_protocol::names::ListingName;
+use palisade_protocol::names::{ListingName, MemberName};
 use palisade_protocol::params::Access;
 use palisade_protocol::statement::Statement;
 
@@ -31,6 +32,20 @@ impl Model {
     /// `listing.unknown`, `listing.suspended` or `listing.withdrawn`, unless another known node disagrees.
     pub fn root_of_listing(transport: &Transport, name: &ListingName) -> Result<Digest> {
         transport.on_any_ready_node(|node| Self::listed_root_at(node, name))
+    }
+
+    /// As [`Self::root_of_listing`], also if the listing is suspended or withdrawn.
+    ///
+    /// # Errors
+    /// `listing.unknown`, unless another known node disagrees.
+    pub fn root_bound_to(transport: &Transport, name: &ListingName) -> Result<Digest> {
+        transport.on_any_ready_node(|node| {
+            let Some(found) = node.listing(name)? else {
+                let listing = name.clone();
+                refuse!(ErrorCode::ListingUnknown, "{}", TxError::UnknownListing { listing });
+            };
+            Ok(found.model)
+        })
     }
 
     pub(crate) fn listed_root_at(node: &Transport, name: &ListingName) -> Result<Digest> {
@@ -86,15 +101,45 @@ impl Client {
         if is_open || lock(&self.members.accounts).contains(&address) {
             return Ok(());
         }
-        self.transport.on_any_ready_node(|node| {
-            self.height_in(&node.check_ready()?)?;
-            if node.members()?.owner_of(&address).is_none() {
-                refuse!(ErrorCode::MemberRequired, "{}", TxError::MembersOnly { address });
-            }
-            Ok(())
-        })?;
+        self.member_of(address)?;
         lock(&self.members.accounts).insert(address);
         Ok(())
+    }
+
+    /// The member to which an account belongs, as a node says. It is not cached, because a wallet can move.
+    pub(crate) fn member_of(&self, address: Address) -> Result<MemberName> {
+        self.transport.on_any_ready_node(|node| {
+            self.height_in(&node.check_ready()?)?;
+            let members = node.members()?;
+            let Some(member) = members.owner_of(&address) else {
+                refuse!(ErrorCode::MemberRequired, "{}", TxError::MembersOnly { address });
+            };
+            Ok(member.name.clone())
+        })
+    }
+}
+
+impl Transport {
+    /// As [`Self::registry_entry_for`], but if the account has a name, `own_deposit` is that of its member.
+    /// One that the account made before it got the name is no ground for a listing or a member's job.
+    ///
+    /// # Errors
+    /// As [`Self::registry_entry_for`].
+    pub fn registry_entry_as_member(
+        &self,
+        root: &Digest,
+        account: Address,
+    ) -> Result<RegistryEntry> {
+        let mut entry = self.registry_entry_for(root, account)?;
+        if entry.own_deposit.as_ref().is_some_and(|own| own.member.is_none()) {
+            let members = self.members()?;
+            if let Some(member) = members.owner_of(&account) {
+                let name = Some(&member.name);
+                entry.own_deposit =
+                    entry.deposits.iter().find(|it| it.member.as_ref() == name).cloned();
+            }
+        }
+        Ok(entry)
     }
 }
 

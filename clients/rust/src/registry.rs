@@ -18,6 +18,7 @@ use palisade_api::registry::{DepositState, ModelState, RegistryEntry};
 use palisade_api::{ErrorCode, Problem, refuse};
 use palisade_clock::{Deadline, Stopwatch};
 use palisade_keystore::file::private_dir;
+use palisade_protocol::deposit::NameHash;
 use palisade_protocol::digest::{Address, Digest};
 use palisade_protocol::params::{Access, ModelPrice, Params, counted_bytes};
 use palisade_protocol::tx::{RegisterModel, RemoveModel, TxBody};
@@ -203,7 +204,7 @@ impl Client {
         Ok(Registration { fee, deposit, tx, entry })
     }
 
-    /// Ends the deposit of the wallet or its member on a model, and withdraws that member's listings of it.
+    /// Ends the wallet's own deposit on a model, or else that of its member, whose listings of it are withdrawn.
     /// The deposit is returned once no open job depends on it. The fee is not.
     ///
     /// # Errors
@@ -245,7 +246,7 @@ impl Client {
         let root = model.root();
         self.transport.on_any_ready_node(|node| {
             let entry = match account {
-                Some(account) => node.registry_entry_for(&root, account)?,
+                Some(account) => self.entry_for_jobs(node, &root, account)?,
                 None => node.registry_entry(&root)?,
             };
             if self.can_run(model, &entry) {
@@ -290,6 +291,19 @@ impl Client {
     /// Whether jobs that name this model need a deposit of their own member.
     fn needs_own_deposit(&self, model: &Model) -> bool {
         self.genesis.params.access == Access::Members && model.listing.is_none()
+    }
+
+    /// A node's entry of a model. Where jobs need a deposit, `own_deposit` is that of the account's member.
+    fn entry_for_jobs(
+        &self,
+        node: &Transport,
+        root: &Digest,
+        account: Address,
+    ) -> Result<RegistryEntry> {
+        match self.genesis.params.access {
+            Access::Open => node.registry_entry_for(root, account),
+            Access::Members => node.registry_entry_as_member(root, account),
+        }
     }
 
     fn can_run(&self, model: &Model, entry: &RegistryEntry) -> bool {
@@ -351,7 +365,7 @@ impl Client {
         request: PushRequest<'_>,
         record: Record<'_>,
     ) -> Result<Option<(PushCost, SignedTx)>> {
-        let params = self.params()?;
+        let mut params = self.params()?;
         let _turn = self.take_turn(request.model);
         let mut nodes_left = self.transport.node_count();
         let paid = loop {
@@ -362,10 +376,12 @@ impl Client {
                 break None;
             };
             match self.pay_for_model(request, cost, record) {
-                // The node's figures were outdated or false.
+                // The node's figures were outdated or false, or the cached parameters were outdated.
                 Err(problem) if problem.code == ErrorCode::ModelPriceTooHigh && nodes_left > 0 => {
                     nodes_left -= 1;
                     self.transport.leave();
+                    self.forget_prices();
+                    params = self.params()?;
                 }
                 tx => break Some((cost, tx?)),
             }
@@ -418,7 +434,10 @@ impl Client {
     ) -> Result<Option<PushCost>> {
         let account = wallet.address();
         self.height_in(&node.check_ready()?)?;
-        let entry = node.registry_entry_for(&model.root(), account)?;
+        let entry = match purpose {
+            Purpose::Deposit(_) => node.registry_entry_as_member(&model.root(), account)?,
+            Purpose::Job { .. } => self.entry_for_jobs(node, &model.root(), account)?,
+        };
         check_loadable(&entry, model)?;
         let cost = self.cost_due(node, model, purpose, &entry, params)?;
         if let Some(cost) = cost {
@@ -453,7 +472,11 @@ impl Client {
     ) -> Result<SignedTx> {
         let file_proof = match self.genesis.params.access {
             Access::Open => Digest::ZERO,
-            Access::Members => model.upload().file_proof(&wallet.address())?,
+            Access::Members => {
+                // A false name costs the fee. It gives the node nothing that an upload would not.
+                let member = NameHash::of(&self.member_of(wallet.address())?);
+                model.upload().file_proof(&member)?
+            }
         };
         let body = TxBody::RegisterModel(RegisterModel {
             model: model.manifest.reference(),
@@ -502,7 +525,7 @@ impl Client {
         let task = Task::bytes("validators are fetching the model", model.manifest.file.size);
         loop {
             let answer =
-                transport.on_any_node(|node| node.registry_entry_for(&root, wallet.address()));
+                transport.on_any_node(|node| self.entry_for_jobs(node, &root, wallet.address()));
             // Without a deposit, it has ended or this node is behind. There is no download to wait for.
             let (state, patience) = match answer {
                 Ok(entry) if is_done(&entry) => return Ok(entry),

@@ -11,8 +11,8 @@ use std::time::Duration;
 use palisade_api::models::MISSING_CHUNKS_MAX;
 use palisade_api::{ErrorCode, Problem, refuse};
 use palisade_clock::Deadline;
-use palisade_protocol::deposit::FileProofHasher;
-use palisade_protocol::digest::{Address, Digest, sha256};
+use palisade_protocol::deposit::{FileProofHasher, NameHash};
+use palisade_protocol::digest::{Digest, sha256};
 use palisade_protocol::manifest::{CHUNK_BYTES, FileDigest};
 use palisade_terminal::Task;
 
@@ -62,11 +62,11 @@ impl<'a> Upload<'a> {
         Self { model: Some(self.root), ..self }
     }
 
-    /// The proof that `payer` has the file. Each chunk is checked, because a false proof would cost the
+    /// The proof that `member` has the file. Each chunk is checked, because a false proof would cost the
     /// model's fee.
-    pub(crate) fn file_proof(&self, payer: &Address) -> Result<Digest> {
+    pub(crate) fn file_proof(&self, member: &NameHash) -> Result<Digest> {
         let task = Task::bytes("hashing the model for its deposit", self.digest.size);
-        let mut hasher = FileProofHasher::new(payer);
+        let mut hasher = FileProofHasher::new(member);
         for (offset, hash) in (0..self.digest.size).step_by(CHUNK_BYTES).zip(&self.digest.chunks) {
             hasher.update(&self.read(offset, hash)?);
             task.set(offset);

@@ -60,12 +60,12 @@ pub struct RegistryEntry {
     pub is_listed: bool,
     /// At most 32 of its deposits: those of members by name, and then those of accounts by address.
     pub deposits: Vec<Deposit>,
-    /// The deposit of the request's `account`, or of the member to which that belongs.
+    /// The deposit that the request's `account` would remove: its own, or else that of its member.
     #[serde(deserialize_with = "Option::deserialize")]
     #[schema(required)]
     pub own_deposit: Option<Deposit>,
     /// The block time at which it is dropped and its deposits return, unless it has become ready.
-    /// Absent once it has been ready.
+    /// Absent once it has been ready. A listed model is not dropped.
     #[serde(with = "wire", default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<u64>)]
     pub ready_by_ms: Option<TimeMs>,

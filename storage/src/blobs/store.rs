@@ -10,8 +10,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::UNIX_EPOCH;
 
-use palisade_protocol::deposit::FileProofHasher;
-use palisade_protocol::digest::{Address, Digest, sha256};
+use palisade_protocol::deposit::{FileProofHasher, NameHash};
+use palisade_protocol::digest::{Digest, sha256};
 use palisade_protocol::manifest::{FileDigest, MANIFEST_BYTES_MAX, verify_manifest};
 use palisade_protocol::units::{ByteLen, TimeMs};
 
@@ -176,7 +176,7 @@ impl BlobStore {
         offsets.try_for_each(|offset| self.chunk(class, root, offset).map(drop))
     }
 
-    /// Computes the [`file_proof`](palisade_protocol::deposit::file_proof) of a model for `payer`, with one
+    /// Computes the [`file_proof`](palisade_protocol::deposit::file_proof) of a model for `member`, with one
     /// chunk in memory. Each chunk is verified, so a damaged copy gives an error and never a wrong proof.
     /// Returns `None` if `is_cancelled` says so, which is asked before each chunk.
     ///
@@ -185,10 +185,10 @@ impl BlobStore {
     pub fn file_proof(
         &self,
         model: Digest,
-        payer: &Address,
+        member: &NameHash,
         is_cancelled: impl Fn() -> bool,
     ) -> Result<Option<Digest>, BlobError> {
-        let mut hasher = FileProofHasher::new(payer);
+        let mut hasher = FileProofHasher::new(member);
         for offset in (0..self.file_of(BlobClass::Model, model)?.size).step_by(CHUNK_BYTES) {
             if is_cancelled() {
                 return Ok(None);

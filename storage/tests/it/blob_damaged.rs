@@ -4,8 +4,8 @@
 use std::fs;
 use std::io::Read as _;
 
-use palisade_protocol::deposit::file_proof;
-use palisade_protocol::digest::{Address, sha256};
+use palisade_protocol::deposit::{NameHash, file_proof};
+use palisade_protocol::digest::sha256;
 use palisade_protocol::manifest::FileDigest;
 use palisade_storage::blobs::BlobClass::Model;
 use palisade_storage::blobs::{BlobError, CHUNK_BYTES};
@@ -58,16 +58,19 @@ fn a_damaged_file_is_deleted_and_never_returned() {
 fn a_damaged_model_gives_no_file_proof() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
-    let payer = Address([9; 20]);
+    let member = NameHash(sha256(b"member"));
     let mut bytes = noise(4, CHUNK_BYTES + 10);
     let root = upload_model(&store, client(1), &bytes);
-    assert_eq!(store.file_proof(root, &payer, || false).unwrap(), Some(file_proof(&payer, &bytes)));
-    assert_eq!(store.file_proof(root, &payer, || true).unwrap(), None, "cancelled");
+    assert_eq!(
+        store.file_proof(root, &member, || false).unwrap(),
+        Some(file_proof(&member, &bytes))
+    );
+    assert_eq!(store.file_proof(root, &member, || true).unwrap(), None, "cancelled");
 
     let path = dir.path().join(format!("models/{}", sha256(&bytes)));
     bytes[CHUNK_BYTES + 3] ^= 1;
     fs::write(path, &bytes).unwrap();
-    assert!(matches!(store.file_proof(root, &payer, || false), Err(BlobError::Corrupt { .. })));
+    assert!(matches!(store.file_proof(root, &member, || false), Err(BlobError::Corrupt { .. })));
     assert!(!store.contains(Model, root));
 }
 

@@ -85,6 +85,8 @@ fn a_model_is_published_withdrawn_and_published_again() {
     assert_eq!(balance(), before + deposit - fee);
     assert_contains(&shown(&node, "model listings"), "(withdrawn)");
     as_client(&node, ASK_BY_NAME).assert_error(5, "listing.withdrawn");
+    // A listing that is not in force still names its model.
+    audit("model remove audit.example/echo --yes").assert_error(5, "model.no_deposit");
 
     assert_eq!(number(&succeeds(audit(publish))["model_deposit"]), deposit);
     succeeds(as_client(&node, ASK_BY_NAME));
@@ -111,6 +113,11 @@ fn an_offline_account_lists_and_withdraws_what_its_wallet_has_pushed() {
     succeeds(as_operator(&node, &format!("model remove {root} --unsigned unsigned")));
     assert_contains(&sign_and_send(&node), &format!("take back the deposit on the model {root}"));
     assert_eq!(node.json(&format!("/v1/registry/{root}"))["state"], "unregistered");
+
+    // This home has no wallet. Its operator's key must pay, and not the development account of another member.
+    let pushed_by_operator = succeeds(as_operator(&node, "model push demo/echo.onnx"));
+    assert_eq!(pushed_by_operator["model_deposit"], pushed["model_deposit"]);
+    assert_contains(&shown(&node, "model list"), "PAL of alice.example");
 }
 
 #[test]

@@ -1,14 +1,18 @@
 //! The claims of depositors are checked one at a time, and the true ones are reported.
 
-use palisade_protocol::deposit::FileClaim;
+use palisade_protocol::deposit::{FileClaim, NameHash};
 use palisade_protocol::tx::{HostStatus, UnavailableReason};
 
 use super::*;
 use crate::jobs::workflow::ClaimVerdict;
 
 /// Claims ascend with the number of their model.
-const fn claim(model: u8, payer: u8) -> FileClaim {
-    FileClaim { model: Digest([model; 32]), payer: Address([payer; 20]), proof: Digest::ZERO }
+const fn claim(model: u8, member: u8) -> FileClaim {
+    FileClaim {
+        model: Digest([model; 32]),
+        member: NameHash(Digest([member; 32])),
+        proof: Digest::ZERO,
+    }
 }
 
 fn awaiting(height: u64, claims: &[FileClaim]) -> Input {
@@ -71,7 +75,7 @@ fn a_claim_whose_file_is_unreadable_is_checked_again_after_longer_and_longer_pau
 }
 
 #[test]
-fn many_claims_of_one_payer_delay_that_of_another_by_one_check() {
+fn many_claims_of_one_member_delay_that_of_another_by_one_check() {
     let mut claims = Vec::from_iter((1..=9).map(|model| claim(model, 1)));
     let mut jobs = Jobs::new();
     jobs.step(awaiting(10, &claims));

@@ -3,7 +3,7 @@
 //! ```text
 //! (none)      -> Active         RegisterModel on an open chain
 //! (none)      -> Unconfirmed    RegisterModel where only members have access
-//! Unconfirmed -> Active         enough validators have checked that the payer has the file
+//! Unconfirmed -> Active         enough validators have checked that the member has the file
 //! any         -> Removed        RemoveModel, or the expulsion of its member
 //! ```
 //! A removed deposit, and one that was not confirmed in time, is returned as soon as no open job depends on
@@ -15,7 +15,7 @@
 
 use bincode::{Decode, Encode};
 use palisade_protocol::codec::Canonical;
-use palisade_protocol::deposit::FileClaim;
+use palisade_protocol::deposit::{FileClaim, NameHash};
 use palisade_protocol::digest::{Address, Digest, ValidatorId};
 use palisade_protocol::events::Event;
 use palisade_protocol::fault_injection::InjectedFault;
@@ -57,7 +57,7 @@ pub struct Deposit {
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub enum DepositState {
     Unconfirmed {
-        /// The payer's [`file_proof`](palisade_protocol::deposit::file_proof).
+        /// The member's [`file_proof`](palisade_protocol::deposit::file_proof).
         proof: Digest,
         /// The block time at which the deposit is returned, unless it has been confirmed.
         until: TimeMs,
@@ -148,6 +148,19 @@ impl State {
         self.deposits.get(&(model, self.depositor_of(address)))
     }
 
+    /// The deposit on a model that a `RemoveModel` of this account is about, and its owner. One that the
+    /// account made before it got a name comes before that of its member, so that taking it back withdraws no
+    /// listing. A removed deposit is the result only if there is no other.
+    #[must_use]
+    pub fn own_deposit(&self, address: Address, model: Digest) -> Option<(Depositor, &Deposit)> {
+        let owners = [Depositor::Account(address), self.depositor_of(address)];
+        let deposits = owners.into_iter().filter_map(|owner| {
+            let row = self.deposits.get(&(model, owner.clone()))?;
+            Some((owner, row))
+        });
+        deposits.min_by_key(|(_, row)| row.is_removed())
+    }
+
     /// The account to which a deposit is returned: its payer, unless that has left the member that owns
     /// it. So neither a former wallet nor the thief of a replaced key gets it.
     #[must_use]
@@ -184,7 +197,10 @@ fn claim_awaiting(key: &DepositKey, row: &Deposit, validator: &ValidatorId) -> O
     let DepositState::Unconfirmed { proof, ref confirmed_by, .. } = row.state else {
         return None;
     };
-    let claim = FileClaim { model: key.0, payer: row.payer, proof };
+    let Depositor::Member(name) = &key.1 else {
+        return None;
+    };
+    let claim = FileClaim { model: key.0, member: NameHash::of(name), proof };
     confirmed_by.binary_search(validator).is_err().then_some(claim)
 }
 
@@ -231,7 +247,8 @@ pub(crate) fn register(
         row.ready_by = row.ready_by.and(Some(until));
     } else {
         let row = RegisteredModel::new(body.model, now);
-        ctx.state.put_model(RegisteredModel { ready_by: Some(until), ..row });
+        let registered = ctx.block.height;
+        ctx.state.put_model(RegisteredModel { registered, ready_by: Some(until), ..row });
     }
     let state = match ctx.state.params().access {
         Access::Open => DepositState::Active { listed_ms: None },
@@ -254,19 +271,14 @@ pub(crate) fn remove(
     &RemoveModel { model }: &RemoveModel,
 ) -> Result<(), TxError> {
     let state = &ctx.state;
-    // On an open chain, an account may have made its deposit before it got a name.
-    let owners = [state.depositor_of(sender), Depositor::Account(sender)];
-    let own = owners.into_iter().find_map(|owner| {
-        let key = (model, owner);
-        let row = state.deposits.get(&key).filter(|row| !row.is_removed())?;
-        Some((key, row.clone()))
-    });
-    let (key, row) = own.ok_or(TxError::NoDeposit { model })?;
+    let own = state.own_deposit(sender, model).filter(|(_, row)| !row.is_removed());
+    let (owner, row) = own.ok_or(TxError::NoDeposit { model })?;
     // The keys of wallets are on servers, and other members rely on a listing.
     if row.listed_ms().is_some() && state.member_with_account(&sender).is_none() {
         return Err(TxError::NotMemberAccount);
     }
-    mark_removed(ctx, key, row);
+    let row = row.clone();
+    mark_removed(ctx, (model, owner), row);
     Ok(())
 }
 
@@ -303,7 +315,7 @@ pub(crate) fn record_listing(
 
 /// Records that a validator has found a claim true. Returns whether that had an effect.
 ///
-/// The claim names payer and proof, so the confirmation counts neither for a depositor that has copied the
+/// The claim names member and proof, so the confirmation counts neither for a depositor that has copied the
 /// proof, nor for a later deposit with another one.
 pub(crate) fn confirm_claim(ctx: &mut Context, validator: ValidatorId, claim: &FileClaim) -> bool {
     let state = &ctx.state;

@@ -10,7 +10,7 @@ use palisade_protocol::events::Event;
 use palisade_protocol::limits::HEARTBEAT_BLOCKS_MAX;
 use palisade_protocol::params::Access;
 use palisade_protocol::tx::Heartbeat;
-use palisade_protocol::units::Amount;
+use palisade_protocol::units::{Amount, Height};
 
 use super::Validator;
 use super::registration::check_not_exited;
@@ -19,6 +19,10 @@ use crate::error::TxError;
 use crate::money::InvariantBroken;
 use crate::registry::RegisteredModel;
 use crate::state::State;
+
+/// A validator waits for models that are newer than itself for `voting_blocks` divided by this. With the network
+/// preset that is a day of idle blocks, of the seven for which its right to validate lasts.
+const NEW_MODELS_WAIT_DIVISOR: u64 = 7;
 
 impl State {
     /// Whether a heartbeat that signs the last block would activate more of a validator's stake, or
@@ -40,14 +44,24 @@ impl State {
     /// The models that a validator must hold to be activated, by root: the ready ones for which it has the
     /// memory. There are none on an open chain.
     ///
-    /// Models that are not ready do not count, or a file that nobody uploads would keep it out.
+    /// Models that are not ready do not count, or a file that nobody uploads would keep it out. Those
+    /// that were registered while it waited count only for a time, or a member could keep it out by pushing
+    /// models faster than it can fetch them.
     pub fn models_before_activation(
         &self,
         id: &ValidatorId,
     ) -> impl Iterator<Item = (&Digest, &RegisteredModel)> {
         let models = (self.params().access == Access::Members).then(|| self.models.iter());
+        // The wait begins when it could first be activated, or released from jail.
+        let since = self.validators.get(id).map_or(Height::ZERO, |row| {
+            row.jail.map_or(row.active_from, |jail| jail.until.max(row.active_from))
+        });
+        let wait_blocks = self.params().voting_blocks.div_ceil(NEW_MODELS_WAIT_DIVISOR);
+        let waits_for_new_models = self.height() < since.plus(wait_blocks);
         models.into_iter().flatten().filter(move |(root, row)| {
-            self.has_memory_for(id, row.model.file_bytes) && self.is_ready(root)
+            (waits_for_new_models || row.registered <= since)
+                && self.has_memory_for(id, row.model.file_bytes)
+                && self.is_ready(root)
         })
     }
 

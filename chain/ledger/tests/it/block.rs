@@ -114,8 +114,8 @@ fn golden_roots() {
     assert_eq!([genesis_root, world.state.root().to_string()], [GENESIS_ROOT, ROOT_AFTER_JOB]);
 }
 
-const GENESIS_ROOT: &str = "cb70bb029c2eb45e1f04841cc87b030f5b6d1f85709e85cc391ae88149cfe3f7";
-const ROOT_AFTER_JOB: &str = "10a659111a95b1d839e545d9df6422f64e64ffdffeda007940ad7f3a218e0dbf";
+const GENESIS_ROOT: &str = "bb5d2a38bfcf8e4e5f4d9924073588adb72771373d57dcaad0dd9c638e22ca3d";
+const ROOT_AFTER_JOB: &str = "e3759784be4b8f1deecdf09e5cf008f7c949bdaf456301ffaeaad082f04fdf46";
 
 #[test]
 fn a_chain_that_is_ahead_of_the_clock_goes_on_only_by_the_least_step() {

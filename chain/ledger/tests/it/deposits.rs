@@ -17,8 +17,8 @@ use palisade_protocol::tx::{RegisterModel, Report, Tx, TxBody};
 use palisade_protocol::units::{Amount, TimeMs};
 
 use crate::jobs::drain_three;
-use crate::members::{BANK, MAJORITY, admit, expel, list_model, remove_wallet};
-use crate::registry::{GIB, model, push_body, true_claim};
+use crate::members::{BANK, MAJORITY, accept, add_wallet, admit, expel, list_model, remove_wallet};
+use crate::registry::{GIB, model, true_claim};
 use crate::successor::successor;
 use crate::world::{World, address, transfer_to};
 
@@ -56,9 +56,9 @@ impl World {
 
     /// Pushes the scorecard with any proof, and returns the claim that validators are asked to check.
     fn push_with_proof(&mut self, payer: &str, proof: Digest) -> FileClaim {
-        let body = RegisterModel { file_proof: proof, ..push_body(payer, SCORECARD) };
+        let body = RegisterModel { file_proof: proof, ..self.push_body(payer, SCORECARD) };
         self.block(&[self.wallet(payer, TxBody::RegisterModel(body))]);
-        FileClaim { model: SCORECARD.model_root(), payer: address(payer), proof }
+        FileClaim { model: SCORECARD.model_root(), member: self.name_hash(payer).unwrap(), proof }
     }
 
     fn refusal_by_root(&self, client: &str) -> Option<&'static str> {
@@ -231,6 +231,34 @@ fn an_account_can_remove_the_deposit_that_it_made_before_it_got_a_name() {
 }
 
 #[test]
+fn an_account_removes_its_own_deposit_before_that_of_its_member() {
+    let mut world = World::new().named();
+    let deposit = world.scorecard_price().deposit;
+    world.deposit(WALLET, SCORECARD);
+    world.add_bank_wallet(WALLET);
+    assert_eq!(world.error_code(BANK, list_model(LISTING, SCORECARD)), "model.no_deposit");
+    world.block(&[world.push(BANK, SCORECARD)]);
+    world.list_scorecard(LISTING);
+    world.block(&[world.removal(WALLET, SCORECARD)]);
+    world.assert_returned(WALLET, deposit);
+    assert!(world.state.is_listed(&SCORECARD.model_root()));
+    assert_eq!(world.refused(world.removal(WALLET, SCORECARD)), TxError::NotMemberAccount);
+}
+
+#[test]
+fn a_listed_model_stays_although_it_is_not_ready_in_time() {
+    let mut world = World { block_ms: MINUTE_MS, ..World::new().named() };
+    world.block(&[world.push(BANK, SCORECARD)]);
+    world.list_scorecard(LISTING);
+    world.blocks(70);
+    let root = SCORECARD.model_root();
+    assert!(world.state.is_listed(&root) && !world.state.is_ready(&root));
+    world.upload(SCORECARD);
+    assert!(world.state.is_ready(&root));
+    assert_eq!(world.state.models.get(&root).unwrap().ready_by, None);
+}
+
+#[test]
 fn an_unlisted_model_is_dropped_after_the_idle_time_since_its_last_job() {
     let mut world = with_short_idle_time();
     let deposit = world.scorecard_price().deposit;
@@ -306,7 +334,7 @@ fn a_members_deposit_counts_once_more_than_two_thirds_have_confirmed_it() {
     let mut world = World::of_equals(6).closed();
     world.block(&[world.push(BANK, SCORECARD)]);
     world.block(&world.names.iter().map(|it| world.holds(it, SCORECARD)).collect::<Vec<_>>());
-    let claim = true_claim(address(BANK), SCORECARD.model_root());
+    let claim = true_claim(world.name_hash(BANK).unwrap(), SCORECARD.model_root());
     for name in ["a", "b", "c", "d", "e"] {
         assert_eq!(world.refusal_by_root(BANK), Some("model.no_deposit"));
         assert_eq!(world.error_code(BANK, list_model(LISTING, SCORECARD)), "model.no_deposit");
@@ -329,7 +357,7 @@ fn knowing_a_root_and_copying_a_proof_gives_no_job() {
     assert_eq!(world.refusal_by_root(RIVAL), Some("model.no_deposit"));
     world.block(&[world.removal(BANK, SCORECARD)]);
 
-    let of_bank = true_claim(address(BANK), SCORECARD.model_root());
+    let of_bank = true_claim(world.name_hash(BANK).unwrap(), SCORECARD.model_root());
     let copied = world.push_with_proof(RIVAL, of_bank.proof);
     let pushed = world.height();
     world.upload(SCORECARD);
@@ -345,10 +373,24 @@ fn knowing_a_root_and_copying_a_proof_gives_no_job() {
     world.assert_returned(RIVAL, deposit);
 }
 
+/// The key of a former wallet of the bank has leaked to the rival, which makes it a wallet of its own.
 #[test]
-fn confirmations_count_neither_for_another_payer_nor_for_another_proof() {
+fn the_proof_of_a_wallet_is_false_once_that_belongs_to_another_member() {
+    let (mut world, _) = with_bank_deposit(WALLET);
+    let old_proof = world.push_body(WALLET, SCORECARD).file_proof;
+    world.block(&[world.wallet(BANK, remove_wallet(WALLET))]);
+    world.block(&[world.wallet(RIVAL, add_wallet(WALLET))]);
+    world.block(&[world.wallet(WALLET, accept("mallory"))]);
+    world.push_with_proof(WALLET, old_proof);
+    assert_eq!(world.deposit_state(RIVAL), "unconfirmed");
+    assert_eq!(world.claim_to_confirm("alice"), None);
+    assert_eq!(world.refusal_by_root(RIVAL), Some("model.no_deposit"));
+}
+
+#[test]
+fn confirmations_count_neither_for_another_member_nor_for_another_proof() {
     let mut world = World::new().closed();
-    let of_bank = true_claim(address(BANK), SCORECARD.model_root());
+    let of_bank = true_claim(world.name_hash(BANK).unwrap(), SCORECARD.model_root());
     world.push_with_proof(RIVAL, of_bank.proof);
     world.push_with_proof(BANK, of_bank.proof);
     let mut replaced = world.fork();
@@ -369,7 +411,7 @@ fn only_the_confirmations_of_the_current_set_count() {
     world.admit("new", MAJORITY);
     world.register("new");
     world.block(&[world.push(BANK, SCORECARD)]);
-    let claim = true_claim(address(BANK), SCORECARD.model_root());
+    let claim = true_claim(world.name_hash(BANK).unwrap(), SCORECARD.model_root());
     world.block(&["alice", "mallory", "new"].map(|name| world.confirms(name, claim)));
     world.enact(expel("mallory"));
     world.blocks(2);

@@ -16,7 +16,7 @@ use palisade_protocol::tx::{Bond, CancelJob, RemoveModel, SubmitJob, Tx, TxBody,
 use palisade_protocol::units::{Amount, Fuel};
 
 use crate::evidence::double_vote_with;
-use crate::registry::{model, push_body};
+use crate::registry::model;
 use crate::seats::Conduct;
 use crate::world::{World, address, transfer_to};
 
@@ -177,7 +177,8 @@ impl Run {
             60..=74 => (staker, TxBody::Bond(Bond { amount })),
             75..=89 => (staker, TxBody::Unbond(Unbond { amount })),
             90..=92 => {
-                let body = push_body(&wallet, self.model());
+                let pushed = self.model();
+                let body = self.world.push_body(&wallet, pushed);
                 (wallet, TxBody::RegisterModel(body))
             }
             93..=95 => {

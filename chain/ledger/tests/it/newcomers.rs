@@ -72,6 +72,24 @@ fn a_file_that_nobody_uploads_does_not_keep_a_newcomer_out() {
     world.block(&[activate(&world, "new")]);
 }
 
+#[test]
+fn a_model_that_is_pushed_while_a_newcomer_joins_holds_it_back_only_for_a_time() {
+    let mut world = with_newcomer(&["a", "b"]);
+    let id = world.validator("new");
+    let later = model("later", GIB);
+    world.deposit(BANK, later);
+    world.block(&[world.loses("new", later)]);
+    assert_eq!(world.refused(activate(&world, "new")), TxError::ModelsMissing { count: 3 });
+
+    world.blocks(world.state.params().voting_blocks.div_ceil(7));
+    assert_eq!(world.refused(activate(&world, "new")), TxError::ModelsMissing { count: 2 });
+    world.upload(COMMON_MODEL);
+    assert!(!world.state.awaits_heartbeat(&id));
+    world.upload(large());
+    assert!(world.state.awaits_heartbeat(&id));
+    world.block(&[activate(&world, "new")]);
+}
+
 /// Two of three are no quorum, and three of four are one.
 #[test]
 fn a_newcomer_needs_only_the_models_that_fit_its_host_and_is_told_which_would_stop() {

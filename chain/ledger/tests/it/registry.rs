@@ -4,7 +4,7 @@ use palisade_ledger::jobs::Phase;
 use palisade_ledger::registry::RegisteredModel;
 use palisade_ledger::{State, TxError};
 use palisade_protocol::codec::encode;
-use palisade_protocol::deposit::{FileClaim, file_proof};
+use palisade_protocol::deposit::{FileClaim, NameHash, file_proof};
 use palisade_protocol::digest::{Address, Digest, sha256};
 use palisade_protocol::genesis::{Genesis, GenesisDeposit, GenesisModel};
 use palisade_protocol::job::{DeclineReason, JobSpec};
@@ -28,16 +28,10 @@ pub(crate) fn model(name: &str, bytes: u64) -> ManifestRef {
     ManifestRef::new(bytes, sha256(name.as_bytes()))
 }
 
-/// The claim of an account that has the file of a model. The ledger never sees a file, so the root stands in
+/// The claim of a member that has the file of a model. The ledger never sees a file, so the root stands in
 /// for it.
-pub(crate) fn true_claim(payer: Address, model: Digest) -> FileClaim {
-    FileClaim { model, payer, proof: file_proof(&payer, model.as_ref()) }
-}
-
-/// The registration of a model at any price, by an account that has its file.
-pub(crate) fn push_body(payer: &str, model: ManifestRef) -> RegisterModel {
-    let file_proof = true_claim(address(payer), model.model_root()).proof;
-    RegisterModel { model, file_proof, max_price: Amount::MAX }
+pub(crate) fn true_claim(member: NameHash, model: Digest) -> FileClaim {
+    FileClaim { model, member, proof: file_proof(&member, model.as_ref()) }
 }
 
 /// The state of a genesis, in which all validators hold [`COMMON_MODEL`] and have it loaded. Each member has an
@@ -66,8 +60,20 @@ pub(crate) fn with_common_model(genesis: &Genesis) -> State {
 }
 
 impl World {
+    /// The member to which this account belongs, as a claim names it.
+    pub(crate) fn name_hash(&self, account: &str) -> Option<NameHash> {
+        self.state.name_of(&address(account)).map(NameHash::of)
+    }
+
+    /// The registration of a model at any price, by an account that has its file.
+    pub(crate) fn push_body(&self, payer: &str, model: ManifestRef) -> RegisterModel {
+        let claim = self.name_hash(payer).map(|member| true_claim(member, model.model_root()));
+        let file_proof = claim.map_or(Digest::ZERO, |claim| claim.proof);
+        RegisterModel { model, file_proof, max_price: Amount::MAX }
+    }
+
     pub(crate) fn push(&self, payer: &str, model: ManifestRef) -> Verified<Tx> {
-        self.wallet(payer, TxBody::RegisterModel(push_body(payer, model)))
+        self.wallet(payer, TxBody::RegisterModel(self.push_body(payer, model)))
     }
 
     pub(crate) fn removal(&self, sender: &str, model: ManifestRef) -> Verified<Tx> {
@@ -90,7 +96,7 @@ impl World {
     /// The first claim that an honest validator checks now and finds true.
     pub(crate) fn claim_to_confirm(&self, name: &str) -> Option<FileClaim> {
         let mut claims = self.state.claims_awaiting(self.validator(name));
-        claims.find(|claim| *claim == true_claim(claim.payer, claim.model))
+        claims.find(|claim| *claim == true_claim(claim.member, claim.model))
     }
 
     /// Lets all validators get the file of a model, and check a claim to have it.
@@ -165,8 +171,9 @@ fn bad_registrations_are_refused_and_pay_only_for_their_transaction() {
         ..Params::local()
     });
     world.block(&[world.push("rich", model("squatter", GIB))]);
-    let of_length = |bytes| push_body("client-0", model("m", bytes));
+    let of_length = |bytes| world.push_body("client-0", model("m", bytes));
     let price = world.state.model_price(&model("m", 1)).unwrap().total();
+    let exact = RegisterModel { max_price: price, ..of_length(1) };
     for (code, body) in [
         ("model.bad_length", of_length(0)),
         ("model.bad_length", of_length(GIB + 1)),
@@ -179,7 +186,6 @@ fn bad_registrations_are_refused_and_pay_only_for_their_transaction() {
         assert_eq!(world.refused(tx).code(), code);
         assert_eq!((world.balance("client-0"), world.state.models.len()), (expected, 2), "{code}");
     }
-    let exact = RegisterModel { max_price: price, ..of_length(1) };
     world.block(&[world.wallet("client-0", TxBody::RegisterModel(exact))]);
 }
 

@@ -12,7 +12,7 @@ use palisade_protocol::tx::{
 };
 use palisade_protocol::units::{Amount, Height, TimeMs};
 
-use crate::registry::{model, push_body};
+use crate::registry::model;
 use crate::world::{World, address, transfer_to};
 
 /// A small transfer with this nonce and fee.
@@ -159,7 +159,7 @@ fn a_failing_transaction_is_dropped_with_the_later_ones_of_its_sender() {
 
 /// Registers a model that takes half of the registry, so that no second one fits.
 fn largest_model(world: &World, client: &str, fee: u64) -> Verified<Tx> {
-    let body = push_body(client, model(client, world.state.params().model_bytes_max));
+    let body = world.push_body(client, model(client, world.state.params().model_bytes_max));
     let body = TxBody::RegisterModel(body);
     let mut tx = world.draft(client, KeyKind::Wallet, 0, body);
     tx.fee = Amount(fee);

@@ -312,14 +312,14 @@ pub struct NewKey {
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct RegisterModel {
     pub model: ManifestRef,
-    /// The sender's [`file_proof`](crate::deposit::file_proof). It is not read on an open chain, whose
-    /// models are public.
+    /// The [`file_proof`](crate::deposit::file_proof) of the sender's member. It is not read on an open
+    /// chain, whose models are public.
     pub file_proof: Digest,
     /// The most that fee and deposit may be together. Both rise as the registry fills.
     pub max_price: Amount,
 }
 
-/// Ends the deposit of the sender or its member on a model, and withdraws that member's listings of it.
+/// Ends the sender's own deposit on a model, or else that of its member, whose listings of it are withdrawn.
 /// The money returns once no open job depends on it.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct RemoveModel {

@@ -4,7 +4,7 @@
 use super::*;
 use crate::attestation::{Answer, Trace};
 use crate::audit::Anchor;
-use crate::deposit::FileClaim;
+use crate::deposit::{FileClaim, NameHash};
 use crate::digest::{Address, JobId, ValidatorId, sha256};
 use crate::evidence::EvidenceKind;
 use crate::governance::{Action, Guardian, Upgrade};
@@ -89,7 +89,7 @@ fn every_body() -> Vec<TxBody> {
             model_lost: Some(sha256(b"lost")),
             claim_confirmed: Some(FileClaim {
                 model: sha256(b"model"),
-                payer: Address([5; 20]),
+                member: NameHash(sha256(b"member")),
                 proof: sha256(b"proof"),
             }),
             model_bytes_max: Some(3 << 30),
@@ -276,7 +276,7 @@ const GOLDEN_BODIES: [&str; 22] = [
     "356f22e093335285357962d1b97e052fa7f59071d216cff8d64d490cfe217bec",
     "e299b26f3ce0e98e59b4e762f5da0533db5e0a8bed2fe13d18c8518e9ae3dc57",
     "7f6f3750182503d60efd0cb857a2fe1b026ed2b1fbefca9593fa4819cba26b2a",
-    "0c08cd1afe0625f4ae48d71b131191aced86094ff8e2aa5737ecc112828beae9",
+    "03fa87506c98955eb7bd55bfdceb21d9bae5459c703e1fcf7b1a529f6736f242",
     "2868c2b5ddc77a795ca277e5270128f6f0d970be3a2a1f716675a4d02ffee030",
     "47f332daa93a525c188260f212f5e686eeec176d88037cabe0cd8a7eca30786c",
     "d83efdc24e0c8b4175040f930adc579754e73b523137789b9e85edd9a4f787da",

@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::Result;
 use palisade_api::amount::format_pal;
 use palisade_api::members::{Listing, ListingList, ListingListSchema};
-use palisade_api::registry::DepositState;
+use palisade_api::registry::{DepositState, ModelState};
 use palisade_api::{ErrorCode, Exit, Problem, refuse};
 use palisade_clock::timestamp::rfc3339;
 use palisade_ledger::TxError;
@@ -86,23 +86,37 @@ pub(super) fn publish(context: &Context, args: &PublishArgs) -> Result<Exit> {
             .output
             .document(&document, || format!("{name} is {root}\nnext: palisade run {name} INPUT"));
     };
+    let entry = node.transport.registry_entry_as_member(&root, address)?;
+    let note_if_not_ready = || {
+        if entry.state == ModelState::Pending {
+            context.output.notice(&format!(
+                "The model is not ready: too few validators have its file, and jobs are refused until \
+                 they do. palisade model push {} uploads it, at no further cost.",
+                args.model
+            ));
+        }
+    };
     match node.transport.listing(&name)? {
         Some(Listing { model, .. }) if model != root => {
             refuse!(ErrorCode::ListingTaken, "{}", TxError::Listed { listing: name.clone(), model })
         }
         Some(Listing { suspended: false, withdrawn: false, .. }) => {
+            note_if_not_ready();
             print(None, ModelPrice::default());
             return Ok(Exit::Ok);
         }
         _ => {}
     }
-    let deposit = node.transport.registry_entry_for(&root, address)?.own_deposit;
-    let state = deposit.map(|deposit| deposit.state);
+    let state = entry.own_deposit.as_ref().map(|deposit| deposit.state);
     let push = match (state, sender.wallet()) {
         (Some(DepositState::Active), _) => None,
         (_, Some(wallet)) => Some((wallet, model_to_push(context, &args.model, &root)?)),
         (_, None) => return Err(push_first(&member.name, &args.model, state).into()),
     };
+    // A push waits until the model is ready.
+    if push.is_none() {
+        note_if_not_ready();
+    }
     // With an offline key, `tx sign` asks.
     if sender.wallet().is_some() {
         context.output.notice(&format!(

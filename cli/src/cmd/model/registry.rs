@@ -206,9 +206,9 @@ fn describe_end(entry: &RegistryEntry) -> Option<String> {
     let left = |end: TimeMs| describe_span(end.saturating_sub(entry.time_ms));
     match (entry.state, entry.ready_by_ms, entry.dropped_at_ms) {
         (ModelState::Unregistered | ModelState::Removing, ..) => None,
-        (_, Some(end), _) => Some(format!("in {}, unless it becomes ready", left(end))),
+        (_, Some(end), Some(_)) => Some(format!("in {}, unless it becomes ready", left(end))),
         (_, None, Some(end)) => Some(format!("in {}, unless it gets a job", left(end))),
-        (_, None, None) => Some("never, because it is listed".to_owned()),
+        (_, _, None) => Some("never, because it is listed".to_owned()),
     }
 }
 

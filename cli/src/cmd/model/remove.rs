@@ -53,7 +53,8 @@ pub(super) fn run(context: &Context, args: &RemoveArgs) -> Result<Exit> {
     let address = sender.address();
     let own_deposit = || node.transport.registry_entry_for(&root, address).map(|it| it.own_deposit);
     let deposit = check_deposit(own_deposit()?, &root, address)?;
-    let member = members.owner_of(&address);
+    // A deposit that the account made before it got a name is not its member's.
+    let member = members.owner_of(&address).filter(|_| deposit.member.is_some());
     let mut withdrawn_listings = Vec::new();
     if let Some(member) = member.filter(|_| deposit.is_listed) {
         withdrawn_listings = listings_to_withdraw(&node, member, address, &root)?;
@@ -76,20 +77,22 @@ pub(super) fn run(context: &Context, args: &RemoveArgs) -> Result<Exit> {
             root: root.to_string(),
             model_deposit: deposit.amount.to_string(),
             to: to.to_string(),
-            returned: own_deposit().is_ok_and(|left| left.is_none()),
+            returned: own_deposit()
+                .is_ok_and(|left| left.is_none_or(|it| it.member != deposit.member)),
             withdrawn_listings,
         };
         context.output.document(&document, || to_text(&document, &deposit));
     })
 }
 
-/// A node may name the model of a listing, because a removal can be undone.
+/// A node may name the model of a listing, because a removal can be undone. The listing need not be in
+/// force: after the theft of a key it is suspended.
 fn find_root(context: &Context, node: &NodeClient, model: &str) -> Result<Digest> {
     if model.ends_with(".onnx") {
         return Ok(super::read_file(model, None, LICENCE_UNKNOWN)?.root());
     }
     if let Ok(listing) = model.parse() {
-        return Ok(Model::root_of_listing(&node.transport, &listing)?);
+        return Ok(Model::root_bound_to(&node.transport, &listing)?);
     }
     match Store::of_user().root_of(model) {
         Err(_) if Path::new(model).is_dir() => Ok(super::open(context, model, None)?.root()),

@@ -190,6 +190,15 @@ fn a_false_root_gives_no_answer_and_costs_nothing() {
 }
 
 #[test]
+fn a_suspended_listing_still_names_its_root() {
+    let net = start();
+    let client = client(&net, &[&net.nodes[0]]);
+    let root_of = |listing| Model::root_bound_to(client.transport(), &name(listing));
+    assert_eq!(root_of(OF_EXPELLED_MEMBER).unwrap(), example_model("demo/echo").root());
+    assert_eq!(root_of("gone.example/other").unwrap_err().code, ErrorCode::ListingUnknown);
+}
+
+#[test]
 fn a_job_by_root_needs_an_own_deposit_and_so_the_file() {
     let net = start();
     let client = client(&net, &[&net.nodes[0]]);

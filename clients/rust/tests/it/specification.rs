@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use palisade_model_files::npy::Array;
 use palisade_protocol::codec::encode;
-use palisade_protocol::deposit::file_proof;
+use palisade_protocol::deposit::{NameHash, file_proof};
 use palisade_protocol::digest::{Address, ChainId, Tag};
 use palisade_protocol::engine::ENGINE_ONNX;
 use palisade_protocol::job::{JobParams, JobSecret, JobSpec, input_proof};
@@ -57,7 +57,7 @@ fn computed_vectors() -> Vec<(&'static str, String)> {
     let transfer = tx(7, TxBody::Transfer(Transfer { to: Address([5; 20]), amount: Amount(3) }));
     let registration = RegisterModel {
         model: model.manifest.reference(),
-        file_proof: file_proof(&client, ECHO),
+        file_proof: file_proof(&NameHash::of(&"bank.example".parse().unwrap()), ECHO),
         max_price: Amount(2_000_000),
     };
     vec![

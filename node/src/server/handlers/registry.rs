@@ -62,7 +62,8 @@ fn describe(state: &State, root: Digest, account: Option<Address>) -> RegistryEn
         Some(Holder { validator: *id, moniker: state.validators.get(id)?.moniker.clone(), power })
     });
     let own_deposit = account.and_then(|account| {
-        Some(api_deposit(&state.depositor_of(account), state.deposit_of(account, root)?))
+        let (owner, deposit) = state.own_deposit(account, root)?;
+        Some(api_deposit(&owner, deposit))
     });
     RegistryEntry {
         schema: RegistryEntrySchema,
@@ -157,6 +158,22 @@ mod tests {
         assert_eq!(entry.own_deposit.map(|own| own.payer), Some(last));
         assert_eq!(describe(&state, root, Some(account(1))).own_deposit, None);
         assert_eq!(describe(&state, model(2).model.model_root(), None).deposits.len(), 1);
+    }
+
+    #[test]
+    fn the_deposit_that_an_account_made_before_it_got_a_name_comes_before_its_members() {
+        let mut both = model(1);
+        let earlier =
+            GenesisDeposit { member: None, payer: account(0), amount: Amount(1), listed_ms: None };
+        both.deposits.push(earlier);
+        let root = both.model.model_root();
+        let mut genesis = genesis(Access::Open, 4);
+        genesis.models = vec![both];
+        let state = State::genesis(&genesis).unwrap();
+
+        let own = describe(&state, root, Some(account(0))).own_deposit.unwrap();
+        assert_eq!(own.member, None);
+        assert_eq!(own.amount, Amount(1));
     }
 
     #[test]

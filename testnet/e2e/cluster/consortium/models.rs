@@ -5,7 +5,6 @@ use palisade_fixtures::cli::{CommandOutput, arg, number, parse, text};
 use palisade_fixtures::client::{Client, DIGITS_FUEL, JobFiles, digit_batch};
 use palisade_fixtures::cluster::{Cluster, NAMES};
 use palisade_fixtures::paths::example;
-use palisade_protocol::deposit::file_proof;
 use palisade_protocol::digest::{Digest, sha256};
 use palisade_protocol::params::Params;
 use palisade_protocol::units::TimeMs;
@@ -123,7 +122,7 @@ fn a_removed_model_cannot_be_run_by_a_member_that_knows_its_root() {
     net.wait_until("the mempool knows the removal", || refusal(&copier) == "model.not_registered");
 
     // The bank's proof is in a block for all to read.
-    let copied = file_proof(&bank.key.public().address(), &files.file);
+    let copied = bank.file_proof(&files.file);
     let state_of = |client: &Client| client.registry_entry(&root).own_deposit.map(|it| it.state);
     for (client, proof) in [(&copier, copied), (&guesser, sha256(b"a guess"))] {
         assert_eq!(client.register_with_proof(&files.model, proof).status, 202);

@@ -2,8 +2,9 @@
 //! and the duration and failures of a run are drawn at random.
 
 use palisade_executor::SeatResult;
+use palisade_ledger::State;
 use palisade_protocol::attestation::Answer;
-use palisade_protocol::deposit::{FileClaim, file_proof};
+use palisade_protocol::deposit::{FileClaim, NameHash, file_proof};
 use palisade_protocol::digest::{Address, Digest, JobId, sha256};
 use palisade_protocol::job::{DeclineReason, JobSpec, Outcome};
 use palisade_protocol::manifest::ManifestRef;
@@ -45,13 +46,14 @@ pub(super) fn run(
     (duration_ms, Ok(correct_result(job, spec)))
 }
 
-/// The proof that `payer` has the file of a model. The root stands in for that file.
-pub(super) fn true_proof(payer: &Address, model: &Digest) -> Digest {
-    file_proof(payer, model.as_bytes())
+/// The proof that the member of `payer` has the file of a model. The root stands in for that file.
+pub(super) fn true_proof(state: &State, payer: &Address, model: &Digest) -> Digest {
+    let member = state.name_of(payer).map(NameHash::of);
+    member.map_or(Digest::ZERO, |member| file_proof(&member, model.as_bytes()))
 }
 
 pub(super) fn is_true_claim(claim: &FileClaim) -> bool {
-    claim.proof == true_proof(&claim.payer, &claim.model)
+    claim.proof == file_proof(&claim.member, claim.model.as_bytes())
 }
 
 impl JobKind {

@@ -199,6 +199,8 @@ impl Workflows {
             height,
             events: in_domain(events, Domain::Staking),
             status: ValidatorStatus::of(state, own, Some(host)),
+            // It only causes a log line.
+            host_problem: None,
         };
         // `Activate` is the only staking intent that has an effect on the chain.
         let intents = self.staking.step(&input);

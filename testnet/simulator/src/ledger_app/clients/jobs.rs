@@ -82,10 +82,10 @@ fn register(shared: &mut ClusterState, cx: &mut Context<'_>, client: usize, mode
     send(shared, cx, client, body);
 }
 
-/// The registration of a model with the file proof of `prover`, which is true only if that account sends it.
+/// The registration of a model with the file proof of `prover`, which is true only for its member.
 pub(super) fn registration(state: &State, model: ManifestRef, prover: &Address) -> TxBody {
     let max_price = state.model_price(&model).unwrap_or_default().total().share(PRICE_MARGIN, 1);
-    let file_proof = true_proof(prover, &model.model_root());
+    let file_proof = true_proof(state, prover, &model.model_root());
     TxBody::RegisterModel(RegisterModel { model, file_proof, max_price })
 }
 

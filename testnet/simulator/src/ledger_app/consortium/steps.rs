@@ -199,7 +199,7 @@ impl Consortium {
         if let Ok(price) = state.model_price(&model.manifest()) {
             let body = RegisterModel {
                 model: model.manifest(),
-                file_proof: true_proof(&payer, &model.root()),
+                file_proof: true_proof(state, &payer, &model.root()),
                 max_price: price.total(),
             };
             self.send(shared, cx, model.owner, TxBody::RegisterModel(body));

@@ -3,20 +3,22 @@
 //!
 //! - K1: a new deposit fits the registry and pays its fee. Every deposit returns whole, to its owner.
 //! - K2: a model stays exactly as long as it has a deposit. If it has jobs and no active deposit, one removed
-//!   deposit waits for them. An unlisted model is dropped once it has been idle for long enough.
+//!   deposit waits for them. An unlisted model is dropped once it has been idle for long enough, or is
+//!   not ready in time.
 //! - K3: holders change only by their own reports, and a job is accepted only for a ready model.
 //! - K4: where only members have access, a deposit counts once more than two thirds have confirmed its claim,
 //!   and never if the claim is false.
 //! - K5: there, a job needs a deposit of its member or a listing. A listing needs a deposit of its member,
 //!   which only the member's account can then remove.
-//! - K6: there, a validator is activated only when it holds every ready model.
+//! - K6: there, a validator is activated only when it holds every ready model. Those that were registered
+//!   while it waited count only for a seventh of a voting period.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use palisade_ledger::money::{Compartment, Reason};
 use palisade_ledger::registry::{DepositState, Depositor};
 use palisade_ledger::staking::Exit;
-use palisade_protocol::deposit::FileClaim;
+use palisade_protocol::deposit::{FileClaim, NameHash};
 use palisade_protocol::digest::{Address, Digest, ValidatorId};
 use palisade_protocol::events::Event;
 use palisade_protocol::genesis::{Genesis, GenesisDeposit};
@@ -130,9 +132,11 @@ impl Deposit {
     }
 
     /// Its claim, as long as that is not confirmed.
-    const fn claim(&self, model: Digest) -> Option<FileClaim> {
-        match self.status {
-            Status::Claimed { proof, .. } => Some(FileClaim { model, payer: self.payer, proof }),
+    fn claim(&self, model: Digest, owner: &Depositor) -> Option<FileClaim> {
+        match (&self.status, owner) {
+            (Status::Claimed { proof, .. }, Depositor::Member(name)) => {
+                Some(FileClaim { model, member: NameHash::of(name), proof: *proof })
+            }
             _ => None,
         }
     }
@@ -145,12 +149,12 @@ impl Model {
 
     /// Activates the deposits whose claims enough validators have confirmed.
     fn confirm_claims(&mut self, view: &BlockView<'_>, root: Digest) -> CheckResult {
-        for deposit in self.deposits.values_mut() {
+        for (owner, deposit) in &mut self.deposits {
             if let Status::Claimed { confirmed_by, .. } = &deposit.status
                 && are_enough(view, confirmed_by)
             {
                 ensure(
-                    deposit.claim(root).is_some_and(|claim| is_true_claim(&claim)),
+                    deposit.claim(root, owner).is_some_and(|claim| is_true_claim(&claim)),
                     "K4",
                     || format!("the false claim of {deposit:?} on model {root} is confirmed"),
                 )?;
@@ -172,7 +176,7 @@ impl Model {
         let is_idle = !is_listed && self.used_ms + view.before.params().model_idle_ms.0 <= now;
         let had_deadline = view.before.models.get(&root).is_none_or(|row| row.ready_by.is_some());
         let is_unused = match self.ready_by_ms {
-            Some(deadline) => deadline <= now,
+            Some(deadline) => !is_listed && deadline <= now,
             // In the block in which it becomes ready, it is not dropped yet.
             None => is_idle && !had_deadline,
         };
@@ -208,8 +212,9 @@ impl Registry {
     /// The number of deposits with a false claim on models that have holders, which can check them.
     pub(super) fn false_claims(&self) -> usize {
         let held = self.models.iter().filter(|(_, model)| !model.holders.is_empty());
-        let claims =
-            held.flat_map(|(root, model)| model.deposits.values().filter_map(|it| it.claim(*root)));
+        let claims = held.flat_map(|(root, model)| {
+            model.deposits.iter().filter_map(|(owner, it)| it.claim(*root, owner))
+        });
         claims.filter(|claim| !is_true_claim(claim)).count()
     }
 
@@ -302,10 +307,10 @@ impl Registry {
     }
 
     fn remove(&mut self, members: &mut Members, sender: Address, root: Digest) -> CheckResult {
-        let mut owner = owner_of(members, sender);
-        // An account may have made its deposit before it got a name.
+        // A deposit that the account made before it got a name comes first.
+        let mut owner = Depositor::Account(sender);
         if self.deposit_mut(&root, &owner).is_none() {
-            owner = Depositor::Account(sender);
+            owner = owner_of(members, sender);
         }
         let addresses = addresses_of(members, &owner);
         let deposit = self.deposit_mut(&root, &owner);
@@ -366,8 +371,8 @@ impl Registry {
             if report.model_lost == Some(*root) {
                 model.holders.remove(&validator);
             }
-            for deposit in model.deposits.values_mut() {
-                if deposit.claim(*root) == report.claim_confirmed
+            for (owner, deposit) in &mut model.deposits {
+                if deposit.claim(*root, owner) == report.claim_confirmed
                     && let Status::Claimed { confirmed_by, .. } = &mut deposit.status
                 {
                     add_to(confirmed_by);
@@ -378,8 +383,15 @@ impl Registry {
 
     /// Every simulated host has the memory for every model.
     fn check_activation(&self, view: &BlockView<'_>, validator: &ValidatorId) -> CheckResult {
-        let mut ready = self.models.values().filter(|model| model.is_ready(view));
-        let holds_all = ready.all(|model| model.holders.contains(validator));
+        let since = view.before.validators.get(validator).map_or(view.height(), |row| {
+            row.jail.map_or(row.active_from, |jail| jail.until.max(row.active_from))
+        });
+        let wait_blocks = view.before.params().voting_blocks.div_ceil(7);
+        let has_waited = view.height() >= since.plus(wait_blocks);
+        let holds_all = self.models.iter().all(|(root, model)| {
+            let is_new = view.before.models.get(root).is_none_or(|row| row.registered > since);
+            model.holders.contains(validator) || !model.is_ready(view) || (is_new && has_waited)
+        });
         ensure(view.access() == Access::Open || holds_all, "K6", || {
             format!("{validator} is activated without all ready models")
         })
