@@ -162,13 +162,18 @@ impl Newcomer<'_> {
             let key = operator.as_ref().ok_or_else(no_operator_key)?;
             if matches!(status.sync, SyncStatus::Synced { .. }) {
                 syncing = None;
-                if !std::mem::replace(&mut has_shown_members, true) {
+                let is_first_sync = !std::mem::replace(&mut has_shown_members, true);
+                if is_first_sync {
                     output.progress(&describe_members(&transport.members()?));
-                    models::warn_before_bonding(self.context, self.node, self.chain, &status)?;
                 }
                 self.check_name(key.public().address())?;
                 let bond = self.bond()?;
-                match Obstacle::find(self.node, &status, key.public().address(), bond)? {
+                let obstacle = Obstacle::find(self.node, &status, key.public().address(), bond)?;
+                // The first warning leaves time to add memory. The vote can take days, in which the models change.
+                if is_first_sync || obstacle.is_none() {
+                    models::warn_before_bonding(self.context, self.node, self.chain, &status)?;
+                }
+                match obstacle {
                     None => {
                         break self.register(operator.take().ok_or_else(no_operator_key)?, bond);
                     }

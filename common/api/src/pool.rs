@@ -25,6 +25,10 @@ pub struct WorkerPool {
     pub refused: Vec<RefusedWorker>,
     /// The capacity that the node declares to the chain, in hosts of two worker slots each.
     pub hosts: u16,
+    /// The memory of the smallest worker that takes seats. It is absent while there is none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub memory_bytes: Option<u64>,
     /// The last seats of the whole pool, including those that no worker has claimed.
     pub recent_seats: RecentSeats,
     /// Seats that no worker has claimed yet.

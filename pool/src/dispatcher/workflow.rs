@@ -315,6 +315,7 @@ impl Dispatch {
             workers: self.roster.statuses(self.now),
             refused: refused.collect(),
             hosts: self.roster.hosts(),
+            memory_bytes: self.offer().map(|offer| offer.memory_bytes),
             recent_seats: self.record.summary(self.now),
             seats_waiting: count(waiting.len()),
             seats_running: count(running.len()),

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::Result;
+use palisade_api::pool::WorkerPool;
 use palisade_api::printable;
 use palisade_api::registry::{ModelState, RegistryEntry};
 use palisade_api::status::Status;
@@ -18,7 +19,7 @@ use crate::client::node_client::NodeClient;
 use crate::cmd::{Context, member, validator};
 
 /// Names the models that this host would stop. The chain can tell only after the registration, when little
-/// time is left, so this goes by the node's configuration.
+/// time is left, so this goes by the node's configuration, or by the memory of its workers.
 pub(super) fn warn_before_bonding(
     context: &Context,
     node: &NodeClient,
@@ -26,11 +27,14 @@ pub(super) fn warn_before_bonding(
     status: &Status,
 ) -> Result<()> {
     let params = &chain.genesis.params;
-    // The memory of workers is not in the configuration.
-    if params.access == Access::Open || status.pool.is_some() {
+    if params.access == Access::Open {
         return Ok(());
     }
-    let capacity = context.checked_config()?.config.sandbox.resources().capacity;
+    let mut capacity = context.checked_config()?.config.sandbox.resources().capacity;
+    let Some(memory_bytes) = memory_for_models(status.pool.as_ref(), capacity.memory_bytes) else {
+        return Ok(());
+    };
+    capacity.memory_bytes = memory_bytes;
     let bytes_max = capacity.model_bytes_max(params);
     let own_power = member::minimum_bond(node)?;
     let is_stopped = |entry: &&RegistryEntry| {
@@ -42,6 +46,11 @@ pub(super) fn warn_before_bonding(
         warn_of_stop(context, node, &entry.root);
     }
     Ok(())
+}
+
+/// `None` for a pool that has no worker yet.
+fn memory_for_models(pool: Option<&WorkerPool>, host_bytes: u64) -> Option<u64> {
+    pool.map_or(Some(host_bytes), |pool| pool.memory_bytes)
 }
 
 /// Whether the holders of a model are still enough when a validator that cannot run it has entered the set.
@@ -106,6 +115,14 @@ impl ModelProgress {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_host_with_workers_is_judged_by_their_memory() {
+        let pool = WorkerPool { memory_bytes: Some(2), ..WorkerPool::default() };
+        assert_eq!(memory_for_models(Some(&pool), 9), Some(2));
+        assert_eq!(memory_for_models(Some(&WorkerPool::default()), 9), None);
+        assert_eq!(memory_for_models(None, 9), Some(9));
+    }
 
     #[test]
     fn a_small_host_stops_a_model_unless_three_others_hold_it() {
