@@ -263,6 +263,7 @@ fn api_state(home: &Home, parts: ApiParts, sockets: &Sockets) -> Result<Arc<ApiS
         frames: FrameCache::default(),
         installation: Installation::own()?,
         halted: AtomicBool::new(false),
+        drain_unconfirmed: AtomicBool::new(false),
     }))
 }
 

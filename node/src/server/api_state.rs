@@ -62,6 +62,8 @@ pub(crate) struct ApiState {
     /// Set when the node has halted. The HTTP servers run a little longer, so that Prometheus can
     /// scrape the reason.
     pub(crate) halted: AtomicBool,
+    /// Set from the start of an unforced drain until [`Self::confirm_drain`] has checked it again.
+    pub(crate) drain_unconfirmed: AtomicBool,
 }
 
 /// Limits on connections, requests and memory that all clients share.

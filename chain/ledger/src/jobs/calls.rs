@@ -137,6 +137,17 @@ impl State {
         self.suffice(present.map(|(_, stake)| stake))
     }
 
+    /// A copy of the state in which this validator is available, to ask which jobs could run with it.
+    #[must_use]
+    pub fn assuming_available(&self, id: ValidatorId) -> Self {
+        let mut state = self.clone();
+        if let Some(mut row) = self.validators.get(&id).cloned() {
+            row.availability = Availability::Available;
+            state.validators.put(id, row);
+        }
+        state
+    }
+
     pub(super) fn candidates(&self, model: &Digest) -> Candidates {
         let mut by_standing = BTreeMap::<Standing, Call>::new();
         for (id, stake) in self.callable_holders(model) {

@@ -4,6 +4,7 @@
 //! with a TLS certificate. The CLI calls them through `crate::admin`.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use palisade_api::admin::{
     self, BanList, BanListSchema, BanRequest, BanResult, BanResultSchema, Byzantine,
@@ -175,11 +176,17 @@ const fn api_role(role: KeyRole) -> admin::KeyRole {
 pub(crate) fn drain(shared: &Arc<ApiState>, request: &ApiRequest) -> Result<Drain, Problem> {
     let body: DrainRequest = request.json()?;
     // Clients repeat the request until the node is drained.
-    if body.on && !body.force && !shared.is_draining() {
+    if !body.on || body.force {
+        shared.drain_unconfirmed.store(false, Ordering::Relaxed);
+    } else if !shared.is_draining() {
         shared.check_drain()?;
+        shared.drain_unconfirmed.store(true, Ordering::Relaxed);
     }
     shared.set_draining(body.on);
-    Ok(Drain { schema: DrainSchema, quiet: body.on, drained: shared.is_drained() })
+    // In this order, a report that arrives in between is not answered with `drained` before its check.
+    let drained = shared.is_drained();
+    shared.confirm_drain()?;
+    Ok(Drain { schema: DrainSchema, quiet: body.on, drained })
 }
 
 /// `GET /v1/admin/bans`: the banned peers, with the reason and the end of each ban.

@@ -3,12 +3,15 @@
 //! The ledger marks a validator as silent only after it has missed a seat. On an idle chain it therefore
 //! counts on one that has been off for days. So this module also leaves out those that do not vote.
 
+use std::sync::atomic::Ordering;
+
 use palisade_actors::snapshot::ChainSnapshot;
 use palisade_api::{ErrorCode, Problem, printable};
 use palisade_ledger::State;
 use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::events::Availability;
 use palisade_protocol::keys::PublicKey;
+use palisade_protocol::tx::UnavailableReason;
 
 use super::sync_state::SyncReport;
 use crate::server::api_state::ApiState;
@@ -43,16 +46,35 @@ impl ApiState {
             _ => Ok(()),
         }
     }
+
+    /// Repeats the check of an unforced drain once its report is in a block, and ends the drain if it fails.
+    /// Two validators that begin at the same moment both pass the first check.
+    pub(crate) fn confirm_drain(&self) -> Result<(), Problem> {
+        let snapshot = self.snapshot();
+        let own = self.validator(&snapshot);
+        let is_reported = own.is_some_and(|own| is_reported_drained(&snapshot.state, own));
+        if is_reported && self.drain_unconfirmed.swap(false, Ordering::Relaxed) {
+            self.check_drain().inspect_err(|_| self.set_draining(false))?;
+        }
+        Ok(())
+    }
+}
+
+fn is_reported_drained(state: &State, id: ValidatorId) -> bool {
+    let drained = Availability::Unavailable(UnavailableReason::Drained);
+    state.validators.get(&id).is_some_and(|row| row.availability == drained)
 }
 
 /// Fails if jobs that can run without the validators that are `away` cannot run without `own` too. Jobs
-/// that have stopped already are no reason to keep a validator from its maintenance.
+/// that have stopped already are no reason to keep a validator from its maintenance, unless its own drain has
+/// stopped them.
 fn check_jobs_continue(
     state: &State,
     own: ValidatorId,
     away: &[ValidatorId],
 ) -> Result<(), Problem> {
-    let Some(jobs) = jobs_that_need(state, own, away) else {
+    let undrained = is_reported_drained(state, own).then(|| state.assuming_available(own));
+    let Some(jobs) = jobs_that_need(undrained.as_ref().unwrap_or(state), own, away) else {
         return Ok(());
     };
     let mut detail = format!("{jobs} would stop, because too few other validators can run them");
@@ -103,7 +125,7 @@ fn missing_validators(state: &State, own: ValidatorId, away: &[ValidatorId]) -> 
 #[cfg(test)]
 mod tests {
     use palisade_protocol::params::Access;
-    use palisade_protocol::tx::{HostStatus, Report, UnavailableReason};
+    use palisade_protocol::tx::{HostStatus, Report};
 
     use super::*;
     use crate::server::test_chain::{genesis, hold, id, model, report};
@@ -127,6 +149,20 @@ mod tests {
         let refusal = check_jobs_continue(&state, id(0), &[]).unwrap_err();
         assert!(refusal.detail.ends_with("firm-2.example is unavailable (drained)"), "{refusal:?}");
         assert!(check_jobs_continue(&state, id(0), &[id(3)]).is_ok(), "jobs have stopped already");
+    }
+
+    #[test]
+    fn two_members_that_drain_at_once_fail_the_second_check() {
+        let availability = Some(HostStatus::Unavailable(UnavailableReason::Drained));
+        let drain = Report { availability, ..Report::default() };
+        let state = chain(Access::Members, 4);
+        assert!(check_jobs_continue(&report(&state, &[0], &drain), id(0), &[]).is_ok());
+
+        let both = report(&state, &[0, 2], &drain);
+        let refusal = check_jobs_continue(&both, id(0), &[]).unwrap_err();
+        assert_eq!(refusal.code, ErrorCode::NodeDrainStopsJobs);
+        assert!(refusal.detail.ends_with("firm-2.example is unavailable (drained)"), "{refusal:?}");
+        assert!(check_jobs_continue(&both, id(0), &[id(3)]).is_ok(), "its return would not help");
     }
 
     #[test]
