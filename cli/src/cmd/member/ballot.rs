@@ -40,6 +40,7 @@ pub(super) struct Ballot<'a> {
     action: Action,
     /// The same action in the form of the API.
     pub(super) shown: governance::Action,
+    pub(super) if_decided: IfDecided,
     target: Target,
 }
 
@@ -54,7 +55,7 @@ impl<'a> Ballot<'a> {
         } else {
             find_target(&shown, &proposals, if_decided)?
         };
-        Ok(Self { node, action, shown, target })
+        Ok(Self { node, action, shown, if_decided, target })
     }
 
     /// `None` until it is proposed. Also if it is in effect, and the chain has no proposal about that.
@@ -176,16 +177,17 @@ fn last_closed<'a>(action: &governance::Action, all: &'a [Proposal]) -> Option<&
 
 /// The target for an action that is not in effect. Fails if the members have decided otherwise since it was
 /// last proposed.
+///
+/// An open proposal does not override a decision, because an offline vote that arrives too late opens one.
 fn find_target(
     action: &governance::Action,
     all: &[Proposal],
     if_decided: IfDecided,
 ) -> Result<Target, Problem> {
-    if let Some(open) = all.iter().find(|row| row.state.is_open() && row.action == *action) {
-        return Ok(Target::Known(open.id));
-    }
+    let open = all.iter().find(|row| row.state.is_open() && row.action == *action);
+    let undecided = open.map_or_else(|| after_all(all), |row| Target::Known(row.id));
     let Some(last) = last_closed(action, all).filter(|_| if_decided == IfDecided::Accept) else {
-        return Ok(after_all(all));
+        return Ok(undecided);
     };
     let is_grant = |row: &Proposal| matches!(row.action, governance::Action::Grant { .. });
     let overrules = |row: &&Proposal| {
@@ -205,10 +207,10 @@ fn find_target(
                 later.action.in_words(None)
             )
         }
-        (_, None) => return Ok(after_all(all)),
+        (_, None) => return Ok(undecided),
     };
     Err(Problem::new(ErrorCode::GovNotOpen, detail).hint(
-        "Nothing was sent. palisade gov list shows what was decided. To open a new proposal, add --again.",
+        "Nothing was sent. palisade gov list shows what was decided. To vote on it once more, add --again.",
     ))
 }
 
@@ -264,13 +266,28 @@ mod tests {
     }
 
     #[test]
-    fn whoever_follows_a_new_proposal_votes_on_it() {
+    fn an_admission_that_is_reopened_after_an_expulsion_gets_only_deliberate_votes() {
         let all = [
             row(3, admit(7), Voting, 90),
             row(2, expel(), Executed, 20),
             row(1, admit(7), Executed, 10),
         ];
-        assert_eq!(find_target(&admit(7), &all, IfDecided::Accept), Ok(Target::Known(3)));
+        assert!(find_target(&admit(7), &all, IfDecided::Accept).is_err());
+        assert_eq!(find_target(&admit(7), &all, IfDecided::ProposeAgain), Ok(Target::Known(3)));
+    }
+
+    #[test]
+    fn whoever_follows_a_new_proposal_votes_on_it() {
+        let all = [row(2, grant(), Voting, 90), row(1, grant(), Rejected, 10)];
+        assert_eq!(find_target(&grant(), &all[..1], IfDecided::Accept), Ok(Target::Known(2)));
+        assert_eq!(find_target(&grant(), &all, IfDecided::Accept), Ok(Target::Known(2)));
+    }
+
+    #[test]
+    fn a_grant_that_a_late_offline_vote_has_reopened_counts_as_paid() {
+        let all = [row(2, grant(), Voting, 90), row(1, grant(), Executed, 10)];
+        assert_eq!(find_target(&grant(), &all, IfDecided::Accept), Ok(Target::Known(1)));
+        assert_eq!(find_target(&grant(), &all, IfDecided::ProposeAgain), Ok(Target::Known(2)));
     }
 
     /// The second case is a member whose right to validate has ended unused.

@@ -70,7 +70,7 @@ struct RemovalArgs {
 
 #[derive(clap::Args, Debug)]
 struct VoteArgs {
-    /// Open a new proposal, although the members have already decided on this.
+    /// Open a new proposal or vote on one, although the members have already decided on this.
     #[arg(long)]
     again: bool,
     /// Do not ask for confirmation.
@@ -373,11 +373,12 @@ fn report(
         }
         _ => ("is a member".to_owned(), "admit LINE".to_owned()),
     };
+    let again = if ballot.if_decided == IfDecided::ProposeAgain { " --again" } else { "" };
     let text = match &details {
         _ if passed => format!("{name} {done}"),
         Some(details) if details.proposal.state == ProposalState::Voting => format!(
             "proposal {} has your yes vote, and needs more than two thirds by {}\n\
-             next: enough of {} run palisade member {command}",
+             next: enough of {} run palisade member {command}{again}",
             details.proposal.id,
             describe_deadline(&details.proposal.due),
             ballot.missing_votes(details)?
