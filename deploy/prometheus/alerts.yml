@@ -57,14 +57,20 @@ groups:
           summary: A gateway's account is running out of money.
           description: "At its recent spending, the balance of {{ $labels.instance }} lasts three days at most."
           runbook_url: http://127.0.0.1:8645/runbooks#gateway-balance-low
-      # The rate is the median of what the balance has lost in 24 hours, sampled every hour for a week. A
-      # top-up or a deposit changes only 24 of these samples, so with at least 60 it cannot be the median.
+      # The first rate is the mean spending of the last seven whole days, which a top-up does not change. The
+      # subquery runs at each midnight UTC, and leaves out the day's first hour, in which the gauge is reset.
+      # The second rate notices a new steady load sooner: it is the least that the balance has lost in any
+      # six hours of the last day. One transfer changes only six of these samples.
       - alert: PalisadeGatewayRunningDry
         expr: |
           palisade_gateway_balance_upal
-          / (quantile_over_time(0.5, ((palisade_gateway_balance_upal offset 1d >= 0) - (palisade_gateway_balance_upal >= 0))[7d:1h]) > 0)
+          / (avg_over_time(max_over_time(palisade_gateway_spent_today_upal[23h])[7d:1d]) > 0)
           < 30
-          and count_over_time(((palisade_gateway_balance_upal offset 1d >= 0) - (palisade_gateway_balance_upal >= 0))[7d:1h]) >= 60
+          or
+          palisade_gateway_balance_upal
+          / (4 * min_over_time(((palisade_gateway_balance_upal offset 6h >= 0) - (palisade_gateway_balance_upal >= 0))[18h:1h]) > 0)
+          < 30
+          and count_over_time(((palisade_gateway_balance_upal offset 6h >= 0) - (palisade_gateway_balance_upal >= 0))[18h:1h]) >= 12
         for: 1h
         labels: { severity: warning, incident_level: INC-3 }
         annotations:
