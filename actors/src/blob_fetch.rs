@@ -1,8 +1,9 @@
 //! Brings registered models to validators and inputs to seats, and deletes inputs when their jobs have ended.
 //!
 //! A small input stays in memory (`inputs`, `held_inputs`). The node that accepts its job pushes it
-//! to the likely seats, and a seat that lacks it asks for a push (`exchange`). Models and larger
-//! inputs are downloaded in chunks: `workflow` decides which piece to request from which peer, and
+//! to the likely seats, and a seat that lacks it asks for a push (`exchange`). If that is late, the
+//! seat also downloads the input, which puts it on disk. Models and larger inputs are always
+//! downloaded, in chunks: `workflow` decides which piece to request from which peer, and
 //! `effects` sends the requests to the network and to storage. `job_files` tells storage what to
 //! keep, `registry` compares the chain's models with it, and `actor` connects all of these.
 //! `saved_inputs` lets small inputs survive a restart, and `access` says who may get a file.
