@@ -5,12 +5,13 @@ use anyhow::{Context, Result};
 use palisade_keystore::dev::{self, FAUCET_INDEX};
 use palisade_keystore::{KeyRole, mnemonic};
 use palisade_protocol::digest::ChainId;
+use palisade_protocol::genesis::founding::{RulesTemplate, read_rules};
 use palisade_protocol::genesis::{
     Genesis, GenesisAccount, GenesisMember, GenesisValidator, is_local_name,
 };
 use palisade_protocol::keys::SecretKey;
 use palisade_protocol::merkle::Frontier;
-use palisade_protocol::params::Access;
+use palisade_protocol::params::{Access, Params};
 use palisade_protocol::units::{Amount, TimeMs};
 
 use crate::error;
@@ -29,11 +30,23 @@ pub(crate) const CLIENTS: u32 = 4;
 /// Balance of each operator for fees, in addition to its stake.
 const OPERATOR_BALANCE: Amount = Amount::pal(100);
 const FAUCET_BALANCE: Amount = Amount::pal(1_000_000);
-/// The treasury of a testnet for members. It is as large as that of a chain that `palisade found` creates,
-/// because admissions have the same grant on both.
-const TREASURY: Amount = Amount::pal(1_000_000_000);
 /// Peer-to-peer port. All nodes use the same port, on different IP addresses.
 pub(crate) const P2P_PORT: u16 = 8640;
+
+/// The treasury of a chain that `palisade found` creates. A testnet has the same, because admissions have the
+/// same grant on both.
+fn founding_treasury(access: Access) -> Result<Amount> {
+    let params = Params { access, ..Params::network() };
+    // The treasury depends only on the access, so the other values are placeholders.
+    let rules = RulesTemplate {
+        chain_name: "testnet",
+        time: TimeMs(0),
+        protocol: palisade_ledger::PROTOCOL_VERSION,
+        reward_pool: Amount::ZERO,
+        params: &params,
+    };
+    Ok(read_rules(rules.to_string().as_bytes())?.treasury)
+}
 
 /// Addresses on which the nodes listen.
 #[derive(Debug, Clone)]
@@ -275,10 +288,7 @@ impl<'a> Setup<'a> {
             payout: None,
         };
         let params = self.manifest.params()?;
-        let treasury = match params.access {
-            Access::Open => Amount::ZERO,
-            Access::Members => TREASURY,
-        };
+        let treasury = founding_treasury(params.access)?;
         Ok(Genesis {
             history: Frontier::new(),
             // A placeholder: `Genesis::parse` computes the chain id from the text of the file.
@@ -408,5 +418,16 @@ fn account(name: String, path: String, key: &SecretKey, balance: Amount) -> Acco
         // `Digest` is used only to format the bytes as hexadecimal digits.
         private_key: palisade_protocol::digest::Digest(*key.expose()).to_string(),
         balance: balance.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_testnet_for_members_has_a_treasury() {
+        assert_eq!(founding_treasury(Access::Open).unwrap(), Amount::ZERO);
+        assert!(founding_treasury(Access::Members).unwrap() > Amount::ZERO);
     }
 }
