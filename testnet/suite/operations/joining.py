@@ -192,6 +192,9 @@ def young(site):
     ada, started = Member(site, "ada"), time.monotonic()
     ada.variables["HASH"] = book.hash_in(ada.follow("founding", "1. Found"))
     say(f"{ada} has founded a chain in {time.monotonic() - started:.0f} s")
+    # A second run must not replace the chain of this home, whatever it is asked for.
+    for other in ["borealis-1", "aurora-1 --open", "aurora-1 --name other.example"]:
+        assert "home.exists" in ada.host.run(f"palisade found {other}").stderr, other
     assert book.hash_in(ada.follow("founding", "1. Found")) == ada.variables["HASH"]
     # Each newcomer has to get this model before it becomes active.
     copy_digits(ada)
