@@ -4,7 +4,7 @@ rule_files: [alerts.yml]
 evaluation_interval: 30m
 tests:
   # A day has 288 samples. The first two spend 2880 a day, and the others 288.
-  - name: GatewayRunningDry at a steady rate
+  - name: GatewayRunningDry
     interval: 5m
     input_series:
       - { series: 'palisade_gateway_balance_upal{instance="steady"}', values: 60480-10x288 }
