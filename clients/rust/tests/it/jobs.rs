@@ -132,8 +132,10 @@ fn a_rejected_job_leaves_its_nonce_to_the_next_order() {
     assert_eq!((errors, net.included().len()), (vec![ErrorCode::TxInsufficientBalance], 5));
 }
 
+type Pay = fn(&Client) -> Result<(), ErrorCode>;
+
 /// Each way to pay for one job.
-const WAYS_TO_PAY: [fn(&Client) -> Result<(), ErrorCode>; 4] = [
+const WAYS_TO_PAY: [Pay; 4] = [
     |client| with_order(|order| client.run(&wallet(), &order)).map(drop).map_err(|it| it.code),
     |client| with_order(|order| client.submit(&wallet(), &order)).map(drop).map_err(|it| it.code),
     |client| run_many(client, 1, 1).remove(0).map(drop),
