@@ -42,7 +42,7 @@ use crate::metrics::INBOUND;
 use crate::peers::Peer;
 use crate::peers::address_book::KnownPeer;
 use crate::peers::bans::Ban;
-use crate::peers::peer_score::Offence;
+use crate::peers::peer_score::{Offence, Violation};
 use crate::penalties::{Penalties, Penalty, end_mutes};
 use crate::requests::blob_relay::{BlobRelay, RelayLinks};
 use crate::requests::fetch::{Fetch, end_snapshot};
@@ -216,7 +216,7 @@ impl EventLoop {
                 self.handshakes.set_proofs(connections, outbound, own, sentries);
                 self.update_own_limits();
             }
-            UrgentCommand::ReportOffence { peer, offence } => self.penalize(peer, offence, 1),
+            UrgentCommand::ReportOffence { peer, violation } => self.penalize(peer, violation, 1),
             UrgentCommand::Ban(peer) => {
                 self.penalties.ban_by_operator(connections, peer);
                 self.refresh_view();
@@ -378,7 +378,7 @@ impl EventLoop {
                 let offences = self.gossip.on_transactions(&mut self.connections, peer, &bundle);
                 self.penalize_each(peer, offences);
             }
-            FilterEvent::Malformed(peer) => self.penalize(peer, Offence::Malformed, 1),
+            FilterEvent::Invalid(peer, violation) => self.penalize(peer, violation, 1),
             FilterEvent::Overflow { peer, count } => {
                 self.penalties.mute(&mut self.connections, &self.validators, peer);
                 self.on_rate_limit_exceeded(peer, "relayer", count);
@@ -457,12 +457,12 @@ impl EventLoop {
         let Responder { protocol, peer, .. } = responder;
         let served = match request {
             Request::Bytes(bytes) => self.dispatch_request(responder, bytes),
-            Request::Malformed => Err(WireError::Value("frame")),
+            Request::Malformed(error) => Err(WireError::Frame(*error)),
         };
         if let Err(error) = served {
-            tracing::debug!(event = "broken_request", %peer, protocol = protocol.name(), %error);
             self.env.metrics.count_request(protocol, "broken");
-            self.penalize(peer, Offence::BrokenRequest, 1);
+            let detail = format!("{} request: {error}", protocol.name());
+            self.penalize(peer, Offence::BrokenRequest.because(detail), 1);
         }
     }
 
@@ -543,8 +543,8 @@ impl EventLoop {
         let outcome = match self.dispatch_response(peer, kind, bytes) {
             Ok(()) => "ok",
             Err(error) => {
-                tracing::debug!(event = "broken_answer", %peer, protocol = protocol.name(), %error);
-                self.penalize(peer, Offence::BrokenRequest, 1);
+                let detail = format!("{} response: {error}", protocol.name());
+                self.penalize(peer, Offence::BrokenRequest.because(detail), 1);
                 self.dispatch_failure(peer, kind, FetchFailure::Malformed);
                 "broken"
             }
@@ -603,7 +603,8 @@ impl EventLoop {
         let outcome = match error {
             OutboundFailure::Timeout => "timeout",
             error if is_malformed(error) => {
-                self.penalize(peer, Offence::BrokenRequest, 1);
+                let detail = format!("{} response: {error}", protocol.name());
+                self.penalize(peer, Offence::BrokenRequest.because(detail), 1);
                 "broken"
             }
             _ => "failed",
@@ -661,7 +662,8 @@ impl EventLoop {
             return self.handshakes.on_wrong_chain(&mut self.connections, peer);
         }
         if hello.proof.as_ref().is_some_and(|proof| proof.peer.0 != peer) {
-            return self.penalize(peer, Offence::ForeignProof, 1);
+            let violation = Offence::ForeignProof.because("its Hello proves another peer id");
+            return self.penalize(peer, violation, 1);
         }
         let sentry_proof = hello.sentry_proof.take();
         let is_first = !self.connections.peers().is_handshaked(&peer);
@@ -728,18 +730,18 @@ impl EventLoop {
         self.penalties.update_protected_peers(&mut self.connections, &self.validators);
     }
 
-    fn penalize_each(&mut self, peer: PeerId, offences: impl IntoIterator<Item = Offence>) {
+    fn penalize_each(&mut self, peer: PeerId, offences: impl IntoIterator<Item = Violation>) {
         for offence in offences {
             self.penalize(peer, offence, 1);
         }
     }
 
-    fn penalize(&mut self, peer: PeerId, offence: Offence, count: u32) {
+    fn penalize(&mut self, peer: PeerId, violation: Violation, count: u32) {
         let Self { penalties, connections, validators, .. } = self;
-        if offence == Offence::ForgedInput {
+        if violation.offence == Offence::ForgedInput {
             connections.behaviour().gossip_filter.failed_checks.charge(&peer);
         }
-        if penalties.penalize(connections, validators, peer, offence, count) == Penalty::NewBan {
+        if penalties.penalize(connections, validators, peer, violation, count) == Penalty::NewBan {
             self.refresh_view();
         }
     }
@@ -752,7 +754,8 @@ impl EventLoop {
         }
         // Others can push a validator over a limit, because it must forward their votes.
         if !self.validators.belongs_to_validator(self.connections.peers(), &peer) {
-            self.penalize(peer, Offence::Overflow, count);
+            let detail = format!("{count} above the {scope} limit");
+            self.penalize(peer, Offence::Overflow.because(detail), count);
         }
     }
 

@@ -32,9 +32,7 @@ use std::time::Duration;
 use libp2p::PeerId;
 use libp2p::gossipsub::{Message, MessageAcceptance, MessageId};
 use palisade_protocol::digest::sha256;
-use palisade_protocol::envelope::{Envelope, EnvelopeHeader, EnvelopeKind};
-use palisade_protocol::signed::Signed;
-use palisade_protocol::tx::Tx;
+use palisade_protocol::envelope::{EnvelopeHeader, EnvelopeKind};
 use palisade_protocol::units::Height;
 use palisade_protocol::vote::BodyPlace;
 use tokio::sync::mpsc;
@@ -45,7 +43,8 @@ use self::message_history::{MessageHistory, message_digest};
 use self::missing_votes::MissingVotes;
 use self::publish::Publisher;
 use self::verify::{
-    EnvelopeSource, VerifiedMessage, VerifyJob, VerifyOutcome, VerifyPool, VerifyResult,
+    EnvelopeSource, VerifiedMessage, VerifyJob, VerifyOutcome, VerifyPool, VerifyResult, decode_tx,
+    parse_envelope,
 };
 use self::vote_slots::SlotState;
 use crate::connections::Connections;
@@ -54,7 +53,7 @@ use crate::interface::event::{ConsensusEvent, EvidenceEvent, TxEvent};
 use crate::interface::event_queues::SendResult;
 use crate::interface::node_interface::{Admission, TxPrecheck};
 use crate::metrics::INBOUND;
-use crate::peers::peer_score::Offence;
+use crate::peers::peer_score::{Offence, Violation};
 use crate::rate_limits::per_signer::SignerBuckets;
 use crate::rate_limits::token_bucket::{Taken, TokenBuckets};
 use crate::rate_limits::unstaked_budget::message_cost;
@@ -69,7 +68,7 @@ const PEER_AHEAD_INTERVAL: Duration = Duration::from_millis(250);
 struct PartResult {
     /// Label of the `messages` metric.
     outcome: &'static str,
-    offence: Option<Offence>,
+    offence: Option<Violation>,
 }
 
 impl PartResult {
@@ -79,7 +78,7 @@ impl PartResult {
         Self { outcome, offence: None }
     }
 
-    const fn rejected(offence: Offence) -> Self {
+    const fn rejected(offence: Violation) -> Self {
         Self { outcome: "rejected", offence: Some(offence) }
     }
 }
@@ -196,7 +195,7 @@ impl Gossip {
         peer: PeerId,
         id: MessageId,
         message: Message,
-    ) -> Vec<Offence> {
+    ) -> Vec<Violation> {
         // This is from `Publisher::forward_bundle`.
         if peer == self.env.local {
             return Vec::new();
@@ -208,17 +207,19 @@ impl Gossip {
             return Vec::new();
         };
         let parts = match topic {
-            Topic::Tx => tx_bundle::unpack(&bytes),
+            Topic::Tx => unpack_bundle(&bytes),
             Topic::Consensus | Topic::Evidence | Topic::ValidatorTx => Ok(vec![bytes]),
         };
         // A malformed bundle counts as one part.
         let part_count = parts.as_ref().map_or(1, Vec::len);
         self.history.pending.add(&id, part_count, self.env.now());
         let source = EnvelopeSource::Gossip(id);
-        let Ok(parts) = parts else {
-            let result = PartResult::rejected(Offence::Malformed);
-            self.finish_part(connections, topic, peer, &source, result.outcome, None);
-            return Vec::from_iter(result.offence);
+        let parts = match parts {
+            Ok(parts) => parts,
+            Err(result) => {
+                self.finish_part(connections, topic, peer, &source, result.outcome, None);
+                return Vec::from_iter(result.offence);
+            }
         };
         let mut offences = Vec::new();
         for bytes in parts {
@@ -237,11 +238,18 @@ impl Gossip {
         connections: &mut Connections,
         peer: PeerId,
         bundle: &[u8],
-    ) -> Vec<Offence> {
+    ) -> Vec<Violation> {
         self.env.metrics.count_bytes(INBOUND, bundle.len() as u64);
+        let parts = match unpack_bundle(bundle) {
+            Ok(parts) => parts,
+            Err(result) => {
+                self.env.metrics.count_messages(Topic::Tx, INBOUND, result.outcome, 1);
+                connections.behaviour().gossip_filter.on_useless_tx(&peer, bundle.len());
+                return Vec::from_iter(result.offence);
+            }
+        };
         let mut offences = Vec::new();
-        // A malformed bundle counts as one malformed envelope.
-        for bytes in tx_bundle::unpack(bundle).unwrap_or_else(|_| vec![Vec::new()]) {
+        for bytes in parts {
             let (digest, length) = (sha256(&bytes), bytes.len());
             let filter = &mut connections.behaviour_mut().gossip_filter;
             if self.history.seen.contains(&digest)
@@ -297,7 +305,7 @@ impl Gossip {
         connections: &mut Connections,
         peer: PeerId,
         bytes: Vec<u8>,
-    ) -> Option<Offence> {
+    ) -> Option<Violation> {
         let source = EnvelopeSource::Request;
         self.validate(connections, Topic::Consensus, peer, source, bytes).err()?.offence
     }
@@ -312,18 +320,12 @@ impl Gossip {
         source: EnvelopeSource,
         bytes: Vec<u8>,
     ) -> Result<(), PartResult> {
-        let malformed = || PartResult::rejected(Offence::Malformed);
-        if bytes.len() > PAYLOAD_BYTES_MAX {
-            return Err(malformed());
-        }
-        let header = EnvelopeHeader::parse(&bytes).map_err(|_| malformed())?;
-        if topic_of(header.kind) != topic {
-            return Err(malformed());
-        }
+        let header = check_header(topic, &bytes).map_err(PartResult::rejected)?;
+        let rejected = |violation: Violation| PartResult::rejected(violation.in_envelope(&header));
         let admission = match self.env.node.admission.admit(&header) {
-            Admission::Admit if topic == Topic::Tx => {
-                self.precheck_tx((!connections.is_unstaked(&peer)).then_some(peer), &bytes)?
-            }
+            Admission::Admit if topic == Topic::Tx => self
+                .precheck_tx((!connections.is_unstaked(&peer)).then_some(peer), &bytes)
+                .map_err(rejected)?,
             admission => admission,
         };
         match admission {
@@ -338,7 +340,8 @@ impl Gossip {
         if !self.signer_limits[topic.index()].may_send(&header.signer, self.env.now()) {
             return Err(self.signer_limit_exceeded(&header));
         }
-        let digest = message_digest(&header, &bytes).ok_or_else(malformed)?;
+        let digest = message_digest(&header, &bytes)
+            .ok_or_else(|| rejected(Offence::BadEnvelope.because("its payload is cut short")))?;
         let requested = matches!(source, EnvelopeSource::Request);
         match self.history.lookup(&header, digest) {
             SlotState::Open => {}
@@ -365,10 +368,8 @@ impl Gossip {
 
     /// Admits a wallet's transaction by the state of its account. Anybody can
     /// sign transactions, so only those that can pay a fee get the high limits of [`Topic::Tx`].
-    fn precheck_tx(&self, peer: Option<PeerId>, bytes: &[u8]) -> Result<Admission, PartResult> {
-        let tx = Envelope::parse(bytes).ok().and_then(|envelope| envelope.to_tx_bytes().ok());
-        let tx = tx.and_then(|bytes| Signed::<Tx>::from_bytes(&bytes).ok());
-        let tx = tx.ok_or(PartResult::rejected(Offence::Malformed))?;
+    fn precheck_tx(&self, peer: Option<PeerId>, bytes: &[u8]) -> Result<Admission, Violation> {
+        let tx = decode_tx(&parse_envelope(bytes)?)?;
         match self.env.node.admission.precheck_tx(&tx.message) {
             TxPrecheck::Payable => Ok(Admission::Admit),
             // This node may lack the block that funds the account.
@@ -415,13 +416,15 @@ impl Gossip {
         &mut self,
         connections: &mut Connections,
         result: VerifyResult,
-    ) -> Option<Offence> {
+    ) -> Option<Violation> {
         let VerifyResult { mut job, outcome, duration } = result;
         let histogram = &self.env.metrics.verify_wait_seconds;
         histogram.with_label_values(&[job.topic.name()]).observe(duration.as_secs_f64());
         let result = match outcome {
             VerifyOutcome::Verified(message) => self.on_verified(connections, &job, *message),
-            VerifyOutcome::Invalid(offence) => PartResult::rejected(offence),
+            VerifyOutcome::Invalid(violation) => {
+                PartResult::rejected(violation.in_envelope(&job.header))
+            }
             VerifyOutcome::Expired => {
                 self.missing_votes.mark_round_incomplete(&job.header);
                 PartResult::without_offence("expired")
@@ -541,8 +544,52 @@ impl Gossip {
     }
 }
 
+fn unpack_bundle(bundle: &[u8]) -> Result<Vec<Vec<u8>>, PartResult> {
+    tx_bundle::unpack(bundle).map_err(|error| {
+        let detail = format!("bundle of {} bytes: {error}", bundle.len());
+        PartResult::rejected(Offence::BadBundle.because(detail))
+    })
+}
+
+/// Reads the header of an envelope that has arrived on `topic`.
+fn check_header(topic: Topic, bytes: &[u8]) -> Result<EnvelopeHeader, Violation> {
+    let subject = || format!("{} bytes on the topic {}", bytes.len(), topic.name());
+    if bytes.len() > PAYLOAD_BYTES_MAX {
+        return Err(Offence::OversizedMessage.because(subject()));
+    }
+    let header = EnvelopeHeader::parse(bytes)
+        .map_err(|error| Offence::BadEnvelope.because(format_args!("{}: {error}", subject())))?;
+    if topic_of(header.kind) != topic {
+        return Err(Offence::WrongTopic.because(subject()).in_envelope(&header));
+    }
+    Ok(header)
+}
+
 /// Whether `message` is a proposal that declares its block as inline but arrived without it.
 fn lacks_block(message: &VerifiedMessage) -> bool {
     matches!(message, VerifiedMessage::Proposal(proposal, None)
         if proposal.message().body == BodyPlace::Inline)
+}
+
+#[cfg(test)]
+mod tests {
+    use palisade_protocol::envelope::seal_tx;
+    use palisade_protocol::keys::{SecretKey, Signature};
+
+    use super::*;
+
+    #[test]
+    fn a_violation_names_the_check_and_the_message() {
+        let signer = SecretKey::from_bytes(&[1; 32]).unwrap().public();
+        let tx = seal_tx(EnvelopeKind::Tx, &[], signer, Height(9), &Signature([0; 64]));
+        for (bytes, name, detail) in [
+            (vec![0; 50_000], "oversized_message", "50000 bytes on the topic cons"),
+            (vec![0; 200], "bad_envelope", "200 bytes on the topic cons: not an envelope"),
+            (tx, "wrong_topic", "Tx at height 9, round 0: 121 bytes on the topic cons"),
+        ] {
+            let violation = check_header(Topic::Consensus, &bytes).unwrap_err();
+            assert_eq!(violation.offence.name(), name);
+            assert_eq!(violation.detail, detail);
+        }
+    }
 }

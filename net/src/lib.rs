@@ -76,7 +76,7 @@ pub use interface::peer_store::JsonPeerStore;
 pub use metrics::Metrics;
 pub use peers::address_book::KnownPeer;
 pub use peers::bans::{Ban, banned_addresses};
-pub use peers::peer_score::Offence;
+pub use peers::peer_score::{Offence, Violation};
 pub use peers::{Direction, PeerInfo, ValidatorIdentity};
 pub use rate_limits::{Rate, RateLimits, RequestLimits, TopicLimits};
 pub use start::{StartError, start};

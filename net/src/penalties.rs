@@ -22,10 +22,14 @@ use crate::environment::Environment;
 use crate::identity::node_address::host_prefix;
 use crate::peers::Peer;
 use crate::peers::bans::{Ban, BanTable, OPERATOR, Sanction};
-use crate::peers::peer_score::{Offence, PeerScores};
+use crate::peers::peer_score::{Offence, PeerScores, Violation};
+use crate::rate_limits::Rate;
+use crate::rate_limits::token_bucket::{Taken, TokenBuckets};
 
 /// How long gossip of a peer is dropped after it exceeded a rate limit.
 const MUTE_DURATION: Duration = Duration::from_secs(10);
+/// Log lines about one offence of one validator's peer. A flood neither fills the log nor hides another peer.
+const LOG_RATE: Rate = Rate { count: 1, per: Duration::from_secs(60), burst: 4 };
 
 /// Whether a penalty has banned the peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,6 +43,7 @@ pub(crate) enum Penalty {
 pub(crate) struct Penalties {
     env: Arc<Environment>,
     scores: PeerScores,
+    log_limits: TokenBuckets<(PeerId, Offence)>,
     bans: BanTable,
     /// Whether the bans have changed since they were last stored.
     bans_changed: bool,
@@ -49,6 +54,7 @@ pub(crate) struct Penalties {
 impl Penalties {
     pub(crate) fn new(env: Arc<Environment>, bans: Vec<Ban>) -> Self {
         Self {
+            log_limits: TokenBuckets::new(LOG_RATE, &env.config.clock),
             env,
             scores: PeerScores::default(),
             bans: BanTable::restore(bans),
@@ -93,15 +99,14 @@ impl Penalties {
         connections: &mut Connections,
         validators: &ValidatorPeers,
         peer: PeerId,
-        offence: Offence,
+        violation: Violation,
         count: u32,
     ) -> Penalty {
+        let Violation { offence, detail } = violation;
         if validators.belongs_to_validator(connections.peers(), &peer) {
-            let counter = self.env.metrics.validator_penalties.with_label_values(&[offence.name()]);
-            counter.inc();
-            // A flood of offences must not fill the log.
-            if counter.get().is_power_of_two() {
-                tracing::warn!(event = "validator_at_fault", %peer, offence = offence.name());
+            self.env.metrics.validator_penalties.with_label_values(&[offence.name()]).inc();
+            if self.log_limits.take(&(peer, offence), 1) == Taken::Yes {
+                tracing::warn!(event = "validator_at_fault", %peer, offence = offence.name(), detail);
             }
             return Penalty::NoNewBan;
         }
@@ -110,12 +115,13 @@ impl Penalties {
             return Penalty::NoNewBan;
         }
         let reason = offence.name();
+        tracing::debug!(event = "peer_penalized", %peer, reason, detail);
         let ban = match self.scores.charge(peer, offence, count, now) {
             Sanction::None => return Penalty::NoNewBan,
             Sanction::Refuse => self.bans.refuse(peer, reason, now_ms),
             Sanction::Ban => self.bans.ban(peer, reason, now_ms),
         };
-        tracing::warn!(event = "peer_banned", %peer, reason, until_ms = ban.until_ms);
+        tracing::warn!(event = "peer_banned", %peer, reason, detail, until_ms = ban.until_ms);
         self.enforce_ban(connections, peer, reason);
         Penalty::NewBan
     }
@@ -226,6 +232,7 @@ impl Penalties {
     /// Forgets the scores that have become negligible.
     pub(crate) fn prune(&mut self, now: Duration) {
         self.scores.prune(now);
+        self.log_limits.prune();
     }
 
     /// Stores the bans on a blocking thread if they have changed.

@@ -23,6 +23,8 @@ pub(crate) const LENGTH_BYTES: usize = size_of::<u64>();
 pub(crate) enum WireError {
     #[error(transparent)]
     Codec(#[from] CodecError),
+    #[error(transparent)]
+    Frame(frame::FrameError),
     #[error("invalid {0}")]
     Value(&'static str),
 }

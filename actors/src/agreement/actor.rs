@@ -19,7 +19,7 @@ use palisade_consensus::{
     AdmissionWindow, BlockValidity, Effect, Halt, Input, Machine, Peer, WalSeq,
 };
 use palisade_ledger::BlockInvalid;
-use palisade_net::{ConsensusEvent, Offence, PeerId};
+use palisade_net::{ConsensusEvent, PeerId};
 use palisade_protocol::codec::encode;
 use palisade_protocol::digest::{BlockId, ChainId};
 use palisade_protocol::signed::{Message as _, Signed, Verified};
@@ -360,8 +360,8 @@ impl ConsensusActor {
             self.parts.seen_votes.add(vote.message());
         }
         let InboundMessage { inputs, faulty } = inbound::to_inputs(event);
-        if let Some(peer) = faulty {
-            self.parts.network.send(|net| net.report_offence(peer, Offence::InvalidBlock));
+        if let Some((peer, violation)) = faulty {
+            self.parts.network.send(|net| net.report_offence(peer, violation));
         }
         if !inputs.is_empty() {
             self.drive(inputs);

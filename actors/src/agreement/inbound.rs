@@ -2,7 +2,7 @@
 //! for each event, and reports peers whose blocks or certificates fail the checks here.
 
 use palisade_consensus::{CertifiedBlock, Input, Peer, ReceivedMessage};
-use palisade_net::{ConsensusEvent, DecidedBlock, PeerId};
+use palisade_net::{ConsensusEvent, DecidedBlock, Offence, PeerId, Violation};
 use palisade_protocol::block::is_block_with_id;
 use palisade_protocol::codec::decode_canonical;
 use palisade_protocol::digest::BlockId;
@@ -14,7 +14,7 @@ use palisade_protocol::vote::CommitCertificate;
 pub(super) struct InboundMessage {
     pub(super) inputs: Vec<Input>,
     /// The sender, if it sent wrong or malformed data.
-    pub(super) faulty: Option<PeerId>,
+    pub(super) faulty: Option<(PeerId, Violation)>,
 }
 
 fn to_peer(peer: &PeerId) -> Peer {
@@ -63,7 +63,8 @@ fn block_received(peer: PeerId, id: BlockId, bytes: Option<Vec<u8>>) -> InboundM
         let inputs = vec![Input::Block(to_peer(&peer), id, bytes.into())];
         return InboundMessage { inputs, faulty: None };
     }
-    InboundMessage { inputs: Vec::new(), faulty: Some(peer) }
+    let violation = Offence::InvalidBlock.because(format_args!("its response is not block {id}"));
+    InboundMessage { inputs: Vec::new(), faulty: Some((peer, violation)) }
 }
 
 /// Converts synced blocks up to the first one whose certificate does not decode.
@@ -72,7 +73,8 @@ fn blocks_received(peer: PeerId, from: Height, response: Vec<DecidedBlock>) -> I
     let mut faulty = None;
     for decided in response {
         let Ok(certificate) = decode_canonical::<CommitCertificate>(&decided.certificate) else {
-            faulty = Some(peer);
+            let detail = format!("a certificate of the blocks from height {from} does not decode");
+            faulty = Some((peer, Offence::InvalidBlock.because(detail)));
             break;
         };
         let block = decided.block.into();

@@ -82,7 +82,9 @@ impl Refetch {
                 Ok(None) => break,
                 Err(InvalidResponse) => {
                     self.missing.remove_peer(&peer);
-                    self.network.send(|net| net.report_offence(peer, Offence::InvalidBlock));
+                    let detail = format!("a false block or certificate from height {from} on");
+                    let violation = Offence::InvalidBlock.because(detail);
+                    self.network.send(|net| net.report_offence(peer, violation));
                     break;
                 }
             };

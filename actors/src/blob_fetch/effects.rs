@@ -155,8 +155,10 @@ impl BlobFetchEffects {
                 let message = move |missing| BlobFetchMessage::ManifestPut { artifact, missing };
                 self.write(artifact, intent, put, message);
             }
-            Intent::Report(peer) => {
-                self.network.send(|net| net.report_offence(peer, Offence::InvalidChunk));
+            Intent::Report(peer, key) => {
+                let detail = format!("a piece of {key} has the wrong length or hash");
+                let violation = Offence::InvalidChunk.because(detail);
+                self.network.send(|net| net.report_offence(peer, violation));
             }
             Intent::Finished(artifact, held) => self.report(artifact, held),
         }

@@ -190,7 +190,9 @@ impl Exchange {
                         false => self.forward_push(state, peer, push),
                     };
                     if let Err(Unproven::Forged) = outcome {
-                        self.network.send(|net| net.report_offence(peer, Offence::ForgedInput));
+                        let detail = "a pushed input lacks a valid transaction that matches it";
+                        let violation = Offence::ForgedInput.because(detail);
+                        self.network.send(|net| net.report_offence(peer, violation));
                         break;
                     }
                 }

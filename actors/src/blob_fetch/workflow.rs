@@ -85,8 +85,8 @@ pub(crate) enum Intent {
     Store(Artifact, Digest, Vec<u8>),
     /// Store the manifest with its file; the result goes to [`Fetcher::manifest_put`].
     PutManifest(Artifact, Vec<u8>),
-    /// Report a peer whose data do not match the requested key or the size stated in its response.
-    Report(PeerId),
+    /// Report a peer whose data do not match this key or the size stated in its response.
+    Report(PeerId, Digest),
     /// The fetch has ended. `true`: the artifact is complete and stored. `false`: it is invalid, a
     /// missing input, or a model for which this host has no space.
     Finished(Artifact, bool),
@@ -97,7 +97,7 @@ impl Intent {
     pub(crate) const fn artifact(&self) -> Option<Artifact> {
         match self {
             Self::Store(artifact, ..) | Self::PutManifest(artifact, _) => Some(*artifact),
-            Self::Request(..) | Self::Report(_) | Self::Finished(..) => None,
+            Self::Request(..) | Self::Report(..) | Self::Finished(..) => None,
         }
     }
 }

@@ -83,7 +83,8 @@ impl TileFetch {
             Supplied::All | Supplied::NotAll => {}
             Supplied::Invalid(detail) => {
                 tracing::warn!(%peer, detail, "false_tile");
-                self.net.report_offence(peer, Offence::InvalidChunk).ok()?;
+                let violation = Offence::InvalidChunk.because(format_args!("tile: {detail}"));
+                self.net.report_offence(peer, violation).ok()?;
             }
         }
         Some(())

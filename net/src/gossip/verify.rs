@@ -7,6 +7,7 @@
 //! second, so that a backlog does not delay newer messages.
 
 use std::collections::VecDeque;
+use std::fmt::Display;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -23,7 +24,7 @@ use tokio::sync::mpsc;
 
 use crate::clock::Clock;
 use crate::interface::node_interface::Admission;
-use crate::peers::peer_score::Offence;
+use crate::peers::peer_score::{Offence, Violation};
 use crate::rate_limits::per_signer::FailedChecks;
 use crate::rate_limits::token_bucket::{Taken, TokenBuckets};
 use crate::rate_limits::{Rate, RateLimits};
@@ -81,7 +82,7 @@ pub(crate) enum VerifiedMessage {
 #[derive(Debug)]
 pub(crate) enum VerifyOutcome {
     Verified(Box<VerifiedMessage>),
-    Invalid(Offence),
+    Invalid(Violation),
     /// The job has waited longer than [`JOB_AGE_MAX`], or its peer has used up its [`FailedChecks`].
     Expired,
 }
@@ -246,46 +247,68 @@ fn next_job(state: &PoolState) -> Option<VerifyJob> {
     }
 }
 
+fn bad_payload(error: impl Display) -> Violation {
+    Offence::BadPayload.because(error)
+}
+
+fn bad_signature(error: impl Display) -> Violation {
+    Offence::BadSignature.because(error)
+}
+
+pub(super) fn parse_envelope(bytes: &[u8]) -> Result<Envelope<'_>, Violation> {
+    Envelope::parse(bytes).map_err(|error| Offence::BadEnvelope.because(error))
+}
+
+pub(super) fn decode_tx(envelope: &Envelope<'_>) -> Result<Signed<Tx>, Violation> {
+    let bytes = envelope.to_tx_bytes().map_err(bad_payload)?;
+    Signed::<Tx>::from_bytes(&bytes).map_err(bad_payload)
+}
+
 /// Decodes an envelope and verifies its signature. Errors are offences of the peer that sent it.
 fn verify_envelope(
     bytes: &[u8],
     source: &EnvelopeSource,
     chain: &ChainId,
-) -> Result<VerifiedMessage, Offence> {
-    let envelope = Envelope::parse(bytes).map_err(|_| Offence::Malformed)?;
+) -> Result<VerifiedMessage, Violation> {
+    let envelope = parse_envelope(bytes)?;
     match envelope.header.kind {
         EnvelopeKind::Prevote | EnvelopeKind::Precommit => {
-            let vote = envelope.to_vote().map_err(|_| Offence::Malformed)?;
-            Ok(VerifiedMessage::Vote(vote.verify(chain).map_err(|_| Offence::BadSignature)?))
+            let vote = envelope.to_vote().map_err(bad_payload)?;
+            Ok(VerifiedMessage::Vote(vote.verify(chain).map_err(bad_signature)?))
         }
         EnvelopeKind::Proposal => {
-            let proposal = envelope.to_proposal().map_err(|_| Offence::Malformed)?;
+            let proposal = envelope.to_proposal().map_err(bad_payload)?;
             let block = match (proposal.message.body, source) {
                 (BodyPlace::Separate, _) => None,
                 // A proposal from a `Voteset` exchange is sent without its inline block.
                 (BodyPlace::Inline, EnvelopeSource::Request) if envelope.body.is_empty() => None,
+                (BodyPlace::Inline, _) if envelope.body.is_empty() => {
+                    let detail = format!("block {} does not follow", proposal.message.block);
+                    return Err(Offence::MissingBlock.because(detail));
+                }
                 // The signature does not cover the block, so another node may have replaced it.
                 (BodyPlace::Inline, _)
                     if !is_block_with_id(envelope.body, &proposal.message.block) =>
                 {
-                    return Err(Offence::Malformed);
+                    let detail = format!("what follows is not block {}", proposal.message.block);
+                    return Err(Offence::SwappedBlock.because(detail));
                 }
                 (BodyPlace::Inline, _) => Some(envelope.body.to_vec()),
             };
-            let proposal = proposal.verify(chain).map_err(|_| Offence::BadSignature)?;
+            let proposal = proposal.verify(chain).map_err(bad_signature)?;
             Ok(VerifiedMessage::Proposal(proposal, block))
         }
         EnvelopeKind::Certificate => {
             let relayed = envelope
                 .to_certificate()
-                .map_err(|_| Offence::Malformed)?
+                .map_err(bad_payload)?
                 .verify(chain)
-                .map_err(|_| Offence::BadSignature)?;
+                .map_err(bad_signature)?;
             Ok(VerifiedMessage::Certificate(relayed))
         }
         EnvelopeKind::Pair => {
-            let pair = envelope.to_pair().map_err(|_| Offence::Malformed)?;
-            Ok(VerifiedMessage::Pair(pair.verify(chain).map_err(|_| Offence::BadSignature)?))
+            let pair = envelope.to_pair().map_err(bad_payload)?;
+            Ok(VerifiedMessage::Pair(pair.verify(chain).map_err(bad_signature)?))
         }
         EnvelopeKind::Tx | EnvelopeKind::ValidatorTx => verify_tx(&envelope, chain),
     }
@@ -293,9 +316,8 @@ fn verify_envelope(
 
 /// Verifies a transaction. Its signature does not cover the envelope's header, so the header is
 /// compared with the signed fields. Its height must be the expiry height, and its round zero.
-fn verify_tx(envelope: &Envelope<'_>, chain: &ChainId) -> Result<VerifiedMessage, Offence> {
-    let bytes = envelope.to_tx_bytes().map_err(|_| Offence::Malformed)?;
-    let tx = Signed::<Tx>::from_bytes(&bytes).map_err(|_| Offence::Malformed)?;
+fn verify_tx(envelope: &Envelope<'_>, chain: &ChainId) -> Result<VerifiedMessage, Violation> {
+    let tx = decode_tx(envelope)?;
     let header = &envelope.header;
     let kind = match tx.message.key_kind {
         KeyKind::Wallet => EnvelopeKind::Tx,
@@ -306,9 +328,11 @@ fn verify_tx(envelope: &Envelope<'_>, chain: &ChainId) -> Result<VerifiedMessage
         && header.height == tx.message.valid_until
         && header.round.0 == 0;
     if !is_header_consistent {
-        return Err(Offence::Malformed);
+        let Tx { signer, valid_until, .. } = &tx.message;
+        let detail = format!("it holds a {kind:?} of {signer} that is valid until {valid_until}");
+        return Err(Offence::TxHeaderMismatch.because(detail));
     }
-    Ok(VerifiedMessage::Tx(Box::new(tx.verify(chain).map_err(|_| Offence::BadSignature)?)))
+    Ok(VerifiedMessage::Tx(Box::new(tx.verify(chain).map_err(bad_signature)?)))
 }
 
 #[cfg(test)]
@@ -337,6 +361,7 @@ mod tests {
     /// Verifies an envelope as if it came by gossip.
     fn check(bytes: &[u8], chain: &ChainId) -> Result<VerifiedMessage, Offence> {
         verify_envelope(bytes, &EnvelopeSource::Gossip(MessageId::new(b"m")), chain)
+            .map_err(|violation| violation.offence)
     }
 
     fn key() -> SecretKey {
@@ -419,9 +444,9 @@ mod tests {
 
         let mut trailing = good.clone();
         trailing.push(0);
-        assert_eq!(check(&trailing, &chain()).unwrap_err(), Offence::Malformed);
+        assert_eq!(check(&trailing, &chain()).unwrap_err(), Offence::BadEnvelope);
         let cut = &good[..good.len() - 1];
-        assert_eq!(check(cut, &chain()).unwrap_err(), Offence::Malformed);
+        assert_eq!(check(cut, &chain()).unwrap_err(), Offence::BadEnvelope);
     }
 
     /// The id and the encoding of a block whose header has the correct body hash. The other fields are
@@ -466,10 +491,10 @@ mod tests {
         *swapped.last_mut().unwrap() ^= 1;
         for source in [EnvelopeSource::Request, EnvelopeSource::Gossip(MessageId::new(b"m"))] {
             let refused = verify_envelope(&swapped, &source, &chain());
-            assert_eq!(refused.unwrap_err(), Offence::Malformed);
+            assert_eq!(refused.unwrap_err().offence, Offence::SwappedBlock);
         }
         inline.truncate(inline.len() - block.len());
-        assert_eq!(check(&inline, &chain()).unwrap_err(), Offence::Malformed);
+        assert_eq!(check(&inline, &chain()).unwrap_err(), Offence::MissingBlock);
         let requested = verify_envelope(&inline, &EnvelopeSource::Request, &chain());
         assert!(matches!(requested, Ok(VerifiedMessage::Proposal(_, None))));
         // Byte 5 has the flags. Bit 0 says whether a block follows, and the signature covers it.
@@ -477,7 +502,7 @@ mod tests {
         assert_eq!(check(&inline, &chain()).unwrap_err(), Offence::BadSignature);
         let mut separate = seal_proposal(&proposal(BodyPlace::Separate), b"");
         separate.extend_from_slice(&block);
-        assert_eq!(check(&separate, &chain()).unwrap_err(), Offence::Malformed);
+        assert_eq!(check(&separate, &chain()).unwrap_err(), Offence::BadEnvelope);
         separate[5] = 1;
         assert_eq!(check(&separate, &chain()).unwrap_err(), Offence::BadSignature);
     }
@@ -497,7 +522,7 @@ mod tests {
             ),
         ];
         for (bytes, flaw) in flawed {
-            assert_eq!(check(&bytes, &chain()).unwrap_err(), Offence::Malformed, "{flaw}");
+            assert_eq!(check(&bytes, &chain()).unwrap_err(), Offence::TxHeaderMismatch, "{flaw}");
         }
         let mut forged = tx(KeyKind::Wallet);
         forged.signature.0[5] ^= 1;

@@ -20,7 +20,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use crate::identity::peer_proof::PeerProof;
 use crate::interface::event::FetchFailure;
 use crate::peers::bans::Ban;
-use crate::peers::peer_score::Offence;
+use crate::peers::peer_score::Violation;
 use crate::peers::{PeerInfo, ValidatorIdentity};
 use crate::wire::messages::{BlobRequest, InputMessage, OutputRequest};
 use crate::wire::topic::{PAYLOAD_BYTES_MAX, Topic, topic_of};
@@ -181,8 +181,8 @@ impl NetHandle {
     }
 
     /// Reports an offence that only the caller can detect, such as an invalid block.
-    pub fn report_offence(&self, peer: PeerId, offence: Offence) -> Result<(), CommandError> {
-        self.send_urgent(UrgentCommand::ReportOffence { peer, offence })
+    pub fn report_offence(&self, peer: PeerId, violation: Violation) -> Result<(), CommandError> {
+        self.send_urgent(UrgentCommand::ReportOffence { peer, violation })
     }
 
     /// Bans a peer on behalf of the operator, even one that belongs to a validator. The ban expires

@@ -7,17 +7,35 @@
 //! score, the first excess gossip message *mutes* a peer: its gossip is dropped for a few seconds.
 
 use std::collections::HashMap;
+use std::fmt::Display;
 use std::time::Duration;
 
 use libp2p::PeerId;
+use palisade_protocol::envelope::EnvelopeHeader;
 
 use crate::peers::bans::Sanction;
 
 /// Misbehaviour that an honest peer never shows, however far it is ahead of this node or behind it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Offence {
-    /// A gossip or `Voteset` message that is malformed or on the wrong topic.
-    Malformed,
+    /// A gossip message above the size limit.
+    OversizedMessage,
+    /// A message on an unknown topic, or on that of another kind.
+    WrongTopic,
+    /// A message with gossipsub's own source, sequence number or signature, which we do not use.
+    GossipFields,
+    /// A bundle of transactions that does not decode.
+    BadBundle,
+    /// An envelope with an invalid header, or another length than that declares.
+    BadEnvelope,
+    /// An envelope whose payload does not decode as its kind.
+    BadPayload,
+    /// A gossiped proposal that declares its block as inline, and lacks it.
+    MissingBlock,
+    /// A proposal whose inline block is not the proposed one.
+    SwappedBlock,
+    /// An envelope whose header contradicts its transaction.
+    TxHeaderMismatch,
     BadSignature,
     /// Messages or requests above a rate limit.
     Overflow,
@@ -34,8 +52,16 @@ pub enum Offence {
 }
 
 impl Offence {
-    pub const ALL: [Self; 8] = [
-        Self::Malformed,
+    pub const ALL: [Self; 16] = [
+        Self::OversizedMessage,
+        Self::WrongTopic,
+        Self::GossipFields,
+        Self::BadBundle,
+        Self::BadEnvelope,
+        Self::BadPayload,
+        Self::MissingBlock,
+        Self::SwappedBlock,
+        Self::TxHeaderMismatch,
         Self::BadSignature,
         Self::Overflow,
         Self::BrokenRequest,
@@ -50,7 +76,15 @@ impl Offence {
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
-            Self::Malformed => "malformed",
+            Self::OversizedMessage => "oversized_message",
+            Self::WrongTopic => "wrong_topic",
+            Self::GossipFields => "gossip_fields",
+            Self::BadBundle => "bad_bundle",
+            Self::BadEnvelope => "bad_envelope",
+            Self::BadPayload => "bad_payload",
+            Self::MissingBlock => "missing_block",
+            Self::SwappedBlock => "swapped_block",
+            Self::TxHeaderMismatch => "tx_header_mismatch",
             Self::BadSignature => "bad_signature",
             Self::Overflow => "overflow",
             Self::BrokenRequest => "broken_request",
@@ -61,15 +95,47 @@ impl Offence {
         }
     }
 
+    /// One case of this offence. `detail` says which check failed, and on what. It is logged, so it must
+    /// not quote the peer's bytes.
+    #[must_use]
+    pub fn because(self, detail: impl Display) -> Violation {
+        Violation { offence: self, detail: detail.to_string() }
+    }
+
     /// The points that one such offence subtracts from the score.
     const fn penalty(self) -> f64 {
         match self {
             Self::Overflow => 1.0,
             Self::BrokenRequest => 5.0,
             Self::InvalidChunk | Self::InvalidBlock | Self::ForgedInput => 10.0,
-            Self::Malformed | Self::BadSignature => 20.0,
+            Self::OversizedMessage
+            | Self::WrongTopic
+            | Self::GossipFields
+            | Self::BadBundle
+            | Self::BadEnvelope
+            | Self::BadPayload
+            | Self::MissingBlock
+            | Self::SwappedBlock
+            | Self::TxHeaderMismatch
+            | Self::BadSignature => 20.0,
             Self::ForeignProof => 100.0,
         }
+    }
+}
+
+/// An [`Offence`], with what the log needs to trace it to its cause.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Violation {
+    pub(crate) offence: Offence,
+    pub(crate) detail: String,
+}
+
+impl Violation {
+    /// Adds the message in which it was found.
+    pub(crate) fn in_envelope(self, header: &EnvelopeHeader) -> Self {
+        let EnvelopeHeader { kind, height, round, .. } = header;
+        self.offence
+            .because(format_args!("{kind:?} at height {height}, round {round}: {}", self.detail))
     }
 }
 

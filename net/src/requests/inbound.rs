@@ -178,7 +178,7 @@ impl InboundRequests {
     ) -> RequestAdmission {
         let length = match request {
             Request::Bytes(bytes) => bytes.len(),
-            Request::Malformed => 0,
+            Request::Malformed(_) => 0,
         };
         self.env.metrics.count_bytes(INBOUND, length as u64);
         let peers = connections.peers();

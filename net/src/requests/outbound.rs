@@ -1,7 +1,6 @@
 //! Sends requests to peers, and queues those that would exceed the peers' limits.
 
 use std::collections::{HashMap, VecDeque};
-use std::io;
 use std::sync::Arc;
 
 use libp2p::PeerId;
@@ -14,7 +13,7 @@ use crate::environment::Environment;
 use crate::interface::event::{FetchFailure, OutputReply};
 use crate::metrics::OUTBOUND;
 use crate::rate_limits::token_bucket::{Taken, TokenBuckets};
-use crate::wire::frame::Request;
+use crate::wire::frame::{FrameError, Request};
 use crate::wire::messages::{BlobRequest, OutputRequest};
 use crate::wire::request_protocol::RequestProtocol;
 
@@ -372,5 +371,5 @@ impl OutboundRequests {
 
 /// Whether the peer sent a malformed frame. Other I/O errors also happen with honest peers.
 pub(crate) fn is_malformed(failure: &OutboundFailure) -> bool {
-    matches!(failure, OutboundFailure::Io(error) if error.kind() == io::ErrorKind::InvalidData)
+    matches!(failure, OutboundFailure::Io(error) if FrameError::find(error).is_some())
 }

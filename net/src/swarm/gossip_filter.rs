@@ -28,6 +28,7 @@ use crate::clock::Clock;
 use crate::config::Config;
 use crate::metrics::{INBOUND, Metrics};
 use crate::peers::PeerStanding;
+use crate::peers::peer_score::{Offence, Violation};
 use crate::rate_limits::Rate;
 use crate::rate_limits::per_signer::FailedChecks;
 use crate::rate_limits::seen_cache::SeenCache;
@@ -63,8 +64,10 @@ enum DropReason {
     NoHandshake,
     /// Above a rate limit of its peer, or sent while muted.
     Overflow,
-    /// Too long, or on an unknown topic.
-    Malformed,
+    Invalid {
+        offence: Offence,
+        bytes: usize,
+    },
     /// The budget with this label in the metrics is used up. That is no offence.
     Budget(&'static str),
     /// An unstaked peer's first copy of a known message. Honest peers send many, so it costs nothing of
@@ -84,7 +87,7 @@ pub(crate) enum FilterEvent {
         peer: PeerId,
         bundle: Vec<u8>,
     },
-    Malformed(PeerId),
+    Invalid(PeerId, Violation),
     Overflow {
         peer: PeerId,
         count: u32,
@@ -107,7 +110,8 @@ struct FilteredPeer {
 struct Discarded {
     time: Duration,
     overflow: u32,
-    is_malformed: bool,
+    /// That of the first invalid message.
+    violation: Option<Violation>,
 }
 
 /// A swarm behaviour that wraps gossipsub and filters the messages that reach it.
@@ -258,8 +262,11 @@ impl GossipFilter {
     fn check_message(&mut self, peer: &PeerId, message: &RawMessage) -> Result<(), DropReason> {
         self.check_standing(peer)?;
         let (data, now) = (&message.data, self.clock.now());
-        let topic = self.topics.find(&message.topic).filter(|_| data.len() <= PAYLOAD_BYTES_MAX);
-        let topic = topic.ok_or(DropReason::Malformed)?;
+        let invalid = |offence| DropReason::Invalid { offence, bytes: data.len() };
+        let topic = self.topics.find(&message.topic).ok_or(invalid(Offence::WrongTopic))?;
+        if data.len() > PAYLOAD_BYTES_MAX {
+            return Err(invalid(Offence::OversizedMessage));
+        }
         let [messages, bytes] = &self.limits[topic.index()];
         if messages.take(peer, message_count(topic, data)) != Taken::Yes
             || bytes.take(peer, u32::try_from(data.len()).unwrap_or(u32::MAX)) != Taken::Yes
@@ -309,7 +316,7 @@ impl GossipFilter {
             }
             DropReason::NoHandshake => "early",
             DropReason::Overflow | DropReason::Budget(_) => "overflow",
-            DropReason::Malformed => "malformed",
+            DropReason::Invalid { .. } => "malformed",
         };
         let (topic, length) = (self.topics.find(&message.topic), message.data.len());
         let count = topic.map_or(1, |topic| message_count(topic, &message.data));
@@ -325,20 +332,23 @@ impl GossipFilter {
         discarded.time += MESSAGE_TIME;
         match reason {
             DropReason::Overflow => discarded.overflow += count,
-            DropReason::Malformed => discarded.is_malformed = true,
+            DropReason::Invalid { offence, bytes } => {
+                let describe = || offence.because(format_args!("gossip message of {bytes} bytes"));
+                discarded.violation.get_or_insert_with(describe);
+            }
             DropReason::Budget(scope) => self.metrics.count_rate_limited(scope, count.into()),
             DropReason::NoHandshake | DropReason::FirstCopy | DropReason::Uncached => {}
         }
     }
 
     /// Throttles the sender of an RPC unless it is exempt, and reports its offences.
-    fn on_discarded(&mut self, peer: PeerId, discarded: &Discarded) {
+    fn on_discarded(&mut self, peer: PeerId, discarded: Discarded) {
         if let Some(entry) = self.peers.get_mut(&peer) {
             entry.discarded += u64::from(entry.standing != PeerStanding::NoHandshake);
         }
         self.throttle.lock().charge(&peer, RPC_TIME + discarded.time);
         let count = discarded.overflow;
-        self.events.extend(discarded.is_malformed.then_some(FilterEvent::Malformed(peer)));
+        self.events.extend(discarded.violation.map(|it| FilterEvent::Invalid(peer, it)));
         self.events.extend((count > 0).then_some(FilterEvent::Overflow { peer, count }));
         self.events.truncate(EVENTS_MAX);
     }
@@ -434,8 +444,10 @@ impl NetworkBehaviour for GossipFilter {
         } else if self.budget.applies_to(&peer) {
             rpc.control_msgs.retain(|control| is_harmless(control, &peer, &self.throttle));
         }
-        for _ in invalid_messages {
-            let reason = self.check_standing(&peer).err().unwrap_or(DropReason::Malformed);
+        for (message, _) in invalid_messages {
+            let invalid =
+                DropReason::Invalid { offence: Offence::GossipFields, bytes: message.data.len() };
+            let reason = self.check_standing(&peer).err().unwrap_or(invalid);
             self.discard(&mut discarded, reason, 1);
         }
         let messages = std::mem::take(&mut rpc.messages);
@@ -457,7 +469,7 @@ impl NetworkBehaviour for GossipFilter {
             }
         }
         if !discarded.time.is_zero() {
-            self.on_discarded(peer, &discarded);
+            self.on_discarded(peer, discarded);
         }
         let event = HandlerEvent::Message { rpc, invalid_messages: Vec::new() };
         self.gossip.on_connection_handler_event(peer, connection, event);

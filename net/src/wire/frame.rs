@@ -20,8 +20,30 @@ use crate::wire::request_protocol::RequestProtocol;
 #[derive(Debug)]
 pub(crate) enum Request {
     Bytes(Vec<u8>),
-    /// The frame is too long, or followed by other bytes. Only received, never sent.
-    Malformed,
+    /// Only received, never sent.
+    Malformed(FrameError),
+}
+
+/// A fault of a received frame. Peers are penalized for no other I/O error: the layers below report
+/// `InvalidData` too, and a request that this node fails to write ends like a failed response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum FrameError {
+    #[error("a frame of {length} bytes, where at most {bytes_max} are allowed")]
+    TooLong { length: u32, bytes_max: usize },
+    #[error("bytes after the frame")]
+    Trailing,
+}
+
+impl FrameError {
+    pub(crate) fn find(error: &io::Error) -> Option<Self> {
+        error.get_ref()?.downcast_ref().copied()
+    }
+}
+
+impl From<FrameError> for io::Error {
+    fn from(error: FrameError) -> Self {
+        Self::new(io::ErrorKind::InvalidData, error)
+    }
 }
 
 /// Codec of one [`RequestProtocol`]; the contents are decoded in [`crate::wire::messages`].
@@ -39,8 +61,7 @@ impl Codec for FrameCodec {
     {
         match read_frame(io, self.0.request_bytes_max()).await {
             Ok(bytes) => Ok(Request::Bytes(bytes)),
-            Err(error) if error.kind() == io::ErrorKind::InvalidData => Ok(Request::Malformed),
-            Err(error) => Err(error),
+            Err(error) => FrameError::find(&error).map(Request::Malformed).ok_or(error),
         }
     }
 
@@ -62,7 +83,7 @@ impl Codec for FrameCodec {
     {
         match request {
             Request::Bytes(bytes) => write_frame(io, &bytes, self.0.request_bytes_max()).await,
-            Request::Malformed => Err(malformed("a malformed request is never sent")),
+            Request::Malformed(_) => Err(io::Error::other("a malformed request is never sent")),
         }
     }
 
@@ -87,7 +108,7 @@ where
     io.read_exact(&mut prefix).await?;
     let length = u32::from_be_bytes(prefix);
     if usize::try_from(length).map_or(true, |length| length > bytes_max) {
-        return Err(malformed("length prefix above the limit"));
+        return Err(FrameError::TooLong { length, bytes_max }.into());
     }
     let mut bytes = Vec::new();
     (&mut *io).take(u64::from(length)).read_to_end(&mut bytes).await?;
@@ -95,7 +116,7 @@ where
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
     if io.read(&mut [0]).await? != 0 {
-        return Err(malformed("bytes after the frame"));
+        return Err(FrameError::Trailing.into());
     }
     Ok(bytes)
 }
@@ -104,20 +125,13 @@ async fn write_frame<T>(io: &mut T, bytes: &[u8], bytes_max: usize) -> io::Resul
 where
     T: AsyncWrite + Unpin + Send,
 {
-    let length = u32::try_from(bytes.len()).map_err(|_| malformed("frame too long"))?;
+    let length = u32::try_from(bytes.len()).map_err(|_| io::Error::other("frame too long"))?;
     if bytes.len() > bytes_max {
-        return Err(malformed("frame above the limit"));
+        return Err(io::Error::other("frame above the limit"));
     }
     io.write_all(&length.to_be_bytes()).await?;
     io.write_all(bytes).await?;
     io.close().await
-}
-
-/// An `InvalidData` error. Peers are penalized only for this kind, because other I/O errors also
-/// happen with honest peers. Callers must keep their requests within the limit: the event loop
-/// cannot tell an error of `write_frame` from a malformed response, and would penalize the peer.
-fn malformed(reason: &'static str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, reason)
 }
 
 #[cfg(test)]
@@ -153,5 +167,17 @@ mod tests {
         assert_eq!(kind(&[0, 0, 0, 1, 1, 2]), io::ErrorKind::InvalidData, "trailing byte");
         assert_eq!(kind(&[0, 0, 0, 4, 1, 2, 3]), io::ErrorKind::UnexpectedEof, "cut short");
         assert_eq!(kind(&[0, 0]), io::ErrorKind::UnexpectedEof, "half a prefix");
+    }
+
+    #[test]
+    fn only_a_received_frame_is_blamed_on_the_peer() {
+        let received = read(&[0, 0, 0, 5], 4).unwrap_err();
+        assert_eq!(
+            FrameError::find(&received),
+            Some(FrameError::TooLong { length: 5, bytes_max: 4 })
+        );
+        let own = block_on(write_frame(&mut Cursor::new(Vec::new()), &[0; 5], 4)).unwrap_err();
+        assert_eq!(FrameError::find(&own), None);
+        assert_eq!(FrameError::find(&io::ErrorKind::InvalidData.into()), None);
     }
 }

@@ -331,7 +331,10 @@ impl Downloader {
 
     fn report(&self, peer: PeerId, detail: &str) {
         tracing::warn!(%peer, detail, "false_snapshot");
-        if let Err(error) = self.net.report_offence(peer, Offence::InvalidChunk) {
+        if let Err(error) = self
+            .net
+            .report_offence(peer, Offence::InvalidChunk.because(format_args!("snapshot: {detail}")))
+        {
             tracing::debug!(%error, "offence_not_reported");
         }
     }

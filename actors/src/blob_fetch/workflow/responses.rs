@@ -128,7 +128,7 @@ impl Fetcher {
         self.blame.record_false_data(&artifact, peer);
         // A sentry passes on what it cannot verify.
         let is_at_fault = check == ResponseCheck::Contradictory && !self.sentries.contains(&peer);
-        Vec::from_iter(is_at_fault.then_some(Intent::Report(peer)))
+        Vec::from_iter(is_at_fault.then_some(Intent::Report(peer, key)))
     }
 
     fn piece_received(&mut self, piece: PieceKey, sender: Sender, bytes: usize) {
@@ -186,7 +186,7 @@ mod tests {
             assert_eq!(fetcher.fetch(artifact), asked);
             let wrong = Chunk { size: 1, bytes: vec![1] };
             let reported = fetcher.received(peer, request, Ok(wrong));
-            assert_eq!(reported == [Intent::Report(peer)], sentries.is_empty());
+            assert_eq!(reported == [Intent::Report(peer, request.key)], sentries.is_empty());
             fetcher.now.time = ROUND_PAUSE;
             assert_eq!(fetcher.tick(), asked_again);
         }

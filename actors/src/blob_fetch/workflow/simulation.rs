@@ -189,7 +189,7 @@ impl Simulation {
                 Intent::Finished(artifact, held) => {
                     _ = self.finished.insert(artifact, (self.now(), held))
                 }
-                Intent::Report(peer) => panic!("{peer} has sent no false data"),
+                Intent::Report(peer, _) => panic!("{peer} has sent no false data"),
             }
         }
     }

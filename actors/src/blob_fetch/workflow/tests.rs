@@ -120,7 +120,7 @@ fn pieces_are_fetched_and_verified() {
     assert_eq!(intents, [Intent::Request(bad, root)]);
     assert_eq!(
         fetcher.received(bad, root, answer(&[1, 2, 3], 0)),
-        [Intent::Report(bad), Intent::Request(other, root)]
+        [Intent::Report(bad, root.key), Intent::Request(other, root)]
     );
     assert_eq!(
         fetcher.received(bad, root, answer(&encoded, 0)),
@@ -371,7 +371,7 @@ fn the_preimage_of_a_root_is_not_its_manifest() {
     let (mut fetcher, _) = start_fetch(artifact, &[bad, good]);
     assert_eq!(
         fetcher.received(bad, root(artifact), answer(&preimage, 0)),
-        [Intent::Report(bad), Intent::Request(good, root(artifact))]
+        [Intent::Report(bad, artifact.root()), Intent::Request(good, root(artifact))]
     );
 }
 
@@ -487,7 +487,7 @@ fn download_time(
                 }
                 Intent::Store(..) => intents.extend(fetcher.chunk_stored(artifact, true)),
                 Intent::Finished(_, held) => return held.then_some(fetcher.now.time),
-                Intent::Report(_) => panic!("{intent:?}"),
+                Intent::Report(..) => panic!("{intent:?}"),
             }
         }
         let due = pending.iter().position(|(at, ..)| *at <= fetcher.now.time);

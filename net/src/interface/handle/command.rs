@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 use crate::identity::peer_proof::PeerProof;
 use crate::interface::event::OutputReply;
 use crate::peers::ValidatorIdentity;
-use crate::peers::peer_score::Offence;
+use crate::peers::peer_score::Violation;
 use crate::wire::messages::{BlobRequest, InputMessage, OutputRequest};
 use crate::wire::topic::Topic;
 
@@ -75,7 +75,7 @@ pub(crate) enum UrgentCommand {
     },
     ReportOffence {
         peer: PeerId,
-        offence: Offence,
+        violation: Violation,
     },
     Ban(PeerId),
     Unban(PeerId),
