@@ -217,9 +217,8 @@ impl ConsensusActor {
         message: palisade_consensus::Outgoing,
         delivery: palisade_consensus::Delivery,
     ) {
-        if delivery == palisade_consensus::Delivery::Again {
-            // Gossip would drop a repeated message as a duplicate. Instead of sending it, the
-            // network exchanges the votes and proposal of its round with peers directly.
+        if !outbound::can_gossip(&message, delivery) {
+            // Instead, the network exchanges the votes and proposal of its round with peers directly.
             let (height, round) = outbound::round_of(&message);
             if self.last_exchange != Some((height, round)) {
                 self.last_exchange = Some((height, round));

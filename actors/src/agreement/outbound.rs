@@ -1,11 +1,12 @@
 //! Converts messages of the consensus machine to those that the network sends. The consensus actor
 //! calls it for each `Effect::Broadcast`.
 
+use palisade_consensus::Delivery;
 use palisade_protocol::digest::ChainId;
 use palisade_protocol::keys::SecretKey;
 use palisade_protocol::signed::Signed;
 use palisade_protocol::units::{Height, Round};
-use palisade_protocol::vote::RelayedCertificate;
+use palisade_protocol::vote::{BodyPlace, RelayedCertificate};
 
 use crate::byzantine::Outgoing;
 
@@ -19,6 +20,14 @@ pub(super) fn round_of(message: &palisade_consensus::Outgoing) -> (Height, Round
             (certificate.height(), certificate.round())
         }
     }
+}
+
+/// Gossip would drop a repeated message as a duplicate. And peers penalize a proposal that declares its
+/// block as inline and lacks it. That declaration is signed, so it remains if this node has lost the block.
+pub(super) fn can_gossip(message: &palisade_consensus::Outgoing, delivery: Delivery) -> bool {
+    let lacks_block = matches!(message, palisade_consensus::Outgoing::Proposal(proposal, None)
+        if proposal.message.body == BodyPlace::Inline);
+    delivery == Delivery::First && !lacks_block
 }
 
 /// Converts a message for the network. A certificate is signed with the session key; returns `None`
@@ -41,4 +50,35 @@ pub(super) fn to_network(
             Outgoing::Certificate(Signed::sign(relayed, session, chain))
         }
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use palisade_protocol::digest::BlockId;
+    use palisade_protocol::vote::Proposal;
+
+    use super::*;
+
+    #[test]
+    fn an_inline_proposal_is_never_gossiped_without_its_block() {
+        let key = SecretKey::from_bytes(&[1; 32]).unwrap();
+        for (body, block, expected) in [
+            (BodyPlace::Inline, Some(vec![7].into()), true),
+            (BodyPlace::Inline, None, false),
+            (BodyPlace::Separate, None, true),
+        ] {
+            let proposal = Proposal {
+                height: Height(1),
+                round: Round::ZERO,
+                pol_round: None,
+                block: BlockId::ZERO,
+                body,
+                signer: key.public(),
+            };
+            let signed = Signed::sign(proposal, &key, &ChainId::ZERO);
+            let message = palisade_consensus::Outgoing::Proposal(signed, block);
+            assert_eq!(can_gossip(&message, Delivery::First), expected, "{message:?}");
+            assert!(!can_gossip(&message, Delivery::Again));
+        }
+    }
 }
