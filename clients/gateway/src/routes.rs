@@ -83,6 +83,13 @@ impl Route {
         matches!(self.handler, Handler::Live | Handler::Ready)
     }
 
+    /// The methods that it answers. Load balancers probe with HEAD, for which the listener leaves the body out.
+    pub(crate) fn methods(&self) -> impl Iterator<Item = &str> {
+        let is_probed =
+            self.is_public() || self.pattern == "/metrics" || self.pattern.ends_with("/ready");
+        std::iter::once(self.method.as_str()).chain(is_probed.then_some("HEAD"))
+    }
+
     fn probe(pattern: &'static str, handler: Handler) -> Self {
         Self { method: Method::GET, pattern, name: "health", protocol: Inference, handler }
     }

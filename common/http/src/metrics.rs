@@ -29,7 +29,7 @@ pub fn serve(
     let listener = Listener::new(Socket::Tcp(socket, None), Connections::new(limits));
     listener.start(Arc::new(move |request, _| {
         Box::pin(std::future::ready(match (&request.method, request.uri.path()) {
-            (&Method::GET, "/metrics") => answer(&request, text()),
+            (&Method::GET | &Method::HEAD, "/metrics") => answer(&request, text()),
             _ => response(StatusCode::NOT_FOUND, "text/plain", Body::new("use GET /metrics\n")),
         }))
     }))?;

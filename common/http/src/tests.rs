@@ -141,3 +141,16 @@ fn a_handler_that_hangs_does_not_prevent_the_stop() {
     assert_eq!(server.next_event(), "dropped");
     server.server.join();
 }
+
+/// This is the signer's only HTTP server, and that of the gateway's `--metrics`.
+#[test]
+fn the_metrics_server_answers_head_without_a_body() {
+    let socket = TcpListener::bind("127.0.0.1:0").unwrap();
+    let mut stream = TcpStream::connect(socket.local_addr().unwrap()).unwrap();
+    metrics::serve(socket, || "up 1\n".to_owned()).unwrap();
+    stream.write_all(b"HEAD /metrics HTTP/1.1\r\nConnection: close\r\n\r\n").unwrap();
+    let response = read_all(stream).to_lowercase();
+    assert!(response.starts_with("http/1.1 200"), "{response}");
+    assert!(response.contains("content-length: 5\r\n"), "{response}");
+    assert!(response.ends_with("\r\n\r\n"), "{response}");
+}

@@ -206,7 +206,7 @@ impl ApiMetrics {
 
     /// Counts an answered request. Unknown methods share one label, which bounds the cardinality.
     pub(crate) fn count_request(&self, method: &str, route: &str, status: u16, duration: Duration) {
-        const METHODS: [&str; 4] = ["GET", "POST", "PUT", "DELETE"];
+        const METHODS: [&str; 5] = ["GET", "HEAD", "POST", "PUT", "DELETE"];
         let method = METHODS.into_iter().find(|known| *known == method).unwrap_or("other");
         let class = match status {
             200..300 => "2xx",

@@ -249,10 +249,13 @@ pub(crate) fn find_route(listener: ListenerKind, method: &str, path: &str) -> Ro
         let Some(path_params) = match_path(route.path, path) else {
             continue;
         };
-        if route.method.as_str() == method {
+        // Load balancers probe with HEAD. The listener leaves the body out.
+        let head = (route.class == CostClass::Health).then_some("HEAD");
+        if route.method.as_str() == method || head == Some(method) {
             return RouteMatch::Route(route, path_params);
         }
         methods.push(route.method.as_str());
+        methods.extend(head);
     }
     match methods.is_empty() {
         true => RouteMatch::NotFound,
@@ -384,6 +387,15 @@ mod tests {
                 RouteMatch::OtherMethod(methods) => assert_eq!(methods, [allowed]),
                 other => panic!("{path}: {other:?}"),
             }
+        }
+    }
+
+    #[test]
+    fn only_probes_and_metrics_answer_head() {
+        for route in ROUTES {
+            let found = find_route(route.listener, "HEAD", route.path);
+            let expected = ["/livez", "/healthz", "/readyz", "/metrics"].contains(&route.path);
+            assert_eq!(matches!(found, RouteMatch::Route(..)), expected, "{route:?}");
         }
     }
 }

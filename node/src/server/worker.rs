@@ -37,13 +37,15 @@ pub(crate) fn serve_worker(
 
 fn answer(request: &Request, registry: &Registry, health: &watch::Receiver<Health>) -> Response {
     match (&request.method, request.uri.path()) {
-        (&Method::GET, "/metrics") => palisade_http::metrics::answer(request, registry.text()),
-        (&Method::GET, "/livez") => {
+        (&Method::GET | &Method::HEAD, "/metrics") => {
+            palisade_http::metrics::answer(request, registry.text())
+        }
+        (&Method::GET | &Method::HEAD, "/livez") => {
             let is_stuck =
                 health.borrow().age.as_ref().is_some_and(|age| age.elapsed() > STUCK_AFTER);
             probe(is_stuck.then_some("the worker is stuck; restart it"))
         }
-        (&Method::GET, "/readyz") => probe(health.borrow().problem.as_deref()),
+        (&Method::GET | &Method::HEAD, "/readyz") => probe(health.borrow().problem.as_deref()),
         _ => text(StatusCode::NOT_FOUND, "a worker serves GET /metrics, /livez and /readyz"),
     }
 }
@@ -57,4 +59,28 @@ fn probe(problem: Option<&str>) -> Response {
 
 fn text(status: StatusCode, line: &str) -> Response {
     response(status, "text/plain; charset=utf-8", Body::new(format!("{line}\n")))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{Read as _, Write as _};
+    use std::net::TcpStream;
+
+    use super::*;
+
+    #[test]
+    fn a_starting_worker_answers_head_with_its_state() {
+        let socket = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = socket.local_addr().unwrap();
+        let (_sender, health) = watch::channel(Health::default());
+        serve_worker(socket, Registry::new(), health).unwrap();
+        for (path, status) in [("/metrics", 200), ("/livez", 200), ("/readyz", 503)] {
+            let mut stream = TcpStream::connect(address).unwrap();
+            write!(stream, "HEAD {path} HTTP/1.1\r\nConnection: close\r\n\r\n").unwrap();
+            let mut response = String::new();
+            stream.read_to_string(&mut response).unwrap();
+            assert!(response.starts_with(&format!("HTTP/1.1 {status}")), "{response}");
+            assert!(response.ends_with("\r\n\r\n"), "{response}");
+        }
+    }
 }

@@ -47,6 +47,24 @@ def test_every_endpoint_follows_the_conventions_of_prometheus(net, start_gateway
         subprocess.run(["promtool", "check", "metrics"], input=page.content, check=True)
 
 
+def test_health_and_metrics_answer_head(net, start_gateway):
+    gateway = start_gateway()
+    gateway.look_up().raise_for_status()
+    targets = alerting.targets_of(net)
+    for base, paths, token in [
+        (net.endpoints()[0]["api"], ["/livez", "/healthz", "/readyz"], {}),
+        (f"http://{targets['alice']}", ["/livez", "/healthz", "/readyz", "/metrics"], {}),
+        (f"http://{targets['alice-worker-1']}", ["/livez", "/readyz", "/metrics"], {}),
+        (f"http://{gateway.metrics}", ["/metrics"], {}),
+        (gateway.url, ["/v2/health/live", "/v2/health/ready"], {}),
+        (gateway.url, ["/metrics"], gateway.headers),
+    ]:
+        with httpx.Client(base_url=base, headers=token, timeout=120, trust_env=False) as client:
+            for path in paths:
+                alerting.wait(lambda path=path: client.head(path).status_code == 200, lambda path=path: client.head(path))
+    assert httpx.head(f"{gateway.url}/metrics", timeout=120, trust_env=False).status_code == 401
+
+
 def test_the_link_of_every_alert_opens_its_runbook(net):
     groups = yaml.safe_load((net.folder / MONITORING / "alerts.yml").read_text())["groups"]
     links = [rule["annotations"]["runbook_url"].split("#") for group in groups for rule in group["rules"]]

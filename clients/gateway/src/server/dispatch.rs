@@ -73,7 +73,7 @@ fn authorize(role: Option<Role>, route: &Route) -> Result<Role> {
 }
 
 fn methods(routes: &[&Route]) -> String {
-    routes.iter().map(|route| route.method.as_str()).collect::<Vec<_>>().join(", ")
+    routes.iter().flat_map(|route| route.methods()).collect::<Vec<_>>().join(", ")
 }
 
 impl Shared {
@@ -147,7 +147,8 @@ impl Shared {
         let routes = &target.routes;
         let is_public = routes.first().is_some_and(|route| route.is_public());
         let role = (!is_public).then(|| self.authenticate(http)).transpose()?;
-        let route = routes.iter().find(|route| route.method == http.method);
+        let route =
+            routes.iter().find(|route| route.methods().any(|it| it == http.method.as_str()));
         match route.map(|route| (route, &route.handler)) {
             Some((_, Handler::Live)) => Ok(health::live()),
             Some((_, Handler::Ready)) => health::ready(self.gateway.clone(), &self.readiness).await,

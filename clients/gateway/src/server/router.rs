@@ -65,4 +65,15 @@ mod tests {
             assert!(find(&all, path).routes.is_empty(), "{path}");
         }
     }
+
+    #[test]
+    fn only_probes_and_metrics_answer_head() {
+        let all = crate::routes::all();
+        let with_head = all.iter().filter(|route| route.methods().any(|it| it == "HEAD"));
+        let patterns: Vec<_> = with_head.map(|route| route.pattern).collect();
+        assert_eq!(
+            patterns,
+            ["/v2/health/live", "/v2/health/ready", "/v2/models/{model:.+}/ready", "/metrics"]
+        );
+    }
 }
