@@ -54,6 +54,7 @@ use crate::interface::event_queues::SendResult;
 use crate::interface::node_interface::{Admission, TxPrecheck};
 use crate::metrics::INBOUND;
 use crate::peers::peer_score::{Offence, Violation};
+use crate::rate_limits::Rate;
 use crate::rate_limits::per_signer::SignerBuckets;
 use crate::rate_limits::token_bucket::{Taken, TokenBuckets};
 use crate::rate_limits::unstaked_budget::message_cost;
@@ -63,6 +64,9 @@ use crate::wire::{WireError, tx_bundle};
 
 /// Minimal time between two [`ConsensusEvent::PeerAhead`] events about one peer.
 const PEER_AHEAD_INTERVAL: Duration = Duration::from_millis(250);
+/// A vote whose height is over is forwarded only while the votes of its signer stay below this rate. All
+/// votes of a distant validator can be late, and nodes without a link to it would take it for absent.
+const LATE_VOTE_RATE: Rate = Rate::per_second(4, 1);
 
 /// Validation result of one part of a message: a transaction of a bundle, or the whole message.
 struct PartResult {
@@ -95,6 +99,8 @@ pub(crate) struct Gossip {
     signer_limits: [SignerBuckets; 4],
     /// All unstaked peers share the key `None`.
     unpayable_limits: TokenBuckets<Option<PeerId>>,
+    /// By signer; see [`LATE_VOTE_RATE`].
+    forwarded_votes: TokenBuckets<[u8; 33]>,
     publisher: Publisher,
     forwarder: Forwarder,
     direct: DirectDelivery,
@@ -115,6 +121,7 @@ impl Gossip {
             signer_limits: Topic::ALL
                 .map(|topic| SignerBuckets::new(limits.topic(topic).signer_messages, clock)),
             unpayable_limits: TokenBuckets::new(limits.unpayable_txs, clock),
+            forwarded_votes: TokenBuckets::new(LATE_VOTE_RATE, clock),
             publisher: Publisher::new(Arc::clone(&env)),
             forwarder: Forwarder::default(),
             direct: DirectDelivery::new(Arc::clone(&env)),
@@ -184,6 +191,7 @@ impl Gossip {
     pub(crate) fn prune(&mut self, now: Duration) {
         self.signer_limits.iter_mut().for_each(|buckets| buckets.prune(now));
         self.unpayable_limits.prune();
+        self.forwarded_votes.prune();
     }
 
     /// Validates the parts of a message that gossipsub has received for the first time. Returns the
@@ -438,7 +446,11 @@ impl Gossip {
                 connections.behaviour().gossip_filter.on_useless_tx(&job.peer, job.bytes.len());
             }
         }
-        let forwardable = is_accepted.then(|| std::mem::take(&mut job.bytes));
+        let shows_presence = (is_accepted || result.outcome == "late")
+            && matches!(job.source, EnvelopeSource::Gossip(_))
+            && matches!(job.header.kind, EnvelopeKind::Prevote | EnvelopeKind::Precommit)
+            && self.forwarded_votes.take(&job.header.signer, 1) == Taken::Yes;
+        let forwardable = (is_accepted || shows_presence).then(|| std::mem::take(&mut job.bytes));
         self.finish_part(
             connections,
             job.topic,

@@ -116,7 +116,7 @@ pub enum Admission {
     /// Verify the message, deliver it to the node and forward it.
     Admit,
     /// The message is too late for consensus, but may be evidence of double signing. Verify and
-    /// deliver it, but do not forward it.
+    /// deliver it. Only a few such votes are forwarded, which show that their signer takes part.
     Late,
     /// The message is of a later height or round than we accept. Drop it and report that the peer
     /// may be ahead.

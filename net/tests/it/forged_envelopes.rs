@@ -121,6 +121,21 @@ fn two_conflicting_votes_are_delivered_and_further_ones_ignored() {
 }
 
 #[test]
+fn a_late_vote_reaches_a_node_without_a_link_to_its_signer() {
+    let (host, guest) = host_and_unstaked();
+    let mut observer = connect_unstaked(&host, 51);
+    let mut height = 0;
+    // Nothing is forwarded until the observer is in the host's mesh.
+    poll("a forwarded vote", || {
+        height += 1;
+        lock(&host.world.admissions).insert(height, Admission::Late);
+        guest.broadcast_vote(&vote(2, height, 0, b"block"));
+        let relay = host.handle.peer_id();
+        observer.has(|event| matches!(event, ConsensusEvent::Vote { peer, .. } if peer == relay))
+    });
+}
+
+#[test]
 fn the_admission_policy_is_applied_before_signature_checks() {
     let (mut host, guest) = host_and_unstaked();
     let admissions =
