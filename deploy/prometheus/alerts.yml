@@ -159,7 +159,7 @@ groups:
       # explains no other check, because the validator keeps working.
       - alert: PalisadeCheckFailing
         expr: |
-          palisade_check_ok{check!="held_slash"} == 0
+          palisade_check_ok{check!~"held_slash|validators"} == 0
           unless (palisade_check_ok{check="attested"} and on(job, instance) palisade_pool_worker_healthy == 0)
           unless ignoring(scope, check)
           palisade_check_ok{check=~"peers|chain_time|jail|sandbox|conformance|broker|workers|disk|signer"} == 0
@@ -188,14 +188,6 @@ groups:
           summary: Our validator lacks models that the others have.
           description: "{{ $labels.instance }} lacks {{ $value }} models, and is not called first for their jobs."
           runbook_url: http://127.0.0.1:8645/runbooks#models-missing
-      - alert: PalisadeFewPeers
-        expr: sum without(direction) (palisade_p2p_peers) < palisade_p2p_peers_wanted
-        for: 10m
-        labels: { severity: warning, incident_level: INC-3 }
-        annotations:
-          summary: A node has too few peers, or has lost a sentry.
-          description: "{{ $labels.instance }} has {{ $value }} peers. One more loss may cut it off."
-          runbook_url: http://127.0.0.1:8645/runbooks#few-peers
       - alert: PalisadeDiskFilling
         expr: palisade_storage_disk_free_bytes / palisade_storage_disk_size_bytes < 0.15
         for: 10m
@@ -278,14 +270,26 @@ groups:
           summary: No blocks are committed.
           description: "{{ $labels.instance }} has had no block for {{ $value | humanizeDuration }}. No job starts or ends."
           runbook_url: http://127.0.0.1:8645/runbooks#consensus-stalled
-      - alert: PalisadeOnlineStakeLow
-        expr: palisade_consensus_online_stake_ratio < 0.75 unless on(job, instance) palisade_chain_info{role="seed"}
-        for: 2m
-        labels: { severity: critical, incident_level: INC-2 }
+      # The node has waited for the vote already, and knows which absences matter. A node that has just
+      # started lacks links, so that must have been so half a minute ago too.
+      - alert: PalisadeValidatorMissing
+        expr: |
+          palisade_validator_missing{reason="not_voting",impact!="none"} == 1
+          or (palisade_validator_missing{impact!="none"} == 1 and palisade_validator_missing offset 30s == 1)
+        labels:
+          severity: '{{ if eq $labels.impact "chain_weakened" "node_at_risk" }}warning{{ else }}critical{{ end }}'
+          incident_level: '{{ if eq $labels.impact "chain_weakened" "node_at_risk" }}INC-3{{ else }}INC-2{{ end }}'
         annotations:
-          summary: The chain is close to losing its quorum.
-          description: "{{ $value | humanizePercentage }} of the voting power is online. At two thirds, the chain stops."
-          runbook_url: http://127.0.0.1:8645/runbooks#online-stake-low
+          summary: >-
+            {{ $labels.name }} {{ if eq $labels.reason "not_voting" }}does not vote{{ else }}cannot be reached from here{{ end }}.
+          description: >-
+            {{ $labels.name }} {{ if eq $labels.reason "not_voting" }}does not vote{{ else }}cannot be reached from here{{ end }}
+            {{- if eq $labels.impact "chain_at_risk" }}; one more loss stops the chain
+            {{- else if eq $labels.impact "chain_stopped" }}; the chain has stopped
+            {{- else if eq $labels.impact "node_at_risk" }}; one more loss may cut this node off
+            {{- else if eq $labels.impact "node_cut_off" }}; this node is cut off
+            {{- end }}. Seen by {{ $labels.instance }}.
+          runbook_url: http://127.0.0.1:8645/runbooks#validator-missing
       # The node applies the chain's own threshold. One that is not in sync knows only an old state.
       - alert: PalisadeJobsCannotRun
         expr: |
@@ -333,7 +337,7 @@ groups:
         labels: { severity: warning, incident_level: INC-3 }
         annotations:
           summary: A validator or sentry has sent invalid messages.
-          description: "The log event validator_at_fault of {{ $labels.instance }} names the sender ({{ $labels.reason }})."
+          description: "The log event validator_at_fault of {{ $labels.instance }} names the sender and the message that failed the check {{ $labels.reason }}."
           runbook_url: http://127.0.0.1:8645/runbooks#validator-penalized
       - alert: PalisadeProposalAwaitsVote
         expr: palisade_governance_proposals_to_vote > 0

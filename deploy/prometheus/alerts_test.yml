@@ -216,19 +216,15 @@ tests:
         eval_time: 65m
         exp_samples:
           - { labels: '{alertname="PalisadeModelsMissing",instance="a",state="missing"}', value: 1 }
-  - name: FewPeers
+  - name: a lost sentry
     interval: 1m
     input_series:
-      - { series: 'palisade_p2p_peers{instance="a",direction="in"}', values: 1x40 }
-      - { series: 'palisade_p2p_peers{instance="a",direction="out"}', values: 1x40 }
-      - { series: 'palisade_p2p_peers_wanted{instance="a"}', values: 3x40 }
-      - { series: 'palisade_p2p_peers{instance="behind-sentries",direction="out"}', values: 2x40 }
-      - { series: 'palisade_p2p_peers_wanted{instance="behind-sentries"}', values: 2x40 }
+      - { series: 'palisade_check_ok{instance="a",check="sentries"}', values: 0x40 }
     promql_expr_test:
       - expr: *firing
         eval_time: 40m
         exp_samples:
-          - { labels: '{alertname="PalisadeFewPeers",instance="a"}', value: 1 }
+          - { labels: '{alertname="PalisadeCheckFailing",instance="a",check="sentries"}', value: 1 }
   - name: DiskFilling
     interval: 1m
     input_series:
@@ -366,17 +362,63 @@ tests:
         eval_time: 40m
         exp_samples:
           - { labels: '{alertname="PalisadeConsensusStalled",instance="a"}', value: 1 }
-  - name: OnlineStakeLow
+  - name: ValidatorMissing
     interval: 1m
     input_series:
-      - { series: 'palisade_consensus_online_stake_ratio{instance="a"}', values: 0.7x40 }
-      - { series: 'palisade_consensus_online_stake_ratio{instance="seed"}', values: 0x40 }
-      - { series: 'palisade_chain_info{instance="seed",role="seed"}', values: 1x40 }
+      - { series: 'palisade_validator_missing{instance="a",name="dave.example",reason="not_voting",impact="chain_at_risk"}', values: _ 1x39 }
+      - { series: 'palisade_validator_missing{instance="a",name="bob.example",reason="none",impact="none"}', values: 0x40 }
+      - { series: 'palisade_validator_missing{instance="dials-out",name="bob.example",reason="unreachable",impact="none"}', values: 1x40 }
+      - { series: 'palisade_validator_missing{instance="large-open-chain",name="bob.example",reason="not_voting",impact="none"}', values: 1x40 }
+      - { series: 'palisade_validator_missing{instance="starting",name="bob.example",reason="unreachable",impact="node_cut_off"}', values: _x40 1 }
+      - { series: 'palisade_check_ok{instance="a",check="validators"}', values: 0x40 }
+      - { series: 'palisade_jobs_available_stake_ratio{instance="a"}', values: 0.75x40 }
+      - { series: 'palisade_jobs_can_run{instance="a"}', values: 1x40 }
+      - { series: 'palisade_staking_largest_power_ratio{instance="a"}', values: 0.25x40 }
     promql_expr_test:
       - expr: *firing
         eval_time: 40m
         exp_samples:
-          - { labels: '{alertname="PalisadeOnlineStakeLow",instance="a"}', value: 1 }
+          - { labels: '{alertname="PalisadeValidatorMissing",instance="a",name="dave.example",reason="not_voting",impact="chain_at_risk"}', value: 1 }
+    alert_rule_test:
+      - alertname: PalisadeValidatorMissing
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: { severity: critical, incident_level: INC-2, instance: a, name: dave.example, reason: not_voting, impact: chain_at_risk }
+            exp_annotations:
+              summary: dave.example does not vote.
+              description: dave.example does not vote; one more loss stops the chain. Seen by a.
+              runbook_url: http://127.0.0.1:8645/runbooks#validator-missing
+  - name: the other impacts of a missing validator
+    interval: 1m
+    input_series:
+      - { series: 'palisade_validator_missing{instance="a",name="bob.example",reason="not_voting",impact="chain_weakened"}', values: 1x2 }
+      - { series: 'palisade_validator_missing{instance="a",name="carol.example",reason="not_voting",impact="chain_stopped"}', values: 1x2 }
+      - { series: 'palisade_validator_missing{instance="a",name="dave.example",reason="unreachable",impact="node_at_risk"}', values: 1x2 }
+      - { series: 'palisade_validator_missing{instance="a",name="erin.example",reason="unreachable",impact="node_cut_off"}', values: 1x2 }
+    alert_rule_test:
+      - alertname: PalisadeValidatorMissing
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: { severity: warning, incident_level: INC-3, instance: a, name: bob.example, reason: not_voting, impact: chain_weakened }
+            exp_annotations:
+              summary: bob.example does not vote.
+              description: bob.example does not vote. Seen by a.
+              runbook_url: http://127.0.0.1:8645/runbooks#validator-missing
+          - exp_labels: { severity: critical, incident_level: INC-2, instance: a, name: carol.example, reason: not_voting, impact: chain_stopped }
+            exp_annotations:
+              summary: carol.example does not vote.
+              description: carol.example does not vote; the chain has stopped. Seen by a.
+              runbook_url: http://127.0.0.1:8645/runbooks#validator-missing
+          - exp_labels: { severity: warning, incident_level: INC-3, instance: a, name: dave.example, reason: unreachable, impact: node_at_risk }
+            exp_annotations:
+              summary: dave.example cannot be reached from here.
+              description: dave.example cannot be reached from here; one more loss may cut this node off. Seen by a.
+              runbook_url: http://127.0.0.1:8645/runbooks#validator-missing
+          - exp_labels: { severity: critical, incident_level: INC-2, instance: a, name: erin.example, reason: unreachable, impact: node_cut_off }
+            exp_annotations:
+              summary: erin.example cannot be reached from here.
+              description: erin.example cannot be reached from here; this node is cut off. Seen by a.
+              runbook_url: http://127.0.0.1:8645/runbooks#validator-missing
   - name: JobsCannotRun
     interval: 1m
     input_series:

@@ -123,10 +123,13 @@ def targets_of(net):
 
 
 @contextlib.contextmanager
-def prometheus(net, extra_targets=None):
-    """Scrapes a `LocalNet` and further addresses by name. All are in one job, whose name the rules must not need."""
+def prometheus(net, extra_targets=None, only=None):
+    """Scrapes a `LocalNet` and further addresses by name. All are in one job, whose name the rules must not need.
+
+    `only` names the targets to keep, as a firm scrapes only its own.
+    """
     targets = targets_of(net) | (extra_targets or {})
-    groups = [{"targets": [address], "labels": {"instance": name}} for name, address in targets.items()]
+    groups = [{"targets": [address], "labels": {"instance": name}} for name, address in targets.items() if not only or name in only]
     config = {
         "global": {"scrape_interval": "2s", "evaluation_interval": "1s"},
         "rule_files": ["alerts.yml"],

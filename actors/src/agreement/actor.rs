@@ -312,15 +312,13 @@ impl ConsensusActor {
         let applied = &executed.applied;
         self.executor.advance(applied.state.clone());
         self.parts.refetch.request_next();
+        if let Some(set) = applied.state.validator_set(height.next()) {
+            let age = wall().saturating_sub(executed.block.header.time_ms);
+            self.parts.seen_votes.expect_votes(set, height, Duration::from_millis(age.0));
+        }
         self.parts.seen_votes.add_commit(&certificate);
         let own = self.parts.keys.validator(&applied.state);
-        self.parts.metrics.committed(
-            &executed.block.header,
-            &certificate,
-            applied,
-            own,
-            &self.parts.seen_votes,
-        );
+        self.parts.metrics.committed(&executed.block.header, &certificate);
         let snapshot = self.parts.publisher.publish(&executed, certificate, &self.parts.mempool);
         self.parts.snapshot_schedule.committed(&snapshot);
         self.parts.publisher.send_events(&snapshot, &applied.events);

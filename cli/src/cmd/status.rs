@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use anyhow::Result;
 use palisade_api::pool::{Worker, WorkerPool};
-use palisade_api::status::{Check, GovernanceStatus, Liveness, Readiness, Status, StatusSchema};
+use palisade_api::status::{
+    Check, CheckScope, GovernanceStatus, Liveness, Readiness, Status, StatusSchema,
+};
 use palisade_api::validators::AvailabilityState;
 use palisade_api::{ErrorCode, Exit, Problem, printable, refuse};
 use palisade_keystore::KeyRole;
@@ -32,7 +34,7 @@ const WATCH_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct StatusArgs {
-    /// Exit with code 8 if a check fails. A validator then cannot earn all its rewards.
+    /// Exit with code 8 if a check fails: this node cannot earn all its rewards, or another validator is missing.
     #[arg(long)]
     check: bool,
     /// List every failing check with its remedy, and every worker.
@@ -115,14 +117,15 @@ pub(crate) fn run(context: &Context, args: &StatusArgs) -> Result<Exit> {
     }
     print_status(context, &status, args.why);
     warn_of_expiry(context);
-    Ok(match args.check && !is_healthy(&status) {
-        true => context.output.problem(&first_failing_check(status.reason, &status.checks)),
+    let reason = status.reason.or_else(|| network_warnings(&status).find_map(|check| check.code));
+    Ok(match args.check && !passes_all_checks(&status) {
+        true => context.output.problem(&first_failing_check(reason, &status.checks)),
         false => Exit::Ok,
     })
 }
 
 fn print_status(context: &Context, status: &Status, why: bool) {
-    let style = if is_healthy(status) { GOOD } else { WARNING };
+    let style = if passes_all_checks(status) { GOOD } else { WARNING };
     context
         .output
         .styled_document(status, || Text::with_headline(style, &format_status(status, why)));
@@ -134,6 +137,15 @@ fn is_validator(status: &Status) -> bool {
 
 fn is_healthy(status: &Status) -> bool {
     status.reason.is_none() && (status.can_earn || !is_validator(status))
+}
+
+/// The failing checks that are about other nodes. No command waits for them, or refuses because of them.
+fn network_warnings(status: &Status) -> impl Iterator<Item = &Check> {
+    status.checks.iter().filter(|check| !check.ok && check.scope == CheckScope::Network)
+}
+
+fn passes_all_checks(status: &Status) -> bool {
+    is_healthy(status) && network_warnings(status).next().is_none()
 }
 
 /// Warns of the certificates in this home that somebody has to renew soon.
@@ -205,7 +217,9 @@ fn fetch_explained(context: &Context, node: &NodeClient) -> Result<Status> {
 }
 
 fn needs_person(check: &Check) -> bool {
-    !check.ok && check.code.is_none_or(|code| !PASSING_BY_THEMSELVES.contains(&code))
+    !check.ok
+        && check.scope != CheckScope::Network
+        && check.code.is_none_or(|code| !PASSING_BY_THEMSELVES.contains(&code))
 }
 
 fn lacks_workers(check: &Check) -> bool {
@@ -398,9 +412,12 @@ fn format_status(status: &Status, with_checks: bool) -> String {
             "worker {name} ({instance})  slots {slots}  running {seats_running}  models {models}  {recent_seats}{state}"
         ));
     }
+    if !with_checks {
+        lines.extend(network_warnings(status).map(|check| format!("warning: {}", check.detail)));
+    }
     lines.extend(governance_lines(&status.governance));
-    // The memory can limit what a validator earns without failing.
-    let explains = |check: &&Check| !check.ok || check.check == "memory";
+    // The memory can limit what a validator earns without failing, and a harmless lack of a link is shown too.
+    let explains = |check: &&Check| !check.ok || matches!(&*check.check, "memory" | "validators");
     for check in status.checks.iter().filter(|_| with_checks).filter(explains) {
         lines.push(format!("- {}: {}", check.check, check.detail));
         lines.extend(check.fix.iter().map(|fix| format!("  fix: {fix}")));
@@ -412,6 +429,7 @@ fn format_status(status: &Status, with_checks: bool) -> String {
 /// The remedy for the first failing check, or what a healthy node is good for.
 fn next_step(status: &Status) -> &str {
     let failing = status.checks.iter().find(|check| !check.ok && check.code == status.reason);
+    let failing = failing.or_else(|| network_warnings(status).next());
     match failing.and_then(|check| check.fix.as_deref()) {
         Some(fix) => fix,
         None if !is_healthy(status) => "palisade status --why",
@@ -523,8 +541,6 @@ fn probe<T: Serialize + DeserializeOwned>(
 
 #[cfg(test)]
 mod tests {
-    use palisade_api::status::CheckScope;
-
     use super::*;
 
     #[test]
@@ -567,5 +583,18 @@ mod tests {
         // A node of another release can have checks that this one does not know.
         let unknown = first_failing_check(Some(ErrorCode::parse("check.new")), &[]);
         assert_eq!((unknown.code.as_str(), unknown.exit_code), ("check.new", 8));
+    }
+
+    #[test]
+    fn an_absent_validator_keeps_nobody_from_joining() {
+        let check = Check {
+            check: "validators".to_owned(),
+            scope: CheckScope::Network,
+            ok: false,
+            code: Some(ErrorCode::CheckValidators),
+            detail: String::new(),
+            fix: None,
+        };
+        assert!(!needs_person(&check));
     }
 }

@@ -55,16 +55,16 @@ pub struct Status {
     pub standing: Option<Standing>,
     /// libp2p peer id.
     pub peer_id: String,
-    /// Whether the node signs, and one of the last 20 blocks has its signature.
+    /// Whether the node signs, and has voted at one of the last 20 heights.
     pub signing: bool,
     pub sync: SyncStatus,
-    /// Whether the node is a validator, and all checks pass.
+    /// Whether the node is a validator, and all checks for voting and for jobs pass.
     pub can_earn: bool,
     /// Whether all checks for voting pass.
     pub votes: bool,
     /// Whether all checks for running jobs pass.
     pub seats: bool,
-    /// Error code of the first check that fails; null if the node is healthy.
+    /// Error code of the first check that fails, except those of the scope `network`; null if the node is healthy.
     #[serde(deserialize_with = "Option::deserialize")]
     #[schema(required, value_type = Option<String>)]
     pub reason: Option<ErrorCode>,
@@ -212,10 +212,12 @@ pub struct Check {
 }
 
 names! {
-    /// What the node cannot do while a check fails.
+    /// What the node cannot do while a check fails. A check of the `network` is about other nodes, and
+    /// keeps this one from nothing.
     pub enum CheckScope {
         Votes = "votes",
         Seats = "seats",
+        Network = "network",
     }
 }
 

@@ -110,12 +110,18 @@ impl Validator {
     /// plain word is marked, at its start, which remains if the text is cut.
     #[must_use]
     pub fn label(&self) -> String {
-        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
-        match &self.member {
-            Some(member) => member.to_string(),
-            None if self.moniker.bytes().all(is_plain) => self.moniker.clone(),
-            None => format!("moniker \"{}\"", printable(&self.moniker)),
-        }
+        validator_label(self.member.as_ref(), &self.moniker)
+    }
+}
+
+/// As [`Validator::label`], from a validator's member and moniker.
+#[must_use]
+pub fn validator_label(member: Option<&MemberName>, moniker: &str) -> String {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
+    match member {
+        Some(member) => member.to_string(),
+        None if moniker.bytes().all(is_plain) => moniker.to_owned(),
+        None => format!("moniker \"{}\"", printable(moniker)),
     }
 }
 

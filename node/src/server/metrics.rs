@@ -3,6 +3,8 @@
 //! Counters are incremented as requests are handled. Gauges are computed from a snapshot of the
 //! chain just before each scrape ([`ApiMetrics::update`]).
 
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use palisade_actors::snapshot::ChainSnapshot;
@@ -21,6 +23,7 @@ use palisade_storage::disk;
 
 use super::api_state::ApiState;
 use super::health::checks::HealthReport;
+use super::health::presence::Presence;
 use super::routes::ROUTES;
 use crate::certificates::{self, Expiry};
 
@@ -54,7 +57,9 @@ pub(crate) struct ApiMetrics {
     upgrade_unprepared: IntGauge,
     held_slashes: IntGauge,
     largest_power: Gauge,
-    peers_wanted: IntGauge,
+    missing: IntGaugeVec,
+    /// The series that `missing` has now.
+    missing_series: Arc<Mutex<BTreeMap<[String; 4], bool>>>,
     certificate_expiry: GaugeVec,
 }
 
@@ -108,7 +113,10 @@ impl ApiMetrics {
                 "1 if this check of `palisade status` passes",
                 &[("scope", &[]), ("check", &[])],
             )?,
-            lag: registry.gauge("palisade_consensus_height_lag", "Number of blocks that this node is behind its peers")?,
+            lag: registry.gauge(
+                "palisade_consensus_height_lag",
+                "Number of blocks that this node is behind its peers",
+            )?,
             commit_age: registry.float_gauge(
                 "palisade_consensus_commit_age_seconds",
                 "Time since this node committed its last block, by the monotonic clock",
@@ -184,10 +192,12 @@ impl ApiMetrics {
                 "palisade_staking_largest_power_ratio",
                 "Share of the voting power that the largest validator has",
             )?,
-            peers_wanted: registry.gauge(
-                "palisade_p2p_peers_wanted",
-                "Minimum number of peers that this node should have: all its sentries, or up to three others",
+            missing: registry.gauges(
+                "palisade_validator_missing",
+                "1 if this validator of the set does not vote, or cannot be reached from this node",
+                &[("name", &[]), ("validator", &[]), ("reason", &[]), ("impact", &[])],
             )?,
+            missing_series: Arc::default(),
             certificate_expiry: registry.float_gauges(
                 "palisade_certificate_expiry_timestamp_seconds",
                 "When a TLS certificate of the API expires, or 0 if it is not in use",
@@ -250,7 +260,7 @@ impl ApiMetrics {
         }
         self.lag.set(i64::try_from(report.sync.status().lag()).unwrap_or(i64::MAX));
         self.commit_age.set(to_float(report.sync.commit_age_ms.unwrap_or(0)) / 1000.0);
-        self.peers_wanted.set(count(report.peers_wanted));
+        self.update_missing(report.presence.iter().flat_map(Presence::series).collect());
         let (role, id) = (shared.config.node.role.name(), shared.chain.id.to_string());
         self.chain.with_label_values(&[shared.chain.genesis.chain_name.as_str(), &id, role]).set(1);
         self.block_time
@@ -268,6 +278,18 @@ impl ApiMetrics {
             self.disk_free.set(to_float(space.free.0));
             self.disk_size.set(to_float(space.size.0));
         }
+    }
+
+    /// Removes only the outdated series. After a reset, a concurrent scrape could find none, and end an alert.
+    fn update_missing(&self, series: BTreeMap<[String; 4], bool>) {
+        let mut exported = self.missing_series.lock().unwrap_or_else(PoisonError::into_inner);
+        for (labels, is_missing) in &series {
+            self.missing.with_label_values(labels).set(i64::from(*is_missing));
+        }
+        for labels in exported.keys().filter(|labels| !series.contains_key(*labels)) {
+            self.missing.remove_label_values(labels).ok();
+        }
+        *exported = series;
     }
 
     fn update_governance_gauges(&self, state: &State, status: &GovernanceStatus) {
@@ -346,5 +368,16 @@ mod tests {
         assert!(ApiMetrics::new(&registry).is_ok());
         let page = registry.text();
         assert!(page.contains("status_class=\"5xx\"} 0"), "{page}");
+    }
+
+    #[test]
+    fn the_series_of_an_absence_ends_with_it() {
+        let registry = Registry::new();
+        let metrics = ApiMetrics::new(&registry).unwrap();
+        for (reason, is_missing) in [("not_voting", true), ("none", false)] {
+            let labels = ["dave.example", "palval1", reason, "none"].map(str::to_owned);
+            metrics.update_missing([(labels, is_missing)].into());
+            assert_eq!(registry.text().contains("not_voting"), is_missing);
+        }
     }
 }

@@ -21,14 +21,26 @@ fn running_testnet_answers_queries() {
     api_reports_network_state(&net);
     event_streams_resume_after_an_id(&net);
     port_conflict_names_the_testnet(&net);
+    status_names_a_validator_that_does_not_vote(&net);
     status_reports_missing_voting_power(&net);
+}
+
+/// With one of four validators down, the check fails, but the node stays ready and keeps earning.
+fn status_names_a_validator_that_does_not_vote(net: &Cluster) {
+    net.testnet("fault", &["kill", "bob"]);
+    let failed_check = poll(WAIT_TIMEOUT, || {
+        let output = net.try_ask("alice", &["status", "--check"]);
+        output.stderr.contains("check.validators").then_some(output)
+    });
+    let message = failed_check.expect("alice never misses bob").assert_error(8, "check.validators");
+    assert!(message.contains("bob does not vote; one more loss stops the chain"), "{message}");
+    net.wait_until("alice is ready", || net.try_ask("alice", &["health", "--ready"]).code == 0);
+    assert_eq!(net.ask("alice", &["status", "--until", "earning"])["can_earn"], true);
 }
 
 /// With two of four validators down, the status names the missing voting power as the cause.
 fn status_reports_missing_voting_power(net: &Cluster) {
-    for victim in ["bob", "carol"] {
-        net.testnet("fault", &["kill", victim]);
-    }
+    net.testnet("fault", &["kill", "carol"]);
     let failed_check = poll(WAIT_TIMEOUT, || {
         let output = net.try_ask("alice", &["status", "--check"]);
         // The votes cease before the connections time out.

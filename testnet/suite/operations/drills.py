@@ -156,7 +156,8 @@ def behind_sentries(ada, bob, cyd, dan):
     dan.host.must("systemctl start palisade")
 
     sentries[0].power_off()
-    wait("the alert", lambda: "PalisadeFewPeers" in book.alerts_of(cyd.host))
+    wait("the check", lambda: "check.sentry_lost" in failing(cyd.host))
+    assert "PalisadeCheckFailing" in book.alerts_of(cyd.host)
     sentries[1].must("systemctl stop palisade")
     wait("the cause", lambda: "no sentry is connected" in cyd.host.run("palisade status --check").stderr)
     assert status(cyd.host)["reason"] == "check.sentries"

@@ -13,8 +13,12 @@
 //! Other roles earn nothing. They have only the checks from `sync` to `version`, and `disk`; a seed, which does
 //! not follow the chain, has only `disk`.
 //!
+//! Two further checks are about other nodes, and never keep this one from earning: `validators` names those that
+//! are missing, and `sentries` counts the sentries of a validator that has some.
+//!
 //! `/readyz` depends only on `sync`, `peers` and the age of the last commit.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use palisade_actors::snapshot::ChainSnapshot;
@@ -33,6 +37,7 @@ use palisade_protocol::keys::PublicKey;
 use palisade_protocol::units::{Amount, Height};
 use palisade_storage::blobs::capacity_for_models;
 
+use super::presence::Presence;
 use super::sync_state::SyncReport;
 use crate::config::NodeRole;
 use crate::history::Turns;
@@ -53,9 +58,6 @@ const AHEAD_MS_MIN: i64 = 10_000;
 
 /// Tolerated lead of the chain's time. No header gets further ahead while the validators' clocks are right.
 const CHAIN_TIME_AHEAD_MS_MAX: u64 = 5_000;
-
-/// A node with fewer peers may be cut off by one more loss.
-const PEERS_WANTED: usize = 3;
 
 /// Properties of this host, determined when the node starts.
 #[derive(Clone, Debug)]
@@ -96,8 +98,8 @@ pub(crate) struct HealthReport {
     /// Whether this node has voted at one of the last [`SIGNING_BLOCKS`] blocks.
     pub(crate) signing: bool,
     pub(crate) sync: SyncReport,
-    /// The number of peers that this node has when all is well; see [`peers_wanted`].
-    pub(crate) peers_wanted: usize,
+    /// `None` on a seed, and while the node catches up.
+    pub(crate) presence: Option<Presence>,
     /// Whether the node has a peer, or needs none.
     peers_ok: bool,
     role: NodeRole,
@@ -106,10 +108,11 @@ pub(crate) struct HealthReport {
 /// Runs all checks on the state of a snapshot.
 pub(crate) fn run_checks(shared: &ApiState, snapshot: &ChainSnapshot) -> HealthReport {
     let set = snapshot.next_validator_set();
-    let (role, sentries) = (shared.config.node.role, shared.config.net.sentries.len());
+    let role = shared.config.node.role;
     let is_member = shared.validator(snapshot).is_some_and(|own| set.get(&own).is_some());
-    let peers_wanted = peers_wanted(role, sentries, set.len() - usize::from(is_member));
-    let peers_ok = peers_wanted == 0 || !shared.node.network().peers.is_empty();
+    let is_alone = set.len() == usize::from(is_member) && shared.config.net.sentries.is_empty();
+    // A seed's connections are brief.
+    let peers_ok = is_alone || role == NodeRole::Seed || !shared.node.network().peers.is_empty();
     let signs = !shared.node.is_checking_for_doppelganger()
         && shared.node.silent_through().is_none()
         && shared.key_folder.signer.as_ref().is_none_or(|signer| signer.problem().is_none());
@@ -124,13 +127,14 @@ pub(crate) fn run_checks(shared: &ApiState, snapshot: &ChainSnapshot) -> HealthR
         checks: Vec::new(),
         signing,
         sync: SyncReport::new(shared, snapshot),
-        peers_wanted,
+        presence: None,
         peers_ok,
         role,
     };
     if role != NodeRole::Validator {
         if role != NodeRole::Seed {
             report.add_chain_checks(shared, snapshot);
+            report.add_network_checks(shared, snapshot);
         }
         report.add_disk_check(shared);
         return report;
@@ -148,17 +152,8 @@ pub(crate) fn run_checks(shared: &ApiState, snapshot: &ChainSnapshot) -> HealthR
     report.add_registry_check(shared, snapshot);
     report.add_memory_check(shared, snapshot);
     pool.iter().for_each(|pool| report.add_attested_check(pool));
+    report.add_network_checks(shared, snapshot);
     report
-}
-
-/// A validator behind sentries connects to all of them and to nobody else, and a seed's connections are
-/// brief. Any other node can count only on one peer for each other validator.
-fn peers_wanted(role: NodeRole, sentries: usize, other_validators: usize) -> usize {
-    match role {
-        NodeRole::Seed => 0,
-        _ if sentries > 0 => sentries,
-        _ => other_validators.min(PEERS_WANTED),
-    }
 }
 
 impl HealthReport {
@@ -225,6 +220,31 @@ impl HealthReport {
         let (ok, detail) =
             check_version(&shared.node.network().peers, shared.reachable_protocol(state));
         self.add(Votes, "version", ErrorCode::CheckVersion, ok, detail);
+    }
+
+    fn add_network_checks(&mut self, shared: &ApiState, snapshot: &ChainSnapshot) {
+        use CheckScope::Network;
+        self.presence = Presence::observe(shared, snapshot, &self.sync);
+        let (ok, detail) = match &self.presence {
+            Some(presence) => (presence.is_ok(), presence.describe()),
+            None => (true, "not known until this node is in sync".to_owned()),
+        };
+        self.add(Network, "validators", ErrorCode::CheckValidators, ok, detail);
+        // A sentry may be listed with several addresses, each of which ends in its peer id.
+        let addresses = shared.config.net.sentries.iter();
+        let ids: BTreeSet<_> = addresses.filter_map(|it| it.rsplit('/').next()).collect();
+        if !ids.is_empty() {
+            let connected =
+                shared.node.network().peers.iter().filter(|it| it.is_own_sentry).count();
+            let detail = format!("{connected} of {} sentries are connected", ids.len());
+            self.add(
+                Network,
+                "sentries",
+                ErrorCode::CheckSentryLost,
+                connected >= ids.len(),
+                detail,
+            );
+        }
     }
 
     fn add_voting_checks(&mut self, shared: &ApiState, snapshot: &ChainSnapshot) {
@@ -461,11 +481,12 @@ impl HealthReport {
         self.can_vote() && self.can_take_seats()
     }
 
-    /// The error code of the first check that failed. A slash is held for weeks, so those that keep the
+    /// The error code of the first check of this node itself that failed. A slash is held for weeks, so those that keep the
     /// node from working come before it.
     pub(crate) fn first_failure(&self) -> Option<ErrorCode> {
-        let blocking = self.checks.iter().find(|check| check.is_blocking());
-        blocking.or_else(|| self.checks.iter().find(|check| !check.ok)).map(|check| check.code)
+        let own = || self.checks.iter().filter(|check| check.scope != CheckScope::Network);
+        let blocking = own().find(|check| check.is_blocking());
+        blocking.or_else(|| own().find(|check| !check.ok)).map(|check| check.code)
     }
 
     /// All checks as `/v1/status` lists them.
@@ -667,16 +688,6 @@ mod tests {
         ] {
             assert_eq!(is_ok(turns), expected, "{turns}");
         }
-    }
-
-    #[test]
-    fn a_node_wants_no_more_peers_than_its_topology_gives_it() {
-        use NodeRole::{Full, Seed, Validator};
-        assert_eq!(peers_wanted(Validator, 0, 31), 3);
-        assert_eq!(peers_wanted(Validator, 2, 31), 2);
-        assert_eq!(peers_wanted(Validator, 0, 0), 0);
-        assert_eq!(peers_wanted(Full, 0, 1), 1);
-        assert_eq!(peers_wanted(Seed, 0, 31), 0);
     }
 
     #[test]

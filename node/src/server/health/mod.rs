@@ -5,5 +5,6 @@ pub(super) mod checks;
 pub(super) mod job_capacity;
 mod new_jobs;
 pub(super) mod peer_heights;
+pub(super) mod presence;
 mod summary;
 pub(super) mod sync_state;
