@@ -80,8 +80,9 @@ pub(crate) fn run(context: &Context, command: &NetCommand) -> Result<Exit> {
     }
 }
 
-fn peer_line(Peer { peer_id, role, direction, score, state, .. }: &Peer) -> String {
-    format!("{:<54} {role:<9} {direction:<9} {score:?} {state}", printable(peer_id))
+fn peer_line(Peer { peer_id, name, role, direction, score, state, .. }: &Peer) -> String {
+    let name = printable(name.as_deref().unwrap_or("-"));
+    format!("{:<54} {name:<20} {role:<9} {direction:<9} {score:?} {state}", printable(peer_id))
 }
 
 fn ban_line(Ban { peer_id, until, reason, .. }: &Ban) -> String {

@@ -104,6 +104,10 @@ pub struct Peer {
     #[serde(with = "wire")]
     #[schema(required, value_type = Option<wire::ValidatorId>)]
     pub validator: Option<ValidatorId>,
+    /// The member to which that validator belongs, or on an open chain its moniker.
+    #[serde(deserialize_with = "Option::deserialize")]
+    #[schema(required)]
+    pub name: Option<String>,
     pub role: Role,
     pub direction: Direction,
     /// The peer's reputation. It starts at 0, and falls when the peer misbehaves.

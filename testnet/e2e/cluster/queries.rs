@@ -27,6 +27,8 @@ fn running_testnet_answers_queries() {
 
 /// With one of four validators down, the check fails, but the node stays ready and keeps earning.
 fn status_names_a_validator_that_does_not_vote(net: &Cluster) {
+    let peers = net.ask("alice", &["net", "peers"]);
+    assert!(peers["peers"].as_array().unwrap().iter().any(|it| it["name"] == "bob"), "{peers}");
     net.testnet("fault", &["kill", "bob"]);
     let failed_check = poll(WAIT_TIMEOUT, || {
         let output = net.try_ask("alice", &["status", "--check"]);

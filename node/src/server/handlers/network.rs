@@ -11,6 +11,7 @@ use palisade_api::network::{
     PeerState, Role, ValidatorReach,
 };
 use palisade_api::{ErrorCode, Problem};
+use palisade_ledger::State;
 use palisade_net::PeerInfo;
 use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::units::{Amount, TimeMs};
@@ -19,6 +20,7 @@ use palisade_protocol::validators::{ValidatorEntry, ValidatorSet};
 use crate::config::NodeRole;
 use crate::server::api_state::ApiState;
 use crate::server::health::peer_heights;
+use crate::server::health::presence::validator_name;
 use crate::server::request::ApiRequest;
 
 /// Maximum number of agent names (software and version) in a response. Peers choose these names
@@ -79,7 +81,9 @@ pub(crate) fn peers(shared: &Arc<ApiState>, request: &ApiRequest) -> Result<Peer
         false => &shared.config.net.private_peer_ids,
     };
     let peers = public_peers(&network.peers, private_ids).into_iter();
-    let peers = peers.map(|row| api_peer(row, sees_all.then(|| row.address.to_string())));
+    let snapshot = shared.snapshot();
+    let peers =
+        peers.map(|row| api_peer(row, &snapshot.state, sees_all.then(|| row.address.to_string())));
     Ok(PeerList {
         schema: PeerListSchema,
         peers: peers.collect::<Result<_, _>>()?,
@@ -88,11 +92,12 @@ pub(crate) fn peers(shared: &Arc<ApiState>, request: &ApiRequest) -> Result<Peer
     })
 }
 
-fn api_peer(row: &PeerInfo, address: Option<String>) -> Result<Peer, Problem> {
+fn api_peer(row: &PeerInfo, state: &State, address: Option<String>) -> Result<Peer, Problem> {
     let unknown = || Problem::new(ErrorCode::Internal, format!("peer state {}", row.standing));
     Ok(Peer {
         peer_id: row.peer.to_string(),
         validator: row.validator,
+        name: row.validator.map(|id| validator_name(state, &id)),
         role: match row.role {
             palisade_net::Role::Validator => Role::Validator,
             palisade_net::Role::Sentry => Role::Sentry,
