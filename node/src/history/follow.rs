@@ -1,5 +1,5 @@
 //! The background thread that keeps [`History`] up to date. For each new [`ChainSnapshot`] (the
-//! state after a commit), it records the signers and times of the new blocks, waits until the chain
+//! state after a commit), it records the turns and times of the new blocks, waits until the chain
 //! index has reached that height, and then publishes that height to API requests. It also trims the
 //! heap of the whole process every few blocks.
 
@@ -14,7 +14,7 @@ use palisade_protocol::genesis::Genesis;
 use palisade_protocol::units::Height;
 use tokio::sync::watch;
 
-use super::recent::SIGNERS_KEPT;
+use super::recent::OFFSETS_KEPT;
 use super::{History, rebuild, turns};
 
 /// Number of heights after which this thread returns freed memory to the system.
@@ -64,7 +64,8 @@ fn add_new_blocks(
     committed_ms: impl Fn(&Header) -> u64,
 ) -> bool {
     let newest = snapshots.borrow_and_update().clone();
-    let kept = u64::try_from(SIGNERS_KEPT).unwrap_or(u64::MAX);
+    // The offset of a header depends on its parent's time too.
+    let kept = u64::try_from(OFFSETS_KEPT + 1).unwrap_or(u64::MAX);
     let first = newest.height.minus(kept).max(*last_added).next();
     for height in (first.0..=newest.height.0).map(Height) {
         if let Some(stored) = history.block(height) {

@@ -28,7 +28,6 @@ use palisade_protocol::events::Event;
 use palisade_protocol::evidence::{Equivocation, evidence_id};
 use palisade_protocol::genesis::Genesis;
 use palisade_protocol::job::JobSpec;
-use palisade_protocol::keys::PublicKey;
 use palisade_protocol::signed::Signed;
 use palisade_protocol::tx::{SubmitEvidence, Tx, TxBody};
 use palisade_protocol::units::Height;
@@ -37,7 +36,7 @@ use palisade_storage::StorageHandle;
 use palisade_storage::chain_index::{ChainIndex, IndexedEvidence, IndexedJob, IndexedTx};
 use palisade_storage::kv::StoreError;
 use readers::Readers;
-use recent::{RecentBlocks, SIGNERS_KEPT};
+use recent::RecentBlocks;
 use statements::StatementCache;
 use tokio::sync::watch;
 
@@ -150,16 +149,6 @@ impl History {
 
     pub(crate) fn turns(&self, validator: &ValidatorId) -> Turns {
         self.recent().turns.get(validator).copied().unwrap_or_default()
-    }
-
-    /// For each of the last [`SIGNERS_KEPT`] blocks, oldest first, whether a key that matches
-    /// `is_signer` signed it.
-    pub(crate) fn signed_blocks(&self, is_signer: impl Fn(&PublicKey) -> bool) -> Vec<bool> {
-        let recent = self.recent();
-        let signers = recent.last_signers(SIGNERS_KEPT);
-        let mut signed: Vec<bool> = signers.map(|keys| keys.iter().any(&is_signer)).collect();
-        signed.reverse();
-        signed
     }
 
     /// Reads a block from the block log; `None` if it is missing or cannot be read or decoded.

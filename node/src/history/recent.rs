@@ -1,24 +1,19 @@
-//! In-memory data about the last blocks: signers and header times.
-//! [`super::follow`] updates it. The node uses it to report missed signatures and clock drift.
+//! In-memory data about the last blocks: turns and header times.
+//! [`super::follow`] updates it. The node uses it to report missed turns and clock drift.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
 use palisade_protocol::digest::ValidatorId;
-use palisade_protocol::keys::PublicKey;
 use palisade_protocol::limits::BLOCK_TIME_STEP_MS_MAX;
 
 use super::{StoredBlock, Turns};
 
-/// Number of blocks whose signers are kept.
-pub(super) const SIGNERS_KEPT: usize = 100;
 /// Number of headers whose times are compared with our clock.
-const OFFSETS_KEPT: usize = 7;
+pub(super) const OFFSETS_KEPT: usize = 7;
 
 #[derive(Debug, Default)]
 pub(super) struct RecentBlocks {
-    /// The consensus keys that signed each block, oldest first.
-    signers: VecDeque<Vec<PublicKey>>,
     /// When the last block was added, and its age at that moment.
     added: Option<(Instant, Duration)>,
     /// Timestamp of the newest header; 0 if there is no block yet.
@@ -31,12 +26,6 @@ pub(super) struct RecentBlocks {
 impl RecentBlocks {
     /// Adds the next block. `committed_ms` is the time when it was committed.
     pub(super) fn add(&mut self, stored: &StoredBlock, committed_ms: u64) {
-        let signatures = stored.certificate.signatures.iter();
-        push_bounded(
-            &mut self.signers,
-            signatures.map(|signature| signature.signer).collect(),
-            SIGNERS_KEPT,
-        );
         let header_ms = stored.block.header.time_ms.0;
         let offset_ms = header_offset_ms(self.header_ms, header_ms, committed_ms);
         push_bounded(&mut self.offsets_ms, offset_ms, OFFSETS_KEPT);
@@ -46,11 +35,6 @@ impl RecentBlocks {
 
     pub(super) fn commit_age(&self) -> Option<Duration> {
         self.added.map(|(at, age)| age + at.elapsed())
-    }
-
-    /// The signers of the last blocks, newest first.
-    pub(super) fn last_signers(&self, heights: usize) -> impl Iterator<Item = &Vec<PublicKey>> {
-        self.signers.iter().rev().take(heights)
     }
 
     /// Estimates how far the validators' clocks are ahead of ours, in milliseconds. A positive

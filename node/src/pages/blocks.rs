@@ -3,11 +3,9 @@
 
 use maud::{Markup, html};
 use palisade_api::blocks::Block;
-use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::history::Checkpoint;
 use palisade_protocol::units::Height;
 
-use super::chart::signatures;
 use super::format::{Format as _, FullId, Id};
 use super::history;
 use super::names::Names;
@@ -20,7 +18,6 @@ pub(crate) fn list(blocks: &[Block], names: &Names) -> Markup {
             cell("height", block.height),
             cell("time", block.time_ms),
             cell("transactions", block.txs.len()),
-            cell("signatures", block.signers.len()),
             cell("round", block.round.0),
             cell("builder", names.validator(block.builder)),
             cell("id", Id(block.id)),
@@ -34,19 +31,9 @@ pub(crate) fn list(blocks: &[Block], names: &Names) -> Markup {
     html! { section { (table("block-rows", rows, empty)) (next_page_link(after)) } }
 }
 
-/// Renders one block. `validators` are the ids of the validator set at its height, or empty if
-/// the chain index does not have that set. In that case the page knows only the signers, so it
-/// shows no validator as missing, even if some did not sign.
-pub(crate) fn show(
-    block: &Block,
-    checkpoint: Option<Checkpoint>,
-    validators: &[ValidatorId],
-    names: &Names,
-) -> Markup {
-    let signers = &block.signers;
-    let signed: Vec<bool> = validators.iter().map(|id| signers.contains(id)).collect();
-    let missing = validators.iter().filter(|id| !signers.contains(id));
-    let missing = missing.map(|id| [cell("validator", names.validator(*id))]);
+/// Renders one block.
+pub(crate) fn show(block: &Block, checkpoint: Option<Checkpoint>, names: &Names) -> Markup {
+    let signers = block.signers.iter().map(|id| [cell("validator", names.validator(*id))]);
     html! {
         (FullId(block.id).format())
         div.columns {
@@ -63,12 +50,8 @@ pub(crate) fn show(
             }
             section {
                 h2 { "Signatures" }
-                div #signatures {
-                    p { (signers.len()) " of " (validators.len().max(signers.len())) " validators." }
-                    (signatures(&signed))
-                }
-                h3 { "Missing" }
-                (table("missing", missing, "None."))
+                p { "A block is final with the first signatures that make a quorum, and does not wait for the others." }
+                (table("signatures", signers, "This node does not know the signers."))
             }
         }
         @if let Some(checkpoint) = checkpoint {
@@ -92,12 +75,12 @@ mod tests {
     use crate::pages::samples;
 
     #[test]
-    fn validators_that_did_not_sign_are_listed() {
-        let [a, b, c] = [1, 2, 3].map(samples::validator_id);
+    fn a_block_lists_its_signers_and_calls_nobody_missing() {
+        let [a, c] = [1, 3].map(samples::validator_id);
         let block = Block { signers: vec![a, c], txs: vec![TxId::ZERO], ..samples::block(7) };
-        let page = show(&block, None, &[a, b, c], &Names::default()).into_string();
-        assert!(page.contains("2 of 3 validators") && page.contains(&b.to_text()), "{page}");
-        assert!(!page.contains(&a.to_text()) && page.contains("/tx/0000"), "{page}");
+        let page = show(&block, None, &Names::default()).into_string();
+        assert!(page.contains(&a.to_text()) && page.contains(&c.to_text()), "{page}");
+        assert!(!page.contains("Missing") && page.contains("/tx/0000"), "{page}");
         let list = |height| list(&[samples::block(height)], &Names::default()).into_string();
         assert!(list(7).contains("?after=7") && !list(1).contains("?after"));
     }

@@ -76,22 +76,6 @@ pub(super) fn legend(entries: &[(&str, &str)]) -> Markup {
     html! { ul.legend { @for (class, meaning) in entries { li class=(class) { (meaning) } } } }
 }
 
-/// Draws one mark per expected signature. Missing signatures have a different colour and height.
-pub(super) fn signatures(is_signed: &[bool]) -> Markup {
-    html! {
-        svg.signatures viewBox={ "0 0 " (is_signed.len().max(1)) " 2" } preserveAspectRatio="none"
-            aria-hidden="true" {
-            @for (x, is_signed) in is_signed.iter().enumerate() {
-                @if *is_signed {
-                    rect.signed x=(x) width="0.8" height="2" {}
-                } @else {
-                    rect.missing x=(x) y="1" width="0.8" height="1" {}
-                }
-            }
-        }
-    }
-}
-
 /// A percentage with a small bar, for a cell of a table.
 pub(super) struct Meter {
     pub(super) value: Fraction,

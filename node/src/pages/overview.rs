@@ -45,7 +45,6 @@ impl Overview<'_> {
             div #charts {
                 (per_block("Block interval", "in ms", &intervals))
                 (per_block("Transactions", "per block", &counts(blocks, |block| block.txs.len())))
-                (per_block("Signatures", "per block", &counts(blocks, |block| block.signers.len())))
             }
             div.columns {
                 section { h2 { a href="/jobs" { "Latest jobs" } } (self.latest_jobs()) }

@@ -1,4 +1,4 @@
-//! Explorer pages for the list of validators, and for one validator with its recent signatures,
+//! Explorer pages for the list of validators, and for one validator with its last vote,
 //! earnings, slashes and evidence.
 
 use std::cmp::Reverse;
@@ -8,7 +8,7 @@ use palisade_api::evidence::{Evidence, Slash};
 use palisade_api::validators::{Joining, Validator, ValidatorDetails, ValidatorState};
 use palisade_protocol::units::{Amount, ByteLen};
 
-use super::chart::{Meter, legend, signatures};
+use super::chart::Meter;
 use super::earnings;
 use super::evidence::{evidence_table, slash_table};
 use super::format::{Format as _, FullId, Id, State, Text};
@@ -69,11 +69,11 @@ fn joining(progress: &Joining, names: &Names) -> Markup {
     }
 }
 
-/// Renders one validator. `is_signed` says for each recent block, oldest first, whether the
-/// validator signed it. `evidence` and `slashes` cover all validators and are filtered here.
+/// Renders one validator. `votes` is `None` if it is not in the set, or if this node cannot
+/// tell. `evidence` and `slashes` cover all validators and are filtered here.
 pub(crate) fn show(
     details: &ValidatorDetails,
-    is_signed: &[bool],
+    votes: Option<bool>,
     evidence: &[Evidence],
     slashes: &[Slash],
 ) -> Markup {
@@ -96,7 +96,7 @@ pub(crate) fn show(
         (FullId(validator.id.to_text()).format())
         (summary(validator))
         div #joining { @if let Some(progress) = &validator.joining { (joining(progress, &names)) } }
-        section #uptime { h2 { "Signatures" } (uptime(is_signed)) }
+        section #uptime { h2 { "Votes" } (uptime(validator, votes)) }
         (properties(validator))
         div.columns {
             section { h2 { "Unbonding" } (table("unbonding", unbonding, "Nothing.")) }
@@ -121,16 +121,19 @@ fn summary(validator: &Validator) -> Markup {
     ])
 }
 
-fn uptime(is_signed: &[bool]) -> Markup {
-    let signed = is_signed.iter().filter(|is_signed| **is_signed).count();
+fn uptime(validator: &Validator, votes: Option<bool>) -> Markup {
     html! {
         p {
-            "Signed " (signed) " of the last " (is_signed.len()) " blocks. "
-            small { "A block does not wait for all signatures, so late ones are missing too." }
+            @match votes {
+                Some(true) => { "It votes. " }
+                Some(false) => { strong { "It does not vote." } " " }
+                None => {}
+            }
+            @match validator.last_vote {
+                Some(height) => { "This node saw its last vote at height " (height.0) "." }
+                None => { "This node has seen no recent vote of it." }
+            }
         }
-        (legend(&[("signed", "signed"), ("missing", "missing")]))
-        (signatures(is_signed))
-        p.axis-ends { span { (is_signed.len()) " blocks ago" } " " span { "now" } }
     }
 }
 
@@ -198,7 +201,7 @@ mod tests {
         assert!(page.contains(">silent<") && page.contains(">5 PAL<"), "{page}");
         let details =
             ValidatorDetails { schema: ValidatorDetailsSchema, validator, unbonding: Vec::new() };
-        let page = show(&details, &[], &[], &[]).into_string();
+        let page = show(&details, None, &[], &[]).into_string();
         for part in [">silent<", ">false_seal<", "/jobs/0000", ">5 PAL<", ">700<"] {
             assert!(page.contains(part), "{part}: {page}");
         }
@@ -216,7 +219,7 @@ mod tests {
         let validator = Validator { joining: Some(joining), ..samples::validator(1) };
         let details =
             ValidatorDetails { schema: ValidatorDetailsSchema, validator, unbonding: Vec::new() };
-        let page = show(&details, &[], &[], &[]).into_string();
+        let page = show(&details, None, &[], &[]).into_string();
         for part in ["It holds 1 of 3", ">30 B<", "no longer be ready: <a", "/models/0707"] {
             assert!(page.contains(part), "{part}: {page}");
         }
@@ -244,8 +247,8 @@ mod tests {
             unbonding: Vec::new(),
         };
         let evidence = [1, 2].map(samples::evidence);
-        let page = show(&details, &[true, false, true], &evidence, &[]).into_string();
-        assert!(page.contains("Signed 2 of the last 3") && page.contains(escaped), "{page}");
+        let page = show(&details, Some(false), &evidence, &[]).into_string();
+        assert!(page.contains("It does not vote.") && page.contains(escaped), "{page}");
         assert!(page.contains(&a) && !page.contains(&b), "{page}");
     }
 }

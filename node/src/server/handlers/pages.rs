@@ -1,7 +1,7 @@
 //! Route handlers of the explorer, the node's web interface.
 //!
 //! Most handlers call handlers of the JSON API and render their documents with [`crate::pages`].
-//! The pages of a validator and of a block also read the node's history.
+//! The page of a validator also reads the health checks, and that of a block the node's history.
 
 use std::sync::Arc;
 
@@ -9,15 +9,14 @@ use maud::Markup;
 use palisade_api::jobs::Job;
 use palisade_api::models::Model;
 use palisade_api::{ErrorCode, Problem};
-use palisade_protocol::keys::PublicKey;
 
 use super::{
     accounts, audit, blocks, chain, evidence, governance, jobs, members, models, network, registry,
     sandbox, search, txs, validators,
 };
-use crate::history::index_problem;
 use crate::pages::{self, Asset, Names, Overview, shortened};
 use crate::server::api_state::ApiState;
+use crate::server::health::checks::run_checks;
 use crate::server::request::{ApiRequest, parse_query};
 use crate::server::response::{ApiResponse, ApiResult};
 
@@ -84,12 +83,11 @@ pub(crate) async fn validator_list(shared: Arc<ApiState>, request: ApiRequest) -
 
 pub(crate) async fn validator(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let details = validators::show(&shared, &request)?;
-    let (id, snapshot) = (details.validator.id, shared.snapshot());
-    let is_validator_key = |key: &PublicKey| snapshot.state.key_holder(key) == Some(id);
-    let signed = shared.history.signed_blocks(is_validator_key);
+    let presence = run_checks(&shared, &shared.snapshot()).presence;
+    let votes = presence.and_then(|it| it.votes(&details.validator.id));
     let evidence = evidence::list(&shared, &request)?.evidence;
     let slashes = evidence::slashes(&shared, &request)?.slashes;
-    let body = pages::validators::show(&details, &signed, &evidence, &slashes);
+    let body = pages::validators::show(&details, votes, &evidence, &slashes);
     page(&shared, &request, &format!("Validator {}", details.validator.label()), &body)
 }
 
@@ -120,12 +118,8 @@ pub(crate) async fn block(shared: Arc<ApiState>, request: ApiRequest) -> ApiResu
     let block = blocks::show(shared.clone(), request.clone()).await?.document();
     let block =
         block.ok_or_else(|| Problem::new(ErrorCode::Internal, "no document of the block"))?;
-    let set = shared.history.index().validator_set(block.height).map_err(index_problem)?;
-    let members: Vec<_> =
-        set.unwrap_or_default().members().iter().map(|member| member.id).collect();
     let checkpoint = shared.history.checkpoint(block.history.size.saturating_add(1)).await.ok();
-    let body =
-        pages::blocks::show(&block, checkpoint, &members, &validator_names(&shared, &request)?);
+    let body = pages::blocks::show(&block, checkpoint, &validator_names(&shared, &request)?);
     page(&shared, &request, &format!("Block {}", block.height), &body)
 }
 
