@@ -67,6 +67,8 @@ pub(crate) struct HomeSpec<'a> {
     pub source: KeySource,
     /// Multiaddresses to listen on.
     pub listen: Vec<String>,
+    /// Multiaddresses to announce; `None` for those of `listen`.
+    pub announce: Option<Vec<String>>,
     /// Multiaddresses of the other nodes, each ending in `/p2p/<peer id>`.
     pub peers: Vec<String>,
     /// See [`crate::manifest::Manifest::doppelganger_check`].
@@ -194,6 +196,7 @@ fn node_config(spec: &HomeSpec<'_>) -> Config {
     config.metrics.listen = ([127, 0, 0, 1], 0).into();
     config.storage.reserve = DISK_RESERVE;
     config.net.listen.clone_from(&spec.listen);
+    config.net.announce.clone_from(&spec.announce);
     config.net.persistent.clone_from(&spec.peers);
     if spec.source == KeySource::Random {
         config.keys.password_file = Some(PASSWORD_FILE.into());

@@ -336,7 +336,11 @@ impl<'a> Setup<'a> {
                 genesis: genesis.to_vec(),
                 keys: &node.keys,
                 source: self.keys,
-                listen: vec![node.p2p.clone()],
+                listen: vec![node.p2p.clone(), format!("/ip4/{}/tcp/{P2P_PORT}", node.ip)],
+                // On one host, nodes must use QUIC with each other. Their TCP connections would all come from
+                // 127.0.0.1 and share its limits, and the relay between namespaces carries only UDP.
+                announce: matches!(self.addresses, Addresses::Slot(_))
+                    .then(|| vec![node.p2p.clone()]),
                 peers: others.map(|other| format!("{}/p2p/{}", other.p2p, other.peer_id)).collect(),
                 allow_degraded: self.waived_layers(),
                 broker: pool.is_some().then(|| broker.address.clone()),

@@ -23,7 +23,7 @@ const FAULTY: &str = "eve";
 const FAULTY_STAKE: &str = "100 PAL";
 /// The seed of the manifest, from which all keys are derived.
 const SEED: u64 = 42;
-/// Multiaddress suffixes of a validator's transports. By default, validators listen only on QUIC.
+/// Multiaddress suffixes of a validator's transports.
 const QUIC: &str = "/udp/8640/quic-v1";
 const TCP: &str = "/tcp/8640";
 /// Allowed growth of a node's memory during an attack.
@@ -59,16 +59,9 @@ impl HonestNet {
         let manifest = format!(
             "chain_name = \"palisade-local-1\"\nseed = {SEED}\n[genesis]\n{JOB_GENESIS}{sections}{faulty}"
         );
-        // Write the files without starting the nodes, to add a TCP listener to the first validator.
         // `testnet up` moves the testnet to a free address slot.
         let (dir, manifest) = (NetDir::at(cluster.file("")), Manifest::parse(&manifest).unwrap());
         Setup::local(NET_NAME, &dir, &manifest, *SLOTS.start()).write().unwrap();
-        let file = dir.home(NAMES[0]).join("node.toml");
-        let settings = std::fs::read_to_string(&file).unwrap();
-        let listen_line = settings.lines().find(|line| line.starts_with("listen = ["));
-        let quic = listen_line.unwrap().trim_start_matches("listen = [").trim_end_matches(']');
-        let both = format!("{quic}, {}", quic.replace(QUIC, TCP));
-        std::fs::write(&file, settings.replace(quic, &both)).unwrap();
         cluster.start_again(&[]);
         set_chain(cluster.endpoints().chain_id.parse().unwrap());
         cluster.wait("height >= 6 && agree");
