@@ -7,6 +7,7 @@ pub(crate) mod genesis_file;
 pub(crate) mod manifests;
 pub mod output_channel;
 pub(crate) mod outputs;
+pub(crate) mod passes;
 pub(crate) mod peer_proof;
 pub(crate) mod routes;
 pub(crate) mod sender;

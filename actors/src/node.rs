@@ -18,4 +18,5 @@ pub use metrics::register_metrics;
 
 pub use crate::mailbox::AskError;
 pub use crate::network::outputs::{FoundOutput, OutputError};
+pub use crate::network::passes::Invitations;
 pub use crate::validator_keys::NodeKeys;

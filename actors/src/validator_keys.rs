@@ -34,6 +34,8 @@ pub struct NodeKeys {
     /// The `next_*` keys are those of an unfinished rotation. The chain may already use them.
     pub next_consensus: Option<ConsensusKey>,
     pub next_session: Option<SecretKey>,
+    /// A member's wallet that signs the passes of this node, whatever its role.
+    pub pass_wallet: Option<SecretKey>,
 }
 
 /// The identity and keys with which this validator builds a block. Owns the keys that
@@ -63,6 +65,7 @@ pub(crate) struct ValidatorKeys {
     consensus: Option<PublicKey>,
     /// The session key with which the node started.
     session: Option<PublicKey>,
+    pass_wallet: Option<Arc<SecretKey>>,
     secrets: Arc<RwLock<SecretKeys>>,
 }
 
@@ -90,6 +93,7 @@ impl ValidatorKeys {
         let shared = Self {
             consensus: keys.consensus.as_ref().map(ConsensusKey::public),
             session: keys.session.as_ref().map(SecretKey::public),
+            pass_wallet: keys.pass_wallet.map(Arc::new),
             secrets: Arc::default(),
         };
         shared.add_consensus(keys.consensus.into_iter().chain(keys.next_consensus));
@@ -142,6 +146,11 @@ impl ValidatorKeys {
 
     fn find_session(&self, public: &PublicKey) -> Option<Arc<SecretKey>> {
         self.secrets().session.get(public).cloned()
+    }
+
+    /// The keys of this host that can sign passes and invitations: its wallet, and all its session keys.
+    pub(crate) fn pass_issuers(&self) -> Vec<Arc<SecretKey>> {
+        self.pass_wallet.iter().chain(self.secrets().session.values()).cloned().collect()
     }
 
     /// The validator that has registered this host's consensus key.
@@ -290,6 +299,7 @@ mod tests {
             session: Some(secret(2)),
             next_consensus: Some(secret(5).into()),
             next_session: Some(secret(6)),
+            pass_wallet: None,
         });
         keys.add_session([secret(8)]);
         let held = || {

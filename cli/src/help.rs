@@ -76,6 +76,7 @@ const USES: &[(&str, &[&str])] = &[
         &[CONFIG],
     ),
     ("worker", &[LOG]),
+    ("net pass", &["home"]),
     ("init", &["home ca"]),
     ("keys", &["home password-file"]),
     ("gateway token", &["home net"]),

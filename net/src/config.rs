@@ -1,7 +1,7 @@
 //! Configuration of the peer-to-peer network: this node's identity and role, its addresses and
 //! peers, and its limits.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
@@ -10,6 +10,7 @@ use palisade_protocol::digest::ChainId;
 
 use crate::clock::Clock;
 use crate::identity::node_key::NodeKey;
+use crate::identity::pass::{Pass, PassIssuers};
 use crate::identity::peer_proof::PeerProof;
 use crate::identity::role::Role;
 use crate::rate_limits::{Rate, RateLimits};
@@ -25,6 +26,11 @@ pub struct Config {
     pub role: Role,
     /// Proof that this node belongs to a validator; renewed by [`crate::NetHandle::set_proofs`].
     pub proof: Option<PeerProof>,
+    /// On a members' chain: the keys whose passes this node accepts, until
+    /// [`crate::NetHandle::set_pass_issuers`] replaces them. With `None`, it serves every peer.
+    pub pass_issuers: Option<PassIssuers>,
+    /// Renewed by [`crate::NetHandle::set_passes`].
+    pub passes: Passes,
     /// For a validator that is not public: its sentries. If there are any, the node connects only
     /// to them. Their addresses must be in `static_peers`.
     pub sentries: HashSet<PeerId>,
@@ -66,6 +72,15 @@ pub struct Config {
     pub clock: Clock,
 }
 
+/// The passes that a node has signed. It shows one from each of its keys, because a node that is behind
+/// cannot know which of them the chain accepts now.
+#[derive(Clone, Debug, Default)]
+pub struct Passes {
+    pub own: Vec<Pass>,
+    /// Each sentry gets its passes in the handshake.
+    pub of_sentries: HashMap<PeerId, Vec<Pass>>,
+}
+
 /// Security of TCP connections; QUIC always has its own TLS 1.3.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TcpSecurity {
@@ -86,6 +101,8 @@ impl Config {
             node_key,
             role,
             proof: None,
+            pass_issuers: None,
+            passes: Passes::default(),
             sentries: HashSet::new(),
             sentry_proofs: Vec::new(),
             private_peers: HashSet::new(),
@@ -105,6 +122,11 @@ impl Config {
             stall_limit: None,
             clock: Clock::system(),
         }
+    }
+
+    /// Whether peers need a pass.
+    pub(crate) const fn has_door(&self) -> bool {
+        self.pass_issuers.is_some()
     }
 
     /// Whether this node keeps connections to the nodes of validators ([`crate::peers::dial_targets`]).
@@ -142,7 +164,7 @@ impl Default for IpGuardLimits {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ConnectionLimits {
     /// Inbound, not yet authenticated. A quarter is reserved for the addresses of protected peers.
-    /// As many again may be authenticated and wait for their `Hello`.
+    /// As many again may be authenticated and wait for their `Hello`, and as many may be refused.
     pub pending_in: u32,
     /// Inbound, of peers that have sent their `Hello`.
     pub established_in: u32,

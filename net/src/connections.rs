@@ -6,6 +6,7 @@
 
 mod dialer;
 mod dns;
+pub(crate) mod door;
 pub(crate) mod validator_peers;
 
 use std::collections::HashSet;
@@ -23,6 +24,7 @@ use libp2p::{Multiaddr, PeerId, Swarm};
 use self::dialer::Dialer;
 use crate::environment::Environment;
 use crate::identity::node_address::{host_prefix, ip_address};
+use crate::identity::pass::Refusal;
 use crate::identity::role::Role;
 use crate::interface::event::ConsensusEvent;
 use crate::metrics::{INBOUND, OUTBOUND};
@@ -89,9 +91,12 @@ impl Connections {
     }
 
     /// Whether a peer has neither proved to belong to an admitted validator, nor been configured by
-    /// the operator.
+    /// the operator. A peer that this node does not recognise is unstaked in any case.
     pub(crate) fn is_unstaked(&self, peer: &PeerId) -> bool {
         let config = &self.env.config;
+        if !self.peers.is_recognised(peer) {
+            return true;
+        }
         !(self.peers.is_validator(peer)
             || config.sentries.contains(peer)
             || config.private_peers.contains(peer)
@@ -178,14 +183,18 @@ impl Connections {
     }
 
     /// Evicts other peers while there are too many inbound connections. Before its `Hello`, a newcomer
-    /// competes only with other peers that have sent none.
+    /// competes only with other peers that have sent none, and after a refusal only with refused ones.
     pub(crate) fn evict_for(&mut self, newcomer: PeerId) {
-        let (is_handshaked, limits) =
-            (self.peers.is_handshaked(&newcomer), self.env.config.connections);
-        let limit = if is_handshaked { limits.established_in } else { limits.pending_in };
+        let is_handshaked = self.peers.is_handshaked(&newcomer);
+        let is_recognised = self.peers.is_recognised(&newcomer);
+        let limits = self.env.config.connections;
+        let limit = if is_recognised { limits.established_in } else { limits.pending_in };
         let mut candidates = Vec::new();
         for (id, peer) in self.peers.iter().filter(|(id, _)| !self.protected.contains(id)) {
-            if peer.handshake.is_some() == is_handshaked && !peer.is_closing {
+            if peer.handshake.is_some() == is_handshaked
+                && peer.our_refusal.is_none() == is_recognised
+                && !peer.is_closing
+            {
                 candidates.extend(peer.opened(Direction::Inbound).map(|connection| Candidate {
                     peer: *id,
                     host: ip_address(&connection.address).map(host_prefix),
@@ -290,6 +299,20 @@ impl Connections {
             handshake.tip = tip;
             self.env.send_to_consensus(ConsensusEvent::PeerStatus { peer, tip });
         }
+    }
+
+    /// Records whether a peer refuses this node. Returns whether that is news.
+    pub(crate) fn update_refusal(&mut self, peer: PeerId, refusal: Option<Refusal>) -> bool {
+        let Some(entry) = self.peers.get_mut(&peer) else { return false };
+        if !self.env.config.has_door() || entry.their_refusal == refusal {
+            return false;
+        }
+        entry.their_refusal = refusal;
+        if let Some(reason) = entry.credible_refusal() {
+            // No warning: every peer that is behind refuses the members that it does not know yet.
+            tracing::info!(event = "refused_by_peer", %peer, %reason);
+        }
+        true
     }
 
     /// Tells the gossip filter what a peer may send, and whether it shares the budget of unstaked peers.
@@ -407,7 +430,7 @@ impl Connections {
             let is_subscribed = !entry.topics.is_empty();
             let height = entry.handshake.as_ref().map(|it| it.tip.height.plus(CATCHING_UP_BLOCKS));
             let is_catching_up = height < Some(self.env.node.chain.tip().height);
-            if is_subscribed && (count > 0 || all_silent || is_catching_up) {
+            if !entry.is_mutual() || is_subscribed && (count > 0 || all_silent || is_catching_up) {
                 entry.silent_windows = 0;
                 continue;
             }
@@ -451,7 +474,7 @@ impl Connections {
             let count = self
                 .peers
                 .iter()
-                .filter(|(_, peer)| peer.handshake.is_some())
+                .filter(|(_, peer)| peer.is_mutual())
                 .filter_map(|(_, peer)| peer.connections.first())
                 .filter(|connection| connection.direction == direction)
                 .count();

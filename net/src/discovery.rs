@@ -75,7 +75,7 @@ impl Discovery {
         if now >= self.next_round_at && std::mem::take(&mut connections.dialer_mut().needs_records)
         {
             self.next_round_at = now.saturating_add(REQUEST_INTERVAL_MIN);
-            for peer in connections.peers().handshaked() {
+            for peer in connections.peers().mutual() {
                 self.request_records(connections, outbound, peer);
             }
         }
@@ -83,7 +83,7 @@ impl Discovery {
             return;
         }
         let random = RandomState::new();
-        let peers = connections.peers().handshaked().into_iter();
+        let peers = connections.peers().mutual().into_iter();
         if let Some(peer) = peers.min_by_key(|peer| random.hash_one(peer)) {
             self.next_request_at = now.saturating_add(self.interval);
             self.interval = (self.interval * 2).min(REQUEST_INTERVAL_MAX);
@@ -133,7 +133,7 @@ impl Discovery {
         let (key, chain) = (&self.env.config.node_key, &self.env.config.chain);
         let record = PeerRecord::sign(key, chain, issued_ms, addresses);
         self.own_record = Some(record);
-        for peer in connections.peers().handshaked() {
+        for peer in connections.peers().mutual() {
             self.request_records(connections, outbound, peer);
         }
     }

@@ -29,6 +29,7 @@ use tokio::sync::{mpsc, watch};
 
 use self::ticks::{Task, Ticks};
 use crate::connections::Connections;
+use crate::connections::door::{self, Door};
 use crate::connections::validator_peers::ValidatorPeers;
 use crate::discovery::Discovery;
 use crate::environment::Environment;
@@ -52,7 +53,9 @@ use crate::requests::outbound::{OutboundRequests, RequestKind, is_malformed};
 use crate::swarm::behaviour::{Behaviour, BehaviourEvent};
 use crate::swarm::gossip_filter::FilterEvent;
 use crate::wire::frame::Request;
-use crate::wire::messages::{Envelopes, Hello, PeersResponse, decode_hello, decode_input_batch};
+use crate::wire::messages::{
+    Envelopes, Hello, PeersResponse, Status, decode_hello, decode_input_batch,
+};
 use crate::wire::request_protocol::RequestProtocol;
 use crate::wire::{WireError, decode};
 
@@ -74,6 +77,7 @@ pub(crate) struct EventLoop {
     ticks: Ticks,
     handshakes: Handshakes,
     validators: ValidatorPeers,
+    door: Door,
     penalties: Penalties,
     discovery: Discovery,
     gossip: Gossip,
@@ -106,6 +110,7 @@ impl EventLoop {
             ticks: Ticks::new(env.config.silence_window),
             handshakes: Handshakes::new(Arc::clone(&env)),
             validators,
+            door: Door::new(Arc::clone(&env)),
             penalties,
             discovery: Discovery::new(Arc::clone(&env)),
             gossip,
@@ -212,6 +217,13 @@ impl EventLoop {
                 self.validators.set_validators(&identities);
                 self.recheck_proofs();
             }
+            UrgentCommand::SetPassIssuers(issuers) => {
+                self.door.set_issuers(issuers);
+                self.recheck_proofs();
+            }
+            UrgentCommand::SetPasses(passes) => {
+                self.handshakes.set_passes(connections, outbound, passes)
+            }
             UrgentCommand::SetProofs { own, sentries } => {
                 self.handshakes.set_proofs(connections, outbound, own, sentries);
                 self.update_own_limits();
@@ -275,7 +287,10 @@ impl EventLoop {
         if self.env.config.role == Role::Seed {
             self.connections.disconnect_old_peers(now);
         }
-        self.check_proofs(|peer| peer.has_new_proofs);
+        let now_ms = self.env.now_ms();
+        self.check_proofs(|peer| {
+            peer.has_new_proofs || peer.pass_expires_ms.is_some_and(|expiry| now_ms > expiry)
+        });
         end_mutes(&mut self.connections, now);
         self.connections.behaviour_mut().gossip_filter.budget.refill(now);
         self.gossip.on_tick(&mut self.connections, &mut self.outbound, now);
@@ -475,17 +490,20 @@ impl EventLoop {
                 let hello = decode_hello(bytes)?;
                 // Without a response, the peer dials again at once.
                 if !Handshakes::end_old_session(connections, peer, &hello) {
-                    let own = self.handshakes.own_hello(connections.peers(), &peer);
-                    inbound.respond(connections, responder, encode(&own));
+                    // The response says whether the peer is refused, so the check comes first.
                     self.on_hello(peer, hello);
+                    let own = self.handshakes.own_hello(self.connections.peers(), &peer);
+                    self.inbound.respond(&mut self.connections, responder, encode(&own));
                 }
             }
             RequestProtocol::Status => {
-                connections.update_tip(peer, decode(bytes)?);
+                let status = decode(bytes)?;
                 if let Some(entry) = connections.peers_mut().get_mut(&peer) {
                     entry.has_asked_status = true;
                 }
-                inbound.respond(connections, responder, encode(&self.env.node.chain.tip()));
+                let own = door::status_for(&self.env, connections.peers(), &peer);
+                inbound.respond(connections, responder, encode(&own));
+                self.on_status(peer, status);
             }
             RequestProtocol::Voteset => {
                 let request = decode(bytes)?;
@@ -568,10 +586,16 @@ impl EventLoop {
                 }
                 // The peer has completed its handshake, so it accepts other requests.
                 if self.connections.peers().is_handshaked(&peer) {
-                    self.discovery.request_records(&mut self.connections, &mut self.outbound, peer);
+                    self.send_decision(peer);
+                    self.request_records(peer);
+                    self.handshakes.update_if_outdated(
+                        &mut self.connections,
+                        &mut self.outbound,
+                        peer,
+                    );
                 }
             }
-            RequestKind::Status => connections.update_tip(peer, decode(bytes)?),
+            RequestKind::Status => self.on_status(peer, decode(bytes)?),
             RequestKind::Voteset => self.on_votes(peer, decode::<Envelopes>(bytes)?.0),
             RequestKind::Repair => {
                 self.gossip.on_repair_response(connections, peer, decode::<Envelopes>(bytes)?.0)?;
@@ -666,20 +690,56 @@ impl EventLoop {
             return self.penalize(peer, violation, 1);
         }
         let sentry_proof = hello.sentry_proof.take();
+        let sentry_passes = std::mem::take(&mut hello.sentry_passes.0);
         let is_first = !self.connections.peers().is_handshaked(&peer);
+        if is_first {
+            // Later changes arrive as a `Status`, which has a rate limit even for validators.
+            self.connections.update_refusal(peer, hello.status.refusal);
+        }
         Handshakes::record(&mut self.connections, peer, hello);
         // A validator may repeat its `Hello` without limit, so its new proofs wait for the next tick.
-        let peers = self.connections.peers_mut();
-        let has_changed = !peers.is_validator(&peer) && self.validators.check_proofs(peers, peer);
+        let has_changed = !self.connections.peers().is_validator(&peer) && self.check_peer(peer);
         if is_first || has_changed {
             self.on_peer_up(peer);
             self.connections.evict_for(peer);
         }
-        if let Some(proof) = sentry_proof {
-            let Self { handshakes, connections, outbound, .. } = self;
-            handshakes.accept_sentry_proof(connections, outbound, peer, proof);
-            self.update_own_limits();
+        let Self { handshakes, connections, outbound, .. } = self;
+        handshakes.accept_as_sentry(connections, outbound, peer, sentry_proof, sentry_passes);
+        self.update_own_limits();
+    }
+
+    fn on_status(&mut self, peer: PeerId, status: Status) {
+        self.connections.update_tip(peer, status.tip);
+        if self.connections.update_refusal(peer, status.refusal) {
+            self.on_peer_up(peer);
+            self.request_records(peer);
         }
+    }
+
+    /// On a members' chain, sends a peer the reason for its refusal, or the tip that it could not see before.
+    fn send_decision(&mut self, peer: PeerId) {
+        if self.env.config.has_door() {
+            self.outbound.send_status(&mut self.connections, peer);
+        }
+    }
+
+    fn request_records(&mut self, peer: PeerId) {
+        if self.connections.peers().is_mutual(&peer) {
+            self.discovery.request_records(&mut self.connections, &mut self.outbound, peer);
+        }
+    }
+
+    /// Verifies the proofs and passes of a peer. Returns whether its validator or its refusal has changed.
+    fn check_peer(&mut self, peer: PeerId) -> bool {
+        let peers = self.connections.peers_mut();
+        let was_recognised = peers.is_recognised(&peer);
+        let has_new_validator = self.validators.check_proofs(peers, peer);
+        let has_new_decision = self.door.check(peers, peer);
+        if was_recognised && !peers.is_recognised(&peer) {
+            // That discards the gossip and the responses that wait for it. Its next dial gets the reason.
+            self.connections.disconnect(&peer);
+        }
+        has_new_validator || has_new_decision
     }
 
     /// Handles the envelopes of a `Voteset` request or response.
@@ -690,12 +750,16 @@ impl EventLoop {
         }
     }
 
-    /// Announces a peer that is new, or whose validator has changed.
+    /// Announces a peer that is new, or whose validator or refusal has changed.
     fn on_peer_up(&mut self, peer: PeerId) {
         let entry = self.connections.peers().get(&peer);
         let Some(handshake) = entry.and_then(|entry| entry.handshake.as_ref()) else { return };
         let (role, validator, tip) = (handshake.role(), handshake.validator, handshake.tip);
-        tracing::info!(event = "peer_up", %peer, %role);
+        if let Some(reason) = entry.and_then(|entry| entry.our_refusal) {
+            tracing::info!(event = "peer_refused", %peer, %reason);
+        } else {
+            tracing::info!(event = "peer_up", %peer, %role);
+        }
         self.env.send_to_consensus(ConsensusEvent::PeerUp { peer, role, validator, tip });
         self.connections.update_standing(peer);
         self.update_validator_peers();
@@ -705,13 +769,14 @@ impl EventLoop {
     fn check_proofs(&mut self, is_due: impl Fn(&Peer) -> bool) {
         let due = self.connections.peers().iter().filter(|(_, peer)| is_due(peer));
         for peer in due.map(|(id, _)| *id).collect::<Vec<_>>() {
-            if self.validators.check_proofs(self.connections.peers_mut(), peer) {
+            if self.check_peer(peer) {
                 self.on_peer_up(peer);
+                self.send_decision(peer);
             }
         }
     }
 
-    /// Verifies all proofs again, after a change of the validator set or because they may have expired.
+    /// Verifies all proofs and passes again, after a change of the members or because they may have expired.
     fn recheck_proofs(&mut self) {
         self.check_proofs(|_| true);
         self.update_validator_peers();

@@ -6,7 +6,8 @@
 //!
 //! The handshake also distributes the proofs of sentries. A validator's node signs one proof for
 //! each of its sentries and sends it to that sentry. The sentry then presents the proof to its
-//! other peers, to show that it belongs to the validator.
+//! other peers, to show that it belongs to the validator. On a members' chain, a sentry gets its
+//! passes in the same way.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -16,13 +17,15 @@ use libp2p::request_response::OutboundFailure;
 use palisade_protocol::codec::encode;
 use palisade_protocol::digest::ValidatorId;
 
-use crate::connections::Connections;
+use crate::config::Passes;
+use crate::connections::{Connections, door};
 use crate::environment::Environment;
+use crate::identity::pass::Pass;
 use crate::identity::peer_proof::PeerProof;
 use crate::identity::role::Role;
 use crate::peers::{Direction, Handshake, Peer, Peers, peer_transport_label};
 use crate::requests::outbound::{OutboundRequests, RequestKind};
-use crate::wire::messages::{FURTHER_PROOFS_MAX, HELLO_VERSION, Hello, SessionId};
+use crate::wire::messages::{FURTHER_PROOFS_MAX, HELLO_VERSION, Hello, PASSES_MAX, SessionId};
 
 /// This node's side of the handshake.
 pub(crate) struct Handshakes {
@@ -34,7 +37,10 @@ pub(crate) struct Handshakes {
     /// At a sentry of several validators: the proofs of those that `proof` does not name. Without
     /// them, peers would not send the inputs of their jobs here.
     further_proofs: BTreeMap<ValidatorId, PeerProof>,
-    /// Peers that did not accept a repeated handshake, and so lack the newest proofs.
+    passes: Passes,
+    /// At a sentry: the passes that each validator behind it has sent.
+    received_passes: BTreeMap<PeerId, Vec<Pass>>,
+    /// Peers that lack the newest proofs or passes.
     outdated: HashSet<PeerId>,
 }
 
@@ -44,6 +50,8 @@ impl Handshakes {
             proof: env.config.proof.clone(),
             sentry_proofs: by_peer(env.config.sentry_proofs.clone()),
             further_proofs: BTreeMap::new(),
+            passes: env.config.passes.clone(),
+            received_passes: BTreeMap::new(),
             outdated: HashSet::new(),
             env,
         }
@@ -63,12 +71,29 @@ impl Handshakes {
             session: entry.map_or_else(SessionId::random, |entry| entry.session),
             observed_ip: entry.and_then(Peer::ip),
             role: self.env.config.role,
-            tip: self.env.node.chain.tip(),
+            status: door::status_for(&self.env, peers, peer),
             agent: self.env.config.agent.bytes().collect(),
             proof: self.proof.clone(),
             sentry_proof: self.sentry_proofs.get(peer).cloned(),
             further_proofs: self.further_proofs.values().cloned().collect(),
+            passes: self.own_passes().cloned().collect(),
+            sentry_passes: self
+                .passes
+                .of_sentries
+                .get(peer)
+                .into_iter()
+                .flatten()
+                .cloned()
+                .collect(),
         }
+    }
+
+    /// The sources take turns, so that no validator behind this sentry can displace the passes of another.
+    fn own_passes(&self) -> impl Iterator<Item = &Pass> {
+        (0..PASSES_MAX).flat_map(|turn| {
+            let sources = self.received_passes.values().chain([&self.passes.own]);
+            sources.filter_map(move |passes| passes.get(turn))
+        })
     }
 
     pub(crate) fn send_hello(
@@ -110,7 +135,8 @@ impl Handshakes {
             session: hello.session,
             claimed_role: hello.role,
             agent: hello.agent.0.into_iter().map(char::from).collect(),
-            tip: hello.tip,
+            tip: hello.status.tip,
+            passes: hello.passes.0,
             proof: hello.proof,
             further_proofs: hello.further_proofs.0,
             validator,
@@ -148,17 +174,39 @@ impl Handshakes {
         }
     }
 
-    /// Repeats the handshake with the peers that lack the newest proofs.
+    /// Repeats the handshake with the peers that lack the newest proofs or passes.
     pub(crate) fn update_outdated(
         &mut self,
         connections: &mut Connections,
         outbound: &mut OutboundRequests,
     ) {
-        for peer in std::mem::take(&mut self.outdated) {
-            if connections.peers().is_handshaked(&peer) {
-                self.send_hello(connections, outbound, peer);
+        self.outdated.retain(|peer| connections.peers().is_connected(peer));
+        for peer in self.outdated.clone() {
+            self.update_if_outdated(connections, outbound, peer);
+        }
+    }
+
+    /// As [`Self::update_outdated`], for one peer.
+    pub(crate) fn update_if_outdated(
+        &mut self,
+        connections: &mut Connections,
+        outbound: &mut OutboundRequests,
+        peer: PeerId,
+    ) {
+        if connections.peers().is_handshaked(&peer) && self.outdated.remove(&peer) {
+            self.send_hello(connections, outbound, peer);
+        }
+    }
+
+    /// Repeats the handshake with all peers. One that has yet to answer this node's first `Hello` gets
+    /// the new one after that.
+    fn update_all(&mut self, connections: &mut Connections, outbound: &mut OutboundRequests) {
+        for (id, peer) in connections.peers().iter() {
+            if peer.handshake.is_some() || peer.opened(Direction::Outbound).next().is_some() {
+                self.outdated.insert(*id);
             }
         }
+        self.update_outdated(connections, outbound);
     }
 
     /// Disconnects a peer of another chain.
@@ -180,40 +228,72 @@ impl Handshakes {
     ) {
         self.proof = Some(own);
         self.sentry_proofs = by_peer(sentries);
-        for peer in connections.peers().handshaked() {
-            self.send_hello(connections, outbound, peer);
-        }
+        self.update_all(connections, outbound);
     }
 
-    /// Adopts a proof for this sentry, if a validator behind it has sent the proof. An existing
-    /// proof is replaced only by one that expires later, and, unless it has expired, only by one of
-    /// the same validator. Proofs of other validators behind it become further proofs.
-    /// The signature is not verified here, but by the peers that receive the proof.
-    pub(crate) fn accept_sentry_proof(
+    /// As [`Self::set_proofs`], for passes.
+    pub(crate) fn set_passes(
+        &mut self,
+        connections: &mut Connections,
+        outbound: &mut OutboundRequests,
+        passes: Passes,
+    ) {
+        self.passes = passes;
+        self.update_all(connections, outbound);
+    }
+
+    /// Adopts what a validator behind this sentry has signed for it, and shows any news to all peers.
+    /// The validator need not be recognised, because this sentry needs a pass to catch up.
+    pub(crate) fn accept_as_sentry(
         &mut self,
         connections: &mut Connections,
         outbound: &mut OutboundRequests,
         from: PeerId,
-        proof: PeerProof,
+        proof: Option<PeerProof>,
+        passes: Vec<Pass>,
     ) {
-        let is_ours = self.env.config.private_peers.contains(&from)
-            && proof.role == Role::Sentry
-            && proof.peer.0 == self.env.local;
+        if !self.env.config.private_peers.contains(&from) {
+            return;
+        }
+        let has_new_proof = proof.is_some_and(|proof| self.accept_sentry_proof(proof));
+        let has_new_passes = self.accept_sentry_passes(from, passes);
+        if has_new_proof || has_new_passes {
+            self.update_all(connections, outbound);
+        }
+    }
+
+    /// Returns whether the passes are new. Peers verify only one pass, so a forged one would lock this
+    /// sentry out, with its other validators.
+    fn accept_sentry_passes(&mut self, from: PeerId, passes: Vec<Pass>) -> bool {
+        let known = self.received_passes.entry(from).or_default();
+        let is_ours = |pass: &Pass| pass.is_for(&self.env.config.chain, self.env.local);
+        let is_news = *known != passes && passes.iter().all(is_ours);
+        if is_news {
+            *known = passes;
+        }
+        is_news
+    }
+
+    /// Adopts a proof for this sentry, and returns whether it is news to the peers. An existing
+    /// proof is replaced only by one that expires later, and, unless it has expired, only by one of
+    /// the same validator. Proofs of other validators behind it become further proofs.
+    /// The signature is not verified here, but by the peers that receive the proof.
+    fn accept_sentry_proof(&mut self, proof: PeerProof) -> bool {
+        if proof.role != Role::Sentry || proof.peer.0 != self.env.local {
+            return false;
+        }
         let now_ms = self.env.now_ms();
         let is_newer = self.proof.as_ref().is_none_or(|current| {
             let may_replace = current.validator == proof.validator || current.expires_ms <= now_ms;
             may_replace && current.expires_ms < proof.expires_ms
         });
-        if is_ours && is_newer {
-            tracing::info!(event = "sentry_proof_received", validator = %proof.validator);
-            self.further_proofs.remove(&proof.validator);
-            self.set_proofs(connections, outbound, proof, Vec::new());
-        } else if is_ours
-            && self.add_further_proof(proof, now_ms)
-            && let Some(own) = self.proof.clone()
-        {
-            self.set_proofs(connections, outbound, own, Vec::new());
+        if !is_newer {
+            return self.add_further_proof(proof, now_ms);
         }
+        tracing::info!(event = "sentry_proof_received", validator = %proof.validator);
+        self.further_proofs.remove(&proof.validator);
+        self.proof = Some(proof);
+        true
     }
 
     /// Returns whether the proof is news to the peers.

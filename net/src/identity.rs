@@ -3,6 +3,7 @@
 
 pub(crate) mod node_address;
 pub(crate) mod node_key;
+pub(crate) mod pass;
 pub(crate) mod peer_proof;
 pub(crate) mod peer_record;
 pub(crate) mod role;

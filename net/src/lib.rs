@@ -25,6 +25,8 @@
 //! otherwise; the event loop never awaits; every queue and table is bounded; every topic and
 //! request protocol has rate limits; gossipsub gets one validation result for each message.
 //!
+//! On a members' chain, a node serves only peers that it recognises: `connections::door`.
+//!
 //! Nodes find each other by exchanging signed address records: `discovery`.
 //!
 //! A peer *belongs* to a validator if it is the validator's node or one of its sentries; it shows
@@ -58,9 +60,12 @@ mod wire;
 pub use libp2p::{Multiaddr, PeerId};
 
 pub use clock::Clock;
-pub use config::{Config, ConnectionLimits, IpGuardLimits, TcpSecurity};
+pub use config::{Config, ConnectionLimits, IpGuardLimits, Passes, TcpSecurity};
 pub use identity::node_address::NODE_ADDRESSES_MAX;
 pub use identity::node_key::{NodeKey, NodeKeyError};
+pub use identity::pass::{
+    INVITATION_LIFETIME_MS, PASS_LIFETIME_MS, Pass, PassIssuers, PassKey, Refusal,
+};
 pub use identity::peer_proof::{PROOF_LIFETIME_MS_MAX, PeerProof};
 pub use identity::peer_record::PeerRecord;
 pub use identity::role::Role;

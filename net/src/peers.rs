@@ -22,6 +22,7 @@ use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::keys::PublicKey;
 
 use crate::identity::node_address::ip_address;
+use crate::identity::pass::{Pass, Refusal};
 use crate::identity::peer_proof::PeerProof;
 use crate::identity::role::Role;
 use crate::wire::messages::{SessionId, Tip};
@@ -106,6 +107,7 @@ pub(crate) struct Handshake {
     pub(crate) further_proofs: Vec<PeerProof>,
     /// The other admitted validators that the valid ones of `further_proofs` name.
     pub(crate) further_validators: Vec<ValidatorId>,
+    pub(crate) passes: Vec<Pass>,
 }
 
 impl Handshake {
@@ -127,6 +129,12 @@ pub(crate) struct Peer {
     /// Time of the first connection.
     pub(crate) since: Duration,
     pub(crate) handshake: Option<Handshake>,
+    /// Why this node does not serve the peer. It is set until the peer's first `Hello` is checked.
+    pub(crate) our_refusal: Option<Refusal>,
+    /// Why the peer says that it does not serve this node.
+    pub(crate) their_refusal: Option<Refusal>,
+    /// If the peer is recognised by a pass: its expiry, in milliseconds since 1970.
+    pub(crate) pass_expires_ms: Option<u64>,
     /// This node's id of the session. That of the peer is in `handshake`.
     pub(crate) session: SessionId,
     /// Whether this node is closing its connections.
@@ -166,8 +174,19 @@ impl Peer {
         self.connections.iter().filter(move |connection| connection.direction == direction)
     }
 
+    /// Whether this node and the peer recognise each other.
+    pub(crate) const fn is_mutual(&self) -> bool {
+        self.our_refusal.is_none() && self.their_refusal.is_none()
+    }
+
+    /// The peer's refusal of this node, unless it comes from a stranger that has dialled in.
+    pub(crate) fn credible_refusal(&self) -> Option<Refusal> {
+        let is_dialled = self.opened(Direction::Outbound).next().is_some();
+        self.their_refusal.filter(|_| is_dialled || self.our_refusal.is_none())
+    }
+
     pub(crate) fn standing(&self) -> PeerStanding {
-        if self.handshake.is_none() {
+        if !self.is_mutual() {
             PeerStanding::NoHandshake
         } else if self.muted_until.is_some() {
             PeerStanding::Muted
@@ -198,6 +217,9 @@ impl Peers {
             connections: Vec::new(),
             since: now,
             handshake: None,
+            our_refusal: Some(Refusal::NoPass),
+            their_refusal: None,
+            pass_expires_ms: None,
             session: SessionId::random(),
             is_closing: false,
             has_new_proofs: false,
@@ -267,6 +289,21 @@ impl Peers {
         self.connected.get(peer).is_some_and(|peer| peer.handshake.is_some())
     }
 
+    /// Whether this node serves the peer (`crate::connections::door`).
+    pub(crate) fn is_recognised(&self, peer: &PeerId) -> bool {
+        self.get(peer).is_some_and(|peer| peer.our_refusal.is_none())
+    }
+
+    /// See [`Peer::is_mutual`].
+    pub(crate) fn is_mutual(&self, peer: &PeerId) -> bool {
+        self.get(peer).is_some_and(Peer::is_mutual)
+    }
+
+    /// The [mutually recognised](Peer::is_mutual) peers, in the order of [`Self::handshaked`].
+    pub(crate) fn mutual(&self) -> Vec<PeerId> {
+        self.handshaked().into_iter().filter(|peer| self.is_mutual(peer)).collect()
+    }
+
     /// Peers whose handshake is complete, those that belong to validators first. Otherwise they have
     /// the order of the hash map, which a peer cannot influence by its choice of an id.
     pub(crate) fn handshaked(&self) -> Vec<PeerId> {
@@ -287,12 +324,13 @@ impl Peers {
 
     /// Whether `peers` contains all subscribers of a topic.
     pub(crate) fn are_all_subscribers(&self, topic: Topic, peers: &[PeerId]) -> bool {
-        self.iter().all(|(id, peer)| !peer.topics.contains(&topic) || peers.contains(id))
+        let mut served = self.iter().filter(|(_, peer)| peer.is_mutual());
+        served.all(|(id, peer)| !peer.topics.contains(&topic) || peers.contains(id))
     }
 
-    /// Whether any peer with a complete handshake subscribes to a topic.
+    /// Whether any mutually recognised peer subscribes to a topic.
     pub(crate) fn has_subscriber(&self, topic: Topic) -> bool {
-        let subscribes = |peer: &Peer| peer.handshake.is_some() && peer.topics.contains(&topic);
+        let subscribes = |peer: &Peer| peer.is_mutual() && peer.topics.contains(&topic);
         self.connected.values().any(subscribes)
     }
 
@@ -332,7 +370,8 @@ pub(crate) fn transport_label(address: &Multiaddr) -> &'static str {
 /// Determines which gossip messages a peer may send.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum PeerStanding {
-    /// The peer may send nothing, because its handshake is not complete.
+    /// The peer may send nothing, and gets nothing: its handshake is not complete, or has
+    /// ended in a refusal.
     #[default]
     NoHandshake,
     /// The peer may send on all topics, within its rate limits.

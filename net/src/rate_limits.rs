@@ -186,10 +186,10 @@ impl Default for RateLimits {
             unpayable_txs: Rate::per_second(100, 1_100),
             hello: RequestLimits {
                 requests: Rate { count: 1, per: Duration::from_secs(10), burst: 2 },
-                response_bytes: Rate::per_second(KIB, 4 * KIB),
+                response_bytes: Rate::per_second(KIB, 15 * KIB),
             },
             status: RequestLimits {
-                requests: Rate::per_second(1, 4),
+                requests: Rate::per_second(1, 5),
                 response_bytes: Rate::per_second(KIB, 4 * KIB),
             },
             voteset: RequestLimits {

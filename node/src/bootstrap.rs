@@ -13,7 +13,7 @@ use palisade_clock::Deadline;
 use palisade_metrics::Registry;
 use palisade_net::{
     Ban, BlobRequest, CHUNK_BYTES, Chunk, ConsensusEvent, EventQueues, KnownPeer, NetHandle,
-    NodeInterface, NodeKey, PeerId, PeerStore, Role, Tip,
+    NodeInterface, NodeKey, PassIssuers, PassKey, PeerId, PeerStore, Refusal, Role, Tip,
 };
 use palisade_protocol::digest::ChainId;
 use palisade_protocol::limits::GENESIS_BYTES_MAX;
@@ -38,10 +38,21 @@ pub struct Contact {
 
 impl Contact {
     /// Connects to the first node of the chain that answers at one of these multiaddresses. An address
-    /// need not end in a peer id.
-    pub fn open(chain: ChainId, addresses: &[String]) -> Result<Self> {
+    /// need not end in a peer id. On a members' chain, it gets only the genesis without an `invitation`.
+    pub fn open(
+        chain: ChainId,
+        addresses: &[String],
+        invitation: Option<&PassKey>,
+    ) -> Result<Self> {
         let key = NodeKey::from_bytes(palisade_keystore::format::random()?)?;
         let mut config = palisade_net::Config::new(chain, key, Role::Client);
+        let own_id = config.node_key.peer_id();
+        config
+            .passes
+            .own
+            .extend(invitation.map(|key| key.sign(&chain, own_id, palisade_clock::wall().0)));
+        // Only a node that has a door takes note of refusals.
+        config.pass_issuers = Some(PassIssuers::default());
         config.static_peers =
             addresses.iter().map(|text| text.parse()).collect::<Result<_, _>>()?;
         let runtime = Builder::new_current_thread().enable_time().build()?;
@@ -59,8 +70,8 @@ impl Contact {
         else {
             let text =
                 format!("no node of the chain {chain} answers at {}", addresses.join(" or "));
-            let hint = "Ask its operator whether the node runs at that address, and whether its firewall lets \
-                        you reach that UDP port. Check the hash too: a node of another chain does not answer.";
+            let hint = "Ask its operator whether the node runs at that address, and whether the firewalls let \
+                        you reach that port by UDP or TCP. Check the hash too: a node of another chain does not answer.";
             return Err(Problem::new(ErrorCode::ApiUnreachable, text).hint(hint).into());
         };
         Ok(Self { runtime, net, queues, chain, peer, tip })
@@ -73,6 +84,12 @@ impl Contact {
     /// The blocks that the node claims to have.
     pub const fn tip(&self) -> Tip {
         self.tip
+    }
+
+    /// Why the node would give nothing but the genesis. It is known once that has arrived.
+    pub fn refusal(&self) -> Option<Refusal> {
+        let view = self.net.view();
+        view.refusals.iter().find(|(peer, _)| *peer == self.peer).map(|(_, refusal)| *refusal)
     }
 
     /// Downloads the genesis file, and checks its hash.

@@ -14,6 +14,7 @@ use palisade_net::{EventQueues, PeerStore};
 use palisade_protocol::genesis::Genesis;
 use palisade_protocol::history::Checkpoint;
 use palisade_protocol::keys::KeyError;
+use palisade_protocol::params::Access;
 use palisade_storage::handle::{Storage, StorageHandle};
 use palisade_storage::open::Recovered;
 use thiserror::Error;
@@ -43,6 +44,7 @@ use crate::mempool::actor::MempoolActor;
 use crate::network::ban_audit::LoggedBans;
 use crate::network::genesis_file::GenesisFile;
 use crate::network::outputs::Outputs;
+use crate::network::passes::{self, Invitations, PassSigner};
 use crate::network::peer_proof::ProofSigner;
 use crate::network::routes::{Routes, Topology};
 use crate::network::sender::NetworkSender;
@@ -61,6 +63,7 @@ pub struct NodeParts {
     /// The file of that genesis, which newcomers download.
     pub genesis_file: PathBuf,
     pub keys: NodeKeys,
+    pub invitations: Invitations,
     /// The open storage. Its observer must be a [`crate::observer::StorageObserver`] with the same
     /// supervisor.
     pub storage: Storage,
@@ -119,9 +122,11 @@ impl From<Fatal> for StartError {
 /// [`StartError`], if any part of the node cannot start.
 pub fn start(mut parts: NodeParts) -> Result<NodeHandle, StartError> {
     let storage = parts.storage.handle();
-    let (restored, restore_time) = restore(&mut parts, &storage)?;
-    let snapshot = Arc::new(restored.snapshot);
     let keys = ValidatorKeys::new(std::mem::take(&mut parts.keys));
+    let mut pass_signer = (parts.genesis.params.access == Access::Members)
+        .then(|| PassSigner::new(keys.clone(), parts.invitations.clone(), &parts.net));
+    let (restored, restore_time) = restore(&mut parts, &storage, pass_signer.as_ref())?;
+    let snapshot = Arc::new(restored.snapshot);
     let key = keys.consensus(&snapshot.state).map(|key| key.public());
     let missing = restored.missing_blocks;
     let (consensus, views) = core_actors::boot(&mut parts, key, &snapshot, missing, restore_time)?;
@@ -136,6 +141,10 @@ pub fn start(mut parts: NodeParts) -> Result<NodeHandle, StartError> {
     let proofs = ProofSigner::new(keys.clone(), &parts.net);
     // With the proofs in the first handshake, peers recognise a restarted validator at once.
     proofs.add_to(&mut parts.net, &snapshot);
+    parts.net.pass_issuers = passes::issuers(&snapshot.state);
+    if let Some(signer) = &mut pass_signer {
+        parts.net.passes = signer.sign(palisade_clock::wall());
+    }
     let genesis = GenesisFile { chain: parts.genesis.chain_id, path: parts.genesis_file };
     let served = ServedData::new(&views, &storage, &inputs, genesis);
     let logged_bans = LoggedBans::load(parts.peer_store.as_ref())?;
@@ -188,6 +197,9 @@ pub fn start(mut parts: NodeParts) -> Result<NodeHandle, StartError> {
     let saver = InputSaver::start(files, node.inputs.clone(), node.audit.clone(), &snapshot.state)?;
     let system = start_actors(&node, &startup, consensus, mailboxes, queues, status_sender)?;
     proofs.start_renewal(&node.net, node.network.clone(), node.snapshots.clone());
+    if let Some(signer) = pass_signer {
+        signer.start_renewal(&node.net);
+    }
     logged_bans.start(&node.net, node.audit.clone());
     anchoring(&node, &startup, anchor_sender).start(&node.net);
     if let Some(trusted) = parts.checkpoint {
@@ -216,12 +228,17 @@ fn anchoring(node: &Node, startup: &Startup, status: watch::Sender<AnchorStatus>
 }
 
 /// Restores the state, and measures how long that takes.
-fn restore(parts: &mut NodeParts, storage: &StorageHandle) -> Result<(Restored, Duration), Fatal> {
+fn restore(
+    parts: &mut NodeParts,
+    storage: &StorageHandle,
+    pass_signer: Option<&PassSigner>,
+) -> Result<(Restored, Duration), Fatal> {
     let began = palisade_clock::now();
     let join = JoinSettings {
         checkpoint: parts.checkpoint,
         genesis: &parts.genesis,
         net: &parts.net,
+        pass_signer,
         peer_store: &parts.peer_store,
     };
     let restored = boot::restore(&parts.genesis, storage, &mut parts.recovered.state, &join)?;

@@ -61,6 +61,7 @@ pub(super) fn staking(
             submitter: node.submitter(),
             net: node.net.clone(),
             admitted: Vec::new(),
+            pass_issuers: palisade_net::PassIssuers::default(),
             status_sender,
             audit: node.audit.clone(),
             metrics: startup.metrics.staking.clone(),

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use palisade_api::Problem;
 use palisade_executor::{Capacity, DigestFault, EngineStatus};
-use palisade_net::{NetHandle, NetworkView};
+use palisade_net::{NetHandle, NetworkView, PassKey};
 use palisade_protocol::digest::{Address, ChainId, Digest, TxId, ValidatorId};
 use palisade_protocol::events::Availability;
 use palisade_protocol::keys::{PublicKey, SecretKey};
@@ -31,6 +31,7 @@ use crate::feed::EventFeed;
 use crate::jobs::view::ChainView;
 use crate::mailbox::AskError;
 use crate::mempool::AdmissionResult;
+use crate::network::passes;
 use crate::seen_votes::SeenVotes;
 use crate::snapshot::ChainSnapshot;
 use crate::staking::workflow::ValidatorStatus;
@@ -307,6 +308,20 @@ impl NodeHandle {
         let register =
             |proven| registrant.register_proven(moniker, peer_id, Amount::ZERO, proven, &session);
         Some(consensus.prove(registrant).map(register))
+    }
+
+    /// Makes `secret` the key of an invitation. `None` if this node has no key of a current member.
+    #[must_use]
+    pub fn invite(&self, secret: SecretKey) -> Option<PassKey> {
+        let snapshot = self.snapshot();
+        let issuers = passes::issuers(&snapshot.state)?;
+        // The current session key comes first, because one that was just replaced soon stops counting.
+        let session = self.node.keys.session(&snapshot.state);
+        let mut keys = session.into_iter().chain(self.node.keys.pass_issuers());
+        let issuer = keys.find(|key| issuers.keys.contains(&key.public().address()))?;
+        // The time of a block can be slightly ahead of this clock.
+        let now_ms = palisade_clock::wall().0.max(issuers.last_expulsion_ms);
+        Some(PassKey::invite(&issuer, &self.node.chain, secret, now_ms))
     }
 
     /// How often the audit log lacked anchored records, including a gap that is not on the chain yet.

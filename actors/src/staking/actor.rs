@@ -25,6 +25,7 @@ pub(crate) struct StakingActor {
 impl StakingActor {
     fn on_committed(&mut self, committed: &DomainEvents) {
         let snapshot = &committed.snapshot;
+        self.effects.update_pass_issuers(snapshot);
         self.effects.admit(snapshot);
         let own = self.effects.own_validator(snapshot);
         self.workflow.set_validator(own);

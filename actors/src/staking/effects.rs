@@ -2,14 +2,14 @@
 //! writes audit records and sends heartbeats.
 
 use palisade_metrics::{IntCounter, IntCounterVec, IntGaugeVec, Registry};
-use palisade_net::{NetHandle, ValidatorIdentity};
+use palisade_net::{NetHandle, PassIssuers, ValidatorIdentity};
 use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::events::Offence;
 use palisade_protocol::tx::{TxBody, UnavailableReason};
 use tokio::sync::watch;
 
 use crate::audit::{AuditTrail, actor_id};
-use crate::network::admitted;
+use crate::network::{admitted, passes};
 use crate::snapshot::ChainSnapshot;
 use crate::staking::workflow::{Intent, ValidatorStatus};
 use crate::submitter::Submitter;
@@ -49,6 +49,8 @@ pub(crate) struct StakingEffects {
     pub(crate) net: NetHandle,
     /// The validators that the network was last told to admit.
     pub(crate) admitted: Vec<ValidatorIdentity>,
+    /// The keys whose passes it was last told to accept.
+    pub(crate) pass_issuers: PassIssuers,
     pub(crate) status_sender: watch::Sender<ValidatorStatus>,
     pub(crate) audit: AuditTrail,
     pub(crate) metrics: StakingMetrics,
@@ -105,6 +107,16 @@ impl StakingEffects {
         }
         match self.net.set_validators(admitted.clone()) {
             Ok(()) => self.admitted = admitted,
+            Err(error) => tracing::warn!(%error, "admit_failed"),
+        }
+    }
+
+    /// As [`Self::admit`], for the keys that may issue passes.
+    pub(crate) fn update_pass_issuers(&mut self, snapshot: &ChainSnapshot) {
+        let issuers = passes::issuers(&snapshot.state);
+        let Some(issuers) = issuers.filter(|issuers| *issuers != self.pass_issuers) else { return };
+        match self.net.set_pass_issuers(issuers.clone()) {
+            Ok(()) => self.pass_issuers = issuers,
             Err(error) => tracing::warn!(%error, "admit_failed"),
         }
     }

@@ -25,6 +25,7 @@ use palisade_storage::sign::slot::SignerIdentity;
 use palisade_storage::state::Backend;
 use palisade_storage::{HomeLock, StorageConfig};
 
+use crate::cluster::wallet;
 use crate::fake::FakeEngine;
 
 /// Number of blocks between two snapshots of the state.
@@ -91,6 +92,7 @@ pub(crate) fn start_node(
         _ => NodeKeys {
             consensus: Some(consensus.into()),
             session: Some(key(seed, "session")),
+            pass_wallet: (index == JOINER).then(|| wallet(seed)),
             ..NodeKeys::default()
         },
     };
@@ -118,6 +120,7 @@ pub(crate) fn start_node(
         genesis: genesis.clone(),
         genesis_file: data.join("genesis.toml"),
         keys,
+        invitations: Arc::new(Vec::new),
         storage,
         recovered,
         snapshot_interval: SNAPSHOT_INTERVAL,

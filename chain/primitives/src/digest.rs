@@ -323,6 +323,10 @@ tags! {
     Proposer = "palisade/proposer/v1";
     /// A peer's proof that it serves a validator.
     PeerProof = "palisade/peer-proof/v1";
+    /// A peer's right to read a members' chain.
+    Pass = "palisade/pass/v1";
+    /// A key's right to sign passes in the name of a member.
+    Invitation = "palisade/invitation/v1";
     /// A peer's address record.
     PeerRecord = "palisade/peer-record/v1";
     GossipId = "palisade/gossip-id/v1";

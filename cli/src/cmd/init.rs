@@ -59,11 +59,15 @@ struct Start {
     checkpoint: Option<Checkpoint>,
     /// Multiaddresses with peer ids.
     peers: Vec<String>,
+    /// The key of an invitation to a members' chain.
+    #[cfg(node)]
+    key: Option<palisade_net::PassKey>,
 }
 
 /// Checks the genesis hash and writes `genesis.toml` and `node.toml`. Fails if either file exists.
 pub(crate) fn run(context: &Context, args: &InitArgs) -> Result<Exit> {
-    let Start { chain, checkpoint, peers } = find_start(context, args)?;
+    let start = find_start(context, args)?;
+    let Start { chain, checkpoint, peers, .. } = start;
     let home = &context.home;
     if home.genesis_file().exists() || home.config_file().exists() {
         refuse!(ErrorCode::HomeExists, "{}", home.root().display());
@@ -71,6 +75,8 @@ pub(crate) fn run(context: &Context, args: &InitArgs) -> Result<Exit> {
     let checkpoint = fetch_checkpoint(context, args.checkpoint.as_ref())?.or(checkpoint);
     let (config, next) = configure(context, &args.role, &chain, checkpoint, peers)?;
     home.create(&chain.bytes)?;
+    #[cfg(node)]
+    super::invite::store_key(home, start.key.as_ref())?;
     file::write_private(&home.config_file(), config.as_bytes())?;
     let document = NewHome {
         schema: "palisade.init/1",
@@ -103,7 +109,13 @@ fn find_start(context: &Context, args: &InitArgs) -> Result<Start> {
         }
         None => read_genesis(&args.chain, &hash)?,
     };
-    Ok(Start { chain, checkpoint: None, peers: Vec::new() })
+    Ok(Start {
+        chain,
+        checkpoint: None,
+        peers: Vec::new(),
+        #[cfg(node)]
+        key: None,
+    })
 }
 
 /// Anybody can run a node with a genesis of their own, so the hash never comes from a node.

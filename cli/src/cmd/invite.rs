@@ -1,30 +1,37 @@
 //! `palisade invite`, and the invitation that it prints: one line with all that a new node needs.
 //!
 //! ```text
-//! palisade-invite:CHECKSUM:GENESIS HASH:SIZE:ROOT:MULTIADDR,MULTIADDR
+//! palisade-invite:CHECKSUM:GENESIS HASH:SIZE:ROOT:KEY:MULTIADDR,MULTIADDR
 //! ```
-//! It is neither secret nor signed, and gives no right. The newcomer trusts it because of who has sent it.
+//! The newcomer trusts it because of who has sent it. On a members' chain it is a secret, because its key signs
+//! passes for three weeks. On an open chain that field is empty.
 
 use std::fmt;
 use std::net::SocketAddr;
 use std::str::FromStr;
 
 use anyhow::Result;
+use palisade_api::admin::InvitationKey;
 use palisade_api::status::Status;
 use palisade_api::{ErrorCode, Exit, Problem, refuse};
-use palisade_home::Chain;
+use palisade_clock::timestamp::rfc3339;
+use palisade_home::{Chain, Home};
+use palisade_net::{PassKey, Refusal};
 use palisade_node::bootstrap::Contact;
 use palisade_node::config::NetSection;
 use palisade_node::config::check::parse_peer;
 use palisade_node::config::values::parse_multiaddr;
+use palisade_node::keys::invitations::{self, Inviter};
 use palisade_protocol::digest::{ChainId, sha256};
 use palisade_protocol::history::Checkpoint;
+use palisade_sdk::admin_socket;
 use serde::Serialize;
 
 use super::{Context, init, net_address};
 
 pub(super) const PREFIX: &str = "palisade-invite:";
-const PEERS_MAX: usize = 4;
+/// Four nodes, each with QUIC and TCP.
+const PEERS_MAX: usize = 8;
 const LINE_BYTES_MAX: usize = 4_096;
 
 #[derive(clap::Args, Debug)]
@@ -39,6 +46,8 @@ pub(crate) struct InviteArgs {
 pub(super) struct Invitation {
     pub(super) chain: ChainId,
     pub(super) checkpoint: Checkpoint,
+    /// `None` on an open chain.
+    pub(super) key: Option<PassKey>,
     /// Multiaddresses with peer ids, that of the sender first.
     pub(super) peers: Vec<String>,
 }
@@ -61,12 +70,13 @@ pub(crate) fn run(context: &Context, args: &InviteArgs) -> Result<Exit> {
 /// Prints an invitation to the chain of this home's node, which has this status.
 pub(super) fn print(context: &Context, status: &Status, addresses: &[String]) -> Result<Exit> {
     let net = context.checked_config()?.config.net;
-    let with_id =
-        |address: &String| format!("{}/p2p/{}", net_address::to_multiaddr(address), status.peer_id);
+    let with_id = |address: String| format!("{address}/p2p/{}", status.peer_id);
     let mut peers: Vec<String> = match addresses {
         [] if !net.sentries.is_empty() => net.sentries.clone(),
-        [] => own_addresses(&net).iter().map(with_id).collect(),
-        addresses => addresses.iter().map(with_id).collect(),
+        [] => own_addresses(&net).into_iter().map(with_id).collect(),
+        addresses => {
+            addresses.iter().flat_map(|it| net_address::to_multiaddrs(it)).map(with_id).collect()
+        }
     };
     let hint =
         "Name the address at which others reach this node: palisade invite --address HOST:PORT";
@@ -77,26 +87,89 @@ pub(super) fn print(context: &Context, status: &Status, addresses: &[String]) ->
         context.output.progress(&format!("warning: {first} is a private address. {hint}"));
     }
     peers.extend(net.persistent);
-    peers.truncate(PEERS_MAX);
+    let peers = with_both_transports(&peers);
     for peer in &peers {
         parse_peer(peer).map_err(|error| Problem::new(ErrorCode::Usage, error).hint(hint))?;
     }
-    let invitation = Invitation { chain: status.chain_id, checkpoint: status.checkpoint, peers };
+    let key = new_key(&context.home)?;
+    let invitation =
+        Invitation { chain: status.chain_id, checkpoint: status.checkpoint, key, peers };
     let document = Invited { schema: "palisade.invitation/1", invitation: invitation.to_string() };
     context.output.document(&document, || invitation.to_string());
+    if invitation.key.is_some() {
+        context.output.notice(
+            "Keep this line secret: whoever has it can read the chain's blocks for three weeks.",
+        );
+    }
     context.output.progress("next: send this line to the newcomer, who runs palisade join LINE");
     Ok(Exit::Ok)
 }
 
-fn own_addresses(net: &NetSection) -> Vec<String> {
-    let reachable = |address: &String| match parse_multiaddr(address) {
-        Some((socket, _)) if socket.ip().is_unspecified() && address.ends_with("/quic-v1") => {
-            Some(net_address::of_socket(SocketAddr::new(net_address::own_ip()?, socket.port())))
-        }
-        Some((socket, _)) if !socket.ip().is_unspecified() => Some(address.clone()),
-        _ => None,
+/// Has the running node issue the key of an invitation; `None` on an open chain.
+fn new_key(home: &Home) -> Result<Option<PassKey>> {
+    let InvitationKey { key, .. } =
+        admin_socket::post(&home.admin_socket(), "/v1/admin/invitation", &serde_json::Map::new())?;
+    let malformed = || crate::admin::false_response("the key of the invitation is malformed");
+    Ok((!key.is_empty()).then(|| PassKey::import(&key).ok_or_else(malformed)).transpose()?)
+}
+
+/// Gives the key of an invitation to the node of a home.
+pub(super) fn store_key(home: &Home, key: Option<&PassKey>) -> Result<(), Problem> {
+    key.map_or(Ok(()), |key| invitations::store(home, Inviter::Member, key))
+}
+
+#[derive(Serialize)]
+struct StoredKey {
+    schema: &'static str,
+    /// Unix time in milliseconds.
+    until: u64,
+}
+
+/// Runs `palisade net pass`.
+pub(super) fn use_for_passes(context: &Context, line: &str) -> Result<Exit> {
+    let invitation: Invitation = line.parse()?;
+    if invitation.chain != context.home.chain()?.id {
+        return Err(unusable("the invitation is for another chain than this home").into());
+    }
+    let Some(until) = invitation.key.as_ref().and_then(PassKey::expires_ms) else {
+        refuse!(ErrorCode::Usage, "the nodes of an open chain need no pass");
     };
-    net.announce.clone().unwrap_or_else(|| net.listen.iter().filter_map(reachable).collect())
+    if until < palisade_clock::wall().0 {
+        return Err(unusable("the invitation has expired").into());
+    }
+    store_key(&context.home, invitation.key.as_ref())?;
+    context.output.document(&StoredKey { schema: "palisade.pass/1", until }, || {
+        format!("this node can sign passes until {}; it needs no restart", rfc3339(until / 1_000))
+    });
+    Ok(Exit::Ok)
+}
+
+fn unusable(text: &str) -> Problem {
+    Problem::new(ErrorCode::Usage, text).hint("Ask a member for a new one: palisade invite")
+}
+
+/// The first distinct addresses, each also for TCP, because the newcomer's firewall may block UDP.
+fn with_both_transports(addresses: &[String]) -> Vec<String> {
+    let mut all = Vec::new();
+    for address in addresses.iter().flat_map(|address| net_address::with_tcp(address)) {
+        if all.len() < PEERS_MAX && !all.contains(&address) {
+            all.push(address);
+        }
+    }
+    all
+}
+
+fn own_addresses(net: &NetSection) -> Vec<String> {
+    let reachable = |address: &String| {
+        let (socket, _) = parse_multiaddr(address)?;
+        if !socket.ip().is_unspecified() {
+            return Some(vec![address.clone()]);
+        }
+        Some(net_address::of_socket(SocketAddr::new(net_address::own_ip()?, socket.port())))
+    };
+    net.announce
+        .clone()
+        .unwrap_or_else(|| net.listen.iter().filter_map(reachable).flatten().collect())
 }
 
 fn is_private(address: &str) -> bool {
@@ -111,17 +184,32 @@ impl Invitation {
 
     /// Downloads the genesis from one of the peers.
     pub(super) fn fetch_chain(&self, context: &Context) -> Result<Chain> {
-        let (contact, chain) = init::download_genesis(context, self.chain, &self.peers)?;
+        let (contact, chain) =
+            init::download_genesis(context, self.chain, &self.peers, self.key.as_ref())?;
+        self.check_key(&contact)?;
         self.check_age(&contact, &chain)?;
         Ok(chain)
     }
 
+    fn is_sender(&self, contact: &Contact) -> bool {
+        self.peers.first().is_some_and(|sender| sender.ends_with(&contact.peer_id().to_string()))
+    }
+
+    fn check_key(&self, contact: &Contact) -> Result<(), Problem> {
+        match contact.refusal() {
+            None => Ok(()),
+            // That node may be behind, and not know the sender yet.
+            Some(Refusal::UnknownIssuer) if !self.is_sender(contact) => Ok(()),
+            Some(refusal) => {
+                Err(unusable(&format!("the chain refuses this host, because {refusal}")))
+            }
+        }
+    }
+
     /// A node would wait in vain for the last block of a checkpoint that even its sender has pruned.
     fn check_age(&self, contact: &Contact, chain: &Chain) -> Result<(), Problem> {
-        let id = contact.peer_id().to_string();
-        let is_sender = self.peers.first().is_some_and(|sender| sender.ends_with(&id));
         let height = self.checkpoint.size.saturating_sub(chain.genesis.history.size());
-        if is_sender && contact.tip().oldest.0 > height.max(1) {
+        if self.is_sender(contact) && contact.tip().oldest.0 > height.max(1) {
             let problem = Problem::new(ErrorCode::CheckpointInvalid, "the invitation is too old");
             return Err(problem.hint("Ask for a new one: palisade invite"));
         }
@@ -131,11 +219,12 @@ impl Invitation {
     fn parse(line: &str) -> Option<Self> {
         let line: String = line.split_whitespace().collect();
         let (sum, body) = line.strip_prefix(PREFIX)?.split_once(':')?;
-        let fields: Vec<&str> = body.splitn(4, ':').collect();
-        let [chain, size, root, peers] = fields[..] else { return None };
+        let fields: Vec<&str> = body.splitn(5, ':').collect();
+        let [chain, size, root, key, peers] = fields[..] else { return None };
         let invitation = Self {
             chain: chain.parse().ok()?,
             checkpoint: format!("{size}:{root}").parse().ok()?,
+            key: if key.is_empty() { None } else { Some(PassKey::import(key)?) },
             peers: peers.split(',').map(parse_peer).collect::<Result<_, _>>().ok()?,
         };
         (sum == checksum(body) && invitation.peers.len() <= PEERS_MAX).then_some(invitation)
@@ -149,7 +238,8 @@ fn checksum(body: &str) -> String {
 
 impl fmt::Display for Invitation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let body = format!("{}:{}:{}", self.chain, self.checkpoint, self.peers.join(","));
+        let key = self.key.as_ref().and_then(PassKey::export).unwrap_or_default();
+        let body = format!("{}:{}:{key}:{}", self.chain, self.checkpoint, self.peers.join(","));
         write!(f, "{PREFIX}{}:{body}", checksum(&body))
     }
 }
@@ -175,8 +265,11 @@ mod tests {
 
     fn invitation() -> Invitation {
         let peer = |host| format!("{host}/udp/8640/quic-v1/p2p/{}", palisade_net::PeerId::random());
+        let key = || palisade_keystore::format::random_key().unwrap();
+        let chain = ChainId::of_genesis(b"one");
         Invitation {
-            chain: ChainId::of_genesis(b"one"),
+            chain,
+            key: Some(PassKey::invite(&key(), &chain, key(), 0)),
             checkpoint: Checkpoint { size: 40, root: sha256(b"root") },
             peers: vec![peer("/ip6/2001:db8::1"), peer("/dns/node.example")],
         }
@@ -184,10 +277,19 @@ mod tests {
 
     #[test]
     fn an_invitation_survives_a_mail_program() {
-        let invitation = invitation();
-        let mut line = invitation.to_string();
-        line.insert_str(72, "\r\n  ");
-        assert_eq!(format!(" {line}\n").parse(), Ok(invitation));
+        for invitation in [invitation(), Invitation { key: None, ..invitation() }] {
+            let mut line = invitation.to_string();
+            line.insert_str(72, "\r\n  ");
+            assert_eq!(format!(" {line}\n").parse(), Ok(invitation));
+        }
+    }
+
+    #[test]
+    fn an_invitation_has_each_address_once_for_each_transport() {
+        let quic = "/ip4/192.0.2.1/udp/1/quic-v1/p2p/A".to_owned();
+        let both = [quic.clone(), "/ip4/192.0.2.1/tcp/1/p2p/A".to_owned()];
+        assert_eq!(with_both_transports(&[quic]), both);
+        assert_eq!(with_both_transports(&both), both);
     }
 
     #[test]

@@ -22,7 +22,10 @@ use palisade_api::status::SyncStatus;
 use palisade_api::{ErrorCode, Exit, Problem, printable, refuse};
 use palisade_home::Chain;
 use palisade_keystore::file;
+use palisade_keystore::format::random_key;
+use palisade_net::{INVITATION_LIFETIME_MS, PassKey};
 use palisade_node::home::NodeHome as _;
+use palisade_node::keys::invitations::{self, Inviter};
 use palisade_protocol::digest::Address;
 use palisade_protocol::keys::SecretKey;
 use palisade_protocol::names::MemberName;
@@ -34,7 +37,7 @@ use palisade_terminal::Task;
 use serde::Serialize;
 
 use self::obstacle::Obstacle;
-use super::invite::Invitation;
+use super::invite::{self, Invitation};
 use super::member::application::Application;
 use super::member::warnings;
 use super::setup::{self, HostArgs, Service, Setup};
@@ -43,6 +46,8 @@ use crate::client::node_client::NodeClient;
 use crate::output::from_error;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Age from which a repeated command replaces the invitation of the node's own operator.
+const RENEW_AFTER_MS: u64 = 60_000;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct JoinArgs {
@@ -80,6 +85,10 @@ pub(crate) fn run(context: &Context, args: &JoinArgs) -> Result<Exit> {
     args.host.check(context, &config, &genesis.chain_name)?;
 
     let setup = Setup::with_keys(context, service)?;
+    invite::store_key(&context.home, invitation.key.as_ref())?;
+    if let (Access::Members, Some(operator)) = (genesis.params.access, &setup.operator) {
+        invite_own_node(context, &chain, operator)?;
+    }
     renew_checkpoint(context, service, &invitation)?;
     setup.start_node(&chain, &config)?;
 
@@ -87,6 +96,19 @@ pub(crate) fn run(context: &Context, args: &JoinArgs) -> Result<Exit> {
     let newcomer = Newcomer { context, node: &node, chain: &chain, name, bond: args.self_bond };
     newcomer.register_when_possible(setup.operator)?;
     status::print_when_earning(context, &node)
+}
+
+/// Lets the node sign passes in its operator's name. From the admission until the registration of its session
+/// key, it then does not depend on the inviter, whose invitation may end in between.
+fn invite_own_node(context: &Context, chain: &Chain, operator: &SecretKey) -> Result<(), Problem> {
+    let now_ms = palisade_clock::wall().0;
+    let stored = invitations::load(&context.home, Inviter::Operator, &chain.id);
+    let left_ms = stored.and_then(|key| key.expires_ms()).unwrap_or(0).saturating_sub(now_ms);
+    if left_ms > INVITATION_LIFETIME_MS - RENEW_AFTER_MS {
+        return Ok(());
+    }
+    let key = PassKey::invite(operator, &chain.id, random_key()?, now_ms);
+    invitations::store(&context.home, Inviter::Operator, &key)
 }
 
 /// The chain of the home, which gets its genesis now if it has none.

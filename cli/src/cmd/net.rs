@@ -27,7 +27,18 @@ const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(500);
 pub(crate) enum NetCommand {
     /// List the peers of this node, and those that it has banned.
     Peers,
+    /// Let this node into a members' chain for three weeks, with an invitation.
+    ///
+    /// `join` and `init` do this by themselves. Use it for a home that was restored with new keys, or whose
+    /// invitation has expired. The node may be running.
+    Pass {
+        /// The line that `palisade invite` has printed.
+        invitation: String,
+    },
     /// Print firewall rules for this node: palisade net firewall | nft -f -
+    ///
+    /// The rules limit floods, and leave the port for peers open to all unless the node has sentries. On a
+    /// members' chain, the node itself refuses peers without a pass.
     Firewall(FirewallArgs),
 }
 
@@ -75,6 +86,7 @@ pub(crate) struct DrainArgs {
 pub(crate) fn run(context: &Context, command: &NetCommand) -> Result<Exit> {
     match command {
         NetCommand::Peers => print_peers(context),
+        NetCommand::Pass { invitation } => super::invite::use_for_passes(context, invitation),
         NetCommand::Firewall(args) if args.bans => print_banned_addresses(context),
         NetCommand::Firewall(args) => print_firewall(context, args),
     }

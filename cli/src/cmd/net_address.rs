@@ -5,8 +5,20 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 /// The port for peers.
 pub(super) const PORT: u16 = 8640;
 
-/// The multiaddress for QUIC at this address.
-pub(super) fn of_socket(socket: SocketAddr) -> String {
+/// The multiaddresses for QUIC and TCP at this address.
+pub(super) fn of_socket(socket: SocketAddr) -> Vec<String> {
+    with_tcp(&quic_at(socket))
+}
+
+/// A multiaddress, and if it is for QUIC also that for TCP with the same host, port and peer id.
+pub(super) fn with_tcp(address: &str) -> Vec<String> {
+    let tcp = address
+        .rsplit_once("/udp/")
+        .map(|(host, rest)| format!("{host}/tcp/{}", rest.replacen("/quic-v1", "", 1)));
+    std::iter::once(address.to_owned()).chain(tcp).collect()
+}
+
+fn quic_at(socket: SocketAddr) -> String {
     let family = if socket.is_ipv4() { "ip4" } else { "ip6" };
     format!("/{family}/{}/udp/{}/quic-v1", socket.ip(), socket.port())
 }
@@ -18,7 +30,7 @@ pub(super) fn of_host_and_port(text: &str) -> Option<String> {
         return Some(format!("{address}/p2p/{id}"));
     }
     if let Ok(socket) = text.parse() {
-        return Some(of_socket(socket));
+        return Some(quic_at(socket));
     }
     let (name, port) = text.split_once(':')?;
     let is_name = name.contains(|c: char| c.is_ascii_alphabetic())
@@ -27,9 +39,10 @@ pub(super) fn of_host_and_port(text: &str) -> Option<String> {
     Some(format!("/dns/{name}/udp/{port}/quic-v1"))
 }
 
-/// As [`of_host_and_port`], but returns any other text as it is, for the caller to check as a multiaddress.
-pub(super) fn to_multiaddr(text: &str) -> String {
-    of_host_and_port(text).unwrap_or_else(|| text.to_owned())
+/// The multiaddresses for QUIC and TCP at `[PEER_ID@]HOST:PORT`. Returns any other text as it is, for the
+/// caller to check as a multiaddress.
+pub(super) fn to_multiaddrs(text: &str) -> Vec<String> {
+    of_host_and_port(text).map_or_else(|| vec![text.to_owned()], |quic| with_tcp(&quic))
 }
 
 /// Parses `IP` or `IP:PORT`.
@@ -69,16 +82,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn host_and_port_stand_for_quic() {
-        for (text, multiaddr) in [
-            ("203.0.113.7:8640", "/ip4/203.0.113.7/udp/8640/quic-v1"),
-            ("[2001:db8::1]:1", "/ip6/2001:db8::1/udp/1/quic-v1"),
-            ("ID@node.example:9", "/dns/node.example/udp/9/quic-v1/p2p/ID"),
+    fn host_and_port_stand_for_quic_and_tcp() {
+        for (text, quic, tcp) in [
+            ("203.0.113.7:8640", "/ip4/203.0.113.7/udp/8640/quic-v1", "/ip4/203.0.113.7/tcp/8640"),
+            ("[2001:db8::1]:1", "/ip6/2001:db8::1/udp/1/quic-v1", "/ip6/2001:db8::1/tcp/1"),
+            (
+                "ID@node.example:9",
+                "/dns/node.example/udp/9/quic-v1/p2p/ID",
+                "/dns/node.example/tcp/9/p2p/ID",
+            ),
         ] {
-            assert_eq!(to_multiaddr(text), multiaddr);
+            assert_eq!(to_multiaddrs(text), [quic, tcp]);
         }
         for other in ["genesis.toml", "/ip6/::1/tcp/1", "1.2.3:4", "a:65536", "a/b:1", "a@b@c:1"] {
-            assert_eq!(of_host_and_port(other), None, "{other}");
+            assert_eq!(to_multiaddrs(other), [other]);
         }
     }
 }

@@ -67,8 +67,8 @@ impl HostArgs {
         let port = address.map_or(net_address::PORT, |address| address.port());
         let mut config = Config::default();
         config.net.listen =
-            vec![net_address::of_socket(self.listen.unwrap_or(SocketAddr::new(ip, port)))];
-        config.net.announce = address.map(|address| vec![net_address::of_socket(address)]);
+            net_address::of_socket(self.listen.unwrap_or(SocketAddr::new(ip, port)));
+        config.net.announce = address.map(net_address::of_socket);
         config.net.allow_private = address.is_some_and(|it| net_address::is_private(it.ip()));
         config
     }

@@ -55,7 +55,7 @@ enum Goal {
 }
 
 /// The checks that can come to pass without this node's operator.
-const PASSING_BY_THEMSELVES: [ErrorCode; 17] = [
+const PASSING_BY_THEMSELVES: [ErrorCode; 18] = [
     ErrorCode::CheckActive,
     ErrorCode::CheckAttested,
     ErrorCode::CheckAvailable,
@@ -67,6 +67,7 @@ const PASSING_BY_THEMSELVES: [ErrorCode; 17] = [
     ErrorCode::CheckHeldSlash,
     ErrorCode::CheckKeys,
     ErrorCode::CheckPeers,
+    ErrorCode::CheckRefused,
     ErrorCode::CheckSentries,
     ErrorCode::CheckSigning,
     ErrorCode::CheckSync,

@@ -18,6 +18,7 @@ pub const CHANGE_TIMEOUT: Duration = Duration::from_secs(40);
 pub const CHANGE_RESPONSE_TIMEOUT: Duration = CHANGE_TIMEOUT.saturating_add(Duration::from_secs(5));
 
 schema_tag!(ByzantineSchema = "palisade.byzantine/1");
+schema_tag!(InvitationKeySchema = "palisade.invitation-key/1");
 schema_tag!(RegistrationSchema = "palisade.registration/1");
 schema_tag!(RotationSchema = "palisade.rotation/1");
 schema_tag!(DrainSchema = "palisade.quiesce/1");
@@ -81,6 +82,21 @@ pub struct Registration {
     #[serde(with = "wire")]
     #[schema(value_type = wire::Hex)]
     pub registration: Vec<u8>,
+}
+
+/// The secret part of an invitation.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct InvitationKey {
+    #[schema(inline)]
+    pub schema: InvitationKeySchema,
+    /// A key that signs passes for three weeks, in hexadecimal. It is empty on an open chain.
+    pub key: String,
+}
+
+impl std::fmt::Debug for InvitationKey {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("InvitationKey").finish_non_exhaustive()
+    }
 }
 
 /// Asks for new keys, with proofs of possession for a `RotateKey` transaction.

@@ -226,7 +226,7 @@ fn anchors(peers: &Peers) -> Vec<PeerId> {
     let dialled = peers.iter().filter(|(_, peer)| {
         let first = peer.connections.first();
         let is_dialled = first.is_some_and(|first| first.direction == Direction::Outbound);
-        is_dialled && peer.handshake.is_some()
+        is_dialled && peer.is_mutual()
     });
     let mut anchors: Vec<(Duration, PeerId)> =
         dialled.map(|(id, peer)| (peer.since, *id)).collect();

@@ -20,13 +20,21 @@ pub(crate) fn current(
     let mut peers: Vec<PeerInfo> = connections
         .peers()
         .iter()
+        .filter(|(_, peer)| peer.their_refusal.is_none())
         .filter_map(|(id, peer)| peer_info(env, penalties, *id, peer, now))
         .collect();
     peers.sort_by_key(|info| info.peer);
+    let (peers, unrecognised): (Vec<_>, Vec<_>) =
+        peers.into_iter().partition(|info| connections.peers().is_recognised(&info.peer));
+    let refusal = |(id, peer): (&PeerId, &Peer)| Some((*id, peer.credible_refusal()?));
+    let mut refusals: Vec<_> = connections.peers().iter().filter_map(refusal).collect();
+    refusals.sort_by_key(|(peer, _)| *peer);
     let muted = peers.iter().filter(|info| info.standing == "muted").count();
     env.metrics.muted_peers.set(i64::try_from(muted).unwrap_or(i64::MAX));
     NetworkView {
         peers,
+        unrecognised,
+        refusals,
         bans: penalties.active_bans(),
         listening: connections.listening().to_vec(),
     }

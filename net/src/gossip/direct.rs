@@ -178,7 +178,7 @@ impl DirectDelivery {
         self.env.metrics.direct_validators.set(i64::try_from(working.len()).unwrap_or(i64::MAX));
 
         let random = RandomState::new();
-        let mut idle = connections.peers().handshaked();
+        let mut idle = connections.peers().mutual();
         idle.retain(|peer| outbound.is_idle(*peer, RequestProtocol::Repair));
         idle.sort_by_cached_key(|peer| random.hash_one(peer));
         let compared = self.next_to_compare(idle.iter().filter(|peer| partners.contains(peer)));

@@ -68,12 +68,12 @@ impl MissingVotes {
             RequestProtocol::Voteset.request_bytes_max() - encode(&(height, round, &have)).len();
         let offered = List::fitting(held, bytes_left);
         let request = encode(&VotesetRequest { height, round, have, offered });
-        for peer in connections.peers().handshaked() {
+        for peer in connections.peers().mutual() {
             if validators.is_empty() || validators.contains(&peer) {
                 outbound.request(connections, peer, request.clone(), RequestKind::Voteset);
             }
         }
-        if connections.peers().handshaked().is_empty() {
+        if connections.peers().mutual().is_empty() {
             self.env.metrics.count_request(RequestProtocol::Voteset, "failed");
         }
     }
@@ -97,7 +97,7 @@ impl MissingVotes {
     ) {
         let tip = self.env.node.chain.tip().height;
         let rounds = std::mem::take(&mut self.incomplete_rounds);
-        if connections.peers().handshaked().is_empty() {
+        if connections.peers().mutual().is_empty() {
             self.incomplete_rounds = rounds;
             return;
         }
@@ -165,7 +165,7 @@ impl MissingVotes {
 /// any. Successive values of `request_number` rotate through the peers.
 fn peers_for_round(connected: &Peers, request_number: usize) -> Vec<PeerId> {
     let validators = connected.validators();
-    let mut peers = connected.handshaked();
+    let mut peers = connected.mutual();
     if !validators.is_empty() {
         peers.retain(|peer| validators.contains(peer));
     }

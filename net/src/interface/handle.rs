@@ -17,6 +17,8 @@ use palisade_protocol::units::{Height, Round};
 use palisade_protocol::vote::{Proposal, RelayedCertificate, RelayedPair, Vote};
 use tokio::sync::{mpsc, oneshot, watch};
 
+use crate::config::Passes;
+use crate::identity::pass::{PassIssuers, Refusal};
 use crate::identity::peer_proof::PeerProof;
 use crate::interface::event::FetchFailure;
 use crate::peers::bans::Ban;
@@ -32,8 +34,13 @@ pub(crate) use command::{BULK_COMMANDS_MAX, BulkCommand, URGENT_COMMANDS_MAX, Ur
 /// Peers, bans and listen addresses of this node, updated at least once a second.
 #[derive(Clone, Debug, Default)]
 pub struct NetworkView {
-    /// Peers whose handshake is complete.
+    /// Peers whose handshake is complete, and which neither refuse this node nor are refused by it.
     pub peers: Vec<PeerInfo>,
+    /// Peers that offer their blocks, but which this node does not recognise. They may be anybody, or
+    /// members that were admitted after this node's last block.
+    pub unrecognised: Vec<PeerInfo>,
+    /// The connected peers that refuse this node, among those that it has dialled or recognises.
+    pub refusals: Vec<(PeerId, Refusal)>,
     pub bans: Vec<Ban>,
     /// Addresses that this node listens on, with the actual ports.
     pub listening: Vec<Multiaddr>,
@@ -178,6 +185,17 @@ impl NetHandle {
     /// Replaces the [`PeerProof`]s that this node and its sentries present to their peers.
     pub fn set_proofs(&self, own: PeerProof, sentries: Vec<PeerProof>) -> Result<(), CommandError> {
         self.send_urgent(UrgentCommand::SetProofs { own, sentries })
+    }
+
+    /// Replaces the keys whose passes this node accepts, and checks all peers again. It has no effect
+    /// without [`crate::Config::pass_issuers`].
+    pub fn set_pass_issuers(&self, issuers: PassIssuers) -> Result<(), CommandError> {
+        self.send_urgent(UrgentCommand::SetPassIssuers(issuers))
+    }
+
+    /// Replaces the passes that this node and its sentries show to their peers.
+    pub fn set_passes(&self, passes: Passes) -> Result<(), CommandError> {
+        self.send_urgent(UrgentCommand::SetPasses(passes))
     }
 
     /// Reports an offence that only the caller can detect, such as an invalid block.

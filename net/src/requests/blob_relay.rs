@@ -197,7 +197,7 @@ impl BlobRelay {
             return links.inbound.respond(links.connections, responder, late.response.clone());
         }
         // Relay only across the sentry: from a private peer to outside peers, or the reverse.
-        let sources = links.connections.peers().handshaked().into_iter();
+        let sources = links.connections.peers().mutual().into_iter();
         let (mut validators, mut unstaked): (Vec<_>, Vec<_>) = sources
             .filter(|source| private.contains(source) != private.contains(&peer))
             .partition(|source| !links.connections.is_unstaked(source));

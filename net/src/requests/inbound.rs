@@ -24,7 +24,7 @@ use palisade_protocol::units::Height;
 use tokio::sync::{mpsc, oneshot};
 
 use super::unstaked_queue::UnstakedQueue;
-use crate::connections::Connections;
+use crate::connections::{Connections, door};
 use crate::environment::Environment;
 use crate::interface::event::{InputEvent, OutputEvent};
 use crate::interface::event_queues::SendResult;
@@ -190,6 +190,11 @@ impl InboundRequests {
         }
         if !is_handshaked {
             self.env.metrics.count_request(protocol, "not_greeted");
+            return RequestAdmission::Refused;
+        }
+        // Before the rate limits, so that a refusal never leads to a ban.
+        if !peers.is_recognised(&peer) && !door::is_public(&self.env, protocol, request) {
+            self.env.metrics.count_request(protocol, "refused");
             return RequestAdmission::Refused;
         }
         let failed_checks = &connections.behaviour().gossip_filter.failed_checks;

@@ -71,7 +71,7 @@ impl InputBatches {
     /// Sends as many batches as the free streams and the rate limits allow.
     pub(crate) fn send(&mut self, connections: &mut Connections, outbound: &mut OutboundRequests) {
         self.0.retain(|peer, queue| {
-            if !connections.peers().is_handshaked(peer) {
+            if !connections.peers().is_mutual(peer) {
                 return false;
             }
             while !queue.messages.is_empty() {

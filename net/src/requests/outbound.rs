@@ -8,7 +8,7 @@ use libp2p::request_response::{OutboundFailure, OutboundRequestId};
 use palisade_protocol::codec::encode;
 
 use super::fetch::{Fetch, end_snapshot};
-use crate::connections::Connections;
+use crate::connections::{Connections, door};
 use crate::environment::Environment;
 use crate::interface::event::{FetchFailure, OutputReply};
 use crate::metrics::OUTBOUND;
@@ -22,10 +22,11 @@ const QUEUED_REQUESTS_MAX: usize = 16;
 /// The same for outputs, of which a node requests one for each job of its clients.
 const QUEUED_OUTPUT_REQUESTS_MAX: usize = 512;
 /// Protocols whose requests are queued until our outbound rate limit allows them. A node that is
-/// catching up would otherwise exceed the limits of its peers. `Hello`, `Status` and `Block`
+/// catching up would otherwise exceed the limits of its peers. `Hello` and `Block`
 /// requests are not checked against that limit; they wait only for a free stream. A peer refuses
 /// those that exceed its own limit, and penalizes this node unless it belongs to a validator.
-const PACED_PROTOCOLS: [RequestProtocol; 4] = [
+const PACED_PROTOCOLS: [RequestProtocol; 5] = [
+    RequestProtocol::Status,
     RequestProtocol::Voteset,
     RequestProtocol::Sync,
     RequestProtocol::Peers,
@@ -55,6 +56,21 @@ pub(crate) enum RequestKind {
 }
 
 impl RequestKind {
+    /// Whether it may go to a peer that this node does not recognise. These are the requests that a node
+    /// needs to catch up. Others would show votes, addresses or jobs.
+    fn is_for_any_peer(self) -> bool {
+        match self {
+            Self::Hello
+            | Self::Status
+            | Self::Snapshot { .. }
+            | Self::Fetch(Fetch::Sync { .. }) => true,
+            Self::Fetch(Fetch::Blob { request, hash }) => {
+                hash.is_none() && request.input_piece().is_none()
+            }
+            _ => false,
+        }
+    }
+
     const fn protocol(self) -> RequestProtocol {
         match self {
             Self::Hello => RequestProtocol::Hello,
@@ -183,9 +199,13 @@ impl OutboundRequests {
             if entry.is_some_and(|entry| std::mem::take(&mut entry.has_asked_status)) {
                 continue;
             }
-            let tip = self.env.node.chain.tip();
-            self.request(connections, peer, encode(&tip), RequestKind::Status);
+            self.send_status(connections, peer);
         }
+    }
+
+    pub(crate) fn send_status(&mut self, connections: &mut Connections, peer: PeerId) {
+        let status = door::status_for(&self.env, connections.peers(), &peer);
+        self.request(connections, peer, encode(&status), RequestKind::Status);
     }
 
     /// Sends a request to a connected peer, or queues it. If neither is possible, the request fails.
@@ -224,10 +244,13 @@ impl OutboundRequests {
         kind: RequestKind,
     ) -> Result<(), NotSent> {
         let protocol = kind.protocol();
-        let handshaked = connections.peers().is_handshaked(&peer);
-        if !(handshaked
-            || protocol == RequestProtocol::Hello && connections.peers().is_connected(&peer))
-        {
+        let peers = connections.peers();
+        let is_allowed = match kind {
+            RequestKind::Hello => peers.is_connected(&peer),
+            _ if kind.is_for_any_peer() => peers.is_handshaked(&peer),
+            _ => peers.is_recognised(&peer),
+        };
+        if !is_allowed {
             self.env.metrics.count_request(protocol, "failed");
             return Err(NotSent);
         }

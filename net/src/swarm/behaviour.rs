@@ -133,11 +133,6 @@ fn gossip_filter(
     for topic in subscribed {
         gossip.subscribe(topics.ident(*topic))?;
     }
-    // Explicit peers receive every message. As an ordinary mesh peer, a validator could be dropped
-    // from the mesh of a busy sentry, which would delay votes.
-    for peer in config.sentries.iter().chain(&config.private_peers) {
-        gossip.add_explicit_peer(peer);
-    }
     Ok(GossipFilter::new(gossip, topics.clone(), config, metrics.clone()))
 }
 

@@ -8,7 +8,7 @@
 //! The filter also counts the gossip events of each peer, to detect connections on which gossip has
 //! stopped.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::fmt::Debug;
 use std::io::Write as _;
 use std::task::{Context, Poll};
@@ -131,6 +131,9 @@ pub(crate) struct GossipFilter {
     /// Pairs of such an id and an unstaked peer that has sent a copy.
     copies: SeenCache,
     peers: HashMap<PeerId, FilteredPeer>,
+    /// The peers that receive every message. As an ordinary mesh peer, a validator could be dropped
+    /// from the mesh of a busy sentry, which would delay votes.
+    explicit_peers: HashSet<PeerId>,
     events: VecDeque<FilterEvent>,
     /// Gossipsub does not export the type of an RPC, so this holds an emptied copy of the first one.
     /// A peer's subscriptions set it, before there is any message to inject.
@@ -157,6 +160,7 @@ impl GossipFilter {
             known: SeenCache::default(),
             copies: SeenCache::default(),
             peers: HashMap::new(),
+            explicit_peers: &config.sentries | &config.private_peers,
             events: VecDeque::new(),
             event_builder: None,
         }
@@ -175,6 +179,12 @@ impl GossipFilter {
             entry.standing = standing;
             let score = if standing == PeerStanding::Open { score } else { SCORE_SILENCED };
             self.gossip.set_application_score(&peer, score);
+            // Gossipsub sends to an explicit peer whatever its score is.
+            if standing == PeerStanding::NoHandshake {
+                self.gossip.remove_explicit_peer(&peer);
+            } else if self.explicit_peers.contains(&peer) {
+                self.gossip.add_explicit_peer(&peer);
+            }
             self.budget.set_origin(peer, origin);
             let mut links = self.throttle.lock();
             if origin.is_some() {
@@ -406,6 +416,7 @@ impl NetworkBehaviour for GossipFilter {
             }
             FromSwarm::ConnectionClosed(closed) if closed.remaining_established == 0 => {
                 self.peers.remove(&closed.peer_id);
+                self.gossip.remove_explicit_peer(&closed.peer_id);
                 self.budget.set_origin(closed.peer_id, None);
                 self.throttle.lock().forget(&closed.peer_id);
             }

@@ -15,6 +15,7 @@ use palisade_protocol::units::{Height, Round};
 
 use super::decode;
 use crate::identity::node_key::WirePeerId;
+use crate::identity::pass::{Pass, Refusal};
 use crate::identity::peer_proof::PeerProof;
 use crate::identity::peer_record::PeerRecord;
 use crate::identity::role::Role;
@@ -26,9 +27,11 @@ pub const SYNC_BLOCKS_MAX: usize = 64;
 /// Length of a blob's chunks, 256 KiB; the last one may be shorter.
 pub const CHUNK_BYTES: usize = 256 << 10;
 /// Version of the handshake and of all request protocols.
-pub(crate) const HELLO_VERSION: u16 = 5;
+pub(crate) const HELLO_VERSION: u16 = 6;
 /// A sentry proves that it belongs to at most this many validators beyond the first.
 pub(crate) const FURTHER_PROOFS_MAX: usize = 7;
+/// Maximal number of passes that a node shows: at least one from each validator behind a sentry.
+pub(crate) const PASSES_MAX: usize = FURTHER_PROOFS_MAX + 1;
 /// Maximal number of records in a response.
 pub(crate) const RECORDS_MAX: usize = 32;
 /// Maximal length of [`Inventory::ids`].
@@ -65,6 +68,15 @@ impl Default for Tip {
     }
 }
 
+/// The request and the response of [`RequestProtocol::Status`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+pub(crate) struct Status {
+    /// The default, unless the sender recognises the receiver.
+    pub(crate) tip: Tip,
+    /// Why the sender does not serve the receiver.
+    pub(crate) refusal: Option<Refusal>,
+}
+
 /// A random number that a node chooses for a peer, and keeps while it has any connection to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct SessionId(pub(crate) u64);
@@ -82,7 +94,7 @@ pub(crate) struct Hello {
     pub(crate) chain: ChainId,
     pub(crate) session: SessionId,
     pub(crate) role: Role,
-    pub(crate) tip: Tip,
+    pub(crate) status: Status,
     /// Name and version of the software of the sender.
     pub(crate) agent: List<u8, 64>,
     /// Proof that the sender belongs to a validator.
@@ -91,6 +103,10 @@ pub(crate) struct Hello {
     pub(crate) sentry_proof: Option<PeerProof>,
     /// From a sentry of several validators: its proofs for the others.
     pub(crate) further_proofs: List<PeerProof, FURTHER_PROOFS_MAX>,
+    /// On a members' chain: the passes of the sender.
+    pub(crate) passes: List<Pass, PASSES_MAX>,
+    /// Passes for the receiver, if it is a sentry of the sender.
+    pub(crate) sentry_passes: List<Pass, PASSES_MAX>,
     /// The address at which the sender sees the receiver.
     pub(crate) observed_ip: Option<IpAddr>,
 }
@@ -301,6 +317,7 @@ mod tests {
     use super::*;
     use crate::identity::node_address::{NODE_ADDRESSES_MAX, NodeAddress};
     use crate::identity::node_key::NodeKey;
+    use crate::identity::pass::PassKey;
 
     fn key() -> NodeKey {
         NodeKey::from_bytes([1; 32]).unwrap()
@@ -310,16 +327,20 @@ mod tests {
         let (signer, chain) = (SecretKey::from_bytes(&[1; 32]).unwrap(), ChainId::of_genesis(b""));
         let proof =
             PeerProof::sign(&signer, &chain, Role::Sentry, ValidatorId::ZERO, key().peer_id(), 1);
+        let invited = SecretKey::from_bytes(&[2; 32]).unwrap();
+        let pass = PassKey::invite(&signer, &chain, invited, 1).sign(&chain, key().peer_id(), 1);
         Hello {
             version: HELLO_VERSION,
             chain,
             session: SessionId(9),
             role: Role::Sentry,
-            tip: Tip::default(),
+            status: Status { tip: Tip::default(), refusal: Some(Refusal::NoPass) },
             agent: repeat(b'x').collect(),
             proof: Some(proof.clone()),
             sentry_proof: Some(proof.clone()),
             further_proofs: repeat(proof).collect(),
+            passes: repeat(pass.clone()).collect(),
+            sentry_passes: repeat(pass).collect(),
             observed_ip: Some(IpAddr::from([1_u8; 16])),
         }
     }
@@ -334,6 +355,7 @@ mod tests {
     #[test]
     fn the_largest_messages_fit_their_protocols() {
         assert_fits(largest_hello(), RequestProtocol::Hello.request_bytes_max());
+        assert_fits(largest_hello().status, RequestProtocol::Status.request_bytes_max());
         assert_fits(Some(vec![7_u8; 1 << 20]), Block.response_bytes_max());
         let manifest = Chunk { size: 1 << 30, bytes: vec![7; MANIFEST_BYTES_MAX] };
         assert_fits(BlobResponse::Chunk(manifest), Blob.response_bytes_max());

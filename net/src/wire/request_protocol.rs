@@ -11,7 +11,7 @@ use palisade_protocol::manifest::MANIFEST_BYTES_MAX;
 pub enum RequestProtocol {
     /// Exchange of handshake messages, before all other requests.
     Hello,
-    /// Exchange of the height and id of the last committed block, every ten seconds.
+    /// Exchange of the height and id of the last committed block, and of refusals, every ten seconds.
     Status,
     /// Exchange of the votes and proposal of one round.
     Voteset,
@@ -73,7 +73,7 @@ impl RequestProtocol {
     #[must_use]
     pub const fn request_bytes_max(self) -> usize {
         match self {
-            Self::Hello => 2 * KIB,
+            Self::Hello => 5 * KIB,
             Self::Status => 64,
             Self::Snapshot => KIB,
             Self::Voteset => 16 * KIB,
@@ -91,7 +91,7 @@ impl RequestProtocol {
     #[must_use]
     pub const fn response_bytes_max(self) -> usize {
         match self {
-            Self::Hello => 2 * KIB,
+            Self::Hello => 5 * KIB,
             Self::Input => 0,
             Self::Status => 128,
             Self::Voteset | Self::Repair => 64 * KIB,

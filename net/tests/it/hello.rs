@@ -185,7 +185,7 @@ fn a_connection_without_a_hello_disturbs_no_other() {
         let twin = Raw::start_as(key, None, protocol_name(protocol)).await;
         let twin = twin.connect_to(host.address()).await;
         let mut other = Raw::connect(host.address(), protocol).await;
-        other.request(frame(&[0; 48])).await;
+        other.request(frame(&[0; 49])).await;
         (twin, other)
     });
     lock(&guest.world.bodies).insert(BlockId::ZERO, vec![1]);

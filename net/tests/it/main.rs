@@ -16,6 +16,7 @@ mod delivery;
 mod direct;
 mod discovery;
 mod dns_names;
+mod door;
 mod eclipse;
 mod flood;
 mod forged_envelopes;

@@ -9,10 +9,10 @@ use palisade_net_fixtures::support::{Node, Transport, block_on, config, config_a
 use palisade_protocol::units::{Height, Round};
 
 /// A well-formed request of this protocol. Most consist of zeros of the right length.
-fn request(protocol: RequestProtocol) -> Vec<u8> {
+pub(crate) fn request(protocol: RequestProtocol) -> Vec<u8> {
     frame(&match protocol {
         RequestProtocol::Hello => hello(),
-        RequestProtocol::Status => vec![0; 48],
+        RequestProtocol::Status => vec![0; 49],
         RequestProtocol::Voteset => vec![0; 28],
         RequestProtocol::Repair => vec![0; 2],
         RequestProtocol::Block => vec![0; 32],

@@ -1,7 +1,8 @@
 //! What only a validator does with its key files: rotating them, moving them to another host, and
-//! using a remote signer.
+//! using a remote signer. A node of any role may also have the keys of invitations.
 //! The files themselves are the subject of the crate `keystore`.
 
+pub mod invitations;
 pub mod remote;
 pub mod rotation;
 pub mod sign_state_file;

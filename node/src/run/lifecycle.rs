@@ -177,11 +177,14 @@ fn start(
         let detail = format!("node.checkpoint: {error}");
         Fatal::new(HaltReason::Configuration, detail)
     })?;
+    let own_home = home.clone();
+    let chain_id = chain.id;
     let node = palisade_actors::node::start(NodeParts {
         genesis: chain.genesis.clone(),
         genesis_file: home.genesis_file(),
         net: net_config(config, chain, &keys.peer)?,
         keys: keys.validator,
+        invitations: Arc::new(move || crate::keys::invitations::load_all(&own_home, &chain_id)),
         storage,
         recovered,
         snapshot_interval: config.storage.snapshot_interval,

@@ -9,6 +9,7 @@ use palisade_actors::supervisor::{Fatal, HaltReason};
 use palisade_home::Chain;
 use palisade_net::NodeKey;
 use palisade_protocol::keys::SecretKey;
+use palisade_protocol::params::Access;
 use palisade_protocol::units::TimeMs;
 
 use crate::config::{Config, LimitsSection, NodeRole};
@@ -29,6 +30,11 @@ pub(super) fn net_config(
         NodeRole::Sentry => palisade_net::Role::Sentry,
         NodeRole::Full => palisade_net::Role::Full,
         NodeRole::Client => palisade_net::Role::Client,
+        NodeRole::Seed if chain.genesis.params.access == Access::Members => {
+            let detail = "node.role: a seed does not follow the chain, so it cannot know the members: set \
+                          node.role = \"full\"";
+            return Err(Fatal::new(HaltReason::Configuration, detail.to_owned()).into());
+        }
         NodeRole::Seed => palisade_net::Role::Seed,
     };
     let invalid = |text: &str, error: &dyn std::fmt::Display| {

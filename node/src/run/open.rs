@@ -36,9 +36,12 @@ use crate::keys::rotation::KeyFolder;
 use crate::keys::{remote, rotation};
 use crate::server::HostInfo;
 
+/// Name of the wallet that signs the passes of a node. The node opens no other wallet.
+const PASS_WALLET: &str = "pass";
+
 /// The keys that the running node signs with.
 pub(super) struct HotKeys {
-    /// Empty on a node of another role.
+    /// A node of another role has at most the wallet for its passes.
     pub(super) validator: NodeKeys,
     pub(super) peer: SecretKey,
 }
@@ -82,7 +85,10 @@ pub(super) fn decrypt_keys(
         let keys = home.keys_dir();
         refuse!(ErrorCode::KeyUnknown, "no peer key in {}", keys.display());
     };
-    let mut keys = NodeKeys::default();
+    let is_pass_wallet =
+        |key: &&KeyFile| key.label.role == KeyRole::Wallet && key.name == PASS_WALLET;
+    let pass_wallet = decrypt(key_files.iter().find(is_pass_wallet))?;
+    let mut keys = NodeKeys { pass_wallet, ..NodeKeys::default() };
     if is_validator {
         let next = |role| rotation::find_next(&home.keys_dir(), role);
         keys.session = decrypt(current(KeyRole::Session))?;

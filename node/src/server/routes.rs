@@ -224,6 +224,7 @@ routes! {
     POST "/v1/admin/log-level" Admin [Operator] All Read 4 * KIB => sync admin::log_level;
     POST "/v1/admin/reload" Admin [Operator] All Read 4 * KIB => async admin::reload;
     POST "/v1/admin/quiesce" Admin [Operator] All Read 4 * KIB => sync admin::drain;
+    POST "/v1/admin/invitation" Admin [Operator] All Read 4 * KIB => sync admin::invitation;
     POST "/v1/admin/registration" Admin [Operator] All Read 4 * KIB => async admin::registration;
     POST "/v1/admin/rotation" Admin [Operator] All Read 4 * KIB => async admin::rotation;
     POST "/v1/admin/byzantine" Admin [Operator] Local Read 4 * KIB => sync admin::byzantine;

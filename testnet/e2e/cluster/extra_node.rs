@@ -30,7 +30,15 @@ impl ExtraNode {
     }
 
     /// Starts the node of a `palisade` command that names a home, and waits until it is in sync.
-    pub(crate) fn run(net: &Cluster, mut command: Command) -> Self {
+    pub(crate) fn run(net: &Cluster, command: Command) -> Self {
+        let node = Self::spawn(net, command);
+        let is_ready = || net.cli.run(&["--api", &node.api, "health", "--ready"]).code == 0;
+        net.wait_until("the new node is in sync", is_ready);
+        node
+    }
+
+    /// As [`Self::run`], without waiting.
+    pub(crate) fn spawn(net: &Cluster, mut command: Command) -> Self {
         // No other test listens on an address of this testnet.
         let listen = format!("{}:8650", net.endpoint("alice").p2p.split('/').nth(2).unwrap());
         command.args(["node", "run"]);
@@ -39,10 +47,7 @@ impl ExtraNode {
         command.env("PALISADE__STORAGE__RESERVE", "64MiB");
         let log = File::create(net.cli.path("host.log")).unwrap();
         let process = command.stdout(Stdio::null()).stderr(log).spawn().unwrap();
-        let node = Self { process, api: format!("http://{listen}") };
-        let is_ready = || net.cli.run(&["--api", &node.api, "health", "--ready"]).code == 0;
-        net.wait_until("the new node is in sync", is_ready);
-        node
+        Self { process, api: format!("http://{listen}") }
     }
 }
 

@@ -24,11 +24,12 @@ const ADDRESSES: [&str; 6] =
 const BOOTNODE: Ipv4Addr = Ipv4Addr::new(11, 6, 0, 1);
 
 /// Script that creates the genesis file and a home for each founder named in its arguments. It uses
-/// the parameters of the preset `network`, except for shorter times. It also creates the home `boot`
-/// of the bootnode, and `backup`, a copy of ada's home that dials bob.
+/// the parameters of the preset `network`, except for shorter times, and is open, because only an
+/// open chain can have a seed. It also creates the home `boot` of the bootnode, and `backup`,
+/// a copy of ada's home that dials bob.
 const SETUP_SCRIPT: &str = r#"
 set -eu
-palisade genesis new --name aurora-1
+palisade genesis new --name aurora-1 --access open
 for rule in "idle_block_interval_ms = 500" "propose_timeout_ms = 500" \
     "vote_timeout_ms = 200" "rebroadcast_timeout_ms = 900"; do
     sed -i "s/^${rule% = *} = .*/$rule/" rules.toml
@@ -44,7 +45,7 @@ enter() {
 for founder in "$@"; do enter $founder & done
 palisade --home boot --password-file password keys new --role peer > boot-peer.txt
 wait
-palisade genesis build rules.toml "${@/%/.json}"
+palisade genesis build rules.toml "${@/%/.json}" --force
 hash=$(palisade genesis hash genesis.toml)
 init() {
     palisade --home $1 init --chain genesis.toml --genesis-hash $hash --moniker $1 \

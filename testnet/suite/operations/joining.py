@@ -4,7 +4,8 @@
     python3 joining.py PALISADE [young] [pruned]
 
 Three newcomers join each chain, with one command each, and must earn within five minutes. The command of a
-fourth is killed at every step. Between hosts, only the UDP port for peers is open.
+fourth is killed at every step. Between hosts, only the port for peers is open. One newcomer has a firewall that
+lets out only TCP, and nothing in.
 """
 
 import pathlib
@@ -26,7 +27,7 @@ GRANT = 1_000_000 * PAL
 ((_, JOIN),) = BLOCKS["joining", "Become a validator"]
 APPLICATION = r"(palisade-apply:\S+)\n"
 # The test itself has the first address.
-FIREWALL = "iifname eth0 ip saddr != 11.0.0.1 meta l4proto tcp drop"
+FIREWALL = "iifname eth0 ip saddr != 11.0.0.1 tcp flags & (syn | ack) == syn tcp dport != 8640 drop"
 # Nodes keep the blocks of these terms, which is weeks with the preset. Their lengths in time stay.
 FEW_BLOCKS = {name: value for name, value in book.TERMS.items() if name.endswith("_blocks")}
 del FEW_BLOCKS["activation_blocks"]
@@ -42,7 +43,7 @@ class Member(book.Operator):
         shutil.copy(BINARY, self.media / "palisade")
         self.host = Machine(site, name, self.media)
         self.variables = {"NAME": self.name, "IP": self.host.address}
-        close_tcp(self.host)
+        close_other_ports(self.host)
         self.install()
 
     def install(self):
@@ -72,7 +73,16 @@ class MemberWithoutService(Member):
         self.variables["PALISADE__SANDBOX__ALLOW_DEGRADED"] = '["cgroup"]'
 
 
-def close_tcp(host):
+class MemberWithOnlyOutgoingTcp(Member):
+    def install(self):
+        incoming = "iifname eth0 tcp flags & (syn | ack) == syn tcp dport 8640 drop; iifname eth0 meta l4proto udp drop"
+        for hook, rules in [("input", incoming), ("output", "oifname eth0 meta l4proto udp drop")]:
+            chain = f"chain on_{hook} {{ type filter hook {hook} priority 0; {rules}; }}"
+            self.host.must(f"nft 'table ip strict {{ {chain}; }}'")
+        super().install()
+
+
+def close_other_ports(host):
     host.must(f"nft 'table ip only {{ chain in {{ type filter hook input priority 0; {FIREWALL}; }}; }}'")
 
 
@@ -200,8 +210,8 @@ def young(site):
     copy_digits(ada)
     pay_for_a_job(ada)
     members = [ada]
-    for name in ["bob", "cyd", "dan"]:
-        join(Member(site, name), members)
+    for kind, name in [(Member, "bob"), (MemberWithOnlyOutgoingTcp, "cyd"), (Member, "dan")]:
+        join(kind(site, name), members)
         assert "joining_by_blocks" in members[-1].host.log()
     assert height(ada.host) < 1_000 and ":" in ada.host.must("palisade node checkpoint")
     assert "label i64 [1] = 4" in ada.host.type("palisade --home wallet run digits.onnx digit-00.npy --no-proof")
@@ -211,7 +221,10 @@ def young(site):
     eve = Member(site, "eve")
     join_with_interruptions(eve, members)
     each(members, lambda it: it.host.type(f"palisade member expel {eve}"))
-    wait("the expulsion", lambda: "cannot earn: check.expelled" in eve.host.must("palisade status"))
+    wait("the refusal", lambda: "check.refused" in book.failing(eve.host))
+    # Its node knows the cause, unless it was refused before it got that block.
+    is_member = any(it["name"] == eve.name for it in book.get(eve.host, "/v1/members")["members"])
+    assert f"cannot earn: check.{'refused' if is_member else 'expelled'}" in eve.host.must("palisade status")
     members[-1].follow("joining", "Leave")
     wait("the exit", lambda: "cannot earn: check.left" in members[-1].host.must("palisade status"))
     # Each of the three that are left is needed for every job.
@@ -224,7 +237,7 @@ def young(site):
 def pruned(site):
     """The ceremony founds this chain, because `found` cannot shorten the terms for which blocks are kept."""
     fay = book.Operator(site, "fay.example", BINARY, "1s")
-    close_tcp(fay.host)
+    close_other_ports(fay.host)
     book.enter([fay], book.write_rules(fay, FEW_BLOCKS))
     book.start([fay], [fay.follow("ceremony", "3. Build the genesis")])
     old_invitation = invitation_of(fay)

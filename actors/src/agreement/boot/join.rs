@@ -17,7 +17,7 @@ use palisade_clock::wall;
 use palisade_metrics::Registry;
 use palisade_net::{
     BlobRequest, ChunkEvent, ConsensusEvent, EventQueues, FetchFailure, NetHandle, NodeInterface,
-    Offence, PeerId, PeerStore, Role, SnapshotEvent, ValidatorIdentity,
+    Offence, PassIssuers, PeerId, PeerStore, Role, SnapshotEvent, ValidatorIdentity,
 };
 use palisade_protocol::block::Header;
 use palisade_protocol::codec::{decode_canonical, encode};
@@ -32,6 +32,7 @@ use tokio::runtime::Builder;
 use tokio::time::{Interval, MissedTickBehavior, interval, timeout};
 
 use super::storage_error;
+use crate::network::passes::PassSigner;
 use crate::supervisor::{Fatal, HaltReason};
 use block_fallback::BlockFallback;
 use offer::Trust;
@@ -49,6 +50,8 @@ pub(crate) struct JoinSettings<'a> {
     pub(crate) checkpoint: Option<Checkpoint>,
     pub(crate) genesis: &'a Genesis,
     pub(crate) net: &'a palisade_net::Config,
+    /// `None` on an open chain.
+    pub(crate) pass_signer: Option<&'a PassSigner>,
     pub(crate) peer_store: &'a Arc<dyn PeerStore>,
 }
 
@@ -84,9 +87,9 @@ pub(super) fn fetch_snapshot(
 ) -> Result<Option<SnapshotManifest>, Fatal> {
     let runtime = Builder::new_current_thread().enable_time().build().map_err(join_error)?;
     let mut downloader = Downloader::start(genesis, storage, settings)?;
-    let download = runtime.block_on(downloader.run())?;
+    let download = runtime.block_on(downloader.run());
     runtime.block_on(downloader.stop_network());
-    let Some(Download { manifest, .. }) = download else {
+    let Some(Download { manifest, .. }) = download? else {
         tracing::info!("joining_by_blocks");
         return Ok(None);
     };
@@ -143,16 +146,25 @@ impl Downloader {
         tracing::info!(%checkpoint, "join_started");
         let (files, stored) =
             SnapshotDownload::resume(storage.snapshots()).map_err(storage_error)?;
-        let config = palisade_net::Config {
+        let mut config = palisade_net::Config {
             role: Role::Client,
             listen: Vec::new(),
             // No block arrives before the end. `SnapshotFetch` decides which peers are of use.
             stall_limit: None,
             ..settings.net.clone()
         };
+        let mut pass_signer = settings.pass_signer.cloned();
+        if let Some(signer) = &mut pass_signer {
+            config.passes = signer.sign(wall());
+            // Without a state, this node does not know the members.
+            config.pass_issuers = Some(PassIssuers::default());
+        }
         let interface = NodeInterface::without_chain(settings.peer_store.clone());
         let metrics = palisade_net::Metrics::new(&Registry::new()).map_err(join_error)?;
         let (net, queues) = palisade_net::start(config, interface, metrics).map_err(join_error)?;
+        if let Some(signer) = pass_signer {
+            signer.start_renewal(&net);
+        }
         // Headers name no peers, so these are the only validators that this node can look for.
         let identity = |validator: &GenesisValidator| ValidatorIdentity {
             validator: validator.id(&genesis.chain_id),
@@ -344,6 +356,10 @@ impl Downloader {
         if let Some(chunks) = self.fetch.take_too_long() {
             let needed = self.files.space_needed(chunks);
             tracing::warn!(peers, %needed, "snapshot_too_large");
+        }
+        if let Some((peer, reason)) = self.net.view().refusals.first() {
+            let remedy = "ask a member for an invitation, and run: palisade net pass INVITATION";
+            tracing::warn!(%peer, %reason, remedy, "snapshot_refused");
         }
         match self.fetch.chunks_left() {
             Some(chunks) => tracing::info!(peers, chunks, "snapshot_loading"),

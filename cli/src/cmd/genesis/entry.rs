@@ -129,7 +129,7 @@ pub(super) fn run(context: &Context, args: &EntryArgs) -> Result<Exit> {
     }
     let keys = ValidatorKeys::open(context, registrant.chain)?;
     let mut peers = Vec::new();
-    for address in args.address.iter().map(|it| net_address::to_multiaddr(it)) {
+    for address in args.address.iter().flat_map(|it| net_address::to_multiaddrs(it)) {
         let peer = format!("{address}/p2p/{}", keys.peer_id);
         let socket = parse_multiaddr(&address).map(|(socket, _)| socket);
         match parse_peer(&peer) {

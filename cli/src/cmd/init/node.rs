@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use anyhow::Result;
 use palisade_api::Problem;
 use palisade_home::Chain;
+use palisade_net::PassKey;
 use palisade_node::bootstrap::Contact;
 use palisade_node::config::check::{parse_moniker, parse_peer};
 use palisade_node::config::{Config, NodeRole};
@@ -53,7 +54,8 @@ pub(super) fn configure(
     }
     config.net.persistent = peers(context, args, chain, known_peers)?;
     if !args.listen.is_empty() {
-        config.net.listen = args.listen.iter().map(|it| net_address::to_multiaddr(it)).collect();
+        config.net.listen =
+            args.listen.iter().flat_map(|it| net_address::to_multiaddrs(it)).collect();
     }
     config.check(Some(&chain.genesis.chain_name)).map_err(Problem::from)?;
     for warning in config.warnings(Some(&chain.genesis)) {
@@ -76,12 +78,14 @@ pub(super) fn configure(
     Ok((toml::to_string(&config)?, next))
 }
 
+/// Checks `[ID@]HOST:PORT` or a multiaddress, and returns it as it is.
 fn parse_peer_argument(text: &str) -> Result<String, String> {
-    match net_address::of_host_and_port(text) {
-        Some(without_id) if !text.contains('@') => Ok(without_id),
-        _ => parse_peer(&net_address::to_multiaddr(text))
-            .map_err(|error| format!("{error}, or HOST:PORT")),
+    if text.contains('@') || net_address::of_host_and_port(text).is_none() {
+        for address in net_address::to_multiaddrs(text) {
+            parse_peer(&address).map_err(|error| format!("{error}, or HOST:PORT"))?;
+        }
     }
+    Ok(text.to_owned())
 }
 
 /// Gets the genesis from a node's port for peers. `None` if `text` is no invitation and no such address.
@@ -94,32 +98,41 @@ pub(super) fn start_from_peer(
         let invitation: Invitation = text.parse()?;
         let chain =
             check_hash(invitation.fetch_chain(context)?, &hash.unwrap_or(invitation.chain))?;
-        let Invitation { checkpoint, peers, .. } = invitation;
-        return Ok(Some(Start { chain, checkpoint: Some(checkpoint), peers }));
+        let Invitation { checkpoint, peers, key, .. } = invitation;
+        return Ok(Some(Start { chain, checkpoint: Some(checkpoint), peers, key }));
     }
     let Ok(address) = parse_peer_argument(text) else { return Ok(None) };
-    let addresses = std::slice::from_ref(&address);
-    let (contact, chain) = download_genesis(context, required_hash(hash)?, addresses)?;
-    Ok(Some(Start { chain, checkpoint: None, peers: vec![with_peer_id(address, &contact)] }))
+    let addresses = net_address::to_multiaddrs(&address);
+    let (contact, chain) = download_genesis(context, required_hash(hash)?, &addresses, None)?;
+    Ok(Some(Start { chain, checkpoint: None, peers: with_peer_id(addresses, &contact), key: None }))
 }
 
 pub(crate) fn download_genesis(
     context: &Context,
     chain: ChainId,
     addresses: &[String],
+    key: Option<&PassKey>,
 ) -> Result<(Contact, Chain)> {
-    let mut contact = connect(context, chain, addresses)?;
+    let mut contact = connect(context, chain, addresses, key)?;
     let bytes = context.output.while_busy("downloading the genesis", || contact.genesis())?;
     Ok((contact, parse_genesis(bytes)?))
 }
 
-fn connect(context: &Context, chain: ChainId, addresses: &[String]) -> Result<Contact> {
-    context.output.while_busy("connecting to a node", || Contact::open(chain, addresses))
+fn connect(
+    context: &Context,
+    chain: ChainId,
+    addresses: &[String],
+    key: Option<&PassKey>,
+) -> Result<Contact> {
+    context.output.while_busy("connecting to a node", || Contact::open(chain, addresses, key))
 }
 
 /// The id that has answered is kept, so that later nobody else can pose as that peer.
-fn with_peer_id(address: String, contact: &Contact) -> String {
-    if address.contains("/p2p/") { address } else { format!("{address}/p2p/{}", contact.peer_id()) }
+fn with_peer_id(mut addresses: Vec<String>, contact: &Contact) -> Vec<String> {
+    for address in addresses.iter_mut().filter(|address| !address.contains("/p2p/")) {
+        *address = format!("{address}/p2p/{}", contact.peer_id());
+    }
+    addresses
 }
 
 /// Adds the peers from `--peer` and the entry files, except this home's own node.
@@ -129,12 +142,12 @@ fn peers(
     chain: &Chain,
     mut peers: Vec<String>,
 ) -> Result<Vec<String>> {
-    for address in args.peer.iter().cloned() {
-        peers.push(if address.contains("/p2p/") {
-            address
+    for addresses in args.peer.iter().map(|text| net_address::to_multiaddrs(text)) {
+        peers.extend(if addresses.iter().all(|address| address.contains("/p2p/")) {
+            addresses
         } else {
-            let contact = connect(context, chain.id, std::slice::from_ref(&address))?;
-            with_peer_id(address, &contact)
+            let contact = connect(context, chain.id, &addresses, None)?;
+            with_peer_id(addresses, &contact)
         });
     }
     for path in &args.entries {

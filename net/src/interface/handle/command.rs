@@ -7,6 +7,8 @@ use palisade_protocol::units::{Height, Round};
 use thiserror::Error;
 use tokio::sync::mpsc;
 
+use crate::config::Passes;
+use crate::identity::pass::PassIssuers;
 use crate::identity::peer_proof::PeerProof;
 use crate::interface::event::OutputReply;
 use crate::peers::ValidatorIdentity;
@@ -69,6 +71,8 @@ pub(crate) enum UrgentCommand {
         round: Round,
     },
     SetValidators(Vec<ValidatorIdentity>),
+    SetPassIssuers(PassIssuers),
+    SetPasses(Passes),
     SetProofs {
         own: PeerProof,
         sentries: Vec<PeerProof>,

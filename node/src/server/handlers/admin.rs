@@ -8,10 +8,10 @@ use std::sync::atomic::Ordering;
 
 use palisade_api::admin::{
     self, BanList, BanListSchema, BanRequest, BanResult, BanResultSchema, Byzantine,
-    ByzantineRequest, ByzantineSchema, Drain, DrainRequest, DrainSchema, LogLevel, LogLevelRequest,
-    LogLevelSchema, NodeConfig, NodeConfigSchema, NodeKey, NodeKeys, NodeKeysSchema, Registration,
-    RegistrationRequest, RegistrationSchema, Reload, ReloadSchema, Reloaded, Rotation,
-    RotationRequest, RotationSchema,
+    ByzantineRequest, ByzantineSchema, Drain, DrainRequest, DrainSchema, InvitationKey,
+    InvitationKeySchema, LogLevel, LogLevelRequest, LogLevelSchema, NodeConfig, NodeConfigSchema,
+    NodeKey, NodeKeys, NodeKeysSchema, Registration, RegistrationRequest, RegistrationSchema,
+    Reload, ReloadSchema, Reloaded, Rotation, RotationRequest, RotationSchema,
 };
 use palisade_api::{ErrorCode, Problem};
 use palisade_keystore::KeyRole;
@@ -21,6 +21,7 @@ use palisade_net::PeerId;
 use palisade_protocol::codec::encode;
 use palisade_protocol::digest::Address;
 use palisade_protocol::limits::VALID_UNTIL_BLOCKS_MAX;
+use palisade_protocol::params::Access;
 use palisade_protocol::tx::{NewKey, Registrant};
 use palisade_protocol::units::Height;
 
@@ -54,6 +55,19 @@ pub(crate) fn byzantine(
     );
     let profile = shared.node.byzantine_profile().map(str::to_owned);
     Ok(Byzantine { schema: ByzantineSchema, profile })
+}
+
+/// `POST /v1/admin/invitation`: a new key with which a newcomer can sign passes for three weeks.
+pub(crate) fn invitation(shared: &Arc<ApiState>, _: &ApiRequest) -> Result<InvitationKey, Problem> {
+    if shared.chain.genesis.params.access == Access::Open {
+        return Ok(InvitationKey { schema: InvitationKeySchema, key: String::new() });
+    }
+    let invited = shared.node.invite(palisade_keystore::format::random_key()?);
+    let key = invited.and_then(|key| key.export()).ok_or_else(|| {
+        Problem::new(ErrorCode::CheckKeys, "this node has no key of a current member, so it cannot invite")
+            .hint("Run palisade invite on a member's validator, or on a full node that has a member's wallet.")
+    })?;
+    Ok(InvitationKey { schema: InvitationKeySchema, key })
 }
 
 /// `POST /v1/admin/registration`: the encoded body of a transaction that registers this node as a

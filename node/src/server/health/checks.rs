@@ -486,7 +486,10 @@ impl HealthReport {
     pub(crate) fn first_failure(&self) -> Option<ErrorCode> {
         let own = || self.checks.iter().filter(|check| check.scope != CheckScope::Network);
         let blocking = own().find(|check| check.is_blocking());
-        blocking.or_else(|| own().find(|check| !check.ok)).map(|check| check.code)
+        // The others refuse a node whose member was removed, so it also fails the earlier checks.
+        let removed = [ErrorCode::CheckExpelled, ErrorCode::CheckRightEnded];
+        let removal = own().find(|check| !check.ok && removed.contains(&check.code));
+        removal.or(blocking).or_else(|| own().find(|check| !check.ok)).map(|check| check.code)
     }
 
     /// All checks as `/v1/status` lists them.

@@ -8,6 +8,7 @@ use std::time::Duration;
 use palisade_actors::snapshot::ChainSnapshot;
 use palisade_api::ErrorCode;
 use palisade_api::status::SyncStatus;
+use palisade_net::{NetworkView, Refusal};
 use palisade_protocol::units::Height;
 
 use super::peer_heights;
@@ -49,6 +50,8 @@ pub(crate) struct SyncReport {
     is_cut_off: bool,
     /// The error for a node without peers: one behind sentries has another remedy.
     pub(super) no_peers_code: ErrorCode,
+    /// See [`blocking_refusal`].
+    refusal: Option<Refusal>,
     /// The oldest block of the peers, if they lack the next one that this node needs.
     pruned_below: Option<Height>,
     /// Time since the last block, in milliseconds; `None` before the first.
@@ -68,13 +71,16 @@ impl SyncReport {
         // Blocks that end before the operator's checkpoint may be those of a fork, whatever peers say.
         let trusted = shared.config.node.parsed_checkpoint().ok().flatten().map_or(0, |it| it.size);
         let trusted = Height(trusted.saturating_sub(shared.chain.genesis.history.size()));
-        let highest = peer_heights::credible_tip(peers, &set).max(height).max(trusted);
         let commit_age_ms = shared.history.commit_age().map(millis);
         let genesis = &shared.chain.genesis;
         let block_ms = genesis.params.idle_block_interval_ms.0;
         // The time in the newest header is signed by a quorum. If it is recent, a node that is getting
         // blocks is close to the tip, whichever peers it has.
         let header_age_ms = palisade_clock::wall().0.abs_diff(shared.history.header_ms());
+        // A node that has been away for long may know none of the present members.
+        let may_be_outdated = peers.is_empty() && header_age_ms > late_time_ms(block_ms);
+        let sources = if may_be_outdated { &network.unrecognised } else { peers };
+        let highest = peer_heights::credible_tip(sources, &set).max(height).max(trusted);
         let is_tip_known = (shared.history.has_advanced()
             && header_age_ms <= late_time_ms(block_ms))
             || peer_heights::can_know_tip(peers, &set, own);
@@ -117,7 +123,9 @@ impl SyncReport {
                 true => ErrorCode::CheckSentries,
                 false => ErrorCode::CheckPeers,
             },
-            pruned_below: peer_heights::pruned_below(peers, height).filter(|_| !is_getting_blocks),
+            refusal: blocking_refusal(&network, height),
+            pruned_below: peer_heights::pruned_below(sources, height)
+                .filter(|_| !is_getting_blocks),
             commit_age_ms,
             start_ms: (start_ms > now_ms).then_some(start_ms),
             block_ms,
@@ -151,6 +159,12 @@ impl SyncReport {
 
     /// Explains why the node is not in sync, as an error code and a description.
     pub(crate) fn describe(&self) -> (ErrorCode, String) {
+        if let Some(refusal) = self.refusal.filter(|_| !self.is_synced()) {
+            return (
+                ErrorCode::CheckRefused,
+                format!("its peers refuse this node, because {refusal}"),
+            );
+        }
         if let (SyncState::Behind, Some(oldest)) = (&self.state, self.pruned_below) {
             let height = self.height;
             let detail =
@@ -180,6 +194,15 @@ impl SyncReport {
         };
         (code, detail)
     }
+}
+
+/// The reason for which peers refuse this node, if most of them do and no other offers a block. A single
+/// refusal usually comes from a peer that is behind.
+fn blocking_refusal(network: &NetworkView, height: Height) -> Option<Refusal> {
+    let mut serving = network.peers.iter().chain(&network.unrecognised);
+    let is_blocked = network.refusals.len() > network.peers.len()
+        && serving.all(|peer| peer.tip.height <= height);
+    network.refusals.first().filter(|_| is_blocked).map(|(_, refusal)| *refusal)
 }
 
 fn millis(duration: Duration) -> u64 {
@@ -289,6 +312,7 @@ mod tests {
         {
             let report = SyncReport {
                 pruned_below: None,
+                refusal: None,
                 state: SyncState::Stalled(reason.clone()),
                 height: Height::ZERO,
                 highest: Height::ZERO,

@@ -20,13 +20,13 @@ use crate::member_commands::{at, member, succeeds, wait_for_all};
 const NEWCOMER: &str = "eve.example";
 
 /// A running `palisade join`. Dropping it kills the command, and the node that it has started.
-struct Newcomer<'a> {
+pub(super) struct Newcomer<'a> {
     net: &'a Cluster,
     join: Child,
 }
 
 impl<'a> Newcomer<'a> {
-    fn start(net: &'a Cluster, invitation: &str) -> Self {
+    pub(super) fn start(net: &'a Cluster, invitation: &str) -> Self {
         write_private(&net.cli.path("password"), b"a long enough password").unwrap();
         // No other test listens on an address of this testnet.
         let ip = net.endpoint("alice").p2p.split('/').nth(2).unwrap();
@@ -45,7 +45,7 @@ impl<'a> Newcomer<'a> {
         fs::read_to_string(self.net.cli.path(file)).unwrap_or_default()
     }
 
-    fn wait_for_application(&self) -> String {
+    pub(super) fn wait_for_application(&self) -> String {
         let first_line = || serde_json::from_str(self.read("join.out").lines().next()?).ok();
         let applied: Value =
             poll(WAIT_TIMEOUT, first_line).unwrap_or_else(|| panic!("{}", self.read("join.log")));
@@ -53,7 +53,7 @@ impl<'a> Newcomer<'a> {
     }
 
     /// Waits until the command has ended, which it does once its validator earns.
-    fn wait_for_success(&mut self) {
+    pub(super) fn wait_for_success(&mut self) {
         let status = poll(WAIT_TIMEOUT, || self.join.try_wait().unwrap());
         assert!(status.is_some_and(|it| it.success()), "{status:?}: {}", self.read("join.log"));
     }
@@ -123,7 +123,11 @@ fn a_late_vote_on_an_older_admission_does_not_undo_an_expulsion() {
     let net = start("late-vote", &rules());
     let vote = |node, args: &[&str]| {
         let voted = succeeds(at(&net, node, &[&["member"], args, &["--yes"]].concat())).document;
-        wait_for_all(&net, node);
+        // Mallory gets no more blocks once it is expelled.
+        let height = net.height(node);
+        for voter in ["alice", "bob", "carol"] {
+            net.wait(&format!("height({voter}) >= {height}"));
+        }
         voted
     };
     let applied = succeeds(at(&net, "mallory", &["member", "apply", EXPELLED])).document;

@@ -30,7 +30,7 @@ fn a_request_flood_gets_the_peer_disconnected() {
         let mut raw = connected.expect("connects");
         raw.send_hello(frame(&hello())).await;
         for _ in 0..100 {
-            raw.send_requests(100, &frame(&[0; 48]));
+            raw.send_requests(100, &frame(&[0; 49]));
             for _ in 0..100 {
                 if raw.next_reply().await == Reply::Disconnected {
                     return;

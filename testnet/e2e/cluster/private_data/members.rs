@@ -15,7 +15,7 @@ use palisade_fixtures::client::{ApiResponse, Client, DIGITS_FUEL, JobFiles, digi
 use palisade_fixtures::cluster::{Cluster, seat_of};
 use palisade_fixtures::paths::example;
 use palisade_fixtures::route_table;
-use palisade_net::{BlobRequest, Clock, Config, FetchFailure, PeerProof, Role};
+use palisade_net::{BlobRequest, Clock, Config, FetchFailure, PassKey, Passes, PeerProof, Role};
 use palisade_net_fixtures::support::{
     Node, Transport, chain, consensus_key, next, node_key, session_key, set_chain, unstaked,
 };
@@ -28,12 +28,13 @@ use palisade_protocol::units::Amount;
 use palisade_sdk::Model;
 use palisade_testnet::home::{KeySource, NodeKeys};
 
-use super::network::{FULL, SENTRY, Topology};
+use super::network::{FULL, PASS_WALLET, SENTRY, Topology};
 use super::requests::{Caller, fetch};
 use super::search::Search;
 use crate::evidence::SEED;
 use crate::extra_node::ExtraNode;
 use crate::joining::MAKE_HOMES;
+use crate::member_commands::{at, succeeds};
 
 /// No vote, and no right to validate, expires on a busy machine.
 const LONG_VOTES: &str =
@@ -43,7 +44,7 @@ const OUTSIDER: &str = "faucet";
 /// A node of each role that outsiders can reach.
 const REACHABLE: [&str; 3] = ["alice", SENTRY, FULL];
 
-/// A peer that sends requests for blobs.
+/// A peer that sends requests for blobs. It has the pass of a member that does not validate.
 struct Requester<'a> {
     net: &'a Cluster,
     node: Node,
@@ -64,9 +65,12 @@ impl<'a> Requester<'a> {
             let validator = net.validators("alice")[name].id;
             PeerProof::sign(key, &chain(), Role::Sentry, validator, peer, now)
         };
+        let wallet = palisade_keystore::dev::wallet(PASS_WALLET).unwrap();
+        let pass = PassKey::of_member(wallet.into()).sign(&chain(), peer, now);
         let mut node = Node::start(Config {
             role: Role::Sentry,
             proof: proof.map(sign),
+            passes: Passes { own: vec![pass], ..Passes::default() },
             listen: vec![format!("/ip4/127.186.{seed}.1/udp/0/quic-v1").parse().unwrap()],
             static_peers: hosts.iter().map(|it| net.endpoint(it).p2p.parse().unwrap()).collect(),
             ..unstaked(seed, Transport::Quic)
@@ -347,7 +351,9 @@ fn an_expelled_validator_gets_nothing_more_and_its_job_finishes_elsewhere() {
     net.wait_until("mallory's peers have no privileges", || outside.is_unproven_at("alice"));
     net.wait_until("mallory's node tells its operator", || {
         let log = std::fs::read_to_string(net.file("nodes/mallory/log.jsonl")).unwrap();
-        log.contains("validator_removed")
+        // A node that lags a few blocks is refused before it gets the one with its expulsion.
+        let status = get(&net.api("mallory"), "/v1/status").body;
+        log.contains("validator_removed") || status["reason"] == "check.refused"
     });
 
     topology.set_profile(&net, "off");
@@ -366,7 +372,10 @@ fn a_validator_that_is_admitted_later_gets_the_models() {
     let net = Cluster::of_manifest("admitted-later", &manifest);
     let (files, _) = marked_digits();
     push(&net, "client-0", "alice", &files);
-    let _node = ExtraNode::start(&net, MAKE_HOMES);
+    let invited = succeeds(at(&net, "alice", &["invite"])).document;
+    let script =
+        format!("{MAKE_HOMES}palisade --home host net pass {}", text(&invited["invitation"]));
+    let _node = ExtraNode::start(&net, &script);
     let as_operator = |args: &[&str]| {
         net.cli.json(&[&["--home", "desk", "--password-file", "password"], args].concat())
     };

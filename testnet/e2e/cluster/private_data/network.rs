@@ -16,6 +16,8 @@ use palisade_testnet::setup::Setup;
 const NET_NAME: &str = "private";
 pub(super) const SENTRY: &str = "sentry";
 pub(super) const FULL: &str = "full";
+/// Index of a development wallet that belongs to `bank.example`.
+pub(super) const PASS_WALLET: u32 = 2;
 /// Seats have much time, because the tests keep their jobs open.
 const GENESIS: &str = "block_time = \"500ms\"\nseat_slack_blocks = 2_000\nfile_wait_blocks = 200\n";
 
@@ -59,6 +61,7 @@ impl Topology {
                 self.nodes().filter(|other| *other != name && !self.hidden.contains(other));
             config.net.persistent = public.map(|other| planned(other).p2p).collect();
             config.net.listen = vec![planned(name).p2p.split("/p2p/").next().unwrap().to_owned()];
+            config.net.announce = None;
             match name {
                 SENTRY => {
                     config.node.role = NodeRole::Sentry;
@@ -113,6 +116,12 @@ fn add_node(dir: &NetDir, plan: &mut Plan, name: &str) {
     let mut label = palisade_keystore::format::KeyLabel::new(KeyRole::Peer, &key);
     label.dev = true;
     palisade_keystore::file::create(&home.keys_dir(), name, &key, b"", label).unwrap();
+    if name == FULL {
+        let wallet = palisade_keystore::dev::wallet(PASS_WALLET).unwrap();
+        let mut label = palisade_keystore::format::KeyLabel::new(KeyRole::Wallet, &wallet);
+        label.dev = true;
+        palisade_keystore::file::create(&home.keys_dir(), "pass", &wallet, b"", label).unwrap();
+    }
     let (peer_id, host) = (palisade_home::peer_id::of(&key.public()), plan.nodes.len() + 1);
     plan.nodes.push(PlannedNode {
         name: name.to_owned(),
