@@ -10,7 +10,7 @@
 //!
 //! Every piece is verified before it is stored ([`responses`]). Peers serve a file completely or not at
 //! all, so after one failed piece a peer gets no requests for the others. If a response is late
-//! ([`pending_requests`]), the piece is requested from other peers, too, and the late peer is ranked lower
+//! ([`link_speed`]), the piece is requested from other peers, too, and the late peer is ranked lower
 //! ([`peer_ranking`]). After all peers have failed, there is a pause before the next round
 //! ([`peer_backoff`]). All this concerns only peers that belong to validators; the others are asked
 //! separately ([`unstaked`]).
@@ -31,6 +31,7 @@
 )]
 
 mod blame;
+mod link_speed;
 mod manifests;
 mod peer_backoff;
 mod peer_ranking;
@@ -49,6 +50,7 @@ use palisade_protocol::manifest::{CHUNK_BYTES, FileDigest};
 
 use self::blame::Blame;
 pub(crate) use self::blame::{Patience, Witnesses};
+use self::link_speed::{ChunkTimes, is_chunk};
 use self::peer_backoff::{Failure, PeerBackoff};
 use self::peer_ranking::PeerRanking;
 use self::pending_requests::PendingRequests;
@@ -148,6 +150,7 @@ pub(crate) struct Fetcher {
     manifests: BTreeMap<Artifact, (Vec<u8>, FileDigest)>,
     requests: PendingRequests,
     ranking: PeerRanking,
+    chunk_times: ChunkTimes,
     backoff: PeerBackoff,
     sentries: BTreeSet<PeerId>,
     unstaked: UnstakedPeers,
@@ -169,6 +172,7 @@ impl Fetcher {
 
     /// Replaces the peers that belong to validators.
     pub(crate) fn set_peers(&mut self, peers: Vec<PeerId>) {
+        self.chunk_times.retain(&peers);
         self.ranking.set_peers(peers);
     }
 
@@ -290,7 +294,14 @@ impl Fetcher {
     /// Handles timeouts: late requests are sent to other peers, peers that failed may be asked
     /// again, and missing inputs are reported.
     pub(crate) fn tick(&mut self) -> Vec<Intent> {
-        for (peer, artifact) in self.requests.mark_late(self.now.time) {
+        let pieces = self.requests.count_by_piece().into_keys();
+        let limits: BTreeMap<_, _> = pieces.map(|piece| (piece, self.late_after(&piece))).collect();
+        let late_after = |piece: &PieceKey| limits.get(piece).copied().unwrap_or_default();
+        for (peer, piece) in self.requests.mark_late(self.now.time, late_after) {
+            let (artifact, ..) = piece;
+            if is_chunk(&piece) {
+                self.chunk_times.forget(&peer);
+            }
             self.ranking.record_slow(peer);
             if self.transfers.contains_key(&artifact) {
                 self.backoff.record_failure(artifact, peer, Failure::NotServed);

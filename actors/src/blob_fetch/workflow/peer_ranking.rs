@@ -37,7 +37,7 @@ impl PeerRanking {
         &self.peers
     }
 
-    /// Called for a request that is still unanswered after `pending_requests::LATE_AFTER`, and for
+    /// Called for a request that has become late, and for
     /// a slow response, whatever its result. A late request that is then answered counts twice.
     pub(super) fn record_slow(&mut self, peer: PeerId) {
         let slowness = self.slowness.entry(peer).or_default();

@@ -9,11 +9,12 @@ use std::time::Duration;
 
 use palisade_net::{BlobRequest, PeerId, RequestProtocol};
 
+use super::link_speed::is_chunk;
 use super::scheduling::{MODELS_PER_PEER_MAX, PER_PEER_MAX};
 use super::{PieceKey, request_for};
 use crate::blob_fetch::Artifact;
 
-/// Time after which a request without a response is late. It is far longer than an honest peer needs.
+/// Time after which a request without a response is late, unless `link_speed` allows it more.
 pub(super) const LATE_AFTER: Duration = Duration::from_millis(500);
 /// Time after which a response lowers the rank of its peer. It is less than [`LATE_AFTER`], so that
 /// a peer cannot keep its rank by always responding just before a request becomes late.
@@ -81,7 +82,20 @@ impl PendingRequests {
 
     /// The artifact of each pending request to this peer.
     pub(super) fn artifacts_at(&self, peer: &PeerId) -> impl Iterator<Item = &Artifact> {
-        self.0.get(peer).into_iter().flat_map(BTreeMap::keys).map(|(artifact, ..)| artifact)
+        self.pieces_at(peer).map(|(artifact, ..)| artifact)
+    }
+
+    pub(super) fn pieces_at(&self, peer: &PeerId) -> impl Iterator<Item = &PieceKey> {
+        self.0.get(peer).into_iter().flat_map(BTreeMap::keys)
+    }
+
+    /// Number of pending requests for chunks that are not late.
+    pub(super) fn chunks_in_time(&self) -> usize {
+        self.0
+            .values()
+            .flatten()
+            .filter(|(piece, pending)| is_chunk(piece) && !pending.late)
+            .count()
     }
 
     pub(super) fn is_requested(&self, peer: &PeerId, piece: &PieceKey) -> bool {
@@ -129,16 +143,20 @@ impl PendingRequests {
         self.0.get(peer).is_some_and(|requests| requests.values().any(|pending| pending.late))
     }
 
-    /// Marks requests that have become late, and returns their peers and artifacts. Also removes
+    /// Marks requests that have become late, and returns their peers and pieces. Also removes
     /// requests older than `LOST_AFTER`.
-    pub(super) fn mark_late(&mut self, now: Duration) -> Vec<(PeerId, Artifact)> {
+    pub(super) fn mark_late(
+        &mut self,
+        now: Duration,
+        late_after: impl Fn(&PieceKey) -> Duration,
+    ) -> Vec<(PeerId, PieceKey)> {
         let mut late = Vec::new();
         self.0.retain(|peer, requests| {
             requests.retain(|_, pending| now.saturating_sub(pending.since) < LOST_AFTER);
-            for ((artifact, ..), pending) in requests.iter_mut() {
-                if !pending.late && now.saturating_sub(pending.since) >= LATE_AFTER {
+            for (piece, pending) in requests.iter_mut() {
+                if !pending.late && now.saturating_sub(pending.since) >= late_after(piece) {
                     pending.late = true;
-                    late.push((*peer, *artifact));
+                    late.push((*peer, *piece));
                 }
             }
             !requests.is_empty()

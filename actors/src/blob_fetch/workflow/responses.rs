@@ -9,6 +9,7 @@
 
 use palisade_net::{BlobRequest, Chunk, FetchFailure, PeerId};
 use palisade_protocol::digest::sha256;
+use palisade_protocol::manifest::CHUNK_BYTES;
 use palisade_storage::blobs::is_blob_with_key;
 
 use super::manifests::file_in_manifest;
@@ -69,6 +70,9 @@ impl Fetcher {
         let Some((piece, took)) = self.requests.remove(&peer, &request, self.now.time) else {
             return Vec::new();
         };
+        if outcome.as_ref().is_ok_and(|chunk| chunk.bytes.len() == CHUNK_BYTES) {
+            self.chunk_times.record(peer, took);
+        }
         if took > SLOW_AFTER {
             self.ranking.record_slow(peer);
         } else if outcome.is_ok() {

@@ -107,7 +107,7 @@ impl Fetcher {
     }
 
     /// Whether a model has as many requests as this node's link can be expected to carry. If all are late
-    /// because that link is slow, asking further peers would make every one of them time out.
+    /// because that link has become slow, asking further peers would make every one of them time out.
     fn fills_link(&self, artifact: &Artifact) -> bool {
         let pace = self.paces.get(artifact).copied().unwrap_or_default();
         let pending = self.requests.count_since(artifact, pace.overtaken_before);
@@ -125,12 +125,14 @@ impl Fetcher {
         if !is_search && in_flight >= limit || is_background && self.fills_link(artifact) {
             return None;
         }
+        if !self.link_has_room(artifact) {
+            return None;
+        }
         // The more peers have failed, the more are asked at once, so that a search among a hundred
         // takes a few round trips.
         let width = if is_search { self.backoff.failed_peers(artifact) / 2 } else { 1 };
         let mut chosen = None;
-        // On a slow link every request is late. Without a deadline, only the last pieces are worth
-        // requesting twice.
+        // Without a deadline, only the last pieces are worth requesting twice.
         let is_new = |piece: &PieceKey| !self.requests.is_piece_requested(piece);
         let skips_late = is_background && self.pieces_of(artifact).any(|piece| is_new(&piece));
         let pieces = self.pieces_of(artifact).filter(|piece| !skips_late || is_new(piece));
@@ -184,6 +186,7 @@ impl Fetcher {
         };
         let doubtful = self.requests.artifacts_at(peer).filter(|other| is_doubtful(other));
         self.requests.has_capacity(peer, artifact)
+            && self.peer_has_room(peer, artifact)
             && (!is_doubtful(artifact) || doubtful.count() < PER_PEER_MAX / 2)
     }
 

@@ -60,6 +60,8 @@ pub(super) struct Simulation {
     pub(super) own_chunk_time: Duration,
     pub(super) finished: BTreeMap<Artifact, (Duration, bool)>,
     pub(super) requests: BTreeMap<PeerId, usize>,
+    /// The number of whole chunks that peers have begun to send.
+    pub(super) chunks_sent: usize,
     pub(super) stored: BTreeMap<Artifact, BTreeSet<Digest>>,
     conducts: BTreeMap<PeerId, Conduct>,
     pieces: std::collections::HashMap<BlobRequest, Vec<u8>>,
@@ -166,7 +168,7 @@ impl Simulation {
         }
     }
 
-    fn step(&mut self, step: impl FnOnce(&mut Fetcher) -> Vec<Intent>) {
+    pub(super) fn step(&mut self, step: impl FnOnce(&mut Fetcher) -> Vec<Intent>) {
         let intents = step(&mut self.fetcher);
         self.perform(intents);
     }
@@ -200,6 +202,7 @@ impl Simulation {
         let (mut due, mut link_time) = (sent + conduct.delay, Duration::ZERO);
         let bytes = self.pieces.get(&request).filter(|_| conduct.has_files_from <= due).cloned();
         if bytes.as_ref().is_some_and(|bytes| bytes.len() == CHUNK_BYTES) {
+            self.chunks_sent += 1;
             let earlier = self.responses.iter().filter(|it| it.peer == peer).map(|it| it.due);
             (due, link_time) =
                 (earlier.fold(due, Duration::max) + conduct.chunk_time, self.own_chunk_time);

@@ -72,9 +72,11 @@ fn answer(bytes: &[u8], index: usize) -> Result<Chunk, FetchFailure> {
     Ok(Chunk { size: u64::try_from(bytes.len()).unwrap(), bytes: chunk(bytes, index) })
 }
 
+/// A fetcher to which each of these peers has sent a chunk quickly.
 fn fetcher(peers: &[PeerId]) -> Fetcher {
     let mut fetcher = Fetcher::new(PATIENCE);
     fetcher.set_peers(peers.to_vec());
+    peers.iter().for_each(|peer| fetcher.chunk_times.record(*peer, ms(1)));
     fetcher
 }
 

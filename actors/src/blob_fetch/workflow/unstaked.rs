@@ -47,7 +47,7 @@ pub(super) struct UnstakedPeers {
 }
 
 impl UnstakedPeers {
-    /// Gives the validators [`LATE_AFTER`] to send the next piece before new unstaked peers are asked.
+    /// Gives the validators [`Fetcher::late_after`] to send the next piece before new unstaked peers are asked.
     pub(super) fn wait_for_validators(&mut self, artifact: Artifact, now: Duration) {
         self.searches.entry(artifact).or_default().unserved_since = now;
     }
@@ -82,7 +82,7 @@ impl UnstakedPeers {
     /// Renews the allowance of retries, and forgets lost requests and disconnected peers.
     pub(super) fn tick(&mut self, now: Duration) {
         self.retries.clear();
-        self.requests.mark_late(now);
+        self.requests.mark_late(now, |_| LATE_AFTER);
         let peers = &self.peers;
         for search in self.searches.values_mut() {
             if search.attempts.len() > peers.len() {
@@ -139,9 +139,10 @@ impl Fetcher {
             let search = searches.get(artifact)?;
             let attempts = search.attempts.get(peer).copied().unwrap_or_default();
             let pending = requests.artifacts_at(peer).filter(|other| *other == artifact).count();
+            let next = self.pieces_of(artifact).next()?;
             let is_unserved = self.ranking.peers().is_empty()
                 || self.backoff.has_failed_round(artifact)
-                || now.saturating_sub(search.unserved_since) >= LATE_AFTER;
+                || now.saturating_sub(search.unserved_since) >= self.late_after(&next);
             let is_due = attempts.paused_until <= now
                 && (attempts.pauses == 0 || may_retry)
                 && requests.has_capacity(peer, artifact);

@@ -94,6 +94,7 @@ fn a_model_that_is_uploaded_after_its_registration_is_found() {
 fn holders_are_asked_first() {
     let mut net = Simulation::new(&[LACKS, LACKS, HOLDER], &[LACKS]);
     net.holders.insert(net.validators[2]);
+    net.fetcher.chunk_times.record(net.validators[2], ms(10));
     let model = net.model(1, 2);
     net.fetcher.set_missing_models(&[model], SPACE);
     assert!(is_fetched_within(&mut net, model, 1));
