@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use palisade_protocol::digest::ChainId;
 use palisade_protocol::keys::SecretKey;
+use palisade_protocol::params::Params;
 use palisade_protocol::signed::Verified;
 use palisade_protocol::tx::{Tx, TxBody};
 use palisade_protocol::units::Height;
@@ -21,13 +22,21 @@ use crate::snapshot::ChainSnapshot;
 use crate::validator_keys::ValidatorKeys;
 use crate::validator_tx::sign_validator_tx;
 
+/// The least value of [`validity_blocks`]: eight seconds of an open chain.
+const VALIDITY_BLOCKS: u64 = 16;
+/// How long gossipsub drops duplicates.
+const DUPLICATE_WINDOW_MS: u64 = 120_000;
+
 /// Number of blocks after which a validator transaction expires.
 ///
 /// Gossipsub drops duplicates for two minutes, so a retry must differ from the original: the
 /// transaction is signed again, with a new expiry, on each retry until a block includes it. Each
 /// copy must expire within those two minutes. Otherwise a peer could replay it, and nodes would
 /// verify and forward it again. This holds up to 7.5 s per block, which is not enforced.
-const VALIDITY_BLOCKS: u64 = 16;
+fn validity_blocks(params: &Params) -> u64 {
+    let idle_blocks = DUPLICATE_WINDOW_MS / params.idle_block_interval_ms.0;
+    params.scaled_blocks(VALIDITY_BLOCKS).min(idle_blocks).max(VALIDITY_BLOCKS)
+}
 
 #[derive(Clone, Debug)]
 pub(crate) struct Submitter {
@@ -41,10 +50,11 @@ pub(crate) struct Submitter {
 }
 
 impl Submitter {
-    /// Signs and submits a transaction that expires [`VALIDITY_BLOCKS`] after `height`, the last
+    /// Signs and submits a transaction that expires [`validity_blocks`] after `height`, the last
     /// committed height.
     pub(crate) fn submit(&self, body: TxBody, height: Height) {
-        if let Some(tx) = self.sign(body, height.plus(VALIDITY_BLOCKS)) {
+        let blocks = validity_blocks(self.snapshots.borrow().state.params());
+        if let Some(tx) = self.sign(body, height.plus(blocks)) {
             // If the mailbox is full, the actor submits the transaction again later.
             let _dropped = self.mempool.try_tell(MempoolMessage::ValidatorTx(Box::new(tx)));
         }

@@ -15,6 +15,7 @@ mod index;
 mod log;
 mod reader;
 mod removal;
+mod retention;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -30,6 +31,7 @@ use crate::record::log::{LogConfig, LogError, OnDamage};
 
 pub use log::BlockLog;
 pub use reader::BlockReader;
+pub use retention::BlockRetention;
 
 /// Maximum length of a record's payload: a block plus space for the prefix and the certificate.
 pub(crate) const BLOCK_RECORD_BYTES_MAX: usize = BLOCK_BYTES_MAX + (64 << 10);

@@ -22,7 +22,7 @@ use crate::attestations::{Attestation, AttestationReader, AttestationStore};
 use crate::audit::record::AuditEntry;
 use crate::blob_thread::{self, BlobRequest};
 use crate::blobs::BlobStore;
-use crate::blocks::{BlockReader, CommittedBlock};
+use crate::blocks::{BlockReader, BlockRetention, CommittedBlock};
 use crate::chain_index::ChainIndex;
 use crate::history::History;
 use crate::home::HomeLock;
@@ -88,7 +88,7 @@ impl Storage {
     pub(crate) fn start(
         journal: Journal,
         (store, state_requests): (StateStore, Receiver<StateRequest>),
-        (snapshots, history, blocks_kept): (SnapshotStore, History, Option<u64>),
+        (snapshots, history, blocks_kept): (SnapshotStore, History, Option<BlockRetention>),
         blobs: BlobStore,
         (attestations, reserve): (Option<AttestationStore>, ByteLen),
         reader: BlockReader,

@@ -20,7 +20,7 @@ use crate::attestations::AttestationStore;
 use crate::audit::checkpoint::CheckpointSigner;
 use crate::audit::log::{AuditError, AuditLog};
 use crate::blobs::{BlobConfig, BlobError, BlobStore};
-use crate::blocks::{BlockLog, BlockLogReport, Tip};
+use crate::blocks::{BlockLog, BlockLogReport, BlockRetention, Tip};
 use crate::evidence::EvidenceLog;
 use crate::exit::ExitKind;
 use crate::file_system::FileSystem;
@@ -65,8 +65,8 @@ pub struct StorageConfig {
     pub upload_quota_bytes: u64,
     /// Disk space that snapshots and blobs leave free.
     pub disk_reserve: ByteLen,
-    /// Minimum number of recent blocks to keep. `None` keeps all.
-    pub blocks_kept: Option<u64>,
+    /// Which blocks to keep. `None` keeps all.
+    pub blocks_kept: Option<BlockRetention>,
     /// How long the output of a job is served after this node has attested it.
     pub output_retention: Duration,
     /// The database of the state.

@@ -8,9 +8,11 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::mpsc::Receiver;
 
-use palisade_protocol::units::Height;
+use palisade_protocol::block::Header;
+use palisade_protocol::codec::decode_canonical;
+use palisade_protocol::units::{Height, TimeMs};
 
-use crate::blocks::BlockReader;
+use crate::blocks::{BlockReader, BlockRetention};
 use crate::chain_index::ChainIndex;
 use crate::history::History;
 use crate::light_blocks::INDEX_WAIT_MAX;
@@ -33,8 +35,8 @@ pub(crate) struct SnapshotThread {
     pub(crate) history: History,
     pub(crate) blocks: BlockReader,
     pub(crate) index: ChainIndex,
-    /// Minimum number of recent blocks to keep; `None` keeps all.
-    pub(crate) blocks_kept: Option<u64>,
+    /// Which blocks to keep; `None` keeps all.
+    pub(crate) blocks_kept: Option<BlockRetention>,
     /// Becomes true when the store is closed. The thread then ends without finishing its snapshot.
     pub(crate) is_stopping: Arc<AtomicBool>,
     pub(crate) observer: Arc<dyn Observer>,
@@ -89,14 +91,20 @@ impl SnapshotThread {
         written
     }
 
-    /// Deletes the blocks that are more than `blocks_kept` below `snapshot_height`. All blocks from
+    fn time_of(&self, height: Height) -> Option<TimeMs> {
+        let stored = self.blocks.header(height).ok()??;
+        Some(decode_canonical::<Header>(&stored.header).ok()?.time_ms)
+    }
+
+    /// Deletes the blocks that are beyond `blocks_kept` at `snapshot_height`. All blocks from
     /// the oldest snapshot on stay, because a node that loads that snapshot must replay them.
     fn delete_blocks(&self, snapshot_height: Height) {
         let oldest = self.store.manifests().last().map(|oldest| oldest.height);
         let Some((kept, oldest)) = self.blocks_kept.zip(oldest) else {
             return;
         };
-        let below = snapshot_height.minus(kept).min(oldest);
+        let stored = self.blocks.first()..snapshot_height;
+        let below = kept.first_kept(stored, |height| self.time_of(height)).min(oldest);
         let preserved = self.history.preserve(self.blocks.first()..below);
         if let Err(error) = preserved.and_then(|()| Ok(self.blocks.prune(below)?)) {
             tracing::warn!(%below, %error, "storage.blocks_not_deleted");

@@ -186,6 +186,9 @@ pub(crate) fn write_home(spec: &HomeSpec<'_>) -> Result<()> {
     create_sign_state(&home, spec)
 }
 
+/// The nodes of a testnet share a host, so no link limits them.
+const LOOPBACK_UPLINK: Size = Size(100 << 20);
+
 /// The configuration of a testnet node.
 fn node_config(spec: &HomeSpec<'_>) -> Config {
     let mut config = Config::default();
@@ -195,6 +198,7 @@ fn node_config(spec: &HomeSpec<'_>) -> Config {
     config.api.listen = ([127, 0, 0, 1], 0).into();
     config.metrics.listen = ([127, 0, 0, 1], 0).into();
     config.storage.reserve = DISK_RESERVE;
+    config.net.uplink = LOOPBACK_UPLINK;
     config.net.listen.clone_from(&spec.listen);
     config.net.announce.clone_from(&spec.announce);
     config.net.persistent.clone_from(&spec.peers);

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use palisade_protocol::snapshot::Leaf;
+use palisade_protocol::units::Height;
 use palisade_storage::handle::StorageHandle;
 use palisade_storage::snapshots::LeafSource;
 
@@ -36,7 +37,13 @@ impl SnapshotSchedule {
     /// Called after each commit. Sends the state to the snapshot thread if a snapshot is due. Does
     /// not block.
     pub(crate) fn committed(&self, chain: &Arc<ChainSnapshot>) {
-        if !chain.height.0.is_multiple_of(self.interval) {
+        let state = &chain.state;
+        let busy_interval = match state.is_local() {
+            true => self.interval,
+            false => state.params().scaled_blocks(SNAPSHOT_INTERVAL),
+        };
+        let has_elapsed = |blocks| state.has_elapsed(chain.height.minus(blocks), blocks);
+        if !is_due(chain.height, self.interval, busy_interval, has_elapsed) {
             return;
         }
         let (meta, source) = (database_rows::meta_of(&chain.state), chain.clone());
@@ -44,5 +51,43 @@ impl SnapshotSchedule {
         if let Err(error) = sent {
             tracing::info!(height = %chain.height, %error, "snapshot_left_out");
         }
+    }
+}
+
+/// Whether to write a snapshot at this height. `has_elapsed` tells whether that many of the newest blocks took
+/// as long as on an open chain.
+///
+/// While blocks are faster, only one is written in about `busy_interval` blocks. Otherwise each would be replaced
+/// before a joining node has downloaded it. All nodes skip the same ones, because headers have the times. The
+/// first snapshot is never skipped, and an interval below the default is followed exactly.
+fn is_due(
+    height: Height,
+    interval: u64,
+    busy_interval: u64,
+    has_elapsed: impl Fn(u64) -> bool,
+) -> bool {
+    height.0.is_multiple_of(interval)
+        && (interval < SNAPSHOT_INTERVAL
+            || height.0 == interval
+            || height.0.is_multiple_of(busy_interval.next_multiple_of(interval))
+            || has_elapsed(interval))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fast_blocks_do_not_replace_snapshots_sooner() {
+        let due = |interval, busy_interval, has_elapsed: fn(u64) -> bool| -> Vec<u64> {
+            (1..=10_000)
+                .filter(|at| is_due(Height(*at), interval, busy_interval, has_elapsed))
+                .collect()
+        };
+        assert_eq!(due(1_000, 5_000, |_| false), [1_000, 5_000, 10_000]);
+        assert_eq!(due(3_000, 5_000, |_| false), [3_000, 6_000]);
+        assert_eq!(due(1_000, 5_000, |_| true).len(), 10, "an idle chain");
+        assert_eq!(due(1_000, 1_000, |_| false).len(), 10, "an open chain");
+        assert_eq!(due(10, 5_000, |_| false).len(), 1_000);
     }
 }

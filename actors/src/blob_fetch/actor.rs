@@ -28,9 +28,9 @@ use crate::mailbox::Receive;
 use crate::snapshot::ChainSnapshot;
 use crate::validator_keys::ValidatorKeys;
 
-/// Number of validators that a node dials to offer its models, and the blocks after which it tries others.
+/// Number of validators that a node dials to offer its models, and the block time after which it tries others.
 const OFFER_PEERS: usize = 3;
-const OFFER_BLOCKS: u64 = 16;
+const OFFER_MS: u64 = 8_000;
 
 #[derive(Debug)]
 pub(crate) struct BlobFetchActor {
@@ -225,7 +225,8 @@ impl BlobFetchActor {
                 && !state.is_being_removed(root)
         };
         let Some(root) = state.models.iter().map(|(root, _)| root).find(is_wanted) else { return };
-        let (snapshot, period) = (self.snapshot(), state.height().0 / OFFER_BLOCKS);
+        let snapshot = self.snapshot();
+        let period = state.head().time_ms.0 / OFFER_MS;
         let mut members: Vec<_> =
             snapshot.next_validator_set().members().iter().map(|it| it.id).collect();
         members.sort_by_cached_key(|id| self.effects.peer_order.hash_one((*id, period)));

@@ -22,7 +22,7 @@ use crate::network::routes::Routes;
 use crate::network::sender::NetworkSender;
 use crate::verified_txs::VerifiedTxs;
 
-/// Number of blocks for which a pushed input waits for its job to start.
+/// Number of blocks for which a pushed input waits for its job to start, scaled to the block interval.
 const PUSH_BLOCKS: u64 = 32;
 /// Time from the first request for an input to the second, with which the search on disks begins.
 const FIRST_WAIT: Duration = Duration::from_millis(200);
@@ -220,7 +220,7 @@ impl Exchange {
             && self.inputs.held().has_capacity(&push.job, &source, input.bytes())
         {
             self.prove(state, &push.job, &push.tx, &input)?;
-            let until = state.height().plus(PUSH_BLOCKS);
+            let until = state.height().plus(state.params().scaled_blocks(PUSH_BLOCKS));
             // A seat whose push did not fit asks for the input.
             let _no_capacity = self.inputs.held().insert(push.job, Arc::new(input), source, until);
         }

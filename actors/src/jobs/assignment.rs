@@ -16,17 +16,12 @@ use palisade_protocol::attestation::{Answer, Trace};
 use palisade_protocol::digest::Digest;
 use palisade_protocol::fault_injection::InjectedFault;
 use palisade_protocol::job::DeclineReason;
-use palisade_protocol::limits::SLACK_BLOCKS_MIN;
 use palisade_protocol::params::Lane;
 use palisade_protocol::tx::Statement;
 use palisade_protocol::units::Height;
 
 use super::view::{SeatTask, SeatView};
 use crate::blob_fetch::Artifact;
-
-/// A seat without a result is declined this many blocks before its deadline, so that it is no miss
-/// even if builders omit the report.
-const GIVE_UP_BLOCKS: u64 = SLACK_BLOCKS_MIN;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stage {
@@ -82,9 +77,10 @@ impl Assignment {
         }
     }
 
-    /// Whether the seat is still working although its deadline is near.
-    pub(super) fn must_give_up(&self, height: Height) -> bool {
-        self.is_working() && height.plus(GIVE_UP_BLOCKS) >= self.seat.order.deadline
+    /// Whether the seat is still working although its deadline is only `report_blocks` away. It is then
+    /// declined, so that it is no miss even if builders omit the report.
+    pub(super) fn must_give_up(&self, height: Height, report_blocks: u64) -> bool {
+        self.is_working() && height.plus(report_blocks) >= self.seat.order.deadline
     }
 
     /// What this node has to say about the seat that the chain does not show yet.

@@ -28,7 +28,7 @@ use crate::submitter::Submitter;
 use crate::supervisor::Supervisor;
 use crate::timers::{TimerKey, Timers};
 
-/// A node that lacks this many blocks serves no seats until it has caught up.
+/// A node that lacks this many blocks, scaled to the block interval, serves no seats until it has caught up.
 const FAR_BEHIND_BLOCKS: u64 = 10;
 
 #[derive(Debug)]
@@ -58,7 +58,8 @@ impl JobsEffects {
     /// Whether the chain is far ahead of this state. Peers may lie about their height, so that counts
     /// only if validators with more than a third of the stake say so, or this validator's own sentry.
     pub(crate) fn is_far_behind(&self, snapshot: &ChainSnapshot) -> bool {
-        let (view, far) = (self.net.view(), snapshot.height.plus(FAR_BEHIND_BLOCKS));
+        let view = self.net.view();
+        let far = snapshot.height.plus(snapshot.state.params().scaled_blocks(FAR_BEHIND_BLOCKS));
         let ahead = view.peers.iter().filter(|peer| peer.tip.height >= far);
         let ahead: BTreeSet<ValidatorId> = ahead.filter_map(|peer| peer.validator).collect();
         if ahead.is_empty() {

@@ -104,6 +104,7 @@ fn view(height: u64, availability: Availability, seats: Vec<SeatView>) -> Input 
         availability: Some(availability),
         seats,
         block_interval: TimeMs(300),
+        report_blocks: 3,
         models: ModelChanges::default(),
         hosts: None,
         claims: Vec::new(),

@@ -21,7 +21,7 @@ use palisade_protocol::deposit::FileClaim;
 use palisade_protocol::digest::{Digest, JobId, ValidatorId};
 use palisade_protocol::engine::RUN_NS_PER_FUEL;
 use palisade_protocol::events::{Availability, Event};
-use palisade_protocol::limits::{HOSTS_MAX, REPORT_MODELS_MAX, SLACK_BLOCKS_MIN};
+use palisade_protocol::limits::{HOSTS_MAX, REPORT_MODELS_MAX};
 use palisade_protocol::units::{Height, TimeMs};
 
 use crate::blob_fetch::SLOW_DIVISOR;
@@ -39,6 +39,8 @@ pub struct ChainView {
     pub availability: Option<Availability>,
     pub seats: Vec<SeatView>,
     pub block_interval: TimeMs,
+    /// The blocks before a deadline that are left for including a report.
+    pub report_blocks: u64,
     pub models: ModelChanges,
     /// The number of hosts to report, if it differs from the number on the chain.
     pub hosts: Option<u16>,
@@ -103,6 +105,7 @@ impl ChainView {
                 .filter_map(|(job, head, seat)| SeatView::of(state, job, head, seat))
                 .collect(),
             block_interval: params.block_interval_ms,
+            report_blocks: params.report_blocks(),
             models: ModelChanges::of(state, &validator, holds),
             hosts: None,
             claims: Vec::new(),
@@ -194,7 +197,7 @@ impl SeatView {
         // A run that started later could end at the deadline instead of its CPU limit, and be refunded.
         let at_limit = spec.fuel_limit.0.saturating_mul(RUN_NS_PER_FUEL);
         let run_blocks =
-            at_limit.div_ceil(params.fuel_per_block.0).saturating_add(SLACK_BLOCKS_MIN);
+            at_limit.div_ceil(params.fuel_per_block.0).saturating_add(params.report_blocks());
         let input_due = input_due.min(Height(seat.deadline.0.saturating_sub(run_blocks)));
         let order = RunOrder {
             job,

@@ -187,7 +187,7 @@ impl Jobs {
             let is_input_overdue = assignment.stage == Stage::Fetching
                 && height >= *input_due
                 && self.awaits(&order.job, &assignment.files()[1]);
-            if is_input_overdue || assignment.must_give_up(height) {
+            if is_input_overdue || assignment.must_give_up(height, self.chain.report_blocks) {
                 let [model, _] = assignment.files();
                 let reason = if self.awaits(&assignment.seat.order.job, &model) {
                     DeclineReason::ModelMissing

@@ -37,11 +37,14 @@ pub(crate) struct AdmissionPolicy(pub(crate) ChainViews);
 impl AdmissionPolicy {
     /// Admits a transaction if the next block can include it, and its expiry is not too far ahead.
     fn check_expiry(&self, valid_until: Height) -> Admission {
-        let next = self.0.snapshots.borrow().height.next();
+        let snapshot = self.0.snapshots.borrow();
+        let next = snapshot.height.next();
         if valid_until < next {
             // Most likely a late copy of a transaction that a block has included.
             Admission::Duplicate
-        } else if valid_until > next.plus(VALID_UNTIL_BLOCKS_MAX) {
+        } else if valid_until
+            > next.plus(snapshot.state.params().scaled_blocks(VALID_UNTIL_BLOCKS_MAX))
+        {
             Admission::Ignore
         } else {
             Admission::Admit

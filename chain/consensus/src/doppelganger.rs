@@ -1,8 +1,8 @@
 //! Doppelganger protection: after a start, the node first checks that no other host signs with its
 //! key.
 //!
-//! The node follows the chain without signing until other validators have decided ten heights. If
-//! it sees a message with its key that this host did not sign, it halts.
+//! The node follows the chain without signing until other validators have decided ten heights, and for
+//! at least five seconds. If it sees a message with its key that this host did not sign, it halts.
 //!
 //! The check also ends after a quiet minute, in which nothing was committed. Otherwise a cluster in
 //! which all nodes start at once would wait forever. The minute restarts at each new
@@ -12,6 +12,7 @@
 use std::time::Duration;
 
 use palisade_protocol::digest::Digest;
+use palisade_protocol::params::FAST_BLOCK_INTERVAL;
 use palisade_protocol::signed::Message as _;
 use palisade_protocol::signing::SignMark;
 use palisade_protocol::units::Round;
@@ -20,6 +21,7 @@ use palisade_protocol::vote::CommitCertificate;
 use crate::block_interval::StartReason;
 use crate::effect::Halt;
 use crate::host::Host;
+use crate::input::Load;
 use crate::limits::DOPPELGANGER_QUIET_MS;
 use crate::machine::Machine;
 use crate::message_pool::PoolMessage;
@@ -27,11 +29,15 @@ use crate::timers::TimerKind;
 
 /// Number of heights that others must decide before this node signs.
 const HEIGHTS_OBSERVED: u32 = 10;
+/// The least time that the observed heights must take. Ten fast blocks could pass while the other host pauses
+/// for a second.
+const TIME_OBSERVED: Duration = Duration::from_secs(5);
 
 /// A running check.
 #[derive(Debug)]
 pub(crate) struct DoppelgangerCheck {
     heights_left: u32,
+    time_left: Duration,
     /// Sequence number of the current quiet-minute timer. It is stored in the `round` field of the
     /// timer's id, so that a replaced timer is ignored.
     timer_number: Round,
@@ -40,12 +46,17 @@ pub(crate) struct DoppelgangerCheck {
 
 impl DoppelgangerCheck {
     pub(crate) const fn new() -> Self {
-        Self { heights_left: HEIGHTS_OBSERVED, timer_number: Round::ZERO, has_had_peer: false }
+        Self {
+            heights_left: HEIGHTS_OBSERVED,
+            time_left: TIME_OBSERVED,
+            timer_number: Round::ZERO,
+            has_had_peer: false,
+        }
     }
 }
 
 impl Machine {
-    /// Counts a finished height, and ends the check after [`HEIGHTS_OBSERVED`] of them.
+    /// Counts a finished height, and ends the check after [`HEIGHTS_OBSERVED`] of them and [`TIME_OBSERVED`].
     ///
     /// A height reached by block sync does not count, because its old votes do not show who signs
     /// now. It also restarts the count, because the heights counted so far may have been old too:
@@ -55,11 +66,25 @@ impl Machine {
         let Some(check) = host.doppelganger_check.as_mut() else {
             return;
         };
-        check.heights_left = match reason {
-            StartReason::Live => check.heights_left.saturating_sub(1),
-            StartReason::CatchingUp => HEIGHTS_OBSERVED,
+        let interval = match host.load {
+            Load::Busy => host.timing.interval,
+            Load::Idle => host.timing.idle_interval,
         };
-        if check.heights_left == 0 {
+        let interval = interval.max(Duration::from_millis(FAST_BLOCK_INTERVAL.0));
+        match reason {
+            StartReason::Live => {
+                check.heights_left = check.heights_left.saturating_sub(1);
+                check.time_left = check.time_left.saturating_sub(interval);
+            }
+            StartReason::CatchingUp if check.heights_left > 0 => {
+                check.heights_left = HEIGHTS_OBSERVED;
+                check.time_left = TIME_OBSERVED;
+            }
+            // The node has reached the tip. A distant one falls a fast block behind now and then, and
+            // would never finish if that restarted the check.
+            StartReason::CatchingUp => {}
+        }
+        if check.heights_left == 0 && check.time_left.is_zero() {
             host.doppelganger_check = None;
         }
     }

@@ -26,7 +26,7 @@ use crate::table::LeafChange;
 use crate::transaction::{NonceRule, TxOutcome, execute};
 use crate::{evidence, fees, governance, history, jobs, members, registry, staking};
 
-/// Release builds check all invariants once in this many blocks.
+/// Release builds check all invariants once in this many blocks, scaled to the block interval.
 const INVARIANT_CHECK_BLOCKS: u64 = 100;
 /// Local (development) chains check the invariants more often: every
 /// `accounts / LOCAL_CHECK_ACCOUNTS` blocks, rounded up. This bounds the average cost per block.
@@ -120,7 +120,7 @@ impl State {
     /// Number of blocks from one check of all invariants to the next.
     fn invariant_interval(&self) -> u64 {
         if !self.is_local() {
-            return INVARIANT_CHECK_BLOCKS;
+            return self.params().scaled_blocks(INVARIANT_CHECK_BLOCKS);
         }
         let blocks = self.accounts.len().max(self.deposits.len()).div_ceil(LOCAL_CHECK_ACCOUNTS);
         let blocks = u64::try_from(blocks).unwrap_or(INVARIANT_CHECK_BLOCKS);

@@ -4,6 +4,7 @@ use bincode::{Decode, Encode};
 use palisade_protocol::codec::Canonical;
 use palisade_protocol::digest::{BlockId, ValidatorId};
 use palisade_protocol::limits::RECENT_BLOCKS;
+use palisade_protocol::params::BASE_BLOCK_INTERVAL;
 use palisade_protocol::units::{Height, TimeMs};
 
 use crate::layout::SingletonKey;
@@ -11,7 +12,7 @@ use crate::state::State;
 use crate::table::Record;
 
 /// Before the [`RECENT_BLOCKS`], only one block in this many keeps its record. Evidence is accepted for
-/// weeks, in which a busy chain makes millions of blocks.
+/// weeks, in which a busy chain makes millions of blocks. It is scaled to the block interval.
 const OLD_RECORD_SPACING: u64 = 64;
 
 /// Height, time and id of the last block, and the counter of unbonding rows.
@@ -61,11 +62,38 @@ impl Record for BlockRecord {
 }
 
 impl State {
+    /// Whether a period of `base_blocks` has passed since the block at `start`: that many blocks, and the time
+    /// that they take at [`BASE_BLOCK_INTERVAL`]. Such a period is no shorter on a busy chain with faster
+    /// blocks, and no longer on an idle one.
+    #[must_use]
+    pub fn has_elapsed(&self, start: Height, base_blocks: u64) -> bool {
+        if self.height() < start.plus(base_blocks) {
+            return false;
+        }
+        if self.height() >= start.plus(self.params().scaled_blocks(base_blocks)) {
+            return true;
+        }
+        let period = TimeMs(base_blocks.saturating_mul(BASE_BLOCK_INTERVAL.0));
+        // An old block without a record counts as being as old as the last one before it that has one.
+        let record = self.blocks.last_up_to(&start);
+        record.is_none_or(|(_, block)| self.head().time_ms.saturating_sub(block.time_ms) >= period)
+    }
+
+    /// The first height of the newest period of `base_blocks`; see [`Self::has_elapsed`]. It looks at up to four
+    /// times as many records, so it is meant for short periods.
+    #[must_use]
+    pub fn start_of_last(&self, base_blocks: u64) -> Height {
+        let most = self.params().scaled_blocks(base_blocks);
+        let spans_period =
+            |blocks: &u64| self.has_elapsed(self.height().minus(*blocks), base_blocks);
+        self.height().next().minus((base_blocks..most).find(spans_period).unwrap_or(most))
+    }
+
     /// Thins out the records of old blocks, and deletes the oldest with the voting powers of its
     /// heights once neither evidence nor a running job can refer to them.
     pub(crate) fn prune_blocks(&mut self, now: Height, time: TimeMs) {
         let old = now.minus(RECENT_BLOCKS).previous();
-        if !old.0.is_multiple_of(OLD_RECORD_SPACING) {
+        if !old.0.is_multiple_of(self.params().scaled_blocks(OLD_RECORD_SPACING)) {
             self.blocks.remove(&old);
         }
         let mut heights = self.blocks.iter().map(|(height, _)| *height);

@@ -38,7 +38,8 @@ pub(crate) fn check(
         return Err(TxError::Version { found: message.version });
     }
     let sender = authorization::resolve(state, message)?;
-    let (valid_until, latest) = (message.valid_until, height.plus(VALID_UNTIL_BLOCKS_MAX));
+    let valid_until = message.valid_until;
+    let latest = height.plus(state.params().scaled_blocks(VALID_UNTIL_BLOCKS_MAX));
     if valid_until < height {
         return Err(TxError::Expired { valid_until, height });
     }

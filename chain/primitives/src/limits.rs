@@ -67,12 +67,13 @@ pub const MEMBERS_MAX: usize = 1_024;
 /// Number of wallets of a member, besides its account.
 pub const WALLETS_MAX: usize = 32;
 
-/// Number of blocks for which a transaction may be valid; mempools drop it afterwards. With the
-/// network preset these are at least five days, in which a key that is kept offline can sign it.
+/// Number of blocks for which a transaction may be valid; mempools drop it afterwards. Faster chains
+/// scale it (`Params::scaled_blocks`), so an offline key has at least five days to sign.
 pub const VALID_UNTIL_BLOCKS_MAX: u64 = 1_000_000;
 /// How far a nonce in the mempool may be ahead of its account's next one.
 pub const NONCE_AHEAD_MAX: u64 = 1_024;
-/// Number of blocks that a job may wait for its start: 83 minutes with the network preset.
+/// Number of blocks that a job may wait for its start: 83 minutes. Faster chains scale it
+/// (`Params::scaled_blocks`).
 pub const JOB_EXPIRY_BLOCKS_MAX: u64 = 10_000;
 /// Number of entries of a validator's report: as many as fit a transaction.
 pub const REPORT_ENTRIES_MAX: usize = 220;

@@ -19,6 +19,12 @@ use crate::attestation::Threshold;
 use crate::codec::byte_enum;
 use crate::units::{Amount, Fuel, TimeMs};
 
+/// The block interval of an open chain. Constants that stand for a time are given in blocks of this
+/// length, and [`Params::scaled_blocks`] converts them.
+pub const BASE_BLOCK_INTERVAL: TimeMs = TimeMs(500);
+/// The default block interval of a members' chain, and the shortest that is supported outside tests.
+pub const FAST_BLOCK_INTERVAL: TimeMs = TimeMs(100);
+
 byte_enum! {
     /// Who may validate, submit jobs and get the weights of models. Anybody may hold money and verify.
     Access, "not a kind of access" {
@@ -30,6 +36,16 @@ byte_enum! {
 }
 
 impl Access {
+    /// The block interval of a new network. An open one expects many validators, which need longer for a
+    /// block.
+    #[must_use]
+    pub const fn block_interval(self) -> TimeMs {
+        match self {
+            Self::Open => BASE_BLOCK_INTERVAL,
+            Self::Members => FAST_BLOCK_INTERVAL,
+        }
+    }
+
     /// The share of the voting power that makes a result final, unless it is contested.
     ///
     /// Members have equal power, so a third is only two firms of four. They therefore need the quorum of a
@@ -161,7 +177,8 @@ macro_rules! params {
 // Each row is `name: type = network preset, local preset;`. The doc comments are also written into
 // the rules file from which a genesis is built (`genesis::founding`).
 params! {
-    /// Time between blocks while transactions are waiting or jobs are running.
+    /// Time between blocks while transactions are waiting or jobs are running. The periods of jobs are
+    /// sized for it, so choose it with `--block-interval` instead of editing it.
     block_interval_ms: TimeMs = 500, 100;
     /// Time between blocks while the chain has nothing to do.
     idle_block_interval_ms: TimeMs = 2_000, 1_000;
@@ -350,9 +367,23 @@ impl Params {
         missing.first().map_or(Ok(params), |name| Err(ParamsError::Missing(name)))
     }
 
+    /// The number of busy blocks that last at least as long as `base_blocks` of [`BASE_BLOCK_INTERVAL`]. For
+    /// example, 200 become 1,000 on a chain with blocks of 100 ms.
+    ///
+    /// The result is one to five times `base_blocks`: a slower chain still needs as many blocks to get
+    /// things done, and an interval below [`FAST_BLOCK_INTERVAL`] counts as that.
+    #[must_use]
+    pub fn scaled_blocks(&self, base_blocks: u64) -> u64 {
+        let interval = self.block_interval_ms.clamp(FAST_BLOCK_INTERVAL, BASE_BLOCK_INTERVAL);
+        scale_up(base_blocks, BASE_BLOCK_INTERVAL.0, interval.0)
+    }
+
     /// Changes the block interval. If it gets shorter, the periods of jobs are scaled up so that they
     /// last as long as before, and the fuel and bytes per block are scaled down. If it gets longer,
     /// nothing is scaled, so the periods last longer.
+    ///
+    /// Long terms, such as unbonding, stay as they are. Their blocks are sized for an idle chain, and their
+    /// milliseconds hold on a busy one.
     #[must_use]
     pub fn with_block_interval(mut self, interval: TimeMs) -> Self {
         let (from, to) = (self.block_interval_ms.0, interval.0.max(1));

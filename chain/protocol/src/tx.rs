@@ -91,7 +91,8 @@ pub struct Tx {
     /// Fee, charged in full except for accepted evidence; 0 for session keys.
     pub fee: Amount,
     /// The last height that may include it. The ledger refuses a value that is more than
-    /// [`VALID_UNTIL_BLOCKS_MAX`](crate::limits::VALID_UNTIL_BLOCKS_MAX) blocks ahead.
+    /// [`VALID_UNTIL_BLOCKS_MAX`](crate::limits::VALID_UNTIL_BLOCKS_MAX) blocks ahead,
+    /// [scaled](crate::params::Params::scaled_blocks) to the block interval.
     pub valid_until: Height,
     /// A new anchor of a validator's audit log (docs/security/audit-trail.md). It is ignored unless
     /// a session key has signed.

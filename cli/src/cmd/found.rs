@@ -13,6 +13,7 @@ use palisade_protocol::names::MemberName;
 use palisade_protocol::params::{Access, Params};
 use palisade_protocol::units::Amount;
 
+use super::genesis::PaceArgs;
 use super::setup::{self, HostArgs, Service, Setup};
 use super::{Context, invite, net_address, status};
 
@@ -22,6 +23,8 @@ pub(crate) struct FoundArgs {
     chain: String,
     #[command(flatten)]
     host: HostArgs,
+    #[command(flatten)]
+    pace: PaceArgs,
     /// Let anybody with the money validate, submit jobs and get the weights of models.
     #[arg(long)]
     open: bool,
@@ -90,7 +93,7 @@ const fn access(args: &FoundArgs) -> Access {
 
 /// The rules of the preset `network`, as `palisade genesis new` writes them.
 fn rules(args: &FoundArgs) -> Result<String> {
-    let params = Params { access: access(args), ..Params::network() };
+    let params = args.pace.apply(Params { access: access(args), ..Params::network() })?;
     let rules = founding::RulesTemplate {
         chain_name: &args.chain,
         time: palisade_clock::wall(),
@@ -147,6 +150,12 @@ fn founder_name(
             "To go on, leave out --name. A genesis cannot change: for another name, stop the node, rename \
              {home}, and found the chain again."
         );
+        return Err(Problem::new(ErrorCode::HomeExists, text).hint(hint).into());
+    }
+    let interval = genesis.params.block_interval_ms;
+    if args.pace.block_interval.is_some_and(|chosen| chosen != interval) {
+        let text = format!("{} was founded with blocks of {}ms", args.chain, interval.0);
+        let hint = "To go on, leave out --block-interval. A genesis cannot change.";
         return Err(Problem::new(ErrorCode::HomeExists, text).hint(hint).into());
     }
     Ok(founder.name.clone())

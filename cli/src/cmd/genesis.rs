@@ -8,6 +8,7 @@
 //! `export` and `adopt` continue a chain that has stopped for good.
 
 mod entry;
+mod pace;
 mod successor;
 mod summary;
 mod takeover;
@@ -30,6 +31,7 @@ use self::summary::print_summary;
 use super::{Context, write_new};
 
 pub(crate) use self::entry::Founder;
+pub(crate) use self::pace::PaceArgs;
 
 /// Parameters that a new rules file starts with.
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -62,6 +64,8 @@ pub(crate) enum GenesisCommand {
         /// Who may use the chain, for its whole life; by default members, or open with the preset local.
         #[arg(long, value_enum)]
         access: Option<AccessArg>,
+        #[command(flatten)]
+        pace: PaceArgs,
         /// Initial balance of an account, such as pal1...=5000PAL; can be repeated.
         #[arg(long, value_name = "ADDRESS=AMOUNT", value_parser = parse_account)]
         fund: Vec<GenesisAccount>,
@@ -130,10 +134,10 @@ struct RulesWritten<'a> {
 
 pub(crate) fn run(context: &Context, command: &GenesisCommand) -> Result<Exit> {
     match command {
-        GenesisCommand::New { name, preset, access, fund, reward_pool, to } => write_rules(
+        GenesisCommand::New { name, preset, access, pace, fund, reward_pool, to } => write_rules(
             context,
             name,
-            &params_of(*preset, *access),
+            &pace.apply(params_of(*preset, *access))?,
             fund,
             reward_pool.map(Amount),
             to,

@@ -11,6 +11,7 @@ use palisade_api::status::{Status, SyncStatus};
 use palisade_api::validators::AvailabilityState;
 use palisade_api::validators::{Validator, ValidatorList};
 use palisade_api::{ErrorCode, printable, refuse};
+use palisade_clock::Deadline;
 use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::units::{Amount, Height};
 use palisade_terminal::Task;
@@ -24,6 +25,8 @@ use crate::client::node_client::NodeClient;
 const POLL_INTERVAL: Duration = Duration::from_millis(400);
 /// Number of blocks within which enough validators have to vote.
 const OBSERVED_BLOCKS: u64 = 4;
+/// They get at least this long, however fast the blocks are.
+const OBSERVED_TIME: Duration = Duration::from_secs(2);
 
 /// The part of the power that is online, after a change.
 #[derive(Debug, PartialEq, Eq)]
@@ -111,6 +114,7 @@ fn observe(
 ) -> Result<()> {
     let _task = Task::new("checking that enough other validators vote");
     let since = fetch()?.0.height.next();
+    let deadline = Deadline::after(OBSERVED_TIME);
     loop {
         let (status, list) = fetch()?;
         let share = Share::after(&list.validators, since, &runs);
@@ -120,7 +124,7 @@ fn observe(
         if let SyncStatus::Stalled { reason, .. } = &status.sync {
             refuse!(ErrorCode::QuorumAtRisk, "the chain has stopped already: {reason}");
         }
-        if status.height >= since.plus(OBSERVED_BLOCKS) {
+        if status.height >= since.plus(OBSERVED_BLOCKS) && deadline.passed() {
             refuse!(
                 ErrorCode::QuorumAtRisk,
                 "{} % of the power would be online, and blocks need more than two thirds; not voting: {}",

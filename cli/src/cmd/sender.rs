@@ -9,6 +9,7 @@ use palisade_home::Chain;
 use palisade_keystore::KeyRole;
 use palisade_protocol::digest::Address;
 use palisade_protocol::limits::VALID_UNTIL_BLOCKS_MAX;
+use palisade_protocol::params::Params;
 use palisade_protocol::tx::{Registrant, TxBody};
 use palisade_protocol::units::Height;
 use palisade_sdk::{Inclusion, SignedTx, Wallet};
@@ -19,6 +20,8 @@ use super::unsigned::UnsignedFile;
 use crate::client::node_client::NodeClient;
 use crate::output::from_error;
 
+/// The default of `--valid-for`, before it is scaled to the block interval.
+const OFFLINE_BLOCKS: u64 = 200_000;
 const NAME_THE_SIGNER: &str = "Name the account that will sign: --from ADDRESS.";
 
 #[derive(clap::Args, Debug)]
@@ -30,15 +33,26 @@ pub(crate) struct SenderArgs {
     /// With --unsigned: the account that will sign. An operator's commands default to this node's operator.
     #[arg(long, value_name = "ADDRESS", requires = "unsigned")]
     from: Option<Address>,
-    /// With --unsigned: number of blocks for which the transaction is valid.
+    /// With --unsigned: number of blocks for which the transaction is valid; by default as many as a busy chain
+    /// makes in 28 hours, and at most five times that.
     #[arg(
         long,
         value_name = "BLOCKS",
         requires = "unsigned",
-        default_value_t = 200_000,
-        value_parser = clap::value_parser!(u64).range(1..=VALID_UNTIL_BLOCKS_MAX)
+        value_parser = clap::value_parser!(u64).range(1..)
     )]
-    valid_for: u64,
+    valid_for: Option<u64>,
+}
+
+/// The number of blocks for which an offline transaction is valid, given the value of `--valid-for`.
+fn offline_blocks(params: &Params, valid_for: Option<u64>) -> Result<u64, Problem> {
+    let most = params.scaled_blocks(VALID_UNTIL_BLOCKS_MAX);
+    let blocks = valid_for.unwrap_or(params.scaled_blocks(OFFLINE_BLOCKS));
+    if blocks > most {
+        let text = format!("--valid-for {blocks}: this chain allows at most {most} blocks");
+        return Err(Problem::new(ErrorCode::Usage, text).hint(format!("Use --valid-for {most}.")));
+    }
+    Ok(blocks)
 }
 
 /// Builds the body of a transaction from its chain, account and nonce.
@@ -68,8 +82,9 @@ impl<'a> Sender<'a> {
         let signer = match args.unsigned.clone() {
             None => Signer::Key(key(&chain)?),
             Some(file) => {
+                let blocks = offline_blocks(&chain.genesis.params, args.valid_for)?;
                 node.transport.wait_until_ready()?;
-                let valid_until = node.client(&chain).height()?.plus(args.valid_for);
+                let valid_until = node.client(&chain).height()?.plus(blocks);
                 let account = args.from.map_or_else(|| own_operator(context, node), Ok)?;
                 Signer::Offline { account, file, valid_until }
             }
@@ -178,4 +193,22 @@ pub(super) fn own_operator(context: &Context, node: &NodeClient) -> Result<Addre
         return Err(problem.hint(NAME_THE_SIGNER).into());
     };
     Ok(node.transport.validator(&id.to_text())?.validator.operator)
+}
+
+#[cfg(test)]
+mod tests {
+    use palisade_protocol::units::TimeMs;
+
+    use super::*;
+
+    #[test]
+    fn an_offline_transaction_lasts_as_long_with_fast_blocks() {
+        for (interval, default, most) in [(500, 200_000, 1_000_000), (100, 1_000_000, 5_000_000)] {
+            let params = Params::network().with_block_interval(TimeMs(interval));
+            let blocks = |valid_for| offline_blocks(&params, valid_for).map_err(|error| error.code);
+            assert_eq!(blocks(None), Ok(default));
+            assert_eq!(blocks(Some(most)), Ok(most));
+            assert_eq!(blocks(Some(most + 1)), Err(ErrorCode::Usage));
+        }
+    }
 }

@@ -43,7 +43,8 @@ use crate::transport::{POLL_INTERVAL, most_telling};
 use crate::{Client, Inclusion, Input, Model, Result, SignedTx, Transport, Wallet, optional};
 
 /// Default expiry in blocks if no other job waits. A job usually starts in the block that includes
-/// it, but validators may be busy with jobs that the node does not know yet.
+/// it, but validators may be busy with jobs that the node does not know yet. It is scaled to the block
+/// interval, and so lasts about four minutes.
 pub const EXPIRY_BLOCKS: u64 = 500;
 
 /// Requests for a model, which are submitted as one job.

@@ -83,7 +83,8 @@ impl Client {
                 }
             }
             let Slot { nonce, height, .. } = slot;
-            Ok(Payment::of(SignedTx::sign(chain, &wallet.key, nonce, height, body(nonce)?)))
+            let blocks = SignedTx::valid_blocks(&self.genesis.params);
+            Ok(Payment::of(SignedTx::sign(chain, &wallet.key, nonce, height, blocks, body(nonce)?)))
         })?;
         Ok((payment.tx, inclusion))
     }

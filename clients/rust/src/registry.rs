@@ -489,8 +489,14 @@ impl Client {
             format_pal(cost.expected.deposit.0)
         ));
         let (payment, _) = self.pay(wallet, |Slot { nonce, height, .. }| {
-            let tx =
-                SignedTx::sign(&self.genesis.chain_id, &wallet.key, nonce, height, body.clone());
+            let tx = SignedTx::sign(
+                &self.genesis.chain_id,
+                &wallet.key,
+                nonce,
+                height,
+                SignedTx::valid_blocks(&self.genesis.params),
+                body.clone(),
+            );
             record(Charge::Model {
                 tx: &tx,
                 cost_max: cost.max.fee.saturating_add(tx.fee),

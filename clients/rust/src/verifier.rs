@@ -15,8 +15,9 @@ use palisade_terminal::Task;
 use crate::transport::POLL_INTERVAL;
 use crate::{CheckpointSource, HistorySource, Result};
 
-/// A trusted URL that is at most this many blocks behind a proof gets [`LAG_TIMEOUT`] to catch up.
-const LAG_BLOCKS_MAX: u64 = 10;
+/// A trusted URL that is at most this many blocks behind a proof gets [`LAG_TIMEOUT`] to catch up. A
+/// members' chain makes as many in that time.
+const LAG_BLOCKS_MAX: u64 = 50;
 const LAG_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What the recipient of a proof trusts and expects.

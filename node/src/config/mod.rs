@@ -21,7 +21,9 @@ use palisade_pool::access::BrokerAddress;
 use palisade_protocol::engine::THREADS_MAX;
 use palisade_protocol::history::{BadCheckpoint, Checkpoint};
 use palisade_protocol::limits::HOSTS_MAX;
-use palisade_protocol::params::Params;
+use palisade_protocol::params::{BASE_BLOCK_INTERVAL, Params};
+use palisade_protocol::units::TimeMs;
+use palisade_storage::blocks::BlockRetention;
 use serde::{Deserialize, Serialize};
 pub use values::Size;
 use values::{GIB, Period};
@@ -258,24 +260,25 @@ pub struct StorageSection {
     /// How long clients can download the output of a job from this validator before it is deleted.
     /// If disk space runs low, outputs are deleted sooner, but not within ten minutes.
     pub output_retention: Period,
-    /// How long blocks are kept. The time is converted to a number of blocks at the chain's
-    /// shortest block interval, so an idle chain keeps them longer. The node always keeps enough
-    /// blocks to cover the maximum age of evidence plus the unbonding period.
+    /// How long blocks are kept, by the times in their headers. The node always keeps as many blocks as the
+    /// chain's `evidence_age_blocks` and `unbonding_blocks` together, and half a second for each of those.
+    /// On a network that is just under nine days, or 35 while it is idle.
     pub block_retention: Period,
     /// Keeps all blocks, whatever `block_retention` says.
     pub archive: bool,
     /// Number of blocks between snapshots of the state, from 10 to 100000. A new node can download
-    /// one snapshot from several peers if they use the same value.
+    /// one snapshot from several peers if they use the same value. From 1000 on, a network skips some while
+    /// its blocks are fast, so that snapshots are about eight minutes apart or more.
     pub snapshot_interval: u64,
 }
 
 impl StorageSection {
-    /// Minimum number of recent blocks to keep; `None` keeps all.
-    pub fn blocks_kept(&self, params: &Params) -> Option<u64> {
-        let retention_ms = self.block_retention.0.as_secs().saturating_mul(1_000);
-        let recent = retention_ms / params.block_interval_ms.0.max(1);
-        let needed = params.evidence_age_blocks.saturating_add(params.unbonding_blocks);
-        (!self.archive).then_some(recent.max(needed))
+    /// Which blocks to keep; `None` keeps all.
+    pub fn blocks_kept(&self, params: &Params) -> Option<BlockRetention> {
+        let blocks = params.evidence_age_blocks.saturating_add(params.unbonding_blocks);
+        let needed_ms = blocks.saturating_mul(BASE_BLOCK_INTERVAL.0);
+        let wanted_ms = self.block_retention.0.as_secs().saturating_mul(1_000);
+        (!self.archive).then_some(BlockRetention { blocks, time: TimeMs(wanted_ms.max(needed_ms)) })
     }
 }
 
@@ -395,7 +398,8 @@ impl Default for NetSection {
             sentries: Vec::new(),
             private_peer_ids: Vec::new(),
             exempt: Vec::new(),
-            uplink: Size(100 << 20),
+            // 100 Mbit/s, the least that a validator needs.
+            uplink: Size(12 << 20),
         }
     }
 }
@@ -460,19 +464,18 @@ impl Default for LogSection {
 
 #[cfg(test)]
 mod tests {
-    use palisade_protocol::units::TimeMs;
-
     use super::*;
 
     #[test]
     fn blocks_are_kept_for_36_days_or_as_long_as_evidence_counts() {
-        let mut params = Params::local();
-        (params.evidence_age_blocks, params.unbonding_blocks) = (40, 800);
-        params.block_interval_ms = TimeMs(500);
+        let params = Params::network().with_block_interval(TimeMs(100));
+        let hours = |hours: u64| {
+            Some(BlockRetention { blocks: 1_512_000, time: TimeMs(hours * 3_600_000) })
+        };
         let mut storage = StorageSection::default();
-        assert_eq!(storage.blocks_kept(&params), Some(36 * 24 * 3_600 * 2));
-        params.unbonding_blocks = 10_000_000;
-        assert_eq!(storage.blocks_kept(&params), Some(10_000_040));
+        assert_eq!(storage.blocks_kept(&params), hours(36 * 24));
+        storage.block_retention.0 = std::time::Duration::from_secs(1);
+        assert_eq!(storage.blocks_kept(&params), hours(210));
         storage.archive = true;
         assert_eq!(storage.blocks_kept(&params), None);
     }

@@ -9,7 +9,7 @@ use palisade_actors::supervisor::{Fatal, HaltReason};
 use palisade_home::Chain;
 use palisade_net::NodeKey;
 use palisade_protocol::keys::SecretKey;
-use palisade_protocol::params::Access;
+use palisade_protocol::params::{Access, BASE_BLOCK_INTERVAL};
 use palisade_protocol::units::TimeMs;
 
 use crate::config::{Config, LimitsSection, NodeRole};
@@ -84,16 +84,16 @@ pub(super) fn net_config(
 }
 
 /// Returns the rate limits for peers, multiplied by the configured factors. The default limits for
-/// consensus messages and reports assume one block every 500 ms and are raised for a shorter block
+/// consensus messages, blocks and reports assume one block every 500 ms and are raised for a shorter block
 /// interval. All topics share the limit on signature checks, which is multiplied by the larger
 /// factor. It does not depend on the interval, because it protects the CPU of this host.
 fn net_limits(factors: &LimitsSection, interval: TimeMs) -> palisade_net::RateLimits {
-    const DEFAULT_INTERVAL_MS: u64 = 500;
     let mut limits = palisade_net::RateLimits::default();
     let (tx, consensus) = (factors.tx_factor, factors.consensus_factor);
-    let scale = DEFAULT_INTERVAL_MS.div_ceil(interval.0.max(1));
+    let scale = BASE_BLOCK_INTERVAL.0.div_ceil(interval.0.max(1));
     let scale = u32::try_from(scale).unwrap_or(u32::MAX);
     let scaled = consensus.saturating_mul(scale);
+    limits.block.requests = limits.block.requests.times(scale);
     limits.validator_tx.peer_messages = limits.validator_tx.peer_messages.times(scale);
     limits.validator_tx.signer_messages = limits.validator_tx.signer_messages.times(scale);
     for (topic, factor) in [(&mut limits.tx, tx), (&mut limits.consensus, scaled)] {
@@ -121,6 +121,11 @@ mod tests {
             // Allow for two votes and a proposal of one signer per height, with a margin.
             let heights_per_second = 1_000 / interval;
             assert!(u64::from(signer.count) >= 4 * heights_per_second, "{interval} ms: {signer:?}");
+            // A full node may have to request the body of every block.
+            assert!(
+                u64::from(limits.block.requests.count) >= 2 * heights_per_second,
+                "{interval} ms"
+            );
             // A node may forward a proposal, and two votes or reports of each member of any set.
             let per_height = 2 * palisade_protocol::limits::VALIDATORS_MAX as u64 + 1;
             for topic in [limits.consensus, limits.validator_tx] {

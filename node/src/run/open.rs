@@ -247,7 +247,11 @@ pub(super) fn open_store(
 /// The sizes of the files of a node with this configuration.
 pub fn segment_sizes(config: &Config, genesis: &Genesis) -> SegmentSizes {
     let sizes = if genesis.is_local() { SegmentSizes::local() } else { SegmentSizes::default() };
-    sizes.for_retention(config.storage.blocks_kept(&genesis.params).unwrap_or(u64::MAX))
+    let Some(kept) = config.storage.blocks_kept(&genesis.params) else {
+        return sizes.for_retention(u64::MAX);
+    };
+    let idle_blocks = kept.time.0 / genesis.params.idle_block_interval_ms.0;
+    sizes.for_retention(kept.blocks.max(idle_blocks))
 }
 
 /// What one account may upload before a job or deposit names it: the largest model and input, and 4 MiB for

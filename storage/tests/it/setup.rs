@@ -16,7 +16,7 @@ use palisade_protocol::signing::{SignMark, SignPoint, Step};
 use palisade_protocol::units::{Fuel, Height, Round, TimeMs};
 use palisade_storage::attestations::Attestation;
 use palisade_storage::audit::record::AuditEntry;
-use palisade_storage::blocks::CommittedBlock;
+use palisade_storage::blocks::{BlockRetention, CommittedBlock};
 use palisade_storage::chain_index::IndexRows;
 use palisade_storage::file_system::{FileSystem, OsFileSystem};
 use palisade_storage::paths::SegmentSizes;
@@ -86,7 +86,7 @@ pub(crate) fn open_with_blocks_kept(
 ) -> (Storage, Receiver<SnapshotOutcome>) {
     let (sender, outcomes) = channel();
     let mut config = config(home);
-    config.blocks_kept = blocks_kept;
+    config.blocks_kept = blocks_kept.map(|blocks| BlockRetention { blocks, time: TimeMs(0) });
     config.observer = Arc::new(SnapshotObserver(Mutex::new(sender)));
     let (storage, _) = open_with(config, home).unwrap();
     (storage, outcomes)

@@ -10,6 +10,7 @@ use palisade_fixtures::cluster::Cluster;
 use palisade_protocol::digest::Address;
 use palisade_protocol::keys::{SecretKey, Signature};
 use palisade_protocol::limits::{NONCE_AHEAD_MAX, SIGNED_TX_BYTES_MAX, VALID_UNTIL_BLOCKS_MAX};
+use palisade_protocol::params::Params;
 use palisade_protocol::signed::Signed;
 use palisade_protocol::tx::{Transfer, Tx, TxBody};
 use palisade_protocol::units::{Amount, Height};
@@ -89,7 +90,8 @@ fn invalid_txs(client: &Client) -> Vec<Case> {
     let to = Address([1; 20]);
     let overdraft = TxBody::Transfer(Transfer { to, amount: Amount(u64::MAX / 2) });
     let zero = TxBody::Transfer(Transfer { to, amount: Amount(0) });
-    let too_late = valid.valid_until.0 + VALID_UNTIL_BLOCKS_MAX + 1_000;
+    let too_late =
+        valid.valid_until.0 + Params::local().scaled_blocks(VALID_UNTIL_BLOCKS_MAX) + 1_000;
     vec![
         ("empty", Vec::new(), 400, "tx.malformed"),
         ("noise", vec![1; 200], 400, "tx.malformed"),

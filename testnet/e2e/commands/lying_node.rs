@@ -287,7 +287,7 @@ fn the_id_of_a_sent_transaction_is_computed_locally() {
     let setup = Setup::new();
     let (wallet, body) =
         (Wallet::dev("client-0").unwrap(), TxBody::CancelJob(CancelJob { job: JobId::ZERO }));
-    let tx = SignedTx::sign(&genesis().chain_id, &wallet.key, 0, Height(1), body);
+    let tx = SignedTx::sign(&genesis().chain_id, &wallet.key, 0, Height(1), 200, body);
     std::fs::write(setup.path("tx"), &tx.bytes).unwrap();
     let (send, id) = (["tx", "send", "../tx"], tx.id.to_string());
     assert_eq!(setup.json(&send)["id"], id);

@@ -32,6 +32,16 @@ TERMS = {
     "voting_blocks": 15,
     "voting_ms": 30_000,
 }
+# The ceremony's page writes the rules of a members' chain. These are the values that `--access open` gives.
+OPEN_PACE = {
+    "block_interval_ms": 500,
+    "seat_slack_blocks": 6,
+    "file_wait_blocks": 20,
+    "reveal_blocks": 10,
+    "job_record_blocks": 1_200,
+    "fuel_per_block": 500_000_000,
+    "fetched_per_block": 4 << 20,
+}
 
 
 def read_blocks():
@@ -254,7 +264,7 @@ def found(site, binary, retention, rules=(), accounts=(), guardian=None, make_si
     """
     founders = each(FOUNDERS, lambda name: Operator(site, name, binary, retention))
     first, last = founders[0], founders[-1]
-    text = write_rules(first, TERMS | dict(rules) | {"access": '"open"', "treasury": 0})
+    text = write_rules(first, TERMS | OPEN_PACE | dict(rules) | {"access": '"open"', "treasury": 0})
     client = first.variables["CLIENT"]
     # The drills need rich accounts instead of those of the page, and no member.
     text = text[: text.index("\n[[account]]")]

@@ -26,7 +26,7 @@ from pools import Pool
 
 FUNDS = 100_000 * book.PAL
 JOB_CLIENTS = 2
-# 200 blocks, for which a client's transaction is valid.
+# The time of 200 busy blocks, for which a client's transaction is valid.
 RETENTION = "100s"
 
 

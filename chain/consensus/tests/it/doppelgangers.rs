@@ -168,3 +168,17 @@ fn visiting_peer_cannot_keep_a_lone_validator_from_starting() {
     }
     assert!(world.run_until(40_000, |w| w.tip(0) >= Height(3)));
 }
+
+/// Goal: faster blocks do not shorten the check. Fifty of them take five seconds.
+#[test]
+fn node_is_silent_for_five_seconds_of_fast_blocks() {
+    let mut world = World::new(4, 70, Faults::default());
+    for node in &mut world.nodes {
+        node.timing.interval = std::time::Duration::from_millis(100);
+    }
+    world.nodes[3].doppelganger_check = true;
+    world.boot_all();
+    assert!(world.run_until(120_000, |w| w.tip(3) >= Height(70)));
+    let first = world.signed_by(secret(3).public()).iter().map(|point| point.height).min().unwrap();
+    assert!((51..60).contains(&first.0), "signed at {first}");
+}

@@ -128,7 +128,8 @@ fn check_sizes(params: &Params, spec: &JobSpec) -> Result<(), TxError> {
 }
 
 fn check_expiry(ctx: &Context, spec: &JobSpec) -> Result<(), TxError> {
-    let (first, last) = (ctx.block.height, ctx.block.height.plus(JOB_EXPIRY_BLOCKS_MAX));
+    let first = ctx.block.height;
+    let last = first.plus(ctx.state.params().scaled_blocks(JOB_EXPIRY_BLOCKS_MAX));
     if spec.expiry < first || spec.expiry > last {
         return Err(TxError::BadExpiry { expiry: spec.expiry, first, last });
     }

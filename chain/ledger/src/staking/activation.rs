@@ -57,7 +57,7 @@ impl State {
             row.jail.map_or(row.active_from, |jail| jail.until.max(row.active_from))
         });
         let wait_blocks = self.params().voting_blocks.div_ceil(NEW_MODELS_WAIT_DIVISOR);
-        let waits_for_new_models = self.height() < since.plus(wait_blocks);
+        let waits_for_new_models = !self.has_elapsed(since, wait_blocks);
         models.into_iter().flatten().filter(move |(root, row)| {
             (waits_for_new_models || row.registered <= since)
                 && self.has_memory_for(id, row.model.file_bytes)

@@ -169,14 +169,22 @@ impl State {
     /// [`TxError::RotationPending`] and [`TxError::TooManyRotations`].
     pub fn check_rotation_rate(&self, id: ValidatorId, height: Height) -> Result<(), TxError> {
         let unbonding = self.params().unbonding_blocks;
-        let since = height.minus(unbonding).next();
-        let recent: Vec<Height> = self.keys_since(id, since).map(|(from, _)| from).collect();
+        let busy_unbonding = self.params().scaled_blocks(unbonding);
+        let since = height.minus(busy_unbonding).next();
+        let is_recent = |from: &Height| {
+            height < from.plus(unbonding) || !self.has_elapsed(from.previous(), unbonding)
+        };
+        let recent: Vec<Height> =
+            self.keys_since(id, since).map(|(from, _)| from).filter(is_recent).collect();
         if let Some(from) = recent.last().copied().filter(|from| *from > height) {
             return Err(TxError::RotationPending { from });
         }
         match recent.first() {
             Some(first) if recent.len() >= KEY_ROTATIONS_MAX => {
-                Err(TxError::TooManyRotations { until: first.plus(unbonding) })
+                // If the blocks have passed and the time has not, the chain is busy.
+                let blocks =
+                    if height < first.plus(unbonding) { unbonding } else { busy_unbonding };
+                Err(TxError::TooManyRotations { until: first.plus(blocks) })
             }
             _ => Ok(()),
         }

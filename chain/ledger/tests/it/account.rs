@@ -112,7 +112,8 @@ fn invalid_nonce_balance_fee_or_expiry_makes_a_block_invalid() {
     let late = world.sign("client-0", late);
     assert_eq!(code(&mut world, late), "tx.expired");
     let mut far = draft.clone();
-    (far.fee, far.valid_until) = (fee, world.height().plus(VALID_UNTIL_BLOCKS_MAX + 2));
+    (far.fee, far.valid_until) =
+        (fee, world.height().plus(world.state.params().scaled_blocks(VALID_UNTIL_BLOCKS_MAX) + 2));
     let far = world.sign("client-0", far);
     assert_eq!(code(&mut world, far), "tx.valid_until");
     let mut version = draft;

@@ -297,15 +297,16 @@ fn records_and_old_sets_are_dropped_when_nothing_can_refer_to_them() {
     assert_eq!(world.state.evidence.len(), 0);
     assert!(world.events.iter().any(|event| matches!(event, Event::EvidenceExpired { .. })));
     assert_eq!(world.state.powers.len(), 5, "power rows: four from genesis and one for the exit");
-    world.blocks(1_090);
+    world.blocks(1_346);
     assert_eq!(world.state.powers.len(), 3, "only the current power rows remain");
-    assert_eq!(world.state.blocks.len(), 1_001 + 1, "the recent blocks, and block 64");
+    assert_eq!(world.state.blocks.len(), 1_001 + 1, "the recent blocks, and block 320");
 }
 
 /// Evidence against a block whose own record was deleted is still accepted, until it expires.
 #[test]
 fn old_blocks_keep_one_record_in_sixty_four() {
-    let params = Params { evidence_age_blocks: 1_300, unbonding_blocks: 2_000, ..Params::local() };
+    let paced = Params::local().with_block_interval(palisade_protocol::params::BASE_BLOCK_INTERVAL);
+    let params = Params { evidence_age_blocks: 1_300, unbonding_blocks: 2_000, ..paced };
     let mut world = World::with_params(params);
     world.blocks(1_399);
     assert_eq!(world.state.blocks.len(), 1_001 + 6);

@@ -427,7 +427,7 @@ fn every_field_of_the_spec_is_checked_at_submission() {
         ("job.fuel_limit", |s| s.fuel_limit = Fuel(600_000_100_000)),
         ("job.price_too_low", |s| s.max_price.0 -= 1),
         ("job.bad_expiry", |s| s.expiry = Height(0)),
-        ("job.bad_expiry", |s| s.expiry = Height(10_100)),
+        ("job.bad_expiry", |s| s.expiry = Height(50_100)),
         ("job.bad_params", |s| s.params.out_bytes = 0),
         ("job.bad_params", |s| s.params.out_bytes = (16 << 20) + 1),
         ("job.bad_params", |s| s.model.file_bytes = (8 << 30) + 1),

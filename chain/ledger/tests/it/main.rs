@@ -31,6 +31,7 @@ mod members;
 mod newcomers;
 mod operator;
 mod oracle;
+mod pace;
 mod pause;
 mod payout;
 mod proposers;

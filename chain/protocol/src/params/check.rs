@@ -100,9 +100,9 @@ impl Params {
     /// Requires that every job fits its lane, and that a seat has time to run it and to report.
     fn seat_relations(&self) -> [Relation; 9] {
         let validators = u64::try_from(VALIDATORS_MAX).unwrap_or(u64::MAX);
-        // The minimum slack is needed to include a report, so the run cannot use it.
+        // Part of the slack is needed to include a report, so the run cannot use it.
         let run_blocks =
-            self.deadline_blocks(self.job_fuel_max, 0).saturating_sub(SLACK_BLOCKS_MIN);
+            self.deadline_blocks(self.job_fuel_max, 0).saturating_sub(self.report_blocks());
         let (short_work, short_capacity) = (self.short_work_max.0, self.short_capacity.0);
         [
             ("supported validators >= validators_max", validators, self.validators_max),

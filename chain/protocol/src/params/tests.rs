@@ -100,3 +100,29 @@ fn the_fee_for_a_priority_is_the_least_that_buys_it() {
         }
     }
 }
+
+#[test]
+fn constants_in_blocks_are_scaled_between_the_two_intervals() {
+    assert_eq!(Params::network().block_interval_ms, Access::Open.block_interval());
+    for (interval, blocks) in [(1, 1_000), (100, 1_000), (300, 334), (500, 200), (2_000, 200)] {
+        let params = Params::network().with_block_interval(TimeMs(interval));
+        assert_eq!(params.scaled_blocks(200), blocks, "{interval} ms");
+    }
+}
+
+#[test]
+fn a_members_chain_has_the_periods_and_rates_of_an_open_one() {
+    let open = Params::network();
+    let members = Params::network().with_block_interval(Access::Members.block_interval());
+    for ((name, before), (_, after)) in open.entries().into_iter().zip(members.entries()) {
+        let expected = match name {
+            "seat_slack_blocks" | "file_wait_blocks" | "reveal_blocks" | "job_record_blocks" => {
+                before * 5
+            }
+            "block_interval_ms" | "fuel_per_block" | "fetched_per_block" => before / 5,
+            _ => before,
+        };
+        assert_eq!(after, expected, "{name}");
+    }
+    assert_eq!([open, members, Params::local()].map(|it| it.report_blocks()), [3, 15, 3]);
+}

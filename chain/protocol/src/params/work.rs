@@ -7,7 +7,7 @@ use super::{Params, scale_up};
 use crate::codec::byte_enum;
 use crate::engine::DEADLINE_FACTOR;
 use crate::job::JobSpec;
-use crate::limits::{COUNTED_BYTES_MIN, LONG_FUEL_MAX, SEAT_WORK_MIN};
+use crate::limits::{COUNTED_BYTES_MIN, LONG_FUEL_MAX, SEAT_WORK_MIN, SLACK_BLOCKS_MIN};
 use crate::units::Fuel;
 
 byte_enum! {
@@ -122,6 +122,13 @@ impl Params {
     pub fn work_blocks(&self, work: Fuel) -> u64 {
         scale_up(work.0, 3, self.fuel_per_block.0.saturating_mul(2))
             .saturating_add(self.seat_slack_blocks)
+    }
+
+    /// How many of the last blocks before a deadline a validator leaves for its report to be included: half
+    /// of the slack, but no more than a second and a half needs.
+    #[must_use]
+    pub fn report_blocks(&self) -> u64 {
+        (self.seat_slack_blocks / 2).min(self.scaled_blocks(SLACK_BLOCKS_MIN)).max(SLACK_BLOCKS_MIN)
     }
 
     /// How many blocks a validator gets to run a job. `work` is all that one host has to do in that

@@ -17,7 +17,7 @@ use crate::digest::Digest;
 use crate::keys::Signature;
 use crate::units::{Height, TimeMs};
 
-/// Time that pays for one height: a tenth of the block interval of the preset `network`.
+/// Time that pays for one height: half of the block interval of a members' chain.
 const MS_PER_HEIGHT: u64 = 50;
 /// The credit of a signer that is in use: 10,000 heights.
 const BURST_MS: u64 = 10_000 * MS_PER_HEIGHT;

@@ -64,7 +64,7 @@ pub(super) struct OrderArgs {
     #[arg(long, value_name = "AMOUNT|auto", help_heading = "Cost")]
     priority_fee: Option<PriorityFee>,
     /// Number of blocks after which a job that has not started expires, unless it is the next to start;
-    /// by default 500 plus the estimated wait for queued jobs.
+    /// by default those of about four minutes, plus the estimated wait for queued jobs.
     #[arg(long, help_heading = "Cost")]
     expiry: Option<u64>,
     /// Do not run tensors on this machine first. Texts never are.

@@ -84,7 +84,8 @@ impl<'a> PendingJob<'a> {
             check_at: Deadline::after(Duration::ZERO),
         };
         if let (Some(account), Some(payment)) = (job.account, &job.payment) {
-            client.notices.listen(&client.transport, account, payment.tx.valid_from().previous());
+            let signed_at = payment.tx.valid_from(&client.genesis.params).previous();
+            client.notices.listen(&client.transport, account, signed_at);
             job.schedule_check(client);
         }
         job

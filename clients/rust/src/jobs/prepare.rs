@@ -59,7 +59,8 @@ impl<'a> PreparedJob<'a> {
             let spec =
                 JobSpec { expiry: slot.height.plus(self.quote.expiry_blocks), ..self.spec.clone() };
             let body = TxBody::SubmitJob(SubmitJob { spec: spec.clone() });
-            let tx = SignedTx::sign(chain, &wallet.key, slot.nonce, slot.height, body);
+            let blocks = SignedTx::valid_blocks(&client.genesis.params);
+            let tx = SignedTx::sign(chain, &wallet.key, slot.nonce, slot.height, blocks, body);
             (spec, Payment::of_job(tx, self.files.clone()))
         });
         let id = spec.job_id(chain, &wallet.address(), payment.tx.nonce);

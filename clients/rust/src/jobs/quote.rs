@@ -153,7 +153,9 @@ impl Client {
             model_fee: push.expected.fee,
             model_deposit: push.expected.deposit,
             is_fuel_guessed: limit.is_guess,
-            expiry_blocks: order.expiry_blocks.unwrap_or(expiry_with_queue(offer.queue_blocks)),
+            expiry_blocks: order
+                .expiry_blocks
+                .unwrap_or(expiry_with_queue(&self.genesis.params, offer.queue_blocks)),
         })
     }
 
@@ -221,7 +223,7 @@ fn check(order: &JobOrder<'_>, params: &Params) -> Result<()> {
     for (name, value, min, max) in [
         ("fuel limit", order.fuel_limit.map(|fuel| fuel.0), 1, limit_max(params).0),
         // The expiry counts from the current height, and a job starts in a later block.
-        ("expiry", order.expiry_blocks, 2, JOB_EXPIRY_BLOCKS_MAX),
+        ("expiry", order.expiry_blocks, 2, params.scaled_blocks(JOB_EXPIRY_BLOCKS_MAX)),
     ] {
         if let Some(value) = value.filter(|value| !(min..=max).contains(value)) {
             let text = format!("{name} {value}: {min} to {max} allowed");
@@ -250,8 +252,9 @@ pub(super) fn spec_of(batch: &Batch<'_>, fuel_limit: Fuel, params: &Params) -> J
     }
 }
 
-fn expiry_with_queue(queue_blocks: u64) -> u64 {
-    EXPIRY_BLOCKS.saturating_add(queue_blocks).min(JOB_EXPIRY_BLOCKS_MAX)
+fn expiry_with_queue(params: &Params, queue_blocks: u64) -> u64 {
+    let blocks = params.scaled_blocks(EXPIRY_BLOCKS).saturating_add(queue_blocks);
+    blocks.min(params.scaled_blocks(JOB_EXPIRY_BLOCKS_MAX))
 }
 
 #[cfg(test)]
@@ -261,7 +264,11 @@ mod tests {
     #[test]
     fn a_queue_extends_the_expiry_up_to_the_ledgers_limit() {
         for (queue, expiry) in [(0, 500), (60, 560), (u64::MAX, JOB_EXPIRY_BLOCKS_MAX)] {
-            assert_eq!(expiry_with_queue(queue), expiry, "{queue}");
+            assert_eq!(expiry_with_queue(&Params::network(), queue), expiry, "{queue}");
+        }
+        let fast = Params::network().with_block_interval(Access::Members.block_interval());
+        for (queue, expiry) in [(0, 2_500), (60, 2_560), (u64::MAX, 50_000)] {
+            assert_eq!(expiry_with_queue(&fast, queue), expiry, "{queue}");
         }
     }
 }

@@ -14,14 +14,14 @@ use super::signed_tx::VALID_BLOCKS;
 use crate::{Client, Result, faulty_node};
 
 /// Number of blocks for which the view of an account is used. A transaction that is signed with the
-/// height of that view loses this part of its validity, and as much again if the proof was old.
+/// height of that view loses up to this part of its validity, and as much again if the proof was old.
 pub(super) const VIEW_BLOCKS: u64 = VALID_BLOCKS / 5;
 
 impl Client {
     /// A node whose state proof is older than this counts as behind.
     pub(crate) fn state_proof_age_max(&self) -> Duration {
         let idle = Duration::from_millis(self.genesis.params.idle_block_interval_ms.0);
-        idle + self.time_of_blocks(VIEW_BLOCKS)
+        idle + self.time_of_blocks(self.genesis.params.scaled_blocks(VIEW_BLOCKS))
     }
 
     /// The account under the newest header, up to which the client catches up.

@@ -32,7 +32,7 @@ pub(super) struct AccountView {
 
 /// Number of blocks after its expiry for which a rejected transaction that may have been included is
 /// kept: at least 13 hours on a network. After that, the same payment counts as new, not as a retry.
-const REJECTED_BLOCKS_KEPT: u64 = 100_000;
+const REJECTED_BLOCKS_KEPT: u64 = 500_000;
 
 /// Number of already used nonces for which the client keeps its sent transactions. Even a node that
 /// reports being in sync may lack the last blocks, and then offers nonces that those blocks used.
@@ -118,13 +118,15 @@ mod tests {
     use palisade_protocol::tx::{Transfer, TxBody};
     use palisade_protocol::units::Amount;
 
+    use palisade_protocol::params::Params;
+
     use super::*;
 
     /// A transfer that is valid up to height 207.
     fn payment(nonce: u64) -> SignedTx {
         let key = SecretKey::from_bytes(&[1; 32]).unwrap();
         let body = TxBody::Transfer(Transfer { to: key.public().address(), amount: Amount(1) });
-        SignedTx::sign(&ChainId::of_genesis(b"one"), &key, nonce, Height(7), body)
+        SignedTx::sign(&ChainId::of_genesis(b"one"), &key, nonce, Height(7), 200, body)
     }
 
     fn view(height: u64, nonce: u64) -> AccountView {
@@ -144,7 +146,7 @@ mod tests {
     #[test]
     fn transactions_are_kept_while_a_node_may_offer_their_nonce() {
         let tx = payment(5);
-        assert_eq!((tx.valid_from(), tx.valid_until), (Height(8), Height(207)));
+        assert_eq!((tx.valid_from(&Params::network()), tx.valid_until), (Height(8), Height(207)));
         for (height, nonce, expected) in [
             (9, 0, true),
             (9, 5, true),

@@ -27,7 +27,7 @@ impl Client {
     ) -> Result<Option<(Height, TxId)>> {
         let deadline = Deadline::after(self.transport.timeouts().retry);
         // The proof of its nonce did not cover the block of the proof's own header.
-        let mut height = tx.valid_from().previous().max(Height(1));
+        let mut height = tx.valid_from(&self.genesis.params).previous().max(Height(1));
         let (mut parent, mut is_linked) = (None, true);
         while height <= tip.min(tx.valid_until) {
             let block = node.canonical_block(height)?;

@@ -362,7 +362,7 @@ mod tests {
 
     fn payment(chain: &ChainId, key: &SecretKey, nonce: u64) -> SignedTx {
         let body = TxBody::Transfer(Transfer { to: key.public().address(), amount: Amount(1) });
-        SignedTx::sign(chain, key, nonce, Height(7), body)
+        SignedTx::sign(chain, key, nonce, Height(7), 200, body)
     }
 
     #[test]

@@ -5,13 +5,14 @@ use std::sync::Arc;
 
 use palisade_protocol::digest::{ChainId, TxId};
 use palisade_protocol::keys::{PublicKey, SecretKey};
+use palisade_protocol::params::Params;
 use palisade_protocol::signed::Signed;
 use palisade_protocol::tx::{KeyKind, TX_VERSION, Tx, TxBody};
 use palisade_protocol::units::{Amount, Height};
 
 use crate::Input;
 
-/// Number of blocks in which a transaction can be included.
+/// Number of blocks in which a transaction can be included, before it is scaled to the block interval.
 /// [`SignedTx::valid_from`] relies on all clients of a user having the same number, because they
 /// share the record of sent transactions.
 pub(super) const VALID_BLOCKS: u64 = 200;
@@ -32,14 +33,21 @@ pub struct SignedTx {
 }
 
 impl SignedTx {
-    /// Signs a transaction that pays the minimum fee and is valid for 200 blocks after
-    /// `height`.
+    /// The number of blocks for which clients sign on a chain: at least 100 seconds.
+    #[must_use]
+    pub fn valid_blocks(params: &Params) -> u64 {
+        params.scaled_blocks(VALID_BLOCKS)
+    }
+
+    /// Signs a transaction that pays the minimum fee and is valid for `valid_blocks` after `height`. A client
+    /// can follow it only if that is [`Self::valid_blocks`] or less.
     #[must_use]
     pub fn sign(
         chain: &ChainId,
         key: &SecretKey,
         nonce: u64,
         height: Height,
+        valid_blocks: u64,
         body: TxBody,
     ) -> Self {
         let mut tx = Tx {
@@ -48,7 +56,7 @@ impl SignedTx {
             signer: key.public(),
             nonce,
             fee: Amount::ZERO,
-            valid_until: height.plus(VALID_BLOCKS),
+            valid_until: height.plus(valid_blocks),
             anchor: None,
             body,
         };
@@ -81,7 +89,7 @@ impl SignedTx {
     }
 
     /// The first height that may include the transaction, assuming that [`Self::sign`] created it.
-    pub(crate) fn valid_from(&self) -> Height {
-        self.valid_until.minus(VALID_BLOCKS).next()
+    pub(crate) fn valid_from(&self, params: &Params) -> Height {
+        self.valid_until.minus(Self::valid_blocks(params)).next()
     }
 }

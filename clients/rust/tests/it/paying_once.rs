@@ -43,7 +43,7 @@ fn name_next_nonce(node: &FakeNode, nonce: u64) {
 #[test]
 fn a_payee_that_names_a_higher_nonce_and_keeps_the_rejected_transfer_is_paid_once() {
     // It waits for the retry, commits at once, or the retry comes after the transaction's expiry.
-    for blocks_since_commit in [None, Some(0), Some(210)] {
+    for blocks_since_commit in [None, Some(0), Some(1_010)] {
         let net = Net::start();
         let [payee, honest] = &net.nodes;
         name_next_nonce(payee, 1);
@@ -153,7 +153,7 @@ fn one_node_of_three_that_lies_about_the_nonce_does_not_stop_a_client() {
     assert_is_passed_over(|net, liar| {
         let old = example::chain().account_proof(&wallet().address());
         liar.lie("/proof", move |_, _| json_response(200, &old));
-        net.chain.lock().idle(210);
+        net.chain.lock().idle(1_010);
     });
 }
 

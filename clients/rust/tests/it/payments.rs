@@ -203,7 +203,7 @@ fn nonces_come_from_ready_nodes_only() {
 
 /// A transaction with nonce 0, as another host with the same key might send it.
 pub(crate) fn conflicting_tx() -> Vec<u8> {
-    SignedTx::sign(&genesis().chain_id, &wallet().key, 0, Height(1), transfer(1)).bytes
+    SignedTx::sign(&genesis().chain_id, &wallet().key, 0, Height(1), 200, transfer(1)).bytes
 }
 
 #[test]
@@ -273,7 +273,7 @@ fn search_for_a_used_nonce_stops_when_the_transaction_expires() {
     let timeouts = Timeouts { retry: Duration::from_secs(3), ..Timeouts::default() };
     let unproven = net.client_with(&[node], timeouts).resume(id);
     assert_eq!(unproven.unwrap_err().code, ErrorCode::TxInDoubt);
-    net.chain.lock().idle(201);
+    net.chain.lock().idle(1_001);
     let resumed = net.client(&[node]).resume(id);
     assert_eq!(resumed.unwrap_err().code, ErrorCode::TxExpired);
     let tx = net.pay(&net.client(&[&net.nodes[1]])).unwrap();
@@ -285,7 +285,7 @@ fn a_node_that_swaps_the_block_of_a_payment_does_not_prove_its_expiry() {
     let net = Net::start();
     let [liar, honest] = &net.nodes;
     let (tx, inclusion) = net.client(&[honest]).transfer(&wallet(), PAYEE, Amount(5)).unwrap();
-    net.chain.lock().idle(210);
+    net.chain.lock().idle(1_010);
     let mut empty = net.chain.lock().blocks.last().unwrap().clone();
     empty.header.height = inclusion.height;
     let swapped = format!("/v1/blocks/{}", inclusion.height);

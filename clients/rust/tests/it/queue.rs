@@ -44,7 +44,7 @@ fn a_single_job_is_told_the_fee_and_can_be_repeated_with_it() {
 
 #[test]
 fn a_bulk_call_waits_for_the_queue_even_beyond_the_expiry_of_its_transactions() {
-    for (dropped, blocks) in [(0, 0), (4, 0), (0, 210)] {
+    for (dropped, blocks) in [(0, 0), (4, 0), (0, 1_010)] {
         let net = full_queue(dropped);
         let node = &net.nodes[0];
         std::thread::scope(|scope| {

@@ -66,7 +66,7 @@ fn no_fee_is_paid_for_a_job_that_cannot_follow() {
             (within(quote.price.0 + quote.model_fee.0 - 1), ErrorCode::ModelPriceTooHigh),
             (JobOrder { priority_fee, ..order }, ErrorCode::TxInsufficientBalance),
             (JobOrder { expiry_blocks: Some(1), ..order }, ErrorCode::Usage),
-            (JobOrder { expiry_blocks: Some(10_001), ..order }, ErrorCode::Usage),
+            (JobOrder { expiry_blocks: Some(50_001), ..order }, ErrorCode::Usage),
             (order.with_fuel_limit(Fuel(0)), ErrorCode::Usage),
             (order.with_fuel_limit(Fuel(genesis().params.job_fuel_max.0 + 1)), ErrorCode::Usage),
         ] {

@@ -33,7 +33,8 @@ use crate::server::health::sync_state::SyncReport;
 use crate::server::request::ApiRequest;
 use crate::server::response::Reply;
 
-/// Blocks for which new keys wait for their transaction by default. Clients sign for fewer.
+/// Blocks for which new keys wait for their transaction by default, scaled to the block interval. Clients sign
+/// for fewer.
 const ROTATION_BLOCKS: u64 = 1_000;
 
 /// `POST /v1/admin/byzantine`: makes the node misbehave in the named way, such as `double-vote`, or
@@ -141,8 +142,9 @@ fn prepare_rotation(shared: &ApiState, body: &RotationRequest) -> Result<Rotatio
             let text = format!("{role} keys cannot be rotated");
             return Err(Problem::new(ErrorCode::ApiBadRequest, text));
         }
-        let valid_until = body.valid_until.map_or(next_height.plus(ROTATION_BLOCKS), Height);
-        let valid_until = valid_until.min(next_height.plus(VALID_UNTIL_BLOCKS_MAX));
+        let after = |blocks| next_height.plus(state.params().scaled_blocks(blocks));
+        let valid_until = body.valid_until.map_or(after(ROTATION_BLOCKS), Height);
+        let valid_until = valid_until.min(after(VALID_UNTIL_BLOCKS_MAX));
         let folder = &shared.key_folder;
         let (member, NewKey { key: public, proof }) = if role == KeyRole::Consensus {
             let key =

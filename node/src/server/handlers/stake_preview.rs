@@ -88,7 +88,7 @@ fn judge_quorum(
             (Quorum::Lost, Some(format!("the chain has stopped already: {reason}")))
         }
         SyncStatus::Synced { .. } if effect.after.is_quorum(power) => (Quorum::Kept, None),
-        SyncStatus::Synced { height, .. } if *height >= since.plus(OBSERVED_BLOCKS) => {
+        SyncStatus::Synced { .. } if effect.state.has_elapsed(since, OBSERVED_BLOCKS) => {
             let names: Vec<_> = silent.iter().map(|member| moniker(effect, &member.id)).collect();
             let reason = format!(
                 "{} % of the power would be online, and blocks need more than two thirds; not voting: {}",

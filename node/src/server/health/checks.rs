@@ -121,7 +121,7 @@ pub(crate) fn run_checks(shared: &ApiState, snapshot: &ChainSnapshot) -> HealthR
         shared
             .node
             .seen_votes()
-            .has_voted_since(snapshot.height.next().minus(SIGNING_BLOCKS), is_own)
+            .has_voted_since(snapshot.state.start_of_last(SIGNING_BLOCKS), is_own)
     });
     let mut report = HealthReport {
         checks: Vec::new(),

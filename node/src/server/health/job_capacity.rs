@@ -25,7 +25,7 @@ impl ApiState {
     /// The other validators of the set that have stopped voting. Only a node that is in sync can tell.
     pub(crate) fn validators_away(&self, snapshot: &ChainSnapshot) -> Vec<ValidatorId> {
         let own = self.validator(snapshot);
-        let since = snapshot.height.next().minus(AWAY_BLOCKS);
+        let since = snapshot.state.start_of_last(AWAY_BLOCKS);
         let votes = |id: ValidatorId| {
             // A rotation may have changed its key within these blocks.
             let is_its_key = |key: &PublicKey| snapshot.state.key_holder(key) == Some(id);

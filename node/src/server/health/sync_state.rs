@@ -16,6 +16,9 @@ use crate::server::api_state::ApiState;
 
 /// A node is in sync if it is at most this many blocks behind its peers.
 const LAG_MAX: u64 = 2;
+/// While its newest header is at most this old, [`LAG_MAX`] is scaled to the block interval. Two fast blocks
+/// can pass during one slow write.
+const FRESH_HEADER_MS: u64 = 1_500;
 /// The chain has stalled after this many block intervals without a block, but not before
 /// `STALL_MS_MIN` has passed.
 const STALL_BLOCKS: u64 = 20;
@@ -114,8 +117,10 @@ impl SyncReport {
             (true, false) => format!("this node has no peers; {reason}"),
             (true, true) => "no sentry is connected, so this node gets no blocks".to_owned(),
         });
+        let is_fresh = header_age_ms <= FRESH_HEADER_MS && height >= trusted;
+        let lag_max = if is_fresh { genesis.params.scaled_blocks(LAG_MAX) } else { LAG_MAX };
         Self {
-            state: classify(height, highest, is_tip_known, stalled.clone()),
+            state: classify(height, highest, lag_max, is_tip_known, stalled.clone()),
             height,
             highest,
             is_cut_off: is_cut_off || (are_sentries_silent && stalled.is_some()),
@@ -212,11 +217,12 @@ fn millis(duration: Duration) -> u64 {
 fn classify(
     height: Height,
     highest: Height,
+    lag_max: u64,
     is_tip_known: bool,
     stalled: Option<String>,
 ) -> SyncState {
     match stalled {
-        _ if highest.0.saturating_sub(height.0) > LAG_MAX => SyncState::Behind,
+        _ if highest.0.saturating_sub(height.0) > lag_max => SyncState::Behind,
         Some(reason) => SyncState::Stalled(reason),
         None if is_tip_known && height > Height::ZERO => SyncState::Synced,
         None => SyncState::Unknown,
@@ -275,14 +281,15 @@ mod tests {
 
     #[test]
     fn a_node_that_does_not_know_the_tip_is_not_synced() {
-        let state =
-            |highest, is_tip_known| classify(Height(240), Height(highest), is_tip_known, None);
+        let state = |highest, is_tip_known| {
+            classify(Height(240), Height(highest), LAG_MAX, is_tip_known, None)
+        };
         assert_eq!(state(240, false), SyncState::Unknown);
         assert_eq!(state(242, true), SyncState::Synced);
         assert_eq!(state(2_164, false), SyncState::Behind);
-        let stalled = classify(Height(240), Height(240), false, Some("x".to_owned()));
+        let stalled = classify(Height(240), Height(240), LAG_MAX, false, Some("x".to_owned()));
         assert_eq!(stalled, SyncState::Stalled("x".to_owned()));
-        assert_eq!(classify(Height(0), Height(0), true, None), SyncState::Unknown);
+        assert_eq!(classify(Height(0), Height(0), LAG_MAX, true, None), SyncState::Unknown);
     }
 
     #[test]
