@@ -4,6 +4,8 @@
 //! "sign this vote" or "schedule this timeout", and resumes with the result of each. The handlers
 //! here append to the write-ahead log, and queue the [`Effect`]s that the driver performs.
 
+use std::time::Duration;
+
 use arc_malachitebft_core_consensus::{
     LivenessMsg, MisbehaviorEvidence, Resumable, SignedConsensusMsg,
 };
@@ -167,9 +169,21 @@ impl Host {
 
     fn schedule_timeout(&mut self, timeout: Timeout) {
         if let Some((kind, round)) = timer_of(timeout) {
-            let after = self.timing.timeout(kind, round);
+            // The precommit timeout waits for votes that might still decide the round. Later rounds keep it
+            // in any case, so that rounds cannot fail in an endless fast loop.
+            let is_futile =
+                kind == TimerKind::Precommit && round == Round::ZERO && self.has_nil_quorum(round);
+            let after = if is_futile { Duration::ZERO } else { self.timing.timeout(kind, round) };
             self.set_timer(kind, round, after);
         }
+    }
+
+    /// Whether more than two thirds of the power have precommitted to nil, so that the round has failed.
+    fn has_nil_quorum(&self, round: Round) -> bool {
+        let Some(set) = self.set() else { return false };
+        let signers = self.pool.precommitters(self.height, round, None);
+        let power = signers.filter_map(|key| set.power_of(&key)).fold(0, u64::saturating_add);
+        set.roster().set().is_quorum(power)
     }
 
     /// Appends an input of the core to the open batch of the write-ahead log.

@@ -155,17 +155,17 @@ impl MessagePool {
         }
     }
 
-    /// Validators that precommitted to a block in a round.
+    /// Validators that precommitted to a block in a round, or to nil for `None`.
     pub(crate) fn precommitters(
         &self,
         height: Height,
         round: Round,
-        id: BlockId,
+        block: Option<BlockId>,
     ) -> impl Iterator<Item = PublicKey> {
         let slots = self.height(height).into_iter().flat_map(|slots| slots.iter());
         slots.filter_map(move |((signer, r, step), slot)| match &slot.message {
             PoolMessage::Vote(vote) if (*r, *step) == (round, Step::Precommit) => {
-                (vote.message.block == Some(id)).then_some(*signer)
+                (vote.message.block == block).then_some(*signer)
             }
             _ => None,
         })

@@ -87,7 +87,8 @@ impl Machine {
         {
             return;
         }
-        let signers: Vec<PublicKey> = self.host.pool.precommitters(height, round, id).collect();
+        let signers: Vec<PublicKey> =
+            self.host.pool.precommitters(height, round, Some(id)).collect();
         let Some(set) = self.host.schedule.get(height) else {
             return;
         };

@@ -9,6 +9,7 @@ mod crashes;
 mod doppelgangers;
 mod driver;
 mod equivocation;
+mod failed_rounds;
 mod floods;
 mod followers;
 mod halts;

@@ -2,8 +2,9 @@
 //! other three and supplies each input itself. Every write is durable at once.
 
 use std::ops::Range;
+use std::time::Duration;
 
-use palisade_consensus::{BlockValidity, Effect, Input, Machine, ReceivedMessage};
+use palisade_consensus::{BlockValidity, Effect, Input, Machine, ReceivedMessage, TimerId};
 use palisade_protocol::digest::BlockId;
 use palisade_protocol::signed::Signed;
 use palisade_protocol::signing::LastSigned;
@@ -26,6 +27,8 @@ pub(crate) struct ManualDriver {
     pub(crate) fetched: Vec<BlockId>,
     /// The blocks that the machine asked to validate.
     pub(crate) checked: Vec<BlockId>,
+    /// The timers that the machine has set. None fires by itself.
+    pub(crate) timers: Vec<(TimerId, Duration)>,
     /// The answer to every request to validate a block. With `None`, the test answers itself.
     verdict: Option<BlockValidity>,
 }
@@ -33,7 +36,14 @@ pub(crate) struct ManualDriver {
 impl ManualDriver {
     pub(crate) fn boot(disk: Node, verdict: Option<BlockValidity>) -> Self {
         let (machine, effects) = Machine::boot(disk.start_values(|_| members(4))).unwrap();
-        let mut driver = Self { machine, disk, fetched: Vec::new(), checked: Vec::new(), verdict };
+        let mut driver = Self {
+            machine,
+            disk,
+            fetched: Vec::new(),
+            checked: Vec::new(),
+            timers: Vec::new(),
+            verdict,
+        };
         driver.perform(effects);
         driver
     }
@@ -62,6 +72,7 @@ impl ManualDriver {
                         self.step(Input::Verdict { height, id, verdict });
                     }
                 }
+                Effect::SetTimer(id, after) => self.timers.push((id, after)),
                 Effect::Halt(halt) => panic!("{halt}"),
                 _ => {}
             }
