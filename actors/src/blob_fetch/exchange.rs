@@ -2,7 +2,8 @@
 //!
 //! An input is pushed only to a validator that has a seat in its job or, by the accepting node, will
 //! probably get one. A request for it ([`InputWant`]) names only the job, so any peer may see it.
-//! Sentries pass both on between their validators and all other peers.
+//! Sentries pass both on between their validators and all other peers. On a members' chain, a
+//! validator also passes a push on between two nodes that cannot connect to each other.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,7 +19,7 @@ use super::Artifact;
 use super::access::{has_open_seat, is_excluded};
 use super::held_inputs::{InputSource, JobStatus};
 use super::inputs::{Inputs, SmallInput, job_status};
-use crate::network::routes::Routes;
+use crate::network::routes::{Routes, validators_relay_inputs};
 use crate::network::sender::NetworkSender;
 use crate::verified_txs::VerifiedTxs;
 
@@ -227,7 +228,7 @@ impl Exchange {
         Ok(())
     }
 
-    /// A sentry checks a push before it passes it on, because the receiver blames the sentry.
+    /// Checks a push before it passes it on, because the receiver blames this node.
     fn forward_push(
         &mut self,
         state: &State,
@@ -242,7 +243,10 @@ impl Exchange {
             return Ok(());
         }
         let next = self.routes.towards(&push.validator, &push.job);
-        if let Some(next) = next.filter(|next| self.crosses_sentry(&from, next)) {
+        let may_forward = |next: &PeerId| {
+            self.crosses_sentry(&from, next) || (validators_relay_inputs(state) && *next != from)
+        };
+        if let Some(next) = next.filter(may_forward) {
             let input = SmallInput { manifest: push.manifest, bundle: push.bundle };
             self.prove(state, &push.job, &push.tx, &input)?;
             // `prove` has not read the transaction of a job that is in the state, but a receiver

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use palisade_ledger::State;
 use palisade_net::{NetHandle, PeerId, PeerInfo, Role};
 use palisade_protocol::digest::{JobId, ValidatorId};
+use palisade_protocol::params::Access;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Routes {
@@ -29,6 +30,12 @@ impl Topology {
         let (sentries, private_peers) = (config.sentries.clone(), config.private_peers.clone());
         Self { sentries, private_peers, role: config.role }
     }
+}
+
+/// Whether validators pass pushed inputs on to each other. On an open chain, any peer could use that to spend a
+/// validator's bandwidth and its quotas at the others.
+pub(crate) fn validators_relay_inputs(state: &State) -> bool {
+    state.params().access == Access::Members
 }
 
 /// One of the peers that pass `filter`. Different jobs and validators get different ones.
@@ -84,6 +91,21 @@ impl Routes {
             let _tried_again_later = self.net.connect(node);
         }
         peer
+    }
+
+    /// A peer that may pass an input on to a validator to which this node has no connection, as when both can only
+    /// dial out. It reads the input, so it is a validator that the job could call as well.
+    pub(crate) fn relay(
+        &self,
+        state: &State,
+        validator: &ValidatorId,
+        job: &JobId,
+    ) -> Option<PeerId> {
+        if !validators_relay_inputs(state) {
+            return None;
+        }
+        let is_callable = |row: &PeerInfo| row.validator.is_some_and(|id| state.is_callable(&id));
+        choose(&self.net.view().peers, (job, validator), is_callable)
     }
 
     /// The node that a validator has registered, if it is connected. A validator that has left the set

@@ -98,7 +98,8 @@ impl NodeHandle {
         };
         let (own, mut outgoing) = (node.keys.serving_validator(state), Outgoing::default());
         for validator in seats.into_iter().filter(|validator| Some(*validator) != own) {
-            if let Some(peer) = node.routes.reach(state, &validator, &job) {
+            let direct = node.routes.reach(state, &validator, &job);
+            if let Some(peer) = direct.or_else(|| node.routes.relay(state, &validator, &job)) {
                 outgoing.push(peer, (job, validator), tx, input);
             }
         }

@@ -31,7 +31,7 @@ use palisade_protocol::tx::{SubmitJob, Tx, TxBody};
 use palisade_protocol::units::{Amount, Fuel, TimeMs};
 use palisade_storage::blobs::BlobClass;
 
-use crate::cluster::{Cluster, TIMEOUT, wallet};
+use crate::cluster::{Cluster, TIMEOUT, members_genesis, wallet, with_chain_id};
 use crate::fake::LONG_OUTPUT_BYTE;
 use crate::node::{JOINER, OBSERVER, key, node_key};
 use crate::paid_job::{model, model_file, push_model, upload};
@@ -768,4 +768,45 @@ fn three_seats_of_four_members_get_the_input_and_any_of_them_serves_the_output()
     cluster.stop_node(attesters[0]);
     let fetched = output(&cluster, spare, job.grant(&cluster, 1));
     assert_eq!(fetched, Ok(head.answer.unwrap().result_root));
+}
+
+/// Only the first node accepts connections: the others announce no address, and know only that of the first.
+fn dialling_only_the_first(index: usize, config: &mut palisade_net::Config) {
+    if index > 0 {
+        let first = node_key(1).peer_id().to_string();
+        config.announce = Some(Vec::new());
+        config.static_peers.retain(|address| address.to_string().ends_with(&first));
+    }
+}
+
+/// Method: runs are blocked, so that no seat becomes late. The first node would otherwise replace it, and get the
+/// input for itself.
+#[test]
+fn an_input_reaches_members_that_can_only_dial_out() {
+    let mut cluster = Cluster::new(4);
+    let mut genesis = members_genesis(4);
+    // A missed turn would change the seats.
+    genesis.params.propose_timeout_ms = genesis.params.timeout_max_ms;
+    cluster.genesis = with_chain_id(&genesis);
+    cluster.configure = dialling_only_the_first;
+    let cluster = cluster.start_all();
+    wait_for_validators(&cluster, 0, 3);
+    push_model(&cluster, 0);
+    let snapshot = cluster.wait(1, "all validators to be available", |snapshot| {
+        (0..4).all(|index| snapshot.state.is_callable(&cluster.validator(index)))
+    });
+    let root = model(&model_file()).root();
+    let leaves_out_the_first =
+        |job: &Job| !snapshot.state.likely_seats(&job.id, &root).contains(&cluster.validator(0));
+    let mut jobs = (0..=u8::MAX).map(|byte| Job::new(&cluster, 1, &[byte; 4]));
+    let job = jobs.find(leaves_out_the_first).unwrap();
+    cluster.gates.iter().for_each(|gate| gate.close());
+    job.post(&cluster, 1).unwrap();
+    for seat in [2, 3] {
+        cluster.wait(seat, "the input", |_| cluster.node(seat).holds_input(&job.id));
+    }
+    assert_eq!(cluster.node(1).network().peers.len(), 1);
+    assert!(!cluster.node(0).holds_input(&job.id));
+    cluster.gates.iter().for_each(|gate| gate.open());
+    job.wait_final(&cluster, 1);
 }
