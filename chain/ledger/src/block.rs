@@ -176,7 +176,7 @@ fn end_block(
     staking::pay_matured(ctx)?;
     evidence::remove_expired(ctx);
     let next_set = staking::schedule_set(ctx);
-    let scheduled_proposer = ctx.state.advance_priorities();
+    let scheduled_proposer = ctx.state.advance_priorities(time_ms);
     let head =
         ChainHead { height, time_ms, block: id, has_txs: !outcomes.is_empty(), ..ctx.state.head() };
     ctx.state.chain.put(SingletonKey, head);

@@ -47,7 +47,7 @@ use palisade_protocol::names::MemberName;
 use palisade_protocol::params::{Access, Lane, Prices};
 use palisade_protocol::units::{Amount, Fuel, Height, TimeMs};
 
-pub(crate) use lifecycle::{drop_open_seats, end_block};
+pub(crate) use lifecycle::{drop_open_seats, end_block, review_open_seats};
 pub(crate) use loads::LoadedModels;
 pub use queue::QueuePlace;
 pub(crate) use report::{is_padded, report};

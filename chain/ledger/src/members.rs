@@ -237,7 +237,7 @@ pub(crate) fn grant(
 
 /// Ends each right to validate whose validator has exited, or that has been unused for a voting period.
 ///
-/// Otherwise a member could escape from jail by registering a new validator, and a founder could
+/// Otherwise a tombstoned member could simply register a new validator, and a founder could
 /// admit sham members that join the set years later. For the same reason, registering a validator
 /// without activating it does not count as using the right.
 pub(crate) fn end_block(ctx: &mut Context) -> Result<(), InvariantBroken> {
@@ -248,9 +248,7 @@ pub(crate) fn end_block(ctx: &mut Context) -> Result<(), InvariantBroken> {
     for (name, row) in before.members.iter() {
         let validator = row.validator.and_then(|id| before.validators.get(&id));
         let has_exited = validator.is_some_and(|validator| validator.exit.is_some());
-        let is_used = validator.is_some_and(|validator| {
-            validator.is_active() || validator.jail.is_some_and(|jail| block.height < jail.until)
-        });
+        let is_used = validator.is_some_and(staking::Validator::is_active);
         let can_end = row.may_validate && rights_can_end;
         let right_ends = (can_end && !is_used).then(|| {
             row.right_ends.unwrap_or_else(|| block.after(params.voting_blocks, params.voting_ms))

@@ -3,7 +3,7 @@
 //! ```text
 //! registered -> active        Activate transaction
 //! active    <-> waiting       `validators_max` others have more active stake, or no longer
-//! active     -> jailed        downtime
+//! active     -> jailed        downtime, on an open chain
 //! jailed     -> active        Activate transaction
 //! active     -> bond_too_low  on an open chain, slashes have left less than half of the minimum bond
 //! any        -> gone          all of its bond is withdrawn
@@ -59,7 +59,7 @@ pub use anchors::{AnchoredLog, AuditGap};
 pub(crate) use availability::{mark_silent, set_availability};
 pub use bonding::Unbonding;
 pub(crate) use bonding::{bond, pay_matured, unbond};
-pub use downtime::Turns;
+pub use downtime::Absence;
 pub(crate) use downtime::record_turns;
 pub use held_slash::{Cause, HeldSlash};
 pub(crate) use held_slash::{
@@ -115,7 +115,8 @@ pub struct Validator {
     pub exit: Option<Exit>,
     /// The offence for which it was tombstoned.
     pub double_signing: Option<DoubleSigning>,
-    pub turns: Turns,
+    /// Set once it misses a turn to propose.
+    pub absence: Option<Absence>,
     pub availability: Availability,
     /// The longest model file for which its host has memory; `u64::MAX` until it reports one.
     pub model_bytes_max: u64,
@@ -135,7 +136,7 @@ pub struct LastReport {
 }
 
 impl Canonical for Validator {
-    const BYTES_MAX: usize = 747 + MemberName::BYTES_MAX + MONIKER_BYTES_MAX + PEER_ID_BYTES_MAX;
+    const BYTES_MAX: usize = 767 + MemberName::BYTES_MAX + MONIKER_BYTES_MAX + PEER_ID_BYTES_MAX;
 }
 
 impl Record for Validator {
@@ -166,7 +167,7 @@ impl Validator {
             jail: None,
             exit: None,
             double_signing: None,
-            turns: Turns::default(),
+            absence: None,
             availability: Availability::Available,
             model_bytes_max: u64::MAX,
             hosts: 1,

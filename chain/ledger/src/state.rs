@@ -176,7 +176,7 @@ impl State {
             next_unbonding: 0,
         };
         self.chain.put(SingletonKey, head);
-        let scheduled_proposer = self.advance_priorities();
+        let scheduled_proposer = self.advance_priorities(time_ms);
         self.blocks
             .put(Height::ZERO, BlockRecord { version: 1, block, time_ms, scheduled_proposer });
     }

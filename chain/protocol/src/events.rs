@@ -122,7 +122,7 @@ pub enum Availability {
     Available,
     /// Set by its node.
     Unavailable(UnavailableReason),
-    /// Set by the ledger for a missed seat. The next report of the validator ends it.
+    /// Set by the ledger for a missed seat or turn to propose. The next report of the validator ends it.
     Silent,
 }
 

@@ -284,10 +284,10 @@ params! {
     /// Sets the block rewards: for every two seconds, the chain pays out the reward pool divided by
     /// this number. 100000000 pays about 15 % of the pool in a year.
     reward_divisor: u64 = 100_000_000_u64, 1_000_000_u64;
-    /// How long a validator may keep missing half of its turns to propose a block before it is
-    /// jailed.
-    downtime_ms: TimeMs = 600_000, 600_000;
-    /// For how many blocks a validator is jailed for downtime.
+    /// For how long a validator gets no turn to propose after it has missed one. Each further miss
+    /// doubles this wait, up to 60 times its length, and each block that it builds halves it.
+    pass_over_ms: TimeMs = 60_000, 5_000;
+    /// For how many blocks a validator of an open chain is jailed for downtime.
     jail_absence_blocks: u64 = 1_800_u64, 20_u64;
     /// For how many blocks validators can vote on a proposal. Without enough votes, it is rejected
     /// once `voting_ms` has passed too.

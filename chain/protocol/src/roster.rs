@@ -1,9 +1,9 @@
 //! Proposer selection: the validators of a height and the order in which they propose.
 //!
 //! Validators take turns at round 0, by the weighted round robin of CometBFT
-//! (`spec/consensus/proposer-selection.md`); see [`Priorities`]. Each later round takes one of the
-//! remaining validators, so with k faulty validators an honest one proposes within k+1 rounds; see
-//! [`Roster::new`].
+//! (`spec/consensus/proposer-selection.md`); see [`Priorities`]. The ledger leaves out those
+//! that have recently missed a turn. Each later round takes one of the remaining validators, so
+//! with k faulty validators an honest one proposes within k+1 rounds; see [`Roster::new`].
 
 use std::cmp::Reverse;
 

@@ -227,14 +227,14 @@ fn validator_lines(row: &Validator) -> String {
     };
     format!(
         "{} {}\n  the validator is {}{}\n  stake {}, voting power {}\n  \
-         {vote}; {} of its last 20 turns missed{jobs}",
+         {vote}; {}{jobs}",
         row.label(),
         row.id.to_text(),
         row.state,
         held.collect::<String>(),
         format_pal(row.stake.0),
         format_pal(row.power.0),
-        row.missed_turns
+        row.describe_turns()
     )
 }
 

@@ -370,7 +370,7 @@ fn status_lines(
     lines.extend(row.jailed_until.map(|until| ("jailed until", height(until))));
     lines.extend([
         ("last vote", row.last_vote.map_or_else(|| "none recently".to_owned(), height)),
-        ("turns", format!("{} of the last 20 missed", row.missed_turns)),
+        ("turns", row.describe_turns()),
         ("availability", row.availability.state.to_string()),
         ("hosts", format!("{} declared, {} counted", row.hosts, row.counted_hosts)),
         ("seats", format!("{} open", row.open_seats)),
@@ -524,7 +524,7 @@ mod tests {
             power: Amount(active),
             joining: None,
             earnings: palisade_api::validators::Earnings::default(),
-            missed_turns: 0,
+            passed_over_seconds: 0,
             jailed_until: None,
             availability: Availability { state: AvailabilityState::Available },
             held_slashes: Vec::new(),

@@ -58,8 +58,9 @@ pub struct Validator {
     #[schema(required)]
     pub joining: Option<Joining>,
     pub earnings: Earnings,
-    /// Turns to propose that it has missed among its last 20.
-    pub missed_turns: u32,
+    /// For how many more seconds it gets no turn to propose, because it has missed one; zero if it
+    /// takes its turns. It can vote and run jobs meanwhile.
+    pub passed_over_seconds: u64,
     /// If it is jailed for downtime, the first height at which its node can end that.
     #[serde(with = "wire")]
     #[schema(required, value_type = Option<u64>)]
@@ -104,6 +105,16 @@ pub struct Validator {
 }
 
 impl Validator {
+    /// Says whether it gets turns to propose, such as "proposes again in 12 min".
+    #[must_use]
+    pub fn describe_turns(&self) -> String {
+        match self.passed_over_seconds {
+            _ if self.power == Amount::ZERO => "does not propose".to_owned(),
+            0 => "proposes in turn".to_owned(),
+            seconds => format!("proposes again in {} min", seconds.div_ceil(60)),
+        }
+    }
+
     /// Its name for people, which is safe to print: that of its member, or else its moniker.
     ///
     /// A member's name has a dot, and many characters look like one. So a moniker that is more than a

@@ -37,7 +37,7 @@ pub(super) fn validator(number: u8) -> Validator {
         power: Amount::ZERO,
         joining: None,
         earnings: palisade_api::validators::Earnings::default(),
-        missed_turns: 0,
+        passed_over_seconds: 0,
         jailed_until: None,
         availability: Availability::Available.into(),
         held_slashes: Vec::new(),

@@ -156,7 +156,7 @@ fn properties(validator: &Validator) -> Markup {
                     cell("counted hosts", u32::from(validator.counted_hosts)),
                     cell("open seats", validator.open_seats),
                     cell("open work in fuel", validator.open_work),
-                    cell("missed turns", validator.missed_turns),
+                    cell("turns to propose", validator.describe_turns()),
                 ]))
             }
             section {

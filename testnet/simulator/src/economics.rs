@@ -13,6 +13,7 @@
 //!   churn          pushing and removing models over and over
 //!   stake          attacks on slashes and rewards
 //!   turns          attacks on the order of proposers
+//!   missed_turns   attacks on the rule that passes over absent proposers
 //!   stats, table   means with 95 % confidence intervals, and the report as text
 //!   throughput     jobs a second
 //! ```
@@ -28,6 +29,7 @@ mod copying;
 mod downloads;
 mod hosts;
 mod machine;
+mod missed_turns;
 mod network;
 mod play;
 mod squatting;
@@ -50,6 +52,7 @@ use crate::rng::Rng;
 use churn::ChurnRow;
 use congestion::{ATTACK_BLOCKS, CongestionRow};
 use copying::CopyingRow;
+use missed_turns::MissedTurnsRow;
 use play::{BatchResult, play_batch};
 use squatting::SquattingRow;
 use stake::{ClockRow, SlashRow};
@@ -133,8 +136,10 @@ pub struct EconomicsReport {
     slashes: Vec<SlashRow>,
     clock_ahead: Option<ClockRow>,
     turns: Vec<TurnsRow>,
+    missed_turns: Vec<MissedTurnsRow>,
     /// The rows that break a promise: a job that honest hosts can run has no result, a harmful strategy has a
-    /// positive edge, copying does not lose money, or an attack on the registry is too cheap.
+    /// positive edge, copying does not lose money, an attack on the registry is too cheap, or making others miss
+    /// their turns gains more than its bound.
     pub violations: Vec<String>,
 }
 
@@ -186,6 +191,9 @@ pub fn report(args: &EconomicsArgs) -> Result<EconomicsReport, String> {
         for attack in turns::ATTACKS {
             report.turns.push(attack.play(turns::BLOCKS, seed).map_err(named(attack.name))?);
         }
+        for attack in missed_turns::ATTACKS {
+            report.missed_turns.push(attack.play(seed).map_err(named(attack.name))?);
+        }
     }
     report.violations = report.find_violations();
     Ok(report)
@@ -198,6 +206,7 @@ impl EconomicsReport {
             .chain(self.copying.iter().filter_map(CopyingRow::violation))
             .chain(squatting::violations(&self.squatting))
             .chain(self.churn.iter().filter_map(ChurnRow::violation))
+            .chain(self.missed_turns.iter().filter_map(MissedTurnsRow::violation))
             .collect()
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Each job has its own order of the validators, the [`CallOrder`]. The ledger assigns validators
 //! in that order until there are enough to make the leading answer final, assuming that all who are
-//! still working and are not late will agree with it.
+//! still working, and are neither late nor away, will agree with it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -44,8 +44,8 @@ enum Standing {
 /// The validators on which jobs for one model can start, in groups. A later group is used only if those
 /// before it are too few, however idle they are.
 ///
-/// The groups are the available validators, those with a held slash, and those that have missed a seat and
-/// not reported since. An offender's engine may be faulty, but it is more likely to answer than a silent
+/// The groups are the available validators, those with a held slash, and those that have missed a seat or a turn
+/// and not reported since. An offender's engine may be faulty, but it is more likely to answer than a silent
 /// validator. Silent ones count at all so that block builders cannot stop all jobs by omitting reports.
 pub(super) struct Candidates(Vec<BTreeSet<ValidatorId>>);
 
@@ -206,6 +206,14 @@ impl State {
         Some(params.work_blocks(work.saturating_add(head.load)))
     }
 
+    /// Whether the holder of a seat has missed a turn to propose since it was called, and has not reported to be
+    /// available again. That usually shows a stopped node long before its seat is late.
+    fn is_holder_away(&self, seat: &Seat) -> bool {
+        let absence = self.validators.get(&seat.validator).and_then(|row| row.absence);
+        absence.is_some_and(|absence| absence.last_miss > seat.called)
+            && !self.is_available(&seat.validator)
+    }
+
     pub(super) fn holds_model(&self, id: &ValidatorId, head: &JobHead) -> bool {
         self.models.get(&head.model_root).is_some_and(|row| row.is_held_by(id))
     }
@@ -308,7 +316,7 @@ pub(super) fn call_further(
     let late_after = state.late_after_blocks(head, state.spec(job)?);
     let mut prospect = head.leading().map(|(_, support)| support).unwrap_or_default();
     for seat in head.seats.iter().filter(|seat| seat.is_open()) {
-        if !is_late(seat, late_after, height) {
+        if !is_late(seat, late_after, height) && !state.is_holder_away(seat) {
             prospect = prospect.with(seat.stake);
         }
     }

@@ -158,8 +158,7 @@ pub(crate) fn drop_open_seats(
     validator: ValidatorId,
 ) -> Result<(), InvariantBroken> {
     let height = ctx.block.height;
-    let open = ctx.state.pending_seats(&validator).filter(|(.., seat)| seat.is_open());
-    for job in open.map(|(job, ..)| job).collect::<Vec<_>>() {
+    for job in jobs_with_open_seat(&ctx.state, &validator) {
         ctx.update_job(job, |head| {
             for seat in head.seats.iter_mut().filter(|seat| seat.validator == validator) {
                 seat.state = SeatState::Dropped;
@@ -169,6 +168,23 @@ pub(crate) fn drop_open_seats(
         ctx.emit(Event::Dropped { job, validator });
     }
     Ok(())
+}
+
+/// Makes the jobs that wait for this validator check in this block whether they need a further one.
+pub(crate) fn review_open_seats(
+    ctx: &mut Context,
+    validator: ValidatorId,
+) -> Result<(), InvariantBroken> {
+    let height = ctx.block.height;
+    for job in jobs_with_open_seat(&ctx.state, &validator) {
+        ctx.update_job(job, |head| head.due = height)?;
+    }
+    Ok(())
+}
+
+fn jobs_with_open_seat(state: &State, validator: &ValidatorId) -> Vec<JobId> {
+    let open = state.pending_seats(validator).filter(|(.., seat)| seat.is_open());
+    open.map(|(job, ..)| job).collect()
 }
 
 /// Gives seats to the queued and waiting jobs of one lane in their order. It stops at the first that is left

@@ -1,5 +1,6 @@
 //! Availability: whether new jobs may start on a validator. Its node sets it with a report. The
-//! ledger marks a validator that has missed a seat as silent, until its next report is included.
+//! ledger marks a validator that has missed a seat or a turn to propose as silent, until its next
+//! report is included.
 //!
 //! This only keeps new jobs away from validators that are offline. It is not a punishment, because
 //! builders can cause a miss by omitting a report. It never changes voting power, and does not need
@@ -13,7 +14,7 @@ use palisade_protocol::tx::HostStatus;
 use crate::context::Context;
 use crate::money::InvariantBroken;
 
-/// Records a missed seat. A validator that is unavailable anyway keeps its reason.
+/// Records a missed seat or turn. A validator that is unavailable anyway keeps its reason.
 pub(crate) fn mark_silent(ctx: &mut Context, id: ValidatorId) -> Result<(), InvariantBroken> {
     if ctx.validator(&id)?.availability != Availability::Available
         || InjectedFault::UncountedMisses.is_active()

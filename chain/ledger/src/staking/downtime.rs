@@ -1,67 +1,172 @@
-//! Jail for downtime. A header names the round for which its block was built, so the proposers of the
-//! earlier rounds have missed a turn.
+//! What follows when a validator misses its turn to propose (ADR 134). A header names the round for which its
+//! block was built, so the proposers of the earlier rounds have missed a turn.
+//!
+//! - The validator is *passed over* for a while: it gets no turn in round 0. It still votes, and proposes in
+//!   later rounds.
+//! - Jobs stop waiting for it until its next report.
+//! - On an open chain, it is jailed in the end.
 //!
 //! Jailing a validator raises everybody else's share of the voting power, including that of an
-//! attacker who makes honest rounds fail. So at most a tenth of the stake can be jailed for
-//! downtime, and nobody is jailed in a small validator set. Stake that has been jailed for a whole
-//! unbonding period no longer counts towards that tenth, or abandoned validators would use it up.
+//! attacker. So at most a tenth of the stake can be jailed for downtime, and nobody is jailed in a
+//! small validator set. Stake that has been jailed for a whole unbonding period no longer counts
+//! towards that tenth, or abandoned validators would use it up.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use bincode::{Decode, Encode};
 use palisade_protocol::digest::ValidatorId;
-use palisade_protocol::units::{Amount, Round, TimeMs};
+use palisade_protocol::params::{Access, Params};
+use palisade_protocol::units::{Amount, Height, Round, TimeMs};
+use palisade_protocol::validators::ValidatorSet;
 
 use super::jail::put_in_jail;
+use super::{Validator, mark_silent};
 use crate::context::{BlockContext, Context};
+use crate::jobs::review_open_seats;
 use crate::money::InvariantBroken;
 use crate::state::State;
 
-/// A validator is down while it has missed half of this many turns.
-const WINDOW_TURNS: u32 = 20;
-const WINDOW_MASK: u32 = u32::MAX >> (u32::BITS - WINDOW_TURNS);
+/// The longest wait, as a multiple of the first: an hour after a minute.
+const WAIT_FACTOR_MAX: u64 = 60;
 
-/// A validator's last turns to propose.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Encode, Decode)]
-pub struct Turns {
-    /// A bit for each of the last 20, with the newest in the lowest. A set bit is a miss.
-    pub missed: u32,
-    /// The block time since which at least ten of these bits are set.
-    pub down_since: Option<TimeMs>,
+/// The record of a validator that has missed turns, and has not built enough blocks since to clear it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct Absence {
+    /// For how long it is passed over, from `since_ms`.
+    pub wait_ms: TimeMs,
+    /// The height of the miss with which this wait began.
+    pub since: Height,
+    /// The time of that block.
+    pub since_ms: TimeMs,
+    /// The height of its last miss, which may lie within the wait.
+    pub last_miss: Height,
+}
+
+impl Absence {
+    /// The block time at which the wait ends.
+    #[must_use]
+    pub fn until_ms(&self) -> TimeMs {
+        self.since_ms.saturating_add(self.wait_ms)
+    }
+
+    /// The record after a miss in `block`.
+    ///
+    /// Only a miss after the wait doubles it. A validator still has turns during the wait, such as those that
+    /// were fixed before it, so a few bad seconds would otherwise cost it an hour.
+    fn after_miss(before: Option<Self>, block: &BlockContext, params: &Params) -> Self {
+        let wait_ms = match before {
+            Some(running) if block.time_ms < running.until_ms() => {
+                return Self { last_miss: block.height, ..running };
+            }
+            Some(ended) => TimeMs(ended.wait_ms.0.saturating_mul(2)).min(longest_wait(params)),
+            None => params.pass_over_ms,
+        };
+        Self { wait_ms, since: block.height, since_ms: block.time_ms, last_miss: block.height }
+    }
+
+    /// The record after the validator has built a block; `None` if less than the first wait would be left.
+    fn after_block(self, params: &Params) -> Option<Self> {
+        let wait_ms = TimeMs(self.wait_ms.0 / 2);
+        (wait_ms >= params.pass_over_ms).then_some(Self { wait_ms, ..self })
+    }
+}
+
+const fn longest_wait(params: &Params) -> TimeMs {
+    TimeMs(params.pass_over_ms.0.saturating_mul(WAIT_FACTOR_MAX))
 }
 
 pub(crate) fn record_turns(ctx: &mut Context) -> Result<(), InvariantBroken> {
-    let block = ctx.block;
-    let mut proposers = Vec::new();
-    if block.round > Round::ZERO
-        && let Some(roster) = ctx.state.roster(block.height)
-    {
-        // A height is one turn at most, however long the chain has stood still.
-        let rounds = (0..block.round.0).take(roster.set().len());
-        proposers.extend(rounds.filter_map(|round| Some(roster.proposer(Round(round))?.id)));
+    for id in missed_proposers(&ctx.state, &ctx.block) {
+        record_miss(ctx, id)?;
     }
-    if !proposers.contains(&block.builder) {
-        proposers.push(block.builder);
-    }
-    proposers.into_iter().try_for_each(|id| record_turn(ctx, id))
+    let builder = ctx.block.builder;
+    let Some(absence) = ctx.validator(&builder)?.absence else { return Ok(()) };
+    let absence = absence.after_block(ctx.state.params());
+    ctx.update_validator(builder, |row| row.absence = absence)
 }
 
-fn record_turn(ctx: &mut Context, id: ValidatorId) -> Result<(), InvariantBroken> {
-    let (row, params, now) = (ctx.validator(&id)?, ctx.state.params(), ctx.block.time_ms);
-    let is_miss = id != ctx.block.builder;
-    let missed = (row.turns.missed.wrapping_shl(1) | u32::from(is_miss)) & WINDOW_MASK;
-    if !row.is_active() || (missed, row.turns.missed) == (0, 0) {
+/// The proposers of the rounds before that of this block, without its builder.
+fn missed_proposers(state: &State, block: &BlockContext) -> Vec<ValidatorId> {
+    // A roster costs a hash for each validator, and nearly all blocks are built in round 0.
+    if block.round == Round::ZERO {
+        return Vec::new();
+    }
+    let Some(roster) = state.roster(block.height) else { return Vec::new() };
+    // A height is one turn at most, however long the chain has stood still.
+    let rounds = (0..block.round.0).take(roster.set().len());
+    let proposers = rounds.filter_map(|round| Some(roster.proposer(Round(round))?.id));
+    proposers.filter(|id| *id != block.builder).collect()
+}
+
+fn record_miss(ctx: &mut Context, id: ValidatorId) -> Result<(), InvariantBroken> {
+    let row = ctx.validator(&id)?;
+    if !row.is_active() {
         return Ok(());
     }
-    let down_since =
-        (missed.count_ones() >= WINDOW_TURNS / 2).then(|| row.turns.down_since.unwrap_or(now));
-    let is_long = down_since.is_some_and(|since| now.saturating_sub(since) >= params.downtime_ms);
-    if is_miss && is_long && ctx.state.can_spare(row.active_stake, &ctx.block) {
+    let params = ctx.state.params();
+    if params.access == Access::Open
+        && is_abandoned(row, &ctx.block, params)
+        && ctx.state.can_spare(row.active_stake, &ctx.block)
+    {
         let until = ctx.block.height.plus(params.jail_absence_blocks);
         return put_in_jail(ctx, id, until);
     }
-    ctx.update_validator(id, |row| row.turns = Turns { missed, down_since })
+    let absence = Absence::after_miss(row.absence, &ctx.block, params);
+    ctx.update_validator(id, |row| row.absence = Some(absence))?;
+    mark_silent(ctx, id)?;
+    review_open_seats(ctx, id)
+}
+
+/// Whether the longest wait has passed without a block or a report from this validator.
+///
+/// A running node reports as soon as a miss has made it silent. Without the condition on reports, an attacker
+/// could have a voter jailed by disturbing just eight of its turns, and so come to have a third of the power.
+fn is_abandoned(row: &Validator, block: &BlockContext, params: &Params) -> bool {
+    row.absence.is_some_and(|absence| {
+        absence.wait_ms == longest_wait(params)
+            && block.time_ms >= absence.until_ms()
+            && row.last_report.is_none_or(|report| report.included <= absence.since)
+    })
 }
 
 impl State {
+    /// The members of the newest validator set that get no turn in round 0 at the block time `now`. Together
+    /// they have less than a third of its power.
+    ///
+    /// If more are waiting, those that have missed most recently are chosen. A validator that is back but still
+    /// has a long wait thereby makes room for one that is away now, at the cost of one slow block.
+    #[must_use]
+    pub fn passed_over(&self, now: TimeMs) -> BTreeSet<ValidatorId> {
+        let Some(set) = self.last_set() else { return BTreeSet::new() };
+        let mut waiting = Vec::new();
+        for member in set.members() {
+            let absence = self.validators.get(&member.id).and_then(|row| row.absence);
+            if let Some(absence) = absence.filter(|absence| now < absence.until_ms()) {
+                waiting.push((member, absence));
+            }
+        }
+        waiting.sort_by_key(|(_, absence)| Reverse((absence.last_miss, absence.wait_ms)));
+        let mut chosen = BTreeSet::new();
+        let mut chosen_power = 0_u64;
+        for (member, _) in waiting {
+            let power = chosen_power.saturating_add(member.power);
+            if power.saturating_mul(3) < set.total_power() {
+                chosen.insert(member.id);
+                chosen_power = power;
+            }
+        }
+        chosen
+    }
+
+    /// The members of the newest validator set that take turns in round 0 at the block time `now`.
+    pub(super) fn taking_turns(&self, now: TimeMs) -> ValidatorSet {
+        let passed_over = self.passed_over(now);
+        let mut members = self.last_set().map(ValidatorSet::members).unwrap_or_default().to_vec();
+        members.retain(|member| !passed_over.contains(&member.id));
+        ValidatorSet::new(members)
+    }
+
     /// Whether this much more stake may be jailed for downtime.
     fn can_spare(&self, stake: Amount, block: &BlockContext) -> bool {
         let jailed = self

@@ -2,7 +2,7 @@
 //!
 //! |cause|term|
 //! |---|---|
-//! |downtime ([`super::downtime`])|`jail_absence_blocks`|
+//! |downtime on an open chain ([`super::downtime`])|`jail_absence_blocks`|
 //! |double signing|tombstoned: removed for ever ([`crate::evidence`])|
 //!
 //! After its term, a validator stays jailed until its node sends a heartbeat.
@@ -12,7 +12,6 @@ use palisade_protocol::digest::{EvidenceId, ValidatorId};
 use palisade_protocol::events::Event;
 use palisade_protocol::units::Height;
 
-use super::Turns;
 use super::bonding::exit;
 use crate::context::Context;
 use crate::deadline::Deadline;
@@ -49,7 +48,7 @@ pub(super) fn put_in_jail(
     let abandoned = ctx.block.after(params.unbonding_blocks, params.unbonding_ms);
     ctx.update_validator(id, |row| {
         row.jail = Some(Jail { until, abandoned });
-        row.turns = Turns::default();
+        row.absence = None;
     })?;
     ctx.emit(Event::Jailed { validator: id, until });
     Ok(())

@@ -14,7 +14,7 @@ use palisade_protocol::events::Event;
 use palisade_protocol::keys::PublicKey;
 use palisade_protocol::limits::{SET_DELAY_BLOCKS, VALIDATORS_MAX};
 use palisade_protocol::roster::{Priorities, Roster};
-use palisade_protocol::units::{Amount, Height};
+use palisade_protocol::units::{Amount, Height, TimeMs};
 use palisade_protocol::validators::{ValidatorEntry, ValidatorSet};
 
 use crate::context::Context;
@@ -113,10 +113,13 @@ impl State {
     }
 
     /// Advances the round robin by one height of the newest set, and returns whose turn that is.
-    pub(crate) fn advance_priorities(&mut self) -> ValidatorId {
+    ///
+    /// A validator that is passed over at the block time `now` leaves the round robin. It later enters at the
+    /// back, like a new one, so it saves up no turns.
+    pub(crate) fn advance_priorities(&mut self, now: TimeMs) -> ValidatorId {
         let row = self.priorities.get(&SingletonKey);
         let mut priorities = row.map(|row| row.priorities.clone()).unwrap_or_default();
-        let proposer = priorities.advance(self.last_set().unwrap_or(&ValidatorSet::default()));
+        let proposer = priorities.advance(&self.taking_turns(now));
         self.priorities.put(SingletonKey, ProposerPriorities { version: 1, priorities });
         proposer
     }
@@ -208,7 +211,8 @@ impl State {
     pub(crate) fn init_validator_sets(&mut self, from: Height) {
         let set = self.set_from_active(from);
         self.store_set(from, set);
-        self.advance_priorities();
+        // Nobody has missed a turn yet, so the time does not matter.
+        self.advance_priorities(TimeMs::ZERO);
     }
 
     /// Stores the validator set that is in force from a height on, as rows for the powers that change.

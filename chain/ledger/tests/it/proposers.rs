@@ -1,6 +1,6 @@
 //! Whose turn it is to propose, and who may build a block.
 
-use palisade_ledger::{BlockInvalid, State};
+use palisade_ledger::BlockInvalid;
 use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::params::Params;
 use palisade_protocol::roster::Priorities;
@@ -39,16 +39,15 @@ fn priorities_advance_once_for_each_height_with_its_set() {
 }
 
 #[test]
-fn new_keys_failed_rounds_and_snapshots_change_no_turn() {
+fn new_keys_and_snapshots_change_no_turn() {
     let mut world = World::with(Params::local(), &[("a", 700), ("b", 1_100), ("c", 1_300)]);
     let mut undisturbed = world.fork();
     undisturbed.blocks(32);
     world.block(&[rotation(&world, "a", ALL)]);
     world.block(&[world.replacement("b/operator", "heir")]);
-    for round in 0..30 {
-        let applied =
-            world.state.apply(&world.header_of_round(Round(round % 4), &[]), &[]).unwrap();
-        world.state = State::from_leaves(&world.genesis, applied.state.leaves()).unwrap();
+    for _ in 0..30 {
+        world.block(&[]);
+        world.state = world.reloaded();
     }
     assert_eq!(all_turns(&world), all_turns(&undisturbed));
 }

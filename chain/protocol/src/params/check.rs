@@ -238,7 +238,7 @@ impl Params {
             ),
             ("pause_ms >= timelock_ms + 1", self.pause_ms.0, self.timelock_ms.0.saturating_add(1)),
             ("10 years >= pause_ms", PARAM_MS_MAX, self.pause_ms.0),
-            ("10 years >= downtime_ms", PARAM_MS_MAX, self.downtime_ms.0),
+            ("10 years >= pass_over_ms", PARAM_MS_MAX, self.pass_over_ms.0),
             ("maximum supply >= reward_divisor", SUPPLY_MAX, self.reward_divisor),
         ]
     }
@@ -371,7 +371,7 @@ mod tests {
         ("pause_blocks >= timelock_blocks + 1", |p| p.timelock_blocks = 60),
         ("pause_ms >= timelock_ms + 1", |p| p.timelock_ms.0 = 30_000),
         ("10 years >= pause_ms", |p| p.pause_ms.0 = u64::MAX),
-        ("10 years >= downtime_ms", |p| p.downtime_ms.0 = u64::MAX),
+        ("10 years >= pass_over_ms", |p| p.pass_over_ms.0 = u64::MAX),
         ("maximum supply >= reward_divisor", |p| p.reward_divisor = u64::MAX),
     ];
 

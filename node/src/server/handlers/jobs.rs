@@ -207,7 +207,7 @@ fn obstacle(state: &State, id: &ValidatorId, head: &JobHead) -> Option<&'static 
         AvailabilityState::NotConforming => "with an engine that does not conform",
         AvailabilityState::DiskShort => "short of disk space",
         AvailabilityState::NoWorkers => "without workers",
-        AvailabilityState::Silent => "silent since a missed seat",
+        AvailabilityState::Silent => "silent since a missed seat or turn",
         AvailabilityState::Available if !row.is_active() => "leaving the set",
         AvailabilityState::Available if !state.has_memory_for(id, model.model.file_bytes) => {
             "without the memory for the model"

@@ -107,7 +107,7 @@ fn describe(
         power: state.scheduled_power(id),
         joining: joining(id, validator, state),
         earnings: Earnings { seats: earned.seats, blocks: earned.blocks },
-        missed_turns: validator.turns.missed.count_ones(),
+        passed_over_seconds: passed_over_seconds(id, validator, state),
         jailed_until: validator.jail.map(|jail| jail.until),
         availability: validator.availability.into(),
         held_slashes: held
@@ -130,6 +130,12 @@ fn describe(
         rotations: state.keys_at(id, Height::MAX).map_or(0, |keys| keys.serial),
         last_vote: shared.node.seen_votes().height_of(&validator.consensus_pk),
     }
+}
+
+fn passed_over_seconds(id: &ValidatorId, validator: &staking::Validator, state: &State) -> u64 {
+    let now = state.head().time_ms;
+    let absence = validator.absence.filter(|_| state.passed_over(now).contains(id));
+    absence.map_or(0, |absence| absence.until_ms().saturating_sub(now).0.div_ceil(1_000))
 }
 
 /// How far a member's validator is with the models that it must hold to become active.

@@ -599,7 +599,7 @@ fn check_clock(offset_ms: i64, block_interval_ms: u64, synced: bool) -> (bool, S
 }
 
 /// Returns whether a validator gets its blocks committed, and a description. It fails after three misses in a
-/// row, and while it keeps missing at the rate that leads to jail. The offset is that of [`check_clock`], which
+/// row, and while it keeps missing half of its turns. The offset is that of [`check_clock`], which
 /// cannot tell a clock that is a few seconds ahead from slow rounds.
 fn check_turns(turns: Turns, offset_ms: i64) -> (bool, String) {
     let (newest, missed) = (turns.missed_of_last(3), turns.missed_of_last(20));

@@ -113,7 +113,7 @@ fn missing_validators(state: &State, own: ValidatorId, away: &[ValidatorId]) -> 
         let cause = match row.availability {
             _ if away.contains(id) => "away".to_owned(),
             Availability::Unavailable(reason) => format!("unavailable ({})", reason.name()),
-            Availability::Silent => "silent since a missed seat".to_owned(),
+            Availability::Silent => "silent since a missed seat or turn".to_owned(),
             Availability::Available => return None,
         };
         let name = row.member.as_ref().map_or_else(|| printable(&row.moniker), ToString::to_string);

@@ -97,8 +97,8 @@ pub(super) struct Chain {
     pub(super) keys: Keyring,
     /// In the order of their keys.
     pub(super) validators: Vec<ValidatorId>,
-    /// A validator whose rounds fail.
-    pub(super) absent: Option<ValidatorId>,
+    /// The validators whose rounds fail.
+    pub(super) absent: Vec<ValidatorId>,
     pub(super) attackers: Vec<Address>,
     /// The transactions that wait for a block. They get their nonces when one is built.
     pub(super) pending: Vec<(Signer, TxBody)>,
@@ -123,7 +123,7 @@ impl Chain {
             state,
             keys,
             validators,
-            absent: None,
+            absent: Vec::new(),
             attackers,
             pending: Vec::new(),
             block_bytes_max: 0,
@@ -208,10 +208,14 @@ impl Chain {
         self.builder_and_round().map(|(index, _)| index)
     }
 
-    fn builder_and_round(&self) -> Result<(usize, Round), String> {
+    /// As [`Self::builder`], with the round in which it builds.
+    pub(super) fn builder_and_round(&self) -> Result<(usize, Round), String> {
         let roster = self.state.roster(self.state.height().next()).ok_or("no validator set")?;
         let proposer = |round| roster.proposer(round).map(|member| member.id);
-        let round = Round((proposer(Round::ZERO) == self.absent).into());
+        let succeeds =
+            |round: &Round| proposer(*round).is_some_and(|id| !self.absent.contains(&id));
+        let mut rounds = (0..).map(Round).take(roster.set().len());
+        let round = rounds.find(succeeds).ok_or("no round has a proposer that is present")?;
         let index = self.validators.iter().position(|id| Some(*id) == proposer(round));
         Ok((index.ok_or("unknown proposer")?, round))
     }

@@ -3,6 +3,7 @@
 use super::churn::ChurnRow;
 use super::congestion::{CongestionRow, Service};
 use super::copying::CopyingRow;
+use super::missed_turns::MissedTurnsRow;
 use super::squatting::{Outlay, SquattingRow};
 use super::stake::SlashRow;
 use super::throughput::Case;
@@ -42,6 +43,7 @@ impl EconomicsReport {
             )
         }));
         lines.extend(rows_with(TurnsRow::HEADING, &self.turns, TurnsRow::line));
+        lines.extend(rows_with(MissedTurnsRow::HEADING, &self.missed_turns, MissedTurnsRow::line));
         lines.join("\n")
     }
 }
@@ -130,6 +132,18 @@ turns to propose            set changes   share   built   share   built";
         let [attacker, luckiest] = [self.attacker, self.luckiest]
             .map(|Tally { share, built }| format!("{share:>7} {built:>7}"));
         format!("{attack:<26} {set_changes:>12} {attacker} {luckiest}")
+    }
+}
+
+impl MissedTurnsRow {
+    const HEADING: &str = "
+making rounds fail          disturbed   share   built   bound  can halt";
+
+    fn line(&self) -> String {
+        let Self { attack, disturbed, share, built, .. } = self;
+        let bound = self.bound();
+        let can_halt = if self.can_halt { "YES" } else { "no" };
+        format!("{attack:<26} {disturbed:>10} {share:>7} {built:>7} {bound:>7} {can_halt:>9}")
     }
 }
 

@@ -9,7 +9,9 @@ use super::chain::{ChainSetup, Signer};
 use super::network::Network;
 use super::play::{FUEL, play_batch, small_model};
 use super::strategy::{Behaviour, Conduct, Group, STRATEGIES, Strategy};
-use super::{Section, churn, congestion, copying, squatting, stake, throughput, turns};
+use super::{
+    Section, churn, congestion, copying, missed_turns, squatting, stake, throughput, turns,
+};
 
 fn strategy(name: &str) -> &'static Strategy {
     STRATEGIES.iter().find(|strategy| strategy.name == name).unwrap()
@@ -144,6 +146,17 @@ fn no_validator_proposes_noticeably_more_than_its_share() {
     }
     // Four standard deviations. A fixed successor would get 119 blocks too many.
     assert!(absent.luckiest.built <= absent.luckiest.share + 18, "{absent:?}");
+}
+
+#[test]
+fn making_others_miss_their_turns_gains_a_bounded_share_and_no_halt() {
+    let rows = missed_turns::ATTACKS.map(|attack| attack.play(1).unwrap());
+    for row in &rows {
+        assert!(row.disturbed > 0, "{row:?}");
+        assert_eq!(row.violation(), None);
+    }
+    let [_, _, saver, ..] = rows;
+    assert!(saver.built <= saver.share / 2, "{saver:?}");
 }
 
 /// A job is free if no trace is included in time.

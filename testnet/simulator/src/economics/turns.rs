@@ -95,15 +95,18 @@ impl Attack {
         let places = bonds.len() - STANDBYS.len();
         let mut chain = funded_chain(&bonds, places, seed)?;
         let mut rng = Rng::new(seed);
-        chain.absent = (self.tactic == Tactic::FollowAbsent).then(|| chain.validators[places - 1]);
+        if self.tactic == Tactic::FollowAbsent {
+            chain.absent = vec![chain.validators[places - 1]];
+        }
         let (mut parts, mut built, mut set_changes) =
             (vec![0; bonds.len()], vec![0; bonds.len()], 0);
         for _ in 0..blocks {
             let height = chain.state.height();
             let set = chain.state.validator_set(height.next()).ok_or("no validator set")?;
             set_changes += u64::from(chain.state.validator_set(height) != Some(set));
-            let power =
-                |id| set.get(id).filter(|it| Some(it.id) != chain.absent).map_or(0, |it| it.power);
+            let power = |id| {
+                set.get(id).filter(|it| !chain.absent.contains(&it.id)).map_or(0, |it| it.power)
+            };
             let online = chain.validators.iter().map(power).sum();
             let mut txs = Vec::new();
             for (index, id) in chain.validators.iter().enumerate() {

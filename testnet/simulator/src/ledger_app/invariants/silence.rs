@@ -1,5 +1,5 @@
-//! Invariant S10: an available validator that misses a seat is silent until its next report is included.
-//! Otherwise only its own reports change its availability.
+//! Invariant S10: an available validator that misses a seat or a turn to propose is silent until its next
+//! report is included. Otherwise only its own reports change its availability.
 
 use std::collections::BTreeMap;
 
@@ -8,6 +8,7 @@ use palisade_ledger::staking::Validator;
 use palisade_protocol::events::{Availability, Event};
 use palisade_protocol::params::Access;
 use palisade_protocol::tx::HostStatus;
+use palisade_protocol::units::Round;
 
 use super::{BlockView, CheckResult, ensure, missing};
 
@@ -29,6 +30,16 @@ pub(super) fn check(view: &BlockView<'_>) -> CheckResult {
             && expected.get(validator) == Some(&Availability::Available)
         {
             expected.insert(*validator, Availability::Silent);
+        }
+    }
+    let header = &view.block.header;
+    let roster = view.before.roster(header.height).unwrap_or_default();
+    for proposer in (0..header.build_round.0).filter_map(|round| roster.proposer(Round(round))) {
+        if proposer.id != header.builder
+            && view.after().validators.get(&proposer.id).is_some_and(Validator::is_active)
+            && expected.get(&proposer.id) == Some(&Availability::Available)
+        {
+            expected.insert(proposer.id, Availability::Silent);
         }
     }
     // The status in a report counts while its validator is active. That of a member counts before that too.

@@ -15,6 +15,7 @@ use palisade_ledger::money::{Compartment, Reason};
 use palisade_ledger::staking::Exit;
 use palisade_protocol::digest::{EvidenceId, ValidatorId};
 use palisade_protocol::events::Event;
+use palisade_protocol::params::Access;
 use palisade_protocol::tx::TxBody;
 use palisade_protocol::units::{Height, TimeMs};
 
@@ -165,9 +166,11 @@ fn check_exclusions(view: &BlockView<'_>) -> CheckResult {
     let events = &view.applied.events;
     for (id, before) in view.before.validators.iter() {
         let after = view.after().validators.get(id).ok_or_else(|| missing(id))?;
-        let is_down = before.turns.down_since.is_some_and(|since| {
-            view.block.header.time_ms.saturating_sub(since) >= view.before.params().downtime_ms
-        });
+        let longest_wait_ms = 60 * view.before.params().pass_over_ms.0;
+        let is_down = view.access() == Access::Open
+            && before.absence.is_some_and(|absence| {
+                view.block.header.time_ms.saturating_sub(absence.since_ms).0 >= longest_wait_ms
+            });
         let is_jailed = before.jail.is_none() && after.jail.is_some();
         let has_cause = match after.exit.filter(|_| after.exit != before.exit) {
             None => true,

@@ -1,0 +1,126 @@
+//! Attacks on the rule that passes over absent proposers. The attacker has as many equal validators as stay below
+//! a third, and can make any round fail, for example by flooding its proposer.
+//!
+//! The rules promise two things (ADR 134). Besides the blocks at which it has made a round fail, the attacker
+//! builds at most one and a half times its share. And it never gets the third of the power that can halt the chain.
+
+use palisade_protocol::digest::ValidatorId;
+use palisade_protocol::events::Availability;
+use palisade_protocol::params::Access;
+use palisade_protocol::tx::{Report, TxBody};
+use palisade_protocol::units::{Amount, Round};
+use serde::Serialize;
+
+use super::chain::{Chain, ChainSetup, Signer};
+use crate::rng::Rng;
+
+/// Nearly three hours of an idle chain. The jail begins after two.
+const BLOCKS: u64 = 5_000;
+
+/// Whose rounds the attacker makes fail.
+#[derive(Clone, Copy)]
+enum Targets {
+    /// Always those of as many honest validators as can be passed over.
+    Third,
+    /// Those of all honest validators, at one height in twenty. Those that are passed over keep changing.
+    Bursts,
+    /// Its own for the first half of the time, in the hope of getting these turns back afterwards.
+    OwnAtFirst,
+}
+
+pub(super) struct Attack {
+    pub(super) name: &'static str,
+    access: Access,
+    validators: usize,
+    targets: Targets,
+}
+
+pub(super) const ATTACKS: [Attack; 5] = {
+    use Access::{Members, Open};
+    use Targets::{Bursts, OwnAtFirst, Third};
+    [
+        Attack { name: "1 of 4 disturbs 1", access: Members, validators: 4, targets: Third },
+        Attack { name: "1 of 4 disturbs all", access: Members, validators: 4, targets: Bursts },
+        Attack {
+            name: "1 of 4 saves up turns",
+            access: Members,
+            validators: 4,
+            targets: OwnAtFirst,
+        },
+        // One jailed validator would give these attackers a third.
+        Attack { name: "5 of 16 disturb 5", access: Open, validators: 16, targets: Third },
+        Attack { name: "5 of 16 disturb all", access: Open, validators: 16, targets: Bursts },
+    ]
+};
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+pub(super) struct MissedTurnsRow {
+    pub(super) attack: &'static str,
+    /// The blocks at which a round has failed.
+    pub(super) disturbed: u64,
+    /// The blocks that the attacker would build without the attack.
+    pub(super) share: u64,
+    pub(super) built: u64,
+    /// Whether the honest validators were ever too few for a block.
+    pub(super) can_halt: bool,
+}
+
+impl MissedTurnsRow {
+    /// The most blocks that the attacker may build.
+    pub(super) const fn bound(&self) -> u64 {
+        self.share * 3 / 2 + self.disturbed
+    }
+
+    pub(super) fn violation(&self) -> Option<String> {
+        (self.can_halt || self.built > self.bound()).then(|| format!("missed turns pay: {self:?}"))
+    }
+}
+
+impl Attack {
+    pub(super) fn play(&self, seed: u64) -> Result<MissedTurnsRow, String> {
+        let mut setup = ChainSetup::new(seed, vec![Amount::pal(10_000); self.validators]);
+        setup.params.access = self.access;
+        let mut chain = Chain::new(setup)?;
+        let validators = chain.validators.clone();
+        let (hostile, honest) = validators.split_at((self.validators - 1) / 3);
+        let share = BLOCKS * hostile.len() as u64 / self.validators as u64;
+        let mut row = MissedTurnsRow { attack: self.name, share, ..MissedTurnsRow::default() };
+        let mut rng = Rng::new(seed);
+        for block in 0..BLOCKS {
+            chain.absent = match self.targets {
+                Targets::Third => honest[..hostile.len()].to_vec(),
+                Targets::Bursts if rng.chance_permille(50) => honest.to_vec(),
+                Targets::OwnAtFirst if block < BLOCKS / 2 => hostile.to_vec(),
+                Targets::Bursts | Targets::OwnAtFirst => Vec::new(),
+            };
+            let (builder, round) = chain.builder_and_round()?;
+            let is_hostile = builder < hostile.len();
+            row.built += u64::from(is_hostile);
+            row.disturbed += u64::from(round > Round::ZERO);
+            row.can_halt |= !is_quorum(&chain, honest);
+            // The attacker omits the reports with which its victims show that they are running.
+            let reports = if is_hostile { Vec::new() } else { reports_of_the_silent(&chain) };
+            chain.add_block(chain.state.params().idle_block_interval_ms, reports)?;
+        }
+        Ok(row)
+    }
+}
+
+fn is_quorum(chain: &Chain, validators: &[ValidatorId]) -> bool {
+    chain.state.validator_set(chain.state.height().next()).is_some_and(|set| {
+        set.is_quorum(validators.iter().filter_map(|id| Some(set.get(id)?.power)).sum())
+    })
+}
+
+/// What running nodes send when the chain shows them as silent.
+fn reports_of_the_silent(chain: &Chain) -> Vec<(Signer, TxBody)> {
+    let mut reports = Vec::new();
+    for (index, id) in chain.validators.iter().enumerate() {
+        let row = chain.state.validators.get(id);
+        if row.is_some_and(|row| row.availability == Availability::Silent) {
+            let report = Report { seen: chain.state.height(), ..Report::default() };
+            reports.push((Signer::Session(index), TxBody::Report(report)));
+        }
+    }
+    reports
+}
