@@ -1,0 +1,85 @@
+"""Hosts in network namespaces whose packets to each other are delayed, on kernels without netem too.
+
+Each host has one TUN device, and a router process carries packets between these. No packet can leave. This needs root.
+"""
+
+import collections
+import contextlib
+import ctypes
+import fcntl
+import multiprocessing
+import os
+import select
+import socket
+import struct
+import subprocess
+import time
+
+# From linux/if_tun.h and linux/sched.h.
+TUNSETIFF = 0x400454CA
+IFF_TUN = 0x1
+IFF_NO_PI = 0x1000
+CLONE_NEWNET = 0x40000000
+PACKET_BYTES_MAX = 1500
+# Where an IPv4 header has its destination.
+DESTINATION = slice(16, 20)
+LIBC = ctypes.CDLL(None, use_errno=True)
+
+
+def check(result):
+    if result != 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+
+
+def open_own_namespace():
+    return os.open("/proc/thread-self/ns/net", os.O_RDONLY)
+
+
+@contextlib.contextmanager
+def restoring_namespace():
+    before = open_own_namespace()
+    try:
+        yield
+    finally:
+        check(LIBC.setns(before, CLONE_NEWNET))
+        os.close(before)
+
+
+class Host:
+    def __init__(self, number):
+        self.address = f"11.{number}.0.1"
+        with restoring_namespace():
+            check(LIBC.unshare(CLONE_NEWNET))
+            self.namespace = open_own_namespace()
+            self.device = os.open("/dev/net/tun", os.O_RDWR)
+            fcntl.ioctl(self.device, TUNSETIFF, struct.pack("16sH22x", b"eth0", IFF_TUN | IFF_NO_PI))
+            setup = f"ip address add {self.address}/8 dev eth0; ip link set eth0 up; ip link set lo up"
+            subprocess.run(["sh", "-ec", setup], check=True)
+
+    @contextlib.contextmanager
+    def entered(self):
+        """The sockets and processes that this thread creates meanwhile are on this host."""
+        with restoring_namespace():
+            check(LIBC.setns(self.namespace, CLONE_NEWNET))
+            yield
+
+
+def route(hosts, delay_seconds):
+    devices = {socket.inet_aton(host.address): host.device for host in hosts}
+    in_transit = collections.deque()
+    while True:
+        timeout = max(0, in_transit[0][0] - time.monotonic()) if in_transit else None
+        readable, _, _ = select.select(list(devices.values()), [], [], timeout)
+        for device in readable:
+            in_transit.append((time.monotonic() + delay_seconds, os.read(device, PACKET_BYTES_MAX)))
+        while in_transit and in_transit[0][0] <= time.monotonic():
+            _, packet = in_transit.popleft()
+            if device := devices.get(packet[DESTINATION]):
+                os.write(device, packet)
+
+
+def connected(count, delay_seconds):
+    """Creates hosts with this delay in each direction. They last as long as this process."""
+    hosts = [Host(number) for number in range(1, count + 1)]
+    multiprocessing.get_context("fork").Process(target=route, args=(hosts, delay_seconds), daemon=True).start()
+    return hosts
