@@ -12,6 +12,7 @@ use palisade_protocol::digest::{Digest, JobId, ValidatorId};
 use palisade_protocol::events::{Availability, Event};
 use palisade_protocol::job::JobSpec;
 use palisade_protocol::limits::JOB_EXPIRY_BLOCKS_MAX;
+use palisade_protocol::params::Params;
 use palisade_protocol::tx::SeatTimes;
 use palisade_protocol::units::{Amount, Height};
 use palisade_protocol::validators::ValidatorSet;
@@ -296,7 +297,7 @@ pub(super) fn start(
     head.place.is_next = false;
     head.load = state.load_of(head.lane, &head.model_root, head.model_bytes);
     give_seats(ctx, job, &mut head, call, hosts);
-    head.due = next_due(&head, None, height);
+    head.due = next_due(ctx.state.params(), &head, None, height);
     ctx.state.put_job(job, head);
     settlement::charge_priority_fee(ctx, job)?;
     Ok(true)
@@ -329,7 +330,8 @@ pub(super) fn call_further(
             group.push((member.id, Amount(member.power)));
         }
         let overloaded = left.get(&Standing::Overloaded).into_iter().flatten();
-        if may_wait(head, Support::of(overloaded.map(|(_, stake)| *stake)), height) {
+        if may_wait(state.params(), head, Support::of(overloaded.map(|(_, stake)| *stake)), height)
+        {
             left.retain(|standing, _| *standing < Standing::Overloaded);
             waits = true;
         }
@@ -348,7 +350,7 @@ pub(super) fn call_further(
     }
     head.waits_for_capacity = waits && !suffices(prospect);
     give_seats(ctx, job, head, call, hosts);
-    head.due = next_due(head, late_after, height);
+    head.due = next_due(ctx.state.params(), head, late_after, height);
     Ok(())
 }
 
@@ -359,16 +361,16 @@ pub(super) fn call_further(
 /// queue by never finishing its jobs. And those that gave up on the job must be too few to be sure
 /// to include an honest one, or a job that fails everywhere would slow its lane to the speed of the
 /// smallest validators.
-fn may_wait(head: &JobHead, overloaded: Support, height: Height) -> bool {
+fn may_wait(params: &Params, head: &JobHead, overloaded: Support, height: Height) -> bool {
     let given_up = head.seats.iter().filter(|seat| !seat.is_open() && seat.answer().is_none());
     overloaded.exceeds(1, 3, head.total_stake)
         && !Support::of(given_up.map(|seat| seat.stake)).exceeds(1, 3, head.total_stake)
-        && height < end_of_wait(head)
+        && height < end_of_wait(params, head)
 }
 
 /// The height from which a running job no longer waits for capacity.
-fn end_of_wait(head: &JobHead) -> Height {
-    head.started().unwrap_or(head.submitted).plus(JOB_EXPIRY_BLOCKS_MAX)
+fn end_of_wait(params: &Params, head: &JobHead) -> Height {
+    head.started().unwrap_or(head.submitted).plus(params.scaled_blocks(JOB_EXPIRY_BLOCKS_MAX))
 }
 
 /// Whether an open seat is late at the end of `height`; see [`State::late_after_blocks`].
@@ -391,10 +393,10 @@ fn give_seats(ctx: &mut Context, job: JobId, head: &mut JobHead, call: Call, hos
 
 /// The first height after `height` at which an open seat becomes late or reaches its deadline, or the
 /// job stops waiting for capacity.
-fn next_due(head: &JobHead, late_after: Option<u64>, height: Height) -> Height {
+fn next_due(params: &Params, head: &JobHead, late_after: Option<u64>, height: Height) -> Height {
     let open = head.seats.iter().filter(|seat| seat.is_open());
     let heights =
         open.flat_map(|seat| [Some(seat.deadline), late_after.map(|late| seat.called.plus(late))]);
-    let wait = head.waits_for_capacity.then(|| end_of_wait(head));
+    let wait = head.waits_for_capacity.then(|| end_of_wait(params, head));
     heights.chain([wait]).flatten().filter(|at| *at > height).min().unwrap_or(height)
 }

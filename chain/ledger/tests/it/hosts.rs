@@ -191,7 +191,8 @@ fn a_job_that_waits_for_capacity_outlasts_its_expiry() {
     let job = *waiting(&world, &jobs).last().unwrap();
     world.blocks(201);
     let head = world.head(job);
-    assert_eq!(head.due, head.started().unwrap().plus(JOB_EXPIRY_BLOCKS_MAX));
+    let wait_blocks = world.state.params().scaled_blocks(JOB_EXPIRY_BLOCKS_MAX);
+    assert_eq!(head.due, head.started().unwrap().plus(wait_blocks));
     world.tell(["b", "c"], Conduct::Honest);
     assert_eq!(world.run(job), Phase::Settled);
 }
