@@ -215,6 +215,8 @@ impl EventLoop {
             UrgentCommand::SetValidators(identities) => {
                 gossip.direct_mut().set_validators(&identities);
                 self.validators.set_validators(&identities);
+                // A node that can only dial out needs the address of a new validator.
+                self.discovery.request_soon();
                 self.recheck_proofs();
             }
             UrgentCommand::SetPassIssuers(issuers) => {
