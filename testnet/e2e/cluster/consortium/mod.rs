@@ -17,11 +17,12 @@ use palisade_api::jobs::{Job, JobStatus};
 use palisade_fixtures::client::{Client, JobFiles};
 use palisade_fixtures::cluster::{Cluster, NAMES};
 use palisade_protocol::params::{Access, Params};
+use palisade_protocol::units::TimeMs;
 
-/// The network preset for members. The chain keeps its pace while it is idle, because tests wait for blocks.
+/// The rules of a founded members' chain. Idle blocks are faster, because tests wait for blocks.
 fn rules() -> Params {
-    let network = Params::network();
-    Params { access: Access::Members, idle_block_interval_ms: network.block_interval_ms, ..network }
+    let network = Params::network().with_block_interval(Access::Members.block_interval());
+    Params { access: Access::Members, idle_block_interval_ms: TimeMs(500), ..network }
 }
 
 /// A manifest that states every parameter, because the testnet's own preset `network` shortens all long terms.

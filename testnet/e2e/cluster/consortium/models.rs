@@ -24,7 +24,7 @@ const ECHO: &str = "demo/echo.onnx";
 
 /// Commands choose tight fuel limits, so seats need more slack to keep their deadlines on a busy machine.
 fn rules_with_slack() -> Params {
-    Params { seat_slack_blocks: 120, ..rules() }
+    Params { seat_slack_blocks: 600, ..rules() }
 }
 
 /// Runs a command with the key of a development account.
