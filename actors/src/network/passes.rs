@@ -33,7 +33,9 @@ pub(crate) fn issuers(state: &State) -> Option<PassIssuers> {
     let mut keys: BTreeSet<_> =
         state.members.iter().flat_map(|(_, member)| member.addresses()).collect();
     let since = state.height().minus(REPLACED_KEY_BLOCKS);
-    for (id, _) in state.validators.iter().filter(|(id, row)| may_issue(state, id, row)) {
+    for (id, row) in state.validators.iter().filter(|(id, row)| may_issue(state, id, row)) {
+        keys.insert(row.session_pk.address());
+        // Only a validator that has rotated its keys has these rows.
         keys.extend(state.keys_at(id, since).map(|row| row.session_pk.address()));
         keys.extend(state.keys_since(*id, since).map(|(_, row)| row.session_pk.address()));
     }
