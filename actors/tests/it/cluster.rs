@@ -204,6 +204,14 @@ impl Cluster {
         self
     }
 
+    /// Lets rounds wait for a proposer that is restarting. A missed turn would give its jobs to other validators.
+    pub(crate) fn waiting_for_proposers(mut self) -> Self {
+        self.genesis.params.timeout_max_ms = TimeMs(60_000);
+        self.genesis.params.propose_timeout_ms = self.genesis.params.timeout_max_ms;
+        self.genesis = with_chain_id(&self.genesis);
+        self
+    }
+
     /// Starts the validators of the genesis.
     pub(crate) fn start_all(mut self) -> Self {
         for index in 0..self.genesis.validators.len() {

@@ -31,7 +31,7 @@ use palisade_protocol::tx::{SubmitJob, Tx, TxBody};
 use palisade_protocol::units::{Amount, Fuel, TimeMs};
 use palisade_storage::blobs::BlobClass;
 
-use crate::cluster::{Cluster, TIMEOUT, members_genesis, wallet, with_chain_id};
+use crate::cluster::{Cluster, TIMEOUT, members_genesis, wallet};
 use crate::fake::LONG_OUTPUT_BYTE;
 use crate::node::{JOINER, OBSERVER, key, node_key};
 use crate::paid_job::{model, model_file, push_model, upload};
@@ -443,7 +443,7 @@ fn fetch_through_a_hostile_relay() -> u64 {
 /// Method: both seats are down when the job is accepted, so that only the full node has the input.
 #[test]
 fn seats_that_missed_the_push_get_it_from_the_accepting_node() {
-    let mut cluster = with_full_node();
+    let mut cluster = add_full_node(Cluster::new(4).waiting_for_proposers().start_all());
     let job = Job::new(&cluster, 1, &[1; 4]);
     let likely =
         cluster.node(0).snapshot().state.likely_seats(&job.id, &model(&model_file()).root());
@@ -465,17 +465,17 @@ fn seats_that_missed_the_push_get_it_from_the_accepting_node() {
 /// seat's name.
 #[test]
 fn a_request_for_a_small_input_is_answered_only_to_a_seat() {
-    let mut cluster = with_full_node();
+    let mut cluster = add_full_node(Cluster::new(4).waiting_for_proposers().start_all());
     let job = Job::new(&cluster, 1, &[1; 4]);
     let likely =
         cluster.node(0).snapshot().state.likely_seats(&job.id, &model(&model_file()).root());
     let [seat, other] = [true, false].map(|has_seat| {
         (0..4).find(|index| likely.contains(&cluster.validator(*index)) == has_seat).unwrap()
     });
-    cluster.stop_node(seat);
-    wait_for_peers(&cluster, OBSERVER, 3);
+    cluster.gates[seat].close();
     job.post(&cluster, OBSERVER).unwrap();
     job.wait(&cluster, OBSERVER, |phase| phase == Phase::Running);
+    cluster.stop_node(seat);
     cluster.stop_node(other);
     wait_for_peers(&cluster, OBSERVER, 2);
 
@@ -784,12 +784,9 @@ fn dialling_only_the_first(index: usize, config: &mut palisade_net::Config) {
 #[test]
 fn an_input_reaches_members_that_can_only_dial_out() {
     let mut cluster = Cluster::new(4);
-    let mut genesis = members_genesis(4);
-    // A missed turn would change the seats.
-    genesis.params.propose_timeout_ms = genesis.params.timeout_max_ms;
-    cluster.genesis = with_chain_id(&genesis);
+    cluster.genesis = members_genesis(4);
     cluster.configure = dialling_only_the_first;
-    let cluster = cluster.start_all();
+    let cluster = cluster.waiting_for_proposers().start_all();
     wait_for_validators(&cluster, 0, 3);
     push_model(&cluster, 0);
     let snapshot = cluster.wait(1, "all validators to be available", |snapshot| {

@@ -119,9 +119,8 @@ fn a_drained_validator_reboots(jobs: &Jobs<'_>) {
 /// Returns the blocks that the slowest job took before the validator was silent.
 fn a_dead_validator_is_replaced_and_returns(jobs: &Jobs<'_>) -> u64 {
     let (net, dead) = (jobs.net, "mallory");
-    net.testnet("fault", &["kill", dead]);
-    remove_operator_key(net, dead);
-
+    // It must die with an open seat: once it has missed a turn to propose, it gets none.
+    net.testnet("byzantine", &[dead, "silent-seat"]);
     let (mut ids, mut seats) = (Vec::new(), 0);
     while seats == 0 {
         assert!(ids.len() < JOBS_MAX, "{seats} seats in {JOBS_MAX} jobs");
@@ -130,6 +129,8 @@ fn a_dead_validator_is_replaced_and_returns(jobs: &Jobs<'_>) -> u64 {
         seats += started.filter(|job| seat_of(job, dead).is_some()).count();
         ids.extend(batch);
     }
+    net.testnet("fault", &["kill", dead]);
+    remove_operator_key(net, dead);
     let slowest = net.wait_until_settled(&ids).iter().map(|job| jobs.blocks(job)).max().unwrap();
     net.wait_for_availability(dead, AvailabilityState::Silent);
     for job in jobs.run(2 * BATCH) {

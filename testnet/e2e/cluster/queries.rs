@@ -28,14 +28,20 @@ fn running_testnet_answers_queries() {
 /// With one of four validators down, the check fails, but the node stays ready and keeps earning.
 fn status_names_a_validator_that_does_not_vote(net: &Cluster) {
     let peers = net.ask("alice", &["net", "peers"]);
-    assert!(peers["peers"].as_array().unwrap().iter().any(|it| it["name"] == "bob"), "{peers}");
+    assert!(
+        peers["peers"].as_array().unwrap().iter().any(|it| it["name"] == "bob.example"),
+        "{peers}"
+    );
     net.testnet("fault", &["kill", "bob"]);
     let failed_check = poll(WAIT_TIMEOUT, || {
         let output = net.try_ask("alice", &["status", "--check"]);
         output.stderr.contains("check.validators").then_some(output)
     });
     let message = failed_check.expect("alice never misses bob").assert_error(8, "check.validators");
-    assert!(message.contains("bob does not vote; one more loss stops the chain"), "{message}");
+    assert!(
+        message.contains("bob.example does not vote; one more loss stops the chain"),
+        "{message}"
+    );
     net.wait_until("alice is ready", || net.try_ask("alice", &["health", "--ready"]).code == 0);
     assert_eq!(net.ask("alice", &["status", "--until", "earning"])["can_earn"], true);
 }

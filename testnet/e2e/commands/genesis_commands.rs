@@ -175,7 +175,7 @@ fn invalid_entries_and_rules_are_rejected() {
 
     replace_in_rules(dir, "chain_name = \"aurora-1\"", "chain_name = \"aurora-2\"");
     assert_fails(&build(dir, [&good], "g.toml"), "genesis.entry", 78);
-    replace_in_rules(dir, "\nreveal_blocks = 10\n", "\nreveal_blocks = 1\n");
+    replace_in_rules(dir, "\nreveal_blocks = 50\n", "\nreveal_blocks = 1\n");
     let rules = assert_fails(&build(dir, [&good], "g.toml"), "config.invalid", 78);
     assert_contains(&rules.detail, "reveal_blocks");
     assert!(!dir.join("g.toml").exists());
