@@ -11,7 +11,7 @@ mod members;
 mod operators;
 
 use palisade_ledger::State;
-use palisade_ledger::staking::Exit;
+use palisade_ledger::staking::{Exit, Validator};
 use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::events::Availability;
 use palisade_protocol::limits::NONCE_AHEAD_MAX;
@@ -42,6 +42,8 @@ const RICH_CLIENT: usize = BURST_FIRST + BURST_CLIENTS;
 const MIN_HEIGHT_WAIT_MS: u64 = 45_000;
 /// Time that a run waits for the punishment of a proved offence once the clients are idle.
 const PUNISHMENT_WAIT_MS: u64 = 10_000;
+/// A report counts as recent for this many blocks.
+const RECENT_REPORT_BLOCKS: u64 = 8;
 /// Time after GST in which the validator set still changes, in profiles where it does.
 const SET_CHANGES_MS: u64 = 3_000;
 /// Timer token of the periodic tick. Token 0 starts the clients, and token `i + 1` performs action
@@ -178,12 +180,19 @@ fn is_done(shared: &mut ClusterState, cx: &Context<'_>) -> bool {
     are_punished || now >= since + PUNISHMENT_WAIT_MS
 }
 
+/// Those that are silent although they should have reported. With clocks that differ, turns are missed at nearly
+/// every height, so one that has just reported and then missed a turn again does not count.
 fn silent_honest_validators(shared: &ClusterState) -> Vec<ValidatorId> {
-    let silent = shared
-        .newest
-        .validators
-        .iter()
-        .filter(|(_, row)| row.availability == Availability::Silent && row.is_active());
+    let recent = shared.newest.height().minus(RECENT_REPORT_BLOCKS);
+    let has_missed_again = |row: &Validator| {
+        let last = row.last_report.zip(row.absence);
+        last.is_some_and(|(report, absence)| {
+            (recent..=absence.last_miss).contains(&report.included)
+        })
+    };
+    let silent = shared.newest.validators.iter().filter(|(_, row)| {
+        row.availability == Availability::Silent && row.is_active() && !has_missed_again(row)
+    });
     silent.map(|(id, _)| *id).filter(|id| shared.facts.is_honest(id)).collect()
 }
 
