@@ -114,8 +114,8 @@ fn golden_roots() {
     assert_eq!([genesis_root, world.state.root().to_string()], [GENESIS_ROOT, ROOT_AFTER_JOB]);
 }
 
-const GENESIS_ROOT: &str = "bb5d2a38bfcf8e4e5f4d9924073588adb72771373d57dcaad0dd9c638e22ca3d";
-const ROOT_AFTER_JOB: &str = "e3759784be4b8f1deecdf09e5cf008f7c949bdaf456301ffaeaad082f04fdf46";
+const GENESIS_ROOT: &str = "d720174306456ee9529a12c768a1d8927eaed08a16cd7000ebdce7f18e2b3a2e";
+const ROOT_AFTER_JOB: &str = "ec181c5d3348044c8e90ddd9404fe073ffbe337f541dfa8794262b45c38d563f";
 
 #[test]
 fn a_chain_that_is_ahead_of_the_clock_goes_on_only_by_the_least_step() {

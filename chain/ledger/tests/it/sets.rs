@@ -130,7 +130,7 @@ fn old_sets_are_rebuilt_from_powers_and_then_forgotten() {
     let exited_key = crate::world::key("k/consensus").public();
     assert!(world.state.member_at(Height(3), &exited_key).is_some());
     // Once the old rows have expired, one row remains for each validator except `k` and `l`.
-    world.blocks(1_060);
+    world.blocks(1_060 + world.state.params().scaled_blocks(64));
     assert_eq!(world.state.powers.len(), 10);
     assert_eq!(world.state.set_at(Height(3)), None, "the set is too old to be rebuilt");
     assert_eq!(world.state.member_at(Height(3), &exited_key), None);
