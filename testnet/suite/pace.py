@@ -130,7 +130,7 @@ class Chain:
 
     def found(self):
         founder, *newcomers = self.firms
-        founder.run("found", "aurora-1", "--name", founder.name, "--address", founder.host.address)
+        founded = founder.run("found", "aurora-1", "--name", founder.name, "--address", founder.host.address)
         invitation = re.search(r"palisade-invite:\S+", founder.run("invite"))[0]
         joins = [firm.start("join", invitation, "--name", firm.name) for firm in newcomers]
         applications = [application_of(*join) for join in joins]
@@ -149,12 +149,12 @@ class Chain:
             process.send_signal(signal.SIGCONT)
         for join in joins:
             output_of(*join)
-        self.start_gateway()
+        self.start_gateway(re.search(r"hash (\w{64})", founded)[1])
         self.say(f"{len(self.firms)} validators are active")
 
-    def start_gateway(self):
+    def start_gateway(self, genesis_hash):
         founder = self.founder
-        founder.run("init", "--chain", "node/genesis.toml", "--role", "client", home="wallet")
+        founder.run("init", "--chain", "127.0.0.1:8640", "--genesis-hash", genesis_hash, "--role", "client", home="wallet")
         wallet = re.search(r"pal1\w+", founder.run("keys", "new", "--role", "wallet", home="wallet"))[0]
         founder.run("account", "transfer", wallet, "1000PAL")
         founder.run("member", "wallet", "add", wallet)
