@@ -44,7 +44,7 @@ pub(super) fn has_open_seat(state: &State, job: &JobId, validator: &ValidatorId)
     seat.is_some_and(|seat| seat.is_open()) && !is_excluded(state, validator)
 }
 
-pub(super) fn is_excluded(state: &State, validator: &ValidatorId) -> bool {
+pub(crate) fn is_excluded(state: &State, validator: &ValidatorId) -> bool {
     state.validators.get(validator).is_some_and(|row| state.is_excluded(row))
 }
 

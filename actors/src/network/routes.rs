@@ -8,6 +8,8 @@ use palisade_net::{NetHandle, PeerId, PeerInfo, Role};
 use palisade_protocol::digest::{JobId, ValidatorId};
 use palisade_protocol::params::Access;
 
+use crate::blob_fetch::access::is_excluded;
+
 #[derive(Clone, Debug)]
 pub(crate) struct Routes {
     pub(crate) net: NetHandle,
@@ -104,8 +106,13 @@ impl Routes {
         if !validators_relay_inputs(state) {
             return None;
         }
-        let is_callable = |row: &PeerInfo| row.validator.is_some_and(|id| state.is_callable(&id));
-        choose(&self.net.view().peers, (job, validator), is_callable)
+        let view = self.net.view();
+        let among = |suits: &dyn Fn(&ValidatorId) -> bool| {
+            choose(&view.peers, (job, validator), |row| row.validator.as_ref().is_some_and(suits))
+        };
+        // A drained validator may be about to stop, but may also be the only one that accepts connections.
+        among(&|id| state.is_callable(id))
+            .or_else(|| among(&|id| state.is_member(id) && !is_excluded(state, id)))
     }
 
     /// The node that a validator has registered, if it is connected. A validator that has left the set

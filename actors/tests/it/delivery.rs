@@ -27,7 +27,7 @@ use palisade_protocol::keys::SecretKey;
 use palisade_protocol::manifest::InputManifest;
 use palisade_protocol::output_grant::{GrantError, OutputGrant};
 use palisade_protocol::signed::Signed;
-use palisade_protocol::tx::{SubmitJob, Tx, TxBody};
+use palisade_protocol::tx::{SubmitJob, Tx, TxBody, UnavailableReason};
 use palisade_protocol::units::{Amount, Fuel, TimeMs};
 use palisade_storage::blobs::BlobClass;
 
@@ -779,8 +779,7 @@ fn dialling_only_the_first(index: usize, config: &mut palisade_net::Config) {
     }
 }
 
-/// Method: runs are blocked, so that no seat becomes late. The first node would otherwise replace it, and get the
-/// input for itself.
+/// Method: the only node that accepts connections is drained, so it has no seat, and can replace nobody.
 #[test]
 fn an_input_reaches_members_that_can_only_dial_out() {
     let mut cluster = Cluster::new(4);
@@ -789,21 +788,10 @@ fn an_input_reaches_members_that_can_only_dial_out() {
     let cluster = cluster.waiting_for_proposers().start_all();
     wait_for_validators(&cluster, 0, 3);
     push_model(&cluster, 0);
-    let snapshot = cluster.wait(1, "all validators to be available", |snapshot| {
-        (0..4).all(|index| snapshot.state.is_callable(&cluster.validator(index)))
-    });
-    let root = model(&model_file()).root();
-    let leaves_out_the_first =
-        |job: &Job| !snapshot.state.likely_seats(&job.id, &root).contains(&cluster.validator(0));
-    let mut jobs = (0..=u8::MAX).map(|byte| Job::new(&cluster, 1, &[byte; 4]));
-    let job = jobs.find(leaves_out_the_first).unwrap();
-    cluster.gates.iter().for_each(|gate| gate.close());
+    cluster.node(0).set_host_problem(UnavailableReason::Drained, true);
+    cluster.wait(1, "the drain", |snapshot| !snapshot.state.is_callable(&cluster.validator(0)));
+    let job = Job::new(&cluster, 1, &[1; 4]);
     job.post(&cluster, 1).unwrap();
-    for seat in [2, 3] {
-        cluster.wait(seat, "the input", |_| cluster.node(seat).holds_input(&job.id));
-    }
+    assert!(!seats(&cluster, &job.wait_final(&cluster, 1)).contains(&0));
     assert_eq!(cluster.node(1).network().peers.len(), 1);
-    assert!(!cluster.node(0).holds_input(&job.id));
-    cluster.gates.iter().for_each(|gate| gate.open());
-    job.wait_final(&cluster, 1);
 }
