@@ -139,7 +139,11 @@ pub(super) fn use_for_passes(context: &Context, line: &str) -> Result<Exit> {
     }
     store_key(&context.home, invitation.key.as_ref())?;
     context.output.document(&StoredKey { schema: "palisade.pass/1", until }, || {
-        format!("this node can sign passes until {}; it needs no restart", rfc3339(until / 1_000))
+        format!(
+            "stored the invitation, which ends by {}; the node needs no restart\n\
+             next: palisade status, which says whether its peers accept it",
+            rfc3339(until / 1_000)
+        )
     });
     Ok(Exit::Ok)
 }
@@ -172,7 +176,7 @@ fn own_addresses(net: &NetSection) -> Vec<String> {
         .unwrap_or_else(|| net.listen.iter().filter_map(reachable).flatten().collect())
 }
 
-fn is_private(address: &str) -> bool {
+pub(super) fn is_private(address: &str) -> bool {
     parse_multiaddr(address).is_some_and(|(socket, _)| net_address::is_private(socket.ip()))
 }
 

@@ -52,6 +52,9 @@ pub(super) fn configure(
     if matches!(args.role, NodeRole::Seed | NodeRole::Client) {
         known_peers.clear();
     }
+    // As for `join`: if the chain was found at private addresses, its other nodes have such addresses too.
+    config.net.allow_private =
+        !known_peers.is_empty() && known_peers.iter().all(|peer| invite::is_private(peer));
     config.net.persistent = peers(context, args, chain, known_peers)?;
     if !args.listen.is_empty() {
         config.net.listen =
