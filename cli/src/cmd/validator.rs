@@ -48,7 +48,7 @@ pub(crate) enum ValidatorCommand {
     Join(JoinArgs),
     /// Show the validator's state, availability and held slashes, and the next step.
     Status {
-        /// Id of a validator; this node's own by default.
+        /// Id of a validator, or the name of its member; this node's own by default.
         id: Option<String>,
     },
     /// Add to the stake of this home's validator.
@@ -313,10 +313,17 @@ struct ValidatorStatus<'a> {
     next: String,
 }
 
+/// The id of the validator of the member with this name, if there is one.
+fn id_of_member(node: &NodeClient, name: &str) -> Result<Option<String>> {
+    let Ok(name) = name.parse() else { return Ok(None) };
+    let members = node.transport.members()?;
+    Ok(members.named(&name).and_then(|member| Some(member.validator?.to_text())))
+}
+
 fn status(context: &Context, node: &NodeClient, id: Option<&str>) -> Result<Exit> {
     let status = node.status()?;
     let id = match id {
-        Some(id) => Some(id.to_owned()),
+        Some(text) => Some(id_of_member(node, text)?.unwrap_or_else(|| text.to_owned())),
         None => own_id(context, node, &status)?.map(|id| id.to_text()),
     };
     let Some(id) = id else {

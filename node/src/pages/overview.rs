@@ -87,10 +87,15 @@ impl Overview<'_> {
                 format!("of the last {count}"),
             ),
         };
+        let missing = self.status.checks.iter().find(|it| it.check == "validators" && !it.ok);
+        let validators_note = match missing {
+            Some(check) => check.detail.clone(),
+            None => format!("of {} registered", validators.len()),
+        };
         tiles(&[
             tile("finality", "Finality", finality, "median time between blocks"),
             tile("jobs", "Jobs", job_states, job_note),
-            tile("validators", "Validators", states, format!("of {} registered", validators.len())),
+            tile("validators", "Validators", states, validators_note),
             tile("stake", "Voting power", sum(|row| row.power), bonded),
         ])
     }

@@ -42,6 +42,8 @@ fn status_names_a_validator_that_does_not_vote(net: &Cluster) {
         message.contains("bob.example does not vote; one more loss stops the chain"),
         "{message}"
     );
+    let by_name = net.ask("alice", &["validator", "status", "bob.example"]);
+    assert_eq!(by_name["id"], net.validator_id("bob"));
     net.wait_until("alice is ready", || net.try_ask("alice", &["health", "--ready"]).code == 0);
     assert_eq!(net.ask("alice", &["status", "--until", "earning"])["can_earn"], true);
 }

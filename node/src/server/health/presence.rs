@@ -83,13 +83,13 @@ pub(crate) fn validator_name(state: &State, id: &ValidatorId) -> String {
 }
 
 impl Presence {
-    /// `None` while this node catches up, because it then gets no votes.
+    /// `None` while this node catches up or is refused, because it then gets no votes.
     pub(super) fn observe(
         shared: &ApiState,
         snapshot: &ChainSnapshot,
         sync: &SyncReport,
     ) -> Option<Self> {
-        if matches!(sync.status(), SyncStatus::Syncing { .. }) {
+        if matches!(sync.status(), SyncStatus::Syncing { .. }) || sync.is_refused() {
             return None;
         }
         let set = snapshot.next_validator_set();

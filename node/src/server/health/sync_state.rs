@@ -162,6 +162,11 @@ impl SyncReport {
         }
     }
 
+    /// Whether this node gets no blocks because its peers do not accept its passes.
+    pub(super) fn is_refused(&self) -> bool {
+        self.refusal.is_some() && !self.is_synced()
+    }
+
     /// Explains why the node is not in sync, as an error code and a description.
     pub(crate) fn describe(&self) -> (ErrorCode, String) {
         if let Some(refusal) = self.refusal.filter(|_| !self.is_synced()) {

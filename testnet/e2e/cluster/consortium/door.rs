@@ -44,6 +44,8 @@ fn make_full_node(net: &Cluster) {
     );
     script.args(["bash", &net.endpoint(FOUNDER).p2p, &net.endpoints().chain_id]);
     succeeds(script.output().unwrap().into());
+    let config = fs::read_to_string(net.cli.path("host/node.toml")).unwrap();
+    assert!(toml::from_str::<Config>(&config).unwrap().net.allow_private, "{config}");
 }
 
 fn at_full_node(net: &Cluster, args: &[&str]) -> serde_json::Value {
@@ -61,7 +63,11 @@ fn wait_for_refusal(net: &Cluster, api: &str, reason: &str) -> u64 {
         let mut checks = status(net, api).into_iter().flat_map(|status| status.checks);
         checks.any(|it| it.code == Some(ErrorCode::CheckRefused) && it.detail.contains(reason))
     });
-    status(net, api).unwrap().height.0
+    let status = status(net, api).unwrap();
+    let has_code = |code| status.checks.iter().any(|it| it.code == Some(code));
+    let blames_others = has_code(ErrorCode::CheckRefused) && has_code(ErrorCode::CheckValidators);
+    assert!(!blames_others, "{:?}", status.checks);
+    status.height.0
 }
 
 fn wait_for_height(net: &Cluster, api: &str, height: u64) {
