@@ -93,6 +93,9 @@ class Firm:
         response = connection.getresponse()
         text = response.read().decode()
         connection.close()
+        if response.status == http.HTTPStatus.TOO_MANY_REQUESTS:
+            time.sleep(int(response.headers["Retry-After"]))
+            return self.request(port, path, body)
         assert response.status == 200, f"{path}: {response.status} {text}"
         return text
 
