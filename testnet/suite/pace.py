@@ -208,8 +208,7 @@ class Chain:
         failed = failed_rounds() - failed_before
         jobs = json.loads(self.founder.request(API_PORT, f"/v1/jobs?limit={min(len(waits), 100)}"))["jobs"]
         records = [json.loads(self.founder.request(API_PORT, f"/v1/jobs/{job['id']}")) for job in jobs]
-        first_call = 2 * len(self.firms) // 3 + 1
-        replaced = sum(len(record["seats"]) - first_call for record in records)
+        replaced = sum(not seat["first_call"] for record in records for seat in record["seats"])
         self.say(f"all up: {rate(waits):.2f} answers a second, {failed:.0f} failed rounds, {replaced} replaced seats")
         return rate(waits), failed + replaced
 
