@@ -83,7 +83,7 @@ impl Manifest {
             Access::Open => params::Access::Open,
             Access::Members => params::Access::Members,
         };
-        let mut params = Params { access, ..self.paced_preset() };
+        let mut params = Params { access, ..self.paced_preset(access) };
         if self.node.len() > NODES_AT_PRESET_PACE {
             self.adapt_to_many_nodes(&mut params);
         }
@@ -156,7 +156,7 @@ impl Manifest {
     /// Returns the preset, adapted to `block_time` by [`Params::with_block_interval`], which scales
     /// the periods that are counted in blocks. If the manifest sets `block_interval_ms` instead, the
     /// periods are not scaled. If it sets either key, the idle interval defaults to the same value.
-    fn paced_preset(&self) -> Params {
+    fn paced_preset(&self, access: params::Access) -> Params {
         let configured = |key: &str| self.genesis.params.get(key).and_then(param_value).map(TimeMs);
         let preset = self.genesis.preset.params();
         match (configured("block_interval_ms"), configured("block_time")) {
@@ -164,7 +164,10 @@ impl Manifest {
             (None, Some(interval)) => {
                 Params { idle_block_interval_ms: interval, ..preset.with_block_interval(interval) }
             }
-            (None, None) => preset,
+            (None, None) => match self.genesis.preset {
+                Preset::Local => preset,
+                Preset::Network => preset.with_block_interval(access.block_interval()),
+            },
         }
     }
 }
@@ -176,6 +179,19 @@ mod tests {
 
     fn with_nodes(count: usize) -> Manifest {
         Manifest::of_names(&default_names(count).unwrap(), "palisade-local-1")
+    }
+
+    #[test]
+    fn the_network_preset_has_the_pace_of_a_founded_chain() {
+        for (access, interval_ms) in [("open", 500), ("members", 100)] {
+            let text = format!(
+                "chain_name = 'palisade-local-1'\naccess = '{access}'\n\
+                 [genesis]\npreset = 'network'\n[node.alice]\n"
+            );
+            let params = Manifest::parse(&text).unwrap().params().unwrap();
+            assert_eq!(params.block_interval_ms, TimeMs(interval_ms));
+            assert_eq!(params.idle_block_interval_ms, Params::network().idle_block_interval_ms);
+        }
     }
 
     #[test]
