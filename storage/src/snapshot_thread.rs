@@ -74,6 +74,7 @@ impl SnapshotThread {
     }
 
     fn write(&self, meta: &StateMeta, source: &dyn LeafSource) -> Result<(), SnapshotStoreError> {
+        self.forget_expired_gap(meta.height);
         // Nothing is pruned if this fails: an index that is being rebuilt needs the old blocks.
         if self.index.missing_through() > Height::ZERO
             || !self.index.wait_for(meta.height, INDEX_WAIT_MAX)
@@ -89,6 +90,22 @@ impl SnapshotThread {
             self.delete_blocks(meta.height);
         }
         written
+    }
+
+    /// Stops expecting the blocks below the lowest stored one, if even that is beyond `blocks_kept`.
+    ///
+    /// A pruned node that has lost the record of its first height takes all earlier blocks for missing. Its
+    /// peers have pruned them too, so a rebuild of the index would wait for ever, and with it all pruning.
+    fn forget_expired_gap(&self, snapshot_height: Height) {
+        let lowest = self.blocks.lowest().filter(|lowest| *lowest > self.blocks.first());
+        let Some((kept, lowest)) = self.blocks_kept.zip(lowest) else {
+            return;
+        };
+        if kept.first_kept(lowest..snapshot_height, |height| self.time_of(height)) > lowest
+            && let Err(error) = self.blocks.keep_from(lowest)
+        {
+            tracing::warn!(%lowest, %error, "storage.first_height_not_written");
+        }
     }
 
     fn time_of(&self, height: Height) -> Option<TimeMs> {

@@ -332,3 +332,26 @@ fn a_backup_of_a_running_node_is_a_mirror_and_is_restored() {
     data.reset(&other.path().join("former")).unwrap();
     assert_is_mirror(&folder(other.path()), 515);
 }
+
+/// A rebuild of the index waits for every block from the first height on, and nothing is pruned meanwhile.
+#[test]
+fn a_node_that_has_lost_its_first_height_expects_only_blocks_that_it_would_keep() {
+    const TIP: u64 = 34;
+    let home = home();
+    let node = Node::start(home.path(), 0);
+    node.commit_through(TIP);
+    let lowest = node.prune();
+    assert!((2..TIP - 1).contains(&lowest), "{lowest}");
+    drop(node);
+    fs::write(home.path().join("data/blocks/first"), "").unwrap();
+
+    for (blocks_kept, first) in [(None, 1), (Some(TIP), 1), (Some(1), lowest)] {
+        let (storage, snapshots) = open_with_blocks_kept(home.path(), blocks_kept);
+        let handle = storage.handle();
+        ask(|reply| handle.backfill_index(IndexRows::default(), Height(TIP), reply)).unwrap();
+        handle.write_snapshot(state(TIP).meta, Box::new(OneLeaf)).unwrap();
+        assert_eq!(snapshots.recv().unwrap(), SnapshotOutcome::Skipped);
+        assert_eq!(handle.blocks().first(), Height(first), "{blocks_kept:?}");
+        storage.close().unwrap();
+    }
+}
