@@ -102,6 +102,7 @@ fn view(height: u64, availability: Availability, seats: Vec<SeatView>) -> Input 
         height: Height(height),
         validator: VALIDATOR,
         availability: Some(availability),
+        is_report_awaited: availability == Availability::Silent,
         seats,
         block_interval: TimeMs(300),
         report_blocks: 3,

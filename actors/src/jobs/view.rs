@@ -37,6 +37,8 @@ pub struct ChainView {
     /// The validator's availability on the chain. `None` if the chain would ignore a report about its
     /// host ([`State::takes_host_reports`]).
     pub availability: Option<Availability>,
+    /// Whether the chain [waits for any report](State::awaits_report) of the validator.
+    pub is_report_awaited: bool,
     pub seats: Vec<SeatView>,
     pub block_interval: TimeMs,
     /// The blocks before a deadline that are left for including a report.
@@ -101,6 +103,7 @@ impl ChainView {
             availability: row
                 .filter(|row| state.takes_host_reports(row))
                 .map(|row| row.availability),
+            is_report_awaited: row.is_some_and(|row| state.awaits_report(row)),
             seats: seats
                 .filter_map(|(job, head, seat)| SeatView::of(state, job, head, seat))
                 .collect(),

@@ -89,8 +89,8 @@ struct Reports {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct HostNews {
     availability: Option<HostStatus>,
-    /// The height of a state that shows the validator as silent. Any report ends that.
-    silent_at: Option<Height>,
+    /// The height of a state that waits for any report of the validator.
+    awaited_at: Option<Height>,
     models: ModelChanges,
     hosts: Option<u16>,
     claim: Option<FileClaim>,
@@ -311,10 +311,10 @@ impl Jobs {
 
     fn report_if_due(&mut self, has_waited: bool) {
         let height = self.chain.height;
-        let is_silent = self.chain.availability == Some(Availability::Silent);
+        let is_awaited = self.chain.is_report_awaited;
         let host = HostNews {
             availability: self.availability_change(),
-            silent_at: is_silent.then_some(height),
+            awaited_at: is_awaited.then_some(height),
             models: self.chain.models.clone(),
             hosts: self.chain.hosts,
             claim: self.claims.confirmed(),
@@ -328,7 +328,7 @@ impl Jobs {
         if !self.reports.has_news || self.reports.count >= REPORTS_PER_HEIGHT {
             return;
         }
-        let is_urgent = has_waited || is_silent;
+        let is_urgent = has_waited || is_awaited;
         if is_shown && self.assignments.values().all(|it| it.statement(height).is_none()) {
             self.reports.has_news = false;
         } else if is_urgent || !self.assignments.values().any(Assignment::is_about_to_finish) {

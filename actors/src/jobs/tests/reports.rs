@@ -81,6 +81,16 @@ fn models_are_reported_at_once_and_until_the_chain_shows_them() {
 }
 
 #[test]
+fn an_awaited_report_is_sent_without_news() {
+    let mut jobs = queued(vec![]);
+    let reported = [(START, false), (11, true), (13, false)].map(|(height, is_report_awaited)| {
+        let view = ChainView { height: Height(height), is_report_awaited, ..ChainView::default() };
+        report_in(&jobs.step(Input::Committed(Box::new(view)))).is_some()
+    });
+    assert_eq!(reported, [false, true, false]);
+}
+
+#[test]
 fn hosts_are_reported_when_they_change_and_until_the_chain_shows_them() {
     let mut jobs = queued(vec![]);
     let views = [(START, Some(4)), (11, Some(4)), (12, Some(4)), (13, Some(5)), (15, None)];

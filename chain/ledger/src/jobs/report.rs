@@ -2,8 +2,9 @@
 //! of depositors that it has checked, its hosts and its availability.
 //!
 //! Reports are free, so two rules prevent spam: a block may contain only one from each validator,
-//! and each must change the state. A single entry that changes nothing is ignored instead of
-//! refused, because a node cannot know what the block before its report will contain.
+//! and each must change the state or be [awaited](State::awaits_report). A single entry that changes
+//! nothing is ignored instead of refused, because a node cannot know what the block before its report
+//! will contain.
 
 use palisade_protocol::attestation::Answer;
 use palisade_protocol::digest::{TxId, ValidatorId};
@@ -89,6 +90,7 @@ pub(crate) fn report(
         if let Some(hosts) = report.hosts {
             has_effect |= set_hosts(ctx, validator, hosts)?;
         }
+        has_effect |= ctx.state.awaits_report(ctx.validator(&validator)?);
         has_effect |= set_availability(ctx, validator, report.availability)?;
     }
     if !has_effect {

@@ -16,6 +16,7 @@ use std::collections::BTreeSet;
 
 use bincode::{Decode, Encode};
 use palisade_protocol::digest::ValidatorId;
+use palisade_protocol::events::Availability;
 use palisade_protocol::params::{Access, Params};
 use palisade_protocol::units::{Amount, Height, Round, TimeMs};
 use palisade_protocol::validators::ValidatorSet;
@@ -107,6 +108,7 @@ fn record_miss(ctx: &mut Context, id: ValidatorId) -> Result<(), InvariantBroken
     let params = ctx.state.params();
     if params.access == Access::Open
         && is_abandoned(row, &ctx.block, params)
+        && ctx.state.most_keep_their_turns()
         && ctx.state.can_spare(row.active_stake, &ctx.block)
     {
         let until = ctx.block.height.plus(params.jail_absence_blocks);
@@ -120,17 +122,41 @@ fn record_miss(ctx: &mut Context, id: ValidatorId) -> Result<(), InvariantBroken
 
 /// Whether the longest wait has passed without a block or a report from this validator.
 ///
-/// A running node reports as soon as a miss has made it silent. Without the condition on reports, an attacker
-/// could have a voter jailed by disturbing just eight of its turns, and so come to have a third of the power.
+/// A running node reports as soon as a wait has begun. Without the condition on reports, an attacker could have
+/// a voter jailed by disturbing just eight of its turns, and so come to have a third of the power.
 fn is_abandoned(row: &Validator, block: &BlockContext, params: &Params) -> bool {
-    row.absence.is_some_and(|absence| {
-        absence.wait_ms == longest_wait(params)
-            && block.time_ms >= absence.until_ms()
-            && row.last_report.is_none_or(|report| report.included <= absence.since)
-    })
+    let is_over = |absence: Absence| {
+        absence.wait_ms == longest_wait(params) && block.time_ms >= absence.until_ms()
+    };
+    row.absence.is_some_and(is_over) && has_no_report_in_wait(row)
+}
+
+fn has_no_report_in_wait(row: &Validator) -> bool {
+    let reported = row.last_report.map(|report| report.included);
+    row.absence.is_some_and(|absence| reported.is_none_or(|height| height <= absence.since))
 }
 
 impl State {
+    /// Whether the chain waits for this validator to show that its node runs, because it has missed a seat or a
+    /// turn. Its next report then counts even if it has no news.
+    #[must_use]
+    pub fn awaits_report(&self, row: &Validator) -> bool {
+        self.takes_host_reports(row)
+            && (row.availability == Availability::Silent || has_no_report_in_wait(row))
+    }
+
+    /// Whether validators with more than half of the power have no [`Absence`].
+    ///
+    /// Some of them are honest, and would have included a report. An attacker that makes all honest rounds fail
+    /// builds every block, and can omit all reports.
+    fn most_keep_their_turns(&self) -> bool {
+        let Some(set) = self.last_set() else { return false };
+        let keeps_turns = |id| self.validators.get(id).is_some_and(|row| row.absence.is_none());
+        let keeping = set.members().iter().filter(|member| keeps_turns(&member.id));
+        let power = keeping.fold(0_u64, |sum, member| sum.saturating_add(member.power));
+        power.saturating_mul(2) > set.total_power()
+    }
+
     /// The members of the newest validator set that get no turn in round 0 at the block time `now`. Together
     /// they have less than a third of its power.
     ///

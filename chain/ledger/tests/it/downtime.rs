@@ -5,7 +5,7 @@ use palisade_ledger::jobs::{Phase, SeatState};
 use palisade_protocol::events::Availability;
 use palisade_protocol::params::Params;
 use palisade_protocol::signed::Verified;
-use palisade_protocol::tx::{Tx, TxBody};
+use palisade_protocol::tx::{HostStatus, Tx, TxBody, UnavailableReason};
 use palisade_protocol::units::{Amount, Round, TimeMs};
 
 use crate::seats::Conduct;
@@ -178,6 +178,24 @@ fn a_running_validator_whose_turns_are_disturbed_is_not_jailed() {
     assert_eq!(jailed(&world), 0);
 }
 
+/// A miss does not make it silent, so its reports have no news.
+#[test]
+fn a_drained_validator_shows_once_in_each_wait_that_it_runs() {
+    let mut world = of_equals(12);
+    world.block_ms = BLOCK_MS;
+    let drained = HostStatus::Unavailable(UnavailableReason::Drained);
+    world.block(&[world.report("a", Some(drained), Vec::new())]);
+    for _ in 0..10 {
+        miss_a_turn(&mut world, "a");
+        assert!(world.state.awaits_report(&world.row("a")));
+        let report = world.report("a", None, Vec::new());
+        block_without(&mut world, &["a"], &[report]);
+        assert_eq!(world.refused(world.report("a", None, Vec::new())), TxError::StaleReport);
+    }
+    assert_eq!(wait_ms(&world, "a"), 5 * MINUTE_MS);
+    assert_eq!(jailed(&world), 0);
+}
+
 #[test]
 fn a_stopped_validator_is_jailed_and_released_by_its_node() {
     let mut world =
@@ -208,12 +226,21 @@ fn reboots_are_not_enough() {
 }
 
 #[test]
-fn an_attacker_that_fails_honest_rounds_cannot_exceed_the_limit() {
-    for (size, most) in [(12, 1), (4, 0)] {
+fn at_most_a_tenth_is_jailed() {
+    for (size, down, most) in [(12, &["b", "c", "d"][..], 1), (4, &["b"], 0)] {
         let mut world = of_equals(size);
-        without(&mut world, &["b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l"], 25);
+        without(&mut world, down, 25);
         assert_eq!(jailed(&world), most, "of {size}");
     }
+}
+
+/// It builds every block, so it decides which reports the chain sees.
+#[test]
+fn an_attacker_that_fails_all_honest_rounds_gets_nobody_jailed() {
+    let mut world = of_equals(12);
+    without(&mut world, &["b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l"], 25);
+    assert_eq!(wait_ms(&world, "b"), 5 * MINUTE_MS);
+    assert_eq!(jailed(&world), 0);
 }
 
 /// The budget allows one of twelve. The unbonding period is half an hour.

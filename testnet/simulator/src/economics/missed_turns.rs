@@ -1,11 +1,10 @@
 //! Attacks on the rule that passes over absent proposers. The attacker has as many equal validators as stay below
 //! a third, and can make any round fail, for example by flooding its proposer.
 //!
-//! The rules promise two things (ADR 134). Besides the blocks at which it has made a round fail, the attacker
-//! builds at most one and a half times its share. And it never gets the third of the power that can halt the chain.
+//! The rules promise two things (ADR 134). The attacker builds at most one and a half times its share, and one
+//! more block for each round that it has made fail. And it never gets the third of the power that can halt the chain.
 
 use palisade_protocol::digest::ValidatorId;
-use palisade_protocol::events::Availability;
 use palisade_protocol::params::Access;
 use palisade_protocol::tx::{Report, TxBody};
 use palisade_protocol::units::{Amount, Round};
@@ -24,6 +23,10 @@ enum Targets {
     Third,
     /// Those of all honest validators, at one height in twenty. Those that are passed over keep changing.
     Bursts,
+    /// Those of all honest validators, at every height. The attacker builds every block.
+    All,
+    /// Every round 0 of an honest validator. That swaps those that are passed over with the fewest failed rounds.
+    FirstRounds,
     /// Its own for the first half of the time, in the hope of getting these turns back afterwards.
     OwnAtFirst,
 }
@@ -35,29 +38,42 @@ pub(super) struct Attack {
     targets: Targets,
 }
 
-pub(super) const ATTACKS: [Attack; 5] = {
+pub(super) const ATTACKS: [Attack; 9] = {
     use Access::{Members, Open};
-    use Targets::{Bursts, OwnAtFirst, Third};
+    use Targets::{All, Bursts, FirstRounds, OwnAtFirst, Third};
     [
         Attack { name: "1 of 4 disturbs 1", access: Members, validators: 4, targets: Third },
-        Attack { name: "1 of 4 disturbs all", access: Members, validators: 4, targets: Bursts },
+        Attack { name: "1 of 4, in bursts", access: Members, validators: 4, targets: Bursts },
         Attack {
             name: "1 of 4 saves up turns",
             access: Members,
             validators: 4,
             targets: OwnAtFirst,
         },
+        Attack {
+            name: "1 of 4, each round 0",
+            access: Members,
+            validators: 4,
+            targets: FirstRounds,
+        },
+        Attack { name: "1 of 4 disturbs all", access: Members, validators: 4, targets: All },
         // One jailed validator would give these attackers a third.
         Attack { name: "5 of 16 disturb 5", access: Open, validators: 16, targets: Third },
-        Attack { name: "5 of 16 disturb all", access: Open, validators: 16, targets: Bursts },
+        Attack { name: "5 of 16, in bursts", access: Open, validators: 16, targets: Bursts },
+        Attack {
+            name: "5 of 16, each round 0",
+            access: Open,
+            validators: 16,
+            targets: FirstRounds,
+        },
+        Attack { name: "5 of 16 disturb all", access: Open, validators: 16, targets: All },
     ]
 };
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub(super) struct MissedTurnsRow {
     pub(super) attack: &'static str,
-    /// The blocks at which a round has failed.
-    pub(super) disturbed: u64,
+    pub(super) failed_rounds: u64,
     /// The blocks that the attacker would build without the attack.
     pub(super) share: u64,
     pub(super) built: u64,
@@ -68,7 +84,7 @@ pub(super) struct MissedTurnsRow {
 impl MissedTurnsRow {
     /// The most blocks that the attacker may build.
     pub(super) const fn bound(&self) -> u64 {
-        self.share * 3 / 2 + self.disturbed
+        self.share * 3 / 2 + self.failed_rounds
     }
 
     pub(super) fn violation(&self) -> Option<String> {
@@ -90,16 +106,18 @@ impl Attack {
             chain.absent = match self.targets {
                 Targets::Third => honest[..hostile.len()].to_vec(),
                 Targets::Bursts if rng.chance_permille(50) => honest.to_vec(),
+                Targets::All => honest.to_vec(),
+                Targets::FirstRounds => first_proposer_among(&chain, honest).into_iter().collect(),
                 Targets::OwnAtFirst if block < BLOCKS / 2 => hostile.to_vec(),
                 Targets::Bursts | Targets::OwnAtFirst => Vec::new(),
             };
             let (builder, round) = chain.builder_and_round()?;
             let is_hostile = builder < hostile.len();
             row.built += u64::from(is_hostile);
-            row.disturbed += u64::from(round > Round::ZERO);
+            row.failed_rounds += u64::from(round.0);
             row.can_halt |= !is_quorum(&chain, honest);
             // The attacker omits the reports with which its victims show that they are running.
-            let reports = if is_hostile { Vec::new() } else { reports_of_the_silent(&chain) };
+            let reports = if is_hostile { Vec::new() } else { awaited_reports(&chain) };
             chain.add_block(chain.state.params().idle_block_interval_ms, reports)?;
         }
         Ok(row)
@@ -112,12 +130,17 @@ fn is_quorum(chain: &Chain, validators: &[ValidatorId]) -> bool {
     })
 }
 
-/// What running nodes send when the chain shows them as silent.
-fn reports_of_the_silent(chain: &Chain) -> Vec<(Signer, TxBody)> {
+fn first_proposer_among(chain: &Chain, validators: &[ValidatorId]) -> Option<ValidatorId> {
+    let roster = chain.state.roster(chain.state.height().next())?;
+    Some(roster.proposer(Round::ZERO)?.id).filter(|id| validators.contains(id))
+}
+
+/// What running nodes send after they have missed a turn.
+fn awaited_reports(chain: &Chain) -> Vec<(Signer, TxBody)> {
     let mut reports = Vec::new();
     for (index, id) in chain.validators.iter().enumerate() {
         let row = chain.state.validators.get(id);
-        if row.is_some_and(|row| row.availability == Availability::Silent) {
+        if row.is_some_and(|row| chain.state.awaits_report(row)) {
             let report = Report { seen: chain.state.height(), ..Report::default() };
             reports.push((Signer::Session(index), TxBody::Report(report)));
         }

@@ -137,13 +137,13 @@ turns to propose            set changes   share   built   share   built";
 
 impl MissedTurnsRow {
     const HEADING: &str = "
-making rounds fail          disturbed   share   built   bound  can halt";
+making rounds fail             failed   share   built   bound  can halt";
 
     fn line(&self) -> String {
-        let Self { attack, disturbed, share, built, .. } = self;
+        let Self { attack, failed_rounds, share, built, .. } = self;
         let bound = self.bound();
         let can_halt = if self.can_halt { "YES" } else { "no" };
-        format!("{attack:<26} {disturbed:>10} {share:>7} {built:>7} {bound:>7} {can_halt:>9}")
+        format!("{attack:<26} {failed_rounds:>10} {share:>7} {built:>7} {bound:>7} {can_halt:>9}")
     }
 }
 

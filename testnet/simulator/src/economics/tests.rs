@@ -152,7 +152,7 @@ fn no_validator_proposes_noticeably_more_than_its_share() {
 fn making_others_miss_their_turns_gains_a_bounded_share_and_no_halt() {
     let rows = missed_turns::ATTACKS.map(|attack| attack.play(1).unwrap());
     for row in &rows {
-        assert!(row.disturbed > 0, "{row:?}");
+        assert!(row.failed_rounds > 0, "{row:?}");
         assert_eq!(row.violation(), None);
     }
     let [_, _, saver, ..] = rows;
