@@ -3,7 +3,7 @@
 //! An input is pushed only to a validator that has a seat in its job or, by the accepting node, will
 //! probably get one. A request for it ([`InputWant`]) names only the job, so any peer may see it.
 //! Sentries pass both on between their validators and all other peers. On a members' chain, a
-//! validator also passes a push on between two nodes that cannot connect to each other.
+//! validator does the same between two nodes that cannot connect to each other.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -86,6 +86,7 @@ pub(crate) struct Exchange {
     wanted: BTreeMap<JobId, Wanted>,
     /// Requests of validators whose seats this node does not see yet.
     early_wants: BTreeSet<(JobId, ValidatorId)>,
+    /// The seats that have got their input from or through this node since the last block, on request.
     answered_since_block: BTreeSet<(JobId, ValidatorId)>,
 }
 
@@ -188,7 +189,7 @@ impl Exchange {
                 InputMessage::Push(push) => {
                     let outcome = match Some(push.validator) == own {
                         true => self.accept(state, source, push),
-                        false => self.forward_push(state, peer, push),
+                        false => self.forward_push(state, peer, source, push),
                     };
                     if let Err(Unproven::Forged) = outcome {
                         let detail = "a pushed input lacks a valid transaction that matches it";
@@ -202,7 +203,17 @@ impl Exchange {
                     if self.routes.is_own_sentry(&peer)
                         || sender.is_some_and(|row| row.belongs_to(&want.validator)) =>
                 {
-                    self.on_want(state, peer, want);
+                    // Requests that a sentry has passed on would come back to it.
+                    let is_first_hop = sender.is_some_and(|row| row.role == Role::Validator);
+                    self.on_want(state, peer, want, own.is_some() && is_first_hop);
+                }
+                // Another validator passes it on. A seat that is connected has asked this node itself.
+                InputMessage::Want(want)
+                    if validators_relay_inputs(state)
+                        && matches!(source, InputSource::Validator(_))
+                        && self.routes.towards(&want.validator, &want.job).is_none() =>
+                {
+                    self.answer(state, want.job, want.validator);
                 }
                 InputMessage::Want(_) => {}
             }
@@ -233,6 +244,7 @@ impl Exchange {
         &mut self,
         state: &State,
         from: PeerId,
+        source: InputSource,
         push: InputPush,
     ) -> Result<(), Unproven> {
         let status = job_status(state, &push.job, Some(push.validator));
@@ -242,11 +254,9 @@ impl Exchange {
         {
             return Ok(());
         }
-        let next = self.routes.towards(&push.validator, &push.job);
-        let may_forward = |next: &PeerId| {
-            self.crosses_sentry(&from, next) || (validators_relay_inputs(state) && *next != from)
-        };
-        if let Some(next) = next.filter(may_forward) {
+        let Some(next) = self.routes.towards(&push.validator, &push.job) else { return Ok(()) };
+        if self.crosses_sentry(&from, &next) || (next != from && self.relays(state, source, &push))
+        {
             let input = SmallInput { manifest: push.manifest, bundle: push.bundle };
             self.prove(state, &push.job, &push.tx, &input)?;
             // `prove` has not read the transaction of a job that is in the state, but a receiver
@@ -258,6 +268,15 @@ impl Exchange {
             self.outgoing.push(next, (push.job, push.validator), tx, &input);
         }
         Ok(())
+    }
+
+    /// Whether this node passes a push on between two members' nodes. Any wallet can give passes to many
+    /// peers, so for those it takes a job that is paid for, and each seat gets one push in a block.
+    fn relays(&mut self, state: &State, source: InputSource, push: &InputPush) -> bool {
+        validators_relay_inputs(state)
+            && (matches!(source, InputSource::Validator(_))
+                || (has_open_seat(state, &push.job, &push.validator)
+                    && self.answered_since_block.insert((push.job, push.validator))))
     }
 
     fn crosses_sentry(&self, from: &PeerId, to: &PeerId) -> bool {
@@ -293,7 +312,7 @@ impl Exchange {
         state.admit(&verified).map(drop).map_err(|_| Unproven::NoJob)
     }
 
-    fn on_want(&mut self, state: &State, from: PeerId, want: InputWant) {
+    fn on_want(&mut self, state: &State, from: PeerId, want: InputWant, may_relay: bool) {
         if self.inputs.holds(&want.job) {
             if !self.answer(state, want.job, want.validator)
                 && self.early_wants.len() < EARLY_WANTS_MAX
@@ -302,9 +321,14 @@ impl Exchange {
             }
             return;
         }
+        let relays = may_relay
+            && validators_relay_inputs(state)
+            && want.holder.is_none()
+            && has_open_seat(state, &want.job, &want.validator);
         for row in &self.routes.net.view().peers {
             let is_asked = want.holder.is_none_or(|holder| row.belongs_to(&holder));
-            if is_asked && row.role != Role::Seed && self.crosses_sentry(&from, &row.peer) {
+            let may_forward = self.crosses_sentry(&from, &row.peer) || (relays && row.peer != from);
+            if is_asked && row.role != Role::Seed && may_forward {
                 self.outgoing.add(row.peer, InputMessage::Want(want));
             }
         }
@@ -315,7 +339,8 @@ impl Exchange {
         let has_seat = has_open_seat(state, &job, &validator);
         if has_seat
             && let Some(input) = self.inputs.small(&job)
-            && let Some(peer) = self.routes.towards(&validator, &job)
+            && let Some(peer) = (self.routes.towards(&validator, &job))
+                .or_else(|| self.routes.relay(state, &validator, &job))
             && self.answered_since_block.insert((job, validator))
         {
             self.outgoing.push(peer, (job, validator), &[], &input);

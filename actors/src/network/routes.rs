@@ -34,7 +34,7 @@ impl Topology {
     }
 }
 
-/// Whether validators pass pushed inputs on to each other. On an open chain, any peer could use that to spend a
+/// Whether validators pass small inputs, and requests for them, on to each other. On an open chain, any peer could use that to spend a
 /// validator's bandwidth and its quotas at the others.
 pub(crate) fn validators_relay_inputs(state: &State) -> bool {
     state.params().access == Access::Members

@@ -19,7 +19,7 @@ use palisade_net::{
 use palisade_protocol::codec::encode;
 use palisade_protocol::digest::{Digest, JobId};
 use palisade_protocol::engine::ENGINE_ONNX;
-use palisade_protocol::events::{Event, FailCode};
+use palisade_protocol::events::{Availability, Event, FailCode};
 use palisade_protocol::genesis::Genesis;
 use palisade_protocol::job::{JobParams, JobSpec, input_proof};
 use palisade_protocol::job_files::root_of_output;
@@ -780,18 +780,33 @@ fn dialling_only_the_first(index: usize, config: &mut palisade_net::Config) {
 }
 
 /// Method: the only node that accepts connections is drained, so it has no seat, and can replace nobody.
-#[test]
-fn an_input_reaches_members_that_can_only_dial_out() {
+fn run_a_job_where_members_only_dial_out(accepting: usize) {
     let mut cluster = Cluster::new(4);
     cluster.genesis = members_genesis(4);
     cluster.configure = dialling_only_the_first;
-    let cluster = cluster.waiting_for_proposers().start_all();
+    let mut cluster = cluster.waiting_for_proposers().start_all();
     wait_for_validators(&cluster, 0, 3);
+    cluster.start_node(JOINER);
     push_model(&cluster, 0);
     cluster.node(0).set_host_problem(UnavailableReason::Drained, true);
-    cluster.wait(1, "the drain", |snapshot| !snapshot.state.is_callable(&cluster.validator(0)));
+    let drained = Availability::Unavailable(UnavailableReason::Drained);
+    cluster.wait(accepting, "the drain", |snapshot| {
+        let row = snapshot.state.validators.get(&cluster.validator(0));
+        row.is_some_and(|row| row.availability == drained)
+    });
     let job = Job::new(&cluster, 1, &[1; 4]);
-    job.post(&cluster, 1).unwrap();
-    assert!(!seats(&cluster, &job.wait_final(&cluster, 1)).contains(&0));
-    assert_eq!(cluster.node(1).network().peers.len(), 1);
+    job.post(&cluster, accepting).unwrap();
+    assert!(!seats(&cluster, &job.wait_final(&cluster, accepting)).contains(&0));
+    assert_eq!(cluster.node(accepting).network().peers.len(), 1);
+}
+
+#[test]
+fn an_input_reaches_members_that_can_only_dial_out() {
+    run_a_job_where_members_only_dial_out(1);
+}
+
+/// Method: the accepting node is no validator, so its first push is not passed on.
+#[test]
+fn seats_that_can_only_dial_out_ask_for_an_input_through_another_validator() {
+    run_a_job_where_members_only_dial_out(JOINER);
 }
