@@ -94,6 +94,7 @@ fn net_limits(factors: &LimitsSection, interval: TimeMs) -> palisade_net::RateLi
     let scale = u32::try_from(scale).unwrap_or(u32::MAX);
     let scaled = consensus.saturating_mul(scale);
     limits.block.requests = limits.block.requests.times(scale);
+    limits.sync.requests = limits.sync.requests.times(scale);
     limits.validator_tx.peer_messages = limits.validator_tx.peer_messages.times(scale);
     limits.validator_tx.signer_messages = limits.validator_tx.signer_messages.times(scale);
     for (topic, factor) in [(&mut limits.tx, tx), (&mut limits.consensus, scaled)] {
