@@ -32,7 +32,8 @@ const DUPLICATE_WINDOW_MS: u64 = 120_000;
 /// Gossipsub drops duplicates for two minutes, so a retry must differ from the original: the
 /// transaction is signed again, with a new expiry, on each retry until a block includes it. Each
 /// copy must expire within those two minutes. Otherwise a peer could replay it, and nodes would
-/// verify and forward it again. This holds up to 7.5 s per block, which is not enforced.
+/// verify and forward it again. Blocks that take longer than the idle interval break this, which
+/// costs only that work.
 fn validity_blocks(params: &Params) -> u64 {
     let idle_blocks = DUPLICATE_WINDOW_MS / params.idle_block_interval_ms.0;
     params.scaled_blocks(VALIDITY_BLOCKS).min(idle_blocks).max(VALIDITY_BLOCKS)
