@@ -16,8 +16,8 @@ use std::time::Duration;
 use palisade_clock::wall;
 use palisade_metrics::Registry;
 use palisade_net::{
-    BlobRequest, ChunkEvent, ConsensusEvent, EventQueues, FetchFailure, NetHandle, NodeInterface,
-    Offence, PassIssuers, PeerId, PeerStore, Role, SnapshotEvent, ValidatorIdentity,
+    BlobRequest, ChunkEvent, ConsensusEvent, EventQueues, FetchFailure, Multiaddr, NetHandle,
+    NodeInterface, Offence, PassIssuers, PeerId, PeerStore, Role, SnapshotEvent, ValidatorIdentity,
 };
 use palisade_protocol::block::Header;
 use palisade_protocol::codec::{decode_canonical, encode};
@@ -135,6 +135,16 @@ fn ticks(period: Duration) -> Interval {
     ticks
 }
 
+/// Where the temporary network listens. Only a sentry on a members' chain has to: peers refuse it until
+/// it shows the passes of its validator, which does not listen and must dial it.
+fn listen_addresses(
+    net: &palisade_net::Config,
+    pass_signer: Option<&PassSigner>,
+) -> Vec<Multiaddr> {
+    let awaits_passes = pass_signer.is_some() && !net.private_peers.is_empty();
+    if awaits_passes { net.listen.clone() } else { Vec::new() }
+}
+
 impl Downloader {
     /// Starts a network that connects to the known peers.
     fn start(
@@ -148,7 +158,7 @@ impl Downloader {
             SnapshotDownload::resume(storage.snapshots()).map_err(storage_error)?;
         let mut config = palisade_net::Config {
             role: Role::Client,
-            listen: Vec::new(),
+            listen: listen_addresses(settings.net, settings.pass_signer),
             // No block arrives before the end. `SnapshotFetch` decides which peers are of use.
             stall_limit: None,
             ..settings.net.clone()
@@ -190,7 +200,7 @@ impl Downloader {
         Ok(Self { net, queues, files, fetch, fallback, can_use_blocks, founders })
     }
 
-    /// Ends the network, so that the node can start its own with the same identity.
+    /// Ends the network, so that the node can start its own with the same identity and ports.
     async fn stop_network(&self) {
         let mut ended = self.net.ended();
         self.net.shutdown();
@@ -374,7 +384,11 @@ impl Downloader {
 
 #[cfg(test)]
 mod tests {
+    use palisade_net::{Config, NodeKey};
+    use palisade_protocol::digest::ChainId;
+
     use super::*;
+    use crate::validator_keys::{NodeKeys, ValidatorKeys};
 
     /// Goal: the time that this node spends writing chunks does not count as silence of its peers.
     #[test]
@@ -384,5 +398,19 @@ mod tests {
             let behavior = ticks(TICK).missed_tick_behavior();
             assert_eq!(behavior, MissedTickBehavior::Delay);
         });
+    }
+
+    #[test]
+    fn only_a_sentry_that_needs_passes_listens_during_the_download() {
+        let node_key = NodeKey::from_bytes([1; 32]).unwrap();
+        let mut net = Config::new(ChainId::of_genesis(b""), node_key, Role::Sentry);
+        net.listen = vec!["/ip4/127.0.0.1/tcp/8640".parse().unwrap()];
+        let keys = ValidatorKeys::new(NodeKeys::default());
+        let signer = PassSigner::new(keys, Arc::new(Vec::new), &net);
+        assert!(listen_addresses(&net, Some(&signer)).is_empty(), "no validator behind it");
+
+        net.private_peers.insert(PeerId::random());
+        assert_eq!(listen_addresses(&net, Some(&signer)), net.listen);
+        assert!(listen_addresses(&net, None).is_empty(), "an open chain");
     }
 }
