@@ -45,6 +45,21 @@ pub(super) fn to_multiaddrs(text: &str) -> Vec<String> {
     of_host_and_port(text).map_or_else(|| vec![text.to_owned()], |quic| with_tcp(&quic))
 }
 
+/// The distinct multiaddresses to listen on. Each one for QUIC comes with that for TCP, because an
+/// invitation names both.
+pub(super) fn to_listeners(texts: &[String]) -> Vec<String> {
+    let mut listeners = Vec::new();
+    for text in texts {
+        let address = of_host_and_port(text).unwrap_or_else(|| text.clone());
+        for listener in with_tcp(&address) {
+            if !listeners.contains(&listener) {
+                listeners.push(listener);
+            }
+        }
+    }
+    listeners
+}
+
 /// Parses `IP` or `IP:PORT`.
 pub(super) fn parse_socket(text: &str) -> Result<SocketAddr, String> {
     let with_default_port = |_| text.parse().map(|ip: IpAddr| SocketAddr::new(ip, PORT));
@@ -97,5 +112,14 @@ mod tests {
         for other in ["genesis.toml", "/ip6/::1/tcp/1", "1.2.3:4", "a:65536", "a/b:1", "a@b@c:1"] {
             assert_eq!(to_multiaddrs(other), [other]);
         }
+    }
+
+    #[test]
+    fn a_quic_listener_comes_with_one_for_tcp() {
+        let (quic, tcp) = ("/ip4/0.0.0.0/udp/8640/quic-v1", "/ip4/0.0.0.0/tcp/8640");
+        assert_eq!(to_listeners(&["0.0.0.0:8640".to_owned()]), [quic, tcp]);
+        assert_eq!(to_listeners(&[quic.to_owned()]), [quic, tcp]);
+        assert_eq!(to_listeners(&[quic.to_owned(), tcp.to_owned()]), [quic, tcp]);
+        assert_eq!(to_listeners(&[tcp.to_owned()]), [tcp]);
     }
 }

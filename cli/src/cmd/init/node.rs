@@ -57,8 +57,7 @@ pub(super) fn configure(
         !known_peers.is_empty() && known_peers.iter().all(|peer| invite::is_private(peer));
     config.net.persistent = peers(context, args, chain, known_peers)?;
     if !args.listen.is_empty() {
-        config.net.listen =
-            args.listen.iter().flat_map(|it| net_address::to_multiaddrs(it)).collect();
+        config.net.listen = net_address::to_listeners(&args.listen);
     }
     config.check(Some(&chain.genesis.chain_name)).map_err(Problem::from)?;
     for warning in config.warnings(Some(&chain.genesis)) {
