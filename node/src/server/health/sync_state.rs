@@ -8,7 +8,7 @@ use std::time::Duration;
 use palisade_actors::snapshot::ChainSnapshot;
 use palisade_api::ErrorCode;
 use palisade_api::status::SyncStatus;
-use palisade_net::{NetworkView, Refusal};
+use palisade_net::{Direction, NetworkView, Refusal};
 use palisade_protocol::units::Height;
 
 use super::peer_heights;
@@ -209,7 +209,9 @@ impl SyncReport {
 /// The reason for which peers refuse this node, if most of them do and no other offers a block. A single
 /// refusal usually comes from a peer that is behind.
 fn blocking_refusal(network: &NetworkView, height: Height) -> Option<Refusal> {
-    let mut serving = network.peers.iter().chain(&network.unrecognised);
+    // Anybody can dial in and claim a high tip, which must not hide the refusal.
+    let dialled = network.unrecognised.iter().filter(|peer| peer.direction == Direction::Outbound);
+    let mut serving = network.peers.iter().chain(dialled);
     let is_blocked = network.refusals.len() > network.peers.len()
         && serving.all(|peer| peer.tip.height <= height);
     network.refusals.first().filter(|_| is_blocked).map(|(_, refusal)| *refusal)
@@ -282,6 +284,8 @@ const fn stall_time_ms(block_ms: u64) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use palisade_net::{PeerId, PeerInfo, Role, Tip};
+
     use super::*;
 
     #[test]
@@ -336,5 +340,35 @@ mod tests {
             };
             assert_eq!(report.describe(), (code, reason.clone()));
         }
+    }
+
+    #[test]
+    fn a_stranger_that_dials_in_cannot_hide_a_refusal() {
+        let refusal_with_stranger = |direction| {
+            let stranger = PeerInfo {
+                peer: PeerId::random(),
+                address: "/ip4/10.0.0.1/tcp/1".parse().unwrap(),
+                direction,
+                role: Role::Client,
+                validator: None,
+                further_validators: Vec::new(),
+                is_own_sentry: false,
+                agent: String::new(),
+                tip: Tip { height: Height(5_000), ..Tip::default() },
+                connected_seconds: 0,
+                score: 0.0,
+                rate_limited: 0,
+                topics: 0,
+                standing: "open",
+            };
+            let network = NetworkView {
+                unrecognised: vec![stranger],
+                refusals: vec![(PeerId::random(), Refusal::NoPass)],
+                ..NetworkView::default()
+            };
+            blocking_refusal(&network, Height(7))
+        };
+        assert_eq!(refusal_with_stranger(Direction::Inbound), Some(Refusal::NoPass));
+        assert_eq!(refusal_with_stranger(Direction::Outbound), None);
     }
 }
