@@ -375,6 +375,9 @@ fn format_status(status: &Status, with_checks: bool) -> String {
     let mut lines = vec![
         match (status.can_earn, &status.reason) {
             (true, None) => "can earn".to_owned(),
+            (true, Some(reason @ ErrorCode::CheckTurns)) => {
+                format!("can earn, but builds fewer blocks: {reason}")
+            }
             (true, Some(reason)) => format!("can earn, but gets fewer seats: {reason}"),
             (_, None) if !is_validator(status) => format!("healthy, with the role {}", status.role),
             (_, Some(reason)) if !is_validator(status) => format!("unhealthy: {reason}"),

@@ -7,10 +7,23 @@ use palisade_fixtures::cluster::Cluster;
 
 use crate::extra_node::ExtraNode;
 
+/// The wait after a missed turn doubles up to 60 times `pass_over_ms`, here six seconds. The preset's five
+/// minutes would outlast the test. Mallory has a quarter of the stake, which is too much to be jailed.
+const MANIFEST: &str = r#"
+chain_name = "palisade-local-1"
+[genesis]
+block_time = "500ms"
+pass_over_ms = 100
+[node.alice]
+[node.bob]
+[node.carol]
+[node.mallory]
+"#;
+
 #[test]
 #[ignore = "long: several rounds must time out"]
 fn long_a_validator_whose_clock_is_ahead_fails_its_check() {
-    let net = Cluster::up("missed-turns");
+    let net = Cluster::of_manifest("missed-turns", MANIFEST);
     net.wait("height >= 2 && all(signing, validators)");
     net.testnet("fault", &["kill", "mallory"]);
     let (home, offset) = (net.file("nodes/mallory"), net.cli.path("offset"));
@@ -19,7 +32,10 @@ fn long_a_validator_whose_clock_is_ahead_fails_its_check() {
     command.env(OFFSET_FILE_VARIABLE, &offset);
     let node = ExtraNode::run(&net, command);
     let check = || net.try_ask_at(&node.api, &["status", "--check"]);
-    net.wait_until("the check fails", || check().stderr.contains("check.turns"));
+    net.wait_until("the check fails, but the validator can earn", || {
+        let output = check();
+        output.stderr.contains("check.turns") && output.document["can_earn"] == true
+    });
     std::fs::write(&offset, "0").unwrap();
     net.wait_until("the check passes", || check().code == 0);
 }

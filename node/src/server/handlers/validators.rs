@@ -132,7 +132,12 @@ fn describe(
     }
 }
 
-fn passed_over_seconds(id: &ValidatorId, validator: &staking::Validator, state: &State) -> u64 {
+/// For how much longer a validator gets no turn to propose; 0 if it takes turns.
+pub(crate) fn passed_over_seconds(
+    id: &ValidatorId,
+    validator: &staking::Validator,
+    state: &State,
+) -> u64 {
     let now = state.head().time_ms;
     let absence = validator.absence.filter(|_| state.passed_over(now).contains(id));
     absence.map_or(0, |absence| absence.until_ms().saturating_sub(now).0.div_ceil(1_000))

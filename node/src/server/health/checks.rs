@@ -42,7 +42,7 @@ use super::sync_state::SyncReport;
 use crate::config::NodeRole;
 use crate::history::Turns;
 use crate::server::api_state::ApiState;
-use crate::server::handlers::validators::joining;
+use crate::server::handlers::validators::{joining, passed_over_seconds};
 
 /// Number of recent blocks at which this node must have voted at least once.
 const SIGNING_BLOCKS: u64 = 20;
@@ -85,9 +85,11 @@ struct Check {
 
 impl Check {
     /// Whether it keeps the node from voting or from taking seats. A validator that has missed seats still
-    /// gets the next ones, and one with a held slash is called after the others.
+    /// gets the next ones, and one with a held slash is called after the others. One that has missed turns still
+    /// votes and runs jobs, and may have to wait an hour for the block that clears its check.
     fn is_blocking(&self) -> bool {
-        !self.ok && !matches!(self.code, ErrorCode::CheckAttested | ErrorCode::CheckHeldSlash)
+        use ErrorCode::{CheckAttested, CheckHeldSlash, CheckTurns};
+        !self.ok && !matches!(self.code, CheckAttested | CheckHeldSlash | CheckTurns)
     }
 }
 
@@ -280,7 +282,8 @@ impl HealthReport {
         };
         self.add(Votes, "signing", code, ok, detail);
         let turns = own.map(|(id, _)| shared.history.turns(&id)).unwrap_or_default();
-        let (ok, detail) = check_turns(turns, shared.history.clock_offset_ms());
+        let wait_seconds = own.map_or(0, |(id, row)| passed_over_seconds(&id, row, state));
+        let (ok, detail) = check_turns(turns, shared.history.clock_offset_ms(), wait_seconds);
         self.add(Votes, "turns", ErrorCode::CheckTurns, ok, detail);
     }
 
@@ -600,12 +603,17 @@ fn check_clock(offset_ms: i64, block_interval_ms: u64, synced: bool) -> (bool, S
 
 /// Returns whether a validator gets its blocks committed, and a description. It fails after three misses in a
 /// row, and while it keeps missing half of its turns. The offset is that of [`check_clock`], which
-/// cannot tell a clock that is a few seconds ahead from slow rounds.
-fn check_turns(turns: Turns, offset_ms: i64) -> (bool, String) {
+/// cannot tell a clock that is a few seconds ahead from slow rounds. `wait_seconds` is for how much longer the
+/// validator is passed over.
+fn check_turns(turns: Turns, offset_ms: i64, wait_seconds: u64) -> (bool, String) {
     let (newest, missed) = (turns.missed_of_last(3), turns.missed_of_last(20));
     let ok = newest < 3 && (newest == 0 || missed < 10);
     let mut detail = format!("missed {missed} of its last {} turns while it voted", turns.count);
-    if !ok && offset_ms < 0 {
+    if wait_seconds > 0 {
+        detail += &format!("; proposes again in {} min", wait_seconds.div_ceil(60));
+    }
+    // A block is always a little old when it is committed, which says nothing against the clock.
+    if !ok && offset_ms <= -1_000 {
         let seconds = offset_ms.unsigned_abs() / 1_000;
         detail += &format!("; by this clock, blocks are {seconds} s old when they are committed");
     }
@@ -678,7 +686,7 @@ mod tests {
     fn a_few_missed_turns_are_tolerated() {
         let is_ok = |oldest_first: &str| {
             let turns = oldest_first.chars().fold(Turns::default(), |it, c| it.then(c == 'x'));
-            check_turns(turns, 0).0
+            check_turns(turns, 0, 0).0
         };
         for (turns, expected) in [
             ("", true),
@@ -691,6 +699,23 @@ mod tests {
         ] {
             assert_eq!(is_ok(turns), expected, "{turns}");
         }
+    }
+
+    #[test]
+    fn a_validator_that_is_passed_over_can_earn_and_is_told_when_it_proposes_again() {
+        let turns = Turns::default().then(true).then(true).then(true);
+        let (ok, detail) = check_turns(turns, -300, 61);
+        assert!(!ok);
+        assert_eq!(detail, "missed 3 of its last 3 turns while it voted; proposes again in 2 min");
+        let check = Check {
+            name: "turns",
+            scope: CheckScope::Votes,
+            ok,
+            code: ErrorCode::CheckTurns,
+            detail,
+        };
+        assert!(!check.is_blocking());
+        assert!(!check_turns(turns, -300, 0).1.contains("proposes again"));
     }
 
     #[test]
