@@ -55,6 +55,11 @@ fn invalid_vote_signatures_get_the_sender_banned() {
         publish_vote(&attacker, &vote(victim, &key, height + 1, block));
     }
     net.wait_metric("p2p_bans_total", &labels, |count| count > bans);
+    let detail = format!("Prevote at height {}, round 0: signature does not verify", height + 1);
+    net.cluster.wait_until("the log says which check failed, and on what", || {
+        let log = std::fs::read_to_string(net.cluster.file("nodes/alice/log.jsonl")).unwrap();
+        log.lines().any(|line| line.contains("peer_banned") && line.contains(&detail))
+    });
     net.check_unharmed();
     assert_eq!(forwarded_invalid(&net), forwarded_before, "alice forwarded an invalid message");
 }
