@@ -56,9 +56,14 @@ def stake_and_earnings(ada, *_):
     wait("more power", lambda: power() == 11_000 * PAL)
     ada.follow("earnings", "Withdraw a part")
     wait("less power", lambda: power() == 10_600 * PAL)
-    ada.follow("earnings", "Export earnings and slashes")
-    with open(ada.media / "earnings.csv") as file:
-        assert "blocks" in {row["kind"] for row in csv.DictReader(file)}
+
+    def exported_kinds():
+        ada.follow("earnings", "Export earnings and slashes")
+        with open(ada.media / "earnings.csv") as file:
+            return {row["kind"] for row in csv.DictReader(file)}
+
+    # A founder that has missed its first turn is passed over for a minute.
+    wait("a block reward", lambda: "blocks" in exported_kinds())
 
 
 def a_parameter_changes(ada, bob, cyd, _):
