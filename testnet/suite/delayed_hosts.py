@@ -7,6 +7,7 @@ import collections
 import contextlib
 import ctypes
 import fcntl
+import json
 import multiprocessing
 import os
 import select
@@ -23,6 +24,9 @@ CLONE_NEWNET = 0x40000000
 PACKET_BYTES_MAX = 1500
 # Where an IPv4 header has its destination.
 DESTINATION = slice(16, 20)
+# A limited link drops a packet that would wait longer than this, as the queue of a modem does.
+QUEUE_MILLISECONDS = 200
+BURST_BYTES = 2 * PACKET_BYTES_MAX
 LIBC = ctypes.CDLL(None, use_errno=True)
 
 
@@ -62,6 +66,26 @@ class Host:
         with restoring_namespace():
             check(LIBC.setns(self.namespace, CLONE_NEWNET))
             yield
+
+    def limit_link(self, kbit_per_second):
+        """Limits each direction of this host's link. The kernel needs tbf and ifb."""
+        tbf = f"tbf rate {kbit_per_second}kbit burst {BURST_BYTES} latency {QUEUE_MILLISECONDS}ms"
+        # A queue limits only what a device sends, so arriving packets take a detour through the device `downlink`.
+        setup = f"""
+            ip link add name downlink up type ifb
+            tc qdisc add dev downlink root {tbf}
+            tc qdisc add dev eth0 root {tbf}
+            tc qdisc add dev eth0 ingress
+            tc filter add dev eth0 ingress u32 match u32 0 0 action mirred egress redirect dev downlink
+        """
+        with self.entered():
+            subprocess.run(["sh", "-ec", setup], check=True)
+
+    def received_bytes(self):
+        """What has arrived since `limit_link`, with IP headers. Packets that the queue has dropped do not count."""
+        with self.entered():
+            queues = subprocess.check_output(["tc", "-json", "-statistics", "qdisc", "show", "dev", "downlink"])
+        return json.loads(queues)[0]["bytes"]
 
 
 def route(hosts, delay_seconds):

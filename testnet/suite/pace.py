@@ -1,10 +1,15 @@
 """Measures what a caller waits for on a founded members' chain, with all validators up and with one away.
 
-    python testnet/suite/pace.py PALISADE [OTHER_PALISADE]
+    python testnet/suite/pace.py PALISADE [OLDER_PALISADE]
 
 Each binary gets a chain, founded and joined with default settings on hosts with delayed links. The chains run at the
 same time, so that they are compared under the same conditions. The caller asks a gateway on the founder's host, which
 answers only after it has verified the result. This needs root, and fails if the first binary misses a limit.
+
+An older binary, such as that of commit a0e5ec97, adds limits. With four validators, a lone answer takes at most half of
+its time, and with more, no longer. An idle node uses no more CPU and writes no more, with a tolerance for noise.
+
+With `--slow-kbit`, this measures only how many bytes a validator on a slow link receives until it holds a new model.
 """
 
 import argparse
@@ -25,6 +30,7 @@ from concurrent.futures import ThreadPoolExecutor
 import delayed_hosts
 import idle_cost
 import local_net
+import onnx
 
 NAMES = ["alice", "bob", "carol", "dave", "erin", "frank", "grace", "heidi", "ivan", "judy"]
 API_PORT = 8645
@@ -32,6 +38,8 @@ GATEWAY_PORT = 8650
 METRICS_PORT = 9464
 SECRET = "not-secret-" * 4
 PATIENCE_SECONDS = 600
+# A node lists its models at most five times a second, and a refusal would delay the measurement.
+POLL_SECONDS = 0.25
 LONE_CALLS = 15
 # Longer than the blocks that follow a job, and no multiple of a block interval.
 PAUSE_SECONDS = 3.3
@@ -41,13 +49,23 @@ HEALTHY_SECONDS = 45
 RESTART_SECONDS = 20
 RATE_SHARE_MIN = 0.8
 WAIT_SECONDS_MAX = 6
+# The time of a lone answer as a share of the older binary's: in a chain of four, and in a larger one.
+SMALL_CHAIN_VALIDATORS = 4
+SMALL_CHAIN_TIME_SHARE_MAX = 0.5
+LARGE_CHAIN_TIME_SHARE_MAX = 1
+# For measuring noise: an idle node uses only about half a second of CPU time in IDLE_SECONDS.
+IDLE_NOISE_TOLERANCE = 0.1
+WEIGHT_BYTES = 2_000_000
+SLOW_LINK_IDLE_SECONDS = 15
+# As a multiple of the model's size. Packet headers and the chain's other traffic count too.
+RECEIVED_MULTIPLE_MAX = 1.3
 
 
 def wait(what, condition):
     deadline = time.monotonic() + PATIENCE_SECONDS
     while not (value := condition()):
         assert time.monotonic() < deadline, f"not within {PATIENCE_SECONDS} s: {what}"
-        time.sleep(0.1)
+        time.sleep(POLL_SECONDS)
     return value
 
 
@@ -106,6 +124,9 @@ class Firm:
         assert samples, f"{self.name} has no series {series}"
         return sum(samples)
 
+    def stores_model(self, name):
+        return any(model["name"] == name for model in json.loads(self.request(API_PORT, "/v1/models"))["models"])
+
     def node_pid(self):
         with self.host.entered():
             sockets = subprocess.check_output(["ss", "-Hltnp", f"sport = {API_PORT}"], text=True)
@@ -127,9 +148,18 @@ class Chain:
         self.program = program
         self.firms = [Firm(program, name, host, folder) for name, host in zip(NAMES, hosts)]
         self.founder = self.firms[0]
+        self.missed_limits = []
 
     def say(self, text):
         print(f"{self.program.name}: {text}\n", end="", flush=True)
+
+    def check_at_most(self, what, value, limit):
+        if value > limit:
+            self.missed_limits.append(f"{what}: {value:.3f}, but the most allowed is {limit:.3f}")
+
+    def check_at_least(self, what, value, limit):
+        if value < limit:
+            self.missed_limits.append(f"{what}: {value:.3f}, but the least allowed is {limit:.3f}")
 
     def found(self):
         founder, *newcomers = self.firms
@@ -193,24 +223,31 @@ class Chain:
         seconds = local_net.cpu_seconds_by_process([firm.node_pid() for firm in self.firms])
         return sum(seconds.values()) / len(self.firms), sum(map(idle_cost.bytes_written, seconds)) / len(self.firms)
 
+    def failed_rounds(self):
+        return self.founder.metric("palisade_consensus_rounds_failed_total")
+
     def measure_idle(self):
+        """Returns the figures of the mean node by their names."""
         time.sleep(PAUSE_SECONDS)
         before = self.usage()
         time.sleep(IDLE_SECONDS)
         cores, written = ((last - first) / IDLE_SECONDS for first, last in zip(before, self.usage()))
-        self.say(f"an idle node: {cores:.2%} of a core, {written * 3600 / 1e6:.0f} MB written an hour")
+        megabytes_an_hour = written * 3600 / 1e6
+        self.say(f"an idle node: {cores:.2%} of a core, {megabytes_an_hour:.0f} MB written an hour")
+        return {"idle CPU, in % of a core": cores * 100, "idle writes, in MB an hour": megabytes_an_hour}
 
     def measure_healthy(self):
-        """Returns the answers a second, and the number of failed rounds and replaced seats."""
-        failed_rounds = lambda: self.founder.metric("palisade_consensus_rounds_failed_total")
-        failed_before = failed_rounds()
+        """Returns the answers a second."""
+        failed_before = self.failed_rounds()
         waits = self.calls(HEALTHY_SECONDS)
-        failed = failed_rounds() - failed_before
+        failed = self.failed_rounds() - failed_before
         jobs = json.loads(self.founder.request(API_PORT, f"/v1/jobs?limit={min(len(waits), 100)}"))["jobs"]
         records = [json.loads(self.founder.request(API_PORT, f"/v1/jobs/{job['id']}")) for job in jobs]
         replaced = sum(not seat["first_call"] for record in records for seat in record["seats"])
         self.say(f"all up: {rate(waits):.2f} answers a second, {failed:.0f} failed rounds, {replaced} replaced seats")
-        return rate(waits), failed + replaced
+        self.check_at_most("failed rounds with all up", failed, 0)
+        self.check_at_most("replaced seats with all up", replaced, 0)
+        return rate(waits)
 
     def measure_restart(self, firm, how, down_seconds):
         def restart():
@@ -220,20 +257,54 @@ class Chain:
 
         longest = max(self.calls(RESTART_SECONDS, restart))
         self.say(f"{how.name}, and a start after {down_seconds} s: the longest wait is {longest:.2f} s")
+        self.check_at_most(f"the longest wait around {how.name}, in seconds", longest, WAIT_SECONDS_MAX)
         wait("its votes", lambda: json.loads(firm.request(API_PORT, "/v1/status") or "{}").get("signing"))
-        return longest
 
     def measure_load(self, away_seconds):
-        """Returns whether the chain has kept all limits."""
-        healthy_rate, faults = self.measure_healthy()
+        healthy_rate = self.measure_healthy()
         if not away_seconds:
-            return faults == 0
-        restarted = self.measure_restart(self.firms[1], signal.SIGTERM, 0)
-        killed = self.measure_restart(self.firms[2], signal.SIGKILL, RESTART_SECONDS // 2)
+            return
+        self.measure_restart(self.firms[1], signal.SIGTERM, 0)
+        self.measure_restart(self.firms[2], signal.SIGKILL, RESTART_SECONDS // 2)
         waits = self.calls(away_seconds, lambda: self.firms[3].end_node(signal.SIGTERM))
         share = rate(waits) / healthy_rate
         self.say(f"one stopped for {away_seconds} s: {share:.0%} of the answers, the longest wait is {max(waits):.2f} s")
-        return faults == 0 and share >= RATE_SHARE_MIN and max(restarted, killed, *waits) <= WAIT_SECONDS_MAX
+        self.check_at_least("the share of the answers with one stopped", share, RATE_SHARE_MIN)
+        self.check_at_most("the longest wait with one stopped, in seconds", max(waits), WAIT_SECONDS_MAX)
+
+    def measure_slow_link(self, kbit_per_second):
+        model = self.founder.folder / "ballast.onnx"
+        write_incompressible_model(model)
+        firm = self.firms[-1]
+        # The first model must not be counted as traffic of the second.
+        wait("the first model", lambda: firm.stores_model("digits"))
+        time.sleep(PAUSE_SECONDS)
+        firm.host.limit_link(kbit_per_second)
+        time.sleep(SLOW_LINK_IDLE_SECONDS)
+        idle_bytes = firm.host.received_bytes()
+        self.say(f"idle at {kbit_per_second} kbit/s: {idle_bytes / SLOW_LINK_IDLE_SECONDS:.0f} bytes received a second")
+
+        failed_before = self.failed_rounds()
+        start = time.monotonic()
+        self.founder.run("model", "push", model, "--name", model.stem, "--no-wait", home="wallet")
+        wait("the model behind the slow link", lambda: firm.stores_model(model.stem))
+        seconds = time.monotonic() - start
+        # The counter includes the idle time before the push. The idle traffic since then stays in the result.
+        received = firm.host.received_bytes() - idle_bytes
+        failed = self.failed_rounds() - failed_before
+        multiple = received / model.stat().st_size
+        self.say(f"a model: {received} bytes received, {multiple:.2f} times its size")
+        self.say(f"it is held after {seconds:.1f} s, with {failed:.0f} failed rounds")
+        assert multiple >= 1, "fewer bytes than the model has were counted, so the measurement is wrong"
+        self.check_at_most("bytes over the slow link, as a multiple of the model", multiple, RECEIVED_MULTIPLE_MAX)
+
+
+def write_incompressible_model(path):
+    """Writes `spin` with unused random weights, so that compression cannot hide bytes that are sent twice."""
+    model = onnx.load(local_net.ROOT / "examples/demo/spin.onnx")
+    weights = random.randbytes(WEIGHT_BYTES)
+    model.graph.initializer.add(name="unused", data_type=onnx.TensorProto.UINT8, dims=[WEIGHT_BYTES], raw_data=weights)
+    onnx.save(model, path)
 
 
 def application_of(process, log):
@@ -249,6 +320,7 @@ def rate(waits):
 
 
 def measure_lone_calls(chains):
+    """Returns the median seconds of each chain."""
     waits = {chain: [] for chain in chains}
     for _ in range(LONE_CALLS):
         time.sleep(PAUSE_SECONDS)
@@ -256,6 +328,22 @@ def measure_lone_calls(chains):
             waits[chain].append(chain.call_seconds())
     for chain, seconds in waits.items():
         chain.say(f"a lone answer: {statistics.median(seconds):.2f} s ({min(seconds):.2f} to {max(seconds):.2f})")
+    return [statistics.median(seconds) for seconds in waits.values()]
+
+
+def measure_pace(chains, away_seconds):
+    chain = chains[0]
+    is_small = len(chain.firms) == SMALL_CHAIN_VALIDATORS
+    share_max = SMALL_CHAIN_TIME_SHARE_MAX if is_small else LARGE_CHAIN_TIME_SHARE_MAX
+    median, *older_medians = measure_lone_calls(chains)
+    for older_median in older_medians:
+        chain.check_at_most("a lone answer, as a share of the older binary's time", median / older_median, share_max)
+    usage, *older_usages = each(chains, Chain.measure_idle)
+    for older_usage in older_usages:
+        for name, value in usage.items():
+            what = f"{name} (the older binary's, plus {IDLE_NOISE_TOLERANCE:.0%} for noise)"
+            chain.check_at_most(what, value, older_usage[name] * (1 + IDLE_NOISE_TOLERANCE))
+    each(chains, lambda chain: chain.measure_load(away_seconds))
 
 
 def main():
@@ -264,6 +352,7 @@ def main():
     parser.add_argument("--validators", type=int, default=4, choices=range(4, len(NAMES) + 1))
     parser.add_argument("--delay-ms", type=int, default=10, help="of each link, in each direction")
     parser.add_argument("--away-seconds", type=int, default=300, help="0 stops and restarts no validator")
+    parser.add_argument("--slow-kbit", type=int, help="the rate of one validator's link while a model is pushed")
     given = parser.parse_args()
     if os.getpid() != 1:
         # As the first process of a namespace, this one takes all nodes with it when it ends.
@@ -275,10 +364,14 @@ def main():
         hosts = delayed_hosts.connected(given.validators, given.delay_ms / 1000)
         chains.append(Chain(program.resolve(), hosts, pathlib.Path(tempfile.mkdtemp())))
     each(chains, Chain.found)
-    measure_lone_calls(chains)
-    each(chains, Chain.measure_idle)
-    has_kept_limits, *_ = each(chains, lambda chain: chain.measure_load(given.away_seconds))
-    return 0 if has_kept_limits else f"{given.programs[0]} has missed a limit"
+    if given.slow_kbit:
+        each(chains, lambda chain: chain.measure_slow_link(given.slow_kbit))
+    else:
+        measure_pace(chains, given.away_seconds)
+    judged = chains[0]
+    for limit in judged.missed_limits:
+        judged.say(f"missed: {limit}")
+    return 1 if judged.missed_limits else 0
 
 
 if __name__ == "__main__":
