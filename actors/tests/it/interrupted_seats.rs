@@ -70,11 +70,12 @@ fn a_drained_node_gets_no_seats_and_is_available_after_its_restart() {
     cluster.wait_height(2);
     let own = cluster.validator(3);
     let wait_for = |cluster: &Cluster, availability| {
-        let is_shown =
-            |event: &Event| *event == Event::AvailabilityChanged { validator: own, availability };
-        cluster.wait_event(0, "the availability", is_shown);
+        cluster.wait(0, "the availability", |snapshot| {
+            snapshot.state.validators.get(&own).is_some_and(|row| row.availability == availability)
+        });
     };
-    assert!(!cluster.node(3).is_drained());
+    // The node that starts last may miss its first turn, and is then silent until its report.
+    cluster.wait(3, "a node that takes seats", |_| !cluster.node(3).is_drained());
     cluster.node(3).set_host_problem(UnavailableReason::Drained, true);
     // The shutdown waits until the chain shows the drain.
     let drained = cluster.node(3).clone();
