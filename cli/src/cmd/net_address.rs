@@ -116,7 +116,8 @@ mod tests {
 
     #[test]
     fn a_quic_listener_comes_with_one_for_tcp() {
-        let (quic, tcp) = ("/ip4/0.0.0.0/udp/8640/quic-v1", "/ip4/0.0.0.0/tcp/8640");
+        let quic = "/ip4/0.0.0.0/udp/8640/quic-v1";
+        let tcp = "/ip4/0.0.0.0/tcp/8640";
         assert_eq!(to_listeners(&["0.0.0.0:8640".to_owned()]), [quic, tcp]);
         assert_eq!(to_listeners(&[quic.to_owned()]), [quic, tcp]);
         assert_eq!(to_listeners(&[quic.to_owned(), tcp.to_owned()]), [quic, tcp]);
