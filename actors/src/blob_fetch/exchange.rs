@@ -76,6 +76,15 @@ enum Unproven {
     Forged,
 }
 
+/// Whether a push for another validator is passed on, once it is proven.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Forwarding {
+    Always,
+    /// It is the only push that its seat gets through this node until the next block.
+    OncePerBlock,
+    Never,
+}
+
 #[derive(Debug)]
 pub(crate) struct Exchange {
     inputs: Inputs,
@@ -255,28 +264,51 @@ impl Exchange {
             return Ok(());
         }
         let Some(next) = self.routes.towards(&push.validator, &push.job) else { return Ok(()) };
-        if self.crosses_sentry(&from, &next) || (next != from && self.relays(state, source, &push))
-        {
-            let input = SmallInput { manifest: push.manifest, bundle: push.bundle };
-            self.prove(state, &push.job, &push.tx, &input)?;
-            // `prove` has not read the transaction of a job that is in the state, but a receiver
-            // that is a block behind will.
-            let tx = match state.requests.get(&push.job) {
-                Some(job) => included_tx(&self.verified, &state.chain_id(), job.tx, &push.tx)?,
-                None => &push.tx,
-            };
-            self.outgoing.push(next, (push.job, push.validator), tx, &input);
+        let seat = (push.job, push.validator);
+        let forwarding = self.forwarding(state, (from, next), source, seat);
+        if forwarding == Forwarding::Never {
+            return Ok(());
         }
+        let input = SmallInput { manifest: push.manifest, bundle: push.bundle };
+        self.prove(state, &push.job, &push.tx, &input)?;
+        // `prove` has not read the transaction of a job that is in the state, but a receiver
+        // that is a block behind will.
+        let tx = match state.requests.get(&push.job) {
+            Some(job) => included_tx(&self.verified, &state.chain_id(), job.tx, &push.tx)?,
+            None => &push.tx,
+        };
+        // Only a proven push counts. Otherwise a false one would keep the true one from its seat.
+        if forwarding == Forwarding::OncePerBlock {
+            self.answered_since_block.insert(seat);
+        }
+        self.outgoing.push(next, seat, tx, &input);
         Ok(())
     }
 
-    /// Whether this node passes a push on between two members' nodes. Any wallet can give passes to many
-    /// peers, so for those it takes a job that is paid for, and each seat gets one push in a block.
-    fn relays(&mut self, state: &State, source: InputSource, push: &InputPush) -> bool {
-        validators_relay_inputs(state)
-            && (matches!(source, InputSource::Validator(_))
-                || (has_open_seat(state, &push.job, &push.validator)
-                    && self.answered_since_block.insert((push.job, push.validator))))
+    /// How this node treats a push for the seat of `validator` in `job` on its way from one peer to the next.
+    fn forwarding(
+        &self,
+        state: &State,
+        (from, next): (PeerId, PeerId),
+        source: InputSource,
+        (job, validator): (JobId, ValidatorId),
+    ) -> Forwarding {
+        if self.crosses_sentry(&from, &next) {
+            return Forwarding::Always;
+        }
+        if from == next || !validators_relay_inputs(state) {
+            return Forwarding::Never;
+        }
+        if matches!(source, InputSource::Validator(_)) {
+            return Forwarding::Always;
+        }
+        // Any wallet can give passes to many peers, so their pushes need a job that is paid for.
+        let is_answered = self.answered_since_block.contains(&(job, validator));
+        if has_open_seat(state, &job, &validator) && !is_answered {
+            Forwarding::OncePerBlock
+        } else {
+            Forwarding::Never
+        }
     }
 
     fn crosses_sentry(&self, from: &PeerId, to: &PeerId) -> bool {

@@ -810,3 +810,49 @@ fn an_input_reaches_members_that_can_only_dial_out() {
 fn seats_that_can_only_dial_out_ask_for_an_input_through_another_validator() {
     run_a_job_where_members_only_dial_out(JOINER);
 }
+
+/// Method: two validators are down, so no block is built. A sentry stands in for one of them, which has a
+/// seat. A member's full node sends a false push for that seat through a third validator, and then the true
+/// one three times.
+#[test]
+fn a_validator_relays_one_true_push_in_a_block_even_after_a_false_one() {
+    let mut cluster = Cluster::new(4);
+    cluster.genesis = members_genesis(4);
+    let mut cluster = cluster.waiting_for_proposers().start_all();
+    cluster.start_node(JOINER);
+    push_model(&cluster, 0);
+    wait_for_validators(&cluster, JOINER, 4);
+    cluster.gates.iter().for_each(|gate| gate.close());
+    let job = Job::new(&cluster, 1, &[1; 4]);
+    let likely =
+        cluster.node(0).snapshot().state.likely_seats(&job.id, &model(&model_file()).root());
+    let seat = (0..4).find(|index| likely.contains(&cluster.validator(*index))).unwrap();
+    let relay = (seat + 1) % 4;
+    job.post(&cluster, seat).unwrap();
+    // A seat without its input would keep asking the sentry for it.
+    for index in seats(&cluster, &job.wait(&cluster, relay, |phase| phase == Phase::Running)) {
+        cluster.wait(index, "the input", |_| cluster.node(index).holds_input(&job.id));
+    }
+    cluster.stop_node(seat);
+    cluster.stop_node((seat + 2) % 4);
+    wait_for_peers(&cluster, relay, 2);
+    let mut sentry = Intruder::connect(&cluster, 50, relay, Some(seat));
+    wait_for_peers(&cluster, relay, 3);
+
+    let sender = cluster.node(JOINER).net();
+    let send = |pushes: Vec<InputPush>| {
+        let messages = pushes.into_iter().map(InputMessage::Push).collect();
+        sender.send_inputs(cluster.node(relay).net().peer_id(), messages).unwrap();
+    };
+    let push = job.push(&cluster, seat);
+    send(vec![InputPush { bundle: vec![9; 36], ..push.clone() }]);
+    let mut views = cluster.node(relay).net().watch_view();
+    let penalty = views.wait_for(|view| {
+        view.peers.iter().any(|row| row.peer == sender.peer_id() && row.score < 0.0)
+    });
+    cluster.runtime.block_on(async { drop(tokio::time::timeout(TIMEOUT, penalty).await.unwrap()) });
+    send(vec![push.clone(); 3]);
+    let relayed = async { tokio::time::timeout(TIMEOUT, sentry.events.input.recv()).await };
+    let relayed = cluster.runtime.block_on(relayed).unwrap().unwrap().messages;
+    assert_eq!(relayed, [InputMessage::Push(push)]);
+}
