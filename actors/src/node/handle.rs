@@ -271,14 +271,17 @@ impl NodeHandle {
         self.node.host.problems()
     }
 
-    /// Whether the node can stop without missing a seat: its validator, if it has one, is not available
+    /// Whether the node can stop without missing a seat: its validator, if it has one, cannot be called
     /// and has nothing left to do for any job.
     #[must_use]
     pub fn is_drained(&self) -> bool {
         let state = &self.snapshot().state;
         self.node.keys.serving_validator(state).is_none_or(|own| {
             let view = ChainView::of(state, own, |_| false);
-            view.seats.is_empty() && view.availability != Some(Availability::Available)
+            // A silent validator is still called if the others do not suffice.
+            let is_callable =
+                matches!(view.availability, Some(Availability::Available | Availability::Silent));
+            view.seats.is_empty() && !is_callable
         })
     }
 

@@ -74,8 +74,7 @@ fn a_drained_node_gets_no_seats_and_is_available_after_its_restart() {
             snapshot.state.validators.get(&own).is_some_and(|row| row.availability == availability)
         });
     };
-    // The node that starts last may miss its first turn, and is then silent until its report.
-    cluster.wait(3, "a node that takes seats", |_| !cluster.node(3).is_drained());
+    assert!(!cluster.node(3).is_drained());
     cluster.node(3).set_host_problem(UnavailableReason::Drained, true);
     // The shutdown waits until the chain shows the drain.
     let drained = cluster.node(3).clone();
