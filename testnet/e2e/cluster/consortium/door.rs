@@ -1,13 +1,15 @@
 //! The door: only the members' nodes get the chain, and none of them is locked out by being behind.
 
+use std::fmt::Write as _;
 use std::fs;
 use std::net::UdpSocket;
+use std::time::Duration;
 
 use palisade_api::ErrorCode;
 use palisade_api::status::Status;
 use palisade_fixtures::cli::{list, parse, text};
 use palisade_fixtures::client::get;
-use palisade_fixtures::cluster::Cluster;
+use palisade_fixtures::cluster::{Cluster, NAMES};
 use palisade_node::config::Config;
 
 use super::membership::Newcomer;
@@ -21,13 +23,46 @@ const HOST: [&str; 4] = ["--home", "host", "--password-file", "password"];
 /// A node forgets a replaced key after fewer blocks than this.
 const OLD_KEY_BLOCKS: u64 = 80;
 
+/// Longer than a pass or an invitation lasts.
+const MONTH: Duration = Duration::from_secs(31 * 24 * 3_600);
+
 fn found(name: &'static str) -> Cluster {
-    let manifest = "chain_name = \"palisade-local-1\"\naccess = \"members\"\n\
+    found_with(name, &[FOUNDER])
+}
+
+/// The nodes get a clock that [`let_a_month_pass`] can move.
+fn found_with(name: &'static str, validators: &[&str]) -> Cluster {
+    let mut manifest = "chain_name = \"palisade-local-1\"\naccess = \"members\"\n\
         [genesis]\nblock_time = \"200ms\"\n\
-        voting_ms = 600_000\nslash_hold_ms = 1_200_000\nunbonding_ms = 3_600_000\n[node.alice]\n";
-    let net = Cluster::of_manifest(name, manifest);
+        voting_ms = 600_000\nslash_hold_ms = 1_200_000\nunbonding_ms = 3_600_000\n"
+        .to_owned();
+    for validator in validators {
+        writeln!(manifest, "[node.{validator}]").unwrap();
+    }
+    let mut net = Cluster::planned(name);
+    net.cli.set_clock_ahead(Duration::ZERO);
+    net.start_manifest(&manifest);
     net.wait("height >= 2");
     net
+}
+
+/// Moves the nodes' clocks, by which passes expire. The running nodes restart, because a process does not
+/// believe a clock that jumps. The chain's own time gains at most a minute in a block, so this waits only
+/// until that has outlasted the unbonding period.
+fn let_a_month_pass(net: &mut Cluster, running: &[&str]) {
+    let height = net.height(FOUNDER);
+    let unbonded_ms = net.block(FOUNDER, height).time_ms.0 + net.genesis().params.unbonding_ms.0;
+    for node in running {
+        net.testnet("fault", &["kill", node]);
+    }
+    net.cli.set_clock_ahead(MONTH);
+    for node in running {
+        net.testnet("fault", &["resume", node]);
+    }
+    wait_for_height(net, &net.api(FOUNDER), height);
+    net.wait_until("the unbonding period has passed", || {
+        net.block(FOUNDER, net.height(FOUNDER)).time_ms.0 > unbonded_ms
+    });
 }
 
 fn invite(net: &Cluster) -> String {
@@ -148,10 +183,9 @@ fn a_firm_that_reaches_the_chain_only_by_tcp_joins_with_one_command() {
     assert!(listening.contains("/udp/8651/") && listening.contains("/tcp/8651"), "{listening}");
 }
 
-/// No pass is stored, so the length of the absence matters only through what has changed meanwhile.
 #[test]
-fn a_full_node_that_was_off_while_members_and_keys_changed_catches_up() {
-    let net = found("was-off");
+fn a_full_node_that_was_off_for_a_month_while_members_and_keys_changed_catches_up() {
+    let mut net = found("was-off");
     make_full_node(&net);
     let created = at_full_node(&net, &["keys", "new", "--role", "wallet", "--name", "pass"]);
     let wallet = text(&created["address"]);
@@ -163,12 +197,42 @@ fn a_full_node_that_was_off_while_members_and_keys_changed_catches_up() {
     );
     drop(ExtraNode::run(&net, net.cli.command(&HOST)));
 
+    let_a_month_pass(&mut net, &[FOUNDER]);
     succeeds(at(&net, FOUNDER, &["member", "expel", "audit.example", "--yes"]));
     replace_session_key(&net);
     let full = ExtraNode::run(&net, net.cli.command(&HOST));
     wait_for_height(&net, &full.api, net.height(FOUNDER));
     let log = fs::read_to_string(net.cli.path("host.log")).unwrap();
     assert!(log.contains("peer_refused"), "it has known the founder all along: {log}");
+}
+
+#[test]
+fn a_validator_that_was_off_for_a_month_while_members_and_keys_changed_votes_again() {
+    let mut net = found_with("month-away", &NAMES);
+    net.wait("all(signing, validators)");
+    net.testnet("fault", &["kill", "mallory"]);
+    let_a_month_pass(&mut net, &[FOUNDER, "bob", "carol"]);
+    for node in ["bob", "carol", FOUNDER] {
+        succeeds(at(&net, node, &["member", "expel", "audit.example", "--yes"]));
+        if node != FOUNDER {
+            wait_for_others(&net, node);
+        }
+    }
+    replace_session_key(&net);
+
+    net.testnet("fault", &["resume", "mallory"]);
+    wait_for_height(&net, &net.api("mallory"), net.height(FOUNDER));
+    // From now on, no block has enough votes without it.
+    net.testnet("fault", &["kill", "carol"]);
+    wait_for_height(&net, &net.api(FOUNDER), net.height(FOUNDER) + 5);
+}
+
+/// Waits until the founder and carol have the newest block of `node`.
+fn wait_for_others(net: &Cluster, node: &str) {
+    let height = net.height(node);
+    for other in [FOUNDER, "carol"] {
+        wait_for_height(net, &net.api(other), height);
+    }
 }
 
 /// The backup knows neither the other member, nor the founder's own key.
