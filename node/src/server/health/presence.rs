@@ -13,6 +13,7 @@ use palisade_ledger::State;
 use palisade_net::Role;
 use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::params::Access;
+use palisade_protocol::units::Height;
 use palisade_protocol::validators::ValidatorSet;
 
 use super::sync_state::SyncReport;
@@ -63,6 +64,10 @@ struct Observation {
     id: ValidatorId,
     name: String,
     power: u64,
+    /// Height of the newest vote that this node has seen of it.
+    last_vote: Option<Height>,
+    /// Whether its vote is long overdue. One that has just stopped is not silent yet, and nor is anybody
+    /// just after this node has started.
     is_silent: bool,
     /// Whether this node has no connection to it or to its sentries.
     is_unreachable: bool,
@@ -114,6 +119,7 @@ impl Presence {
                 id: member.id,
                 name: validator_name(&snapshot.state, &member.id),
                 power: member.power,
+                last_vote: shared.node.seen_votes().height_of(&member.consensus_key),
                 // A node without peers cannot know whether the others vote.
                 is_silent: !peers.is_empty() && silent.contains(&member.consensus_key),
                 is_unreachable: !(is_own || is_linked || is_behind_sentry),
@@ -152,7 +158,8 @@ impl Presence {
     /// Whether a validator votes; `None` if it is not in the set, or if this node cannot tell.
     pub(crate) fn votes(&self, id: &ValidatorId) -> Option<bool> {
         let found = self.validators.iter().find(|it| it.id == *id)?;
-        (self.of_lost_links != Impact::NodeCutOff).then_some(!found.is_silent)
+        let is_known = found.is_silent || found.last_vote.is_some();
+        (is_known && self.of_lost_links != Impact::NodeCutOff).then_some(!found.is_silent)
     }
 
     /// For example "dave.example does not vote; one more loss stops the chain".
@@ -163,7 +170,14 @@ impl Presence {
         let mut parts = Vec::new();
         match names(|it| it.is_silent).as_slice() {
             [] if self.of_lost_links == Impact::NodeCutOff => {}
-            [] => parts.push("all validators vote".to_owned()),
+            // That nobody is silent yet does not show that all vote, so this says only what was seen.
+            [] => parts.push(match self.validators.iter().map(|it| it.last_vote).min().flatten() {
+                Some(height) => format!("all validators have voted at height {height} or later"),
+                None => {
+                    let unheard = names(|it| it.last_vote.is_none());
+                    format!("this node has seen no recent vote of {}", join(&unheard))
+                }
+            }),
             [name] => parts.push(format!("{name} does not vote")),
             several => parts.push(format!("{} do not vote", join(several))),
         }
@@ -232,7 +246,8 @@ mod tests {
     use super::*;
 
     /// The view of `a`, with a character for each of the validators `a`, `b` and so on: `s` is silent, `u` is
-    /// unreachable, `x` is both, and `W` has ten times the power of the others.
+    /// unreachable, `x` is both, and `W` has ten times the power of the others. Of `n`, no vote was seen. The
+    /// last vote of `u` was at height 8, and that of the others at 9.
     fn presence(access: Access, states: &str) -> Presence {
         let mut entries = Vec::new();
         let mut validators = Vec::new();
@@ -245,6 +260,7 @@ mod tests {
                 id,
                 name: char::from(letter).to_string(),
                 power,
+                last_vote: (state != 'n').then_some(Height(if state == 'u' { 8 } else { 9 })),
                 is_silent: "sx".contains(state),
                 is_unreachable: "ux".contains(state),
             });
@@ -266,7 +282,7 @@ mod tests {
             (".ssssss", "b, c, d, e, f and 1 more do not vote; the chain has stopped"),
             (
                 "..uu",
-                "all validators vote; c, d cannot be reached from here; one more loss may cut this node off",
+                "all validators have voted at height 8 or later; c, d cannot be reached from here; one more loss may cut this node off",
             ),
             (".uuu", "b, c, d cannot be reached from here; this node is cut off"),
         ] {
@@ -274,6 +290,16 @@ mod tests {
             assert_eq!(presence.describe(), expected);
             assert!(!presence.is_ok(), "{states}");
         }
+    }
+
+    #[test]
+    fn only_votes_that_were_seen_are_reported() {
+        let all_seen = presence(Access::Members, "....");
+        assert_eq!(all_seen.describe(), "all validators have voted at height 9 or later");
+        let restarted = presence(Access::Members, ".nn.");
+        assert_eq!(restarted.describe(), "this node has seen no recent vote of b, c");
+        assert_eq!(restarted.votes(&ValidatorId(Digest([b'a'; 32]))), Some(true));
+        assert_eq!(restarted.votes(&ValidatorId(Digest([b'b'; 32]))), None);
     }
 
     #[test]
