@@ -118,10 +118,15 @@ pub(crate) fn run(context: &Context, args: &StatusArgs) -> Result<Exit> {
     }
     print_status(context, &status, args.why);
     warn_of_expiry(context);
+    if !args.check || passes_all_checks(&status) {
+        return Ok(Exit::Ok);
+    }
     let reason = status.reason.or_else(|| network_warnings(&status).find_map(|check| check.code));
-    Ok(match args.check && !passes_all_checks(&status) {
-        true => context.output.problem(&first_failing_check(reason, &status.checks)),
-        false => Exit::Ok,
+    let problem = first_failing_check(reason, &status.checks);
+    Ok(match context.output.format {
+        // The text of the status has the detail and the hint already.
+        Format::Human => context.output.problem_code(&problem),
+        Format::Json | Format::Jsonl => context.output.problem(&problem),
     })
 }
 
@@ -283,7 +288,11 @@ fn wait_until(context: &Context, node: &NodeClient, goal: Goal) -> Result<Option
         }
         let failing: Vec<&Check> = status.checks.iter().filter(|check| !check.ok).collect();
         // What a node says of its validator means little until it has the newest state.
-        let obstacle = failing.iter().copied().find(|check| check.check == "sync").or(match goal {
+        let sync = failing.iter().copied().find(|check| check.check == "sync");
+        // The node names this check before `sync` only if it is why no blocks come.
+        let doppelganger = find_failing(status.reason, &status.checks)
+            .filter(|check| check.code == Some(ErrorCode::CheckDoppelganger));
+        let obstacle = sync.map(|sync| doppelganger.unwrap_or(sync)).or(match goal {
             Goal::Synced => None,
             Goal::Earning if status.can_earn => None,
             Goal::Earning => obstacle_to_earning(&failing),
@@ -294,10 +303,7 @@ fn wait_until(context: &Context, node: &NodeClient, goal: Goal) -> Result<Option
         if needs_person(obstacle) {
             return Err(first_failing_check(obstacle.code, &status.checks).into());
         }
-        if obstacle.check != "sync"
-            && !lacks_workers(obstacle)
-            && models.show(context, node, &status)?
-        {
+        if sync.is_none() && !lacks_workers(obstacle) && models.show(context, node, &status)? {
             waiting = None;
         } else {
             waiting.take_if(|(code, _)| *code != obstacle.code);
@@ -328,9 +334,21 @@ fn check_has_started(context: &Context) -> Result<()> {
     Ok(())
 }
 
+fn find_failing(code: Option<ErrorCode>, checks: &[Check]) -> Option<&Check> {
+    checks.iter().find(|check| !check.ok && check.code == code)
+}
+
+/// The code of the failing check with its detail, because one code can have several causes.
+fn describe_reason(reason: ErrorCode, checks: &[Check]) -> String {
+    match find_failing(Some(reason), checks) {
+        Some(check) => format!("{reason}: {}", check.detail),
+        None => reason.to_string(),
+    }
+}
+
 /// Converts the first failing check, whose code is `reason`, to an error.
 fn first_failing_check(reason: Option<ErrorCode>, checks: &[Check]) -> Problem {
-    let failing = checks.iter().find(|check| !check.ok && check.code == reason);
+    let failing = find_failing(reason, checks);
     let problem = match reason {
         Some(code) => Problem::new(code, failing.map_or("", |check| &check.detail)),
         None => faulty_node("the node cannot earn, and names no reason"),
@@ -372,10 +390,11 @@ fn print_halt(context: &Context) -> Option<Exit> {
 /// Formats the status as text; `with_checks` adds every failing check and its remedy.
 fn format_status(status: &Status, with_checks: bool) -> String {
     let validator = status.validator.map_or_else(|| "no validator".to_owned(), |id| id.to_text());
+    let reason = status.reason.map(|reason| describe_reason(reason, &status.checks));
     let mut lines = vec![
-        match (status.can_earn, &status.reason) {
+        match (status.can_earn, &reason) {
             (true, None) => "can earn".to_owned(),
-            (true, Some(reason @ ErrorCode::CheckTurns)) => {
+            (true, Some(reason)) if status.reason == Some(ErrorCode::CheckTurns) => {
                 format!("can earn, but builds fewer blocks: {reason}")
             }
             (true, Some(reason)) => format!("can earn, but gets fewer seats: {reason}"),
@@ -432,7 +451,7 @@ fn format_status(status: &Status, with_checks: bool) -> String {
 
 /// The remedy for the first failing check, or what a healthy node is good for.
 fn next_step(status: &Status) -> &str {
-    let failing = status.checks.iter().find(|check| !check.ok && check.code == status.reason);
+    let failing = find_failing(status.reason, &status.checks);
     let failing = failing.or_else(|| network_warnings(status).next());
     match failing.and_then(|check| check.fix.as_deref()) {
         Some(fix) => fix,
@@ -587,6 +606,21 @@ mod tests {
         // A node of another release can have checks that this one does not know.
         let unknown = first_failing_check(Some(ErrorCode::parse("check.new")), &[]);
         assert_eq!((unknown.code.as_str(), unknown.exit_code), ("check.new", 8));
+    }
+
+    #[test]
+    fn the_headline_has_the_detail_of_the_failing_check() {
+        let checks = [Check {
+            check: "sync".to_owned(),
+            scope: CheckScope::Votes,
+            ok: false,
+            code: Some(ErrorCode::CheckRefused),
+            detail: "it has no pass".to_owned(),
+            fix: None,
+        }];
+        let describe = |reason| describe_reason(reason, &checks);
+        assert_eq!(describe(ErrorCode::CheckRefused), "check.refused: it has no pass");
+        assert_eq!(describe(ErrorCode::CheckDisk), "check.disk");
     }
 
     #[test]

@@ -175,7 +175,8 @@ impl HealthReport {
         let has_keys = shared.node.consensus_key().is_some() && shared.node.session_key().is_some();
         let detail = match shared.node.validator_taken_over().filter(|_| !has_keys) {
             Some(_) => "this node's keys are registered, and have yet to take effect",
-            None => "consensus and session key",
+            None if has_keys => "consensus and session key",
+            None => "this node lacks the consensus key or the session key",
         };
         if shared.node.is_replaced() {
             self.add(
@@ -255,13 +256,11 @@ impl HealthReport {
         let own = shared
             .registered_validator(snapshot)
             .and_then(|id| Some((id, state.validators.get(&id)?)));
-        self.add(
-            Votes,
-            "registered",
-            ErrorCode::CheckRegistered,
-            own.is_some(),
-            "session key on the chain",
-        );
+        let detail = match own {
+            Some(_) => "session key on the chain",
+            None => "this node's session key is not on the chain",
+        };
+        self.add(Votes, "registered", ErrorCode::CheckRegistered, own.is_some(), detail);
         if let Some((id, validator)) = own {
             self.add_validator_checks(shared, snapshot, &id, validator);
         }
@@ -276,9 +275,10 @@ impl HealthReport {
                     if is_ahead { ErrorCode::CheckSignerAhead } else { ErrorCode::CheckWatermark };
                 (code, false, format!("signs nothing up to height {height}"))
             }
-            None => {
-                (ErrorCode::CheckSigning, self.signing, format!("last {SIGNING_BLOCKS} blocks"))
+            None if self.signing => {
+                (ErrorCode::CheckSigning, true, format!("last {SIGNING_BLOCKS} blocks"))
             }
+            None => (ErrorCode::CheckSigning, false, "this node is not voting".to_owned()),
         };
         self.add(Votes, "signing", code, ok, detail);
         let turns = own.map(|(id, _)| shared.history.turns(&id)).unwrap_or_default();
@@ -489,10 +489,23 @@ impl HealthReport {
     pub(crate) fn first_failure(&self) -> Option<ErrorCode> {
         let own = || self.checks.iter().filter(|check| check.scope != CheckScope::Network);
         let blocking = own().find(|check| check.is_blocking());
+        // When all validators start at once, blocks are missing because of their doppelganger checks.
+        let doppelganger = own().find(|it| !it.ok && it.code == ErrorCode::CheckDoppelganger);
+        let blocking = match blocking {
+            Some(check) if self.lacks_only_blocks(check) => doppelganger.or(blocking),
+            _ => blocking,
+        };
         // The others refuse a node whose member was removed, so it also fails the earlier checks.
         let removed = [ErrorCode::CheckExpelled, ErrorCode::CheckRightEnded];
         let removal = own().find(|check| !check.ok && removed.contains(&check.code));
         removal.or(blocking).or_else(|| own().find(|check| !check.ok)).map(|check| check.code)
+    }
+
+    /// Whether a check fails because nobody commits blocks, and not because this node is behind or has no peers.
+    fn lacks_only_blocks(&self, check: &Check) -> bool {
+        let is_stalled = check.code == ErrorCode::CheckCommitAge;
+        let is_new_chain = check.code == ErrorCode::CheckSync && self.sync.awaits_first_block();
+        is_stalled || (is_new_chain && self.peers_ok)
     }
 
     /// All checks as `/v1/status` lists them.
@@ -666,6 +679,31 @@ mod tests {
         };
         assert!(!failed(ErrorCode::CheckHeldSlash).is_blocking());
         assert!(failed(ErrorCode::CheckAvailable).is_blocking());
+    }
+
+    #[test]
+    fn the_doppelganger_check_is_named_as_the_cause_of_missing_blocks() {
+        use ErrorCode::{CheckCommitAge, CheckDoppelganger, CheckPeers, CheckSigning, CheckSync};
+        let reason = |highest: u64, codes: [ErrorCode; 2]| {
+            let mut report = HealthReport {
+                checks: Vec::new(),
+                signing: false,
+                sync: SyncReport::without_blocks(Height(highest)),
+                presence: None,
+                peers_ok: true,
+                role: NodeRole::Validator,
+            };
+            for code in codes {
+                report.add(CheckScope::Votes, "", code, false, "");
+            }
+            report.first_failure().unwrap()
+        };
+        assert_eq!(reason(9, [CheckCommitAge, CheckDoppelganger]), CheckDoppelganger);
+        assert_eq!(reason(9, [CheckCommitAge, CheckSigning]), CheckCommitAge);
+        assert_eq!(reason(0, [CheckSync, CheckDoppelganger]), CheckDoppelganger);
+        // The check does not end while the node catches up, or has no peers.
+        assert_eq!(reason(9, [CheckSync, CheckDoppelganger]), CheckSync);
+        assert_eq!(reason(9, [CheckPeers, CheckDoppelganger]), CheckPeers);
     }
 
     #[test]

@@ -167,6 +167,11 @@ impl SyncReport {
         self.refusal.is_some() && !self.is_synced()
     }
 
+    /// Whether the chain has begun, and neither this node nor its peers have a block.
+    pub(super) fn awaits_first_block(&self) -> bool {
+        self.highest == Height::ZERO && self.start_ms.is_none()
+    }
+
     /// Explains why the node is not in sync, as an error code and a description.
     pub(crate) fn describe(&self) -> (ErrorCode, String) {
         if let Some(refusal) = self.refusal.filter(|_| !self.is_synced()) {
@@ -288,6 +293,24 @@ mod tests {
 
     use super::*;
 
+    impl SyncReport {
+        /// The report of a node that has no block, and whose peers are at `highest`.
+        pub(crate) fn without_blocks(highest: Height) -> Self {
+            Self {
+                state: classify(Height::ZERO, highest, LAG_MAX, true, None),
+                height: Height::ZERO,
+                highest,
+                is_cut_off: false,
+                no_peers_code: ErrorCode::CheckPeers,
+                refusal: None,
+                pruned_below: None,
+                commit_age_ms: None,
+                start_ms: None,
+                block_ms: 500,
+            }
+        }
+    }
+
     #[test]
     fn a_node_that_does_not_know_the_tip_is_not_synced() {
         let state = |highest, is_tip_known| {
@@ -327,16 +350,9 @@ mod tests {
         for (has_peers, code) in [(true, ErrorCode::CheckCommitAge), (false, ErrorCode::CheckPeers)]
         {
             let report = SyncReport {
-                pruned_below: None,
-                refusal: None,
                 state: SyncState::Stalled(reason.clone()),
-                height: Height::ZERO,
-                highest: Height::ZERO,
                 is_cut_off: !has_peers,
-                no_peers_code: ErrorCode::CheckPeers,
-                commit_age_ms: None,
-                start_ms: None,
-                block_ms: 500,
+                ..SyncReport::without_blocks(Height::ZERO)
             };
             assert_eq!(report.describe(), (code, reason.clone()));
         }
