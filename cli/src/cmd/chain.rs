@@ -65,7 +65,7 @@ pub(crate) fn run(context: &Context, command: &ChainCommand) -> Result<Exit> {
         }
         ChainCommand::Validators => {
             let list = node.transport.validators()?;
-            output.document(&list, || list_lines(&list.validators, validator_lines));
+            output.document(&list, || validator_list(&node, &list.validators));
         }
         ChainCommand::Slashes => {
             let list = node.transport.slashes()?;
@@ -214,6 +214,18 @@ fn chain_lines(chain: &palisade_api::chain::Chain) -> String {
 /// Formats lines of `label value`, with control characters escaped.
 pub(crate) fn labelled_lines(lines: &[(&str, String)]) -> String {
     list_lines(lines, |(label, value)| format!("{label:<16} {}", printable(value)))
+}
+
+/// Lists the validators, and ends with the node's warning about those that are missing. Their last votes do
+/// not show that: on a chain that has stopped, they differ by one height.
+fn validator_list(node: &NodeClient, rows: &[Validator]) -> String {
+    let list = list_lines(rows, validator_lines);
+    // The list is worth showing without the warning.
+    let checks = node.status().map(|status| status.checks).unwrap_or_default();
+    match checks.iter().find(|check| check.check == "validators" && !check.ok) {
+        Some(check) => format!("{list}\nwarning: {}", printable(&check.detail)),
+        None => list,
+    }
 }
 
 fn validator_lines(row: &Validator) -> String {
