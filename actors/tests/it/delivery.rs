@@ -60,8 +60,8 @@ impl Job {
         bundle: Vec<u8>,
         proof: Digest,
     ) -> Self {
-        let (chain, expiry) =
-            (cluster.genesis.chain_id, cluster.node(0).snapshot().height.plus(100));
+        let chain = cluster.genesis.chain_id;
+        let height = cluster.node(0).snapshot().height;
         let manifest = InputManifest::of(&bundle);
         let spec = JobSpec {
             model: model(&model_file()).reference(),
@@ -72,11 +72,13 @@ impl Job {
             fuel_limit: Fuel(2_000_000),
             max_price: Amount::pal(2),
             priority_fee: Amount::ZERO,
-            expiry,
+            // On a busy machine, a queued job must outlast the restart of a node.
+            expiry: height.plus(5_000),
             listing: None,
         };
         let id = spec.job_id(&chain, &key.public().address(), nonce);
         let body = TxBody::SubmitJob(SubmitJob { spec });
+        let expiry = height.plus(100);
         let tx = Tx { fee: Amount(100_000), ..Tx::of_account(key.public(), nonce, expiry, body) };
         Self { id, tx: Signed::sign(tx, key, &chain), manifest, bundle }
     }
