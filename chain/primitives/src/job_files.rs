@@ -5,8 +5,8 @@
 //! output           count ‖ (request hash ‖ response salt ‖ length ‖ response)* ‖ padding
 //! ```
 //! Counts and lengths are big-endian `u32`. The length of both files is public, so zeros pad them to a
-//! multiple of [`PADDING_STEP_BYTES`]. Here a request or a response is only bytes; the crate `requests`
-//! defines what they say.
+//! multiple of [`PADDING_STEP_BYTES`]: the next one, or a [later one](pad_to) if even that would tell too much.
+//! Here a request or a response is only bytes; the crate `requests` defines what they say.
 //!
 //! Validators attest the *result root*, which commits to a Merkle tree with one [`leaf`] for each request.
 //! The output alone gives that root. A proof discloses one leaf or half of it, and the salts keep its
@@ -67,7 +67,7 @@ pub enum JobFileError {
     TooLong { bytes: u64, max: u64 },
     #[error("the file ends inside a record")]
     Truncated,
-    #[error("the file is not padded with zeros to the next multiple of {PADDING_STEP_BYTES} bytes")]
+    #[error("the file is not padded with zeros to a multiple of {PADDING_STEP_BYTES} bytes")]
     Padding,
 }
 
@@ -173,6 +173,20 @@ pub fn input_len(count: u32, request_bytes: u64) -> u64 {
     padded_len(INPUT_HEADER_BYTES.saturating_add(headers).saturating_add(request_bytes))
 }
 
+/// The length of an output with `count` responses that have `response_bytes` together.
+#[must_use]
+pub fn output_len(count: usize, response_bytes: u64) -> u64 {
+    let headers = RESPONSE_HEADER_BYTES.saturating_mul(u64::try_from(count).unwrap_or(u64::MAX));
+    padded_len(LENGTH_BYTES.saturating_add(headers).saturating_add(response_bytes))
+}
+
+/// Appends zeros to an input or an output that is shorter than `bytes`, which is an [`input_len`] or an
+/// [`output_len`]. The padding is in no leaf, so no proof has it.
+pub fn pad_to(file: &mut Vec<u8>, bytes: u64) {
+    let present = u64::from(len_u32(file));
+    file.extend((present..bytes).map(|_| 0));
+}
+
 /// The output of a job.
 ///
 /// # Errors
@@ -186,7 +200,7 @@ pub fn encode_output(responses: &[ResponseRecord<'_>]) -> Result<Vec<u8>, JobFil
 /// The requests in an input.
 ///
 /// # Errors
-/// For anything that [`encode_input`] does not write.
+/// For anything that [`encode_input`] and [`pad_to`] do not write.
 pub fn decode_input(input: &[u8]) -> Result<Vec<RequestRecord<'_>>, JobFileError> {
     read(input, JobSecret::LEN, INPUT_BYTES_MAX, |rest| {
         let mut number = || take(rest).map(u64::from_be_bytes);
@@ -199,7 +213,7 @@ pub fn decode_input(input: &[u8]) -> Result<Vec<RequestRecord<'_>>, JobFileError
 /// The responses in an output.
 ///
 /// # Errors
-/// For anything that [`encode_output`] does not write.
+/// For anything that [`encode_output`] and [`pad_to`] do not write.
 pub fn decode_output(output: &[u8]) -> Result<Vec<ResponseRecord<'_>>, JobFileError> {
     read(output, 0, OUTPUT_BYTES_MAX, |rest| {
         let (request_hash, salt) = (Digest(take(rest)?), Digest(take(rest)?));
@@ -221,7 +235,7 @@ fn write<T>(
         file.extend_from_slice(bytes);
     }
     let bytes = checked_len(&file, bytes_max)?;
-    file.extend((bytes..padded_len(bytes)).map(|_| 0));
+    pad_to(&mut file, padded_len(bytes));
     Ok(file)
 }
 
@@ -237,8 +251,7 @@ fn read<'a, T>(
     let count = take(&mut rest).map(u32::from_be_bytes).ok_or(JobFileError::Truncated)?;
     let records: Option<Vec<T>> = (0..checked_count(count)?).map(|_| record(&mut rest)).collect();
     let records = records.ok_or(JobFileError::Truncated)?;
-    let used = bytes.saturating_sub(len_u32(rest).into());
-    if bytes != padded_len(used) || rest.iter().any(|byte| *byte != 0) {
+    if bytes != padded_len(bytes) || rest.iter().any(|byte| *byte != 0) {
         return Err(JobFileError::Padding);
     }
     Ok(records)

@@ -21,7 +21,7 @@ const NUMBERS: &str = "0 1 50 999999999";
 pub enum ValueKind {
     /// All the rest of the answer.
     Answer,
-    /// A string, number, boolean or null of JSON.
+    /// A value of JSON that contains no other. The `[` of a list with items stands for that list.
     Scalar,
     /// The name of a function.
     Name,
@@ -97,6 +97,8 @@ impl Automaton {
     /// Whether the model could write what it liked in place of `value`, a scalar of JSON that began in
     /// `state`. A string is free if every letter and digit was allowed at each of its positions. So a
     /// pattern cannot dictate a word and then pose as open by allowing many kinds of padding after it.
+    /// An empty list or object is free if it could have had content, and another list if it could have
+    /// been empty.
     ///
     /// # Errors
     /// If the budget is exceeded.
@@ -115,6 +117,8 @@ impl Automaton {
             };
             return Ok(match value {
                 "null" => true,
+                "[" => after(state, b"[]").is_some(),
+                "[]" | "{}" => !self.stays_empty(state, value, budget)?,
                 "true" | "false" => is_whole(b"true") && is_whole(b"false"),
                 _ => NUMBERS.split(' ').all(|number| is_whole(number.as_bytes())),
             });
@@ -131,6 +135,32 @@ impl Automaton {
             state = after(here, character.encode_utf8(&mut [0; 4]).as_bytes());
         }
         Ok(true)
+    }
+
+    /// Whether only the second of `brackets` can follow the first. Any other byte would lead to content:
+    /// the automaton has no dead ends, and a schema allows no white space between empty brackets.
+    fn stays_empty(&self, state: State, brackets: &str, budget: &Budget) -> Result<bool> {
+        budget.work(64)?;
+        let mut bytes = brackets.bytes();
+        let inside = bytes.next().and_then(|open| self.after_byte(state, open));
+        Ok(inside.and_then(|inside| self.forced(inside).next()) == bytes.next())
+    }
+
+    /// The list or object that begins with `byte` in `state`, if it has to be empty. It is then a value
+    /// like a keyword.
+    fn forced_empty(
+        &self,
+        state: State,
+        kind: ValueKind,
+        byte: u8,
+        budget: &Budget,
+    ) -> Result<Option<&'static str>> {
+        let brackets = match (kind, byte) {
+            (ValueKind::Scalar, b'[') => "[]",
+            (ValueKind::Scalar, b'{') => "{}",
+            _ => return Ok(None),
+        };
+        Ok(self.stays_empty(state, brackets, budget)?.then_some(brackets))
     }
 
     /// A depth-first search. Each branch leads to a value, so too many branches show an open place, and
@@ -155,7 +185,10 @@ impl Automaton {
                         Next::Continues => pending.push((edge.next, value.len(), Some(byte))),
                         Next::Ends => is_complete = true,
                         Next::Nothing => {}
-                        Next::Other => return Ok(None),
+                        Next::Other => match self.forced_empty(State(state), kind, byte, budget)? {
+                            Some(empty) => drop(values.insert(empty.to_owned())),
+                            None => return Ok(None),
+                        },
                     }
                 }
             }
@@ -209,6 +242,9 @@ mod tests {
             (r#"{"minimum": 0, "maximum": 1}"#, "|1", "open"),
             (r#"{"type": ["string", "null"]}"#, "|null", "open"),
             (r#"{"type": ["object", "null"]}"#, "|null", "open"),
+            (r#"{"type": ["array", "null"], "maxItems": 0}"#, "|null", "[] null"),
+            (r#"{"type": ["array", "null"], "maxItems": 0}"#, "|[]", "[] null"),
+            (r#"{"anyOf": [{"const": "no"}, {"const": {}}]}"#, r#"|"no""#, r#""no" {}"#),
             (r#"{"pattern": "^no+$"}"#, r#"|"no""#, "open"),
         ] {
             assert_eq!(listed(&schema(source), ValueKind::Scalar, answer), expected, "{source}");

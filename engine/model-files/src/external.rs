@@ -12,8 +12,8 @@ use palisade_onnx_format::{ExternalData, FormatError, Part, plan_inlining};
 use palisade_protocol::limits::MODEL_BYTES_MAX;
 use thiserror::Error;
 
-use crate::ModelFile;
 use crate::folder::{Folder, FolderError, Links, open_named};
+use crate::{FileKind, ModelFile};
 
 /// Why a model cannot be made into one file.
 #[derive(Debug, Error)]
@@ -22,6 +22,10 @@ pub enum ExternalDataError {
     /// The model file itself cannot be opened.
     #[error(transparent)]
     Open(FolderError),
+    #[error("the file is {0}, not an ONNX model")]
+    OtherFormat(FileKind),
+    #[error("external data {0:?} is a Git LFS pointer")]
+    LfsPointer(String),
     /// The model is malformed.
     #[error(transparent)]
     Model(#[from] FormatError),
@@ -45,6 +49,8 @@ impl ExternalDataError {
     #[must_use]
     pub const fn hint(&self) -> Option<&'static str> {
         match self {
+            Self::OtherFormat(kind) => Some(kind.hint()),
+            Self::LfsPointer(_) => Some(FileKind::LfsPointer.hint()),
             Self::Name(_) => Some(
                 "Every validator gets a model's files. \
                  If that file does hold weights, save the model again: \
@@ -55,8 +61,8 @@ impl ExternalDataError {
                 Some("Put the complete data file beside the model, as a file and not as a link.")
             }
             Self::Model(_) => Some(
-                "Give a complete .onnx file (after git clone, run git lfs pull), or the folder that has \
-                 config.json and the weights. docs/reference/models.md says how to export other models.",
+                "Give a complete .onnx file, or the folder that has config.json and the weights. \
+                 docs/reference/models.md says how to export other models.",
             ),
             Self::Io(_) => Some("Set TMPDIR to a folder with enough free space for the model."),
             _ => None,
@@ -82,6 +88,9 @@ pub fn inline_external_data<E: From<ExternalDataError> + From<FormatError> + Fro
     name: &str,
     mut open: impl FnMut(&str) -> Result<ModelFile, E>,
 ) -> Result<ModelFile, E> {
+    if let Some(kind) = FileKind::of(&model)? {
+        return Err(ExternalDataError::OtherFormat(kind).into());
+    }
     check_length(model.len())?;
     let mut files = BTreeMap::new();
     let locate = |external: &ExternalData| -> Result<_, E> {
@@ -90,7 +99,12 @@ pub fn inline_external_data<E: From<ExternalDataError> + From<FormatError> + Fro
             return Err(ExternalDataError::Name(external.location.clone()).into());
         }
         if !files.contains_key(location) {
-            files.insert(location.to_owned(), open(location)?);
+            let data = open(location)?;
+            // Weights can start with any bytes, so the short signatures mean nothing here.
+            if FileKind::of(&data)? == Some(FileKind::LfsPointer) {
+                return Err(ExternalDataError::LfsPointer(location.to_owned()).into());
+            }
+            files.insert(location.to_owned(), data);
         }
         let (file, start) = (&files[location], external.offset);
         let end = external.length.map_or(file.len(), |length| start.saturating_add(length));

@@ -2,7 +2,7 @@
 //!
 //! [`external`] makes one file of an ONNX model and its external data, [`describe`] creates the
 //! manifest of that file, and [`npy`] reads and writes tensors. [`folder`] opens the files of a
-//! downloaded model without reaching any others.
+//! downloaded model without reaching any others. [`FileKind`] recognises a file of another format.
 //!
 //! A manifest repeats what a file declares. Whether validators can run the model is a question for
 //! the engine: see `check_model` in `palisade-runner`.
@@ -11,7 +11,9 @@
 pub mod describe;
 pub mod external;
 pub mod folder;
+mod kind;
 mod model_file;
 pub mod npy;
 
+pub use kind::FileKind;
 pub use model_file::{ModelFile, ModelReader};

@@ -263,6 +263,10 @@ impl Builder<'_> {
         operator.check.map_or(Ok(()), |check| check(&node))?;
         if let Some(prepare) = operator.prepare {
             node.prepared = prepare(&node)?;
+            if operator.codec.is_some() {
+                // Their bytes stay counted, in place of what was built from them.
+                node.attributes = Attributes::default();
+            }
         }
         if let Some(outputs) = self.fold_node(&node, &scope.graph.constants) {
             let mut named = proto.output.iter().zip(outputs);

@@ -1,8 +1,8 @@
 //! [`Image`]: a loaded model as bytes, from which another process runs it without decoding, copying
-//! or packing its weights again.
+//! or packing its weights again, or building its decision trees.
 //!
 //! ```text
-//! weights       the elements of constants and of packed weights, each list aligned to a cache line
+//! weights       the elements of constants, packed weights and trees, each list aligned to a cache line
 //! description   the checked graph; it refers to the weights by position
 //! footer        the length of the description, and the fuel for opening the image
 //! ```
@@ -245,7 +245,7 @@ pub(crate) trait Stored: Sized {
 }
 
 /// Implements [`Stored`] for a struct, given all its fields, or for an enum whose variants have one
-/// field each, given a tag for each variant.
+/// field each, given a tag for each variant. Variants without fields are listed in square brackets.
 macro_rules! stored {
     ($type:ty { $($field:ident),+ $(,)? }) => {
         impl $crate::image::Stored for $type {
@@ -278,6 +278,22 @@ macro_rules! stored {
             }
         }
     };
+    ($type:ty [$($tag:literal: $variant:ident),+ $(,)?]) => {
+        impl $crate::image::Stored for $type {
+            fn write(&self, image: &mut $crate::image::ImageWriter<'_>) -> std::io::Result<()> {
+                match self {
+                    $(Self::$variant => image.write::<u8>(&$tag),)+
+                }
+            }
+
+            fn read(image: &mut $crate::image::ImageReader) -> $crate::error::Result<Self> {
+                match image.read::<u8>()? {
+                    $($tag => Ok(Self::$variant),)+
+                    _ => Err($crate::image::damaged()),
+                }
+            }
+        }
+    };
 }
 pub(crate) use stored;
 
@@ -296,7 +312,7 @@ macro_rules! stored_numbers {
         })+
     };
 }
-stored_numbers!(u8 i32 i64 u64 usize f32);
+stored_numbers!(u8 i32 i64 u64 usize f32 f64);
 const _: () = assert!(size_of::<usize>() == 8, "the fuel of an image counts its bytes");
 
 impl Stored for bool {

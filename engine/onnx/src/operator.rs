@@ -92,7 +92,8 @@ pub(crate) type OperatorFn = fn(&mut Call<'_>) -> Result<Vec<Tensor>>;
 pub(crate) type Prepared = Option<Arc<dyn Any + Send + Sync>>;
 
 /// Checks a node when the model is loaded and derives the data for its runs ([`Call::prepared`]).
-/// It runs again whenever an image is opened, so its time must be linear in the size of the attributes.
+/// It runs again whenever an image is opened, unless the row names it with [`Operator::build`], so its
+/// time must be linear in the size of the attributes.
 pub(crate) type PrepareFn = fn(node: &Node) -> Result<Prepared>;
 
 /// Checks a node when the model is loaded.
@@ -105,26 +106,31 @@ pub(crate) type CheckFn = fn(node: &Node) -> Result<()>;
 pub(crate) type PackFn =
     fn(node: &Node, constants: &mut [Option<Tensor>], claim: Claim<'_>) -> Prepared;
 
-/// How an operator packs its weights, and how an image stores the result.
+/// How an image stores the data that a node has derived.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Packing {
-    pub(crate) pack: PackFn,
+pub(crate) struct Codec {
     pub(crate) write: fn(&Prepared, &mut ImageWriter<'_>) -> io::Result<()>,
     pub(crate) read: fn(&mut ImageReader) -> Result<Prepared>,
 }
 
-fn write_packed<T: Stored + 'static>(
-    packed: &Prepared,
+impl Codec {
+    const fn of<T: Stored + Send + Sync + 'static>() -> Self {
+        Self { write: write_prepared::<T>, read: read_prepared::<T> }
+    }
+}
+
+fn write_prepared<T: Stored + 'static>(
+    prepared: &Prepared,
     image: &mut ImageWriter<'_>,
 ) -> io::Result<()> {
-    image.write(&packed.is_some())?;
-    packed.iter().try_for_each(|packed| {
-        let wrong_type = || io::Error::other("the row names another type of packed weights");
-        image.write_shared::<T>(packed.downcast_ref().ok_or_else(wrong_type)?)
+    image.write(&prepared.is_some())?;
+    prepared.iter().try_for_each(|prepared| {
+        let wrong_type = || io::Error::other("the row names another type of prepared data");
+        image.write_shared::<T>(prepared.downcast_ref().ok_or_else(wrong_type)?)
     })
 }
 
-fn read_packed<T: Stored + Send + Sync + 'static>(image: &mut ImageReader) -> Result<Prepared> {
+fn read_prepared<T: Stored + Send + Sync + 'static>(image: &mut ImageReader) -> Result<Prepared> {
     image.read::<bool>()?.then(|| image.read_shared::<T>()).transpose()
 }
 
@@ -156,7 +162,9 @@ pub(crate) struct Operator {
     pub(crate) millifuel_per_write: u64,
     pub(crate) prepare: Option<PrepareFn>,
     pub(crate) check: Option<CheckFn>,
-    pub(crate) pack: Option<Packing>,
+    pub(crate) pack: Option<PackFn>,
+    /// Set if an image holds the result of `prepare` or `pack`.
+    pub(crate) codec: Option<Codec>,
     /// Replaces the node by other nodes when the model is loaded, so `run` is never called.
     pub(crate) expand: Option<ExpandFn>,
     pub(crate) run: OperatorFn,
@@ -178,6 +186,7 @@ pub(crate) const fn operator(name: &'static str, run: OperatorFn) -> Operator {
         prepare: None,
         check: None,
         pack: None,
+        codec: None,
         expand: None,
         run,
     }
@@ -257,6 +266,17 @@ impl Operator {
         self
     }
 
+    /// Like [`Operator::prepare`], but `build` runs only when the model is loaded. Its result, a `T`,
+    /// replaces the node's attributes, in memory and in the image, so a run cannot read them.
+    pub(crate) const fn build<T: Stored + Send + Sync + 'static>(
+        mut self,
+        build: PrepareFn,
+    ) -> Self {
+        self.prepare = Some(build);
+        self.codec = Some(Codec::of::<T>());
+        self
+    }
+
     pub(crate) const fn check(mut self, check: CheckFn) -> Self {
         self.check = Some(check);
         self
@@ -264,7 +284,8 @@ impl Operator {
 
     /// `T` is the type that `pack` returns.
     pub(crate) const fn pack<T: Stored + Send + Sync + 'static>(mut self, pack: PackFn) -> Self {
-        self.pack = Some(Packing { pack, write: write_packed::<T>, read: read_packed::<T> });
+        self.pack = Some(pack);
+        self.codec = Some(Codec::of::<T>());
         self
     }
 

@@ -90,10 +90,10 @@ impl Builder<'_> {
     }
 
     fn pack_node(&mut self, node: &mut Node, constants: &[Constant], pool: &mut Pool) {
-        let Some(packing) = node.operator.pack else { return };
+        let Some(pack) = node.operator.pack else { return };
         let (job, table) = (job_of(node, constants), multiplied_table(node, constants));
         if !pool.done.contains_key(&job) {
-            let packed = self.perform(node, packing.pack, constants, pool);
+            let packed = self.perform(node, pack, constants, pool);
             pool.done.insert(job.clone(), packed);
         }
         let (prepared, replaced) = &pool.done[&job];

@@ -6,7 +6,8 @@ use std::fmt;
 use palisade_primitives::units::Fuel;
 use serde::{Deserialize, Serialize};
 
-use crate::Table;
+use crate::policy::ScoreRange;
+use crate::{Policy, Table};
 
 /// Names of the inputs and outputs of the graph of a model with a card.
 pub mod ports {
@@ -45,7 +46,7 @@ pub enum Task {
 }
 
 /// The card of a model of texts or tables. Its manifest holds it as JSON, so the model's root covers it.
-/// That of a table has only `task`, `table` and `fuel`.
+/// That of a table has only `task`, `table`, `policy` and `fuel`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Card {
@@ -65,6 +66,9 @@ pub struct Card {
     pub end_tokens: Vec<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub table: Option<Table>,
+    /// Only for a table or a text classifier. Without one, no response has a decision.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub policy: Option<Policy>,
     pub fuel: FuelFormula,
     /// The SHA-256 of each file that the import has read, by its path.
     #[serde(default)]
@@ -109,7 +113,7 @@ pub struct ChatFeatures {
 pub struct FuelFormula {
     /// The fuel for opening graph, tokenizer and template, which a job pays once.
     pub setup: u64,
-    /// A polynomial for one text, pair, prompt or row.
+    /// A polynomial for one text, pair or prompt, or for one row with the runs for its reasons.
     pub terms: Vec<FuelTerm>,
 }
 
@@ -164,7 +168,26 @@ impl Card {
         if self.table.is_some() != (self.task == Task::Table) {
             return Err("a card has columns exactly if its task is a table");
         }
-        self.table.as_ref().map_or(Ok(()), Table::check)
+        self.table.as_ref().map_or(Ok(()), Table::check)?;
+        self.check_policy()
+    }
+
+    fn check_policy(&self) -> Result<(), &'static str> {
+        let Some(policy) = &self.policy else {
+            let has_baseline = self.table.as_ref().is_some_and(|table| table.baseline.is_some());
+            return if has_baseline { Err("a baseline needs a policy") } else { Ok(()) };
+        };
+        match (self.task, &self.table, &self.head) {
+            (Task::Table, Some(table), _) if table.labels.is_empty() => {
+                policy.check(&[], ScoreRange::Unbounded)
+            }
+            (Task::Table, Some(table), _) => policy.check(&table.labels, ScoreRange::Probability),
+            (Task::Classification, _, Some(head)) => match head.activation {
+                Activation::Identity => policy.check(&head.labels, ScoreRange::Unbounded),
+                _ => policy.check(&head.labels, ScoreRange::Probability),
+            },
+            _ => Err("only a model of tables or a text classifier can have a policy"),
+        }
     }
 
     /// `None` if the bytes are empty or not a card.

@@ -90,9 +90,10 @@ impl Request {
             "the reference has {bytes} bytes, at most {REFERENCE_BYTES_MAX} allowed"
         );
         let (task, table) = (self.body.task(), card.and_then(|card| card.table.as_ref()));
+        // A table's codes would give a proof whose numbers nobody can read, and tensors would bypass a policy.
+        let takes_tensors = card.is_none_or(|card| card.table.is_none() && card.policy.is_none());
         match (&self.body, card.filter(|card| card.task == task)) {
-            // A table's codes would give a proof whose numbers nobody can read.
-            (RequestBody::Tensors { tensors, outputs }, _) if table.is_none() => {
+            (RequestBody::Tensors { tensors, outputs }, _) if takes_tensors => {
                 manifest.accepts(tensors).map_err(|error| Refusal::invalid("/tensors", error))?;
                 check_outputs(outputs, manifest)?;
             }

@@ -7,7 +7,10 @@
 use palisade_primitives::units::Fuel;
 
 use crate::encoding::to_json;
-use crate::{Card, Chat, Generation, Json, Prompt, Request, RequestBody, Table, TokenCounts};
+use crate::{
+    Card, Chat, Generation, Json, Policy, Prompt, REASONS_MAX, Request, RequestBody, Response,
+    Table, TokenCounts,
+};
 
 /// For the salts and hashes of a request, and for an error as its response.
 pub const REQUEST_FUEL: u64 = 12_000;
@@ -28,8 +31,20 @@ pub const LABEL_BYTE_FUEL: u64 = 8;
 /// For finding and coding the value of a column, and for comparing it with one category.
 const COLUMN_FUEL: u64 = 300;
 const CATEGORY_FUEL: u64 = 20;
+/// For starting the graph on a mixed row, and for the logarithm of its score.
+const MIXED_ROW_FUEL: u64 = 1_000;
+/// For copying a value into a mixed row, twice.
+const MIXED_VALUE_FUEL: u64 = 2;
 /// The longest form of a number in JSON.
 const NUMBER_BYTES: usize = 24;
+/// The JSON of a request or a response for a row, without its columns, labels and reference.
+const ROW_FRAME_BYTES: usize = 64;
+/// The JSON of a decision with its score, and of a band with its limit, without any names.
+const DECISION_FRAME_BYTES: usize = 80 + NUMBER_BYTES;
+const BAND_FRAME_BYTES: usize = 20 + NUMBER_BYTES;
+/// The JSON around the list of reasons, and around the column and the value of each.
+const REASONS_FRAME_BYTES: usize = 16;
+const REASON_FRAME_BYTES: usize = 28;
 
 /// For looking at a logit of a model that generates.
 pub const LOGIT_FUEL: u64 = 3;
@@ -112,18 +127,31 @@ impl Request {
     /// It allows for the longest value of each column. A proof shows the limits of its request and its
     /// job, which would otherwise tell how long the other rows are.
     fn fuel_of_row(&self, card: &Card, table: &Table) -> Fuel {
-        let columns = table.columns.iter().map(|column| {
-            let texts = column.categories().iter().filter_map(Json::as_str);
-            column.name.len() + 6 + texts.map(str::len).fold(NUMBER_BYTES, usize::max)
-        });
-        let rest = (64 + self.reference.as_ref().map_or(0, String::len)).next_multiple_of(256);
-        let json = (columns.sum::<usize>() + rest) as u64;
+        let rest = (ROW_FRAME_BYTES + self.reference_bytes()).next_multiple_of(256);
+        let json = (longest_values_bytes(table) + rest) as u64;
+        let runs = 1 + table.baseline.as_ref().map_or(0, |_| mixed_rows(table.columns.len()));
         Fuel(sum([
             REQUEST_FUEL + json * (REQUEST_BYTE_FUEL + JSON_BYTE_FUEL) + table_fuel(table),
             card.fuel.at(TokenCounts::default()).0,
-            table.labels.len() as u64 * (SCORE_FUEL + ENTRY_FUEL),
-            row_response_bytes(table) * (RESPONSE_BYTE_FUEL + LABEL_BYTE_FUEL),
+            table.labels.len().max(1) as u64 * (runs * SCORE_FUEL + ENTRY_FUEL),
+            card.policy.as_ref().map_or(0, decision_fuel),
+            reasons_fuel(table),
+            row_response_bytes(card, table) * (RESPONSE_BYTE_FUEL + LABEL_BYTE_FUEL),
         ]))
+    }
+
+    fn reference_bytes(&self) -> usize {
+        self.reference.as_deref().map_or(0, escaped_bytes)
+    }
+
+    /// The length that this request counts for in the size and the fuel of its job, unless it is longer. Both
+    /// are public, so the row of a model with a policy counts as the longest that the card allows. For any
+    /// other request it is 0.
+    #[must_use]
+    pub fn padded_bytes(&self, card: &Card) -> u64 {
+        let table = card.table.as_ref().filter(|_| card.policy.is_some());
+        let bytes = |table| longest_values_bytes(table) + ROW_FRAME_BYTES + self.reference_bytes();
+        table.map_or(0, bytes) as u64
     }
 
     /// The part of [`Self::fuel`] that is for the graph and the response.
@@ -148,7 +176,8 @@ impl Request {
             sum([graph.0, scores * SCORE_FUEL, entries * ENTRY_FUEL])
         });
         let bytes = self.response_bytes(card, tokens);
-        Fuel(sum(runs.chain([bytes.saturating_mul(RESPONSE_BYTE_FUEL + LABEL_BYTE_FUEL)])))
+        let writing = bytes.saturating_mul(RESPONSE_BYTE_FUEL + LABEL_BYTE_FUEL);
+        Fuel(sum(runs.chain([writing, card.policy.as_ref().map_or(0, decision_fuel)])))
     }
 
     /// A limit for the response to a text request, which only unusual texts exceed.
@@ -158,9 +187,11 @@ impl Request {
         let labels = labels(card).iter().map(|label| ENTRY_BYTES + label.len() as u64);
         let answer = match &self.body {
             RequestBody::Tensors { .. } => 0,
-            RequestBody::Table { .. } => return card.table.as_ref().map_or(0, row_response_bytes),
+            RequestBody::Table { .. } => {
+                return card.table.as_ref().map_or(0, |table| row_response_bytes(card, table));
+            }
             RequestBody::Embedding { .. } => 4 * dimensions(card),
-            RequestBody::Classification { .. } => labels.sum(),
+            RequestBody::Classification { .. } => classes_bytes(card),
             RequestBody::TokenClassification { .. } => {
                 input.saturating_mul(labels.fold(0, u64::max))
             }
@@ -176,6 +207,20 @@ impl Request {
         };
         // This allows for an unread span at every second token.
         sum([1_024, 40 * input, answer])
+    }
+}
+
+impl Response {
+    /// As [`Request::padded_bytes`]: a decision counts as the longest that the card allows.
+    #[must_use]
+    pub fn padded_bytes(&self, card: &Card) -> u64 {
+        match (self, &card.table) {
+            (Self::Table { decision: Some(_), .. }, Some(table)) => row_response_bytes(card, table),
+            (Self::Classification { decision: Some(_), input, .. }, _) => {
+                ENTRY_BYTES + classes_bytes(card) + to_json(input).len() as u64
+            }
+            _ => 0,
+        }
     }
 }
 
@@ -196,8 +241,72 @@ pub fn table_fuel(table: &Table) -> u64 {
     sum(categories.map(|count| COLUMN_FUEL + count * CATEGORY_FUEL))
 }
 
-fn row_response_bytes(table: &Table) -> u64 {
-    64 + sum(table.labels.iter().map(|label| 48 + label.len() as u64))
+/// The fuel for comparing a score with the limits of a policy, and for copying that into the response.
+#[must_use]
+pub fn decision_fuel(policy: &Policy) -> u64 {
+    ENTRY_FUEL * policy.bands.len() as u64 + LABEL_BYTE_FUEL * decision_bytes(policy) as u64
+}
+
+/// How often the graph runs to find the reasons for a row with this many columns: on the baseline, and three
+/// times for each column.
+#[must_use]
+pub const fn mixed_rows(columns: usize) -> u64 {
+    1 + 3 * columns as u64
+}
+
+/// The fuel for finding reasons, outside the graph. It is 0 without a baseline.
+#[must_use]
+pub fn reasons_fuel(table: &Table) -> u64 {
+    let columns = table.columns.len();
+    let mixing = mixed_rows(columns) * (MIXED_ROW_FUEL + MIXED_VALUE_FUEL * columns as u64);
+    let listing = REASONS_MAX as u64 * ENTRY_FUEL;
+    table.baseline.as_ref().map_or(0, |_| sum([table_fuel(table), mixing, listing]))
+}
+
+/// The JSON of a row with the longest value in each column.
+fn longest_values_bytes(table: &Table) -> usize {
+    let columns = table.columns.iter().map(|column| {
+        let texts = column.categories().iter().filter_map(Json::as_str);
+        escaped_bytes(&column.name) + 6 + texts.map(escaped_bytes).fold(NUMBER_BYTES, usize::max)
+    });
+    columns.sum()
+}
+
+/// The longest response to a row.
+fn row_response_bytes(card: &Card, table: &Table) -> u64 {
+    let labels: usize = table.labels.iter().map(|label| 48 + escaped_bytes(label)).sum();
+    let decision = card.policy.as_ref().map_or(0, decision_bytes);
+    let reasons = table.baseline.as_ref().map_or(0, |baseline| {
+        let lengths = baseline.iter().map(|(column, value)| {
+            escaped_bytes(column) + value.as_str().map_or(NUMBER_BYTES, escaped_bytes)
+        });
+        REASONS_FRAME_BYTES + REASONS_MAX * (REASON_FRAME_BYTES + lengths.fold(0, usize::max))
+    });
+    (ROW_FRAME_BYTES + labels + decision + reasons) as u64
+}
+
+/// The longest labels and decision in the response of a text classifier.
+fn classes_bytes(card: &Card) -> u64 {
+    let labels = labels(card).iter().map(|label| ENTRY_BYTES + label.len() as u64);
+    labels.sum::<u64>() + card.policy.as_ref().map_or(0, decision_bytes) as u64
+}
+
+/// The longest decision of a policy.
+fn decision_bytes(policy: &Policy) -> usize {
+    let names = || policy.bands.iter().map(|band| escaped_bytes(&band.name));
+    let bands: usize = names().map(|name| BAND_FRAME_BYTES + name).sum();
+    let label = policy.label.as_deref().map_or(0, escaped_bytes);
+    DECISION_FRAME_BYTES + names().fold(0, usize::max) + label + bands
+}
+
+/// An upper bound on the length of a text in JSON, without its quotation marks.
+fn escaped_bytes(text: &str) -> usize {
+    let length = |byte| match byte {
+        b'"' | b'\\' => 2,
+        ..b' ' => 6,
+        _ => 1,
+    };
+    text.bytes().map(length).sum()
 }
 
 /// An upper bound on the fuel for choosing and scoring tokens, outside the graph.

@@ -89,6 +89,8 @@ mod tests {
         let code = |response: Response| RequestError::code_of(&response.to_bytes());
         let refused = RequestError::ChatRefused { message: "private".to_owned() };
         assert_eq!(code(Response::Error(refused)), Some("chat_refused"));
-        assert_eq!(code(Response::Table { labels: Vec::new(), value: None }), None);
+        let answer =
+            Response::Table { decision: None, reasons: None, labels: Vec::new(), value: None };
+        assert_eq!(code(answer), None);
     }
 }

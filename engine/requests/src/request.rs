@@ -14,8 +14,8 @@ pub struct Request {
     pub reference: Option<String>,
 }
 
-/// What the model gets. It must be for the task in the model's card, or tensors for any model but
-/// one of tables.
+/// What the model gets. It must be for the task in the model's card, or tensors for any model that
+/// has neither a table nor a policy.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(tag = "task", rename_all = "kebab-case", deny_unknown_fields)]
 pub enum RequestBody {

@@ -5,7 +5,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::encoding::tensor_headers;
-use crate::{Activation, RequestError, Task, Tensor};
+use crate::{Activation, Decision, Reason, RequestError, Task, Tensor};
 
 /// The answer to a request, or why there is none. Only validators write it.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -25,6 +25,9 @@ pub enum Response {
         input: InputUsage,
     },
     Classification {
+        /// `None` if the card has no policy.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        decision: Option<Decision>,
         /// All labels, the best first.
         labels: Vec<Label>,
         activation: Activation,
@@ -42,6 +45,13 @@ pub enum Response {
     },
     Generation(Box<Generated>),
     Table {
+        /// `None` if the card has no policy.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        decision: Option<Decision>,
+        /// What counted most against the row, the strongest first. `None` if the card has no baseline, or if
+        /// the decision is the most favourable one. Empty if the model can give no reasons for this row.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        reasons: Option<Vec<Reason>>,
         /// All classes, the most likely first. Empty if the model gives a number.
         labels: Vec<Probability>,
         value: Option<f32>,
@@ -213,6 +223,17 @@ pub struct Token {
 }
 
 impl Response {
+    /// `None` for an error, and for a model without a policy.
+    #[must_use]
+    pub const fn decision(&self) -> Option<&Decision> {
+        match self {
+            Self::Classification { decision, .. } | Self::Table { decision, .. } => {
+                decision.as_ref()
+            }
+            _ => None,
+        }
+    }
+
     /// `None` unless it answers a text.
     #[must_use]
     pub fn input(&self) -> Option<&InputUsage> {

@@ -30,6 +30,10 @@ pub struct Table {
     /// its rows. No request has them, so no proof suggests that they have counted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ignored: Vec<String>,
+    /// A row that the card's policy decides most favourably. The reasons for a decision are the columns in
+    /// which a request does worse than this row, so another baseline gives other reasons.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub baseline: Option<Row>,
 }
 
 /// One value of a row.
@@ -84,6 +88,9 @@ impl Table {
         let is_nested = |value: &Json| matches!(value, Json::Array(_) | Json::Object(_));
         if self.columns.iter().flat_map(Column::categories).any(is_nested) {
             return Err("a category is a string, a number or a boolean");
+        }
+        if self.baseline.as_ref().is_some_and(|row| self.encode(row).is_err()) {
+            return Err("the baseline is not a row that the model takes");
         }
         Ok(())
     }

@@ -21,6 +21,7 @@ fn card(task: Task) -> Card {
     let term = |factors: &[Factor]| FuelTerm { coefficient: 1_000, factors: factors.to_vec() };
     Card {
         table: None,
+        policy: None,
         task,
         tokens_max: 100,
         vocabulary_size: 10,

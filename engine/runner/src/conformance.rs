@@ -15,7 +15,7 @@ use palisade_onnx::{Budget, Image, Limits, Model};
 use palisade_protocol::digest::{Digest, Tag, sha256, tagged_hash};
 use palisade_protocol::job::DeclineReason;
 
-pub use self::requests::{run_requests, text_model};
+pub use self::requests::{deciding_model, run_requests, text_model};
 use crate::report::{RunnerReport, RunnerResult};
 
 macro_rules! vectors {

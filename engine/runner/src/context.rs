@@ -84,6 +84,8 @@ pub(crate) struct Context<'a> {
     /// The most memory that a run of the graph has used for this request.
     peak_bytes: u64,
     is_in_graph: bool,
+    /// The zeros that the job's output gets for this response.
+    padding_bytes: u64,
 }
 
 impl<'a> Context<'a> {
@@ -93,9 +95,17 @@ impl<'a> Context<'a> {
         limits: RequestLimits,
         job_fuel_left: u64,
     ) -> Self {
-        let (fuel_max, memory_left) = (limits.fuel.0.min(job_fuel_left), limits.memory_bytes);
-        let (fuel_used, peak_bytes, is_in_graph) = (0, 0, false);
-        Self { graph, runs, limits, fuel_max, fuel_used, memory_left, peak_bytes, is_in_graph }
+        Self {
+            graph,
+            runs,
+            limits,
+            fuel_max: limits.fuel.0.min(job_fuel_left),
+            fuel_used: 0,
+            memory_left: limits.memory_bytes,
+            peak_bytes: 0,
+            is_in_graph: false,
+            padding_bytes: 0,
+        }
     }
 
     /// Runs the graph with the fuel and the memory that are left.
@@ -167,6 +177,23 @@ impl<'a> Context<'a> {
             return Err(RequestError::ResponseTooLarge { bytes });
         }
         self.charge(bytes * RESPONSE_BYTE_FUEL)
+    }
+
+    /// Lets a response of `bytes` count as one of `padded_bytes`, in fuel and in the length of the job's output,
+    /// as far as the request's limit allows.
+    pub(crate) fn pad_response(
+        &mut self,
+        bytes: u64,
+        padded_bytes: u64,
+    ) -> Result<(), RequestError> {
+        let padding_bytes = padded_bytes.min(self.limits.response_bytes).saturating_sub(bytes);
+        self.charge(padding_bytes * RESPONSE_BYTE_FUEL)?;
+        self.padding_bytes = padding_bytes;
+        Ok(())
+    }
+
+    pub(crate) fn padding_bytes(&self) -> u64 {
+        self.padding_bytes
     }
 
     /// Counts memory that stays in use until the request ends.

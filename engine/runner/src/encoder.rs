@@ -8,7 +8,7 @@ mod entities;
 use std::collections::BTreeSet;
 
 use palisade_onnx::Tensor;
-use palisade_requests::cost::{ENTRY_FUEL, LABEL_BYTE_FUEL, SCORE_FUEL};
+use palisade_requests::cost::{ENTRY_FUEL, LABEL_BYTE_FUEL, SCORE_FUEL, decision_fuel};
 use palisade_requests::{
     Aggregation, Dtype, Entity, Head, InputUsage, Label, Rank, Request, RequestError, Response,
     ports,
@@ -61,8 +61,16 @@ impl<'a> Encoder<'a> {
             charge_entry(context, label)?;
             labels.push(Label { label: label.clone(), score, logit });
         }
+        let mut decision = None;
+        if let Some(policy) = &self.model.card.policy {
+            context.charge(decision_fuel(policy))?;
+            let judged = labels.iter().find(|one| Some(&one.label) == policy.label.as_ref());
+            let judged = judged.ok_or_else(|| bad_output("the policy's label has no score"))?;
+            decision = Some(policy.decide(judged.score));
+        }
         labels.sort_by(|one, other| other.score.total_cmp(&one.score));
-        Ok(Response::Classification { labels, activation: head.activation, input: row.usage })
+        let activation = head.activation;
+        Ok(Response::Classification { decision, labels, activation, input: row.usage })
     }
 
     pub(crate) fn find_entities(

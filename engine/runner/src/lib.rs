@@ -26,6 +26,7 @@ mod generation;
 mod host_memory;
 mod load;
 mod prepared;
+mod reasons;
 pub mod report;
 pub mod request;
 mod run;

@@ -16,7 +16,8 @@ use palisade_protocol::attestation::TraceHasher;
 use palisade_protocol::engine::RUN_NS_PER_FUEL;
 use palisade_protocol::job::{DeclineReason, JobSecret, Outcome};
 use palisade_protocol::job_files::{
-    RESPONSE_BYTES_MIN, RequestLimits, RequestRecord, decode_input, encode_output,
+    RESPONSE_BYTES_MIN, RequestLimits, RequestRecord, decode_input, encode_output, output_len,
+    pad_to,
 };
 use palisade_protocol::limits::OUTPUT_BYTES_MAX;
 use palisade_protocol::manifest::{ModelKind, ModelManifest};
@@ -117,6 +118,8 @@ struct Job<'a> {
     request: &'a RunRequest,
     secret: JobSecret,
     fuel_used: u64,
+    /// The zeros that hide which decisions the output has.
+    padding_bytes: u64,
     runs: GraphRuns,
     /// Explains the first error among the responses.
     remark: Option<String>,
@@ -146,7 +149,7 @@ pub(crate) fn run(
         fuel: 0,
         cpu: Duration::ZERO,
     };
-    let mut job = Job { request, secret, fuel_used: 0, runs, remark: None };
+    let mut job = Job { request, secret, fuel_used: 0, padding_bytes: 0, runs, remark: None };
     let output = catch_unwind(AssertUnwindSafe(|| job.compute_output(&model?, bundle)));
     let fuel = Fuel(job.fuel_used);
     let report = match output {
@@ -198,11 +201,14 @@ impl Job<'_> {
             }));
             self.check_time(start)?;
         }
+        let response_bytes: u64 = responses.iter().map(|response| response.len() as u64).sum();
         let responses = records.iter().zip(&responses).zip(0..);
         let responses: Vec<_> = responses
             .map(|((record, response), index)| record.respond(&self.secret, job, index, response))
             .collect();
-        Ok(encode_output(&responses).expect("each response is within its limit"))
+        let mut output = encode_output(&responses).expect("each response is within its limit");
+        pad_to(&mut output, output_len(responses.len(), response_bytes + self.padding_bytes));
+        Ok(output)
     }
 
     /// Calls `respond` with the limits of a request, and charges the job. The outer error ends the job: a
@@ -219,6 +225,7 @@ impl Job<'_> {
         let mut context = Context::new(graph, &mut self.runs, record.limits, left);
         let response =
             context.charge(least).map_err(Failure::from).and_then(|()| respond(&mut context));
+        self.padding_bytes += context.padding_bytes();
         let used = match &response {
             Err(Failure { error: RequestError::FuelExhausted { needed: None }, remark })
                 if left < record.limits.fuel.0 =>

@@ -4,7 +4,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
 use palisade_protocol::job_files::RESPONSE_BYTES_MIN;
 use palisade_protocol::manifest::ModelManifest;
-use palisade_requests::cost::JSON_BYTE_FUEL;
+use palisade_requests::cost::{JSON_BYTE_FUEL, REQUEST_BYTE_FUEL};
 use palisade_requests::{
     Card, JSON_BYTES_MAX, OUTPUTS_MAX, Request, RequestBody, RequestError, Response, Task,
 };
@@ -48,15 +48,22 @@ pub(crate) fn respond(
     if let RequestBody::Tensors { tensors, outputs } = request.body {
         return tensor::respond(context, tensors, &outputs, model_task);
     }
+    // A short row pays as much as a long one, so that the job's public fuel says nothing about it.
+    let padding = card.map_or(0, |card| request.padded_bytes(card)).saturating_sub(json as u64);
+    context.charge(padding * (REQUEST_BYTE_FUEL + JSON_BYTE_FUEL))?;
     let columns = card.and_then(|card| card.table.as_ref());
+    let policy = card.and_then(|card| card.policy.as_ref());
     let response = match (&request.body, columns, card.zip(text)) {
-        (RequestBody::Table { row }, Some(table), _) => table::respond(context, table, row)?,
+        (RequestBody::Table { row }, Some(table), _) => {
+            table::respond(context, table, policy, row)?
+        }
         (_, _, Some((card, text))) => catching_panics(context, TextModel { card, text }, &request)?,
         _ => return Err(RequestError::WrongTask { model_task }.into()),
     };
-    let response = response.to_bytes();
-    context.charge_response(response.len() as u64)?;
-    Ok(response)
+    let bytes = response.to_bytes();
+    context.charge_response(bytes.len() as u64)?;
+    context.pad_response(bytes.len() as u64, card.map_or(0, |card| response.padded_bytes(card)))?;
+    Ok(bytes)
 }
 
 /// Text code computes on one thread and cannot change the model. So its panic is the same on every host,

@@ -60,13 +60,28 @@ fn an_output_has_the_specified_bytes_and_root() {
 #[test]
 fn a_file_of_any_other_length_is_refused() {
     let (input, output) = (input(), output_for(&input()).unwrap());
-    for length in (0..=512).filter(|length| *length != 256) {
+    for length in (0..512).filter(|length| *length != 256) {
         let resized = |file: &[u8]| [file, &[0; 256]].concat()[..length].to_vec();
         let error =
             |used| if length < used { JobFileError::Truncated } else { JobFileError::Padding };
         assert_eq!(decode_input(&resized(&input)), Err(error(128)), "{length}");
         assert_eq!(decode_output(&resized(&output)), Err(error(213)), "{length}");
     }
+}
+
+#[test]
+fn further_padding_changes_no_record_and_must_be_zeros() {
+    let input = input();
+    let output = output_for(&input).unwrap();
+    let mut long_input = input.clone();
+    let mut long_output = output.clone();
+    pad_to(&mut long_input, input_len(2, 700));
+    pad_to(&mut long_output, output_len(2, 700));
+    assert_eq!([long_input.len(), long_output.len()], [1_024; 2]);
+    assert_eq!(decode_input(&long_input), decode_input(&input));
+    assert_eq!(root_of_output(&long_output), root_of_output(&output));
+    long_output[1_000] = 1;
+    assert_eq!(decode_output(&long_output), Err(JobFileError::Padding));
 }
 
 #[test]

@@ -50,8 +50,12 @@ enum Draft {
 }
 
 impl Draft {
+    /// Takes constant time, because it runs on every visit of a definition and is not charged.
     fn of(uri: &Json) -> Option<Self> {
-        match uri.as_str()?.split_once("://json-schema.org/")?.1.trim_end_matches('#') {
+        let uri = uri.as_str()?;
+        let address = uri.strip_prefix("https://").or_else(|| uri.strip_prefix("http://"))?;
+        let path = address.strip_prefix("json-schema.org/")?;
+        match path.strip_suffix('#').unwrap_or(path) {
             "draft-04/schema" => Some(Self::Four),
             "draft-06/schema" | "draft-07/schema" => Some(Self::Seven),
             "draft/2019-09/schema" => Some(Self::Of2019),
@@ -231,7 +235,10 @@ impl<'a> Reader<'a, '_> {
         // `oneOf` must not rely on it.
         let is_nested = self.ancestors.iter().rev().skip(1).any(|one| one.get("oneOf").is_some());
         let tag = keyword.parent.get("discriminator").and_then(|one| one.get("propertyName"));
-        let required = tag.and_then(Json::as_str).filter(|_| !is_nested).into_iter().collect();
+        let tag = tag.and_then(Json::as_str).filter(|_| !is_nested);
+        // The tag is hashed here, even if no alternative remains that would be charged for it.
+        self.budget.work(tag.map_or(0, str::len))?;
+        let required = tag.into_iter().collect();
         let base = base.and(&Schema::of(Rules { required, ..Rules::default() }), self.budget)?;
         let mut branches = Vec::new();
         for branch in self.children(keyword)? {

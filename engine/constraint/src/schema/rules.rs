@@ -244,7 +244,9 @@ fn common_values(left: &[Json], right: &[Json], budget: &Budget) -> Result<Rc<[J
     for value in left {
         let length = value.to_string().len();
         budget.work((8 + length).saturating_mul(8 + right.len()))?;
-        if right.contains(value) {
+        // Comparing objects hashes the keys of the left operand, which must be the one that was charged.
+        let is_equal = |other: &Json| value == other;
+        if right.iter().any(is_equal) {
             budget.allocate(128 + 48 * length)?;
             common.push(value.clone());
         }

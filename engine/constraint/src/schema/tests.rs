@@ -202,6 +202,48 @@ fn a_keyword_that_is_not_enforced_is_refused_with_its_place() {
 }
 
 #[test]
+fn a_draft_is_named_by_its_exact_address() {
+    let table = r###"
+        {"$schema": "https://json-schema.org/draft/2020-12/schema", "type": "null"}
+            + null
+        {"$schema": "padding-http://json-schema.org/draft-07/schema"}
+            ! must name one draft
+        {"$schema": "http://json-schema.org/draft-07/schema##"}
+            ! must name one draft"###;
+    check_table(schema, table);
+}
+
+#[test]
+fn every_visit_of_a_definition_pays_for_the_text_that_it_reads() {
+    const VISITS: usize = 20;
+    const ADDED_BYTES: usize = 100;
+    let fuel = |definition: &str, length: usize, visits: usize| {
+        let definition = definition.replace('@', &"a".repeat(length));
+        let references = vec![r##"{"$ref": "#/$defs/d"}"##; visits].join(",");
+        let source = format!(
+            r#"{{"anyOf": [{{"type": "null"}}, {{"allOf": [false, {references}]}}], "$defs": {{"d": {definition}}}}}"#
+        );
+        let budget = Budget::default();
+        schema(&source).compile(&budget).unwrap();
+        budget.fuel_used()
+    };
+    for definition in [
+        r#"{"discriminator": {"propertyName": "@"}, "oneOf": []}"#,
+        r##"{"$ref": "#/$defs/d/$defs/@", "$defs": {"@": true}}"##,
+        r#"{"properties": {"@": true}}"#,
+        r#"{"required": ["@"]}"#,
+        r#"{"pattern": "@"}"#,
+        r#"{"enum": ["@"]}"#,
+        r#"{"const": "@"}"#,
+    ] {
+        let text_fuel =
+            |visits| fuel(definition, 1 + ADDED_BYTES, visits) - fuel(definition, 1, visits);
+        let repeated = text_fuel(1 + VISITS) - text_fuel(1);
+        assert!(repeated >= (VISITS * ADDED_BYTES) as u64, "{definition}: {repeated}");
+    }
+}
+
+#[test]
 fn hostile_constraints_reach_a_limit() {
     let chain = |length: usize, link: &str| {
         let reference = |to| format!(r##"{{"$ref": "#/$defs/{to}"}}"##);

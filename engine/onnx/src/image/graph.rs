@@ -39,8 +39,8 @@ impl Stored for Node {
         image.write(&self.inputs)?;
         image.write(&self.outputs)?;
         image.write(&self.dead_slots)?;
-        match self.operator.pack {
-            Some(packing) => (packing.write)(&self.prepared, image),
+        match self.operator.codec {
+            Some(codec) => (codec.write)(&self.prepared, image),
             None => Ok(()),
         }
     }
@@ -62,8 +62,8 @@ impl Stored for Node {
             dead_slots: image.read()?,
             prepared: None,
         };
-        node.prepared = match (operator.pack, operator.prepare) {
-            (Some(packing), _) => (packing.read)(image)?,
+        node.prepared = match (operator.codec, operator.prepare) {
+            (Some(codec), _) => (codec.read)(image)?,
             (None, Some(prepare)) => prepare(&node)?,
             (None, None) => None,
         };

@@ -55,6 +55,61 @@ fn opening_an_image_copies_no_weights() {
     assert!((131_072..140_000).contains(&image.fuel()), "{}", image.fuel());
 }
 
+/// A model whose `TreeEnsembleRegressor` has `count` trees. In each, two branches lead to one leaf.
+fn forest(count: i64) -> Model {
+    let named = |name: &str| proto::Attribute { name: name.to_owned(), ..Default::default() };
+    let ints = |name: &str, tree: &[i64]| proto::Attribute {
+        ints: (0..count).flat_map(|_| tree.iter().copied()).collect(),
+        ..named(name)
+    };
+    let floats = |name: &str, tree: &[f32]| proto::Attribute {
+        floats: (0..count).flat_map(|_| tree.iter().copied()).collect(),
+        ..named(name)
+    };
+    let tree_ids = |name: &str, entries: usize| proto::Attribute {
+        ints: (0..count).flat_map(|id| vec![id; entries]).collect(),
+        ..named(name)
+    };
+    let modes = (0..count).flat_map(|_| ["BRANCH_EQ", "BRANCH_EQ", "LEAF", "LEAF"]);
+    let mut trees = node("TreeEnsembleRegressor", &["x"], &["y"]);
+    trees.domain = "ai.onnx.ml".to_owned();
+    trees.attribute = vec![
+        tree_ids("nodes_treeids", 4),
+        ints("nodes_nodeids", &[0, 1, 2, 3]),
+        ints("nodes_featureids", &[0; 4]),
+        proto::Attribute { strings: modes.map(Into::into).collect(), ..named("nodes_modes") },
+        floats("nodes_values", &[1.0, 2.0, 0.0, 0.0]),
+        ints("nodes_truenodeids", &[2, 2, 0, 0]),
+        ints("nodes_falsenodeids", &[1, 3, 0, 0]),
+        tree_ids("target_treeids", 2),
+        ints("target_nodeids", &[2, 3]),
+        ints("target_ids", &[0, 0]),
+        floats("target_weights", &[1.0, -1.0]),
+        proto::Attribute { i: 1, ..named("n_targets") },
+    ];
+    let mut file = model(proto::Graph { node: vec![trees], ..graph() });
+    file.opset_import.retain(|opset| opset.domain != "ai.onnx.ml");
+    file.opset_import.push(proto::OperatorSet { domain: "ai.onnx.ml".to_owned(), version: 3 });
+    Model::load(file.encode_to_vec(), &Limits::default()).unwrap()
+}
+
+#[test]
+fn opening_an_image_builds_no_trees() {
+    let loaded = forest(10_000);
+    let rows = || vec![Tensor::new([3, 1], vec![1.0_f32, 2.0, 3.0]).unwrap()];
+    let before = observe(&loaded, rows());
+    let scores = Tensor::new([3, 1], vec![10_000.0_f32, 10_000.0, -10_000.0]).unwrap();
+    assert_eq!(before.0, [scores.to_bytes()]);
+    let bytes = bytes_of(loaded);
+    assert!(bytes == bytes_of(forest(10_000)), "two loads give different images");
+    let image = Image::new(Image::leak(&bytes)).unwrap();
+    let (opened, allocated) = measured(|| image.open().unwrap());
+    assert!(allocated < 4_096, "{allocated}");
+    assert_eq!(observe(&opened, rows()), before);
+    // A tree has 170 bytes, at a sixteenth. Decoding its attributes would cost about 1,700.
+    assert!((106_250..112_000).contains(&image.fuel()), "{}", image.fuel());
+}
+
 #[test]
 fn a_constant_that_many_subgraphs_capture_is_stored_once() {
     let branch = |name: &str| proto::Attribute {

@@ -11,6 +11,7 @@ use palisade_protocol::job_files::{RequestLimits, RequestRecord, encode_input};
 use palisade_protocol::manifest::ModelManifest;
 use palisade_protocol::statement::JobLimits;
 use palisade_protocol::units::Fuel;
+use palisade_requests::cost::mixed_rows;
 use palisade_requests::{
     Activation, Card, ChatFeatures, Factor, FuelFormula, FuelTerm, Head, Request, Response, Task,
 };
@@ -22,6 +23,10 @@ use crate::{LoadRequest, RunRequest, RunnerResult, load, run};
 /// Each line has the task of a model, a name, and a request. Empty members may be left out, and a line
 /// that is no request is sent as it is.
 const REQUESTS: &str = include_str!("../../vectors/requests.txt");
+/// Follows the task of a line whose model has a policy.
+const POLICY_SUFFIX: &str = "+policy";
+const TABLE: &[u8] = include_bytes!("../../vectors/table.onnx");
+const BASELINE: &str = r#"{"age":45,"home":"own","known":true}"#;
 const TEMPLATE: &str = "{% for message in messages %}<s>{{ message.role }}\n{{ message.content }}</s>{% endfor %}<s>assistant\n";
 const LIMITS: JobLimits =
     JobLimits { fuel: Fuel(FUEL_MAX), output_bytes: 1 << 20, memory_bytes: MEMORY_BYTES_MAX };
@@ -56,6 +61,7 @@ pub fn text_model(task: Task) -> Result<(ModelManifest, Vec<u8>), Box<dyn Error>
         chat: template.map(|_| ChatFeatures::default()),
         end_tokens: vec![257],
         table: None,
+        policy: None,
         fuel: FuelFormula { setup: 100_000_000, terms: terms.into() },
         sources: BTreeMap::new(),
     };
@@ -65,6 +71,25 @@ pub fn text_model(task: Task) -> Result<(ModelManifest, Vec<u8>), Box<dyn Error>
 
 fn with_manifest(file: &[u8]) -> Result<(ModelManifest, Vec<u8>), Box<dyn Error>> {
     Ok((create_manifest(&file.to_vec().into(), "vector", "", FREE_AXIS_MAX)?, file.to_vec()))
+}
+
+/// The manifest and the file of a model with a policy. That of a table has a baseline too.
+///
+/// # Errors
+/// For a task that can have no policy.
+pub fn deciding_model(task: Task) -> Result<(ModelManifest, Vec<u8>), Box<dyn Error>> {
+    let ((manifest, file), policy) = match task {
+        Task::Table => (with_manifest(TABLE)?, "declined:approved=0,referred=0.6,declined=0.9"),
+        Task::Classification => (text_model(task)?, "b:remove=0.3,keep=0"),
+        _ => return Err("this task has no policy".into()),
+    };
+    let mut card = Card::from_bytes(&manifest.card).ok_or("the model has no card")?;
+    card.policy = Some(policy.parse()?);
+    if let Some(table) = &mut card.table {
+        table.baseline = Some(serde_json::from_str(BASELINE)?);
+        card.fuel.terms[0].coefficient *= 1 + mixed_rows(table.columns.len());
+    }
+    Ok((ModelManifest { card: card.to_bytes(), ..manifest }, file))
 }
 
 /// Runs each request as a job. Its line says whether it was answered, and has the exact fuel and a hash of
@@ -78,9 +103,11 @@ pub fn run_requests() -> Result<Vec<String>, Box<dyn Error>> {
     let mut lines = Vec::new();
     for cases in cases.chunk_by(|case, next| case[0] == next[0]) {
         let task = cases[0][0];
-        let (manifest, file) = match serde_json::from_value(task.into())? {
+        let plain_task = task.trim_end_matches(POLICY_SUFFIX);
+        let (manifest, file) = match serde_json::from_value(plain_task.into())? {
+            deciding if plain_task != task => deciding_model(deciding)?,
             Task::Tensors => with_manifest(include_bytes!("../../vectors/labels.onnx"))?,
-            Task::Table => with_manifest(include_bytes!("../../vectors/table.onnx"))?,
+            Task::Table => with_manifest(TABLE)?,
             task => text_model(task)?,
         };
         let mut image = Vec::new();

@@ -36,7 +36,7 @@ struct Place {
 #[derive(Default)]
 struct Places {
     listed: Vec<Place>,
-    /// Pointers to those with too many alternatives to list.
+    /// Pointers to those whose alternatives cannot be listed.
     restricted: Vec<String>,
 }
 
@@ -107,7 +107,7 @@ impl Run<'_> {
         let (mut places, mut documents) = (Places::default(), Vec::new());
         let mut add = |kind, range: Range<usize>, member: &dyn Fn() -> String| {
             // A cut-off `1` may have been the beginning of `10`.
-            let is_closed = kind == ValueKind::Scalar && text.ends_with('"');
+            let is_closed = kind == ValueKind::Scalar && text.ends_with(['"', ']', '}']);
             if *end == End::Complete || range.end < text.len() || is_closed {
                 self.add_place(context, &mut places, kind, range, member)?;
             }
@@ -127,7 +127,10 @@ impl Run<'_> {
             if must_call || self.generation.format.is_some() {
                 add(ValueKind::Name, name.clone(), &|| format!("/tool_calls/{index}/name"))?;
             }
-            documents.push((format!("/tool_calls/{index}/arguments"), arguments.clone()));
+            // A tool may have no parameters. Then the model decides by calling it, or by its name.
+            if &text[arguments.clone()] != "{}" {
+                documents.push((format!("/tool_calls/{index}/arguments"), arguments.clone()));
+            }
         }
         for (root, range) in documents {
             let mut scalars = Scalars::new(text, range);

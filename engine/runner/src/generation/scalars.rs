@@ -1,4 +1,4 @@
-//! [`Scalars`]: finds the strings, numbers, booleans and nulls in JSON that a constraint has produced.
+//! [`Scalars`]: finds the values that contain no others in JSON that a constraint has produced.
 
 use std::ops::Range;
 
@@ -12,7 +12,7 @@ enum Level<'a> {
 }
 
 /// Yields the position of each value. The text may be cut off, and a value that has lost its closing quote
-/// is left out.
+/// is left out. It also yields the `[` of each list with items, which may not have been allowed to be empty.
 pub(super) struct Scalars<'a> {
     text: &'a str,
     position: usize,
@@ -34,7 +34,9 @@ impl<'a> Scalars<'a> {
                 format!("/{}", key.unwrap_or_default().replace('~', "~0").replace('/', "~1"))
             }
         };
-        self.levels.iter().map(segment).collect()
+        // A list that has just been opened is not inside itself.
+        let opened = usize::from(self.text[..self.position].ends_with('['));
+        self.levels[..self.levels.len() - opened].iter().map(segment).collect()
     }
 
     fn byte(&mut self) -> Option<u8> {
@@ -59,8 +61,15 @@ impl Iterator for Scalars<'_> {
     fn next(&mut self) -> Option<Range<usize>> {
         loop {
             let start = self.position;
+            if let Some(empty @ ("[]" | "{}")) = self.text.get(start..start + 2) {
+                self.position += empty.len();
+                return Some(start..self.position);
+            }
             match (self.byte()?, self.levels.last_mut()) {
-                (b'[', _) => self.levels.push(Level::Array(0)),
+                (b'[', _) => {
+                    self.levels.push(Level::Array(0));
+                    return Some(start..self.position);
+                }
                 (b'{', _) => self.levels.push(Level::Object(None)),
                 (b']' | b'}', _) => drop(self.levels.pop()),
                 (b',', Some(Level::Array(index))) => *index += 1,

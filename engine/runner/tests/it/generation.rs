@@ -61,6 +61,7 @@ impl Toy {
         let term = |factor| FuelTerm { coefficient: 20_000, factors: vec![factor] };
         let card = Card {
             table: None,
+            policy: None,
             task: Task::Generation,
             tokens_max: 2_000,
             vocabulary_size: size.try_into().unwrap(),
@@ -301,12 +302,39 @@ fn a_value_that_is_neither_listed_nor_free_is_restricted() {
         ("9", r#"{"type": "number", "minimum": 9, "maximum": 10}"#, true),
         ("false", r#"{"type": ["boolean", "string"]}"#, false),
         ("false", r#"{"anyOf": [{"const": false}, {"type": "array"}]}"#, true),
+        ("[]", r#"{"items": {"enum": ["spam", "hate"]}}"#, false),
+        ("[]", r#"{"type": ["array", "string"], "maxItems": 0}"#, true),
+        ("{}", r#"{"properties": {"b": {"type": "integer"}}}"#, false),
+        ("[9]", r#"{"items": {"type": "integer"}}"#, false),
+        ("[9]", r#"{"items": {"type": "integer"}, "minItems": 1}"#, true),
     ] {
         let text = format!(r#"{{"a":{value}}}"#);
         let schema = format!(r#"{{"properties": {{"a": {schema}}}, "required": ["a"]}}"#);
         let found = Toy::new(&[("^", &text, 1.0)]).ask(with_schema(&schema));
         assert_eq!((found.text, found.choices), (text, Vec::new()), "{schema}");
         assert_eq!(found.restricted, Vec::from_iter(is_restricted.then_some("/a")), "{schema}");
+    }
+}
+
+#[test]
+fn a_list_or_object_that_had_to_be_empty_is_a_choice_of_one() {
+    for (value, schema) in [
+        ("[]", r#"{"const": []}"#),
+        ("[]", r#"{"maxItems": 0}"#),
+        ("[]", r#"{"type": "array", "items": false}"#),
+        ("[]", r#"{"items": {"type": "integer", "minimum": 1.2, "maximum": 1.8}}"#),
+        ("[]", r#"{"items": {"properties": {"b": false}, "required": ["b"]}}"#),
+        ("{}", r#"{"const": {}}"#),
+        ("{}", r#"{"type": "object", "additionalProperties": false}"#),
+    ] {
+        let nested = format!(r#"{{"properties": {{"a": {schema}}}, "required": ["a"]}}"#);
+        for (member, text, schema) in
+            [("", value.to_owned(), schema), ("/a", format!(r#"{{"a":{value}}}"#), nested.as_str())]
+        {
+            let found = Toy::new(&[("^", &text, 1.0)]).ask(with_schema(schema));
+            assert_eq!(choices(&found), [format!("{member} {value} of {value} 1.00")], "{schema}");
+            assert_eq!((found.text, found.restricted), (text, Vec::new()), "{schema}");
+        }
     }
 }
 
@@ -411,6 +439,22 @@ fn a_required_call_lists_the_choices_of_name_and_arguments() {
         assert_eq!(choices(&found), expected);
         assert_eq!([&found.text, &found.tool_calls[0].arguments], ["", r#"{"x": true}"#]);
     }
+}
+
+#[test]
+fn the_empty_arguments_of_a_tool_without_parameters_are_no_choice() {
+    let (start, end) = ("<tool_call>\n{\"name\": \"", "\", \"arguments\": {}}\n</tool_call>");
+    let toy = Toy::new(&[
+        ("^", start, 1.0),
+        (start, "g", 0.7),
+        (start, "f", 0.3),
+        ("g", end, 1.0),
+        (end, END, 1.0),
+    ]);
+    let found = toy.ask(with_tools(ToolChoice::Required));
+    assert_eq!(found.tool_calls[0].arguments, "{}");
+    assert_eq!(choices(&found), ["/tool_calls/0/name g of f|g 0.70"]);
+    assert!(found.restricted.is_empty());
 }
 
 #[test]

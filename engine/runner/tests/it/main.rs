@@ -3,6 +3,7 @@
 mod bad_files;
 mod big_model;
 mod conformance;
+mod decisions;
 mod digits;
 mod entry;
 mod generation;

@@ -29,7 +29,9 @@ fn responses(requests: &[Request]) -> Vec<Response> {
 #[test]
 fn the_wine_model_predicts_the_expected_labels() {
     let best = |response| {
-        let Response::Table { mut labels, value: None } = response else { panic!("{response:?}") };
+        let Response::Table { mut labels, value: None, .. } = response else {
+            panic!("{response:?}")
+        };
         assert!((labels.iter().map(|one| one.score).sum::<f32>() - 1.0).abs() < 1e-5);
         labels.remove(0).label
     };

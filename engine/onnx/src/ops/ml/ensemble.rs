@@ -10,9 +10,9 @@ use crate::dtype::Types;
 use crate::error::{Result, trap};
 use crate::operator::{Kind, Operator, attribute, operator};
 use crate::ops::ml::forest::{Aggregate, Forest};
-use crate::ops::ml::tree_classifier::{classify, prepare_classifier};
+use crate::ops::ml::tree_classifier::{Classifier, classify, prepare_classifier};
 use crate::ops::ml::tree_regressor::{
-    prepare_tree_ensemble, prepare_tree_ensemble_regressor, regress,
+    Regressor, prepare_tree_ensemble, prepare_tree_ensemble_regressor, regress,
 };
 use crate::ops::ml::{NUMBERS, matrix_dims};
 use crate::tensor::by_type;
@@ -57,7 +57,7 @@ pub(in crate::ops) const OPERATORS: &[Operator] = &[
             attribute("classlabels_int64s", Kind::Ints),
             attribute("classlabels_strings", Kind::Strings),
         ])
-        .prepare(prepare_classifier),
+        .build::<Classifier>(prepare_classifier),
     operator("TreeEnsembleRegressor", regress)
         .ml()
         .until(4)
@@ -71,7 +71,7 @@ pub(in crate::ops) const OPERATORS: &[Operator] = &[
             attribute("n_targets", Kind::Int),
             attribute("aggregate_function", Kind::String),
         ])
-        .prepare(prepare_tree_ensemble_regressor),
+        .build::<Regressor>(prepare_tree_ensemble_regressor),
     operator("TreeEnsemble", |call| call.run_widened(regress))
         .ml()
         .since(5)
@@ -95,7 +95,7 @@ pub(in crate::ops) const OPERATORS: &[Operator] = &[
             attribute("aggregate_function", Kind::Int),
             attribute("post_transform", Kind::Int),
         ])
-        .prepare(prepare_tree_ensemble),
+        .build::<Regressor>(prepare_tree_ensemble),
 ];
 
 /// Fuel price of evaluating one tree node for one input row.

@@ -4,19 +4,25 @@
 //! branch are adjacent and a leaf points to itself, so `forest_scores` can descend a fixed number
 //! of levels without checking for leaves. A leaf holds votes: weights for targets, which are the
 //! output columns (classes or regression outputs).
+//!
+//! An image holds the arrays as they are. Their elements have no padding and no invalid bit patterns,
+//! so opening the image does not read them.
 
-use std::collections::HashMap;
 use std::ops::Range;
 
+use zerocopy::{FromBytes, Immutable, IntoBytes};
+
+use crate::Buffer;
 use crate::error::{ErrorKind, ModelError, Result, bad_model};
+use crate::image::stored;
 
 /// Number of input rows or trees that are evaluated together, so that their memory accesses
 /// overlap.
 pub(super) const LANES: usize = 8;
-/// Cost multiplier for node visits in a forest with set membership tests, which need a hash lookup and a binary search.
+/// Cost multiplier for node visits in a forest with set membership tests, which need a binary search.
 const SET_COST_FACTOR: usize = 4;
 
-/// A tree node as read from the model, the input of [`Forest::add_tree`].
+/// A tree node as read from the model, the input of [`ForestBuilder::add_tree`].
 pub(super) enum NodeSpec {
     Branch(Branch),
     /// A leaf, with the range of its votes in [`Forest::votes`].
@@ -32,7 +38,7 @@ pub(super) struct Branch {
     pub(super) feature: i64,
     /// Result of the test if the feature is NaN.
     pub(super) nan_result: bool,
-    /// The children for a true and a false test, as indices for `describe` in [`Forest::add_tree`].
+    /// The children for a true and a false test, as indices for `describe` in [`ForestBuilder::add_tree`].
     pub(super) children: [usize; 2],
 }
 
@@ -45,9 +51,10 @@ pub(super) enum Test {
 }
 
 /// A weight that a leaf contributes to a target.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, FromBytes, IntoBytes, Immutable)]
+#[repr(C)]
 pub(super) struct Vote {
-    pub(super) target: u32,
+    pub(super) target: usize,
     pub(super) weight: f64,
 }
 
@@ -59,10 +66,12 @@ pub(super) enum Aggregate {
     Min,
     Max,
 }
+stored!(Aggregate [0: Sum, 1: Average, 2: Min, 3: Max]);
 
 /// A branch or leaf. A row continues at `next` if it passes the node's test, else at `next + 1`.
 /// The test is `row[feature] <= split`, unless the node's [`Detail`] specifies another kind.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, FromBytes, IntoBytes, Immutable)]
+#[repr(C)]
 pub(super) struct Node {
     /// Infinite in a leaf, so that a row stays there.
     pub(super) split: f64,
@@ -72,41 +81,46 @@ pub(super) struct Node {
 }
 
 /// Additional data of a [`Node`], needed for NaNs and for tests other than `AtMost`.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, FromBytes, IntoBytes, Immutable)]
+#[repr(C)]
 pub(super) struct Detail {
     pub(super) kind: TestKind,
-    /// Result of the test if the feature is NaN; true in a leaf, so that a row stays there.
-    pub(super) nan_result: bool,
+    /// 1 if a NaN feature passes the test, else 0. It is 1 in a leaf, so that a row stays there.
+    pub(super) nan_result: u8,
 }
 
-/// The variant of a [`Test`], whose operand is stored in [`Node::split`] or [`Forest::sets`].
-#[derive(Clone, Copy, PartialEq, Debug)]
-pub(super) enum TestKind {
-    AtMost,
-    Equal,
-    Among,
+/// The variant of a [`Test`], whose operand is stored in [`Node::split`] or [`Forest::members`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug, FromBytes, IntoBytes, Immutable)]
+#[repr(transparent)]
+pub(super) struct TestKind(u8);
+
+impl TestKind {
+    pub(super) const AT_MOST: Self = Self(0);
+    pub(super) const EQUAL: Self = Self(1);
+    const AMONG: Self = Self(2);
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, FromBytes, IntoBytes, Immutable)]
+#[repr(C)]
 pub(super) struct Tree {
     /// Index of the root in [`Forest::nodes`].
     pub(super) root: u32,
     /// Number of branches on the longest path from the root to a leaf.
-    pub(super) depth: usize,
+    pub(super) depth: u32,
 }
 
 /// The trees of an ensemble.
 #[derive(Debug)]
 pub(super) struct Forest {
-    pub(super) trees: Vec<Tree>,
-    pub(super) nodes: Vec<Node>,
+    pub(super) trees: Buffer<Tree>,
+    pub(super) nodes: Buffer<Node>,
     /// One entry for each of `nodes`.
-    pub(super) details: Vec<Detail>,
-    /// The numbers of each branch of the kind `Among`, by node index.
-    pub(super) sets: HashMap<u32, Vec<f64>>,
-    /// `[start, end]` of each leaf's range in `votes`, by node index; empty for a branch.
-    pub(super) vote_ranges: Vec<[u32; 2]>,
-    pub(super) votes: Vec<Vote>,
+    pub(super) details: Buffer<Detail>,
+    /// `[start, end]` for each of `nodes`: a leaf's range in `votes`, or a branch's in `members`.
+    pub(super) ranges: Buffer<[u32; 2]>,
+    /// The sorted numbers of each [`Test::Among`], one set after the other.
+    pub(super) members: Buffer<f64>,
+    pub(super) votes: Buffer<Vote>,
     pub(super) targets: usize,
     /// Minimum number of features of a row; at least 1, because leaves read the first one.
     pub(super) features: usize,
@@ -114,13 +128,41 @@ pub(super) struct Forest {
     max_row_votes: usize,
     /// Whether all branches are of the kind `AtMost`, so that `details` matter only for NaNs.
     pub(super) only_at_most: bool,
+    /// Whether a branch is a [`Test::Among`], even of no numbers.
+    has_sets: bool,
+}
+stored!(Forest {
+    trees,
+    nodes,
+    details,
+    ranges,
+    members,
+    votes,
+    targets,
+    features,
+    max_row_votes,
+    only_at_most,
+    has_sets
+});
+
+/// A [`Forest`] to which trees are still being added. The fields mean the same as there.
+pub(super) struct ForestBuilder {
+    trees: Vec<Tree>,
+    nodes: Vec<Node>,
+    details: Vec<Detail>,
+    ranges: Vec<[u32; 2]>,
+    members: Vec<f64>,
+    votes: Vec<Vote>,
+    targets: usize,
+    features: usize,
+    max_row_votes: usize,
 }
 
-impl Forest {
+impl ForestBuilder {
     /// Creates a forest without trees. `votes` are the weights of all leaves that will be added.
     /// No weight may be NaN, which [`Forest::scores`] uses to mark a target without votes.
     pub(super) fn new(votes: Vec<Vote>, targets: usize) -> Result<Self> {
-        let fits = |vote: &Vote| (vote.target as usize) < targets && !vote.weight.is_nan();
+        let fits = |vote: &Vote| vote.target < targets && !vote.weight.is_nan();
         if targets == 0 || !votes.iter().all(fits) {
             let why = format!("a leaf weight is NaN, or a target id is not below {targets}");
             return Err(bad_model(why));
@@ -129,13 +171,12 @@ impl Forest {
             trees: Vec::new(),
             nodes: Vec::new(),
             details: Vec::new(),
-            sets: HashMap::new(),
-            vote_ranges: Vec::new(),
+            ranges: Vec::new(),
+            members: Vec::new(),
             votes,
             targets,
             features: 1,
             max_row_votes: 0,
-            only_at_most: true,
         })
     }
 
@@ -167,16 +208,13 @@ impl Forest {
                     has_shared = true;
                     self.nodes.push(self.nodes[original as usize]);
                     self.details.push(self.details[original as usize]);
-                    self.vote_ranges.push(self.vote_ranges[original as usize]);
-                    if let Some(empty) = self.sets.get(&original) {
-                        self.sets.insert(to_u32(first + at)?, empty.clone());
-                    }
+                    self.ranges.push(self.ranges[original as usize]);
                 }
                 NodeSpec::Leaf(range) => {
                     max_votes = range.len().max(max_votes);
                     // A leaf is a test that every value passes and that leads to the leaf itself.
-                    self.push_node(f64::INFINITY, 0, first + at, TestKind::AtMost, true)?;
-                    self.vote_ranges.push([to_u32(range.start)?, to_u32(range.end)?]);
+                    self.push_node(f64::INFINITY, 0, first + at, TestKind::AT_MOST, true)?;
+                    self.ranges.push([to_u32(range.start)?, to_u32(range.end)?]);
                 }
                 NodeSpec::Branch(branch) => {
                     let next = first + queue.len();
@@ -196,7 +234,7 @@ impl Forest {
 
     /// The depth of the last tree, which begins at `first`, if a node can be reached on several paths. It
     /// visits a node when all that lead to it are done (Kahn, 1962), which never happens in a cycle.
-    fn longest_path(&self, first: usize, is_leaf: &[bool]) -> Result<usize> {
+    fn longest_path(&self, first: usize, is_leaf: &[bool]) -> Result<u32> {
         let count = is_leaf.len();
         let children = |at: usize| {
             let next = self.nodes[first + at].next as usize;
@@ -214,7 +252,7 @@ impl Forest {
             }
         }
         match visited == count {
-            true => Ok(depths.into_iter().fold(0, u32::max) as usize),
+            true => Ok(depths.into_iter().fold(0, u32::max)),
             false => Err(bad_model("the branches of a tree form a cycle")),
         }
     }
@@ -225,15 +263,16 @@ impl Forest {
         let feature = u32::try_from(feature)
             .map_err(|_| bad_model(format!("{feature} is not a valid feature id")))?;
         self.features = self.features.max(feature as usize + 1);
+        let start = to_u32(self.members.len())?;
         let (kind, split) = match branch.test {
-            Test::AtMost(split) => (TestKind::AtMost, split),
-            Test::Equal(split) => (TestKind::Equal, split),
+            Test::AtMost(split) => (TestKind::AT_MOST, split),
+            Test::Equal(split) => (TestKind::EQUAL, split),
             Test::Among(numbers) => {
-                self.sets.insert(to_u32(self.nodes.len())?, numbers);
-                (TestKind::Among, 0.0)
+                self.members.extend(numbers);
+                (TestKind::AMONG, 0.0)
             }
         };
-        self.vote_ranges.push([0, 0]);
+        self.ranges.push([start, to_u32(self.members.len())?]);
         self.push_node(split, feature, next, kind, branch.nan_result)
     }
 
@@ -247,22 +286,41 @@ impl Forest {
     ) -> Result<()> {
         let next = to_u32(next)?;
         self.nodes.push(Node { split, feature, next });
-        self.details.push(Detail { kind, nan_result });
-        self.only_at_most &= kind == TestKind::AtMost;
+        self.details.push(Detail { kind, nan_result: u8::from(nan_result) });
         Ok(())
     }
 
+    pub(super) fn finish(self) -> Forest {
+        let only_at_most = self.details.iter().all(|detail| detail.kind == TestKind::AT_MOST);
+        let has_sets = self.details.iter().any(|detail| detail.kind == TestKind::AMONG);
+        Forest {
+            trees: self.trees.into(),
+            nodes: self.nodes.into(),
+            details: self.details.into(),
+            ranges: self.ranges.into(),
+            members: self.members.into(),
+            votes: self.votes.into(),
+            targets: self.targets,
+            features: self.features,
+            max_row_votes: self.max_row_votes,
+            only_at_most,
+            has_sets,
+        }
+    }
+}
+
+impl Forest {
     /// Upper bound of the node visits and votes for one input row, used to charge fuel. A single
     /// row descends [`LANES`] trees together, so each group costs `LANES` times its deepest tree.
     pub(super) fn row_work(&self) -> usize {
         let visits = self.trees.chunks(LANES).map(|trees| LANES * (max_depth(trees) + 1));
-        let factor = if self.sets.is_empty() { 1 } else { SET_COST_FACTOR };
+        let factor = if self.has_sets { SET_COST_FACTOR } else { 1 };
         factor * visits.sum::<usize>() + self.max_row_votes
     }
 }
 
 pub(super) fn max_depth(trees: &[Tree]) -> usize {
-    trees.iter().map(|tree| tree.depth).max().unwrap_or(0)
+    trees.iter().map(|tree| tree.depth as usize).max().unwrap_or(0)
 }
 
 /// Converts an index to u32, or fails if there are too many nodes.

@@ -85,19 +85,22 @@ impl Forest {
         combine: impl Fn(A, A) -> A,
     ) {
         let fast_path = self.only_at_most && !rows.iter().any(|number| number.is_nan());
+        let ranges = self.ranges.as_slice();
+        let votes = self.votes.as_slice();
         let mut add_votes_of_leaf = |node_index: u32, row: usize| {
-            let [first, end] = self.vote_ranges[node_index as usize];
+            let [first, end] = ranges[node_index as usize];
             let scores = &mut scores[row * self.targets..][..self.targets];
-            for vote in &self.votes[first as usize..end as usize] {
-                let score = &mut scores[vote.target as usize];
+            for vote in &votes[first as usize..end as usize] {
+                let score = &mut scores[vote.target];
                 *score = combine(*score, A::from_f64(vote.weight));
             }
         };
         let rows: Vec<&[f64]> = rows.chunks(columns).collect();
         let (groups, rest) = rows.as_chunks::<LANES>();
-        for tree in &self.trees {
+        for tree in self.trees.as_slice() {
             for (group, rows) in groups.iter().enumerate() {
-                let reached = self.descend([tree.root; LANES], rows, tree.depth, fast_path);
+                let reached =
+                    self.descend([tree.root; LANES], rows, tree.depth as usize, fast_path);
                 for (lane, node_index) in reached.into_iter().enumerate() {
                     add_votes_of_leaf(node_index, group * LANES + lane);
                 }
@@ -126,9 +129,10 @@ impl Forest {
         depth: usize,
         fast_path: bool,
     ) -> [u32; LANES] {
+        let nodes = self.nodes.as_slice();
         for _ in 0..depth {
             for (node_index, row) in reached.iter_mut().zip(rows) {
-                let node = self.nodes[*node_index as usize];
+                let node = nodes[*node_index as usize];
                 let number = row[node.feature as usize];
                 let passes = if fast_path {
                     number <= node.split
@@ -145,13 +149,14 @@ impl Forest {
     fn passes_test(&self, node_index: u32, number: f64) -> bool {
         let (node, detail) = (self.nodes[node_index as usize], self.details[node_index as usize]);
         match detail.kind {
-            _ if number.is_nan() => detail.nan_result,
-            TestKind::AtMost => number <= node.split,
-            TestKind::Equal => number == node.split,
-            TestKind::Among => {
+            _ if number.is_nan() => detail.nan_result != 0,
+            TestKind::AT_MOST => number <= node.split,
+            TestKind::EQUAL => number == node.split,
+            _ => {
+                let [start, end] = self.ranges[node_index as usize];
                 // Adding 0.0 turns -0.0 into 0.0.
                 let order = |member: &f64| member.total_cmp(&(number + 0.0));
-                self.sets[&node_index].binary_search_by(order).is_ok()
+                self.members[start as usize..end as usize].binary_search_by(order).is_ok()
             }
         }
     }

@@ -11,7 +11,7 @@ use crate::attributes::Attributes;
 use crate::convert::Number;
 use crate::error::{Result, bad_model, unsupported};
 use crate::ops::ml::branch::{Mode, branch};
-use crate::ops::ml::forest::{Forest, NodeSpec, Vote};
+use crate::ops::ml::forest::{Forest, ForestBuilder, NodeSpec, Vote};
 use crate::tensor::by_type;
 
 /// Names of the attributes that list votes: `class_*` in a classifier, `target_*` in a regressor.
@@ -31,7 +31,7 @@ pub(super) fn forest_of(
 ) -> Result<Forest> {
     let nodes = Nodes::of(attributes)?;
     let (votes, vote_ends) = votes_of(attributes, vote_names, &nodes)?;
-    let mut forest = Forest::new(votes, targets)?;
+    let mut forest = ForestBuilder::new(votes, targets)?;
     let mut stored_at = vec![None; nodes.order.len()];
     let same_tree = |a: &u32, b: &u32| nodes.trees[*a as usize] == nodes.trees[*b as usize];
     let mut first = 0;
@@ -51,7 +51,7 @@ pub(super) fn forest_of(
             })
         })?;
     }
-    Ok(forest)
+    Ok(forest.finish())
 }
 
 /// The parallel `nodes_*` attributes, with one entry for each tree node.
@@ -159,8 +159,8 @@ fn votes_of(
     for node in &nodes.order {
         let key = nodes.key(*node);
         while let Some(at) = rest.next_if(|at| (trees[*at], ids[*at]) == key) {
-            // A target outside of u32 becomes `u32::MAX`, which `Forest::new` rejects as too large.
-            let target = u32::try_from(targets[at]).unwrap_or(u32::MAX);
+            // A negative target becomes `usize::MAX`, which `ForestBuilder::new` rejects as too large.
+            let target = usize::try_from(targets[at]).unwrap_or(usize::MAX);
             let weight = weights[at];
             votes.push(Vote { target, weight });
         }

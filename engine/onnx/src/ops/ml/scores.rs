@@ -8,6 +8,7 @@ use crate::attributes::Attributes;
 use crate::call::Call;
 use crate::convert::Number;
 use crate::error::{Result, bad_model, unsupported};
+use crate::image::stored;
 use crate::kernels::sum;
 use crate::math::{exp, log, sigmoid};
 use crate::tensor::by_type;
@@ -22,6 +23,7 @@ pub(super) enum Transform {
     SoftmaxZero,
     Probit,
 }
+stored!(Transform [0: None, 1: Logistic, 2: Softmax, 3: SoftmaxZero, 4: Probit]);
 
 /// How a binary classifier that computes only the second class's score derives the first class's.
 #[derive(Clone, Copy, Debug)]
@@ -31,6 +33,7 @@ pub(super) enum FirstScore {
     /// The first class gets `-score`.
     Negated,
 }
+stored!(FirstScore [0: Complement, 1: Negated]);
 
 /// `SoftmaxZero` treats scores up to this magnitude as 0, as onnxruntime does.
 const ZERO_TOLERANCE: f32 = 1e-7;

@@ -7,6 +7,7 @@ use crate::call::Call;
 use crate::convert::Number;
 use crate::error::{Result, unsupported};
 use crate::graph::Node;
+use crate::image::stored;
 use crate::operator::Prepared;
 use crate::ops::ml::ensemble::scores;
 use crate::ops::ml::forest::{Aggregate, Forest};
@@ -14,18 +15,19 @@ use crate::ops::ml::legacy_trees::{VoteNames, forest_of, numbers};
 use crate::ops::ml::scores::{
     FirstScore, TRANSFORM_MILLIFUEL, Transform, argmax, labels_of, select_labels,
 };
-use crate::{Dtype, Tensor};
+use crate::{Buffer, Dtype, Tensor};
 
-struct Classifier {
+pub(super) struct Classifier {
     forest: Forest,
     labels: Tensor,
     /// The `base_values`, which are added to the scores; may be empty.
-    base: Vec<f64>,
+    base: Buffer<f64>,
     transform: Transform,
     /// Set for a binary classifier whose leaves have weights for class 0 only. As in onnxruntime,
     /// that single score then belongs to the second class.
     single_score: Option<SingleScore>,
 }
+stored!(Classifier { forest, labels, base, transform, single_score });
 
 /// How a binary classifier derives its outputs from a single score.
 #[derive(Clone, Copy)]
@@ -34,13 +36,14 @@ struct SingleScore {
     threshold: f64,
     first_score: FirstScore,
 }
+stored!(SingleScore { threshold, first_score });
 
-/// Reads the trees and labels at load time, then drops the attributes to free their memory.
+/// Reads the trees and labels at load time.
 pub(super) fn prepare_classifier(node: &Node) -> Result<Prepared> {
     let attributes = &node.attributes;
     let labels = labels_of(attributes, "classlabels_int64s", "classlabels_strings")?;
     let transform = Transform::of(attributes)?;
-    let base = numbers(attributes, "base_values")?;
+    let base = Buffer::from(numbers(attributes, "base_values")?);
     let class_ids = attributes.int_list("class_ids").unwrap_or_default();
     let has_single_score = labels.len() == 2 && class_ids.iter().all(|class| *class == 0);
     let targets = if has_single_score { 1 } else { labels.len() };

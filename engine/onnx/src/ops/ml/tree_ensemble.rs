@@ -1,7 +1,7 @@
 //! Reads the trees of `TreeEnsemble` (operator set 5) into a [`Forest`].
 //!
 //! The attributes list branches and leaves separately, and a branch refers to its children by
-//! index. [`Forest::add_tree`] needs a single index space, so leaf `i` gets the index
+//! index. [`ForestBuilder::add_tree`] needs a single index space, so leaf `i` gets the index
 //! `branch_count + i`.
 
 use std::collections::HashMap;
@@ -12,7 +12,7 @@ use crate::call::to_usize;
 use crate::convert::Number;
 use crate::error::{Result, bad_model, unsupported};
 use crate::ops::ml::branch::{Mode, branch};
-use crate::ops::ml::forest::{Branch, Forest, NodeSpec, Test, Vote};
+use crate::ops::ml::forest::{Branch, Forest, ForestBuilder, NodeSpec, Test, Vote};
 use crate::tensor::by_type;
 
 /// The comparisons, indexed by their value in `nodes_modes`.
@@ -32,11 +32,11 @@ pub(super) fn forest_of(attributes: &Attributes, targets: usize) -> Result<Fores
         return Err(bad_model("the leaf_* attributes differ in length"));
     }
     let votes = leaf_targets.iter().zip(weights).map(|(target, weight)| Vote {
-        // `Forest::new` rejects a target that is out of range.
-        target: u32::try_from(*target).unwrap_or(u32::MAX),
+        // `ForestBuilder::new` rejects a target that is out of range.
+        target: usize::try_from(*target).unwrap_or(usize::MAX),
         weight,
     });
-    let mut forest = Forest::new(votes.collect(), targets)?;
+    let mut forest = ForestBuilder::new(votes.collect(), targets)?;
     let (branch_count, leaf_count) = (branches.features.len(), leaf_targets.len());
     let mut visited = vec![false; branch_count];
     for root in list("tree_roots") {
@@ -49,7 +49,7 @@ pub(super) fn forest_of(attributes: &Attributes, targets: usize) -> Result<Fores
             None => Ok(NodeSpec::Branch(branches.describe(at)?)),
         })?;
     }
-    Ok(forest)
+    Ok(forest.finish())
 }
 
 /// The parallel `nodes_*` attributes, with one entry for each branch.
@@ -190,6 +190,12 @@ mod tests {
         let scores = run(&[0, 6], &[1, -1], &[-0.0, 3.0, f32::NAN]);
         assert_eq!(scores, Ok(vec![10.0, 20.0, 20.0, 20.0]));
         assert_eq!(run(&[0, 6], &[1, -1], &[]), Ok(vec![20.0; 4]));
+    }
+
+    #[test]
+    fn each_member_branch_has_its_own_set() {
+        let members = [0.0, 1.0, f32::NAN, 2.0, 1.0, f32::NAN];
+        assert_eq!(run(&[6, 6], &[1, -1], &members), Ok(vec![20.0, 10.0, 20.0, 20.0]));
     }
 
     #[test]

@@ -7,23 +7,25 @@ use crate::call::{Call, to_usize};
 use crate::convert::Number;
 use crate::error::{Result, bad_model, unsupported};
 use crate::graph::Node;
+use crate::image::stored;
 use crate::operator::Prepared;
 use crate::ops::ml::ensemble::scores;
 use crate::ops::ml::forest::{Aggregate, Forest};
 use crate::ops::ml::legacy_trees::{VoteNames, numbers};
 use crate::ops::ml::scores::{TRANSFORM_MILLIFUEL, Transform};
 use crate::ops::ml::{legacy_trees, tree_ensemble};
-use crate::{Dtype, Tensor};
+use crate::{Buffer, Dtype, Tensor};
 
-struct Regressor {
+pub(super) struct Regressor {
     forest: Forest,
     aggregate: Aggregate,
     /// The `base_values`, one added to each target (output column); may be empty.
-    base: Vec<f64>,
+    base: Buffer<f64>,
     transform: Transform,
 }
+stored!(Regressor { forest, aggregate, base, transform });
 
-/// Reads the attributes of `TreeEnsembleRegressor`, then drops them to free their memory.
+/// Reads the attributes of `TreeEnsembleRegressor` at load time.
 pub(super) fn prepare_tree_ensemble_regressor(node: &Node) -> Result<Prepared> {
     let attributes = &node.attributes;
     let targets = to_usize(attributes.int("n_targets").unwrap_or(0))?;
@@ -33,7 +35,7 @@ pub(super) fn prepare_tree_ensemble_regressor(node: &Node) -> Result<Prepared> {
         targets: "target_ids",
         weights: "target_weights",
     };
-    let base = numbers(attributes, "base_values")?;
+    let base = Buffer::from(numbers(attributes, "base_values")?);
     if ![0, targets].contains(&base.len()) {
         let why = format!("expected {targets} base_values, got {}", base.len());
         return Err(bad_model(why));
@@ -53,7 +55,7 @@ pub(super) fn prepare_tree_ensemble_regressor(node: &Node) -> Result<Prepared> {
     Ok(Some(Arc::new(regressor)))
 }
 
-/// Reads the attributes of `TreeEnsemble`, then drops them to free their memory.
+/// Reads the attributes of `TreeEnsemble` at load time.
 pub(super) fn prepare_tree_ensemble(node: &Node) -> Result<Prepared> {
     // Both lists are indexed by the integer value of their attribute.
     const TRANSFORMS: [Transform; 5] = [
@@ -76,7 +78,7 @@ pub(super) fn prepare_tree_ensemble(node: &Node) -> Result<Prepared> {
     let regressor = Regressor {
         forest: tree_ensemble::forest_of(attributes, targets)?,
         aggregate: *aggregate,
-        base: Vec::new(),
+        base: Buffer::from(Vec::new()),
         transform: transform.for_targets(targets)?,
     };
     Ok(Some(Arc::new(regressor)))
