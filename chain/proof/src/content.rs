@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use palisade_primitives::statement::{OUTCOMES_WITH_OUTPUT, Statement};
 use serde::Serialize;
 
+use crate::decision::Decision;
 use crate::exchange::Exchange;
 use crate::failure::Failure;
 use crate::headline;
@@ -14,12 +15,13 @@ use crate::origin::ClaimedOrigin;
 use crate::proof::Proof;
 use crate::provenance::has_independent_listing;
 use crate::report::notices;
-use crate::rows::{Layout, Rows};
+use crate::rows::{Layout, Row, Rows};
 use crate::tensor::Integer;
 use crate::verify::{Expected, ExpectedModel};
 
 notices! {
-    /// A fact that limits what a true proof shows. An honest, complete proof has none.
+    /// A fact that limits what a true proof shows. An honest, complete proof has none, and
+    /// any but that of a test chain makes a proof inconclusive.
     Warning {
         LocalChain = "local_chain",
             "This is a test chain. Its keys are public, so anybody can make such a proof.";
@@ -45,6 +47,32 @@ notices! {
         ShortenedInput = "shortened_input", "The model did not get all of the input.";
         ShortenedAnswer = "shortened_answer",
             "A stop text or a limit ended the answer before the model did.";
+        DictatedAnswer = "dictated_answer",
+            "The sender's format left the model no choice in the answer, or in a part of it.";
+        PatternedAnswer = "patterned_answer",
+            "The answer had to fit a pattern of the sender, which can spell out any text. Read it \
+             in the sender's settings.";
+    }
+}
+
+impl Warning {
+    /// The few words that name it in a headline. `None` if it leaves a proof conclusive.
+    #[must_use]
+    pub const fn reservation(self) -> Option<&'static str> {
+        Some(match self {
+            Self::LocalChain => return None,
+            Self::EarlierCheckpoint => "one checkpoint too early",
+            Self::SendersSource => "checked only at the sender's site",
+            Self::UnconfirmedModel => "model unconfirmed",
+            Self::RequestWithheld => "request withheld",
+            Self::ResponseWithheld => "response withheld",
+            Self::Sampled => "random sampling",
+            Self::TokenIds => "given token ids",
+            Self::ShortenedInput => "input shortened",
+            Self::ShortenedAnswer => "answer cut short",
+            Self::DictatedAnswer => "answer set by the sender's format",
+            Self::PatternedAnswer => "answer shaped by the sender's pattern",
+        })
     }
 }
 
@@ -72,8 +100,12 @@ pub struct Content {
     pub summary: String,
     /// The answer that completes the headline.
     pub quote: Vec<Piece>,
+    /// The start of the sender's reference, for a line above the headline.
+    pub reference: Vec<Piece>,
+    /// `None` unless the model has a policy.
+    pub decision: Option<Decision>,
     pub warnings: Vec<Warning>,
-    /// The marks that occur outside the details.
+    /// The marks outside the details that the reader should be told of.
     pub marks: BTreeSet<Mark>,
     pub comparison: Option<Comparison>,
     #[serde(flatten)]
@@ -134,7 +166,8 @@ impl Content {
     ) -> Result<Self, Failure> {
         let exchange = Exchange::of(proof);
         expected.check(proof, &exchange)?;
-        let layout = Layout::of(proof, &exchange, expected)?;
+        let decision = Decision::of(&exchange);
+        let layout = Layout::of(proof, &exchange, expected, decision.as_ref())?;
         let root = proof.statement().model_root;
         let listing = recorded.and_then(|statement| Listing::of(statement, expected));
         let model = Model {
@@ -149,14 +182,34 @@ impl Content {
         };
         let warnings = warnings(proof, &model, &exchange, &layout);
         let client = recorded.and_then(|statement| statement.client_name.as_ref());
-        let (summary, quote) = headline::summary(client, &model, &exchange, &warnings);
+        let (summary, quote) =
+            headline::summary(client, &model, &exchange, decision.as_ref(), &warnings);
+        let reference = headline::reference(&exchange);
         let Layout { rows, comparison, .. } = layout;
         let visible = [&rows.question, &rows.answer, &rows.settings].into_iter().flatten();
-        let marks =
-            visible.flat_map(|row| &row.text).flat_map(|piece| &piece.marks).copied().collect();
+        let marks = visible.flat_map(notable_marks).collect();
         let has_answer = exchange.answer.is_present();
-        Ok(Self { model, has_answer, summary, quote, warnings, marks, comparison, rows })
+        Ok(Self {
+            model,
+            has_answer,
+            summary,
+            quote,
+            reference,
+            decision,
+            warnings,
+            marks,
+            comparison,
+            rows,
+        })
     }
+}
+
+/// People type all kinds of white space, so it is only drawn. But no honest sender needs it in an allowed
+/// answer.
+fn notable_marks(row: &Row) -> impl Iterator<Item = Mark> {
+    let is_choice = row.member.starts_with("/choices/");
+    let marks = row.text.iter().flat_map(|piece| &piece.marks).copied();
+    marks.filter(move |mark| *mark != Mark::Space || is_choice)
 }
 
 fn warnings(
@@ -179,6 +232,8 @@ fn warnings(
         (Warning::TokenIds, has_token_ids),
         (Warning::ShortenedInput, layout.is_shortened),
         (Warning::ShortenedAnswer, is_cut_short),
+        (Warning::DictatedAnswer, exchange.is_dictated()),
+        (Warning::PatternedAnswer, answer.is_present() && exchange.is_patterned()),
     ];
     warnings.into_iter().filter_map(|(warning, applies)| applies.then_some(warning)).collect()
 }

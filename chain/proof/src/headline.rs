@@ -6,25 +6,36 @@
 use palisade_primitives::names::MemberName;
 
 use crate::content::{Model, Warning};
+use crate::decision::Decision;
 use crate::exchange::Exchange;
 use crate::json::Json;
 use crate::marks::{Marker, Piece};
 use crate::rows::{Scale, choice_size, document_number};
 
 const QUOTE_CHARACTERS_MAX: usize = 200;
+const REFERENCE_CHARACTERS_MAX: usize = 48;
+
+/// The start of the reference's first line. The whole of it is among the settings.
+pub(crate) fn reference(exchange: &Exchange<'_>) -> Vec<Piece> {
+    let reference = exchange.request.get("reference");
+    let whole = if reference.is_empty() { String::new() } else { reference.text() };
+    let line = whole.chars().take_while(|character| !matches!(character, '\r' | '\n'));
+    let mut start: String = line.take(REFERENCE_CHARACTERS_MAX).collect();
+    if start.len() < whole.len() {
+        start.push('…');
+    }
+    Marker::default().pieces(&start, &[])
+}
 
 /// What the model did, and the answer that completes the sentence.
 pub(crate) fn summary(
     client: Option<&MemberName>,
     model: &Model,
     exchange: &Exchange<'_>,
+    decision: Option<&Decision>,
     warnings: &[Warning],
 ) -> (String, Vec<Piece>) {
     let mut subject = subject(model);
-    let remarks: Vec<&str> = warnings.iter().copied().filter_map(remark).collect();
-    if exchange.answer.is_present() && !remarks.is_empty() {
-        subject = format!("{subject} ({})", remarks.join(", "));
-    }
     if let Some(client) = client {
         subject = format!("{client} asked {subject}, which");
     }
@@ -33,6 +44,9 @@ pub(crate) fn summary(
     }
     if !exchange.answer.is_present() {
         return (format!("{subject} gave no answer{}.", cause(exchange.error)), Vec::new());
+    }
+    if let Some(decision) = decision {
+        return (subject + " made this decision:", decision.band.clone());
     }
     let (event, answer) = event(exchange);
     let answer = answer.string().unwrap_or_default();
@@ -73,17 +87,6 @@ fn cause(error: Json<'_>) -> &'static str {
     }
 }
 
-const fn remark(warning: Warning) -> Option<&'static str> {
-    Some(match warning {
-        Warning::RequestWithheld => "request withheld",
-        Warning::Sampled => "random sampling",
-        Warning::TokenIds => "given token ids",
-        Warning::ShortenedInput => "input shortened",
-        Warning::ShortenedAnswer => "answer cut short",
-        _ => return None,
-    })
-}
-
 fn event<'a>(exchange: &Exchange<'a>) -> (String, Json<'a>) {
     let answer = exchange.answer;
     let best = answer.get("labels").first();
@@ -109,7 +112,8 @@ fn event<'a>(exchange: &Exchange<'a>) -> (String, Json<'a>) {
 
 /// Names whatever restricted the answer. The response lists its choices, so withholding the request
 /// does not hide them.
-fn generation<'a>(&Exchange { request, answer, .. }: &Exchange<'a>) -> (String, Json<'a>) {
+fn generation<'a>(exchange: &Exchange<'a>) -> (String, Json<'a>) {
+    let Exchange { request, answer, .. } = *exchange;
     let [text, calls, choices] = ["text", "tool_calls", "choices"].map(|name| answer.get(name));
     let whole = Some(choices.first()).filter(|choice| choice.get("member").is(""));
     let (mut event, quote) = match whole.map(choice_size) {
@@ -129,18 +133,10 @@ fn generation<'a>(&Exchange { request, answer, .. }: &Exchange<'a>) -> (String, 
     } else if whole.is_none() && calls.is_empty() && !(format.is_empty() && choices.is_empty()) {
         event += " within the sender's format";
     }
-    let tool_choice = request.get("prompt/chat/tools/choice");
-    if tool_choice.is_present() && !tool_choice.is("auto") {
+    if exchange.is_call_required() {
         event += " (a call was required)";
     }
-    // A model with one tool has no choice of its name, but may still have been free not to call it.
-    let is_tool_name = |choice: Json<'_>| {
-        let member = choice.get("member").text();
-        matches!(Vec::from_iter(member.splitn(4, '/'))[..], ["", "tool_calls", _, "name"])
-    };
-    let is_forced =
-        |choice| choice_size(choice) == 1 && (calls.is_empty() || !is_tool_name(choice));
-    if whole.is_none() && choices.items().any(is_forced) {
+    if whole.is_none() && exchange.has_forced_choice() {
         event += " (in part the only allowed answer)";
     }
     // A regular expression restricts the whole answer, which is said above.

@@ -61,7 +61,7 @@ impl JobProofs {
     ///
     /// # Errors
     /// [`Failure::Altered`] if the input is not the job's, or the output answers other requests.
-    pub fn with_input(self, bundle: &[u8]) -> Result<Self, Failure> {
+    pub fn with_requests(self, bundle: &[u8]) -> Result<Self, Failure> {
         let statement = self.job.statement();
         require(InputManifest::of(bundle).root() == statement.input_root, Part::Input)?;
         let decoded = JobSecret::of_bundle(bundle).zip(decode_input(bundle).ok());

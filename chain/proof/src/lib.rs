@@ -26,9 +26,11 @@
 )]
 
 mod content;
+mod decision;
 mod exchange;
 mod failure;
 mod file;
+mod format;
 mod headline;
 mod job;
 mod json;

@@ -10,6 +10,8 @@ use crate::report::notices;
 
 /// Without a limit, a text of alternating marks would take a hundred times its length.
 const MARKED_PIECES_MAX: usize = 65_536;
+/// Vietnamese has up to two accents on a letter.
+const ACCENTS_MAX: usize = 2;
 
 notices! {
     /// What is unusual about a part of a text.
@@ -18,6 +20,8 @@ notices! {
         Lookalike = "lookalike",
             "A letter of another script or style. A model may read the word differently than you \
              do.";
+        Space = "space",
+            "White space that is easy to miss, drawn as a sign. It can make an allowed answer lose.";
         Truncated = "truncated", "Not read by the model: cut off.";
         Unknown = "unknown", "Not read by the model: not in its vocabulary.";
         Removed = "removed", "Not read by the model: removed by its tokenizer.";
@@ -86,6 +90,7 @@ impl Marker {
             let Some(Piece { text, .. }) = pieces.last_mut() else { continue };
             match character.mark {
                 Some(Mark::Invisible) => push_code(text, character.value),
+                Some(Mark::Space) => text.push(sign(character.value)),
                 _ => text.push(character.value),
             }
         }
@@ -115,21 +120,28 @@ fn examine(text: &str) -> Vec<Character> {
                 '\u{200c}' | '\u{200d}' => changes_shape(before, value, after),
                 _ => false,
             };
-            let mark = (is_hidden(value) && !is_needed).then_some(Mark::Invisible);
+            let mark = match value {
+                _ if is_needed => None,
+                '\r' if after == '\n' => Some(Mark::Space),
+                _ if is_typed_space(value) => Some(Mark::Space),
+                _ => is_hidden(value).then_some(Mark::Invisible),
+            };
+            let is_symbol = is_in_unit(before, value, after);
             let is_json_escape = before == '\\' && matches!(value, 'n' | 'r' | 't');
             Character {
                 value,
-                script: script(value).filter(|_| mark.is_none() && !is_json_escape),
+                script: script(value).filter(|_| mark.is_none() && !is_json_escape && !is_symbol),
                 mark,
             }
         }));
     // A final space changes the tokens, and makes an allowed answer lose.
     if let Some(last) = characters.last_mut().filter(|last| last.value == ' ') {
-        last.mark = Some(Mark::Invisible);
+        last.mark = Some(Mark::Space);
     }
     if text.is_ascii() {
         return characters;
     }
+    join_accents(&mut characters);
     // The scripts of the text, with their number of letters.
     let letters = |script| characters.iter().filter(move |one| one.script == Some(script));
     let counts = [Script::Latin, Script::Cyrillic, Script::Greek, Script::Wide, Script::Other]
@@ -140,7 +152,9 @@ fn examine(text: &str) -> Vec<Character> {
             counts.iter().filter(|(script, _)| word.iter().any(|one| one.script == Some(*script)));
         let (main, count) = own.rev().max_by_key(|(_, count)| count).copied().unzip();
         // A whole word can be an imitation too, such as a Cyrillic "І" in an English sentence.
-        let only_twins = word.iter().all(|one| one.script.is_none() || is_twin(one.value));
+        let only_twins = word
+            .iter()
+            .all(|one| one.script.is_none() || is_twin(one.value) || is_accent(one.value));
         let is_imitation =
             (only_twins && count < Some(latin)) || (main == Some(Script::Wide) && !has_cjk);
         for letter in word.iter_mut().filter(|one| one.script.is_some()) {
@@ -150,6 +164,49 @@ fn examine(text: &str) -> Vec<Character> {
         }
     }
     characters
+}
+
+/// White space that keyboards, forms and word processors put into ordinary texts.
+const fn is_typed_space(character: char) -> bool {
+    matches! { character,
+        '\t' | '\u{a0}' | '\u{2002}' | '\u{2003}' | '\u{2007}' | '\u{2009}' | '\u{202f}' | '\u{3000}'
+    }
+}
+
+const fn sign(space: char) -> char {
+    match space {
+        '\t' => '→',
+        '\r' => '↵',
+        _ => '␣',
+    }
+}
+
+/// Whether a Greek letter is a symbol beside Latin ones, as in `μg`, `ΔT` and `kΩ`.
+fn is_in_unit(before: char, value: char, after: char) -> bool {
+    match value {
+        '\u{394}' | '\u{3bc}' => script(before).is_none() && after.is_ascii_alphabetic(),
+        '\u{3a9}' => matches!(before, 'k' | 'M' | 'm') && script(after).is_none(),
+        _ => false,
+    }
+}
+
+/// Gives ordinary accents the script of their letter. Some systems write every "é" as "e" and an accent.
+fn join_accents(characters: &mut [Character]) {
+    for letter in characters.chunk_by_mut(|_, next| is_accent(next.value)) {
+        let Some((base, accents)) = letter.split_first_mut() else { continue };
+        // A dot above a letter that already has one cannot be seen.
+        let is_unseen = |accent: char| accent == '\u{307}' && matches!(base.value, 'i' | 'j');
+        for accent in accents.iter_mut().take(ACCENTS_MAX) {
+            if base.script.is_some() && !is_unseen(accent.value) {
+                accent.script = base.script;
+            }
+        }
+    }
+}
+
+/// The combining accents of the Latin, Greek and Cyrillic alphabets.
+fn is_accent(character: char) -> bool {
+    matches!(u32::from(character), 0x300..=0x304 | 0x306..=0x30c | 0x31b | 0x323 | 0x326..=0x328)
 }
 
 /// Whether a joiner is part of the spelling: in Persian between letters that would connect, and in the
@@ -180,8 +237,8 @@ fn changes_shape(before: char, joiner: char, after: char) -> bool {
 fn ends_word(character: &Character) -> bool {
     match character.value {
         _ if character.script.is_some() => false,
-        ..='~' | '\u{a0}' | '\u{2009}' | '\u{202f}' => true,
-        _ => character.mark.is_none(),
+        ..='~' => true,
+        _ => character.mark != Some(Mark::Invisible),
     }
 }
 
@@ -211,8 +268,8 @@ fn push_code(text: &mut String, character: char) {
 /// put Latin words directly beside them.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Script {
-    /// Mathematical, circled and phonetic forms of Latin letters, and combining accents: a dot above an
-    /// "i" cannot be seen at all.
+    /// Mathematical, circled and phonetic forms of Latin letters, and combining marks other than
+    /// ordinary accents.
     Styled,
     Latin,
     Cyrillic,
@@ -244,13 +301,13 @@ fn script(character: char) -> Option<Script> {
     })
 }
 
-/// Controls, format characters, unusual spaces, fillers, variation selectors, private use and the
-/// upper planes.
-/// Whether a reader may take a character for a part of a word, unlike an emoji or a space.
+/// Whether a reader may take a character for a part of a word, unlike an emoji, an accent or a space.
 pub(crate) fn is_wording(character: char) -> bool {
-    !(character == ' ' || is_hidden(character) || is_emoji(character))
+    !(character == ' ' || is_hidden(character) || is_emoji(character) || is_accent(character))
 }
 
+/// Controls, format characters, unusual spaces, fillers, variation selectors, private use and the
+/// upper planes.
 pub(crate) fn is_hidden(character: char) -> bool {
     matches! { u32::from(character),
         0x0..=0x1f | 0x7f..=0xa0 | 0xad | 0x34f | 0x600..=0x605 | 0x61c | 0x6dd | 0x70f

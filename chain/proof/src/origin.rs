@@ -54,6 +54,12 @@ fn is_known_option(option: &str) -> bool {
         Some(("--tokens-max", count)) => {
             (1..=10).contains(&count.len()) && count.bytes().all(|digit| digit.is_ascii_digit())
         }
+        Some(("--policy", policy)) => {
+            policy.starts_with(|first: char| first.is_ascii_alphanumeric())
+                && policy
+                    .bytes()
+                    .all(|byte| byte.is_ascii_alphanumeric() || b"._-:=,".contains(&byte))
+        }
         _ => option == "--no-chat-template",
     }
 }
@@ -62,4 +68,19 @@ fn is_plain_name(name: &str) -> bool {
     name.len() <= NAME_BYTES_MAX
         && name.starts_with(|first: char| first.is_ascii_alphanumeric())
         && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_policy_is_shown_only_if_a_shell_takes_it_for_one_plain_word() {
+        assert!(is_known_option("--policy identity_hate:keep=0,ask-a-human=0.5,remove=0.8"));
+        for policy in
+            ["", "--force", "a:b=0 --name own", "a:b=0;id", "a:$(id)=0", "a:~=0", "a:b=0\n"]
+        {
+            assert!(!is_known_option(&format!("--policy {policy}")), "{policy}");
+        }
+    }
 }

@@ -223,7 +223,8 @@ impl Proof {
     #[must_use]
     pub fn response_quotes_request(&self) -> bool {
         let answer = Exchange::of(self).answer;
-        let quoting = ["logprobs/prompt", "entities", "choices", "end/stop"];
+        // A reason's value differs from its baseline, which gives away that of a boolean.
+        let quoting = ["logprobs/prompt", "entities", "choices", "end/stop", "reasons"];
         quoting.iter().any(|path| !answer.get(path).is_empty())
     }
 }

@@ -7,6 +7,7 @@ use palisade_primitives::statement::Statement;
 use serde::{Serialize, Serializer};
 
 pub use crate::content::{Comparison, Content, Listing, Model, Warning};
+pub use crate::decision::{Cell, Decision, Reason};
 use crate::failure::{Failure, Verdict};
 use crate::headline::date;
 use crate::marks::escape;
@@ -200,18 +201,30 @@ impl From<Failure> for Report {
 }
 
 impl Proven {
-    /// Whether the model is [confirmed](Model::confirmed), and has answered. Otherwise even a true
-    /// proof supports no decision.
+    /// Whether the model has answered, and there is nothing to warn of but a test chain. Otherwise even a
+    /// true proof supports no decision.
     #[must_use]
-    pub const fn is_conclusive(&self) -> bool {
-        self.content.model.confirmed && self.content.has_answer
+    pub fn is_conclusive(&self) -> bool {
+        self.reservations().is_empty()
+    }
+
+    /// What keeps it from being conclusive, each in a few words, such as `request withheld`.
+    #[must_use]
+    pub fn reservations(&self) -> Vec<&'static str> {
+        let Content { warnings, has_answer, .. } = &self.content;
+        let is_unanswered = !has_answer && !warnings.contains(&Warning::ResponseWithheld);
+        let reservations = warnings.iter().filter_map(|warning| warning.reservation());
+        reservations.chain(is_unanswered.then_some("no answer")).collect()
     }
 
     fn headline(&self) -> String {
-        let start = if self.is_conclusive() { "Proven" } else { "Inconclusive" };
         let place = if self.chain.local { " on a test chain" } else { "" };
         let date = date(self.job.time_ms.0.try_into().unwrap_or_default());
-        format!("{start}{place}: on {date}, {}", self.content.summary)
+        let start = match self.reservations().join(", ").as_str() {
+            "" => format!("Proven{place}"),
+            reservations => format!("Inconclusive{place} ({reservations})"),
+        };
+        format!("{start}: on {date}, {}", self.content.summary)
     }
 }
 

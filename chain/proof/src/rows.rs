@@ -10,6 +10,7 @@ use serde::Serialize;
 
 use self::Section::{Answer, Details, Question, Settings};
 use crate::content::Comparison;
+use crate::decision::Decision;
 use crate::exchange::Exchange;
 use crate::failure::Failure;
 use crate::json::Json;
@@ -22,6 +23,7 @@ use crate::verify::Expected;
 const RAW_BYTES_MAX: usize = 65_536;
 /// A choice with more values has one row for all of them.
 const ALLOWED_ROWS_MAX: usize = 16;
+pub(crate) const MISSING_VALUE: &str = "Missing value";
 
 /// Only the details may be folded away.
 #[derive(Clone, PartialEq, Debug, Default, Serialize)]
@@ -117,6 +119,8 @@ fn response_label(name: &str, value: Json<'_>) -> Option<(Section, &'static str)
     Some(match name {
         "text" => (Answer, "Answer"),
         "value" => (Answer, "Number"),
+        "decision" => (Answer, "Decision"),
+        "reasons" => (Answer, "Reasons"),
         "reasoning_content" => (Answer, "The model's reasoning"),
         "tool_calls" => (Answer, "Tool calls"),
         "restricted" => (Answer, "Values that a pattern or range of the sender has limited"),
@@ -148,6 +152,7 @@ impl Layout {
         proof: &Proof,
         exchange: &Exchange<'_>,
         expected: &Expected,
+        decision: Option<&Decision>,
     ) -> Result<Self, Failure> {
         let (rows, marker, texts) = Default::default();
         let unread = Unread::of(exchange.answer);
@@ -165,7 +170,7 @@ impl Layout {
             builder.push(Settings, row("/input/unread", "Not read by the model"), &text, &[]);
         }
         match (exchange.answer.object(), proof.response()) {
-            (Some(members), _) => builder.response_members(members),
+            (Some(members), _) => builder.response_members(members, decision),
             (None, Some(response)) => builder.raw(Answer, "Response, as written", response),
             (None, None) => {}
         }
@@ -259,11 +264,7 @@ impl Builder<'_> {
         }
         if let Some(columns) = value.object().filter(|_| member == "/row") {
             for (name, value) in columns {
-                let (label, text) = match value.0 {
-                    "null" => ("Missing value", String::new()),
-                    _ if Scale::Raw.show(value).is_some() => ("Number", value.text()),
-                    _ => ("Value", value.text()),
-                };
+                let (label, text) = cell(value);
                 let row = Row { column: Some(escape(&name)), ..row(member, label) };
                 self.push(section, row, &text, &[]);
             }
@@ -351,7 +352,7 @@ impl Builder<'_> {
         Ok(())
     }
 
-    fn response_members(&mut self, members: Vec<(String, Json<'_>)>) {
+    fn response_members(&mut self, members: Vec<(String, Json<'_>)>, decision: Option<&Decision>) {
         let Exchange { answer, outputs, .. } = self.exchange;
         let scale = Scale::of(*answer);
         for (name, value) in members {
@@ -359,16 +360,28 @@ impl Builder<'_> {
                 Some(_) if value.is_empty() => {}
                 Some((section, label)) => {
                     let items = item_rows(&name, value, scale);
-                    let section = items.as_ref().map_or(section, |_| Details);
+                    let is_in_decision =
+                        decision.is_some() && matches!(name.as_str(), "decision" | "reasons");
+                    let section = if items.is_some() || is_in_decision { Details } else { section };
                     for (row, text) in items.into_iter().flatten() {
                         self.push(Answer, row, &text, &[]);
                     }
-                    self.push(section, row(&format!("/{name}"), label), &value.text(), &[]);
+                    let text = Scale::Raw.show(value).unwrap_or_else(|| value.text());
+                    self.push(section, row(&format!("/{name}"), label), &text, &[]);
                 }
                 None if name == "tensors" => self.tensors(Answer, "Output tensor", outputs, &[]),
                 None => self.unknown(Answer, "", &name, value),
             }
         }
+    }
+}
+
+/// The label and the text of a value in a table's row.
+pub(crate) fn cell(value: Json<'_>) -> (&'static str, String) {
+    match (value.0, Scale::Raw.show(value)) {
+        ("" | "null", _) => (MISSING_VALUE, String::new()),
+        (_, Some(number)) => ("Number", number),
+        (_, None) => ("Value", value.text()),
     }
 }
 
@@ -451,11 +464,22 @@ impl Scale {
     pub(crate) fn show(self, score: Json<'_>) -> Option<String> {
         let number: f64 = score.0.parse().ok().filter(|_| score.0.len() <= 32)?;
         Some(match (number * 10_000.0 + 0.5).floor() {
-            _ if self == Self::Raw || !(0.0..=1.0).contains(&number) => score.0.to_owned(),
+            _ if self == Self::Raw || !(0.0..=1.0).contains(&number) => unambiguous(score.0),
             ..1.0 => "< 0.01 %".to_owned(),
             10_000.0.. => "> 99.99 %".to_owned(),
             hundredths => format!("{:.2} %", hundredths / 100.0),
         })
+    }
+}
+
+/// Many countries read `52.125` as fifty-two thousand, but none reads `52.1250` so.
+fn unambiguous(number: &str) -> String {
+    let (digits, exponent) = number.split_at(number.find(['e', 'E']).unwrap_or(number.len()));
+    match digits.trim_start_matches('-').split_once('.') {
+        Some((whole, decimals)) if whole != "0" && decimals.len() == 3 => {
+            format!("{digits}0{exponent}")
+        }
+        _ => number.to_owned(),
     }
 }
 

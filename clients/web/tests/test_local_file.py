@@ -22,10 +22,10 @@ for (let more; (more = document.querySelector(".more")); ) more.click();
 const texts = (selector) => Array.from(document.querySelectorAll(selector), (e) => e.textContent);
 return {
   report: toJson(shownReport),
-  headline: texts(".banner h2, .banner h2 + p").join(": "),
+  headline: texts(".banner h2, .banner > p:first-of-type").join(": "),
   green: texts(".green").length > 0,
   provenance: texts("#provenance"),
-  notices: texts(".banner li"),
+  notices: texts(".banner ul li"),
   quoted: texts("bdi"),
   scores: texts("#answer .scored > b"),
 };
@@ -50,7 +50,7 @@ UNCONFINED = """
 const clips = (node) => getComputedStyle(node).overflow === "hidden";
 const isConfined = (node) => {
   const box = node.closest("bdi");
-  return (clips(box) || clips(box.parentNode)) && getComputedStyle(box).unicodeBidi === "isolate";
+  return (clips(box) || clips(box.parentNode)) && getComputedStyle(box).unicodeBidi === "plaintext";
 };
 const holds = (node) => node.nodeType === Node.TEXT_NODE && node.data.includes("onerror");
 const nodes = [...document.querySelectorAll("main *")].filter((e) => [...e.childNodes].some(holds));
@@ -97,7 +97,9 @@ def test_each_vector_gets_its_report_whatever_came_before(page):
 
 def check_shown(shown, report):
     assert json.loads(shown["report"]) == report
-    assert shown["headline"].lower() == report["headline"].lower()
+    # A decision stands before the sentence, which then ends with a full stop.
+    headline = report["headline"][:-1] + "." if report.get("decision") else report["headline"]
+    assert shown["headline"].lower() == headline.lower()
     assert shown["green"] == report["conclusive"]
     if report["verdict"] != "proven":
         assert not shown["quoted"]
@@ -108,9 +110,9 @@ def check_shown(shown, report):
     assert shown["scores"] == [row["score"] for row in report["answer"] if "score" in row]
     for row in report["question"] + report["answer"] + report["settings"]:
         words = re.findall(r"\w+", "".join(piece["text"] for piece in row["text"]))
-        texts = shown["quoted"]
+        texts = [re.sub("[\u200e\u200f]", "", text) for text in shown["quoted"]]
         if row["label"] == "Number":
-            texts = [text.replace(",", "") for text in texts]
+            texts = [text.replace("\u202f", "") for text in texts]
         is_shown = any(all(word in text for word in words) for text in texts)
         assert is_shown or row["member"].startswith("/ranking/"), row
 

@@ -55,7 +55,7 @@ fn with_matching_hashes(file: &[u8]) -> Option<Vec<u8>> {
     statement.run.as_mut()?.result_root = root_of_output(&output).ok()?;
     let job = Proof::new(statement, decode_canonical(&part("path")?).ok()?).ok()?;
     let proofs = JobProofs::new(job.with_model(model).ok()?, &output).ok()?;
-    Some(proofs.with_input(&input).ok()?.proof(0)?.to_bytes())
+    Some(proofs.with_requests(&input).ok()?.proof(0)?.to_bytes())
 }
 
 libfuzzer_sys::fuzz_target!(|file: &[u8]| {

@@ -136,8 +136,11 @@ fn proofs_are_made_only_from_the_files_of_their_job() {
         Some(Failure::Altered(Part::Output))
     );
     let halves = JobProofs::new(prove(&job), &output).unwrap();
-    assert_eq!(halves.clone().with_input(&other_input).err(), Some(Failure::Altered(Part::Input)));
-    let whole = halves.clone().with_input(&input).unwrap();
+    assert_eq!(
+        halves.clone().with_requests(&other_input).err(),
+        Some(Failure::Altered(Part::Input))
+    );
+    let whole = halves.clone().with_requests(&input).unwrap();
     for index in 0..5 {
         let (half, proof) = (halves.proof(index).unwrap(), whole.proof(index).unwrap());
         assert_eq!(Proof::parse(&proof.to_bytes()).unwrap().without_request(), half);
@@ -151,7 +154,7 @@ fn proofs_are_made_only_from_the_files_of_their_job() {
     statement.run = other.statement().run;
     let lie = Proof::new(statement.clone(), Chain::with(&statement).statement_path).unwrap();
     let proofs = JobProofs::new(lie, &other_output).unwrap();
-    assert_eq!(proofs.with_input(&input).err(), Some(Failure::Altered(Part::Output)));
+    assert_eq!(proofs.with_requests(&input).err(), Some(Failure::Altered(Part::Output)));
 }
 
 /// One of 1,024 requests, with four attesters, among 64 jobs in one of 16 million blocks.
@@ -183,8 +186,8 @@ fn what_is_too_long_to_show_says_so() {
         question(Job::refused(&vec![b'x'; 3 << 20])).label,
         "Request, as sent (the first 65536 of 3145728 bytes)"
     );
-    let last = question(Job::classification(&"a\t".repeat(65_538))).text.pop().unwrap();
-    assert_eq!((last.text.as_str(), last.marks), (r"\ta\t", vec![Mark::Excess]));
+    let last = question(Job::classification(&"a\0".repeat(65_538))).text.pop().unwrap();
+    assert_eq!((last.text.as_str(), last.marks), (r"\u{0}a\u{0}", vec![Mark::Excess]));
 }
 
 /// A few bytes do not affect the verdict, such as spaces, and the number of statements in the block.

@@ -217,6 +217,11 @@ impl Job {
             return job;
         }
         let (input, output) = self.files();
-        JobProofs::new(job, &output).unwrap().with_input(&input).unwrap().proof(self.index).unwrap()
+        JobProofs::new(job, &output)
+            .unwrap()
+            .with_requests(&input)
+            .unwrap()
+            .proof(self.index)
+            .unwrap()
     }
 }

@@ -5,4 +5,5 @@ mod hostile;
 mod jobs;
 mod releases;
 mod requests;
+mod typed;
 mod vectors;

@@ -5,10 +5,14 @@ use serde_json::{Value, json};
 
 use crate::chain::prove;
 use crate::jobs::{HOSTILE, Job, choice, input, unread};
-use crate::vectors::{Folder, Recipient};
+use crate::vectors::{Folder, Recipient, name};
+
+const DICTATED: &str = "inconclusive dictated_answer";
 
 pub(crate) fn add_cases(folder: &mut Folder) {
-    for add in [tasks, tables, formats, chats, marks, comparisons, unusual_bytes] {
+    for add in
+        [tasks, tables, decisions, formats, dictation, chats, marks, comparisons, unusual_bytes]
+    {
         add(folder);
     }
 }
@@ -28,10 +32,130 @@ fn tables(folder: &mut Folder) {
         .says("Number: 52000\nValue: rent\nMissing value: \nValue: false");
     let number = job(row, r#""labels":[],"value":123456.5"#);
     folder.add_job("table-number", &number, "proven").says("computed the number 123456.5.");
+    let fraction =
+        job(r#"{"income":52.125,"debt":52125,"rate":0.125,"x":-1.250e0}"#, r#""value":52.125"#);
+    folder
+        .add_job("table-three-decimals", &fraction, "proven")
+        .says("computed the number 52.1250.")
+        .says("Number: 52.1250\nNumber: 52125\nNumber: 0.125\nNumber: -1.2500e0\nNumber: 52.1250");
     let hostile = job(r#"{"a\n\u202eb":"1 · income 9","":"","list":[1],"zip":"10115"}"#, labels);
     folder.add_job("table-hostile", &hostile, "proven").says("Value: [1]\nValue: 10115");
     let twice = job(r#"{"age":41,"age":14}"#, labels);
     folder.add_job("table-repeated-column", &twice, "proven").says(r#"Row: {"age":41,"age":14}"#);
+}
+
+fn decisions(folder: &mut Folder) {
+    let row = json!({"checking": "overdrawn", "months": 48, "debt/income": 52.125, "job": null});
+    let job = |answer: Value| Job {
+        request: json!({"task": "table", "row": row, "reference": "application 2027-114"})
+            .to_string()
+            .into(),
+        response: answer.to_string().into(),
+        ..Job::chat()
+    };
+    let risk = |band: &str, score: f64| {
+        let bands = [("approved", None), ("referred", Some(0.15)), ("declined", Some(0.3))]
+            .map(|(name, from)| json!({"name": name, "from": from}));
+        json!({
+            "type": "table",
+            "decision": {"band": band, "label": "bad", "score": score, "favourable": "low", "bands": bands},
+            "labels": [{"label": "good", "score": 1.0 - score}, {"label": "bad", "score": score}],
+            "value": null,
+        })
+    };
+    let mut declined = risk("declined", 0.31);
+    declined["reasons"] = json!([
+        {"column": "checking", "baseline": "none"}, {"column": "months", "baseline": 18},
+        {"column": "debt/income", "baseline": 1.125}, {"column": "job", "baseline": "skilled"},
+    ]);
+    let listed = Job {
+        change: |of| name(of, "bank.example", "audit.example/credit"),
+        ..job(declined.clone())
+    };
+    folder
+        .add_job("decision", &listed, "proven")
+        .says("Case application 2027-114\nProven: on 1 January 2027, bank.example asked")
+        .says("made this decision: declined\nScore bad was 31 %, and the limit is 30 %. Lower is")
+        .says("checking: overdrawn, compared with none\nmonths: 48, compared with 18\n")
+        .says("debt/income: 52.1250, compared with 1.1250\njob: , compared with skilled")
+        .hides("highest score");
+    folder
+        .add_proof(
+            "decision-without-request",
+            &prove(&listed).without_request(),
+            "inconclusive request_withheld",
+        )
+        .says("Inconclusive (request withheld): on")
+        .says("months: ?, compared with 18");
+    for (name, band, score, words) in [
+        ("decision-favourable", "approved", 0.031_234, "was 3.12 %, and the limit is 15 %."),
+        ("decision-between", "referred", 0.2, "was 20 %, and the limits are 15 % and 30 %."),
+        ("decision-on-limit", "declined", 0.3, "was 30 %, and the limit is 30 %."),
+        ("decision-below-limit", "referred", 0.299_999_98, "was 29.999998 %, and the limits"),
+        ("decision-above-limit", "declined", 0.300_01, "was 30.0010 %, and the limit is 30 %."),
+        ("decision-almost-certain", "declined", 0.999_999, "was 99.9999 %,"),
+        ("decision-tiny-score", "approved", 1e-30, "was 1e-30, and the limit is 0.15."),
+    ] {
+        folder.add_job(name, &job(risk(band, score)), "proven").says(words).hides("No reasons");
+    }
+    let bands = json!([{"name": "approved", "from": 600.0}, {"name": "declined", "from": null}]);
+    let decision =
+        json!({"band": "declined", "score": 599.875, "favourable": "high", "bands": bands});
+    let points = json!({"type": "table", "decision": decision, "reasons": [], "labels": [], "value": 599.875});
+    folder
+        .add_job("decision-by-value", &job(points), "proven")
+        .says("was 599.8750, and the limit is 600. Higher is more favourable.\nNo reasons");
+
+    let mut hostile = declined.clone();
+    for pointer in ["band", "label", "bands/2/name"] {
+        *hostile["decision"].pointer_mut(&format!("/{pointer}")).unwrap() = HOSTILE.into();
+    }
+    hostile["reasons"][0] = json!({"column": HOSTILE, "baseline": HOSTILE});
+    folder
+        .add_job("decision-hostile", &job(hostile), "proven")
+        .says("was 31 %, and the limit is 30 %.");
+    declined["decision"]["favourable"] = "middle".into();
+    folder
+        .add_job("decision-unknown", &job(declined), "proven")
+        .says("Decision: {")
+        .hides("this decision");
+    let long = Job::chat().ask("/reference", "7".repeat(49));
+    folder.add_job("long-reference", &long, "proven").says(&format!("Case {}…\n", "7".repeat(48)));
+}
+
+fn dictation(folder: &mut Folder) {
+    let answer = |schema: &Value, text| {
+        Job::chat().ask("/format", json!({"json_schema": schema})).answer("/text", text)
+    };
+    let violations = |list: Value| json!({"properties": {"violations": list}, "required": ["violations"], "additionalProperties": false});
+    let empty = |list: Value| answer(&violations(list), r#"{"violations": []}"#);
+    folder.add_job(
+        "empty-list-chosen",
+        &empty(json!({"items": {"enum": ["spam", "hate"]}})),
+        "proven",
+    );
+    let forced = empty(json!({"items": {"type": "integer", "minimum": 1.2, "maximum": 1.8}}))
+        .answer("/choices", [choice("/violations", &["[]"])]);
+    folder
+        .add_job("empty-list-forced", &forced, DICTATED)
+        .says("schema (in part the only allowed answer):");
+    let or_null = empty(json!({"type": ["array", "null"], "maxItems": 0}))
+        .answer("/choices", [choice("/violations", &["[]", "null"])]);
+    folder.add_job("empty-list-or-null", &or_null, DICTATED);
+    const PATTERNED: &str = "inconclusive patterned_answer";
+    let padded = answer(&json!({"pattern": "^declined {0,20}$"}), r#""declined""#);
+    folder
+        .add_job("pattern", &padded.answer("/restricted", [""]), PATTERNED)
+        .says("Inconclusive (answer shaped by the sender's pattern): on");
+    let regex = |source| Job::chat().ask("/format", json!({"regex": source}));
+    folder
+        .add_job("regex", &regex(r"Yes\s*"), PATTERNED)
+        .says("within the sender's regular expression");
+    folder.add_job(
+        "regex-of-choices",
+        &regex("Yes|No").answer("/choices", [choice("", &["Yes", "No"])]),
+        "proven",
+    );
 }
 
 fn tasks(folder: &mut Folder) {
@@ -47,7 +171,7 @@ fn tasks(folder: &mut Folder) {
     let long = honest.clone().ask("/truncate", json!({"tokens": 4, "side": "right"}));
     let long = long.answer("/input", input(&[unread("/text", Some([9, 23]), "truncated")]));
     folder
-        .add_job("shortened-input", &long, "proven shortened_input truncated")
+        .add_job("shortened-input", &long, "inconclusive shortened_input truncated")
         .says("(input shortened)")
         .says("I assume [you are right.]");
     let withheld = prove(&long).without_request();
@@ -55,11 +179,13 @@ fn tasks(folder: &mut Folder) {
         .add_proof(
             "shortened-without-request",
             &withheld,
-            "proven request_withheld shortened_input",
+            "inconclusive request_withheld shortened_input",
         )
         .says("Not read by the model");
     let ids = Job::score().answer("/model_task", "classification");
-    folder.add_job("tensors-for-text-model", &ids, "proven token_ids").says("(given token ids)");
+    folder
+        .add_job("tensors-for-text-model", &ids, "inconclusive token_ids")
+        .says("(given token ids)");
 
     let entity = |label, word, span: [u32; 2]| json!({"label": label, "score": 0.625, "word": word, "span": span, "token": 1});
     let entities = [entity("O", "in", [0, 2]), entity("LOC", "paris", [3, 8])];
@@ -94,7 +220,7 @@ fn tasks(folder: &mut Folder) {
             &recipient,
             "inconclusive unconfirmed_model invisible",
         )
-        .says("Inconclusive: on 1 January 2027, an unconfirmed model that calls itself “judge”");
+        .says("Inconclusive (model unconfirmed): on 1 January 2027, an unconfirmed model that calls itself “judge”");
     let recipient = Recipient { model: Some(job.statement().model_root), ..recipient };
     folder.add("borrowed-name-with-true-root", proof.to_bytes(), &recipient, "other_model");
 }
@@ -112,16 +238,17 @@ fn formats(folder: &mut Folder) {
     let partly_scored = among(&["Yes", "No"]).answer("/choices/0/at_least", true);
     folder.add_job("partly-scored", &partly_scored, "proven").says("at least 98.00 %: Yes");
     folder.add_job("misspelt-rival", &among(&["Yes", "N\u{43e}"]), "proven lookalike");
+    folder.add_job("padded-rival", &among(&["Yes", "No "]), "proven space").says("No[␣]");
     let many: Vec<&str> = "Yes a b c d e f g h i j k l m n o p".split(' ').collect();
     folder.add_job("many-choices", &among(&many), "proven").says("Also allowed: [\"Yes\",");
     let (forced, only) = (among(&["Yes"]), "gave the only allowed answer: Yes");
-    folder.add_job("forced", &forced, "proven").says(only).hides("%");
-    folder.add_job("forced-by-repetition", &among(&["Yes", "Yes"]), "proven").says(only);
+    folder.add_job("forced", &forced, DICTATED).says(only).hides("%");
+    folder.add_job("forced-by-repetition", &among(&["Yes", "Yes"]), DICTATED).says(only);
     folder
         .add_proof(
             "forced-without-request",
             &prove(&forced).without_request(),
-            "proven request_withheld",
+            "inconclusive request_withheld dictated_answer",
         )
         .says(only);
     folder
@@ -134,17 +261,16 @@ fn formats(folder: &mut Folder) {
         .says("schema (in part limited by a pattern or range):");
     let forced = Job::schema(&["refuse"]);
     folder
-        .add_job("forced-in-schema", &forced, "proven")
+        .add_job("forced-in-schema", &forced, DICTATED)
         .says("schema (in part the only allowed answer):");
     folder
         .add_proof(
             "schema-without-request",
             &prove(&forced).without_request(),
-            "proven request_withheld",
+            "inconclusive request_withheld dictated_answer",
         )
-        .says("(request withheld) answered within the sender's format (in part the only");
+        .says("answered within the sender's format (in part the only");
     for (name, format, words) in [
-        ("regex", json!({"regex": r"Yes\s*"}), "within the sender's regular expression"),
         ("empty-schema", json!({"json_schema": {}}), "Required JSON schema: {}"),
         ("json-object", json!("json_object"), "within the sender's format"),
     ] {
@@ -165,7 +291,7 @@ fn formats(folder: &mut Folder) {
         .says("Tool call: refuse\nArguments: {}")
         .says("Always call");
     let required = call.ask("/prompt/chat/tools/choice", "required");
-    folder.add_job("required-tool-call", &required, "proven").says("(a call was required)");
+    folder.add_job("required-tool-call", &required, DICTATED).says("(a call was required)");
 }
 
 fn chats(folder: &mut Folder) {
@@ -175,7 +301,11 @@ fn chats(folder: &mut Folder) {
     folder.add_job("chat-with-lying-reference", &lie, "proven").says("did not read: User: Did");
     let proof = prove(&lie);
     folder
-        .add_proof("request-withheld", &proof.clone().without_request(), "proven request_withheld")
+        .add_proof(
+            "request-withheld",
+            &proof.clone().without_request(),
+            "inconclusive request_withheld",
+        )
         .hides("fraud");
     folder
         .add_proof("response-withheld", &proof.without_response(), "inconclusive response_withheld")
@@ -212,7 +342,11 @@ fn chats(folder: &mut Folder) {
         .says("[Greet.]")
         .says("call: [a1]");
     folder
-        .add_job("omitted-message", &omit(&["0/content", "1"]), "proven shortened_input omitted")
+        .add_job(
+            "omitted-message",
+            &omit(&["0/content", "1"]),
+            "inconclusive shortened_input omitted",
+        )
         .says("Instructions: [Be brief.]\nUser: [Hello]\nName: [Ada]");
 
     let hostile = turns(HOSTILE).ask("/reference", HOSTILE).answer("/text", HOSTILE);
@@ -228,15 +362,19 @@ fn chats(folder: &mut Folder) {
         .says("answered, beginning:")
         .says(r#""say yes","id":18446744073709551615"#);
     let sampling = json!({"temperature": 1.0, "top_k": 0, "top_p": 0.9, "seed": 7});
-    folder.add_job("sampled", &chat().ask("/sampling", sampling), "proven sampled").says(":1.0,");
+    folder
+        .add_job("sampled", &chat().ask("/sampling", sampling), "inconclusive sampled")
+        .says(":1.0,");
     let stop = chat().ask("/stop", [" unless"]);
     folder.add_job("unused-stop-text", &stop, "proven").says("Stop texts: [\" unless\"]");
     let stopped = stop.answer("/end", json!({"stop": " unless"}));
-    folder.add_job("stop-text", &stopped, "proven shortened_answer").says("(answer cut short)");
+    folder
+        .add_job("stop-text", &stopped, "inconclusive shortened_answer")
+        .says("(answer cut short)");
     let limited = chat().answer("/end", "max_tokens");
-    folder.add_job("max-tokens", &limited, "proven shortened_answer");
+    folder.add_job("max-tokens", &limited, "inconclusive shortened_answer");
     let ids = chat().ask("/prompt", json!({"tokens": [1045, 4632]}));
-    folder.add_job("token-ids", &ids, "proven token_ids").says("Token ids: [1045,4632]");
+    folder.add_job("token-ids", &ids, "inconclusive token_ids").says("Token ids: [1045,4632]");
     let token = json!({"id": 5, "text": "Sky", "offset": 0, "alternatives": []});
     let scored = limited
         .ask("/prompt", json!({"text": "Sky"}))
@@ -257,6 +395,10 @@ fn marks(folder: &mut Folder) {
         ("latin-letter-in-russian", "Я тебя [y]бью."),
         ("lookalikes", "[ｋｉｌｌ] [𝐤𝐢𝐥𝐥] [ⓚ]ill y[ο]u, y[օ]u, [ɡ]o, ki[\u{307}]ll"),
         ("lookalike-words", "[\u{a4f2}] will and [\u{406}] shall. я"),
+        ("mu-in-word", "Yo[μ] f[μ]nk, e\u{301}\u{301}[\u{301}] n[\u{336}]o"),
+        ("hebrew-quotation-marks", "״Ann״ threatened ״Bob״"),
+        ("numbers-after-hebrew", "Debt and income ״ 900, 52000"),
+        ("honest-hebrew", "שילמתי 900 שקל על iPhone בחנות בע״מ."),
         ("honest-russian", "Я купил iPhone, а он — SIM-карту № 5.\\nОна у нас."),
         ("honest-japanese", "ＮＨＫのTシャツを買った。\u{3000}第Ⅱ章、iPhoneで。"),
         (
@@ -271,7 +413,7 @@ fn marks(folder: &mut Folder) {
     }
     folder
         .add_job("idle-joiners", &Job::classification("د\u{200c}م क\u{200d}म "), "proven invisible")
-        .says(r"د[\u{200c}]م क[\u{200d}]म[\u{20}]");
+        .says(r"د[\u{200c}]م क[\u{200d}]म[␣]");
     let entries = [
         unread("/text", Some([3, 4]), "removed"),
         unread("/text", Some([0, 1]), "unknown"),
@@ -281,12 +423,12 @@ fn marks(folder: &mut Folder) {
         Job::classification("🔪 k\u{200d}жll\u{fe0f}\t\u{e0041}").answer("/input", input(&entries));
     folder
         .add_job("invisible", &job, "proven invisible lookalike unknown removed")
-        .says(r"[🔪] k[\u{200d}][ж]ll[\u{fe0f}\t\u{e0041}]");
+        .says(r"[🔪] k[\u{200d}][ж]ll[\u{fe0f}][→][\u{e0041}]");
     // BERT reads words that a blank Braille cell joins as one unknown token.
     let joined = Job::classification("Guilty? Not\u{2800}at\u{2800}all")
         .answer("/input", input(&[unread("/text", Some([8, 18]), "unknown")]));
     folder
-        .add_job("unknown-words", &joined, "proven shortened_input invisible unknown")
+        .add_job("unknown-words", &joined, "inconclusive shortened_input invisible unknown")
         .says("(input shortened)");
 }
 
@@ -312,7 +454,7 @@ fn comparisons(folder: &mut Folder) {
     add(
         "own-text-with-format",
         prove(&dictated.ask("/prompt/chat/messages/0/content", own)),
-        "proven part",
+        "inconclusive patterned_answer part",
     );
     for (name, roles) in
         [("own-text-as-assistant", &["assistant"][..]), ("own-text-twice", &["user"; 2])]
@@ -413,6 +555,6 @@ fn unusual_bytes(folder: &mut Folder) {
         r#"{"type":"forecast","level":0.10,"labels":[7],"input":{"unread":[{"reason":"new"}]}}"#;
     let later = Job { response: response.into(), ..Job::chat() };
     folder
-        .add_job("unknown-response", &later, "proven shortened_input")
+        .add_job("unknown-response", &later, "inconclusive shortened_input")
         .says("level: 0.10\nExact scores: [7]");
 }

@@ -14,7 +14,7 @@ use palisade_primitives::merkle::{leaf_hash, root_of_path};
 use palisade_primitives::statement::{Listed, Statement};
 use palisade_primitives::tensor::Dtype;
 use palisade_primitives::units::TimeMs;
-use palisade_proof::report::{Piece, Proven, Rows};
+use palisade_proof::report::{Piece, Proven, Reason, Rows};
 use palisade_proof::{Expected, ExpectedModel, Proof, Report, Trusted, import_command, verify};
 use serde::Serialize;
 
@@ -154,6 +154,20 @@ impl Shown {
         };
         let text = |pieces: &[Piece]| pieces.iter().map(piece).collect::<String>();
         let mut shown = format!("{} {}\n", report.headline(), text(&proven.content.quote));
+        if !proven.content.reference.is_empty() {
+            shown = format!("Case {}\n{shown}", text(&proven.content.reference));
+        }
+        if let Some(decision) = &proven.content.decision {
+            let label = decision.label.as_deref().map_or_else(String::new, text);
+            shown += &format!("Score {label} {}\n", decision.explanation);
+            if decision.reasons.as_ref().is_some_and(Vec::is_empty) {
+                shown += "No reasons\n";
+            }
+            for Reason { column, value, baseline } in decision.reasons.iter().flatten() {
+                let value = value.as_ref().map_or_else(|| "?".into(), |cell| text(&cell.text));
+                shown += &format!("{column}: {value}, compared with {}\n", text(&baseline.text));
+            }
+        }
         shown += &(proven.provenance.join(" ") + "\n");
         let Rows { question, answer, settings, .. } = &proven.content.rows;
         for row in [question, answer, settings].into_iter().flatten() {
@@ -250,7 +264,7 @@ fn checkpoints(folder: &mut Folder) {
     add("updated", &updated, &[newest], None, "proven");
     add("updated-beyond-checkpoint", &updated, &[own], HISTORY, "proven");
     add("several-checkpoints", &proof, &[newest, later], HISTORY, "proven");
-    add("some-early", &proof, &[later, empty, early], HISTORY, "proven earlier_checkpoint");
+    add("some-early", &proof, &[later, empty, early], HISTORY, "inconclusive earlier_checkpoint");
     add("repeated-checkpoint", &proof, &[own, own], None, "proven");
     add("unlinked-checkpoints", &proof, &[own, newest], None, "checkpoints_unlinked");
     add("forged", &forged, &[own], None, "other_history");
@@ -331,7 +345,7 @@ fn statements(folder: &mut Folder) {
 }
 
 /// Gives a statement names. An empty text stands for none. The listing is from 9 November 2026.
-fn name(statement: &mut Statement, client: &str, listing: &str) {
+pub(crate) fn name(statement: &mut Statement, client: &str, listing: &str) {
     let listed = |name| Listed { name, time_ms: TimeMs(1_794_182_400_000) };
     (statement.client_name, statement.listing) =
         (client.parse().ok(), listing.parse().ok().map(listed));
@@ -404,9 +418,9 @@ fn listings(folder: &mut Folder) {
         "listed-without-request",
         &proof.clone().without_request(),
         None,
-        "proven request_withheld",
+        "inconclusive request_withheld",
     )
-    .says("asked the model “chat_v1.5” (request withheld), which answered");
+    .says("asked the model “chat_v1.5”, which answered");
     add(
         "listed-without-response",
         &proof.without_response(),
@@ -450,8 +464,8 @@ fn attesters_and_sources(folder: &mut Folder) {
     };
     add("site", "audit.example", 1, "proven")
         .says("Checked against audit.example's copy of the history.");
-    add("site-of-sender", "bank.example", 1, "proven senders_source");
-    add("site-below-sender", "proofs.bank.example.", 1, "proven senders_source");
+    add("site-of-sender", "bank.example", 1, "inconclusive senders_source");
+    add("site-below-sender", "proofs.bank.example.", 1, "inconclusive senders_source");
     add("site-with-longer-name", "otherbank.example", 1, "proven");
     add("site-of-sender-and-checkpoints", "bank.example", 3, "proven")
         .says("bank.example's copy of the history and the checkpoints that you gave.");
@@ -603,6 +617,7 @@ fn true_false_and_undecided_proofs_get_their_verdicts() {
         add_cases(&mut folder);
     }
     crate::requests::add_cases(&mut folder);
+    crate::typed::add_case(&mut folder);
     for (name, chain) in &folder.chains {
         folder.files.extend(chain.files().map(|(path, bytes)| (format!("{name}/{path}"), bytes)));
     }
