@@ -16,10 +16,12 @@ mod generation;
 mod graph;
 mod head;
 mod hub;
+mod json;
 mod layers;
 mod licence;
 mod modules;
 mod other_ways;
+mod policy;
 mod recipe;
 mod source;
 mod text;
@@ -34,7 +36,7 @@ use palisade_api::{ErrorCode, Problem};
 use palisade_protocol::limits::MODEL_BYTES_MAX;
 use palisade_protocol::manifest::LABEL_BYTES_MAX;
 use palisade_requests::cost::JSON_BYTE_FUEL;
-use palisade_requests::{Card, ChatFeatures, FuelFormula, Head, Task};
+use palisade_requests::{Card, ChatFeatures, FuelFormula, Head, Policy, Task};
 use palisade_runner::report::TextFacts;
 use palisade_sdk::{LICENCE_UNKNOWN, Model, ModelFile, Progress, Result};
 use palisade_terminal as terminal;
@@ -101,6 +103,8 @@ pub struct ImportOptions {
     pub tokens_max: Option<u32>,
     /// Leaves out the chat template, so that the model only completes texts.
     pub no_chat_template: bool,
+    /// Makes a text classifier decide.
+    pub policy: Option<Policy>,
 }
 
 /// The result of [`import`]. Its file is deleted unless it is given to [`Store::add`].
@@ -127,6 +131,7 @@ struct Draft {
     task: Task,
     text: Text,
     tokens_max: u32,
+    head: Option<Head>,
     made: Made,
 }
 
@@ -134,7 +139,6 @@ enum Made {
     ByRecipe {
         precision: Precision,
         fuel: FuelFormula,
-        head: Option<Head>,
     },
     FromExport {
         /// What was read of the repository that it is an export of.
@@ -214,7 +218,10 @@ pub fn import(
         check_runnable(&file)?;
         match export::draft(&file, source, config, options, engine, progress)? {
             Some(draft) => draft,
-            None => return stage_unchanged(&file, &name, source, store),
+            None => {
+                policy::check(options, Task::Tensors, None)?;
+                return stage_unchanged(&file, &name, source, store);
+            }
         }
     };
     stage(draft, source, config, options, store, engine)
@@ -229,20 +236,25 @@ fn stage(
     store: &Store,
     engine: &dyn Engine,
 ) -> Result<Staged> {
-    let Draft { model, task, text, tokens_max, made } = draft;
+    let Draft { model, task, text, tokens_max, head, made } = draft;
     let width = model.graph.output[0].length(1).filter(|_| task == Task::Embedding);
     let mut card = Card {
         task,
         tokens_max,
         vocabulary_size: text.facts.vocabulary_size,
         dimensions: width.and_then(|width| width.try_into().ok()),
-        head: None,
+        head,
+        policy: None,
         chat: text.chat_features(),
         end_tokens: Vec::new(),
         table: None,
         fuel: FuelFormula::default(),
         sources: BTreeMap::new(),
     };
+    if options.policy.is_some() {
+        card.policy.clone_from(&options.policy);
+        card.check().map_err(policy::invalid)?;
+    }
     let mut notices = Vec::new();
     if task == Task::Generation {
         card.end_tokens = text::end_tokens(source, &text.files.tokenizer)?;
@@ -258,10 +270,10 @@ fn stage(
 
     let mut files = source.files_read();
     match made {
-        Made::ByRecipe { precision, fuel, head } => {
+        Made::ByRecipe { precision, fuel } => {
             model.manifest.origin = recipe::origin(source, task, precision, options);
             let sources = files.iter().map(|file| (file.name.clone(), file.sha256.to_string()));
-            card = Card { fuel, head, sources: sources.collect(), ..card };
+            card = Card { fuel, sources: sources.collect(), ..card };
         }
         Made::FromExport { other_files } => {
             files.extend(other_files);

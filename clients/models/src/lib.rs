@@ -3,7 +3,7 @@
 //! ```text
 //!           config.json + safetensors: the recipe builds an encoder or a decoder
 //! Source -<                                                                      >- Staged -> Store
-//!           an ONNX file: it is kept, or gets pooling or a decoder's ports
+//!           an ONNX file: it is kept, or gets pooling, scores or a decoder's ports
 //! ```
 //! Invariants: the root of a model from safetensors follows from its origin. That of an ONNX
 //! file depends only on the contents of its source and, for a text model, on the fuel that the engine

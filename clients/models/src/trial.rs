@@ -63,8 +63,10 @@ fn describe(response: &Response) -> String {
         Response::Generation(generated) => {
             generated.reasoning_content.clone().unwrap_or_default() + &generated.text
         }
-        Response::Classification { labels, .. } => {
-            list(labels.iter().map(|one| format!("{} {:.4}", one.label, one.score)))
+        Response::Classification { decision, labels, .. } => {
+            let band = decision.as_ref().map(|decision| format!("{}: ", decision.band));
+            let scores = list(labels.iter().map(|one| format!("{} {:.4}", one.label, one.score)));
+            format!("{}{scores}", band.unwrap_or_default())
         }
         Response::TokenClassification { entities, .. } => {
             list(entities.iter().map(|one| format!("{} ({})", one.word, one.label)))

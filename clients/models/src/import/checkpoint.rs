@@ -13,12 +13,15 @@ use safetensors::Dtype;
 use safetensors::tensor::Metadata;
 
 use super::config::Config;
+use super::json::{self, SETTINGS_MEMORY_MAX};
 use super::{Source, other_ways};
 
 const WEIGHTS: &str = "model.safetensors";
 const INDEX: &str = "model.safetensors.index.json";
 /// For the headers of all shards together. A tensor takes about 100 bytes.
 const HEADER_BYTES_MAX: u64 = 4 << 20;
+/// For a module of sentence-transformers, which has two tensors. A source can list many modules.
+const MODULE_HEADER_BYTES_MAX: u64 = 64 << 10;
 const SHARDS_MAX: usize = 256;
 /// How many elements are read at once, and how many are held to transpose a matrix.
 const PIECE_ELEMENTS: usize = 1 << 18;
@@ -50,7 +53,9 @@ impl Checkpoint {
     /// Reads the headers. `prefix`, such as `bert.`, is what a model with a head puts before the names
     /// of its base model.
     pub(super) fn open(source: &Source, folder: &str, prefix: &str) -> Result<Self> {
-        let (mut tensors, mut header_bytes_left) = (BTreeMap::new(), HEADER_BYTES_MAX);
+        let mut tensors = BTreeMap::new();
+        let mut header_bytes_left =
+            if folder.is_empty() { HEADER_BYTES_MAX } else { MODULE_HEADER_BYTES_MAX };
         for shard in shards(source, folder)? {
             let found = read_header(&source.file(&shard)?, &mut header_bytes_left);
             for tensor in found.map_err(|error| damaged(format!("{shard}: {error}")))? {
@@ -142,7 +147,7 @@ fn read_header(file: &ModelFile, bytes_left: &mut u64) -> std::io::Result<Vec<Te
     *bytes_left -= length;
     let header = file.read_at(8, usize::try_from(length).unwrap_or_default())?;
     // This checks that the tensors fill the data without gaps or overlaps.
-    let metadata: Metadata = serde_json::from_slice(&header)?;
+    let metadata: Metadata = json::parse(&header, SETTINGS_MEMORY_MAX)?;
     let start = 8 + length;
     let expected = start.saturating_add(metadata.data_len() as u64);
     if size != expected {
@@ -236,10 +241,8 @@ impl Tensor {
 }
 
 fn damaged(why: String) -> Problem {
-    Problem::new(ErrorCode::ModelRefused, printable(&format!("{why:.400}"))).hint(
-        "Check that config.json and the weights belong together and are complete; a Git clone \
-         needs git lfs pull.",
-    )
+    Problem::new(ErrorCode::ModelRefused, printable(&format!("{why:.400}")))
+        .hint("Check that config.json and the weights belong together and are complete.")
 }
 
 #[cfg(test)]

@@ -1,17 +1,20 @@
 //! Makes a text model of an ONNX file that another tool has exported.
 
+#[cfg(test)]
+mod tests;
+
 use palisade_api::{ErrorCode, Problem};
 use palisade_onnx_format::{decode_structure, proto};
-use palisade_requests::{Task, ports};
+use palisade_requests::{Activation, Head, Task, ports};
 use palisade_sdk::{ModelFile, Progress, Result};
 
 use super::config::Config;
 use super::embedding::{self, HIDDEN_STATES, Hidden};
-use super::graph::{Graph, ModelProto};
+use super::graph::{F32, Graph, ModelProto, Port, dim, int};
 use super::modules::{self, Modules, POOLED};
 use super::{
-    Draft, ImportOptions, Made, Source, SourceFile, Text, count, generation, hub, other_ways, text,
-    tokenizer, unsupported,
+    Draft, ImportOptions, Made, Source, SourceFile, Text, count, generation, head, hub, other_ways,
+    policy, text, tokenizer, unsupported,
 };
 use crate::Engine;
 
@@ -56,15 +59,20 @@ pub(super) fn draft(
         _ => return Ok(None),
     };
     let mut model = ModelProto::parse(file)?;
-    let Some(task) = chosen.or_else(|| task_of(&model.graph)) else { return Ok(None) };
+    let task = if chosen.is_some() { chosen } else { task_of(&model.graph, config)? };
+    let Some(task) = task else { return Ok(None) };
     let original = match task {
         Task::Embedding => original_of(source, config, options, progress)?,
-        Task::Generation => None,
-        _ => {
-            return Err(unsupported(format!("{task} needs safetensors of a supported family")));
+        Task::Table => return Err(unsupported("a model of tables is imported in Python")),
+        _ if pools => {
+            return Err(Problem::new(ErrorCode::Usage, format!("{task} has no pooling"))
+                .hint("Leave out --pooling and --pooling-from."));
         }
+        _ => None,
     };
     let modules = Modules::read(original.as_ref().unwrap_or(source))?;
+    let head = head::read(config, &modules, task)?;
+    policy::check(options, task, head.as_ref())?;
     let mut files = Text::read_files(source, task, &modules, options)?;
     if let Some(original) = &original {
         files.settings.default_prompt = text::default_prompt(original)?;
@@ -73,7 +81,11 @@ pub(super) fn draft(
     let tokens_max = if task == Task::Generation {
         generation::wrap(&mut model, source, config.raw(), &operators_of(file)?)?
     } else {
-        embed(&mut model, config, &modules, &text, options)?;
+        check_inputs(&model.graph)?;
+        match &head {
+            Some(head) => classify(&mut model, task, head)?,
+            None => embed(&mut model, config, &modules, &text, options)?,
+        }
         let of_tokenizer = count(&source.json("tokenizer_config.json")?["model_max_length"]);
         let limits = [of_tokenizer, count(&config.raw()["max_position_embeddings"])];
         modules.tokens_max.or(limits.into_iter().flatten().min())
@@ -90,19 +102,71 @@ pub(super) fn draft(
         original.files_read().into_iter().map(qualify)
     });
     let made = Made::FromExport { other_files: other_files.collect() };
-    Ok(Some(Draft { model, task, text, tokens_max, made }))
+    Ok(Some(Draft { model, task, text, tokens_max, head, made }))
 }
 
-/// Recognises a model of text by the names that exporters give its tensors.
-fn task_of(graph: &Graph) -> Option<Task> {
+/// Recognises a model of text by the names that exporters give its tensors. Many kinds of models
+/// give logits, so a classifier is recognised by its class.
+fn task_of(graph: &Graph, config: &Config) -> Result<Option<Task>> {
     let takes = |start| graph.input.iter().any(|input| input.name.starts_with(start));
     let embeds = graph.output.iter().any(|output| HIDDEN_STATES.contains(&output.name.as_str()));
-    let task = if takes(generation::CACHE) {
-        Some(Task::Generation)
-    } else {
-        embeds.then_some(Task::Embedding)
+    let gives_logits = graph.output.iter().any(|output| output.name == ports::LOGITS);
+    if !takes(ports::INPUT_IDS) {
+        return Ok(None);
+    }
+    if takes(generation::CACHE) {
+        return Ok(Some(Task::Generation));
+    }
+    let of_class = if gives_logits || !embeds { head::task_of(config)? } else { None };
+    Ok(of_class.or(embeds.then_some(Task::Embedding)))
+}
+
+fn check_inputs(graph: &Graph) -> Result<()> {
+    match graph.input.iter().find(|port| !INPUTS.contains(&port.name.as_str())) {
+        Some(other) => Err(unsupported(format!("text does not give the input {:?}", other.name))),
+        None => Ok(()),
+    }
+}
+
+/// Gives the model the outputs [`ports::LOGITS`] and [`ports::SCORES`], as a recipe does.
+fn classify(model: &mut ModelProto, task: Task, head: &Head) -> Result<()> {
+    let output = match &model.graph.output[..] {
+        [only] => Some(only),
+        several => several.iter().find(|port| port.name == ports::LOGITS),
     };
-    task.filter(|_| takes(ports::INPUT_IDS))
+    let output = output.ok_or_else(|| unsupported("the model has no output logits"))?;
+    let label_axis = if task == Task::TokenClassification { 2 } else { 1 };
+    let labels = dim(head.labels.len());
+    if let Some(logits) = output.length(label_axis).filter(|logits| *logits != labels) {
+        return Err(unsupported(format!(
+            "the model gives {logits} logits, but config.json has {labels} labels"
+        )));
+    }
+    let mut exported = output.name.clone();
+    let mut builder = model.builder();
+    // The export may use the names of both outputs already, and its logits may have another type.
+    for taken in [ports::LOGITS, ports::SCORES] {
+        let fresh = builder.fresh_name();
+        let nodes = model.graph.node.iter_mut();
+        let names = nodes.flat_map(|node| node.input.iter_mut().chain(&mut node.output));
+        for name in names.chain([&mut exported]).filter(|name| name.as_str() == taken) {
+            name.clone_from(&fresh);
+        }
+    }
+    builder.node("Cast", &[&exported], &[ports::LOGITS], &[int("to", F32)]);
+    let (operator, attributes) = match head.activation {
+        Activation::Identity => ("Identity", Vec::new()),
+        // The default axis depends on the export's operator set.
+        Activation::Softmax => ("Softmax", vec![int("axis", dim(label_axis))]),
+        Activation::Sigmoid => ("Sigmoid", Vec::new()),
+    };
+    builder.node(operator, &[ports::LOGITS], &[ports::SCORES], &attributes);
+    model.append(builder);
+    let mut dims = vec![None; label_axis];
+    dims.push(Some(labels));
+    model.graph.output =
+        [ports::LOGITS, ports::SCORES].map(|name| Port::new(name, F32, &dims)).into();
+    Ok(())
 }
 
 /// The source that has the modules of sentence-transformers, if this one lacks them.
@@ -139,9 +203,6 @@ fn embed(
     options: &ImportOptions,
 ) -> Result<()> {
     let graph = &model.graph;
-    if let Some(other) = graph.input.iter().find(|port| !INPUTS.contains(&port.name.as_str())) {
-        return Err(unsupported(format!("text does not give the input {:?}", other.name)));
-    }
     if !graph.input.iter().any(|port| port.name == ports::ATTENTION_MASK) {
         return Err(unsupported("the model has no input attention_mask"));
     }

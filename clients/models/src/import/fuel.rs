@@ -20,7 +20,7 @@ use crate::engine::{LoadedModel, answer, inspect};
 /// Kernels round lengths up to their tiles, so a job can take more than the polynomial says.
 const MARGIN_PERCENT: i128 = 15;
 
-/// The numbers of generated tokens, which an embedding ignores, and of input tokens.
+/// The numbers of generated tokens, which an encoder ignores, and of input tokens.
 type Size = [u16; 2];
 /// Positions in a [`Size`].
 const COUNT: usize = 0;
@@ -52,9 +52,13 @@ pub(super) fn measure(
     card: &Card,
     loaded: &dyn LoadedModel,
 ) -> Result<FuelFormula> {
-    // Nothing may end an answer early.
-    let endless =
-        Card { end_tokens: Vec::new(), tokens_max: card.tokens_max.max(8), ..card.clone() };
+    // Nothing may end an answer early, and a model with a policy would take no tensors.
+    let endless = Card {
+        end_tokens: Vec::new(),
+        policy: None,
+        tokens_max: card.tokens_max.max(8),
+        ..card.clone()
+    };
     let manifest = &ModelManifest { card: endless.to_bytes(), ..manifest.clone() };
     let facts = inspect(loaded)?;
     let setup = [facts.graph_fuel, facts.text_fuel, manifest.card.len() as u64 * JSON_BYTE_FUEL];

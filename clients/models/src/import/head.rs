@@ -10,6 +10,19 @@ use palisade_sdk::Result;
 use super::config::Config;
 use super::modules::{Modules, operator_of};
 
+/// The task of the class that saved the model; `None` unless that classifies texts or tokens.
+pub(super) fn task_of(config: &Config) -> Result<Option<Task>> {
+    Ok(match config.architecture().rsplit_once("For") {
+        Some((_, "TokenClassification")) => Some(Task::TokenClassification),
+        Some((_, "SequenceClassification")) => {
+            let is_regression = config.raw()["problem_type"] == "regression";
+            let ranks = labels(config)?.len() == 1 && !is_regression;
+            Some(if ranks { Task::Reranking } else { Task::Classification })
+        }
+        _ => None,
+    })
+}
+
 /// `None` for the tasks without a head.
 pub(super) fn read(config: &Config, modules: &Modules, task: Task) -> Result<Option<Head>> {
     if matches!(task, Task::Embedding | Task::Generation) {
@@ -35,7 +48,7 @@ pub(super) fn read(config: &Config, modules: &Modules, task: Task) -> Result<Opt
     Ok(Some(Head { labels, activation }))
 }
 
-pub(super) fn labels(config: &Config) -> Result<Vec<String>> {
+fn labels(config: &Config) -> Result<Vec<String>> {
     let (key, labels) = match config.get::<BTreeMap<usize, String>>("id2label")? {
         Some(named) => ("id2label", named),
         None => {

@@ -16,7 +16,7 @@ use super::embedding::{self, HIDDEN_STATES, Hidden};
 use super::modules::Modules;
 use super::{
     Built, Draft, ImportOptions, Made, Pooling, Precision, Source, Text, count, decoder, encoder,
-    head,
+    head, policy,
 };
 use crate::Engine;
 
@@ -59,6 +59,8 @@ pub(super) fn draft(
     let precision = options.precision.unwrap_or(usual_precision);
     check_choices(config, task, precision, options)?;
     let head = head::read(config, &modules, task)?;
+    policy::check(options, task, head.as_ref())?;
+    policy::check_fits_origin(options, source)?;
     let pipeline = if task == Task::Embedding {
         Some(modules.pipeline(options.pooling)?.unwrap_or_else(|| {
             let pooling = if prefix.is_some() { Pooling::Mean } else { Pooling::LastToken };
@@ -96,8 +98,8 @@ pub(super) fn draft(
         }
         wanted => wanted.or(advised).map_or(tokens_max, |wanted| wanted.min(tokens_max)),
     };
-    let made = Made::ByRecipe { precision, fuel, head };
-    Ok(Draft { model, task, text, tokens_max, made })
+    let made = Made::ByRecipe { precision, fuel };
+    Ok(Draft { model, task, text, tokens_max, head, made })
 }
 
 /// `None` for a local folder.
@@ -111,6 +113,7 @@ pub(super) fn origin(
         options.pooling.map(|pooling| format!("--pooling {}", pooling.name())),
         options.tokens_max.map(|tokens| format!("--tokens-max {tokens}")),
         options.no_chat_template.then(|| "--no-chat-template".to_owned()),
+        options.policy.as_ref().map(|policy| format!("--policy {policy}")),
     ];
     Some(Origin {
         repository: source.repository()?.to_owned(),
@@ -158,13 +161,8 @@ fn usual_task(config: &Config) -> Result<Task> {
                 .hint("Add --task embedding, classification, reranking or token-classification."));
         }
         (false, Some("MaskedLM" | "PreTraining")) => Task::Embedding,
-        (false, Some("TokenClassification")) => Task::TokenClassification,
-        (false, Some("SequenceClassification")) => {
-            let is_regression = config.raw()["problem_type"] == "regression";
-            let ranks = head::labels(config)?.len() == 1 && !is_regression;
-            if ranks { Task::Reranking } else { Task::Classification }
-        }
-        _ => return Err(config.refuse("architectures")),
+        (false, _) => head::task_of(config)?.ok_or_else(|| config.refuse("architectures"))?,
+        (true, _) => return Err(config.refuse("architectures")),
     })
 }
 

@@ -10,9 +10,9 @@ use std::path::{Path, PathBuf};
 use std::{fmt, io};
 
 use palisade_api::{ErrorCode, Problem, printable};
-use palisade_model_files::ModelFile;
 use palisade_model_files::external::{ExternalDataError, inline_external_data};
 use palisade_model_files::folder::{Folder, FolderError, Links, open_named};
+use palisade_model_files::{FileKind, ModelFile};
 use palisade_protocol::digest::Digest;
 use palisade_protocol::limits::MODEL_BYTES_MAX;
 use palisade_sdk::{Progress, Result};
@@ -23,6 +23,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::TEXT_FILE_BYTES_MAX;
 use super::hub::{self, Hub, Repository};
+use super::json::{self, SETTINGS_MEMORY_MAX};
 
 const MAIN: &str = "main";
 /// Quantisation can make 4 bits of the 32 that a weight has in its file.
@@ -178,7 +179,7 @@ impl Source {
 
     /// A JSON file; `None` if the source has no such file.
     pub(crate) fn parse<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>> {
-        let parsed = self.read(name)?.map(|bytes| serde_json::from_slice(&bytes));
+        let parsed = self.read(name)?.map(|bytes| json::parse(&bytes, SETTINGS_MEMORY_MAX));
         parsed.transpose().map_err(|error| {
             let text = printable(&format!("{name} of {self}: {:.400}", error.to_string()));
             Problem::new(ErrorCode::ModelRefused, text)
@@ -210,7 +211,25 @@ impl Source {
                 None => Err(failed(io::Error::other("the commit has no such file"))),
             },
         }?;
+        self.check_kind(name, FileKind::of(&hashed.file).map_err(failed)?)?;
         Ok(self.opened.borrow_mut().entry(name.to_owned()).or_insert(hashed).file.clone())
+    }
+
+    /// Refuses a file that is evidently not what its name says.
+    fn check_kind(&self, name: &str, kind: Option<FileKind>) -> Result<()> {
+        let expected = match name.rsplit_once('.') {
+            Some((_, "json")) => FileKind::Json,
+            Some((_, "safetensors")) => FileKind::Safetensors,
+            // A template, a vocabulary or external data can start with almost anything.
+            _ if kind != Some(FileKind::LfsPointer) => return Ok(()),
+            _ => return Err(self.misnamed(name, FileKind::LfsPointer)),
+        };
+        kind.filter(|kind| *kind != expected).map_or(Ok(()), |kind| Err(self.misnamed(name, kind)))
+    }
+
+    fn misnamed(&self, name: &str, kind: FileKind) -> Problem {
+        let text = printable(&format!("{name:.200} of {self} is {kind}"));
+        Problem::new(ErrorCode::ModelRefused, text).hint(kind.hint())
     }
 
     fn unreadable(&self, name: &str, error: &FolderError) -> Problem {

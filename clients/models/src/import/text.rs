@@ -2,12 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use palisade_api::{Problem, printable};
 use palisade_requests::Task;
 use palisade_sdk::Result;
 use palisade_text::{TEMPLATE_BYTES_MAX, TextSettings};
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::Value;
+use serde_json::value::RawValue;
 
+use super::json::VOCABULARY_MEMORY_MAX;
 use super::tokenizer::special_tokens;
 use super::{Source, unsupported};
 
@@ -21,17 +25,19 @@ struct Prompts {
     default_prompt_name: Option<String>,
 }
 
-/// The parts of `tokenizer.json` that number the tokens.
+/// The parts of `tokenizer.json` that number the tokens. They are parsed once their size is checked.
 #[derive(Deserialize)]
-struct Numbering {
-    #[serde(default)]
-    added_tokens: Vec<AddedToken>,
-    model: Pieces,
+struct Numbering<'a> {
+    #[serde(borrow)]
+    added_tokens: Option<&'a RawValue>,
+    #[serde(borrow)]
+    model: Pieces<'a>,
 }
 
 #[derive(Deserialize)]
-struct Pieces {
-    vocab: Value,
+struct Pieces<'a> {
+    #[serde(borrow)]
+    vocab: &'a RawValue,
 }
 
 #[derive(Deserialize)]
@@ -114,15 +120,24 @@ fn chat_template(source: &Source, config: &Value) -> Result<Option<String>> {
 }
 
 fn token_ids(tokenizer: &[u8]) -> Result<BTreeMap<String, u32>> {
-    let file: Numbering = serde_json::from_slice(tokenizer).map_err(unsupported)?;
-    let mut ids: BTreeMap<String, u32> = match file.model.vocab {
-        Value::Array(scored) => {
-            scored.iter().zip(0..).filter_map(|(row, id)| Some((content(&row[0])?, id))).collect()
-        }
-        numbered => serde_json::from_value(numbered).map_err(unsupported)?,
+    let file: Numbering = serde_json::from_slice(tokenizer).map_err(malformed_tokenizer)?;
+    let mut ids: BTreeMap<String, u32> = if file.model.vocab.get().starts_with('[') {
+        let scored: Vec<(String, IgnoredAny)> = parse_tokens(file.model.vocab)?;
+        scored.into_iter().map(|(token, _)| token).zip(0..).collect()
+    } else {
+        parse_tokens(file.model.vocab)?
     };
-    ids.extend(file.added_tokens.into_iter().map(|token| (token.content, token.id)));
+    let added: Option<Vec<AddedToken>> = file.added_tokens.map(parse_tokens).transpose()?;
+    ids.extend(added.into_iter().flatten().map(|token| (token.content, token.id)));
     Ok(ids)
+}
+
+fn parse_tokens<'a, T: Deserialize<'a>>(tokens: &'a RawValue) -> Result<T> {
+    super::json::parse(tokens.get().as_bytes(), VOCABULARY_MEMORY_MAX).map_err(malformed_tokenizer)
+}
+
+fn malformed_tokenizer(error: serde_json::Error) -> Problem {
+    unsupported(printable(&format!("tokenizer.json: {:.400}", error.to_string())))
 }
 
 /// A token is written as its text, or as an object with options.

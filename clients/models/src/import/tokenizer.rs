@@ -15,14 +15,16 @@ use std::fmt;
 
 use palisade_api::{ErrorCode, Problem, printable};
 use palisade_sdk::Result;
-use palisade_text::TOKENS_MAX;
 use serde_json::{Value, json};
 
 use self::class::Class;
 use self::settings::{AddedToken, Settings};
 use super::Source;
+use super::json::SETTINGS_MEMORY_MAX;
 
 const FILE: &str = "tokenizer.json";
+/// For `vocab.txt` and `merges.txt`, whose lines become JSON values. LaBSE has 501,153 tokens.
+const LINES_MAX: usize = 1 << 19;
 
 /// Whether the source has the files of a tokenizer.
 pub(crate) fn exists(source: &Source) -> bool {
@@ -89,7 +91,9 @@ fn read_vocabulary(
             Ok((model, ids))
         }
         Class::Roberta | Class::Gpt2 | Class::Qwen2 => {
-            let ids = serde_json::from_str(&text(source, "vocab.json")?).map_err(refused)?;
+            let ids =
+                super::json::parse(text(source, "vocab.json")?.as_bytes(), SETTINGS_MEMORY_MAX)
+                    .map_err(|error| refused(format!("vocab.json: {error}")))?;
             let text = text(source, "merges.txt")?;
             let merges = lines(&text)?.filter(|line| !line.starts_with("#version"));
             let merges: Option<Vec<_>> = merges.map(|line| line.split_once(' ')).collect();
@@ -112,8 +116,8 @@ fn text(source: &Source, name: &str) -> Result<String> {
 }
 
 fn lines(text: &str) -> Result<std::str::Lines<'_>> {
-    match text.lines().nth(TOKENS_MAX) {
-        Some(_) => Err(refused(format!("a file has more than {TOKENS_MAX} lines"))),
+    match text.lines().nth(LINES_MAX) {
+        Some(_) => Err(refused(format!("a file has more than {LINES_MAX} lines"))),
         None => Ok(text.lines()),
     }
 }

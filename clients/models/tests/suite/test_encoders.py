@@ -203,3 +203,14 @@ def test_a_published_reranker_and_the_command_that_derives_its_root(palisade):
 
     command = palisade.json("model", "show", name)["origin"]["command"]
     assert palisade.json(*shlex.split(command)[1:])["root"] == imported["root"]
+
+
+def test_the_command_that_derives_a_root_repeats_the_policy(palisade):
+    name = "distilbert/distilbert-base-uncased-finetuned-sst-2-english"
+    assert '"NEGATIVE", "POSITIVE"' in palisade.fails("model", "import", name, "--policy", "bad:a=0,b=0.5")["detail"]
+    imported = palisade.import_model(name, "--policy", "POSITIVE:show=0.7,hide=0")
+    found = responses(palisade, imported, [{"text": "A wonderful film."}, {"text": TEXTS[3]}])
+    assert [response["decision"]["band"] for response in found] == ["show", "hide"]
+
+    command = palisade.json("model", "show", name)["origin"]["command"]
+    assert palisade.json(*shlex.split(command)[1:])["root"] == imported["root"]

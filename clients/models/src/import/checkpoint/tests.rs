@@ -37,7 +37,7 @@ fn hostile_safetensors_are_refused() {
     for (file, expected) in [
         (Vec::new(), "no safetensors header"),
         (vec![0xff; 64], "no safetensors header"),
-        (b"version https://git-lfs.github.com/spec/v1".to_vec(), "no safetensors header"),
+        (b"version https://git-lfs.github.com/spec/v1".to_vec(), "is a Git LFS pointer"),
         (file(&json!({"__metadata__": {"a": " ".repeat(4 << 20)}}), &[]), "too large"),
         (file(&json!([]), &[]), "invalid type"),
         (file(&overlapping, &[0; 8]), "offset"),

@@ -14,6 +14,8 @@ use ureq::http::Response;
 use ureq::{Agent, Body};
 use url::Url;
 
+use crate::import::json::{self, SETTINGS_MEMORY_MAX};
+
 const ENDPOINT: &str = "https://huggingface.co";
 const REDIRECTS_MAX: usize = 10;
 const PAGE_BYTES_MAX: u64 = 8 << 20;
@@ -66,7 +68,8 @@ impl Hub {
         });
         let bytes = response.into_body().into_with_config().limit(PAGE_BYTES_MAX).read_to_vec();
         let bytes = bytes.map_err(|error| self.failure(path, &error))?;
-        Ok((serde_json::from_slice(&bytes).map_err(|error| self.failure(path, &error))?, next))
+        let page = json::parse(&bytes, SETTINGS_MEMORY_MAX);
+        Ok((page.map_err(|error| self.failure(path, &error))?, next))
     }
 
     /// Requests `path` from the byte `offset` on. A server may ignore the offset.
