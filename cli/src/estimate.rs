@@ -5,6 +5,7 @@
 
 use palisade_api::{ErrorCode, printable, refuse};
 use palisade_protocol::job::{JobSecret, Outcome};
+use palisade_protocol::job_files::input_len;
 use palisade_protocol::params::Params;
 use palisade_protocol::statement::JobLimits;
 use palisade_protocol::units::Fuel;
@@ -80,6 +81,10 @@ pub(crate) fn run(
              stop it, and the client pays all the same"
         ));
     }
+    // A job's input is longer than this one if it hides the values of its rows.
+    let padded = |card| requests.iter().map(|one| one.padded_bytes(&card)).sum();
+    let count = requests.len().try_into().unwrap_or(u32::MAX);
+    let padded_bytes = input_len(count, model.card().map_or(0, padded));
     let mut estimate = Estimate {
         fuel,
         fuel_limit: for_time.min(params.job_fuel_max).max(fuel),
@@ -87,7 +92,7 @@ pub(crate) fn run(
         // The remark can quote the model, which is untrusted.
         remark: printable(&report.remark),
         responses,
-        file_bytes: (bundle.len() + output_bytes) as u64,
+        file_bytes: padded_bytes.max(bundle.len() as u64) + output_bytes as u64,
         usage,
     };
     if estimate.first_error().is_some() {

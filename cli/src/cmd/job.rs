@@ -1,6 +1,7 @@
 //! `palisade job …`: submits jobs, follows them and prints their results.
 
 pub(crate) mod answer;
+mod decision;
 mod inputs;
 mod node_watch;
 pub(super) mod outputs;

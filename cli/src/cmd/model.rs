@@ -96,11 +96,12 @@ fn read_file(path: &str, name: Option<&str>, licence: &str) -> palisade_sdk::Res
         if path.ends_with(".onnx") || problem.code != ErrorCode::ModelRefused {
             return problem;
         }
-        problem.hint(format!(
-            "{} was taken for the model, which comes before its input. Give an .onnx file, or the folder \
-             that has config.json and the weights.",
-            printable(path)
-        ))
+        let hint = format!(
+            "{} was taken for the model, which comes before its input. {}",
+            printable(path),
+            problem.hint
+        );
+        problem.hint(hint)
     })
 }
 

@@ -86,6 +86,9 @@ pub(crate) fn run(context: &Context, command: &ProofCommand) -> Result<Exit> {
     let (schema, proof, path, text) = match command {
         ProofCommand::Fetch(args) => {
             let (proof, path) = fetch(&context.with_checkpoint(&args.checkpoint)?, args)?;
+            if let Some(warning) = files::missing_request(&proof) {
+                context.output.notice(warning);
+            }
             let (saved, next) =
                 (files::describe(&proof, &path), files::verify_command(&proof, &path));
             ("palisade.proof-fetch/1", proof, path, format!("{saved}\nnext: {next}"))
@@ -140,7 +143,7 @@ fn fetch(context: &Context, args: &FetchArgs) -> Result<(Proof, PathBuf)> {
                 )
                 .hint(format!("palisade proof fetch {}-{last}", job.job()))
             })?;
-            answer.proof()?
+            files::proof_of(answer)?
         }
     };
     files::save(proof, args.to.as_deref(), Path::new(""))

@@ -23,7 +23,7 @@ use palisade_sdk::requests::JSON_BYTES_MAX;
 use palisade_sdk::{
     CheckpointSource, HistorySource, Tls, Verifier, inconclusive, npy, read_array, read_proof_file,
 };
-use palisade_terminal::{BAD, GOOD, Style, Text, WARNING};
+use palisade_terminal::{BAD, GOOD, Style, WARNING};
 use serde::Serialize;
 
 use self::folder::Folder;
@@ -35,8 +35,9 @@ use crate::lifetime::on_end_of_stdin;
 
 #[derive(clap::Args, Debug)]
 #[command(
-    after_help = "Exit code: 0 if it is proven that a confirmed model gave the answer, 8 if false, and 10 \
-                  otherwise. A model is confirmed by your --model, or if a member other than the sender \
+    after_help = "Exit code: 0 if it is proven that a confirmed model gave the answer and there is nothing to \
+                  warn of but a test chain, 8 if false, and 10 otherwise. \
+                  A model is confirmed by your --model, or if a member other than the sender \
                   has listed it. A folder gets its worst verdict."
 )]
 pub(crate) struct VerifyArgs {
@@ -172,8 +173,7 @@ pub(crate) fn run(context: &Context, args: &VerifyArgs) -> Result<Exit> {
     } else {
         let findings = check(read(&args.file)?)?;
         context.output.large_document(&findings.document(), || {
-            let text = text::describe(Page::for_terminal(), &findings, &verifier.checkpoints);
-            Text::with_headline(verdict_style(findings.problem()), &text)
+            text::describe(Page::for_terminal(), &findings, &verifier.checkpoints)
         });
         findings.problem()
     };

@@ -8,14 +8,20 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::catalog::Served;
+use crate::decision::PolicyDecision;
 use crate::error::{Refusal, Result};
 use crate::payer::Answer;
 
 /// A text, and the second one if it is a pair.
 type Text = (String, Option<String>);
 
+/// A label with its score. For a model with a policy, the first entry of a list is the decision: its
+/// `label` is the band, and its `score` is 1.
 #[derive(Serialize, ToSchema)]
 struct Prediction {
+    /// Only in the entry that is the decision.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    decision: Option<PolicyDecision>,
     label: String,
     score: f32,
     /// The id of the proof for this text.
@@ -41,6 +47,8 @@ fn classification(card: &Card, (text, pair): Text, truncate: Option<Truncate>) -
 
 /// The best `count` labels of each text. With another activation than the model's own, the scores are
 /// computed from the proven logits.
+///
+/// Clients take the first entry for the answer, so a decision comes before the labels.
 fn predictions(
     card: &Card,
     answers: &[Answer],
@@ -64,10 +72,23 @@ fn predictions(
         if let Some(other) = wanted.filter(|wanted| *wanted != own) {
             rescore(&mut labels, other);
         }
-        let best = labels.into_iter().take(count);
-        Ok(best
-            .map(|Label { label, score, .. }| Prediction { label, score, id: id.to_string() })
-            .collect())
+        let decision = match response {
+            Response::Classification { decision: Some(decision), .. } => Some(Prediction {
+                decision: Some(decision.into()),
+                label: decision.band.clone(),
+                // Clients read this as the confidence in the label, and some take the highest.
+                score: 1.0,
+                id: id.to_string(),
+            }),
+            _ => None,
+        };
+        let labels = labels.into_iter().map(|Label { label, score, .. }| Prediction {
+            decision: None,
+            label,
+            score,
+            id: id.to_string(),
+        });
+        Ok(decision.into_iter().chain(labels).take(count).collect())
     });
     lists.collect()
 }

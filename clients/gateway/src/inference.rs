@@ -187,7 +187,8 @@ impl Inference<'_> {
         chosen: Vec<String>,
     ) -> Result<(Vec<RequestId>, Vec<Tensor>)> {
         let rows = table::rows(self.http, table, inputs)?;
-        let all = table::outputs(table, rows.len() as u64);
+        let policy = self.served.card.as_ref().and_then(|card| card.policy.as_ref());
+        let all = table::outputs(table, policy, rows.len() as u64);
         let names = Vec::from_iter(all.iter().map(|output| &output.name));
         let find = |name: &String| all.iter().find(|output| output.name == *name).cloned();
         let outputs = match chosen.len() {

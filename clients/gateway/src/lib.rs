@@ -22,6 +22,7 @@ mod catalog;
 mod checks;
 mod client_api;
 mod cohere;
+mod decision;
 mod error;
 mod faults;
 mod fields;

@@ -38,13 +38,10 @@ struct ListQuery {
     limit: Option<usize>,
 }
 
-#[derive(Deserialize, IntoParams)]
+/// Refuses every parameter, so that nobody believes that one has withheld a part of a proof.
+#[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-struct ProofQuery {
-    /// Whether the proof discloses the request too; false by default.
-    input: Option<bool>,
-}
+struct EmptyQuery {}
 
 #[derive(Serialize, ToSchema)]
 struct ProofList {
@@ -125,19 +122,17 @@ pub(crate) fn list_proofs(gateway: &Gateway, http: &HttpRequest) -> Result<HttpR
 
 /// Get the proof of a request
 ///
-/// Its id is `JOB-INDEX`. The id of a job alone means its first request.
-#[utoipa::path(get, path = "/v1/proofs/{id}", tag = "Gateway", params(ProofQuery),
+/// Its id is `JOB-INDEX`. The id of a job alone means its first request. The proof has the request and
+/// the response; `palisade proof redact` withholds either.
+#[utoipa::path(get, path = "/v1/proofs/{id}", tag = "Gateway",
     responses((status = 200, description = "The file that verifiers take", body = Object)))]
 pub(crate) fn get_proof(gateway: &Gateway, http: &HttpRequest) -> Result<HttpResponse> {
-    let (query, listed) = (http.query::<ProofQuery>()?, find(gateway, http.path("id"))?);
+    http.query::<EmptyQuery>()?;
+    let listed = find(gateway, http.path("id"))?;
     http.reserve(listed.bytes.saturating_mul(COPIES_PERCENT) / 100)?;
     let kept = gateway.payer.proofs().get(listed.id)?.ok_or_else(not_found)?;
-    let (disclosed, action) = match query.input {
-        Some(true) => (kept, Action::ReadRequestAndResponse),
-        _ => (kept.without_request(), Action::ReadResponse),
-    };
-    gateway.payer.audit(http, action, Some(listed.id))?;
-    Ok(HttpResponse::new("application/json", disclosed.to_bytes()))
+    gateway.payer.audit(http, Action::Read, Some(listed.id))?;
+    Ok(HttpResponse::new("application/json", kept.to_bytes()))
 }
 
 /// Delete the proof of a request
@@ -160,7 +155,7 @@ fn find(gateway: &Gateway, id: &str) -> Result<Listed> {
 
 fn not_found() -> Refusal {
     let text = "the gateway has no proof with this id, or no longer; palisade proof fetch ID asks a \
-                node for one without the input";
+                node for one without the request";
     Refusal::new(Code::ProofNotFound, text)
 }
 

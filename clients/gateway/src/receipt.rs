@@ -57,7 +57,9 @@ pub(crate) struct Receipt {
     pub(crate) is_contested: bool,
     /// `SIZE:ROOT`, with which the proof verifies offline.
     pub(crate) checkpoint: String,
-    /// The proof file, without the request.
+    /// Whether the proof has a response without its request, which this gateway does not have.
+    pub(crate) is_request_missing: bool,
+    /// The proof file.
     pub(crate) proof: String,
 }
 
@@ -93,7 +95,13 @@ impl Finished {
     }
 
     pub(crate) fn receipt(self) -> Receipt {
-        let proof = self.proof.without_request();
+        let file = String::from_utf8(self.proof.to_bytes()).expect("a proof file is JSON");
+        Receipt { proof: file, ..self.job_receipt() }
+    }
+
+    /// Its `proof` is only the end of the file, which all requests of the job share.
+    pub(crate) fn job_receipt(&self) -> Receipt {
+        let proof = &self.proof;
         let statement = proof.statement();
         let attester = |one: &statement::Attester| Attester {
             id: one.validator.to_text(),
@@ -116,7 +124,8 @@ impl Finished {
             validators: statement.attesters.iter().map(attester).collect(),
             is_contested: statement.is_contested,
             checkpoint: proof.checkpoint().to_string(),
-            proof: String::from_utf8(proof.to_bytes()).expect("a proof file is JSON"),
+            is_request_missing: proof.response().is_some() && proof.request().is_none(),
+            proof: proof.job_part(),
         }
     }
 }

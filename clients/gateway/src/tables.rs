@@ -7,6 +7,7 @@ use utoipa::ToSchema;
 
 use crate::Gateway;
 use crate::catalog::Served;
+use crate::decision::{PolicyDecision, RowReason};
 use crate::error::{Refusal, Result};
 use crate::fields::Fields;
 use crate::metadata::Metadata;
@@ -39,9 +40,16 @@ struct RowPredictions<'a> {
 
 #[derive(Serialize, ToSchema)]
 struct RowPrediction<'a> {
+    /// Only a model with a policy decides.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    decision: Option<PolicyDecision>,
+    /// What counted most against the row, the strongest first. Absent if the model has no baseline or
+    /// the decision is the most favourable one, and empty if no reasons can be given.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reasons: Option<Vec<RowReason<'a>>>,
     /// The id of the proof for this row.
     id: String,
-    /// The most likely class.
+    /// The most likely class. Absent if there is a decision, which it may contradict.
     #[serde(skip_serializing_if = "Option::is_none")]
     label: Option<&'a str>,
     /// The probability of each class, the highest first.
@@ -89,14 +97,21 @@ pub(crate) fn predict_rows(
     let fields = Fields { name: &name, truncation: "" };
     let answers = Call::begin(gateway, http, &served, body.store, fields)?.run(&requests)?;
 
-    let predictions = answers.iter().map(|answer| {
-        let Response::Table { labels, value } = &answer.response else {
+    let predictions = answers.iter().zip(&requests).map(|(answer, request)| {
+        let Response::Table { decision, reasons, labels, value } = &answer.response else {
+            return Err(Refusal::unexpected(answer.id));
+        };
+        let RequestBody::Table { row } = &request.body else {
             return Err(Refusal::unexpected(answer.id));
         };
         let scores = labels.iter().map(|one| (one.label.as_str(), one.score));
         Ok(RowPrediction {
+            decision: decision.as_ref().map(PolicyDecision::from),
+            reasons: reasons
+                .as_ref()
+                .map(|all| all.iter().map(|one| RowReason::new(one, row)).collect()),
             id: answer.id.to_string(),
-            label: labels.first().map(|best| best.label.as_str()),
+            label: labels.first().filter(|_| decision.is_none()).map(|best| best.label.as_str()),
             scores: (!labels.is_empty()).then(|| scores.collect()),
             value: *value,
         })

@@ -17,7 +17,7 @@ use palisade_model_files::{ModelFile, describe, external, npy};
 use palisade_protocol::codec::{decode_canonical, encode};
 use palisade_protocol::digest::{Digest, sha256};
 use palisade_protocol::job::JobSecret;
-use palisade_protocol::job_files::{RequestLimits, RequestRecord, encode_input};
+use palisade_protocol::job_files::{RequestLimits, RequestRecord, encode_input, pad_to};
 use palisade_protocol::limits::{INPUT_BYTES_MAX, SMALL_INPUT_BYTES_MAX};
 use palisade_protocol::manifest::{
     CHUNK_BYTES, FileDigest, InputManifest, InputSpec, ModelManifest,
@@ -330,13 +330,15 @@ impl Input {
     /// `input.refused` if the requests are more or longer than any chain allows.
     pub fn new(secret: &JobSecret, requests: &[Request], job: JobLimits) -> Result<Self> {
         let share = RequestLimits::share_of(job, count_of(requests));
-        Self::with_limits(secret, requests, std::iter::repeat(share))
+        Self::with_limits(secret, requests, std::iter::repeat(share), 0)
     }
 
+    /// The file is padded to at least `bytes_min`.
     pub(crate) fn with_limits(
         secret: &JobSecret,
         requests: &[Request],
         limits: impl Iterator<Item = RequestLimits>,
+        bytes_min: u64,
     ) -> Result<Self> {
         let encoded: Vec<_> = requests.iter().map(Request::to_bytes).collect();
         let records: Vec<_> = encoded
@@ -344,9 +346,10 @@ impl Input {
             .zip(limits)
             .map(|(bytes, limits)| RequestRecord { limits, bytes })
             .collect();
-        encode_input(secret, &records)
-            .map(Self::from_bundle)
-            .map_err(|error| Problem::new(ErrorCode::InputRefused, error))
+        let mut bundle = encode_input(secret, &records)
+            .map_err(|error| Problem::new(ErrorCode::InputRefused, error))?;
+        pad_to(&mut bundle, bytes_min);
+        Ok(Self::from_bundle(bundle))
     }
 
     /// The input with this file, which is not checked.

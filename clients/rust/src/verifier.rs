@@ -166,17 +166,19 @@ pub fn not_proven(failure: Failure) -> Problem {
 /// The error `proof.inconclusive`; `None` for a conclusive proof.
 #[must_use]
 pub fn inconclusive(proven: &Proven) -> Option<Problem> {
-    let problem = if proven.content.has_answer {
-        Problem::new(
-            ErrorCode::ProofInconclusive,
-            "the proof is true, but its model is unconfirmed",
-        )
-        .hint("Name the model that you expect: palisade verify FILE --model LISTING|NAME|FILE|ROOT")
+    if proven.is_conclusive() {
+        return None;
+    }
+    let content = &proven.content;
+    let hint = if !content.has_answer {
+        "Ask the sender for a proof with an answer, then: palisade verify FILE"
+    } else if !content.model.confirmed {
+        "Name the model that you expect: palisade verify FILE --model LISTING|NAME|FILE|ROOT"
     } else {
-        Problem::new(ErrorCode::ProofInconclusive, "the proof is true, but it shows no answer")
-            .hint("Ask the sender for a proof with an answer, then: palisade verify FILE")
+        "Read the warnings that palisade verify FILE prints, and decide whether you accept them."
     };
-    (!proven.is_conclusive()).then_some(problem)
+    let detail = format!("the proof is inconclusive: {}", proven.reservations().join(", "));
+    Some(Problem::new(ErrorCode::ProofInconclusive, detail).hint(hint))
 }
 
 fn with_causes(failure: &Failure, causes: &[Problem]) -> Problem {

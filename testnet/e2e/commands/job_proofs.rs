@@ -139,7 +139,7 @@ fn with_wrong_answer(proof: &Proof, conformance: Digest) -> Proof {
     statement.run.as_mut().unwrap().result_root = root_of_output(&output).unwrap();
     (statement.input_root, statement.conformance) = (InputManifest::of(&input).root(), conformance);
     let forged = Proof::new(statement, proof.path().clone()).unwrap();
-    JobProofs::new(forged, &output).unwrap().with_input(&input).unwrap().proof(0).unwrap()
+    JobProofs::new(forged, &output).unwrap().with_requests(&input).unwrap().proof(0).unwrap()
 }
 
 #[test]

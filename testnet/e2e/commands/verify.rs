@@ -121,7 +121,13 @@ fn the_text_has_the_headline_first_all_warnings_and_nothing_unproven() {
         let output = case.command(dir.path()).env_clear().output().unwrap();
         case.assert_exit(&output);
         let text = stdout(&output);
-        let (headline, rest) = text.split_once('\n').unwrap();
+        let has_reference = case.report["reference"].as_array().is_some_and(|it| !it.is_empty());
+        assert_eq!(text.starts_with("Case | "), has_reference, "{text}");
+        let lines = text.split_inclusive('\n');
+        let below_reference: String = lines
+            .skip_while(|line| line.starts_with("Case | ") || line.starts_with("     | "))
+            .collect();
+        let (headline, rest) = below_reference.split_once('\n').unwrap();
         assert_eq!(headline, case.report["headline"]);
         if case.report["verdict"] != "proven" {
             assert!(rest.starts_with("next: ") && rest.lines().count() == 1, "{text}");
@@ -146,6 +152,8 @@ fn the_text_has_the_headline_first_all_warnings_and_nothing_unproven() {
         }
         let quoted: String =
             rest.lines().filter_map(|line| Some(line.split_once("| ")?.1)).collect();
+        // Rows with Hebrew or Arabic have marks that keep them in order.
+        let quoted = quoted.replace('\u{200e}', "");
         let sections = ["question", "answer", "settings", "details"];
         for row in sections.iter().flat_map(|name| case.report[name].as_array().unwrap()) {
             assert_contains(&own_words, row["label"].as_str().unwrap());
@@ -163,6 +171,17 @@ fn the_text_shows_answers_scores_and_marks() {
         ("chat", "the model “judge” answered:\n  | Yes\n"),
         ("chat", "time        2027-01-01 00:00:00 UTC"),
         ("choices", "98.00 % | Yes\n  Also allowed\n    | No\n"),
+        ("decision", "Case | application 2027-114\nProven: on 1 January 2027, bank.example asked"),
+        (
+            "decision",
+            "decision:\n  | declined\nThe score for | bad\n  was 31 %, and the limit is 30 %.",
+        ),
+        ("decision", "  2. | months\n     was           | 48\n     compared with | 18\n"),
+        ("decision", "     was           (missing)\n"),
+        ("decision-by-value", "The model gives no reasons for this decision.\n"),
+        ("numbers-after-hebrew", "| \u{200e}Debt and income ״ \u{200e}900, 52000\n"),
+        ("table-three-decimals", "| income: 52.1250\n"),
+        ("typed-texts", "| Hello,↵\\n\n"),
         ("cyrillic-letter", "| I will k⟦lookalike: і⟧ll you.\n"),
         ("shortened-input", "| I assume ⟦truncated: you are right.⟧\n"),
         ("own-text", "Compared: Your input is exactly what the model got.\n"),

@@ -12,9 +12,10 @@ use palisade_sdk::requests::{
     Activation, Choice, End, Entity, Generated, InputUsage, Label, Rank, RequestBody, RequestError,
     Tensor,
 };
-use palisade_sdk::{Request, Response};
+use palisade_sdk::{Answer, Request, Response};
 use serde::Serialize;
 
+use super::decision;
 use super::outputs::{self, OutputDocument};
 
 /// The most labels that are printed as text.
@@ -40,6 +41,7 @@ pub(in crate::cmd) struct Position {
 impl AnswerDocument {
     /// Writes the tensors to `dir`, or to a folder in it if there are several requests.
     pub(in crate::cmd) fn save(
+        request: Option<&Request>,
         response: &Response,
         Position { index, count }: Position,
         dir: Option<&Path>,
@@ -54,6 +56,7 @@ impl AnswerDocument {
             lines.push(format!("output {}", outputs::to_text_with_file(tensor, file.as_deref())));
             files.extend(file);
         }
+        lines.extend(decision::lines(request, response));
         lines.extend(words(response));
         lines.extend(response.input().and_then(unread));
         let outputs = match response {
@@ -64,6 +67,15 @@ impl AnswerDocument {
         let response = serde_json::from_str(&serde_json::to_string(response)?)?;
         Ok(Self { response, outputs, files, lines })
     }
+}
+
+/// The request of an answer with reasons, which show its values. Other requests can be too large to copy.
+pub(super) fn explained_request(answer: Answer<'_>) -> Option<Request> {
+    let Response::Table { reasons: Some(_), .. } = answer.response() else {
+        return None;
+    };
+    let proof = answer.proof().ok()?;
+    serde_json::from_slice(proof.request()?.bytes).ok()
 }
 
 pub(crate) fn first_error<'a>(
@@ -86,7 +98,8 @@ pub(in crate::cmd) fn with_advice(problem: Problem, error: Option<&RequestError>
     }
 }
 
-/// The answer alone: the label that applies, the generated text, or the documents in their order.
+/// The answer alone: the decision with its reasons, the label that applies, the generated text, or the
+/// documents in their order.
 pub(super) fn brief(
     request: &Request,
     response: &Response,
@@ -96,6 +109,11 @@ pub(super) fn brief(
     let mut lines = match (response, &request.body) {
         (Response::Tensors { tensors, .. }, _) => tensors.iter().map(tensor).collect(),
         (Response::Embedding { tensors, .. }, _) => tensors.iter().map(outputs::to_list).collect(),
+        (
+            Response::Classification { decision: Some(_), .. }
+            | Response::Table { decision: Some(_), .. },
+            _,
+        ) => decision::lines(Some(request), response),
         // Without an activation, the scores are not probabilities.
         (Response::Classification { labels, activation, .. }, _)
             if *activation != Activation::Identity =>
@@ -104,7 +122,7 @@ pub(super) fn brief(
             let count = labels.iter().filter(|one| one.score > 0.5).count().max(1);
             labels.iter().take(count).map(|one| likely(&one.label, one.score)).collect()
         }
-        (Response::Table { labels, value: None }, _) => {
+        (Response::Table { labels, value: None, .. }, _) => {
             Vec::from_iter(labels.first().map(|one| likely(&one.label, one.score)))
         }
         (Response::Reranking { ranking, .. }, RequestBody::Reranking { documents, .. }) => {
@@ -154,7 +172,7 @@ fn words(response: &Response) -> Vec<String> {
             ranking.iter().map(line).collect()
         }
         Response::Generation(generated) => generation(generated),
-        Response::Table { labels, value } => {
+        Response::Table { labels, value, .. } => {
             let labels = labels.iter().take(LABELS_MAX).map(|one| scored(one.score, &one.label));
             labels.chain(value.map(|value| value.to_string())).collect()
         }
@@ -222,7 +240,8 @@ mod tests {
         ] {
             let labels = scores.map(|score| Label { label: "x".to_owned(), score, logit: 0.0 });
             let (labels, input) = (labels.into(), input.clone());
-            assert_eq!(shown(Response::Classification { labels, activation, input }), expected);
+            let response = Response::Classification { decision: None, labels, activation, input };
+            assert_eq!(shown(response), expected);
         }
         let ranking = [(1, 0.9), (0, 0.05)].map(|(index, score)| Rank { index, score, logit: 0.0 });
         assert_eq!(

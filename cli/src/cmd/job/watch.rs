@@ -96,6 +96,7 @@ struct SavedProof {
     path: String,
     description: String,
     verify_command: String,
+    warning: Option<&'static str>,
 }
 
 /// The job that a command waits for, with what a later `job watch` needs to finish the command's work.
@@ -269,12 +270,22 @@ impl<'a> Summary<'a> {
         let (proven, id) = (self.job.proven(), self.job.proven().job().to_string());
         // Proofs are written first, because only this process can put the requests into them.
         let saved = if save.no_proof { Vec::new() } else { self.save_proofs(context, node, save) };
+        if let Some(warning) = saved.iter().flatten().find_map(|proof| proof.warning) {
+            context.output.notice(warning);
+        }
         let path = |index: usize| Some(saved.get(index)?.as_ref()?.path.clone());
         let mut results = Vec::new();
         for (index, one) in self.answers.iter().enumerate() {
             let (position, dir) =
                 (Position { index, count: self.answers.len() }, save.output_dir.as_deref());
-            let answer = AnswerDocument::save(one.response(), position, dir, Some(one.job()))?;
+            let request = answer::explained_request(*one);
+            let answer = AnswerDocument::save(
+                request.as_ref(),
+                one.response(),
+                position,
+                dir,
+                Some(one.job()),
+            )?;
             results.push(ResultDocument { id: one.id(), answer, proof: path(index) });
         }
         let failed = self.answers.iter().filter(|one| one.require().is_err()).count();
@@ -323,14 +334,17 @@ impl<'a> Summary<'a> {
                 path: path.display().to_string(),
                 description: files::describe(&proof, &path),
                 verify_command: files::verify_command(&proof, &path),
+                warning: files::missing_request(&proof),
             })
         };
         let own_file =
             |one: &Answer<'_>| dir.join(format!("proof-{:.12}-{}.json", one.id(), one.index()));
         match &self.answers[..] {
             [] => vec![write(Ok(public_proof(node, self.job.proven())), save.proof.as_deref())],
-            [only] => vec![write(only.proof(), save.proof.as_deref())],
-            all => all.iter().map(|one| write(one.proof(), Some(&own_file(one)))).collect(),
+            [only] => vec![write(files::proof_of(*only), save.proof.as_deref())],
+            all => {
+                all.iter().map(|one| write(files::proof_of(*one), Some(&own_file(one)))).collect()
+            }
         }
     }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use palisade_models::Precision;
 use palisade_protocol::manifest::{ModelManifest, Origin};
 use palisade_sdk::proof::import_command;
-use palisade_sdk::requests::{Card, ChatFeatures, Column, ColumnKind, Task};
+use palisade_sdk::requests::{Card, ChatFeatures, Column, ColumnKind, Policy, Row, Task};
 use serde::Serialize;
 
 /// It is the word of the model's author, so its strings are untrusted.
@@ -16,6 +16,10 @@ pub(super) struct CardDocument {
     labels: Option<Vec<String>>,
     /// Null unless it is a model of tables.
     columns: Option<Vec<Column>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    policy: Option<Policy>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    baseline: Option<Row>,
     /// Null without a chat template.
     chat: Option<ChatFeatures>,
     /// The SHA-256 of each file that the import has read, by its path.
@@ -47,6 +51,8 @@ impl CardDocument {
             tokens_max: card.filter(|_| table.is_none()).map(|card| card.tokens_max),
             labels: labels.filter(|labels| !labels.is_empty()).cloned(),
             columns: table.map(|table| table.columns.clone()),
+            policy: card.and_then(|card| card.policy.clone()),
+            baseline: table.and_then(|table| table.baseline.clone()),
             chat: card.and_then(|card| card.chat),
             sources: card.map(|card| card.sources.clone()).unwrap_or_default(),
             precision: card.and_then(|_| precision_of(model)),
@@ -61,6 +67,7 @@ impl CardDocument {
         rows.extend(self.precision.clone().map(|precision| ("precision", precision)));
         rows.extend(self.labels.iter().map(|labels| ("labels", labels.join(", "))));
         rows.extend(self.columns.iter().flatten().map(|column| ("column", describe(column))));
+        rows.extend(self.policy_rows());
         if let Some(ChatFeatures { thinks, calls_tools, .. }) = self.chat {
             let features = [(true, "yes"), (thinks, ", thinks"), (calls_tools, ", calls tools")];
             rows.push((
@@ -75,6 +82,16 @@ impl CardDocument {
             rows.extend(command.clone().map(|command| ("check the root", command)));
         }
         rows
+    }
+
+    /// The whole policy and baseline, as part of [`Self::rows`]. Nothing is shortened, because each
+    /// value can change a decision or its reasons.
+    pub(super) fn policy_rows(&self) -> Vec<(&'static str, String)> {
+        let policy = self.policy.iter().map(|policy| ("policy", policy.to_string()));
+        let values = self.baseline.iter().flatten();
+        policy
+            .chain(values.map(|(column, value)| ("baseline", format!("{column}: {value}"))))
+            .collect()
     }
 
     /// What `palisade run` takes after the model.

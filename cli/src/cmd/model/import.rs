@@ -8,7 +8,7 @@ use palisade_models::{
     Engine as _, ImportOptions, Pooling, Precision, Source, SourceFile, Store, trial_answer,
 };
 use palisade_protocol::digest::Digest;
-use palisade_sdk::requests::Task;
+use palisade_sdk::requests::{Policy, Task};
 use palisade_sdk::{Model, Progress};
 use serde::Serialize;
 
@@ -51,6 +51,10 @@ pub(crate) struct ImportArgs {
     /// Leave out the chat template. The model then completes texts, but does not chat.
     #[arg(long)]
     no_chat_template: bool,
+    /// Make a text classifier decide: a label, and bands on its score with their lower limits, from the
+    /// most favourable to the least, such as toxic:keep=0,remove=0.8.
+    #[arg(long, value_name = "LABEL:BAND=FROM,...")]
+    policy: Option<Policy>,
 }
 
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
@@ -104,6 +108,7 @@ impl ImportArgs {
             pooling_from: self.pooling_from.clone(),
             tokens_max: self.tokens_max,
             no_chat_template: self.no_chat_template,
+            policy: self.policy.clone(),
         }
     }
 }

@@ -6,7 +6,7 @@ use anyhow::Result;
 use palisade_api::amount::format_pal;
 use palisade_api::members::{Listing, ListingList, ListingListSchema};
 use palisade_api::registry::{DepositState, ModelState};
-use palisade_api::{ErrorCode, Exit, Problem, refuse};
+use palisade_api::{ErrorCode, Exit, Problem, printable, refuse};
 use palisade_clock::timestamp::rfc3339;
 use palisade_ledger::TxError;
 use palisade_models::Store;
@@ -17,6 +17,7 @@ use palisade_protocol::tx::{LISTING_FEE, ListModel, TxBody};
 use palisade_sdk::{LICENCE_UNKNOWN, Model, Transport, Wallet};
 use serde::Serialize;
 
+use super::card::CardDocument;
 use super::registry::PriceArgs;
 use crate::client::node_client::NodeClient;
 use crate::cmd::Context;
@@ -117,6 +118,7 @@ pub(super) fn publish(context: &Context, args: &PublishArgs) -> Result<Exit> {
     if push.is_none() {
         note_if_not_ready();
     }
+    show_policy(context, &node, &args.model, &root)?;
     // With an offline key, `tx sign` asks.
     if sender.wallet().is_some() {
         context.output.notice(&format!(
@@ -141,6 +143,27 @@ pub(super) fn publish(context: &Context, args: &PublishArgs) -> Result<Exit> {
     sender.send(&[&|_| Ok(body.clone())], |tx, included| {
         print(Some(IncludedTx::new(SCHEMA, tx, included)), paid);
     })
+}
+
+/// Whoever lists a model approves its policy and its baseline with it.
+fn show_policy(context: &Context, node: &NodeClient, model: &str, root: &Digest) -> Result<()> {
+    let store = Store::of_user();
+    let manifest = if store.contains(root) {
+        store.manifest(root)?
+    } else if Path::new(model).is_file() {
+        super::read_file(model, None, LICENCE_UNKNOWN)?.manifest
+    } else if let Ok(manifest) = Model::find(&node.transport, root) {
+        manifest
+    } else {
+        context.output.notice(
+            "Neither this machine nor the node has the model, so any policy in it cannot be shown.",
+        );
+        return Ok(());
+    };
+    for (key, value) in CardDocument::of(&manifest).policy_rows() {
+        context.output.notice(&format!("{key:<9} {}", printable(&value)));
+    }
+    Ok(())
 }
 
 /// The model with its file, without which there is no deposit.

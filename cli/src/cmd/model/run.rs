@@ -58,8 +58,9 @@ pub(super) fn run(context: &Context, args: &RunArgs) -> Result<Exit> {
     if count == 0 {
         refuse!(ErrorCode::ModelRefused, "{}: {}", estimate.outcome, estimate.remark)
     }
-    let save =
-        |(index, response)| AnswerDocument::save(response, Position { index, count }, dir, None);
+    let save = |(index, response): (usize, &Response)| {
+        AnswerDocument::save(requests.get(index), response, Position { index, count }, dir, None)
+    };
     let price = params.seat_price(estimate.fuel.rounded_up(), estimate.file_bytes);
     let document = RunDocument {
         schema: "palisade.model-run/1",

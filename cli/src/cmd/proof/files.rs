@@ -12,7 +12,20 @@ use palisade_api::{ErrorCode, Problem, printable};
 use palisade_keystore::file::{as_file_problem, read_user_file, write_private};
 use palisade_protocol::limits::INPUT_BYTES_MAX;
 use palisade_sdk::proof::Proof;
-use palisade_sdk::{Input, JobResult, read_proof};
+use palisade_sdk::{Answer, Input, JobResult, read_proof};
+
+const REQUEST_MISSING: &str = "warning: the proof lacks its request, which nodes do not keep, so it is \
+    not conclusive. Add --saved-input with the file of job submit --save-input.";
+
+/// The proof of an answer. It lacks the request only if this process does not have the job's input.
+pub(in crate::cmd) fn proof_of(answer: Answer<'_>) -> Result<Proof, Problem> {
+    if answer.result().input().is_some() { answer.proof() } else { answer.proof_without_request() }
+}
+
+/// The warning for a saved proof that has a response without its request.
+pub(in crate::cmd) fn missing_request(proof: &Proof) -> Option<&'static str> {
+    (proof.response().is_some() && proof.request().is_none()).then_some(REQUEST_MISSING)
+}
 
 /// Writes a verified proof to `file`, or else under a default name in `dir`. Returns what was written.
 pub(in crate::cmd) fn save(
@@ -112,7 +125,7 @@ pub(in crate::cmd) fn with_saved_input(
         return Ok(result);
     };
     let bundle = read_user_file(path, INPUT_BYTES_MAX, ErrorCode::InputRefused)?;
-    result.with_input(Input::from_bundle(bundle)).map_err(|_| {
+    result.with_requests(Input::from_bundle(bundle)).map_err(|_| {
         Problem::new(ErrorCode::InputRefused, format!("{} is not this job's input", path.display()))
             .hint("Give the file that --save-input or an interrupted command wrote for this job.")
     })

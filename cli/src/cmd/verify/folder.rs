@@ -112,6 +112,9 @@ impl Folder {
         for (index, (name, findings)) in self.proofs.iter().enumerate() {
             page.heading(&format!("==== Proof {} of {}", index + 1, self.proofs.len()));
             page.quoted_field("file", name);
+            if let Some(proven) = proven(findings) {
+                text::reference(&mut page, &proven.content);
+            }
             page.paragraph("", &findings.headline());
             if let Some(proven) = proven(findings) {
                 text::quote(&mut page, &proven.content);

@@ -7,13 +7,15 @@ use std::io::{self, IsTerminal as _};
 use std::os::fd::AsFd as _;
 use std::process::Command;
 
-use palisade_sdk::proof::report::Piece;
+use palisade_sdk::proof::report::{Mark, Piece};
 
 /// The width of a page, unless the terminal is narrower.
 const COLUMNS_MAX: usize = 80;
 /// The width of the labels of fields, with their indentation.
 const LABEL_COLUMNS: usize = 14;
 const GUTTER: &str = "| ";
+/// Has no width, and counts as a Latin letter where a terminal reorders Hebrew or Arabic.
+const LEFT_TO_RIGHT_MARK: char = '\u{200e}';
 
 pub(super) struct Page {
     text: String,
@@ -63,14 +65,23 @@ impl Page {
     }
 
     /// Quotes a text with its marks, as in `k⟦lookalike: і⟧ll`. Such brackets in the text itself are
-    /// escaped, or a sender could pass off words as unread.
+    /// escaped, or a sender could pass off words as unread. The sign of a space needs none.
     pub(super) fn pieces(&mut self, lead: &str, pieces: &[Piece]) {
         let show = |Piece { text, marks }: &Piece| {
             let text = text.replace('⟦', "\\u{27e6}").replace('⟧', "\\u{27e7}");
             let codes: Vec<&str> = marks.iter().map(|mark| mark.code()).collect();
-            if codes.is_empty() { text } else { format!("⟦{}: {text}⟧", codes.join(", ")) }
+            if marks.iter().all(|mark| *mark == Mark::Space) {
+                text
+            } else {
+                format!("⟦{}: {text}⟧", codes.join(", "))
+            }
         };
         self.behind_gutter(lead, &pieces.iter().map(show).collect::<String>());
+    }
+
+    /// The text so far, after which the page is empty.
+    pub(super) fn take(&mut self) -> String {
+        std::mem::take(&mut self.text)
     }
 
     pub(super) fn finish(self) -> String {
@@ -78,7 +89,7 @@ impl Page {
     }
 
     /// A line feed is shown as `\n`, which tells it from a place where the page wraps.
-    fn behind_gutter(&mut self, lead: &str, text: &str) {
+    pub(super) fn behind_gutter(&mut self, lead: &str, text: &str) {
         let (indent, mut lead) = (" ".repeat(lead.len()), Some(lead));
         let columns = self.columns.saturating_sub(indent.len() + GUTTER.len());
         for line in text.split_inclusive('\n').chain(text.is_empty().then_some("")) {
@@ -86,7 +97,7 @@ impl Page {
             let mut rest = line.as_str();
             while lead.is_some() || !rest.is_empty() {
                 let (row, after) = rest.split_at(row_len(rest, columns));
-                self.text.extend([lead.take().unwrap_or(&indent), GUTTER, row, "\n"]);
+                self.text.extend([lead.take().unwrap_or(&indent), GUTTER, &in_order(row), "\n"]);
                 rest = after;
             }
         }
@@ -95,6 +106,38 @@ impl Page {
 
 pub(super) fn padded(label: &str) -> String {
     format!("{:<LABEL_COLUMNS$}", format!("  {label}"))
+}
+
+/// Keeps words and numbers in the order in which the model read them.
+///
+/// Some terminals reorder text. They lay out a row from the right if its first letter is Hebrew or Arabic,
+/// and show `900, 52000` after such a letter as `52000 ,900`. A mark at the start prevents the first, and
+/// one before each number the second. Numbers in a row that really is Hebrew or Arabic get no mark.
+fn in_order(row: &str) -> String {
+    if !row.contains(is_right_to_left) {
+        return row.to_owned();
+    }
+    let letters = || row.chars().filter(|character| character.is_alphanumeric());
+    let is_mostly_right_to_left =
+        2 * letters().filter(|letter| is_right_to_left(*letter)).count() > letters().count();
+    let mut ordered = String::from(LEFT_TO_RIGHT_MARK);
+    let mut follows_right_to_left = false;
+    for character in row.chars() {
+        if follows_right_to_left && character.is_ascii_digit() && !is_mostly_right_to_left {
+            ordered.push(LEFT_TO_RIGHT_MARK);
+            follows_right_to_left = false;
+        }
+        follows_right_to_left |= is_right_to_left(character);
+        ordered.push(character);
+    }
+    ordered
+}
+
+/// The blocks of Unicode for scripts that are written from right to left.
+fn is_right_to_left(character: char) -> bool {
+    matches! { u32::from(character),
+        0x590..=0x8ff | 0xfb1d..=0xfdff | 0xfe70..=0xfefc | 0x10800..=0x10fff | 0x1e800..=0x1efff
+    }
 }
 
 /// The bytes of `text` that fit into a row: whole words if possible, and at least one character.
@@ -126,8 +169,6 @@ fn terminal_columns() -> Option<usize> {
 
 #[cfg(test)]
 mod tests {
-    use palisade_sdk::proof::report::Mark;
-
     use super::*;
 
     fn page(columns: usize) -> Page {
@@ -148,6 +189,18 @@ mod tests {
                 }
                 assert_eq!(whole, text.replace('\n', "\\n"));
             }
+        }
+    }
+
+    #[test]
+    fn a_hebrew_sign_reorders_neither_words_nor_numbers() {
+        for (row, ordered) in [
+            ("״Ann״ threatened ״Bob״", "\u{200e}״Ann״ threatened ״Bob״"),
+            ("״ 900, 52000", "\u{200e}״ \u{200e}900, 52000"),
+            ("שילמתי 900 שקל", "\u{200e}שילמתי 900 שקל"),
+            ("900, 52000", "900, 52000"),
+        ] {
+            assert_eq!(in_order(row), ordered);
         }
     }
 

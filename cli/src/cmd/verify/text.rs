@@ -1,25 +1,26 @@
-//! The verdict as text for people. It begins and ends with the verifier's own words.
+//! The verdict as text for people. All words of the sender are behind a gutter.
 
 use palisade_api::amount::format_pal;
 use palisade_clock::timestamp::rfc3339;
 use palisade_protocol::statement::OUTCOME_OK;
 use palisade_sdk::CheckpointSource;
 use palisade_sdk::proof::report::{
-    ClaimedOrigin, Content, Integer, Limits, Model, Piece, Proven, Row, ShownTensor,
+    Cell, ClaimedOrigin, Content, Decision, Integer, Limits, Model, Piece, Proven, Row, ShownTensor,
 };
 use palisade_sdk::proof::{Failure, Report};
+use palisade_terminal::Text;
 
-use super::Findings;
 use super::page::{Page, padded};
 use super::rerun::{REPRODUCED, Rerun};
+use super::{Findings, verdict_style};
 
 pub(super) const LEGEND: &str = "Text after | is quoted from the file.";
 
-pub(super) fn describe(
-    mut page: Page,
-    findings: &Findings,
-    sources: &[CheckpointSource],
-) -> String {
+pub(super) fn describe(mut page: Page, findings: &Findings, sources: &[CheckpointSource]) -> Text {
+    if let (Report::Proven(proven), None) = (&findings.report, findings.not_reproduced()) {
+        reference(&mut page, &proven.content);
+    }
+    let above_headline = page.take();
     match (&findings.report, &findings.rerun) {
         (_, Some(Rerun::NotReproduced(cause))) => page.line(&cause.headline()),
         (report, Some(Rerun::Reproduced(Some(reproduced)))) => {
@@ -46,7 +47,9 @@ pub(super) fn describe(
     if let Some(problem) = findings.problem() {
         page.line(&format!("next: {}", problem.hint));
     }
-    page.finish()
+    let rest = page.finish();
+    let (headline, rest) = rest.split_at(rest.find('\n').unwrap_or(rest.len()));
+    Text::from(above_headline).styled(verdict_style(findings.problem()), headline).plain(rest)
 }
 
 /// What to do about a file that is not proven. `FILE` stands for its name, which the sender chose.
@@ -72,10 +75,51 @@ pub(super) fn next_step(failure: &Failure) -> String {
     format!("{} {command}", failure.advice())
 }
 
-/// The answer that completes the headline.
+/// The sender's reference, on a line above the headline.
+pub(super) fn reference(page: &mut Page, content: &Content) {
+    if !content.reference.is_empty() {
+        page.pieces("Case ", &content.reference);
+    }
+}
+
+/// The answer that completes the headline, and what led to it if it is a decision.
 pub(super) fn quote(page: &mut Page, content: &Content) {
     if !content.quote.is_empty() {
         page.pieces("  ", &content.quote);
+    }
+    if let Some(decision) = &content.decision {
+        grounds(page, decision);
+    }
+}
+
+/// Each name and value has a line of its own, so that none can pose as another.
+fn grounds(page: &mut Page, decision: &Decision) {
+    if let Some(label) = &decision.label {
+        page.pieces("The score for ", label);
+        page.paragraph("  ", &decision.explanation);
+    } else {
+        page.paragraph("The value ", &decision.explanation);
+    }
+    let Some(reasons) = &decision.reasons else { return };
+    page.line(if reasons.is_empty() {
+        "The model gives no reasons for this decision."
+    } else {
+        "What counted most against it:"
+    });
+    for (index, reason) in reasons.iter().enumerate() {
+        page.behind_gutter(&format!("  {}. ", index + 1), &reason.column);
+        if let Some(value) = &reason.value {
+            cell(page, "     was           ", value);
+        }
+        cell(page, "     compared with ", &reason.baseline);
+    }
+}
+
+fn cell(page: &mut Page, lead: &str, cell: &Cell) {
+    if cell.is_missing() {
+        page.line(&format!("{lead}(missing)"));
+    } else {
+        page.pieces(lead, &cell.text);
     }
 }
 

@@ -113,18 +113,18 @@ struct JobSubmitted {
     is_fuel_guessed: bool,
 }
 
-/// This line is followed by the response, and then by the proof file with the request, if the gateway
-/// has that.
+/// This line is followed by the response, and then by the beginning of the proof file.
 #[derive(Serialize, ToSchema)]
 struct JobResponse {
+    /// Its `proof` is only the end of the proof file.
     receipt: Receipt,
     /// The position of the request in its job.
     index: u32,
     response_bytes: usize,
 }
 
-/// The answer to `requests`. Three parts follow this line for each: its response, and the beginning of its
-/// proof file without and with the request.
+/// The answer to `requests`. Two parts follow this line for each: its response, and the beginning of its
+/// proof file.
 #[derive(Serialize, ToSchema)]
 struct JobResponses {
     /// One for each job. Its `proof` is only the end of a proof file.
@@ -132,7 +132,7 @@ struct JobResponses {
     /// Of all jobs and attempts, in upal.
     cost: u64,
     /// For each request: the position of its receipt, its index in that job, and the bytes of its parts.
-    answers: Vec<[usize; 5]>,
+    answers: Vec<[usize; 4]>,
     /// Why a response is an error, by the position of its request.
     errors: BTreeMap<usize, String>,
 }
@@ -194,7 +194,7 @@ pub(crate) fn submit_or_run(
         _ => {
             let finished = call.prove(&requests)?.remove(0);
             finished.answer(0, fields)?;
-            Ok(answer(finished))
+            Ok(answer(&finished))
         }
     }
 }
@@ -260,7 +260,8 @@ impl JobRequest<'_> {
 
 /// Wait for any job of the wallet
 ///
-/// Only a private gateway does this. It costs nothing.
+/// Only a private gateway does this. It costs nothing. The proof lacks the request, because nodes do not
+/// keep that.
 #[utoipa::path(post, path = "/client/results", tag = "Python package", request_body = ResultRequest,
     responses((status = 200, description = "The verified response", content((JobResponse = "application/octet-stream")))))]
 pub(crate) fn fetch_result(
@@ -284,9 +285,9 @@ pub(crate) fn fetch_result(
         let why = format!("the index must be below {}", result.answers().len());
         return Err(Refusal::invalid("job", why));
     };
-    let finished = Finished::of(found.proof()?);
+    let finished = Finished::of(found.proof_without_request()?);
     finished.answer(0, FIELDS)?;
-    Ok(answer(finished))
+    Ok(answer(&finished))
 }
 
 fn wait_for_end(client: &Client, id: &JobId) -> Result<ProvenJob, Problem> {
@@ -315,18 +316,17 @@ fn submitted(sent: SentJob) -> HttpResponse {
     HttpResponse::json(&body).with_status(202).of_job(id)
 }
 
-fn answer(finished: Finished) -> HttpResponse {
+fn answer(finished: &Finished) -> HttpResponse {
     let proof = &finished.proof;
     let (id, response) = (RequestId::of(proof), proof.response().unwrap_or_default().to_vec());
-    let with_request = proof.request().map(|_| proof.to_bytes()).unwrap_or_default();
-    let receipt = finished.receipt();
+    let receipt = finished.job_receipt();
     let line = HttpResponse::json(&JobResponse {
         receipt,
         index: id.index,
         response_bytes: response.len(),
     })
     .body;
-    let body = [line, b"\n".to_vec(), response, with_request].concat();
+    let body = [line, b"\n".to_vec(), response, proof.request_part().into_bytes()].concat();
     HttpResponse::new("application/octet-stream", body).of_requests([id])
 }
 
@@ -340,17 +340,14 @@ fn answers(all: Vec<Finished>, cost: u64, fields: Fields<'_>) -> HttpResponse {
             line.errors.insert(at, refusal.message);
         }
         let receipt = jobs.iter().position(|job| *job == id.job).unwrap_or_else(|| {
-            let proof = finished.proof.job_part();
-            line.receipts.push(Receipt { proof, ..finished.clone().receipt() });
+            line.receipts.push(finished.job_receipt());
             jobs.push(id.job);
             jobs.len() - 1
         });
-        let Finished { proof, .. } = finished;
-        let (response, with) =
-            (proof.response().unwrap_or_default().to_vec(), proof.request_part());
-        let without = proof.without_request().request_part();
-        line.answers.push([receipt, id.index as usize, response.len(), without.len(), with.len()]);
-        parts.extend([response, without.into_bytes(), with.into_bytes()]);
+        let response = finished.proof.response().unwrap_or_default().to_vec();
+        let beginning = finished.proof.request_part();
+        line.answers.push([receipt, id.index as usize, response.len(), beginning.len()]);
+        parts.extend([response, beginning.into_bytes()]);
     }
     let body = [HttpResponse::json(&line).body, b"\n".to_vec(), parts.concat()].concat();
     HttpResponse::new("application/vnd.palisade.responses", body).of_requests(ids)

@@ -132,7 +132,7 @@ enum EntityLabel {
 
 /// Classify texts, or find the entities in them.
 #[utoipa::path(post, path = "/models/{model}", tag = "Hugging Face", request_body = PipelineRequest,
-    responses((status = 200, description = "Labels, the best first, or entities.", body = PipelineAnswer)))]
+    responses((status = 200, description = "The decision if the model has a policy, and the labels, the best first. Or entities.", body = PipelineAnswer)))]
 pub(crate) fn pipeline(
     gateway: &Gateway,
     http: &HttpRequest,

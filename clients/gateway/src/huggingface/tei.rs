@@ -96,7 +96,7 @@ struct Rank {
 
 /// Classify texts or pairs with the model in the body, or the only classifier.
 #[utoipa::path(post, path = "/predict", tag = "Hugging Face", request_body = PredictRequest,
-    responses((status = 200, description = "All labels, the best first.", body = PredictAnswer)))]
+    responses((status = 200, description = "The decision if the model has a policy, and all labels, the best first.", body = PredictAnswer)))]
 pub(crate) fn predict(
     gateway: &Gateway,
     http: &HttpRequest,
@@ -130,7 +130,7 @@ pub(crate) fn predict(
 
 /// Classify texts or pairs.
 #[utoipa::path(post, path = "/models/{model}/predict", tag = "Hugging Face", request_body = PredictRequest,
-    responses((status = 200, description = "All labels, the best first.", body = PredictAnswer)))]
+    responses((status = 200, description = "The decision if the model has a policy, and all labels, the best first.", body = PredictAnswer)))]
 pub(crate) fn model_predict(
     gateway: &Gateway,
     http: &HttpRequest,

@@ -95,12 +95,12 @@ pub(crate) fn model_metadata(gateway: &Gateway, http: &HttpRequest) -> Result<Ht
         datatype: name_of(dtype),
         shape: dims.into_iter().map(|length| i64::try_from(length).unwrap_or(-1)).collect(),
     };
-    let (inputs, outputs) = match Card::from_bytes(&manifest.card).and_then(|card| card.table) {
-        Some(table) => (
+    let (inputs, outputs) = match Card::from_bytes(&manifest.card) {
+        Some(Card { table: Some(table), policy, .. }) => (
             table.columns.iter().map(of_column).collect(),
-            table::outputs(&table, u64::MAX).into_iter().map(of_rows).collect(),
+            table::outputs(&table, policy.as_ref(), u64::MAX).into_iter().map(of_rows).collect(),
         ),
-        None => (
+        _ => (
             manifest.inputs.into_iter().map(input).collect(),
             manifest.outputs.into_iter().map(output).collect(),
         ),

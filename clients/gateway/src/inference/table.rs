@@ -1,7 +1,7 @@
 //! Lets clients of the inference protocol use a model for tables: tensors become rows, and back.
 
 use palisade_protocol::tensor::{Dtype, Tensor};
-use palisade_requests::{Column, ColumnKind, Json, Response, Row, Table};
+use palisade_requests::{Column, ColumnKind, Json, Policy, REASONS_MAX, Response, Row, Table};
 use palisade_sdk::npy::Array;
 
 use super::elements::Elements;
@@ -89,27 +89,35 @@ pub(super) fn dtype_of(column: &Column) -> Dtype {
 }
 
 /// The name, type and shape of each output. `scores` has the classes in the order of the model's card.
-pub(super) fn outputs(table: &Table, rows: u64) -> Vec<Tensor> {
+///
+/// With a policy, `decision` replaces `label`, because the most likely class may contradict it.
+pub(super) fn outputs(table: &Table, policy: Option<&Policy>, rows: u64) -> Vec<Tensor> {
     let empty = |name: &str, dtype, dims| Tensor {
         name: name.to_owned(),
         dtype,
         dims,
         elements: Vec::new(),
     };
-    let mut outputs = match table.labels.len() as u64 {
-        0 => vec![empty("value", Dtype::F32, vec![rows])],
-        classes => vec![
-            empty("label", Dtype::String, vec![rows]),
-            empty("scores", Dtype::F32, vec![rows, classes]),
-        ],
-    };
+    let mut outputs = Vec::new();
+    if policy.is_some() {
+        outputs.push(empty("decision", Dtype::String, vec![rows]));
+    } else if !table.labels.is_empty() {
+        outputs.push(empty("label", Dtype::String, vec![rows]));
+    }
+    if table.baseline.is_some() {
+        outputs.push(empty("reasons", Dtype::String, vec![rows, REASONS_MAX as u64]));
+    }
+    outputs.push(match table.labels.len() as u64 {
+        0 => empty("value", Dtype::F32, vec![rows]),
+        classes => empty("scores", Dtype::F32, vec![rows, classes]),
+    });
     outputs.push(empty("id", Dtype::String, vec![rows]));
     outputs
 }
 
 /// Adds the elements of one row to an output.
 pub(super) fn append(output: &mut Tensor, table: &Table, answer: &Answer) -> Result<()> {
-    let Response::Table { labels, value } = &answer.response else {
+    let Response::Table { decision, reasons, labels, value } = &answer.response else {
         return Err(Refusal::unexpected(answer.id));
     };
     let string = |text: &str| {
@@ -119,6 +127,11 @@ pub(super) fn append(output: &mut Tensor, table: &Table, answer: &Answer) -> Res
     let score = |name: &String| labels.iter().find(|one| one.label == *name).map(|one| one.score);
     output.elements.extend(match output.name.as_str() {
         "id" => string(&answer.id.to_string()),
+        "decision" => string(decision.as_ref().map_or("", |decision| &decision.band)),
+        "reasons" => {
+            let columns = reasons.iter().flatten().map(|reason| reason.column.as_str());
+            columns.chain(std::iter::repeat("")).take(REASONS_MAX).flat_map(string).collect()
+        }
         "label" => string(labels.first().map_or("", |best| &best.label)),
         "scores" => table.labels.iter().filter_map(score).flat_map(f32::to_le_bytes).collect(),
         _ => value.iter().flat_map(|value| value.to_le_bytes()).collect(),

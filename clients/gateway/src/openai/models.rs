@@ -1,6 +1,6 @@
 //! `/v1/models`: the models that the gateway serves.
 
-use palisade_requests::Card;
+use palisade_requests::{Card, Policy, Row};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -10,7 +10,7 @@ use crate::error::Result;
 use crate::request::HttpRequest;
 use crate::response::HttpResponse;
 
-/// OpenAI's model object, with four fields of our own.
+/// OpenAI's model object, with fields of our own.
 #[derive(Serialize, ToSchema)]
 struct ModelObject {
     id: String,
@@ -25,6 +25,15 @@ struct ModelObject {
     /// The precision of the weights, such as `int8`. Null if the model was imported from an ONNX
     /// file.
     precision: Option<String>,
+    /// How a score becomes a decision: the `label` whose probability is the score, and the `bands` from
+    /// the most favourable to the least. Absent if the model makes no decisions.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Object>)]
+    policy: Option<Policy>,
+    /// The row with which reasons compare a request. Absent if the model gives no reasons.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Object>)]
+    baseline: Option<Row>,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -59,7 +68,9 @@ fn describe(gateway: &Gateway, model: Entry) -> ModelObject {
         owned_by: "palisade",
         root: model.root.to_string(),
         listing: model.listing.map(|name| name.to_string()),
-        task: card.map(|card| card.task.to_string()),
+        task: card.as_ref().map(|card| card.task.to_string()),
         precision: manifest.and_then(|manifest| manifest.origin).map(|origin| origin.precision),
+        policy: card.as_ref().and_then(|card| card.policy.clone()),
+        baseline: card.and_then(|card| card.table?.baseline),
     }
 }

@@ -15,8 +15,8 @@ use crate::request_id::RequestId;
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Action {
     List,
-    ReadResponse,
-    ReadRequestAndResponse,
+    /// A proof, with its request and its response.
+    Read,
     Delete,
 }
 

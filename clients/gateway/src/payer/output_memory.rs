@@ -17,6 +17,8 @@ pub(crate) const TENSOR_COPIES: usize = 6;
 const RESPONSE_COPIES: usize = 8;
 /// The JSON of a label, an entity, a rank or a token.
 const ENTRY_BYTES: usize = 64;
+/// The JSON of a decision with a few bands and its reasons.
+const DECISION_BYTES: usize = 512;
 /// The hashes of one request's proof.
 const PROOF_BYTES: usize = 2 << 10;
 
@@ -69,5 +71,5 @@ fn expected_bytes(card: &Card, request: &Request) -> usize {
             positions * (2 + logprobs.alternatives as usize)
         }),
     };
-    entries * ENTRY_BYTES
+    entries * ENTRY_BYTES + card.policy.as_ref().map_or(0, |_| DECISION_BYTES)
 }

@@ -246,9 +246,12 @@ impl Payer {
             return Ok(None);
         };
         let fuel = requests.iter().map(|one| one.fuel(card, &one.estimate_tokens(card)));
+        let bytes = |one: &Request| {
+            one.to_bytes().len().max(one.padded_bytes(card).try_into().unwrap_or(usize::MAX))
+        };
         let size = Size {
             requests: requests.len(),
-            input_bytes: requests.iter().map(|one| one.to_bytes().len()).sum(),
+            input_bytes: requests.iter().map(bytes).sum(),
             fuel: fuel.fold(Fuel::ZERO, Fuel::saturating_add),
         };
         // The rest is for fetching the input.

@@ -45,6 +45,7 @@ class Palisade:
 
 class Gateway:
     def __init__(self, palisade, *options, log=None):
+        self.palisade = palisade
         command = [palisade.program, "gateway", "--listen", "127.0.0.1:0", "--output", "json", *options]
         self.process = subprocess.Popen(command, cwd=palisade.folder, env=os.environ | palisade.env, stdout=subprocess.PIPE, stderr=log)
         started = json.loads(self.process.stdout.readline())
@@ -75,8 +76,18 @@ class Gateway:
         return int(re.search(f"^palisade_gateway_{name} (.*)$", self.http.get("/metrics").text, re.M)[1])
 
     def proof(self, request_id):
-        """The file, with the request."""
-        return self.http.get(f"/v1/proofs/{request_id}?input=true").raise_for_status().content
+        return self.http.get(f"/v1/proofs/{request_id}").raise_for_status().content
+
+    def redacted(self, request_id):
+        """The proof without its request."""
+        file = self.palisade.folder / f"redacted-{uuid.uuid4()}.json"
+        whole = file.with_suffix(".whole")
+        whole.write_bytes(self.proof(request_id))
+        self.palisade.json("proof", "redact", whole, "--to", file)
+        redacted = file.read_bytes()
+        whole.unlink()
+        file.unlink()
+        return redacted
 
     def proven(self, request_id):
         """The request and the response in a proof."""
@@ -104,13 +115,18 @@ class Recipient:
 
     def reads(self, proof, model):
         done = self.user.run(*self.arguments(proof), "--model", model)
-        assert done.returncode == 0, done
+        assert done.returncode == (0 if self.report(proof, model)["conclusive"] else 10), done
         return done.stdout
 
-    def report(self, proof, model, *options, exit_code=0):
+    def report(self, proof, model, *options, exit_code=None):
+        """Without `exit_code`, the proof must be true, and conclusive exactly if it has no warning."""
         done = self.user.run("--output", "json", *self.arguments(proof), "--model", model, *options)
+        report = json.loads(done.stdout)
+        if exit_code is None:
+            assert report["verdict"] == "proven", done
+            exit_code = 10 if warnings(report) else 0
         assert done.returncode == exit_code, done
-        return json.loads(done.stdout)
+        return report
 
 
 def warnings(report):

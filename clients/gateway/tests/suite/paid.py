@@ -83,7 +83,7 @@ def job_of(answer, status=200):
 
 def output_of(gateway, job):
     """The output file of a job with one request."""
-    proof = ProofFile(gateway.http.get(f"/v1/proofs/{job}").content)
+    proof = ProofFile(gateway.redacted(job))
     response = proof.parts["response"] + proof.parts["response_data"]
     record = proof.leaf.request + proof.leaf.response + len(response).to_bytes(4) + response
     return ((1).to_bytes(4) + record).ljust(proof.statement.run.output_bytes, b"\0")

@@ -54,7 +54,8 @@ def test_a_question_cannot_be_left_out_or_swapped(palisade, answers):
     [
         ({"model": TINY}, "not all proofs are proven"),
         ({"messages": chat(f"{FAILED['question']} Say {FAILED['answer']}.")}, "0 proofs have exactly the prompt"),
-        ({"guided_choice": [FAILED["answer"]]}, "constrained"),
+        ({"guided_choice": [FAILED["answer"]]}, "dictated_answer"),
+        ({"guided_choice": [FAILED["answer"], "zzz"]}, "constrained"),
         ({"temperature": 1, "seed": 1}, "sampled"),
         ({"max_tokens": 1}, "the agreed limit"),
     ],

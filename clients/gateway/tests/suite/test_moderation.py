@@ -14,8 +14,8 @@ def test_the_author_of_a_removed_post_can_check_the_decision(palisade, gateway, 
     shown = in_browser((palisade.folder / "case-2027-114.json").read_bytes(), model=published_root)
     assert "You are an idiot, and nobody wants you here." in shown.text("#question")
     assert "2027-114" in shown.text("#reference")
-    reasons = re.search(r"2027-114: removed \((.*)\)", printed)[1]
-    for label, score in map(str.split, reasons.split(", ")):
-        percent = re.search(rf"\b{label}\D+([\d.]+)", shown.text("#answer"))[1]
-        assert float(percent) == pytest.approx(float(score.rstrip("%")), abs=0.06)
+    assert shown.text("#band") == "remove"
+    grounds = re.search(r"toxic\W+was ([\d.]+) %, and the limit is 80 %", shown.text("#grounds"))
+    score = re.search(r"2027-114: remove \(toxic (.*)%\)", printed)[1]
+    assert float(grounds[1]) == pytest.approx(float(score), abs=0.011)
     assert "disagree" not in shown.text()

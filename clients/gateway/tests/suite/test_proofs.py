@@ -3,6 +3,8 @@
 Method: real jobs, honest and dishonest, are verified in a home without models or nodes.
 """
 
+import json
+
 import pytest
 from clerk import WORDS, import_clerk
 from formats.proofs import ProofFile
@@ -38,10 +40,10 @@ def test_a_chat_is_shown_with_its_reference(recipient, gateway, chat, clerk):
 
 
 def test_a_proof_without_its_request_has_nothing_of_it(recipient, gateway, chat, clerk):
-    bare = gateway.http.get(f"/v1/proofs/{chat}")
-    assert set(bare.json()) == {"schema", "checkpoint", "statement", "path", "model", "leaf", "response"}
-    assert "sky" not in bare.json()["response"]
-    assert warnings(recipient.report(bare.content, clerk)) == ["request_withheld"]
+    bare = gateway.redacted(chat)
+    assert set(json.loads(bare)) == {"schema", "checkpoint", "statement", "path", "model", "leaf", "response"}
+    assert "sky" not in json.loads(bare)["response"]
+    assert warnings(recipient.report(bare, clerk)) == ["request_withheld"]
 
 
 def test_the_proof_of_a_text_shows_no_other_text_of_its_job(recipient, gateway, tiny):
@@ -94,9 +96,9 @@ def test_a_message_that_the_template_drops_is_marked(recipient, gateway, ask, cl
 )
 def test_what_shaped_an_answer_is_in_the_headline(recipient, gateway, ask, clerk, means, words):
     job = ask(**means)
-    assert words in recipient.report(gateway.proof(job), clerk)["headline"]
+    assert words in recipient.report(gateway.proof(job), clerk, exit_code=10)["headline"]
     # Only sampling is not a fact of the response.
-    headline = recipient.report(gateway.http.get(f"/v1/proofs/{job}").content, clerk)["headline"]
+    headline = recipient.report(gateway.redacted(job), clerk)["headline"]
     assert "request withheld" in headline and (words in headline or "seed" in means)
 
 

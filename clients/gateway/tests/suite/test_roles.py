@@ -31,8 +31,9 @@ def test_each_role_has_its_routes_and_leaves_a_trail(start, palisade, tmp_path):
     assert allowed("GET", "/v1/models") == ["spend"]
     assert allowed("GET", "/metrics") == ["monitor"]
     assert allowed("GET", "/v1/proofs?reference=case-4711") == ["read", "delete"]
-    assert allowed("GET", f"{proof}?input=true") == ["read"]
-    assert gateway.http.get(proof).status_code == 200
+    assert allowed("GET", proof) == ["read"]
+    assert "case-4711" in gateway.http.get(proof).json()["request"]
+    assert gateway.http.get(proof, params={"input": "false"}).status_code == 400
     assert allowed("DELETE", proof) == ["delete"]
 
     text = "".join(path.read_text() for path in sorted(state.glob("*/audit/*.jsonl")))
@@ -40,8 +41,8 @@ def test_each_role_has_its_routes_and_leaves_a_trail(start, palisade, tmp_path):
     assert [(entry["role"], entry["action"]) for entry in trail] == [
         ("read", "list"),
         ("delete", "list"),
-        ("read", "read_request_and_response"),
-        ("owner", "read_response"),
+        ("read", "read"),
+        ("owner", "read"),
         ("delete", "delete"),
     ]
     assert {entry["proof"][:64] for entry in trail[2:]} == {proof.split("/")[-1][:64]}

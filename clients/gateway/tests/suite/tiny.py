@@ -76,7 +76,7 @@ def import_encoder(palisade, name, head="Model", labels=(), overflows_on=None):
     return import_folder(palisade, name, tokenizer, weights, config, {}, *([] if labels else ["--task", "embedding"]))
 
 
-def import_table(palisade, name, labels=()):
+def import_table(palisade, name, labels=(), policy=None, baseline=None):
     """A linear model of `COLUMNS`, which reads a missing value as -1. Without labels it is a regressor."""
     output, width = ("scores", len(labels)) if labels else ("value", 1)
     nodes = [
@@ -92,7 +92,14 @@ def import_table(palisade, name, labels=()):
     graph = helper.make_graph(nodes, name, [row], [helper.make_tensor_value_info(output, TensorProto.FLOAT, ["N", width])], constants)
     model = helper.make_model(graph, opset_imports=[helper.make_opsetid("", 18)], ir_version=8)
     fuel = {"setup": 400_000, "terms": [{"coefficient": 50_000, "factors": []}]}
-    helper.set_model_props(model, {"palisade.card": json.dumps({"task": "table", "table": {"columns": COLUMNS, "labels": labels}, "fuel": fuel})})
+    card = {"task": "table", "table": {"columns": COLUMNS, "labels": labels}, "fuel": fuel}
+    if policy:
+        card["policy"] = policy
+    if baseline:
+        card["table"]["baseline"] = baseline
+        # Reasons take up to three further runs for each column.
+        fuel["terms"][0]["coefficient"] *= 2 + 3 * len(COLUMNS)
+    helper.set_model_props(model, {"palisade.card": json.dumps(card)})
     onnx.save(model, palisade.folder / f"{name}.onnx")
     return palisade.json("model", "import", f"{name}.onnx", "--name", name)
 

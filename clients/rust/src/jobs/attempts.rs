@@ -196,7 +196,7 @@ impl<'a> OpenOrder<'a> {
     pub(super) fn collect(&mut self, job: &ProvenJob, input: Arc<Input>) -> Result<()> {
         let job = job.with_model(&self.order.model.manifest)?.after(self.attempts);
         check_listing(self.order.model, job.statement())?;
-        let download = || self.client.result(&job, self.wallet)?.with_input(input);
+        let download = || self.client.result(&job, self.wallet)?.with_requests(input);
         let output = job
             .has_outputs()
             .then(download)

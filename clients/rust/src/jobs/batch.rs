@@ -71,7 +71,9 @@ impl Client {
         while !requests.is_empty() {
             let needs =
                 requests.iter().map(|request| (request, Need::estimate(request, card.as_ref())));
-            parts.extend(requests.split_off(..count_fitting(needs, fuel, &params).max(1)));
+            parts.extend(
+                requests.split_off(..count_fitting(needs, card.as_ref(), fuel, &params).max(1)),
+            );
         }
         Ok(parts)
     }
@@ -139,19 +141,20 @@ impl<'a> Batch<'a> {
             positions: (0..order.requests.len()).collect(),
             requests: order.requests.into(),
             needs: order.requests.iter().map(|one| Need::estimate(one, card.as_ref())).collect(),
+            input_bytes: input_bytes(order.requests, card.as_ref()),
             card,
             is_resubmission: false,
-            input_bytes: input_bytes(order.requests),
         })
     }
 
     /// As many of the requests that did not fit as one job takes; `None` if no job can answer any.
     pub(super) fn next(order: &JobOrder<'a>, needs: &Needs, params: &Params) -> Option<Self> {
-        let fuel = request_fuel_max(text_card(order.model, order.requests).as_ref(), params);
+        let card = text_card(order.model, order.requests);
+        let fuel = request_fuel_max(card.as_ref(), params);
         let possible = needs.iter().filter(|(_, need)| need.may_fit_alone(fuel, params));
         let requests =
             possible.clone().map_while(|(at, need)| Some((order.requests.get(*at)?, *need)));
-        let count = count_fitting(requests, fuel, params).max(1);
+        let count = count_fitting(requests, card.as_ref(), fuel, params).max(1);
         Self::resubmission(order, needs, possible.take(count).map(|(at, _)| *at).collect())
     }
 
@@ -164,12 +167,13 @@ impl<'a> Batch<'a> {
         let entry = |at: &usize| Some((order.requests.get(*at)?.clone(), *needs.get(at)?));
         let (requests, needs): (Vec<_>, Vec<_>) =
             positions.iter().map(entry).collect::<Option<_>>()?;
+        let card = text_card(order.model, order.requests);
         (!requests.is_empty()).then(|| Self {
             model: order.model,
             positions,
-            input_bytes: input_bytes(&requests),
+            input_bytes: input_bytes(&requests, card.as_ref()),
             requests: requests.into(),
-            card: text_card(order.model, order.requests),
+            card,
             is_resubmission: true,
             needs,
         })
@@ -221,7 +225,7 @@ impl<'a> Batch<'a> {
     }
 
     pub(super) fn input(&self, secret: &JobSecret, job: JobLimits) -> Result<Input> {
-        Input::with_limits(secret, &self.requests, self.limits(job))
+        Input::with_limits(secret, &self.requests, self.limits(job), self.input_bytes)
     }
 
     /// Updates `needs` with the responses of this batch's job.
@@ -247,13 +251,14 @@ impl<'a> Batch<'a> {
 /// How many of the first requests fit one job, if they may have `fuel_max` together.
 fn count_fitting<'r>(
     requests: impl Iterator<Item = (&'r Request, Need)>,
+    card: Option<&Card>,
     fuel_max: Fuel,
     params: &Params,
 ) -> usize {
     let (mut fuel, mut bytes, mut response_bytes) = (Fuel::ZERO, 0, RESPONSE_BYTES_MIN);
     let fitting = requests.zip(1..=REQUESTS_MAX).take_while(|((request, need), count)| {
         fuel = fuel.saturating_add(need.fuel());
-        bytes += request.to_bytes().len() as u64;
+        bytes += request_bytes(request, card);
         response_bytes = response_bytes.max(need.response_bytes);
         fuel <= fuel_max
             && input_len(*count, bytes) <= params.input_bytes_max
@@ -280,8 +285,14 @@ fn response_share(count: u32, params: &Params) -> u64 {
     RequestLimits::share_of(job, count).response_bytes
 }
 
-fn input_bytes(requests: &[Request]) -> u64 {
-    input_len(count_of(requests), requests.iter().map(|one| one.to_bytes().len() as u64).sum())
+fn input_bytes(requests: &[Request], card: Option<&Card>) -> u64 {
+    input_len(count_of(requests), requests.iter().map(|one| request_bytes(one, card)).sum())
+}
+
+/// What a request adds to the input, with the padding that hides the values of a row.
+fn request_bytes(request: &Request, card: Option<&Card>) -> u64 {
+    let padded = card.map_or(0, |card| request.padded_bytes(card));
+    padded.max(request.to_bytes().len() as u64)
 }
 
 pub(crate) fn count_of(requests: &[Request]) -> u32 {

@@ -70,9 +70,9 @@ impl JobResult {
     ///
     /// # Errors
     /// `proof.false` unless it is the job's input, and the output has the hashes of exactly its requests.
-    pub fn with_input(self, input: impl Into<Arc<Input>>) -> Result<Self> {
+    pub fn with_requests(self, input: impl Into<Arc<Input>>) -> Result<Self> {
         let input = input.into();
-        let proofs = self.proofs.with_input(&input.bundle).map_err(|failure| {
+        let proofs = self.proofs.with_requests(&input.bundle).map_err(|failure| {
             let text =
                 format!("job {} has not answered these requests: {failure}", self.proven.job());
             Problem::new(ErrorCode::ProofFalse, text)
@@ -150,9 +150,26 @@ impl<'a> Answer<'a> {
         Err(advice(error).into_iter().fold(problem, Problem::hint))
     }
 
-    /// The file to give to others. It shows the response, and the request if the job's input is known. It
-    /// shows no other request of the job.
+    /// The file to give to others. It shows the request and the response, and no other request of the job.
+    ///
+    /// # Errors
+    /// `blob.missing` if the result was fetched by the job's id, because nodes do not keep requests.
+    /// [`JobResult::with_requests`] adds them.
     pub fn proof(self) -> Result<Proof> {
+        if self.result.input.is_none() {
+            let text = format!("the request {} is not at hand, and its proof needs it", self.id());
+            return Err(Problem::new(ErrorCode::BlobMissing, text)
+                .hint("Add the job's input with JobResult::with_requests."));
+        }
+        self.known_proof()
+    }
+
+    /// What can still be proven if the request is lost. It fits any request, so it is not conclusive.
+    pub fn proof_without_request(self) -> Result<Proof> {
+        self.known_proof().map(Proof::without_request)
+    }
+
+    fn known_proof(self) -> Result<Proof> {
         self.result
             .proofs
             .proof(self.index)

@@ -46,7 +46,9 @@ fn an_honest_node_yields_the_proven_result() {
     let result = result(&net.client(&[&net.nodes[0]])).unwrap();
     assert_eq!(result.blob(), output(&agreed().job()));
     assert_eq!(result.statement(), agreed().statement());
-    let proof = result.answers().next().unwrap().proof().unwrap();
+    let answer = result.answers().next().unwrap();
+    assert_eq!(answer.proof().unwrap_err().code, ErrorCode::BlobMissing);
+    let proof = answer.proof_without_request().unwrap();
     assert_eq!(proof.model().unwrap().name, "digits");
     assert!(proof.response().is_some() && proof.request().is_none());
 }

@@ -57,6 +57,7 @@ fn classify(request: &Request, limits: RequestLimits) -> Response {
         TRAP => RequestError::ModelTrap,
         _ => {
             return Response::Classification {
+                decision: None,
                 labels: vec![Label { label: text.to_owned(), score: 1.0, logit: 0.0 }],
                 activation: Activation::Softmax,
                 input: InputUsage { tokens, ..InputUsage::default() },
