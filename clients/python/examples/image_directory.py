@@ -26,5 +26,5 @@ def read(path: Path) -> np.ndarray:
 paths = sorted(Path(sys.argv[2]).glob("*.png"))
 results = Client.testnet().map(sys.argv[1], map(read, paths))
 for path, result in zip(paths, results, strict=True):
-    result.proof.save(path.with_suffix(".proof.json"), with_input=True)
+    result.proof.save(path.with_suffix(".proof.json"))
     print(path.name, result.outputs["label"], result.cost)

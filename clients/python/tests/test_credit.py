@@ -16,38 +16,61 @@ from palisade.process import find_binary
 from support import REPOSITORY, Net
 
 PROOF = "application-2027-114.json"
+# What a browser leaves of the screen of a common phone, in CSS pixels.
+PHONE = {"width": 390, "height": 664, "deviceScaleFactor": 1, "mobile": True}
+LOWER_EDGE = "return arguments[0].getBoundingClientRect().bottom"
+UPPER_EDGE = "return arguments[0].getBoundingClientRect().top"
 
 
-def blocks(language: str) -> str:
+def blocks(language: str) -> list[str]:
     page = (REPOSITORY / "docs/examples/credit.md").read_text()
-    return "".join(re.findall(rf"```{language}\n(.*?)```", page, re.DOTALL))
+    return re.findall(rf"```{language}\n(.*?)```", page, re.DOTALL)
+
+
+def as_auditor(script: str, folder: Path, home: Path) -> str:
+    """Runs commands as a user who has imported nothing, and returns what a terminal shows."""
+    environment = {"HOME": str(home), "PATH": f"{Path(find_binary()).parent}:{os.defpath}"}
+    command = ["sh", "-ec", script]
+    done = subprocess.run(
+        command, cwd=folder, env=environment, capture_output=True, text=True, check=False
+    )
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stderr + done.stdout
 
 
 def test_the_applicant_and_an_auditor_can_check_the_decision(
     net: Net, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
+    train, add_policy, decide = blocks("python")
+    publish, appeal = blocks("sh")
     names: dict[str, Any] = {}
-    exec(blocks("python"), names)
+    exec(train + add_policy, names)
+    printed = as_auditor(publish, net.directory, tmp_path)
+    exec(decide, names)
     names["client"].close()
-    root, printed = capsys.readouterr().out.split("\n", 1)
+    printed += capsys.readouterr().out
+    result = names["result"]
+    assert result.labels["good"] > result.labels["bad"]
 
     with driver.chromium() as browser:
         page = driver.Page(browser)
-        page.emulate(width=390)
+        page.command("Emulation.setDeviceMetricsOverride", **PHONE)
         page.open(f"{net.url}/verify")
-        case = {"proof": net.directory / PROOF, "checkpoints": [], "model": root}
-        assert page.enter(case) == "proven", page.text()
-        assert re.search(r"age 41 · amount 9,?000 ", page.text(".banner"))
-        assert "declined" in page.text(".banner")
-        assert "application 2027-114" in page.text("#reference")
+        assert page.choose(net.directory / PROOF) == "proven", page.text()
+        assert "listed by audit.example" in page.text(".banner.green")
+        assert "application 2027-114" in page.text("#case")
+        assert page.text("#band") == "declined"
+        assert "the limit is 30 %" in page.text("#grounds")
+        for shown, reason in zip(page.texts("#reasons li"), result.reasons, strict=True):
+            assert re.match(rf"{reason.column}\W.*compared with", shown)
+        assert page.run(UPPER_EDGE, page.find("#case")) >= 0
+        assert page.run(LOWER_EDGE, page.find("#reasons")) <= PHONE["height"]
         for column, value in names["application"].items():
-            assert re.search(rf"{column}\W+{value}\b", page.text("#question").replace(",", ""))
+            assert re.search(rf"{column}\W+{value}\b", page.text("#question"))
 
     for file in (PROOF, "credit.onnx"):
         shutil.copy(file, tmp_path)
-    auditor = {"HOME": str(tmp_path), "PATH": f"{Path(find_binary()).parent}:{os.defpath}"}
-    script = blocks("sh").replace("http://127.0.0.1:8645", net.url)
-    verdict = subprocess.check_output(["sh", "-ec", script], cwd=tmp_path, env=auditor, text=True)
-    for line in blocks("text").splitlines():
+    printed += as_auditor(appeal.replace("http://127.0.0.1:8645", net.url), tmp_path, tmp_path)
+    for line in "".join(blocks("text")).splitlines():
         pattern = ".*".join(map(re.escape, line.split("…")))
-        assert re.search(f"(?m)^{pattern}$", printed + verdict)
+        assert re.search(f"(?m)^{pattern}$", printed), f"{line!r} is not in:\n{printed}"

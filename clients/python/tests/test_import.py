@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import subprocess
 import sys
 from pathlib import Path
@@ -15,19 +14,23 @@ import pytest
 import xgboost
 from lightgbm import LGBMClassifier, LGBMRegressor
 from sklearn import ensemble, linear_model, preprocessing
+from sklearn.calibration import CalibratedClassifierCV
 from sklearn.compose import make_column_transformer
 from sklearn.decomposition import PCA
+from sklearn.discriminant_analysis import LinearDiscriminantAnalysis
 from sklearn.feature_selection import SelectKBest
+from sklearn.frozen import FrozenEstimator
 from sklearn.impute import SimpleImputer
-from sklearn.model_selection import FixedThresholdClassifier, GridSearchCV
+from sklearn.model_selection import GridSearchCV
 from sklearn.pipeline import make_pipeline
 from sklearn.preprocessing import OneHotEncoder, OrdinalEncoder, StandardScaler, TargetEncoder
 from sklearn.svm import LinearSVC
+from sklearn.tree import DecisionTreeClassifier
 from xgboost import XGBClassifier, XGBRegressor
 
+from lending import LOANS, NAMED, RISKS, assert_same_decisions, pipeline, responses, unseen_loans
 from palisade import Model, PalisadeError, import_model
-from palisade.process import find_binary
-from palisade.rows import rows_of
+from palisade.conversion import forests
 
 NUMBERS, STRINGS = ["age", "income", "debt ratio"], ["housing", "employer"]
 
@@ -102,6 +105,7 @@ BOOSTED = ensemble.GradientBoostingClassifier(n_estimators=10, random_state=0)
 FAMILIES = {
     "search": (SEARCH, strings, "multiclass"),
     "logistic": (encoded(TargetEncoder(), SelectKBest(k=6), LOGISTIC()), strings, "binary"),
+    "discriminant": (encoded(OrdinalEncoder(), LinearDiscriminantAnalysis()), strings, "binary"),
     "ridge": (encoded(OrdinalEncoder(), PCA(5), linear_model.Ridge()), categories, "value"),
     "forest": (with_gaps(ensemble.RandomForestClassifier(**FOREST)), strings, "multiclass"),
     "extra-trees": (with_gaps(ensemble.ExtraTreesRegressor(**FOREST)), strings, "value"),
@@ -119,12 +123,8 @@ FAMILIES = {
 
 def assert_same(model: Model, data: Any, expected: Any) -> None:
     table = model._card["table"]
-    rows = rows_of(data, [column["name"] for column in table["columns"]])
-    requests = "".join(json.dumps({"task": "table", "row": row}) + "\n" for row in rows)
-    command = [str(find_binary()), "--output=json", "model", "run", model.name, "--requests=-"]
-    results = json.loads(subprocess.check_output(command, input=requests, text=True))["results"]
     actual = []
-    for response in (result["response"] for result in results):
+    for response in responses(model, data):
         scores = {each["label"]: each["score"] for each in response["labels"]}
         actual.append([scores[label] for label in table["labels"]] or response["value"])
     np.testing.assert_allclose(actual, expected, rtol=1e-5, atol=1e-5)
@@ -179,30 +179,151 @@ def test_the_card_and_the_file(tmp_path: Path) -> None:
     assert import_model(original, sample=TRAINING, **options).root == model.root
 
 
-class Overruled(LGBMRegressor):
-    """No converter can know about this rule."""
+@pytest.mark.parametrize("case", NAMED)
+def test_the_models_of_lenders_give_the_same_decisions(case: str) -> None:
+    original = NAMED[case]().fit(LOANS, RISKS)
+    model = import_model(original, sample=LOANS[:200], name="lender", baseline=None)
+    assert_same_decisions(model, original, unseen_loans(original, 2000, seed=3))
+
+
+@pytest.mark.parametrize("library", ["xgboost", "lightgbm"])
+def test_columns_and_categories_are_matched_by_name(library: str) -> None:
+    names = {"own": "propriété", "rent": "賃貸", "with family": "chez l'aïeul"}
+    x = categories(TRAINING.replace({"housing": names}))
+    is_xgboost = library == "xgboost"
+    fitted: Any = (
+        XGBRegressor(enable_categorical=True, **XGB) if is_xgboost else LGBMRegressor(**LGBM)
+    )
+    fitted.fit(x, TARGETS["value"])
+    sample = x[x.columns[::-1]][:200]
+    for name in ("housing", "employer", "region"):
+        sample[name] = sample[name].cat.reorder_categories(sample[name].cat.categories[::-1])
+    booster = fitted.get_booster() if is_xgboost else fitted.booster_
+    for each in (fitted, booster):
+        assert_same(import_model(each, sample=sample, name="names"), x, fitted.predict(x))
+
+
+def test_a_sample_may_lack_the_columns_that_a_pipeline_drops() -> None:
+    columns = make_column_transformer((StandardScaler(), ["debt ratio"]), ("passthrough", [5]))
+    original = make_pipeline(columns, LOGISTIC()).fit(TRAINING, TARGETS["binary"])
+    sample = TRAINING[["region", "debt ratio"]]
+    model = import_model(original, sample=sample[:200], name="dropped")
+    assert_same(model, sample, original.predict_proba(TRAINING))
+
+
+def test_numbers_that_lightgbm_takes_as_categories() -> None:
+    x = TRAINING[["age", "region"]]
+    original = LGBMRegressor(**LGBM).fit(x, TARGETS["value"], categorical_feature=["region"])
+    unseen = x.assign(region=np.resize([3, 10, 10.5, 9.9, 25, 26, -1], len(x)))
+    model = import_model(original, sample=x[:200], name="codes")
+    assert_same(model, unseen, original.predict(unseen))
+
+
+class Overruled(LGBMClassifier):
+    """No sample is likely to show this rule."""
 
     def predict(self, x: Any) -> Any:  # type: ignore[override]
-        return np.where(x["employer"] == "firm 7", -1, super().predict(x))
+        return np.where(x["amount"] == 77_777, "bad", super().predict(x))
 
 
-def test_an_export_that_differs_is_refused(tmp_path: Path) -> None:
-    x, file = categories(TRAINING), tmp_path / "rule.onnx"
-    original = Overruled(**LGBM).fit(x, TARGETS["value"])
-    for sample, rows in ((x, "of the sample"), (x[x["employer"] != "firm 7"], "that try each")):
-        message = f'rows {rows}.*"firm 7".* the original gives -1 and the export'
-        with pytest.raises(PalisadeError, match=message) as caught:
-            import_model(original, sample=sample, name="rule", max_differing=0.01, file=file)
-        assert caught.value.code == "model.differs"
+class Preset(LGBMClassifier):
+    def describe(self) -> str:
+        return "It predicts as its base class does."
+
+
+def test_a_class_that_overrides_its_prediction_is_refused() -> None:
+    x = LOANS[["amount", "late"]]
+    overruled = Overruled(**LGBM).fit(x, RISKS)
+    for original in (overruled, CalibratedClassifierCV(FrozenEstimator(overruled)).fit(x, RISKS)):
+        with pytest.raises(PalisadeError, match="Overruled overrides predict of LGBMC") as caught:
+            import_model(original, sample=x, name="rule", max_differing=1)
+        assert caught.value.code == "model.refused"
+    assert import_model(Preset(**LGBM).fit(x, RISKS), sample=x, name="preset").task == "table"
+
+
+def shift_the_export(monkeypatch: pytest.MonkeyPatch, shift: float) -> None:
+    """Makes the conversion wrong: it moves every threshold of a tree of scikit-learn."""
+    edges = forests._edges_of_rounded
+    monkeypatch.setattr(forests, "_edges_of_rounded", lambda it: [x + shift for x in edges(it)])
+
+
+def test_a_difference_on_a_threshold_is_counted(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    x = pd.DataFrame({"late": [0, 2] * 10})
+    original = DecisionTreeClassifier().fit(x, x["late"] > 0)
+    shift_the_export(monkeypatch, -1e-7)
+    file = tmp_path / "late.onnx"
+    sample = pd.DataFrame({"late": [0, 1, 1, 2]})
+    message = "in 2 of 4 rows of the sample, of which 2 get another class.*; for {.late.: 1}"
+    with pytest.raises(PalisadeError, match=message) as caught:
+        import_model(original, sample=sample, name="late", file=file)
+    assert caught.value.code == "model.differs"
+    assert "max_differing" not in str(caught.value)
     assert not file.exists()
-    assert import_model(original, sample=x, name="rule", max_differing=0.05).task == "table"
+    assert import_model(original, sample=sample, name="late", max_differing=0.5).task == "table"
 
 
-def test_a_decision_threshold_is_not_lost() -> None:
-    original = FixedThresholdClassifier(LOGISTIC(), threshold=0.9)
-    original.fit(TRAINING[["age"]], TARGETS["binary"])
-    with pytest.raises(PalisadeError, match="FixedThresholdClassifier cannot be converted"):
-        import_model(original, sample=TRAINING, name="threshold")
+def test_a_threshold_is_tried_in_a_row_that_reaches_it(monkeypatch: pytest.MonkeyPatch) -> None:
+    x = pd.DataFrame({"amount": [100] * 99 + [900] * 2, "late": [0, 2] * 50 + [0]})
+    original = DecisionTreeClassifier().fit(x, (x["amount"] > 500) & (x["late"] > 0))
+    shift_the_export(monkeypatch, 1e-9)
+    with pytest.raises(PalisadeError, match=r"in 1 of \d+ rows that try thresholds.*900"):
+        import_model(original, sample=x, name="deep")
+
+
+def test_only_a_difference_of_scores_suggests_max_differing(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    x = pd.DataFrame({"late": [0] * 10 + [2] * 10})
+    original = DecisionTreeClassifier().fit(x, ["good"] * 17 + ["bad"] * 3)
+    shift_the_export(monkeypatch, 1.5)
+    with pytest.raises(PalisadeError, match=r"(?s)0 get another class.*max_differing=0."):
+        import_model(original, sample=x, name="scores")
+    policy = {"score": "bad", "approved": 0, "declined": 0.2}
+    with pytest.raises(PalisadeError, match="10 get another decision") as caught:
+        import_model(original, sample=x, name="scores", policy=policy, baseline=None)
+    assert "max_differing" not in str(caught.value)
+
+
+def test_an_isotonic_calibration_has_the_same_bits_at_its_points() -> None:
+    """If a plateau is on a limit, the last bit makes the decision."""
+    x = LOANS[["amount", "late", "ratio"]]
+    booster = FrozenEstimator(XGBClassifier(**XGB).fit(x[:300], RISKS[:300]))
+    original = CalibratedClassifierCV(booster, method="isotonic").fit(x[300:], RISKS[300:])
+    points = original.calibrated_classifiers_[0].calibrators[0].X_thresholds_
+    on_points = x[np.isin(booster.predict_proba(x)[:, 1], points)]
+    found = responses(import_model(original, sample=x, name="isotonic"), on_points)
+    scores = [it["score"] for each in found for it in each["labels"] if it["label"] == "1"]
+    assert len(scores) >= len(points)
+    expected = original.predict_proba(on_points)[:, 1]
+    np.testing.assert_array_equal(np.array(scores, np.float32), expected.astype(np.float32))
+
+
+def test_a_logarithm_that_is_zero_is_missing_in_a_sparse_matrix() -> None:
+    steps = [preprocessing.FunctionTransformer(np.log1p), preprocessing.RobustScaler()]
+    original = pipeline(XGBClassifier(**XGB), ratio=steps).set_params(columns__sparse_threshold=1)
+    original.fit(LOANS[1:], RISKS[1:])
+    model = import_model(original, sample=LOANS[:50], name="sparse")
+    assert_same_decisions(model, original, LOANS.assign(ratio=LOANS["ratio"][1:].median()))
+
+
+def test_a_narrow_bin_that_the_sample_lacks_is_found() -> None:
+    def special(x: Any) -> Any:
+        return np.where(x == 9999, 2.0, x > 3)
+
+    x = LOANS[["late"]]
+    original = make_pipeline(preprocessing.FunctionTransformer(special), LOGISTIC()).fit(x, RISKS)
+    unseen = pd.DataFrame({"late": [3, 9998, 9999, 10_000]})
+    model = import_model(original, sample=x, name="special")
+    assert_same(model, unseen, original.predict_proba(unseen))
+
+
+def test_a_calibrated_estimator_gets_a_hint_that_can_be_followed() -> None:
+    x = LOANS[["amount", "late"]]
+    original = CalibratedClassifierCV(XGBClassifier(booster="gblinear", **XGB), cv=2)
+    with pytest.raises(PalisadeError, match=r"(?s)XGBClassifier cannot.*gblinear.*Train an estim"):
+        import_model(original.fit(x, RISKS), sample=x, name="linear")
 
 
 @pytest.mark.parametrize(
@@ -237,10 +358,10 @@ def test_booleans_with_missing_values_stay_booleans_and_ids_get_a_warning(
 ) -> None:
     verified = TRAINING["verified"].astype("boolean").mask(TRAINING["income"].isna())
     frame = pd.DataFrame({"verified": verified, "customer": TRAINING.index.astype(str)})[:200]
-    pipeline = make_pipeline(
+    original = make_pipeline(
         make_column_transformer((OneHotEncoder(), ["verified"]), (OrdinalEncoder(), ["customer"])),
         linear_model.LogisticRegression(),
     ).fit(frame, TARGETS["binary"][:200])
-    column = import_model(pipeline, sample=frame, name="ids")._card["table"]["columns"][0]
+    column = import_model(original, sample=frame, name="ids")._card["table"]["columns"][0]
     assert column == {"name": "verified", "type": "boolean", "missing": True}
     assert ['"customer" looks like ids' in it.getMessage() for it in caplog.records] == [True]

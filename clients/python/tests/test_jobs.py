@@ -32,7 +32,7 @@ def test_arrays_of_every_type_and_layout_survive(client: Client) -> None:
     types = {name: helper.np_dtype_to_tensor_dtype(array.dtype) for name, array in arrays.items()}
     model = model_of([helper.make_node("Identity", [name], [f"{name}!"]) for name in arrays], types)
     result = client.run(model, {**arrays, "x/i4": arrays["x/i4"].astype(">i4")})
-    file = result.proof.to_bytes(with_input=True)
+    file = result.proof.to_bytes()
     proven = verify(file, checkpoint=result.proof.checkpoint, model=model, inputs=arrays)
     assert proven.inputs
     assert proven.outputs
@@ -164,6 +164,7 @@ def test_a_job_with_too_large_outputs_has_a_proof_and_others_can_be_chosen(clien
         client.run(wide, [1])
     proof = pickle.loads(pickle.dumps(caught.value)).proof
     proven = verify(proof.to_bytes(), checkpoint=proof.checkpoint, model=wide)
+    assert proven.request["task"] == "tensors"
     assert (bool(proven), proven.response["code"]) == (False, "response_too_large")
     assert (proof.status, proof.reason) == ("failed", "limits_too_low")
     with pytest.raises(JobError, match=r"request\.failed"):

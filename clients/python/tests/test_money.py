@@ -70,8 +70,8 @@ def test_a_job_outlives_its_client(client: Client) -> None:
         job = first.submit(ECHO, [3])
     result = client.job(job.id).result()
     assert result.outputs["y"] == 3
-    with pytest.raises(PalisadeError, match="Save this proof without it"):
-        result.proof.to_bytes(with_input=True)
+    with pytest.warns(UserWarning, match="lacks its request"):
+        assert b'"request"' not in result.proof.to_bytes()
 
 
 def test_push_pays_once_and_remove_returns_the_deposit(

@@ -48,7 +48,7 @@ def test_every_form_of_a_row_is_the_same_request(client: Client, model: Model) -
     for job in [client.submit(model, form) for form in forms]:
         result = job.result()
         assert result.labels == pytest.approx(expected, abs=1e-6)
-        file = result.proof.to_bytes(with_input=True)
+        file = result.proof.to_bytes()
         proven = verify(file, checkpoint=result.proof.checkpoint, model=model)
         assert (proven.request["row"], proven.labels) == (row, result.labels)
     with pytest.raises(PalisadeError, match="attribute labels"):
@@ -98,15 +98,14 @@ def test_each_row_has_its_own_proof(net: Net, client: Client, model: Model, tmp_
     assert before - net.balance(client.address) == paid
     scores = [result.labels["declined"] for result in results]
     assert scores == pytest.approx(ORIGINAL.predict_proba(FRAME)[:, 1], abs=1e-6)
-    assert max(len(result.proof.to_bytes(with_input=True)) for result in results) <= 4_000
+    assert max(len(result.proof.to_bytes()) for result in results) <= 4_000
     for at in (0, 1_023, 1_024, COUNT - 1):
         proof, file = results[at].proof, tmp_path / f"{at}.json"
-        proof.save(file, with_input=True)
+        proof.save(file)
         proven = verify(file, checkpoint=proof.checkpoint, model=model, job=proof.id)
         assert proven.request["reference"] == f"case {at}"
         assert proven.request["row"] == FRAME.drop(columns="id").iloc[at].to_dict()
         assert proven.response == results[at].response == client.run(model, FRAME.iloc[at]).response
-    assert verify(proof.to_bytes(), checkpoint=proof.checkpoint).request == {}
     assert client.job(proof.id).result().response == results[-1].response
     net.run("verify", tmp_path, f"--checkpoint={net.url}", "--model=rows", "--rerun")
 

@@ -26,7 +26,7 @@ def test_it_runs_its_models_for_a_client_without_the_binary(gateway: tuple[str, 
         results = Client.gateway(*gateway).map("digits", IMAGES)
     assert [result.outputs["label"] for result in results] == LABELS[:6]
     proof = results[1].proof
-    file = proof.to_bytes(with_input=True)
+    file = proof.to_bytes()
     verify(file, checkpoint=proof.checkpoint, model="digits", inputs=IMAGES[1])
 
 

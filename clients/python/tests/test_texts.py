@@ -38,7 +38,7 @@ def roots(palisade_session_net: Net, tmp_path_factory: pytest.TempPathFactory) -
 
 
 def verified(result: Result | JobError, **expected: Any) -> Verified:
-    file = result.proof.to_bytes(with_input=isinstance(result, Result))
+    file = result.proof.to_bytes()
     return verify(file, checkpoint=result.proof.checkpoint, **expected)
 
 

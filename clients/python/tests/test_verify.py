@@ -44,13 +44,10 @@ def test_each_vector_gets_its_verdict(case: dict[str, Any]) -> None:
         assert caught.value.reason == wanted["reason"]
 
 
-def test_input_and_reference_are_disclosed_on_request(client: Client, tmp_path: Path) -> None:
+def test_a_saved_proof_has_its_input_and_reference(client: Client, tmp_path: Path) -> None:
     reference, file = "case\t17\\u{41}\n\u202e", tmp_path / "--help"
     proof = client.run(DIGITS, IMAGES[0], reference=reference).proof
     proof.save(file)
-    withheld = verify(file, checkpoint=proof.checkpoint)
-    assert (withheld.inputs, withheld.request, withheld.job) == ({}, {}, proof.job)
-    proof.save(file, with_input=True)
     assert (file.stat().st_mode & 0o777, list(tmp_path.iterdir())) == (0o600, [file])
     true: dict[str, Any] = {"model": DIGITS, "job": proof.job, "inputs": IMAGES[0]}
     assert verify(file, checkpoint=proof.checkpoint, **true).request["reference"] == reference

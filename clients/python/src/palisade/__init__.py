@@ -11,6 +11,7 @@ talks to `palisade gateway`, and `verify` runs `palisade verify`.
 
 from palisade.amount import Amount
 from palisade.client import Client
+from palisade.decisions import Decision, Policy, Reason
 from palisade.errors import (
     FalseProofError,
     JobError,
@@ -31,6 +32,7 @@ from palisade.tables import import_model
 __all__ = [
     "Amount",
     "Client",
+    "Decision",
     "FalseProofError",
     "Job",
     "JobError",
@@ -38,8 +40,10 @@ __all__ = [
     "MapError",
     "Model",
     "PalisadeError",
+    "Policy",
     "ProofError",
     "QueueFullError",
+    "Reason",
     "Registration",
     "Result",
     "UnavailableError",

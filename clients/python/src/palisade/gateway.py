@@ -105,7 +105,7 @@ class RunningGateway(Gateway):
 
     def proof(self, identifier: str) -> bytes:
         """Returns a proof file that the gateway has stored, with its request."""
-        with self._exchange(f"v1/proofs/{identifier}?input=true", None, {}) as response:
+        with self._exchange(f"v1/proofs/{identifier}", None, {}) as response:
             if response.status != 200:
                 error = json.load(response)["error"]
                 raise PalisadeError(error["code"], error["message"])

@@ -18,6 +18,7 @@ from numpy.typing import ArrayLike
 from palisade.amount import Amount
 from palisade.arguments import PathLike, absolute
 from palisade.deadline import Deadline
+from palisade.decisions import Policy, Value, read_policy
 from palisade.errors import PalisadeError, printable
 from palisade.gateway import Gateway
 from palisade.tensors import DTYPES, Array
@@ -104,7 +105,21 @@ class Model:
         """Such as `table`, `classification` or `generation`, or `tensors` for arrays only."""
         return str(self._card.get("task", "tensors"))
 
+    @property
+    def policy(self) -> Policy | None:
+        """How its score becomes a decision, or `None` if it makes no decisions."""
+        policy = self._card.get("policy")
+        return read_policy(policy) if policy else None
+
+    @property
+    def baseline(self) -> dict[str, Value] | None:
+        """The row with which its reasons compare a request, or `None` if it gives no reasons."""
+        baseline = (self._card.get("table") or {}).get("baseline")
+        return dict(baseline) if baseline else None
+
     def __repr__(self) -> str:
+        if self.policy:
+            return printable(f"Model({self.name}: {self.task}, decides by {self.policy})")
         if self.task != "tensors":
             return printable(f"Model({self.name}: {self.task})")
         inputs, outputs = ", ".join(map(str, self.inputs)), ", ".join(self.outputs)

@@ -30,9 +30,9 @@ _PROOF_ERRORS = {"proof.false": FalseProofError, "proof.undecided": UndecidedPro
 class Verified(Answer):
     """What a true proof shows. `print` gives the verdict with its warnings.
 
-    It is truthy only if the model is confirmed, and has answered. What the sender
-    withholds is empty. Only the strings in `report` are escaped for printing. Strings in arrays may
-    lack NUL characters at their end, which only `report` then shows.
+    It is truthy only if the model has answered, and there is no warning but that of a test chain.
+    What the sender withholds is empty. Only the strings in `report` are escaped for printing.
+    Strings in arrays may lack NUL characters at their end, which only `report` then shows.
     """
 
     job: str
@@ -46,6 +46,9 @@ class Verified(Answer):
     """Codes such as `sampled`. An honest, complete proof has none. A program must check them."""
     report: dict[str, Any]
     """What `palisade verify --output json` prints."""
+
+    def _row(self) -> Mapping[str, Any]:
+        return dict(self.request.get("row", {}))
 
     def __bool__(self) -> bool:
         return bool(self.report["conclusive"])

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import json
 import tempfile
+import warnings
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -11,6 +13,7 @@ from typing import Any, Literal
 from palisade import tensors
 from palisade.amount import Amount
 from palisade.arguments import PathLike, absolute
+from palisade.decisions import Decision, Reason, read_decision
 from palisade.errors import JobError, PalisadeError, printable
 from palisade.gateway import Response, split_json
 from palisade.tensors import Array
@@ -53,23 +56,32 @@ class JobProof:
     """Whether somebody attested another result."""
     checkpoint: str
     """The checkpoint with which it verifies offline, as `SIZE:ROOT`."""
-    _file: bytes = field(repr=False)
-    _file_with_input: bytes = field(repr=False)
-    _end_of_files: bytes = field(repr=False)
+    is_request_missing: bool
+    """Whether the file has a response without its request. That is so after `Client.job`, because
+    nodes do not keep requests."""
+    _beginning: bytes = field(repr=False)
+    _end: bytes = field(repr=False)
+    """The end of the file, which the requests of a job share."""
 
     @property
     def id(self) -> str:
         """Names the request, as `JOB-INDEX`."""
         return f"{self.job}-{self.index}"
 
-    def to_bytes(self, *, with_input: bool = False) -> bytes:
-        """Returns the proof file. It discloses the answer, and `with_input` the request."""
-        if with_input and not self._file_with_input:
-            detail = "only the results of run, submit and map have their input"
-            raise PalisadeError("blob.missing", detail, "Save this proof without it.")
-        return (self._file_with_input if with_input else self._file) + self._end_of_files
+    def to_bytes(self) -> bytes:
+        """Returns the proof file. It discloses the request and the answer.
 
-    def save(self, path: PathLike, *, with_input: bool = False) -> None:
+        `palisade proof redact` withholds either. This warns if `is_request_missing`.
+        """
+        if self.is_request_missing:
+            warnings.warn(
+                f"the proof of {self.id} lacks its request, so it is not conclusive; "
+                "save the proof of the result that run, submit or map has returned",
+                stacklevel=2,
+            )
+        return self._beginning + self._end
+
+    def save(self, path: PathLike) -> None:
         """Writes `to_bytes` to a file that only its owner can read. Raises `OSError`."""
         path = absolute(path)
         # Otherwise the error would name the temporary file.
@@ -79,7 +91,7 @@ class JobProof:
             raise IsADirectoryError(f"{path} is a folder; give a file, such as proof.json")
         with tempfile.TemporaryDirectory(dir=path.parent) as folder:
             file = Path(folder, "proof")
-            file.write_bytes(self.to_bytes(with_input=with_input))
+            file.write_bytes(self.to_bytes())
             file.chmod(0o600)
             file.replace(path)
 
@@ -97,6 +109,33 @@ class Answer:
     """Its JSON, with members such as `ranking`, `entities`, `choices` and `end`."""
     outputs: dict[str, Array]
     """Its tensors by name. Strings are `str` objects."""
+
+    @property
+    def decision(self) -> Decision:
+        """What the model's policy has decided. The best of `labels` may say the opposite."""
+        decision = self._of("classification", "table").get("decision")
+        if decision is None:
+            hint = "Import the model with a policy, or see the attributes labels and value."
+            raise PalisadeError("usage", "a model without a policy makes no decision", hint)
+        return read_decision(decision)
+
+    @property
+    def reasons(self) -> tuple[Reason, ...]:
+        """Up to four columns that counted most against the request, the strongest first.
+
+        It is empty for the most favourable decision, for a model without a baseline, and if the
+        model can give no reasons for this row.
+        """
+        reasons = self._of("classification", "table").get("reasons") or ()
+        row = self._row() if reasons else {}
+        return tuple(
+            Reason(each["column"], row.get(each["column"], ...), each["baseline"])
+            for each in reasons
+        )
+
+    def _row(self) -> Mapping[str, Any]:
+        """The row of the request. It is empty if the request is not at hand."""
+        return {}
 
     @property
     def text(self) -> str:
@@ -143,11 +182,17 @@ class Result(Answer):
     model_deposit: Amount
     """What it has locked for the model. That returns when the model is removed or dropped."""
 
+    def _row(self) -> Mapping[str, Any]:
+        request = json.loads(self.proof._beginning + self.proof._end).get("request")
+        return json.loads(request)["row"] if request else {}
+
     def __repr__(self) -> str:
         shown = ", ".join(f"{name}={_describe(array)}" for name, array in self.outputs.items())
         for member in self.response.keys() & {"text", "labels", "value", "ranking", "entities"}:
             if member not in ("labels", "value") or self.response[member] not in (None, []):
                 shown = f"{member}={getattr(self, member, self.response[member])!r:.200}"
+        if "decision" in self.response:
+            shown = "; ".join(map(str, [self.decision, *self.reasons]))
         push = f", model fee {self.model_fee}, deposit {self.model_deposit}"
         return printable(f"Result({shown}; {self.cost}{push if self.model_fee else ''})")
 
@@ -197,16 +242,11 @@ def _read_list(response: Response, submitted: Mapping[str, Any]) -> Iterator[Out
     jobs = [vars(_read_proof(receipt, b"")) for receipt in receipts]
     share, remainder = divmod(document["cost"], len(answers))
     fee, deposit = _model_price(submitted, receipts)
-    for at, (job, index, answer_bytes, without_bytes, with_bytes) in enumerate(answers):
-        start, without = end, end + answer_bytes
-        with_input = without + without_bytes
-        end = with_input + with_bytes
-        own = {
-            "index": index,
-            "_file": rest[without:with_input],
-            "_file_with_input": rest[with_input:end],
-            "_end_of_files": jobs[job]["_file"],
-        }
+    for at, (job, index, answer_bytes, beginning_bytes) in enumerate(answers):
+        start = end
+        middle = start + answer_bytes
+        end = middle + beginning_bytes
+        own = {"index": index, "_beginning": rest[middle:end]}
         proof, cost = JobProof(**jobs[job] | own), Amount(share + (at < remainder))
         if detail := document["errors"].get(str(at)):
             error = JobError("request.failed", detail, "Change this input, and send it again.")
@@ -214,7 +254,7 @@ def _read_list(response: Response, submitted: Mapping[str, Any]) -> Iterator[Out
             error.model_fee, error.model_deposit = fee, deposit
             yield error
         else:
-            yield Result(*_read_answer(rest[start:without]), proof, cost, fee, deposit)
+            yield Result(*_read_answer(rest[start:middle]), proof, cost, fee, deposit)
         fee = deposit = Amount(0)
 
 
@@ -226,7 +266,7 @@ def _read_answer(encoded: bytes) -> tuple[dict[str, Any], dict[str, Array]]:
     return answer, outputs
 
 
-def _read_proof(receipt: dict[str, Any], file_with_input: bytes, index: int = 0) -> JobProof:
+def _read_proof(receipt: dict[str, Any], beginning: bytes, index: int = 0) -> JobProof:
     return JobProof(
         job=receipt["job"],
         index=index,
@@ -240,9 +280,9 @@ def _read_proof(receipt: dict[str, Any], file_with_input: bytes, index: int = 0)
         validators=tuple(Validator(each["id"], each["name"]) for each in receipt["validators"]),
         is_contested=receipt["is_contested"],
         checkpoint=receipt["checkpoint"],
-        _file=receipt["proof"].encode(),
-        _file_with_input=file_with_input,
-        _end_of_files=b"",
+        is_request_missing=receipt["is_request_missing"],
+        _beginning=beginning,
+        _end=receipt["proof"].encode(),
     )
 
 

@@ -125,7 +125,7 @@ class Network:
         `x-request-id`. The other arguments and the errors are those of `palisade.verify`.
         """
         if isinstance(answer, Result):
-            file = answer.proof.to_bytes(with_input=bool(answer.proof._file_with_input))
+            file = answer.proof.to_bytes()
             checkpoint = answer.proof.checkpoint
         else:
             identifier = str(getattr(answer, "id", answer))

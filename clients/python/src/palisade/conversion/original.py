@@ -1,0 +1,136 @@
+"""The model that the export must agree with."""
+
+from __future__ import annotations
+
+from typing import Any, NamedTuple
+
+import numpy as np
+import pandas as pd
+from scipy.special import expit
+
+from palisade.conversion.forests import forest_of, library_of
+from palisade.conversion.policy import CutOff
+from palisade.conversion.structure import Usage, members_of, unwrap
+from palisade.errors import PalisadeError
+from palisade.rows import is_frame
+from palisade.tensors import Array
+
+_EXAMPLE_ROWS = 100
+
+
+class Answers(NamedTuple):
+    results: Array
+    """A row of probabilities for each row, or of the one value."""
+    classes: Array
+    """The index of each row's class."""
+
+
+class Original:
+    """A fitted model, called in the way that its sample suggests."""
+
+    def __init__(self, model: Any, sample: Any) -> None:
+        self.model = model
+        _, self._final, self._cut_off = unwrap(model)
+        self._is_booster = type(model).__name__ == "Booster"
+        names = _feature_names(model)
+        if is_frame(sample):
+            self._takes_frames = True
+            if not isinstance(sample, pd.DataFrame):
+                sample = pd.DataFrame({name: sample[name].to_list() for name in sample.columns})
+        else:
+            sample = pd.DataFrame(np.atleast_2d(sample)).infer_objects()
+            self._takes_frames = len(names) == sample.shape[1]
+            sample.columns = names if self._takes_frames else [f"x{at}" for at in sample]
+        if sample.empty or not sample.columns.is_unique:
+            detail = "the sample is empty, or two of its columns have the same name"
+            raise PalisadeError("input.refused", detail, "Pass rows of the training data.")
+        self.sample = (_in_order(sample, names) if names and self._takes_frames else sample).copy()
+        self.classes: list[Any] = np.asarray(getattr(model, "classes_", ()), object).tolist()
+        if self._is_booster and (forest := forest_of(model)):
+            count = {"Sigmoid": 2, "Softmax": forest.target_count}.get(forest.link or "", 0)
+            self.classes = list(range(count))
+        elif self.classes and not hasattr(model, "predict_proba"):
+            detail = f"{type(self._final).__name__} has no predict_proba"
+            hint = "Train a classifier that gives probabilities, such as LogisticRegression."
+            raise PalisadeError("model.refused", detail, hint)
+        usage = Usage.of(model, self.data(self.sample[:_EXAMPLE_ROWS]))
+        self.columns_read = usage.read
+        for at, known in usage.native.items():
+            # XGBoost finds a name that is not ASCII only at the place that it had in training.
+            column = self.sample.iloc[:, at].astype("category")
+            unknown = [each for each in column.dropna().unique() if each not in known]
+            self.sample[column.name] = column.cat.set_categories([*known, *unknown])
+
+    def data(self, frame: pd.DataFrame) -> Any:
+        """Returns a copy, because a step may change its input in place."""
+        return frame.copy() if self._takes_frames else frame.to_numpy(copy=True)
+
+    def predict(self, frame: pd.DataFrame) -> Answers:
+        is_xgboost = self._is_booster and library_of(self.model) == "xgboost"
+        predict = self.model.inplace_predict if is_xgboost else self.model.predict
+        predicted = predict(self.data(frame))
+        if self.classes and not self._is_booster:
+            indices = np.array([self.classes.index(each) for each in np.ravel(predicted).tolist()])
+            return Answers(np.asarray(self.model.predict_proba(self.data(frame))), indices)
+        results = np.asarray(predicted).reshape(len(frame), -1)
+        if self.classes and results.shape[1] == 1:
+            results = np.hstack([1 - results, results])
+        return Answers(results, results.argmax(axis=1))
+
+    def accepts(self, frame: pd.DataFrame) -> bool:
+        try:
+            return bool(np.isfinite(self.predict(frame).results).all())
+        except (LookupError, TypeError, ValueError):
+            return False
+
+    def cut_off(self, score_dtype: np.dtype[Any]) -> CutOff | None:
+        """Returns the cut-off of a `FixedThresholdClassifier` or `TunedThresholdClassifierCV`."""
+        if (wrapper := self._cut_off) is None:
+            return None
+        is_margin = wrapper.response_method == "decision_function"
+        if hasattr(wrapper, "best_threshold_"):
+            threshold = wrapper.best_threshold_
+            positive = wrapper._curve_scorer._get_pos_label()
+        else:
+            default = 0.0 if is_margin else 0.5
+            threshold = default if wrapper.threshold == "auto" else wrapper.threshold
+            positive = wrapper.pos_label
+        if is_margin:
+            # The comparison refuses a model whose probability is another function of its margin.
+            threshold = float(expit(threshold))
+        limit = np.float32(threshold)
+        # NumPy compares a float32 score in float32 or in float64, by the type of the threshold.
+        if score_dtype == np.float32 and not (np.array([limit]) >= threshold)[0]:
+            limit = np.nextafter(limit, np.float32(np.inf))
+        label = 1 if positive is None else self.classes.index(positive)
+        return CutOff(label, float(threshold), limit)
+
+
+def _feature_names(model: Any) -> list[str]:
+    """Returns the names of the columns that the model was trained on, if they had any."""
+    names = getattr(model, "feature_names_in_", None)
+    if names is None:
+        steps, final, _ = unwrap(model)
+        if steps:
+            names = getattr(steps[0], "feature_names_in_", None)
+        elif members := members_of(final):
+            return _feature_names(members[0])
+        elif library_of(final) == "lightgbm":
+            names = getattr(final, "booster_", final).feature_name()
+        else:
+            names = getattr(final, "feature_names", None)
+    found = [] if names is None else [str(name) for name in names]
+    # LightGBM invents these names if it is trained without any.
+    return [] if found == [f"Column_{at}" for at in range(len(found))] else found
+
+
+def _in_order(sample: pd.DataFrame, names: list[str]) -> pd.DataFrame:
+    """Returns the columns that have these names. LightGBM would take any columns by position."""
+    # LightGBM stores a name with underscores for its spaces.
+    columns = {str(column).replace(" ", "_"): column for column in sample}
+    columns |= {str(column): column for column in sample}
+    found = [columns[name] for name in names if name in columns]
+    if not found:
+        raise ValueError(f"it has none of the columns {names}")
+    # The model complains if it needs one that is absent.
+    return sample[found]
