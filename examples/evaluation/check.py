@@ -24,19 +24,20 @@ def verify(folder, model, checkpoint):
     """The reports on all proofs in the folder, if all are true and of this model."""
     command = ["palisade", "--output", "json", "verify", folder.resolve(), "--model", model, "--checkpoint", checkpoint]
     done = subprocess.run(command, stdout=subprocess.PIPE, text=True)
-    if done.returncode != 0:
+    # 10 also stands for true proofs with warnings, which are judged below.
+    if done.returncode not in (0, 10) or not done.stdout or json.loads(done.stdout)["verdict"] != "proven":
         sys.exit("Rejected: not all proofs are proven. Run palisade verify on the folder to see why.")
     return json.loads(done.stdout)["proofs"]
 
 
 def read_proof(folder, report):
-    """The request, the response and the warnings of a verified file. A withheld request is empty."""
+    """The request, the response and the warnings of a verified file. A withheld half is empty."""
     if not re.fullmatch(r"[\w.-]+", report["file"], re.ASCII):
         # The report escapes other names, which could then lead to another file.
         sys.exit(f"Rejected: the file {report['file']!r} needs a plain name.")
     proof = json.loads((folder / report["file"]).read_bytes())
     warnings = {warning["code"] for warning in report["warnings"]}
-    return json.loads(proof.get("request", "{}")), json.loads(proof["response"]), warnings
+    return json.loads(proof.get("request", "{}")), json.loads(proof.get("response", "{}")), warnings
 
 
 def proven_answer(exam, question, proofs):
@@ -46,6 +47,8 @@ def proven_answer(exam, question, proofs):
     request, response, warnings = found[0]
     if others := warnings - ACCEPTED_WARNINGS:
         sys.exit(f"Rejected: the answer to {question!r} has the warnings {sorted(others)}.")
+    if "text" not in response:
+        sys.exit(f"Rejected: the model gave no answer to {question!r}.")
     if request["max_tokens"] != exam["max_tokens"]:
         sys.exit(f"Rejected: the answer to {question!r} did not have the agreed limit.")
     if others := {name for name in request if request[name]} - {"task", "prompt", "max_tokens", "reference"}:

@@ -25,6 +25,6 @@ for number, item in enumerate(exam["questions"], 1):
         max_tokens=exam["max_tokens"],
         metadata={"question": f"{number} of {len(exam['questions'])}"},
     )
-    proof = client.get(f"/proofs/{chat.id}?input=true", cast_to=bytes)
+    proof = client.get(f"/proofs/{chat.id}", cast_to=bytes)
     (args.proofs / f"{number}.json").write_bytes(proof)
     print(item["question"], chat.choices[0].message.content)

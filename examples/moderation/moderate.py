@@ -1,4 +1,4 @@
-"""Decides whether a post is removed, and saves the proof for its author. See README.md."""
+"""Asks the network whether a post is removed, and saves the proof for its author. See README.md."""
 
 import argparse
 import json
@@ -9,8 +9,8 @@ import urllib.error
 import urllib.parse
 import urllib.request
 
-# The policy that the forum has published.
-MODEL, THRESHOLD = "unitary/toxic-bert", 0.8
+# The name under which the forum has imported its classifier, with its policy.
+MODEL = "moderation"
 
 
 def call(path, body=None):
@@ -27,15 +27,17 @@ def call(path, body=None):
 
 
 def moderate(case, post):
-    metadata = {"case": case, "rule": f"remove if any score is at least {THRESHOLD:.0%}"}
-    headers, answer = call(f"/models/{MODEL}", {"inputs": post, "metadata": metadata})
-    (labels,) = json.loads(answer)
-    reasons = [f"{one['label']} {one['score']:.2%}" for one in labels if one["score"] >= THRESHOLD]
+    headers, answer = call(f"/models/{MODEL}", {"inputs": post, "metadata": {"number": case}})
+    (entries,) = json.loads(answer)
+    # The labels follow the first entry.
+    decision = entries[0].get("decision")
+    if decision is None:
+        sys.exit(f"no decision: import the model {MODEL} with --policy")
 
-    _, proof = call(f"/v1/proofs/{headers['x-request-id']}?input=true")
+    _, proof = call(f"/v1/proofs/{headers['x-request-id']}")
     file = pathlib.Path(f"case-{urllib.parse.quote(case, safe='')}.json")
     file.write_bytes(proof)
-    print(f"case {case}:", f"removed ({', '.join(reasons)})" if reasons else "kept")
+    print(f"case {case}: {decision['band']} ({decision['label']} {decision['score']:.2%})")
     print(f"proof: {file}")
 
 

@@ -108,7 +108,7 @@ def tables(net, gateway):
         few, many = applicants(640), applicants(100_000)
         # The better of two settings, so that the single jobs are not the weaker for their default.
         single = max(rate(len(few), lambda at=at: client.map(model, few, per_job=1, parallel=at)) for at in (32, 128))
-        mapped = rate(len(many), lambda: [it.proof.to_bytes(with_input=True) for it in client.map(model, many)])
+        mapped = rate(len(many), lambda: [it.proof.to_bytes() for it in client.map(model, many)])
     yield "rows a second through `map`", f"{single:,.0f}", f"{mapped:,.0f}", f"{mapped / single:.0f} ×", "50 ×"
     bodies = rows(20_000)
     called = rate(len(bodies), lambda: predict(bodies, 1_000))

@@ -151,10 +151,10 @@ class Run:
                 del self.memory.watched[process.pid]
                 process.kill()
 
-    def palisade(self, name, *args):
+    def palisade(self, name, *args, exit_code=0):
         with step(name), self.started(name, self.program, *args) as process:
             printed, _ = process.communicate()
-            assert process.returncode == 0, printed
+            assert process.returncode == exit_code, printed
         return json.loads(printed)
 
     def locally(self):
@@ -177,9 +177,10 @@ class Run:
             print(answer)
             assert answer["usage"]["total_tokens"] == len(PROMPT) + ANSWER_TOKENS
             job = answer["id"].split("-")[1]
-            (self.folder / "proof.json").write_bytes(ask(address, f"/v1/proofs/{job}?input=true"))
+            (self.folder / "proof.json").write_bytes(ask(address, f"/v1/proofs/{job}"))
         trust = ["--checkpoint", net.palisade("chain", "checkpoint").strip(), "--history", net.api()]
-        self.palisade("verify", "verify", "proof.json", *trust, "--model", NAME)
+        report = self.palisade("verify", "verify", "proof.json", *trust, "--model", NAME, exit_code=10)
+        assert [warning["code"] for warning in report["warnings"]] == ["local_chain", "shortened_answer"]
         print(net.palisade("job", "show", job))
 
     def check_memory(self, weights_mib):

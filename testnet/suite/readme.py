@@ -72,7 +72,7 @@ def open_the_pages(proof):
         page = driver.Page(browser)
         page.open(verifier)
         assert page.choose(proof) == "proven"
-        for text in ("Proven", "audit.example", "Terrible service, never again.", "NEGATIVE", "case 2027-114"):
+        for text in ("Proven", "audit.example", "Terrible service, never again.", "NEGATIVE", "2027-114"):
             assert text in page.text()
         renew_screenshot(page, "docs/verify.png", 1100, 622)
         page.open(explorer)

@@ -36,7 +36,9 @@ def test_proofs_of_x86_validators_are_reproduced_in_the_sandbox(reruns, boot):
     with boot(*COUNTED_TIME) as guest:
         for command in reruns:
             code, shown = guest.run(f"palisade {command}")
-            assert code == 0 and "in a sandbox" in shown and "Reproduced:" in shown, shown
+            # The tiny chat model may write until its limit, which makes a true proof inconclusive.
+            assert code == (10 if "(answer cut short):" in shown else 0), shown
+            assert "in a sandbox" in shown and "Reproduced:" in shown, shown
 
 
 def test_a_validator_conforms_but_takes_no_seats_on_a_slow_processor(boot):

@@ -19,7 +19,9 @@ def client(work):
 def test_import_gateway_and_verifier(client, prove):
     for command in prove(client.program):
         done = client.run(*command.split())
-        assert done.returncode == 0 and "Reproduced:" in done.stdout and "without a sandbox" in done.stderr, done
+        # The tiny chat model may write until its limit, which makes a true proof inconclusive.
+        assert done.returncode == (10 if "(answer cut short):" in done.stdout else 0), done
+        assert "Reproduced:" in done.stdout and "without a sandbox" in done.stderr, done
 
 
 def test_a_new_wallet_pays_for_a_job(client, net, work):
