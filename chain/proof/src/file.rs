@@ -40,8 +40,8 @@ impl Proof {
         let (statement, path) = (members.binary("statement")?, members.binary("path")?);
         let (model, leaf) = (members.binary("model")?, members.binary("leaf")?);
         let (request, response) = (members.half(Half::REQUEST)?, members.half(Half::RESPONSE)?);
-        let is_complete =
-            members.0.is_empty() && leaf.is_some() == (request.is_some() || response.is_some());
+        let has_half = request.is_some() || response.is_some();
+        let is_complete = members.0.is_empty() && (leaf.is_some() || !has_half);
         let (Some(named), Some(statement), Some(path), true) =
             (named, statement, path, is_complete)
         else {

@@ -27,7 +27,8 @@ pub struct Proof {
     disclosure: Option<Disclosure>,
 }
 
-/// One request of the job, its response, or both.
+/// The leaf of one request, with the request, its response, both or neither. A leaf alone is what remains
+/// of an erased record: it shows that the job had this request, and how many it had.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Disclosure {
     pub(crate) leaf: Leaf,
@@ -102,17 +103,16 @@ impl Proof {
     /// The same proof with only a salted hash of the request.
     #[must_use]
     pub fn without_request(mut self) -> Self {
-        self.disclosure.take_if(|own| own.response.is_none());
         if let Some(own) = &mut self.disclosure {
             (own.leaf.request, own.leaf.limits, own.request) = (own.request_hash(), None, None);
         }
         self
     }
 
-    /// The same proof with only a salted hash of the response.
+    /// The same proof with only a salted hash of the response. With [`Self::without_request`], it has
+    /// neither half nor a salt, and still has its [`Self::index`].
     #[must_use]
     pub fn without_response(mut self) -> Self {
-        self.disclosure.take_if(|own| own.request.is_none());
         if let Some(own) = &mut self.disclosure {
             (own.leaf.response, own.response) = (own.response_hash(), None);
         }

@@ -24,4 +24,8 @@ def page(browser):
 
 @pytest.fixture(scope="session")
 def palisade():
-    return Path(os.environ["PALISADE"]).resolve()
+    """The program. Its testnets record jobs in their own folders, whatever the developer uses."""
+    with pytest.MonkeyPatch.context() as patch:
+        for name in ("PALISADE_DATABASE", "PALISADE_DATABASE_PASSWORD_FILE"):
+            patch.delenv(name, raising=False)
+        yield Path(os.environ["PALISADE"]).resolve()

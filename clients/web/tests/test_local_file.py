@@ -95,6 +95,14 @@ def test_each_vector_gets_its_report_whatever_came_before(page):
             check_shown(page.run(SHOWN), case["report"])
 
 
+def test_a_proof_with_neither_half_shows_its_place_in_the_job(page):
+    place = "return document.querySelector('#place')?.textContent ?? null"
+    assert page.enter(CASES["neither-half"]) == "proven"
+    assert page.run(place) == "It was request 1 of 3 in its job."
+    assert page.enter(CASES["statement-only"]) == "proven"
+    assert page.run(place) is None
+
+
 def check_shown(shown, report):
     assert json.loads(shown["report"]) == report
     # A decision stands before the sentence, which then ends with a full stop.

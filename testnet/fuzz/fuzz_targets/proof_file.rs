@@ -30,7 +30,8 @@ fn check(file: &[u8]) {
     // The constant covers the marked pieces of a report, whose number is limited.
     assert!(peak <= 100 * file.len() + (16 << 20), "{peak} bytes for a file of {}", file.len());
     for proof in proof.into_iter().flat_map(|proof| {
-        [proof.clone().without_request(), proof.clone().without_response(), proof]
+        let erased = proof.clone().without_request().without_response();
+        [erased, proof.clone().without_request(), proof.clone().without_response(), proof]
     }) {
         assert_eq!(Proof::parse(&proof.to_bytes()), Ok(proof));
     }

@@ -125,6 +125,28 @@ fn a_proof_has_no_secret_and_only_the_salts_of_what_it_discloses() {
     assert_eq!(found(prove(&job)), [true, true]);
     assert_eq!(found(prove(&job).without_request()), [false, true]);
     assert_eq!(found(prove(&job).without_response()), [true, false]);
+    assert_eq!(found(prove(&job).without_request().without_response()), [false, false]);
+}
+
+#[test]
+fn a_proof_with_neither_half_keeps_its_place_and_can_be_completed() {
+    let proof = prove(&Job { index: 1, count: 3, ..Job::chat() });
+    let erased = proof.clone().without_request().without_response();
+    assert_eq!(proof.clone().without_response().without_request(), erased);
+    assert_eq!(erased.clone().without_request().without_response(), erased);
+    assert_eq!(Proof::parse(&erased.to_bytes()).unwrap(), erased);
+
+    let trusted = [erased.checkpoint().into()];
+    let report = verify(&erased, &trusted, &Expected::default(), |_, _| None);
+    let Report::Proven(proven) = report else { panic!("{}", report.headline()) };
+    assert!(!proven.is_conclusive());
+    assert_eq!(proven.request.map(|request| (request.index, request.count)), Some((1, 3)));
+
+    for other in [proof.clone().without_request(), proof.clone().without_response(), proof] {
+        assert_eq!(erased.clone().merged(other.clone()), Some(other.clone()));
+        assert_eq!(other.clone().merged(erased.clone()), Some(other));
+    }
+    assert_eq!(erased.merged(prove(&Job { index: 2, count: 3, ..Job::chat() })), None);
 }
 
 #[test]

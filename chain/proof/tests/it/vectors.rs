@@ -531,12 +531,20 @@ fn changed_parts(folder: &mut Folder) {
     add("empty-data", file.with("request_data", b""), "malformed");
     add("data-without-text", withheld.with("request_data", b"\n"), "malformed");
     add("halves-without-leaf", file.without(&["leaf"]), "malformed");
-    add("leaf-without-halves", file.without(&["request", "response"]), "malformed");
-    add(
-        "statement-only",
-        File::of(&proof.without_request().without_response()),
-        "inconclusive request_withheld response_withheld",
-    );
+    // This leaf still has the salts, where one for a proof with neither half has hashes.
+    add("leaf-without-halves", file.without(&["request", "response"]), "altered");
+    let erased = File::of(&proof.without_request().without_response());
+    let both_withheld = "inconclusive request_withheld response_withheld";
+    add("statement-only", erased.without(&["leaf"]), both_withheld);
+    add("neither-half", erased.clone(), both_withheld);
+    // An audit counts requests by such proofs, so their place must be as fixed as that of any other.
+    for (name, at, value) in
+        [("neither-half-other-index", 3, 1), ("neither-half-other-count", 7, 4)]
+    {
+        let mut leaf = erased.get("leaf");
+        leaf[at] = value;
+        add(name, erased.with("leaf", &leaf), "altered");
+    }
     add("no-model", file.without(&["model"]), "proven");
     add("huge-length", file.with("leaf", &[0xff; 16]), "altered");
     add("later-statement", file.with("statement", &[2, 0]), "unknown_version");
