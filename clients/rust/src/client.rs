@@ -14,30 +14,28 @@ use palisade_protocol::units::Height;
 use crate::jobs::{Certified, Notices, Preparations};
 use crate::members::KnownMembers;
 use crate::params::KnownParams;
-use crate::payments::{SentDir, file_suffix};
+use crate::payments::Accounts;
 use crate::registry::ReadyModels;
 use crate::trust::{TRUSTED_DIR, Trust};
-use crate::{CheckpointSource, Result, Transport};
+use crate::{CheckpointSource, Journal, MemoryJournal, Result, Transport};
 
-/// Name of the record of sent transactions in the state directory.
-const SENT_DIR: &str = "sent";
 /// Number of idle block intervals within which a working chain has another block.
 const NEXT_HEADER_INTERVALS: u32 = 4;
 
 /// Sends payments and jobs to a chain, and verifies their results.
 ///
-/// Several clients, threads and processes of one user can pay from the same account at the same
-/// time: they share a record of sent transactions on disk.
+/// Several threads can pay from the same account at the same time. So can several processes, if they
+/// share a [`Journal`].
 ///
 /// Keep one client for many jobs. It and its clones share open connections, an event stream, the
 /// count of nonces, and what they know about prices, models, fuel and verified headers.
 #[derive(Clone, Debug)]
 pub struct Client {
     pub(crate) transport: Transport,
-    pub(crate) genesis: Genesis,
+    pub(crate) genesis: Arc<Genesis>,
     pub(crate) trust: Arc<Trust>,
-    /// This user's record of sent transactions that may not be in a block yet.
-    pub(crate) sent: SentDir,
+    pub(crate) journal: Arc<dyn Journal>,
+    pub(crate) accounts: Arc<Accounts>,
     pub(crate) notices: Arc<Notices>,
     pub(crate) preparations: Arc<Preparations>,
     pub(crate) ready_models: Arc<ReadyModels>,
@@ -48,14 +46,15 @@ pub struct Client {
 
 impl Client {
     /// A client for the chain with this genesis. The client's trust begins there, so the genesis
-    /// must not come from the nodes that `transport` talks to.
+    /// must not come from the nodes that `transport` talks to. This asks no node.
     #[must_use]
     pub fn new(transport: Transport, genesis: Genesis) -> Self {
         Self {
             transport,
-            genesis,
+            genesis: Arc::new(genesis),
             trust: Arc::new(Trust::new(user_state_dir(), None)),
-            sent: SentDir::at(&user_state_dir().join(SENT_DIR)),
+            journal: Arc::new(MemoryJournal::default()),
+            accounts: Arc::default(),
             notices: Arc::default(),
             preparations: Arc::default(),
             ready_models: Arc::default(),
@@ -65,15 +64,17 @@ impl Client {
         }
     }
 
-    /// Keeps the record of sent transactions and the trusted header in `dir` instead
-    /// of `$XDG_STATE_HOME/palisade`.
+    /// A clone that keeps its transactions, jobs and answers in `journal` instead of a [`MemoryJournal`].
+    /// It is cheap enough to make one for each order.
+    #[must_use]
+    pub fn with_journal(&self, journal: Arc<dyn Journal>) -> Self {
+        Self { journal, ..self.clone() }
+    }
+
+    /// Keeps the trusted header in `dir` instead of `$XDG_STATE_HOME/palisade`.
     #[must_use]
     pub fn with_state_dir(self, dir: &Path) -> Self {
-        Self {
-            sent: SentDir::at(&dir.join(SENT_DIR)),
-            trust: Arc::new(Trust::new(dir.to_owned(), self.trust.source.clone())),
-            ..self
-        }
+        Self { trust: Arc::new(Trust::new(dir.to_owned(), self.trust.source.clone())), ..self }
     }
 
     /// Starts from a trusted checkpoint instead of the genesis. If the source is a URL, the client
@@ -129,13 +130,12 @@ impl Client {
     }
 }
 
-/// Deletes what this user's clients remember about a chain, because a testnet with its id begins anew.
+/// Deletes this user's trusted headers of a chain, because a testnet with its id begins anew.
 pub fn forget_chain(chain: &ChainId) {
-    for (dir, part) in [(TRUSTED_DIR, chain.to_string()), (SENT_DIR, file_suffix(chain))] {
-        let files = std::fs::read_dir(user_state_dir().join(dir)).into_iter().flatten().flatten();
-        for file in files.filter(|file| file.file_name().to_string_lossy().contains(&part)) {
-            drop(std::fs::remove_file(file.path()));
-        }
+    let chain = chain.to_string();
+    let files = std::fs::read_dir(user_state_dir().join(TRUSTED_DIR)).into_iter().flatten();
+    for file in files.flatten().filter(|file| file.file_name().to_string_lossy().contains(&chain)) {
+        drop(std::fs::remove_file(file.path()));
     }
 }
 

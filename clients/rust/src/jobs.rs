@@ -6,13 +6,13 @@
 mod attempts;
 mod batch;
 mod fuel;
-mod many;
 mod notices;
+mod order;
 mod pending;
 mod prepare;
 mod proven;
 mod quote;
-mod recorded;
+mod recovery;
 mod results;
 
 use std::sync::mpsc::channel;
@@ -25,22 +25,19 @@ use palisade_protocol::output_grant::OutputGrant;
 use palisade_protocol::units::{Amount, Fuel, TimeMs};
 use palisade_requests::Request;
 
-use self::attempts::{Attempts, OpenOrder, Responses, other_order};
 pub(crate) use self::batch::count_of;
 pub use self::fuel::TrialRun;
-pub use self::many::IN_FLIGHT_MAX;
 pub(crate) use self::notices::Notices;
+pub use self::order::{OpenOrder, SubmittedJob};
 use self::pending::{JobEnd, PendingJob};
 pub(crate) use self::prepare::{JobFiles, Preparations};
 pub(crate) use self::proven::Certified;
 pub use self::proven::ProvenJob;
 pub use self::quote::{PriorityFee, Quote};
-pub(crate) use self::recorded::Record;
-pub use self::recorded::{Charge, SentJob, SignedJob};
 pub use self::results::{Answer, JobResult, OrderResult};
 use crate::payments::is_retryable;
 use crate::transport::{POLL_INTERVAL, most_telling};
-use crate::{Client, Inclusion, Input, Model, Result, SignedTx, Transport, Wallet, optional};
+use crate::{Client, Model, Result, Transport, Wallet, optional};
 
 /// Default expiry in blocks if no other job waits. A job usually starts in the block that includes
 /// it, but validators may be busy with jobs that the node does not know yet. It is scaled to the block
@@ -93,58 +90,6 @@ impl<'a> JobOrder<'a> {
     }
 }
 
-/// A job that is in a block.
-#[derive(Clone, Debug)]
-pub struct SubmittedJob {
-    /// Computed by this client.
-    pub id: JobId,
-    pub tx: SignedTx,
-    pub inclusion: Inclusion,
-    /// The input with this job's secret. With it and the model, anybody can run the job again.
-    pub input: Input,
-    /// The terms that the client has chosen.
-    pub quote: Quote,
-    attempts: Attempts,
-    positions: Vec<usize>,
-    responses: Responses,
-}
-
-/// What follows the end of a [`SubmittedJob`].
-#[derive(Clone, Debug)]
-pub enum Conclusion {
-    /// Requests that did not fit have this new job.
-    Resubmitted(Box<SubmittedJob>),
-    Ended(Box<OrderResult>),
-}
-
-impl SubmittedJob {
-    /// As [`ProvenJob::model_fee`].
-    #[must_use]
-    pub fn model_fee(&self) -> Amount {
-        self.attempts.model_price().fee
-    }
-
-    /// As [`ProvenJob::model_deposit`].
-    #[must_use]
-    pub fn model_deposit(&self) -> Amount {
-        self.attempts.model_price().deposit
-    }
-
-    /// The cost of the order's earlier jobs.
-    #[must_use]
-    pub const fn earlier_cost(&self) -> Amount {
-        self.attempts.cost
-    }
-
-    /// Converts an error that occurred while waiting for this job. If its exit code suggests that
-    /// nothing has happened, it becomes `job.in_doubt`: a caller that tried again would pay for a
-    /// second job.
-    #[must_use]
-    pub fn in_doubt(&self, problem: Problem) -> Problem {
-        in_doubt(&self.id, problem)
-    }
-}
-
 /// A job that is proven to be final or to have no result, with a node's description that agrees with the proof.
 #[derive(Clone, Debug)]
 pub struct EndedJob {
@@ -173,56 +118,9 @@ impl EndedJob {
 }
 
 impl Client {
-    /// Submits a job, waits until it is final, and returns a verified response for each request. If limits
-    /// that the client has chosen are too low for some requests, only those get further jobs, within the
-    /// order's `max_price`. A response can be an error: see [`OrderResult::require_answers`].
-    ///
-    /// # Errors
-    /// Those of [`Self::submit`], [`Self::wait`] and [`Self::result`], unless a job has an output by then.
-    /// After `tx.in_doubt`, `job.in_doubt` or `proof.false`, the job may be paid for: do not submit it again.
-    pub fn run(&self, wallet: &Wallet, order: &JobOrder<'_>) -> Result<OrderResult> {
-        let mut open = OpenOrder::new(self, wallet, *order)?;
-        let result = open.run(&mut |_| Ok(())).or_else(|problem| open.abandon(problem))?;
-        result.require_outputs().map(|()| result)
-    }
-
-    /// Pays for a job, and waits until a block includes it. If the job needs that, its model is first
-    /// pushed as by [`Self::push_model`]. The nodes that are asked and the validators that are
-    /// called can read the input.
-    ///
-    /// # Errors
-    /// `job.queue_full`, `listing.withdrawn`, or as [`Self::check_access`], [`Self::quote`], [`Self::push_model`] and
-    /// [`Self::wait_until_ready`].
-    pub fn submit(&self, wallet: &Wallet, order: &JobOrder<'_>) -> Result<SubmittedJob> {
-        OpenOrder::new(self, wallet, *order)?.submit()
-    }
-
-    /// Continues as [`Self::run`] would after the `end` of a submitted job: downloads its responses, and
-    /// submits another job for the requests that did not fit. A job without an output is no error here.
-    pub fn conclude(
-        &self,
-        wallet: &Wallet,
-        order: &JobOrder<'_>,
-        job: &SubmittedJob,
-        end: &ProvenJob,
-    ) -> Result<Conclusion> {
-        if end.job() != job.id {
-            return Err(other_order());
-        }
-        let mut open = OpenOrder::new(self, wallet, *order)?;
-        (open.attempts, open.responses) = (job.attempts, job.responses.clone());
-        open.select(&job.positions)?;
-        let next =
-            open.collect(end, job.input.clone().into()).and_then(|()| match open.conclude()? {
-                Some(result) => Ok(Conclusion::Ended(Box::new(result))),
-                None => open.submit().map(Box::new).map(Conclusion::Resubmitted),
-            });
-        next.or_else(|problem| open.abandon(problem).map(Box::new).map(Conclusion::Ended))
-    }
-
     /// Waits, without a time limit, until a job is final or has ended without a result, and verifies
     /// its statement. Meanwhile `on_report` gets a node's descriptions of the job, which are not
-    /// verified.
+    /// verified. This neither resends the job nor closes it: see [`OpenOrder`] and [`Self::recover_job`].
     ///
     /// # Errors
     /// `proof.false` if the statement is not valid, is for another job, or contradicts the node's
@@ -233,12 +131,21 @@ impl Client {
         let JobEnd::Proven(proven) = end else {
             refuse!(ErrorCode::Internal, "job {id} was replaced without being sent");
         };
+        self.ended_job(&proven)
+    }
+
+    /// Adds a node's description to the proof of a job's end.
+    ///
+    /// # Errors
+    /// `proof.false` if the descriptions of all nodes contradict the statement.
+    pub fn ended_job(&self, proven: &ProvenJob) -> Result<EndedJob> {
+        let id = proven.job();
         self.ask_in_turn(|node| {
             let report = node.job(&id.to_string())?;
             if !report.status.is_finished() {
                 refuse!(ErrorCode::ApiNotReady, "{} has not seen the end of job {id}", node.url());
             }
-            EndedJob::new(ProvenJob::clone(&proven), report)
+            EndedJob::new(proven.clone(), report)
         })
     }
 
@@ -292,15 +199,22 @@ impl Client {
         if wallet.address() != client {
             refuse!(ErrorCode::AuthRole, "only its client {client} gets the outputs of job {job}");
         }
+        let grant = self.output_grant(job, wallet);
+        let proven = self.with_found_model(proven)?;
+        self.ask_in_turn(|node| proven.with_output(node.job_output(&job, &grant)?))
+    }
+
+    fn output_grant(&self, job: JobId, wallet: &Wallet) -> OutputGrant {
         let now = TimeMs(palisade_clock::unix_seconds().saturating_mul(1_000));
-        let grant = OutputGrant::sign(&self.genesis.chain_id, job, now, &wallet.key);
-        // A proof is true without its model, which nodes may have deleted.
+        OutputGrant::sign(&self.genesis.chain_id, job, now, &wallet.key)
+    }
+
+    /// Names the job's model in its proof, if a node still has it. A proof is true without that.
+    fn with_found_model(&self, proven: &ProvenJob) -> Result<ProvenJob> {
         let find = |node| Model::find(&node, &proven.statement().model_root).ok();
         let model =
             proven.proof().model().is_none().then(|| self.transport.each_node().find_map(find));
-        let named = model.flatten().map(|model| proven.with_model(&model)).transpose()?;
-        let proven = named.as_ref().unwrap_or(proven);
-        self.ask_in_turn(|node| proven.with_output(node.job_output(&job, &grant)?))
+        model.flatten().map_or_else(|| Ok(proven.clone()), |model| proven.with_model(&model))
     }
 
     /// Asks the known nodes, beginning with the current one, until one gives an answer. Otherwise

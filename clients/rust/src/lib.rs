@@ -6,6 +6,7 @@ pub mod admin_socket;
 mod client;
 mod history;
 mod jobs;
+mod journal;
 mod members;
 mod models;
 mod params;
@@ -31,8 +32,11 @@ pub use palisade_requests::{self as requests, Request, Response};
 pub use self::client::{Client, forget_chain, user_state_dir};
 pub use self::history::{Mirror, Mirrored};
 pub use self::jobs::{
-    Answer, Charge, Conclusion, EXPIRY_BLOCKS, EndedJob, IN_FLIGHT_MAX, JobOrder, JobResult,
-    OrderResult, PriorityFee, ProvenJob, Quote, SentJob, SignedJob, SubmittedJob, TrialRun,
+    Answer, EXPIRY_BLOCKS, EndedJob, JobOrder, JobResult, OpenOrder, OrderResult, PriorityFee,
+    ProvenJob, Quote, SubmittedJob, TrialRun,
+};
+pub use self::journal::{
+    AccountLock, Change, JobEnding, Journal, MemoryJournal, NewJob, NewPayment, OpenJob, StoredTx,
 };
 pub use self::models::{Input, LICENCE_UNKNOWN, Model, read_array};
 pub use self::payments::{Inclusion, SignedTx, unknown_tx};

@@ -26,9 +26,9 @@ use palisade_protocol::units::{Amount, Height};
 
 use self::decisions::is_refusal;
 pub(crate) use self::decisions::{is_not_admitted, is_retryable};
-pub(crate) use self::follower::{Follower, TxOutcome};
-pub(crate) use self::sending::{Payment, Sent, Slot};
-pub(crate) use self::sent_txs::{SentDir, file_suffix};
+pub(crate) use self::follower::{Follower, ProvenState, TxOutcome};
+pub(crate) use self::sending::{Payment, Slot};
+pub(crate) use self::sent_txs::Accounts;
 pub use self::signed_tx::SignedTx;
 pub use self::tx_errors::unknown_tx;
 pub(crate) use self::tx_errors::{expired, require_applied};
@@ -96,7 +96,7 @@ impl Client {
         mut sign: impl FnMut(Slot<'_>) -> Result<Payment<'a>>,
     ) -> Result<(Payment<'a>, Inclusion)> {
         loop {
-            let payment = self.send_one(wallet, &mut sign)?.payment;
+            let payment = self.send(wallet, &mut sign)?.payment;
             match self.follow(&payment)? {
                 TxOutcome::Included(found) => return Ok((payment, require_applied(&found)?)),
                 TxOutcome::Replaced(other) => {
@@ -108,12 +108,12 @@ impl Client {
         }
     }
 
-    /// Waits for a transaction that was sent earlier, and sends it again if it is in this user's
-    /// record and a node has lost it. Fails unless it took effect. A prefix of the id is enough once
+    /// Waits for a transaction that was sent earlier, and sends it again if it is in the
+    /// journal and a node has lost it. Fails unless it took effect. A prefix of the id is enough once
     /// it is included. The job that it submitted is verified as in [`Transport::tx_with_job`].
     pub fn resume(&self, id: &str) -> Result<Transaction> {
         let id = id.parse().or_else(|_| self.transport.tx(id).map(|found| found.id))?;
-        let found = match self.sent.find(&self.genesis.chain_id, &id) {
+        let found = match self.find_sent(&id)? {
             None => self.transport.wait_until_included(&id)?,
             Some(tx) => match self.follow(&Payment::of(tx.clone()))? {
                 TxOutcome::Included(found) => found,
@@ -129,13 +129,14 @@ impl Client {
         self.transport.check_job(found).map_err(|problem| in_doubt(&id, None, &problem))
     }
 
-    /// The error for a transaction that a node does not know. It is `tx.in_doubt` if this user has sent
+    /// The error for a transaction that a node does not know. It is `tx.in_doubt` if the journal has
     /// it, because the next payment of its account resends it, or if the node lacks old blocks.
     #[must_use]
     pub fn unknown_tx_error(&self, answer: &Transaction) -> Problem {
-        match self.sent.find(&self.genesis.chain_id, &answer.id) {
-            Some(tx) => in_doubt(&tx.id, Some(tx.valid_until), &not_found(answer)),
-            None => unknown_tx(answer),
+        match self.find_sent(&answer.id) {
+            Ok(Some(tx)) => in_doubt(&tx.id, Some(tx.valid_until), &not_found(answer)),
+            Ok(None) => unknown_tx(answer),
+            Err(problem) => in_doubt(&answer.id, None, &problem),
         }
     }
 

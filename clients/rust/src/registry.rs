@@ -25,10 +25,9 @@ use palisade_protocol::tx::{RegisterModel, RemoveModel, TxBody};
 use palisade_protocol::units::Amount;
 use palisade_terminal::Task;
 
-use crate::jobs::Record;
 use crate::payments::{Payment, Slot};
 use crate::transport::POLL_INTERVAL;
-use crate::{Charge, Client, Inclusion, Model, Result, SignedTx, Transport, Wallet, lock};
+use crate::{Client, Inclusion, Model, Result, SignedTx, Transport, Wallet, lock};
 
 /// Without a limit, a client pays at most this multiple of the price in an empty registry. A small model
 /// reaches it when the registry is three quarters full.
@@ -196,7 +195,7 @@ impl Client {
         self.check_access(wallet.address())?;
         model.check_size(&self.params()?)?;
         let request = PushRequest { wallet, model, purpose: Purpose::Deposit(order) };
-        let (cost, tx) = self.register(request, &mut |_| Ok(()))?.unzip();
+        let (cost, tx) = self.register(request)?.unzip();
         let ModelPrice { fee, deposit } = cost.unwrap_or_default().expected;
         let entry = self
             .transport
@@ -259,29 +258,29 @@ impl Client {
         })
     }
 
-    /// Does all that a model needs before a job can name it. Returns what was paid, which happens at most once.
+    /// Does all that a model needs before a job can name it. Returns what was paid and by which
+    /// transaction, which happens at most once.
     pub(crate) fn make_ready(
         &self,
         request: PushRequest<'_>,
-        record: Record<'_>,
-    ) -> Result<Option<PushCost>> {
+    ) -> Result<Option<(PushCost, SignedTx)>> {
         let PushRequest { wallet, model, .. } = request;
         let account = Some(wallet.address());
         if self.is_known_ready(account, model) {
             return Ok(None);
         }
-        let mut paid = self.register(request, record)?;
+        let mut paid = self.register(request)?;
         let is_done = |entry: &RegistryEntry| self.can_run(model, entry);
         self.await_entry(wallet, model, is_done, || {
             match paid {
                 Some(_) => self.offer_model(wallet, model),
                 // The last node may have invented the deposit.
-                None => paid = self.register(request, record)?,
+                None => paid = self.register(request)?,
             }
             Ok(())
         })?;
         self.note_ready(account, model);
-        Ok(paid.map(|(cost, _)| cost))
+        Ok(paid)
     }
 
     pub(crate) fn forget_readiness(&self, root: Digest) {
@@ -360,11 +359,7 @@ impl Client {
     }
 
     /// Uploads the model unless it is ready, and pays for a deposit if one is due.
-    fn register(
-        &self,
-        request: PushRequest<'_>,
-        record: Record<'_>,
-    ) -> Result<Option<(PushCost, SignedTx)>> {
+    fn register(&self, request: PushRequest<'_>) -> Result<Option<(PushCost, SignedTx)>> {
         let mut params = self.params()?;
         let _turn = self.take_turn(request.model);
         let mut nodes_left = self.transport.node_count();
@@ -375,7 +370,7 @@ impl Client {
             let Some(cost) = due else {
                 break None;
             };
-            match self.pay_for_model(request, cost, record) {
+            match self.pay_for_model(request, cost) {
                 // The node's figures were outdated or false, or the cached parameters were outdated.
                 Err(problem) if problem.code == ErrorCode::ModelPriceTooHigh && nodes_left > 0 => {
                     nodes_left -= 1;
@@ -468,7 +463,6 @@ impl Client {
         &self,
         PushRequest { wallet, model, .. }: PushRequest<'_>,
         cost: PushCost,
-        record: Record<'_>,
     ) -> Result<SignedTx> {
         let file_proof = match self.genesis.params.access {
             Access::Open => Digest::ZERO,
@@ -497,12 +491,7 @@ impl Client {
                 SignedTx::valid_blocks(&self.genesis.params),
                 body.clone(),
             );
-            record(Charge::Model {
-                tx: &tx,
-                cost_max: cost.max.fee.saturating_add(tx.fee),
-                deposit_max: cost.max.deposit,
-            })?;
-            Ok(Payment::of(tx))
+            Ok(Payment { model_price_max: cost.max, ..Payment::of(tx) })
         })?;
         Ok(payment.tx)
     }

@@ -14,6 +14,8 @@ use crate::{CheckpointSource, Client, Options, Result, Transport};
 pub const NETS: &str = "palisade-testnet";
 /// The file with the token of a testnet's gateway, relative to the testnet's folder.
 pub const GATEWAY_TOKEN_FILE: &str = "nodes/gateway/token";
+/// The SQLite file with the records of a testnet, relative to its folder.
+pub const DATABASE_FILE: &str = "records.db";
 /// The mode bits of a folder such as `/tmp`: sticky, and writable by all.
 const SHARED_FOLDER_MODE: u32 = 0o1002;
 /// Maximum length of a testnet's name, which is part of paths and messages.

@@ -123,7 +123,7 @@ impl Client {
         let mut held = lock(&self.trust.header);
         if held.as_ref().is_none_or(|header| age(header.time_ms()) > RECENT) {
             // Another process may have caught up.
-            let genesis = self.trust.origin().is_none().then_some(&self.genesis);
+            let genesis = self.trust.origin().is_none().then_some(self.genesis());
             let known = [genesis.map(TrustedHeader::of_genesis), self.read_cache(), held.take()];
             *held = known.into_iter().flatten().max_by_key(TrustedHeader::height);
         }

@@ -264,6 +264,16 @@ registry! {
         ProofInconclusive "proof.inconclusive" 422 Undecided "The proof is true, but it has a warning or shows no answer" "Read the warnings that palisade verify FILE prints. If the model is unconfirmed, add --model with its name, file or root.";
         ProofUndecided "proof.undecided" 422 Undecided "The proof is neither proven nor false" "The detail says what is missing. Usually it is a recent checkpoint from a source that you trust, never from the sender: palisade verify FILE --checkpoint URL.";
         QuorumAtRisk "quorum.at_risk" 409 Rejected "This would stop the chain" "Nothing was changed. Wait until the missing validators vote again (palisade chain validators), or add --force.";
+        RecordsClaimed "records.claimed" 409 Rejected "Another job already has these requests" "Nothing was paid. Repeat the call with the same Idempotency-Key to get that job's answers.";
+        RecordsDailyLimit "records.daily_limit" 429 Rejected "The daily spending limit is reached" "Nothing was paid. Wait for the next day in UTC, or raise the limit: palisade gateway --help.";
+        RecordsDamaged "records.damaged" 500 Storage "The database of records is damaged" "Copy its files before anything else, then restore it from a backup. palisade database status shows where it is.";
+        RecordsFull "records.full" 507 Storage "The disk of the database is full" "Free some space on it. Records can still be read and erased: palisade decisions erase --help.";
+        RecordsJobOpen "records.job_open" 409 Unavailable "A job with a matching request has not ended" "Try again when it has ended. If its sender has stopped, palisade job watch JOB finishes it.";
+        RecordsMissing "records.missing" 404 NotFound "No database of records found" "The first job creates it. Select another with palisade --database FILE or URL.";
+        RecordsRetention "records.retention" 409 Config "The database has no retention period" "Say how long it keeps records: add --keep 10y or --keep forever, or run palisade database retention PERIOD.";
+        RecordsSchema "records.schema" 409 Config "The database has the schema of another release" "If it is older, make a backup and run palisade database migrate. If it is newer, use a newer release.";
+        RecordsUnavailable "records.unavailable" 503 Unavailable "The database of records is unavailable" "The detail says why. palisade database status tries it again.";
+        RecordsUnknown "records.unknown" 404 NotFound "The database has no such record" "palisade decisions find lists the records, and palisade --database FILE or URL selects another database.";
         RequestFailed "request.failed" 422 JobFailed "The job ran, but a request has no answer" "The detail has the error with which validators answered it. The job was paid for; `palisade model run` tries a request for free and says more.";
         SandboxAttackSucceeded "sandbox.attack_succeeded" 500 CheckFailed "The sandbox did not stop an attack" "Do not run jobs on this host; palisade doctor --sandbox.";
         SandboxFile "sandbox.file" 422 Usage "A file cannot be read or written" "The detail names it; palisade sandbox run --help.";

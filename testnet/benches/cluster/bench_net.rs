@@ -172,6 +172,7 @@ impl BenchNet {
         command
             .current_dir(self.dir.path())
             .env("HOME", self.dir.path())
+            .env_remove("PALISADE_DATABASE")
             .args(["--output", "json", "--net", "bench"])
             .args(args)
             .stdin(Stdio::null());

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
-use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
@@ -15,7 +15,7 @@ use palisade_sdk::{Client, JobOrder, Model, Request, Wallet};
 use crate::bench_net::{BenchNet, Layout, Scale};
 use crate::unpaced::as_float;
 
-/// Number of jobs that the client keeps going under load.
+/// Number of jobs that the client keeps going under load, each on a thread.
 pub(crate) const IN_FLIGHT: usize = 512;
 /// Maximum time for the blocks after which the records of jobs leave the state.
 const BLOCKS_TIMEOUT: Duration = Duration::from_secs(600);
@@ -60,6 +60,8 @@ impl Customer {
         let requests = [model.read_request(&inputs[0])?];
         let client = Client::testnet_at(&net.file(""))?.with_state_dir(&net.file("state"));
         let customer = Self { client, wallet: Wallet::dev("client-0")?, model, requests, net };
+        // The others learn their fuel limit from the first.
+        customer.run_while(|sent| sent < 1)?;
         customer.run_while(|sent| sent < 20)?;
         Ok(customer)
     }
@@ -70,17 +72,23 @@ impl Customer {
 
     /// Submits jobs while `goes_on` is true for the number of those sent, and waits for all their
     /// outputs. Returns their number.
-    fn run_while(&self, goes_on: impl Fn(u64) -> bool) -> Result<u64> {
-        let orders = (0..).take_while(|sent| goes_on(*sent)).map(|_| self.order());
-        let ends = Mutex::new(Vec::new());
-        self.client.run_many(&self.wallet, orders, IN_FLIGHT, |_, job| {
-            let result = job.and_then(|job| job.require_answers());
-            if let Ok(mut ends) = ends.lock() {
-                ends.push(result.map_err(anyhow::Error::from));
+    fn run_while(&self, goes_on: impl Fn(u64) -> bool + Sync) -> Result<u64> {
+        let Self { client, wallet, .. } = self;
+        let order = self.order();
+        let sent = AtomicU64::new(0);
+        let take_next = |sent| goes_on(sent).then_some(sent + 1);
+        let work = || -> Result<()> {
+            while sent.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take_next).is_ok() {
+                client.run(wallet, &order)?.require_answers()?;
             }
+            Ok(())
+        };
+        std::thread::scope(|scope| {
+            let threads: Vec<_> = (0..IN_FLIGHT).map(|_| scope.spawn(work)).collect();
+            let mut ends = threads.into_iter().map(|thread| thread.join());
+            ends.try_for_each(|end| end.map_err(|_| anyhow!("a worker has panicked"))?)
         })?;
-        let ends = ends.into_inner().map_err(|_| anyhow!("a worker has panicked"))?;
-        ends.into_iter().try_fold(0, |count, end| end.map(|()| count + 1))
+        Ok(sent.into_inner())
     }
 
     fn wait_for_blocks(&self, count: u64) -> Result<()> {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use palisade_api::amount::format_pal;
 use palisade_api::{ErrorCode, Exit, Problem};
 use palisade_clock::Deadline;
-use palisade_protocol::job::JobSecret;
+use palisade_protocol::digest::JobId;
 use palisade_protocol::params::ModelPrice;
 use palisade_protocol::tx::TxBody;
 use palisade_protocol::units::Amount;
@@ -16,19 +16,20 @@ use palisade_requests::{RequestError, Response};
 
 use super::batch::{Batch, Needs};
 use super::fuel::limit_max;
-use super::recorded::RecordedJob;
-use super::{Answer, JobOrder, OrderResult, ProvenJob, Quote, Record, in_doubt};
+use super::{Answer, JobOrder, OrderResult, ProvenJob, Quote, in_doubt};
 use crate::members::check_listing;
 use crate::payments::{Payment, is_not_admitted};
 use crate::registry::{Purpose, PushCost, PushRequest};
 use crate::transport::POLL_INTERVAL;
-use crate::{Client, Input, Result, Wallet};
+use crate::{Client, Input, JobEnding, Result, Wallet};
 
 /// What an order has spent before its current job.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Attempts {
     /// Set once it has pushed its model. It does so only once, however often nodes say that it has to.
     pub(super) push: Option<PushCost>,
+    /// The fee of the transaction that has pushed it.
+    pub(super) push_tx_fee: Amount,
     /// The proven cost of its earlier jobs.
     pub(super) cost: Amount,
 }
@@ -60,57 +61,40 @@ impl Attempts {
 }
 
 /// What the jobs of an order have achieved so far.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Responses {
+#[derive(Debug, Default)]
+struct Responses {
     result: Option<OrderResult>,
     needs: Needs,
 }
 
-/// An order that is being carried out.
+/// What an order keeps from one of its jobs to the next.
 #[derive(Debug)]
-pub(super) struct OpenOrder<'a> {
+pub(super) struct OrderState<'a> {
     pub(super) client: &'a Client,
     pub(super) wallet: &'a Wallet,
     pub(super) order: JobOrder<'a>,
-    /// `None` draws a new one for each job.
-    pub(super) secret: Option<JobSecret>,
+    /// The first job that was signed for it.
+    pub(super) first_job: Option<JobId>,
     /// The requests of the current job.
     pub(super) batch: Arc<Batch<'a>>,
     pub(super) attempts: Attempts,
-    pub(super) responses: Responses,
-    /// The jobs before the current one, as the caller stores them.
-    pub(super) ended: Vec<RecordedJob>,
+    responses: Responses,
     /// The time spent on making the model ready since the last job was signed.
     pub(super) distribution: Duration,
-    /// Whether [`Client::run_many`] has priced the current job anew after a rejection.
-    pub(super) is_repriced: bool,
 }
 
-impl<'a> OpenOrder<'a> {
+impl<'a> OrderState<'a> {
     pub(super) fn new(client: &'a Client, wallet: &'a Wallet, order: JobOrder<'a>) -> Result<Self> {
-        let (batch, (attempts, responses, ended)) =
-            (Arc::new(Batch::first(&order)?), Default::default());
         Ok(Self {
             client,
             wallet,
             order,
-            secret: None,
+            first_job: None,
+            batch: Arc::new(Batch::first(&order)?),
+            attempts: Attempts::default(),
+            responses: Responses::default(),
             distribution: Duration::ZERO,
-            is_repriced: false,
-            batch,
-            attempts,
-            responses,
-            ended,
         })
-    }
-
-    /// Continues with the requests of a job that was signed earlier. The first job has all of them.
-    pub(super) fn select(&mut self, positions: &[usize]) -> Result<()> {
-        if self.responses.result.is_some() {
-            let batch = Batch::resubmission(&self.order, &self.responses.needs, positions.to_vec());
-            self.batch = Arc::new(batch.ok_or_else(other_order)?);
-        }
-        if self.batch.positions == positions { Ok(()) } else { Err(other_order()) }
     }
 
     pub(super) fn quote(&self) -> Result<Quote> {
@@ -122,14 +106,17 @@ impl<'a> OpenOrder<'a> {
         )
     }
 
-    pub(super) fn make_ready(&mut self, job_price: Amount, record: Record<'_>) -> Result<()> {
+    pub(super) fn make_ready(&mut self, job_price: Amount) -> Result<()> {
         if self.attempts.push.is_some() {
             return Ok(());
         }
         let purpose = self.attempts.push_for(&self.order, job_price);
         let request = PushRequest { wallet: self.wallet, model: self.order.model, purpose };
         let started = palisade_clock::now();
-        self.attempts.push = self.client.make_ready(request, record)?;
+        if let Some((cost, tx)) = self.client.make_ready(request)? {
+            self.attempts.push = Some(cost);
+            self.attempts.push_tx_fee = tx.fee;
+        }
         self.distribution += started.elapsed();
         Ok(())
     }
@@ -138,7 +125,7 @@ impl<'a> OpenOrder<'a> {
     ///
     /// A node that has refused the job could still have it included, so it is never signed anew here.
     /// If the registration takes its nonce, the wait for the job finds the proof of that.
-    pub(super) fn readmit(&mut self, payment: &Payment<'_>, record: Record<'_>) -> Result<()> {
+    pub(super) fn readmit(&mut self, payment: &Payment<'_>) -> Result<()> {
         let client = self.client;
         let job_price = match payment.tx.body() {
             Some(TxBody::SubmitJob(job)) => job.spec.max_price,
@@ -159,7 +146,7 @@ impl<'a> OpenOrder<'a> {
             }
             if self.attempts.push.is_none() {
                 client.forget_readiness(self.order.model.root());
-                self.make_ready(job_price, record)?;
+                self.make_ready(job_price)?;
             }
             deadline.get_or_insert(Deadline::after(client.transport.timeouts().retry));
         }
@@ -192,7 +179,8 @@ impl<'a> OpenOrder<'a> {
         problem
     }
 
-    /// Counts the cost of the current job, downloads its responses, and learns from them.
+    /// Downloads the responses of the current job, closes it in the journal, counts its cost, and learns
+    /// from it.
     pub(super) fn collect(&mut self, job: &ProvenJob, input: Arc<Input>) -> Result<()> {
         let job = job.with_model(&self.order.model.manifest)?.after(self.attempts);
         check_listing(self.order.model, job.statement())?;
@@ -202,8 +190,10 @@ impl<'a> OpenOrder<'a> {
             .then(download)
             .transpose()
             .map_err(|problem| in_doubt(&job.job(), problem))?;
+        let ending = output.as_ref().map_or(JobEnding::Failed(&job), JobEnding::Answered);
+        let closed = self.client.journal.close_job(&job.job(), ending);
+        closed.map_err(|problem| not_stored(&job.job(), &problem))?;
         self.attempts.cost = self.attempts.cost.saturating_add(job.cost());
-        self.is_repriced = false;
         let (Responses { result, needs }, limits) = (&mut self.responses, job.statement().limits);
         let result = result.get_or_insert_with(|| OrderResult::new(job.clone()));
         match output {
@@ -220,7 +210,7 @@ impl<'a> OpenOrder<'a> {
     }
 
     /// Follows [`Self::collect`]. Returns the result of the order, or `None` if another job is to follow.
-    pub(super) fn conclude(&mut self) -> Result<Option<OrderResult>> {
+    pub(super) fn result_or_next_batch(&mut self) -> Result<Option<OrderResult>> {
         let Some(mut result) = self.responses.result.clone() else {
             return Ok(None);
         };
@@ -320,6 +310,9 @@ fn rules_out_a_job(problem: &Problem) -> bool {
         || Exit::of(problem.exit_code) == Exit::JobFailed
 }
 
-pub(super) fn other_order() -> Problem {
-    Problem::new(ErrorCode::Usage, "the recorded transaction is not a job for this order")
+/// The journal's own error would suggest that the order can be repeated.
+fn not_stored(job: &JobId, cause: &Problem) -> Problem {
+    let text = format!("job {job} has ended, but is not recorded: {}", cause.detail);
+    Problem::new(ErrorCode::JobInDoubt, text)
+        .hint(format!("Do not submit it again. Once the database works: palisade job watch {job}"))
 }

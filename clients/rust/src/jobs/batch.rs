@@ -1,7 +1,7 @@
 //! Decides which requests share a job, and divides the job's limits among them.
 //!
-//! The limits of requests are part of a job's input. A client that was killed must build that input again
-//! to recognise the job that it has paid for. So nothing here depends on what a client has learnt: the
+//! The limits of requests are part of a job's input. A retry must build that input again
+//! to recognise a rejected job. So nothing here depends on what a client has learnt: the
 //! input follows from the requests, the model's card, the order's earlier responses and the job's limits.
 
 use std::borrow::Cow;
@@ -55,7 +55,7 @@ pub(super) struct Batch<'a> {
 }
 
 impl Client {
-    /// Divides requests into consecutive parts that each fit one job, for [`Self::run_many`]. The parts
+    /// Divides requests into consecutive parts that each fit one job. The parts
     /// depend only on the requests, the model and the chain's parameters.
     ///
     /// # Errors

@@ -285,6 +285,9 @@ mod tests {
 
     use super::*;
 
+    /// The most jobs with a guessed limit that a bulk call should have to wait for.
+    const GUESSES_MAX: usize = 32;
+
     #[derive(Deserialize)]
     struct Vectors {
         short: u64,
@@ -335,7 +338,7 @@ mod tests {
                     assert!((needed..2 * needed).contains(&limit.fuel.0), "{tokens}: {limit:?}");
                 }
             }
-            assert!(guesses <= crate::jobs::many::GUESSES_AWAITED_MAX, "{guesses}");
+            assert!(guesses <= GUESSES_MAX, "{guesses}");
         }
     }
 }

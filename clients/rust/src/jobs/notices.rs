@@ -40,7 +40,7 @@ struct Tables {
 #[derive(Debug)]
 struct Waiter {
     is_noticed: Arc<AtomicBool>,
-    wake: Sender<Option<JobId>>,
+    wake: Sender<()>,
 }
 
 #[derive(Debug)]
@@ -77,12 +77,8 @@ impl Drop for Subscription {
 }
 
 impl Notices {
-    /// Registers a waiter. `wake` gets the job's id with its notice.
-    pub(super) fn subscribe(
-        self: &Arc<Self>,
-        job: JobId,
-        wake: &Sender<Option<JobId>>,
-    ) -> Subscription {
+    /// Registers a waiter. `wake` gets a message with the job's notice.
+    pub(super) fn subscribe(self: &Arc<Self>, job: JobId, wake: &Sender<()>) -> Subscription {
         let mut tables = lock(&self.0);
         tables.last_serial += 1;
         let (key, is_noticed) = ((job, tables.last_serial), Arc::new(AtomicBool::new(false)));
@@ -192,7 +188,7 @@ impl Reader {
             for (_, waiter) in tables.waiters.range((job, 0)..=(job, u64::MAX)) {
                 if !waiter.is_noticed.swap(true, Ordering::AcqRel) {
                     // The waiter may be ending.
-                    let _is_waiting = waiter.wake.send(Some(job)).is_ok();
+                    let _is_waiting = waiter.wake.send(()).is_ok();
                 }
             }
         }

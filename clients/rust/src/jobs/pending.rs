@@ -10,12 +10,12 @@ use std::time::Duration;
 use palisade_api::jobs::Job;
 use palisade_api::{ErrorCode, Problem};
 use palisade_clock::Deadline;
-use palisade_protocol::digest::{Address, JobId};
+use palisade_protocol::digest::{Address, JobId, TxId};
 
 use super::in_doubt;
 use super::notices::Subscription;
 use crate::payments::{
-    Follower, Payment, TxOutcome, expired, is_not_admitted, is_retryable, require_applied,
+    Follower, Payment, TxOutcome, is_not_admitted, is_retryable, require_applied,
 };
 use crate::transport::POLL_INTERVAL;
 use crate::{Client, ProvenJob, Result, Transport};
@@ -32,10 +32,18 @@ const SECOND_OPINIONS: u32 = 18;
 #[derive(Debug)]
 pub(super) enum JobEnd {
     Proven(Box<ProvenJob>),
-    /// A committed block has another transaction with its nonce, so it may be signed again.
-    Replaced,
-    /// Its transaction is proven to have expired. A node can send the same error, but not this.
-    Expired(Problem),
+    NotRun(NotRun),
+}
+
+/// Why a job has never run, and never will. A node's error can have the same code, but is never this.
+#[derive(Debug)]
+pub(super) enum NotRun {
+    /// A committed block has this other transaction with its nonce.
+    Replaced(TxId),
+    /// Its transaction is proven to have expired.
+    Expired,
+    /// Two nodes say that the ledger did not apply its transaction.
+    Refused(Problem),
 }
 
 #[derive(Debug)]
@@ -46,7 +54,7 @@ pub(super) struct PendingJob<'a> {
     /// The job's client, once it is known.
     account: Option<Address>,
     /// `None` for a job that was submitted earlier.
-    pub(super) payment: Option<Payment<'a>>,
+    payment: Option<Payment<'a>>,
     /// Created by the first check that finds no job, so that its time counts from there.
     follower: Option<Follower>,
     is_included: bool,
@@ -57,7 +65,7 @@ pub(super) struct PendingJob<'a> {
     give_up_at: Option<Deadline>,
     second_opinion_at: Deadline,
     second_opinions: usize,
-    pub(super) check_at: Deadline,
+    check_at: Deadline,
 }
 
 impl<'a> PendingJob<'a> {
@@ -66,7 +74,7 @@ impl<'a> PendingJob<'a> {
         client: &Client,
         id: JobId,
         payment: Option<Payment<'a>>,
-        wake: &Sender<Option<JobId>>,
+        wake: &Sender<()>,
     ) -> Self {
         let mut job = Self {
             id,
@@ -96,12 +104,18 @@ impl<'a> PendingJob<'a> {
     }
 
     /// Whether a notice has arrived that [`Self::advance`] has not acted on.
-    pub(super) fn has_notice(&self) -> bool {
+    fn has_notice(&self) -> bool {
         !self.is_notice_used && self.subscription.is_noticed()
     }
 
     pub(super) fn check_at_once(&mut self) {
         self.check_at = Deadline::after(Duration::ZERO);
+    }
+
+    /// Notes that a block has the job's transaction, so that nodes can describe the job now.
+    pub(super) fn note_inclusion(&mut self) {
+        self.is_included = true;
+        self.check_at_once();
     }
 
     /// Whether the last error means that nodes have dropped the job and do not admit it for now. The
@@ -131,7 +145,7 @@ impl<'a> PendingJob<'a> {
     pub(super) fn wait(
         &mut self,
         client: &Client,
-        woken: &Receiver<Option<JobId>>,
+        woken: &Receiver<()>,
         mut on_report: impl FnMut(&Job),
     ) -> Result<JobEnd> {
         loop {
@@ -143,11 +157,7 @@ impl<'a> PendingJob<'a> {
     }
 
     /// Acts on the notice, or checks the job; `None` if the wait goes on.
-    pub(super) fn advance(
-        &mut self,
-        client: &Client,
-        on_report: impl FnMut(&Job),
-    ) -> Result<Option<JobEnd>> {
+    fn advance(&mut self, client: &Client, on_report: impl FnMut(&Job)) -> Result<Option<JobEnd>> {
         let node = client.transport.pinned();
         let has_notice = self.has_notice();
         self.is_notice_used |= has_notice;
@@ -159,7 +169,7 @@ impl<'a> PendingJob<'a> {
             (Some(JobEnd::Proven(_)), Some(account)) => {
                 client.notices.rate(account, has_notice || self.has_notice());
                 if let Some(payment) = &self.payment {
-                    client.sent.drop_rivals(&client.genesis.chain_id, &payment.tx, || true);
+                    client.drop_rivals(&payment.tx, || true);
                 }
             }
             _ => self.schedule_check(client),
@@ -257,11 +267,16 @@ impl<'a> PendingJob<'a> {
             let follower = self.follower.get_or_insert_with(|| Follower::new(client));
             let outcome = follower.step(client, payment);
             self.is_refused = outcome.as_ref().is_err_and(is_not_admitted);
-            match outcome? {
-                Some(TxOutcome::Included(found)) => drop(require_applied(&found)?),
-                Some(TxOutcome::Replaced(_)) => return Ok(Some(JobEnd::Replaced)),
-                Some(TxOutcome::Expired) => return Ok(Some(JobEnd::Expired(expired(&payment.tx)))),
+            let not_run = match outcome? {
+                Some(TxOutcome::Included(found)) => {
+                    require_applied(&found).err().map(NotRun::Refused)
+                }
+                Some(TxOutcome::Replaced(other)) => Some(NotRun::Replaced(other)),
+                Some(TxOutcome::Expired) => Some(NotRun::Expired),
                 None => return Ok(None),
+            };
+            if let Some(not_run) = not_run {
+                return Ok(Some(JobEnd::NotRun(not_run)));
             }
             self.is_included = true;
         }

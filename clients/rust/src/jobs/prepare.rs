@@ -6,16 +6,15 @@ use palisade_api::ErrorCode;
 use palisade_keystore::format::random;
 use palisade_protocol::digest::JobId;
 use palisade_protocol::job::{JobSecret, JobSpec, input_proof};
-use palisade_protocol::statement::JobLimits;
 use palisade_protocol::tx::{SubmitJob, TxBody};
 
-use super::attempts::OpenOrder;
+use super::Quote;
+use super::attempts::OrderState;
 use super::batch::Batch;
 use super::fuel::FuelPolicy;
 use super::quote::{Prices, spec_of};
-use super::{Quote, Record};
 use crate::payments::{Payment, Slot};
-use crate::{Client, Input, Model, Result, SignedTx, Transport, Wallet};
+use crate::{Client, Input, Model, NewJob, Result, SignedTx, Transport, Wallet};
 
 /// What a client remembers from one job to the next.
 #[derive(Debug, Default)]
@@ -31,21 +30,27 @@ pub(crate) struct JobFiles<'a> {
     pub(super) model: &'a Model,
     /// With the secret of this job.
     pub(crate) input: Arc<Input>,
-    /// Whether the client has drawn the secret, so that the caller depends on no particular one.
-    pub(super) is_secret_drawn: bool,
+    batch: Arc<Batch<'a>>,
+    /// `None` if this is the first job of its order.
+    first_job: Option<JobId>,
 }
 
 impl JobFiles<'_> {
-    pub(crate) fn drawn_secret(&self) -> Option<JobSecret> {
-        self.input.secret().filter(|_| self.is_secret_drawn)
+    pub(crate) fn to_new_job(&self, id: JobId) -> NewJob<'_> {
+        NewJob {
+            id,
+            model: self.model.root(),
+            first_job: self.first_job.unwrap_or(id),
+            input: &self.input.bundle,
+            positions: &self.batch.positions,
+        }
     }
 }
 
 /// A job that lacks only its nonce and the height from which its expiry counts.
 #[derive(Debug)]
 pub(super) struct PreparedJob<'a> {
-    pub(super) files: JobFiles<'a>,
-    batch: Arc<Batch<'a>>,
+    files: JobFiles<'a>,
     spec: JobSpec,
     pub(super) quote: Quote,
     is_fuel_limit_given: bool,
@@ -74,18 +79,14 @@ impl<'a> PreparedJob<'a> {
     fn rejected_before(&self, slot: Slot<'_>) -> Option<(JobSpec, Payment<'a>)> {
         let own = &self.spec;
         let equal = slot.rejected.iter().filter_map(|earlier| {
-            let secret = if self.files.is_secret_drawn {
-                earlier.secret?
-            } else {
-                self.files.input.secret()?
-            };
+            let secret = earlier.secret?;
             let TxBody::SubmitJob(SubmitJob { spec, .. }) = earlier.tx.body()? else {
                 return None;
             };
             let is_alike = (&spec.model, &spec.listing, &spec.params, spec.input.file_bytes)
                 == (&own.model, &own.listing, &own.params, own.input.file_bytes)
                 && (spec.fuel_limit == own.fuel_limit || !self.is_fuel_limit_given);
-            let input = is_alike.then(|| self.batch.input(&secret, spec.limits()).ok())?;
+            let input = is_alike.then(|| self.files.batch.input(&secret, spec.limits()).ok())?;
             let input = Arc::new(input.filter(|input| input.root() == spec.input_root())?);
             let files = JobFiles { input, ..self.files.clone() };
             Some((spec, Payment::of_job(earlier.tx.clone(), files)))
@@ -100,24 +101,22 @@ impl<'a> PreparedJob<'a> {
     }
 }
 
-impl<'a> OpenOrder<'a> {
-    /// The files of the current job, if it has these limits.
-    pub(super) fn files(&self, limits: JobLimits) -> Result<JobFiles<'a>> {
-        let secret = self.secret.map_or_else(|| random().map(JobSecret), Ok)?;
-        let (input, is_secret_drawn) =
-            (Arc::new(self.batch.input(&secret, limits)?), self.secret.is_none());
-        Ok(JobFiles { wallet: self.wallet, model: self.order.model, input, is_secret_drawn })
-    }
-
+impl<'a> OrderState<'a> {
     /// Does all that may take long before the account is locked and the job is signed.
-    pub(super) fn prepare(&mut self, record: Record<'_>) -> Result<PreparedJob<'a>> {
+    pub(super) fn prepare(&mut self) -> Result<PreparedJob<'a>> {
         let (client, account, batch) =
             (self.client, self.wallet.address(), Arc::clone(&self.batch));
         client.check_access(account)?;
         let quote = self.quote()?;
-        self.make_ready(quote.price, record)?;
+        self.make_ready(quote.price)?;
         let spec = spec_of(&batch, quote.fuel_limit, &client.params()?);
-        let files = self.files(spec.limits())?;
+        let files = JobFiles {
+            wallet: self.wallet,
+            model: self.order.model,
+            input: Arc::new(batch.input(&JobSecret(random()?), spec.limits())?),
+            batch,
+            first_job: self.first_job,
+        };
         if !files.input.is_small() {
             // The node that takes the upload becomes the current one, and so gets the transaction.
             let uploaded = client.transport.on_any_ready_node(|node| {
@@ -134,7 +133,7 @@ impl<'a> OpenOrder<'a> {
         }
         if self.order.expiry_blocks.is_some() {
             // A short expiry must count from the present height.
-            client.sent.forget_view(&client.genesis.chain_id, &account);
+            client.accounts.forget_view(&account);
         }
         let spec = JobSpec {
             input: files.input.manifest.reference(),
@@ -143,13 +142,7 @@ impl<'a> OpenOrder<'a> {
             priority_fee: quote.priority_fee,
             ..spec
         };
-        Ok(PreparedJob {
-            files,
-            batch,
-            spec,
-            quote,
-            is_fuel_limit_given: self.order.fuel_limit.is_some(),
-        })
+        Ok(PreparedJob { files, spec, quote, is_fuel_limit_given: self.order.fuel_limit.is_some() })
     }
 }
 

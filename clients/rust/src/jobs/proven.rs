@@ -145,6 +145,12 @@ impl ProvenJob {
         self.attempts.model_price().deposit
     }
 
+    /// The fee of the transaction with which this call has pushed the model, or zero.
+    #[must_use]
+    pub const fn model_tx_fee(&self) -> Amount {
+        self.attempts.push_tx_fee
+    }
+
     /// [`Self::cost`], [`Self::model_fee`], and the cost of the order's earlier jobs.
     #[must_use]
     pub fn total_cost(&self) -> Amount {

@@ -78,7 +78,8 @@ pub struct Quote {
     pub model_fee: Amount,
     /// What pushing the model would lock, until it is removed or dropped.
     pub model_deposit: Amount,
-    pub(super) is_fuel_guessed: bool,
+    /// Whether the fuel limit may be far off, so that further jobs should wait to learn from this one.
+    pub is_fuel_guessed: bool,
     pub(super) expiry_blocks: u64,
 }
 

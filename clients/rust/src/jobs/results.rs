@@ -169,7 +169,11 @@ impl<'a> Answer<'a> {
         self.known_proof().map(Proof::without_request)
     }
 
-    fn known_proof(self) -> Result<Proof> {
+    /// The proof with the response, and with the request if that is at hand.
+    ///
+    /// To store many, keep the [`Proof::request_part`] of each, and only once the [`Proof::job_part`] of
+    /// [`ProvenJob::proof`], which they all share.
+    pub fn known_proof(self) -> Result<Proof> {
         self.result
             .proofs
             .proof(self.index)

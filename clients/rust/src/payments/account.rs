@@ -24,6 +24,14 @@ impl Client {
         idle + self.time_of_blocks(self.genesis.params.scaled_blocks(VIEW_BLOCKS))
     }
 
+    /// The first nonce of an account that no proven block has used.
+    ///
+    /// # Errors
+    /// As [`Self::catch_up`].
+    pub fn proven_nonce(&self, account: &Address) -> Result<u64> {
+        Ok(self.view(account)?.nonce)
+    }
+
     /// The account under the newest header, up to which the client catches up.
     pub(super) fn view(&self, account: &Address) -> Result<AccountView> {
         let (header, nonce) = self.newest(self.state_proof_age_max(), |node| {

@@ -4,7 +4,7 @@
 //!
 //! ```text
 //! sent    -> pending     in the mempool of a node
-//! sent    -> rejected    nodes say so, which proves nothing: it stays on file
+//! sent    -> rejected    nodes say so, which proves nothing: it stays in the journal
 //! rejected -> sent       the user repeats the payment
 //! pending -> included    a block contains it
 //! pending -> unknown     the node has lost it, or a block used its nonce
@@ -56,14 +56,13 @@ impl AccountView {
     }
 }
 
-/// The first `count` nonces that neither a proven block nor `sent` has a transaction for; `None` if
-/// nodes would not accept all of them yet.
-pub(super) fn free_nonces(view: &AccountView, sent: &[SignedTx], count: usize) -> Option<Vec<u64>> {
+/// The first nonce that neither a proven block nor `sent` has a transaction for; `None` if nodes would
+/// not accept it yet.
+pub(super) fn free_nonce(view: &AccountView, sent: &[SignedTx]) -> Option<u64> {
     let used: BTreeSet<u64> =
         sent.iter().map(|tx| tx.nonce).filter(|nonce| *nonce >= view.nonce).collect();
-    let accepted = view.nonce..view.nonce.saturating_add(NONCE_AHEAD_MAX);
-    let free: Vec<u64> = accepted.filter(|nonce| !used.contains(nonce)).take(count).collect();
-    (free.len() == count).then_some(free)
+    let mut accepted = view.nonce..view.nonce.saturating_add(NONCE_AHEAD_MAX);
+    accepted.find(|nonce| !used.contains(nonce))
 }
 
 /// Classification of an error from sending a transaction, by whether it can still be included.
@@ -136,11 +135,13 @@ mod tests {
     #[test]
     fn a_nonce_is_used_once() {
         let sent = [5, 6, 8].map(payment);
-        let free = |nonce, count| free_nonces(&view(9, nonce), &sent, count);
-        assert_eq!(free(5, 3), Some(vec![7, 9, 10]));
-        assert_eq!(free(10, 2), Some(vec![10, 11]), "another host has used nonce 9");
-        let most = usize::try_from(NONCE_AHEAD_MAX).unwrap() - sent.len();
-        assert_eq!((free(5, most).is_some(), free(5, most + 1)), (true, None));
+        assert_eq!(free_nonce(&view(9, 5), &sent), Some(7));
+        assert_eq!(free_nonce(&view(9, 10), &sent), Some(10), "another host has used nonce 9");
+        let [tx, ..] = sent;
+        let all: Vec<_> =
+            (0..NONCE_AHEAD_MAX).map(|nonce| SignedTx { nonce, ..tx.clone() }).collect();
+        assert_eq!(free_nonce(&view(9, 0), &all), None);
+        assert_eq!(free_nonce(&view(9, 1), &all), Some(NONCE_AHEAD_MAX));
     }
 
     #[test]

@@ -1,5 +1,7 @@
 //! Finds the final state of a sent transaction, and sends it again while nodes lack it.
 
+use std::collections::BTreeSet;
+
 use palisade_api::txs::{Transaction, TransactionResult, TransactionStatus};
 use palisade_api::{ErrorCode, Problem};
 use palisade_clock::Deadline;
@@ -9,7 +11,7 @@ use palisade_terminal::Task;
 use super::tx_errors::{in_doubt, require_applied};
 use super::{Payment, found_in_block, is_not_admitted};
 use crate::transport::POLL_INTERVAL;
-use crate::{Client, Result, Transport};
+use crate::{Client, Result, SignedTx, Transport};
 
 /// Number of turns that nodes get to have a transaction included before the wait for it ends.
 const TURNS: u32 = 18;
@@ -23,6 +25,15 @@ pub(crate) enum TxOutcome {
     /// A committed block has this other transaction with the same nonce.
     Replaced(TxId),
     /// A proof shows that the chain has passed its last height without including it.
+    Expired,
+}
+
+/// What proofs show about a transaction, whatever nodes say about it.
+pub(crate) enum ProvenState {
+    /// Its nonce is unused, and a block may still include it.
+    Undecided,
+    Included,
+    Replaced(TxId),
     Expired,
 }
 
@@ -64,7 +75,8 @@ impl Follower {
         client: &Client,
         payment: &Payment<'_>,
     ) -> Result<Option<TxOutcome>> {
-        let (node, tx, chain) = (client.transport.pinned(), &payment.tx, &client.genesis.chain_id);
+        let node = client.transport.pinned();
+        let tx = &payment.tx;
         let url = node.url();
         let outcome = client.find_outcome(&node, payment);
         let is_unproven = matches!(&outcome, Ok(Some(outcome)) if outcome.is_unproven());
@@ -87,8 +99,8 @@ impl Follower {
                     TxOutcome::Included(Transaction { height: Some(height), .. }) => {
                         node.record_height(*height);
                     }
-                    TxOutcome::Replaced(_) => client.sent.forget_view(chain, &tx.signer.address()),
-                    TxOutcome::Expired => client.sent.forget(chain, tx),
+                    TxOutcome::Replaced(_) => client.accounts.forget_view(&tx.signer.address()),
+                    TxOutcome::Expired => client.forget_tx(tx),
                     TxOutcome::Included(_) => {}
                 }
                 return Ok(Some(outcome));
@@ -114,7 +126,7 @@ impl Follower {
             }
         };
         if self.deadline.passed() {
-            client.sent.forget_view(chain, &tx.signer.address());
+            client.accounts.forget_view(&tx.signer.address());
             return Err(in_doubt(&tx.id, Some(tx.valid_until), &error));
         }
         Ok(None)
@@ -132,6 +144,32 @@ impl Client {
             }
             std::thread::sleep(POLL_INTERVAL.min(self.time_of_blocks(1)));
         }
+    }
+
+    /// Finds the state of a transaction from proofs alone, without sending it or waiting for it.
+    pub(crate) fn proven_state(&self, tx: &SignedTx) -> Result<ProvenState> {
+        let view = self.view(&tx.signer.address())?;
+        if view.proves_expired(tx) {
+            return Ok(ProvenState::Expired);
+        }
+        if view.nonce <= tx.nonce {
+            return Ok(ProvenState::Undecided);
+        }
+        let tip = view.height.previous();
+        Ok(match self.transport.on_any_node(|node| self.find_spender(node, tx, tip))? {
+            Some((_, id)) if id == tx.id => ProvenState::Included,
+            Some((_, other)) => ProvenState::Replaced(other),
+            None => ProvenState::Expired,
+        })
+    }
+
+    /// Whether two different nodes say that an included transaction had no effect, as [`Follower`] requires.
+    pub(crate) fn is_failure_confirmed(&self, tx: &SignedTx) -> bool {
+        let claimants = self.transport.each_node().filter(|node| {
+            let result = node.tx(&tx.id.to_string()).ok().and_then(|found| found.result);
+            matches!(result, Some(TransactionResult::Failed { .. }))
+        });
+        claimants.map(|node| node.url().to_owned()).collect::<BTreeSet<_>>().len() > 1
     }
 
     /// Asks a node for the final state of a transaction; `None` if it has none yet. Resends the

@@ -66,7 +66,7 @@ impl Client {
             refuse!(ErrorCode::ProofFalse, "block {height} does not have transaction {}", tx.id);
         }
         self.follow_through(node, &light).or_else(|_| self.check_committed(node, &block.header))?;
-        self.sent.drop_rivals(&self.genesis.chain_id, tx, || self.check_certified(&block).is_ok());
+        self.drop_rivals(tx, || self.check_certified(&block).is_ok());
         Ok(())
     }
 }

@@ -1,33 +1,33 @@
-//! Chooses the nonces of an account's next transactions, records them, and sends them.
+//! Chooses the nonce of an account's next transaction, commits that to the journal, and sends it.
 //!
 //! A node is asked for a proof of the nonce only every few seconds, after an error, and after another
-//! process has paid. In between, nonces are counted from the record of sent transactions.
+//! process has paid. In between, nonces are counted from the sent transactions.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
-use palisade_api::{ErrorCode, Problem, refuse};
+use palisade_api::{ErrorCode, refuse};
 use palisade_clock::Deadline;
 use palisade_protocol::digest::Address;
-use palisade_protocol::units::Height;
+use palisade_protocol::params::ModelPrice;
+use palisade_protocol::tx::TxBody;
+use palisade_protocol::units::{Amount, Height};
 
 use super::account::VIEW_BLOCKS;
-use super::decisions::{AccountView, SendError, after_send_error, free_nonces, is_retryable};
+use super::decisions::{AccountView, SendError, after_send_error, free_nonce, is_retryable};
 use super::sent_txs::{Rejected, SentTxs};
 use super::signed_tx::SignedTx;
 use super::tx_errors::in_doubt;
 use crate::jobs::JobFiles;
 use crate::transport::POLL_INTERVAL;
-use crate::{Client, Result, Transport, Wallet, lock};
-
-/// Number of connections over which the transactions of a batch are sent.
-const CONNECTIONS: usize = 4;
+use crate::{Client, NewPayment, Result, Transport, Wallet};
 
 /// A signed transaction, with the files that a node needs before it accepts it.
 #[derive(Clone, Debug)]
 pub(crate) struct Payment<'a> {
     pub(crate) tx: SignedTx,
     pub(crate) files: Option<JobFiles<'a>>,
+    /// The most that the registration of a model pays and locks. It is zero for other transactions.
+    pub(crate) model_price_max: ModelPrice,
 }
 
 /// What the next payment of an account is made from.
@@ -48,109 +48,116 @@ pub(crate) struct Sent<'a> {
 }
 
 impl<'a> Payment<'a> {
-    pub(crate) const fn of(tx: SignedTx) -> Self {
-        Self { tx, files: None }
+    pub(crate) fn of(tx: SignedTx) -> Self {
+        Self { tx, files: None, model_price_max: ModelPrice::default() }
     }
 
     pub(crate) fn of_job(tx: SignedTx, files: JobFiles<'a>) -> Self {
         let input = files.input.is_small().then(|| Arc::clone(&files.input));
-        Self { tx: SignedTx { input, ..tx }, files: Some(files) }
+        Self { files: Some(files), ..Self::of(SignedTx { input, ..tx }) }
     }
 
     fn to_rejected(&self) -> Rejected {
-        let secret = self.files.as_ref().and_then(JobFiles::drawn_secret);
+        let secret = self.files.as_ref().and_then(|files| files.input.secret());
         Rejected { tx: SignedTx { input: None, ..self.tx.clone() }, secret }
+    }
+
+    fn to_new_payment(&self, client: &Client) -> NewPayment<'_> {
+        let job_price = match self.tx.body() {
+            Some(TxBody::SubmitJob(job)) => job.spec.max_price,
+            _ => Amount::ZERO,
+        };
+        let job = self.files.as_ref().zip(self.tx.job_id(&client.genesis.chain_id));
+        NewPayment {
+            tx: &self.tx,
+            cost_max: self
+                .tx
+                .fee
+                .saturating_add(job_price)
+                .saturating_add(self.model_price_max.fee),
+            deposit_max: self.model_price_max.deposit,
+            job: job.map(|(files, id)| files.to_new_job(id)),
+        }
     }
 }
 
 impl Client {
-    /// As [`Self::send_batch`], for one payment.
-    pub(crate) fn send_one<'a>(
-        &self,
-        wallet: &Wallet,
-        mut sign: impl FnMut(Slot<'_>) -> Result<Payment<'a>>,
-    ) -> Result<Sent<'a>> {
-        let sent = self.send_batch(wallet, 1, |_, slot| sign(slot))?.pop();
-        sent.unwrap_or_else(|| Err(Problem::new(ErrorCode::Internal, "the batch is empty")))
-    }
-
-    /// Signs and sends the account's next `count` transactions. `sign` gets the position in the
-    /// batch and its slot. Other payments of this account wait meanwhile.
+    /// Signs, commits and sends the account's next transaction. Other payments of this account wait
+    /// meanwhile.
     ///
-    /// If the call fails, nothing was sent. An item fails if its transaction was rejected, but not
-    /// if only the answer was lost: a `Follower` then sends it again or finds its outcome.
-    pub(crate) fn send_batch<'a>(
+    /// This fails if the transaction was rejected, but not if only the answer was lost: a `Follower`
+    /// then sends it again or finds its outcome.
+    pub(crate) fn send<'a>(
         &self,
         wallet: &Wallet,
-        count: usize,
-        mut sign: impl FnMut(usize, Slot<'_>) -> Result<Payment<'a>>,
-    ) -> Result<Vec<Result<Sent<'a>>>> {
-        let (mut sent, view, mut nonces) = self.reserve_nonces(&wallet.address(), count)?;
-        let (mut rejected, mut payments) = (sent.rejected().to_vec(), Vec::new());
-        while let Some(&nonce) = nonces.first().filter(|_| payments.len() < count) {
-            let slot = Slot { nonce, height: view.height, rejected: &rejected };
-            let payment = sign(payments.len(), slot)?;
-            if rejected.extract_if(.., |earlier| earlier.tx.id == payment.tx.id).count() > 0 {
-                self.transport
-                    .progress("retrying a rejected payment with its original transaction");
-            }
-            nonces.retain(|nonce| *nonce != payment.tx.nonce);
-            payments.push(payment);
+        sign: impl FnOnce(Slot<'_>) -> Result<Payment<'a>>,
+    ) -> Result<Sent<'a>> {
+        let (sent, view, nonce) = self.reserve_nonce(&wallet.address())?;
+        let payment = sign(Slot { nonce, height: view.height, rejected: sent.rejected() })?;
+        if sent.is_rejected(&payment.tx.id) {
+            self.transport.progress("retrying a rejected payment with its original transaction");
         }
-        let txs: Vec<SignedTx> = payments.iter().map(|payment| payment.tx.clone()).collect();
-        for tx in &txs {
-            self.transport.progress(&format!("transaction {}", tx.id));
-        }
-        // Once they are recorded, a later command can resend them if this process is killed.
-        sent.add(&txs)?;
+        self.transport.progress(&format!("transaction {}", payment.tx.id));
+        let mut sent = self.commit(sent, &payment)?;
 
         // If its nonce is used, only the blocks can tell the fate of an earlier transaction.
-        let answers = in_parallel(&payments, |payment| {
-            Ok(payment.tx.nonce >= view.nonce && self.offer(payment)?)
-        });
-        if answers.iter().any(|answer| !matches!(answer, Ok(true))) {
-            sent.forget_view();
+        let is_accepted =
+            payment.tx.nonce >= view.nonce && self.offer_or_reject(&mut sent, &payment)?;
+        if !is_accepted {
+            self.accounts.forget_view(&wallet.address());
         }
-        let rejected = payments.iter().zip(&answers).filter(|(_, answer)| answer.is_err());
-        let is_marked =
-            sent.reject(rejected.map(|(payment, _)| payment.to_rejected()).collect()).is_ok();
-        let outcome = |(payment, answer): (Payment<'a>, _)| match answer {
-            Ok(is_accepted) => Ok(Sent { payment, is_accepted }),
-            Err(error) if is_marked => Err(self.refused(&payment.tx, error)),
-            // The transaction is not marked as rejected, so the next command resends it.
-            Err(error) => Err(in_doubt(&payment.tx.id, Some(payment.tx.valid_until), &error)),
-        };
-        Ok(payments.into_iter().zip(answers).map(outcome).collect())
+        Ok(Sent { payment, is_accepted })
     }
 
-    /// Sends a signed payment that may have been rejected before. A rejection frees its nonce.
-    pub(crate) fn send_again(&self, payment: &Payment<'_>) -> Result<()> {
+    /// Commits a payment, and returns the lock of its account.
+    ///
+    /// A commit that fails may have taken effect, and the next command would then send the transaction.
+    /// So its sender is told that nothing was paid only if the journal is seen to lack it.
+    fn commit<'s>(&'s self, mut sent: SentTxs<'s>, payment: &Payment<'_>) -> Result<SentTxs<'s>> {
         let tx = &payment.tx;
-        let mut sent = self.sent.lock(&self.genesis.chain_id, &tx.signer.address())?;
-        // Recording comes first, so that a failed write cannot hide a payment that a node has taken.
-        if sent.txs().iter().all(|other| other.id != tx.id) {
-            sent.add(std::slice::from_ref(tx))?;
-        }
-        let Err(error) = self.offer(payment) else {
-            return Ok(());
+        let problem = match sent.add(tx, Some(payment.to_new_payment(self))) {
+            Ok(()) => return Ok(sent),
+            Err(problem) if (400..500).contains(&problem.status) => return Err(problem),
+            Err(problem) => problem,
         };
-        sent.forget_view();
-        Err(match sent.reject(vec![payment.to_rejected()]) {
-            Ok(()) => self.refused(tx, error),
-            Err(_) => in_doubt(&tx.id, Some(tx.valid_until), &error),
+        drop(sent);
+        match self.lock_account(&tx.signer.address()) {
+            Ok(sent) if sent.has(&tx.id) => Ok(sent),
+            Ok(_) => Err(problem),
+            Err(_) => Err(in_doubt(&tx.id, Some(tx.valid_until), &problem)),
+        }
+    }
+
+    /// As [`Self::offer`], and marks a rejected payment as such, which frees its nonce.
+    fn offer_or_reject(&self, sent: &mut SentTxs<'_>, payment: &Payment<'_>) -> Result<bool> {
+        let tx = &payment.tx;
+        self.offer(payment).map_err(|error| {
+            self.accounts.forget_view(&tx.signer.address());
+            match sent.reject(payment.to_rejected()) {
+                Ok(()) => self.refused(tx, error),
+                // The transaction is not marked as rejected, so the next command resends it.
+                Err(_) => in_doubt(&tx.id, Some(tx.valid_until), &error),
+            }
         })
     }
 
-    pub(crate) fn is_rejected(&self, tx: &SignedTx) -> Result<bool> {
-        let sent = self.sent.lock(&self.genesis.chain_id, &tx.signer.address())?;
-        Ok(sent.rejected().iter().any(|earlier| earlier.tx.id == tx.id))
+    /// Sends a committed payment that may have been rejected since.
+    pub(crate) fn send_again(&self, payment: &Payment<'_>) -> Result<()> {
+        let tx = &payment.tx;
+        let doubt = |problem| in_doubt(&tx.id, Some(tx.valid_until), &problem);
+        let mut sent = self.lock_account(&tx.signer.address()).map_err(doubt)?;
+        // The commit comes first, so that a failed one cannot hide a payment that a node has taken.
+        if !sent.has(&tx.id) {
+            sent.add(tx, None).map_err(doubt)?;
+        }
+        self.offer_or_reject(&mut sent, payment).map(drop)
     }
 
-    /// Records a transaction as sent if it was rejected, so that no later payment is taken for its retry.
+    /// Stores a transaction as sent if it was rejected, so that no later payment is taken for its retry.
     pub(crate) fn forget_rejection(&self, tx: &SignedTx) -> Result<()> {
-        let mut sent = self.sent.lock(&self.genesis.chain_id, &tx.signer.address())?;
-        if sent.rejected().iter().any(|earlier| earlier.tx.id == tx.id) {
-            sent.add(std::slice::from_ref(tx))?;
+        let mut sent = self.lock_account(&tx.signer.address())?;
+        if sent.is_rejected(&tx.id) {
+            sent.add(tx, None)?;
         }
         Ok(())
     }
@@ -202,25 +209,19 @@ impl Client {
     }
 
     /// The nonce for a transaction that is signed elsewhere: the first that neither a proven block nor
-    /// a transaction sent by this user has.
+    /// a transaction in the journal has.
     pub fn next_nonce(&self, account: &Address) -> Result<u64> {
-        self.sent.forget_view(&self.genesis.chain_id, account);
-        let (_, view, nonces) = self.reserve_nonces(account, 1)?;
-        Ok(nonces.first().copied().unwrap_or(view.nonce))
+        self.accounts.forget_view(account);
+        self.reserve_nonce(account).map(|(_, _, nonce)| nonce)
     }
 
-    /// Locks the account, and returns its view and `count` free nonces. Waits for them if necessary.
-    fn reserve_nonces(
-        &self,
-        account: &Address,
-        count: usize,
-    ) -> Result<(SentTxs<'_>, AccountView, Vec<u64>)> {
-        let chain = &self.genesis.chain_id;
-        let sent = self.sent.lock(chain, account)?;
+    /// Locks the account, and returns its view and a free nonce. Waits for one if necessary.
+    fn reserve_nonce(&self, account: &Address) -> Result<(SentTxs<'_>, AccountView, u64)> {
+        let sent = self.lock_account(account)?;
         if let Some(view) = sent.view()
-            && let Some(nonces) = free_nonces(&view, sent.txs(), count)
+            && let Some(nonce) = free_nonce(&view, sent.txs())
         {
-            return Ok((sent, view, nonces));
+            return Ok((sent, view, nonce));
         }
         drop(sent);
         let (deadline, mut patience) = (Deadline::after(self.transport.timeouts().retry), None);
@@ -235,22 +236,22 @@ impl Client {
                 }
                 view => view?,
             };
-            let mut sent = self.sent.lock(chain, account)?;
+            let mut sent = self.lock_account(account)?;
             // The wait for the lock can be long, and a transaction's validity counts from the view.
             let view = if fresh_until.passed() { self.view(account)? } else { view };
-            sent.prune(&view)?;
+            sent.prune(&view);
             let node = self.transport.pinned();
             let claimed = self.resend_lost(&node, account, &view, &mut sent)?;
-            match free_nonces(&view, sent.txs(), count) {
+            match free_nonce(&view, sent.txs()) {
                 // Another host with this key may have paid, which the next headers would prove.
-                Some(nonces)
-                    if nonces.first().is_some_and(|first| claimed > *first)
+                Some(nonce)
+                    if claimed > nonce
                         && !patience
                             .get_or_insert_with(|| self.wait_for_nonce(claimed))
                             .passed() => {}
-                Some(nonces) => {
+                Some(nonce) => {
                     sent.keep_view(view, fresh_until);
-                    return Ok((sent, view, nonces));
+                    return Ok((sent, view, nonce));
                 }
                 None if deadline.passed() => refuse!(
                     ErrorCode::MempoolSignerFull,
@@ -289,33 +290,9 @@ impl Client {
             if self.offer(&payment).is_err() {
                 // A new transaction reuses its nonce. It is not marked as rejected: its sender was
                 // not told so and may still wait for it, so the same payment again is not a retry.
-                sent.retain(|tx| tx.id != payment.tx.id)?;
+                sent.remove(&[payment.tx.id])?;
             }
             lowest = claimed.saturating_add(1);
         }
     }
-}
-
-/// Maps the items on up to [`CONNECTIONS`] threads, of which this is one. They are begun in order.
-fn in_parallel<T: Sync, R: Send>(items: &[T], map: impl Fn(&T) -> R + Sync) -> Vec<R> {
-    let (next, results) = (AtomicUsize::new(0), Mutex::new(Vec::new()));
-    let work = || {
-        loop {
-            let position = next.fetch_add(1, Ordering::Relaxed);
-            let Some(item) = items.get(position) else {
-                return;
-            };
-            let result = map(item);
-            lock(&results).push((position, result));
-        }
-    };
-    std::thread::scope(|scope| {
-        for _ in 1..CONNECTIONS.min(items.len()) {
-            scope.spawn(work);
-        }
-        work();
-    });
-    let mut results = std::mem::take(&mut *lock(&results));
-    results.sort_by_key(|(position, _)| *position);
-    results.into_iter().map(|(_, result)| result).collect()
 }

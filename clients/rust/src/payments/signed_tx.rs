@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use palisade_protocol::digest::{ChainId, TxId};
+use palisade_protocol::digest::{ChainId, JobId, TxId};
 use palisade_protocol::keys::{PublicKey, SecretKey};
 use palisade_protocol::params::Params;
 use palisade_protocol::signed::Signed;
@@ -14,7 +14,7 @@ use crate::Input;
 
 /// Number of blocks in which a transaction can be included, before it is scaled to the block interval.
 /// [`SignedTx::valid_from`] relies on all clients of a user having the same number, because they
-/// share the record of sent transactions.
+/// share a journal.
 pub(super) const VALID_BLOCKS: u64 = 200;
 
 /// A signed transaction with its encoding.
@@ -28,7 +28,7 @@ pub struct SignedTx {
     pub valid_until: Height,
     /// Canonical encoding of the `Signed<Tx>`.
     pub bytes: Vec<u8>,
-    /// The small input that is sent with the transaction of a job. It is never written to disk.
+    /// The small input that is sent with the transaction of a job.
     pub(crate) input: Option<Arc<Input>>,
 }
 
@@ -86,6 +86,16 @@ impl SignedTx {
 
     pub(crate) fn body(&self) -> Option<TxBody> {
         Some(Signed::<Tx>::from_bytes(&self.bytes).ok()?.message.body)
+    }
+
+    /// The id of the job that it submits, if it submits one.
+    pub(crate) fn job_id(&self, chain: &ChainId) -> Option<JobId> {
+        match self.body()? {
+            TxBody::SubmitJob(job) => {
+                Some(job.spec.job_id(chain, &self.signer.address(), self.nonce))
+            }
+            _ => None,
+        }
     }
 
     /// The first height that may include the transaction, assuming that [`Self::sign`] created it.

@@ -52,7 +52,7 @@ pub fn unknown_tx(answer: &Transaction) -> Problem {
 impl Client {
     /// The error for a transaction that nodes have rejected. A node could lie and have it included all the
     /// same, so the message does not promise that nothing was paid. A retry is safe in either case, because
-    /// the client keeps the transaction on file.
+    /// the journal keeps the transaction.
     pub(super) fn refused(&self, tx: &SignedTx, problem: Problem) -> Problem {
         // A node names only the first amount that the balance does not cover, which may be the fee.
         let need = match tx.body().filter(|_| problem.code == ErrorCode::TxInsufficientBalance) {

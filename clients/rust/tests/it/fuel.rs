@@ -3,15 +3,15 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use palisade_api::{ErrorCode, Problem};
+use palisade_api::ErrorCode;
 use palisade_protocol::params::Params;
 use palisade_protocol::signed::Signed;
 use palisade_protocol::tx::{Tx, TxBody};
 use palisade_protocol::units::{Amount, Fuel};
-use palisade_sdk::{Charge, Client, JobOrder, Model, Request, Result, TrialRun};
+use palisade_sdk::{Client, JobOrder, Model, Request, Result, TrialRun};
 use palisade_sdk_fixtures::example::genesis;
 
-use crate::jobs::{SECRET, with_order};
+use crate::jobs::with_order;
 use crate::paying_once::{commit_rejected, reject_next};
 use crate::payments::{Net, wallet};
 
@@ -37,15 +37,17 @@ pub(crate) fn limits(net: &Net) -> Vec<u64> {
 }
 
 #[test]
-fn a_bulk_call_learns_from_its_first_job_before_it_sends_the_rest() {
+fn later_orders_learn_their_limit_from_the_first() {
     for (fuel, first, rest) in [
         (20_000_000, vec![short()], 25_000_000),
         (400_000_000, vec![short(), 4 * short()], 500_000_000),
     ] {
         needing(fuel, |net, client, order| {
-            let on_end =
-                |_, job: Result<palisade_sdk::OrderResult>| job.unwrap().require_answers().unwrap();
-            client.run_many(&wallet(), [order; 6], 6, on_end).unwrap();
+            assert!(client.quote(&order).unwrap().is_fuel_guessed);
+            for _ in 0..6 {
+                client.run(&wallet(), &order).unwrap().require_answers().unwrap();
+            }
+            assert!(!client.quote(&order).unwrap().is_fuel_guessed);
             assert_eq!(limits(net), [first, vec![rest; 5]].concat());
         });
     }
@@ -77,24 +79,6 @@ fn a_given_limit_is_never_raised_and_a_chosen_one_stops_at_the_maximum() {
         }
         let max = genesis().params.job_fuel_max.0;
         assert_eq!(limits(net), [100_000, short(), 4 * short(), 16 * short(), max]);
-    });
-}
-
-#[test]
-fn a_program_that_is_killed_between_attempts_continues_with_the_next() {
-    needing(400_000_000, |net, client, order| {
-        let mut journal = Vec::new();
-        let killed = client.run_recorded(&wallet(), &order, &SECRET, None, |charge| {
-            let Charge::Job(job) = charge else {
-                return Err(Problem::new(ErrorCode::Internal, "killed"));
-            };
-            journal = job.record.to_vec();
-            Ok(())
-        });
-        assert_eq!(killed.unwrap_err().detail, "killed");
-        let restarted = net.client(&[&net.nodes[0]]);
-        restarted.run_recorded(&wallet(), &order, &SECRET, Some(&journal), |_| Ok(())).unwrap();
-        assert_eq!(limits(net), [short(), 4 * short()]);
     });
 }
 

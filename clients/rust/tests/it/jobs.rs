@@ -2,26 +2,23 @@
 //! event stream fails. Method: fake nodes that run jobs on the real ledger, and count requests.
 
 use std::collections::BTreeSet;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use palisade_api::ErrorCode;
 use palisade_protocol::genesis::Genesis;
-use palisade_protocol::job::JobSecret;
 use palisade_protocol::signed::Signed;
 use palisade_protocol::tx::{Tx, TxBody};
 use palisade_protocol::units::Fuel;
 use palisade_sdk::requests::RequestBody;
-use palisade_sdk::{Charge, Client, JobOrder, JobResult, OrderResult, Timeouts, Transport, Wallet};
+use palisade_sdk::{Client, JobOrder, JobResult, OrderResult, Timeouts, Transport, Wallet};
 use palisade_sdk_fixtures::chain::output;
 use palisade_sdk_fixtures::example::{agreed, genesis};
 use palisade_sdk_fixtures::fake_node::{StreamFault, example_file, example_model, problem};
 use serde_json::json;
 
+use crate::journal::Ending;
 use crate::payments::{Net, wallet};
-
-pub(crate) const SECRET: JobSecret = JobSecret([9; JobSecret::LEN]);
 
 pub(crate) fn with_order<T>(action: impl FnOnce(JobOrder<'_>) -> T) -> T {
     let model = example_model("demo/echo");
@@ -38,21 +35,15 @@ pub(crate) fn run(client: &Client) -> JobResult {
     answer.result().clone()
 }
 
-/// Runs `count` jobs, and returns their ends by position.
-pub(crate) fn run_many(
-    client: &Client,
-    count: usize,
-    in_flight: usize,
-) -> Vec<Result<OrderResult, ErrorCode>> {
-    let ends = Mutex::new(Vec::new());
-    let on_end = |index, end: palisade_sdk::Result<_>| {
-        ends.lock().unwrap().push((index, end.map_err(|problem| problem.code)));
-    };
-    with_order(|order| client.run_many(&wallet(), vec![order; count], in_flight, on_end)).unwrap();
-    let mut ends = ends.into_inner().unwrap();
-    ends.sort_by_key(|(index, _)| *index);
-    assert!(ends.iter().map(|(index, _)| *index).eq(0..count));
-    ends.into_iter().map(|(_, end)| end).collect()
+/// Runs each of `count` jobs on a thread of its own.
+fn run_in_parallel(client: &Client, count: usize) -> Vec<Result<OrderResult, ErrorCode>> {
+    with_order(|order| {
+        let run = || client.run(&wallet(), &order).map_err(|problem| problem.code);
+        std::thread::scope(|scope| {
+            let threads: Vec<_> = (0..count).map(|_| scope.spawn(run)).collect();
+            threads.into_iter().map(|thread| thread.join().unwrap()).collect()
+        })
+    })
 }
 
 #[test]
@@ -63,7 +54,7 @@ fn outputs_are_chosen_and_an_unknown_one_costs_nothing() {
         with_order(|order| {
             let (tensors, outputs) = (order.requests[0].tensors().to_vec(), vec![name.to_owned()]);
             let requests = &[RequestBody::Tensors { tensors, outputs }.into()];
-            client.submit(&wallet(), &JobOrder { requests, ..order })
+            client.submit(&wallet(), &JobOrder { requests, ..order }).map(|open| open.job().clone())
         })
     };
     assert_eq!(submit("x").unwrap_err().code, ErrorCode::OutputRefused);
@@ -106,12 +97,15 @@ fn a_job_takes_three_requests_on_an_open_connection_and_a_fresh_secret() {
 fn many_jobs_share_the_nonce_the_registry_entry_and_the_stream() {
     const JOBS: usize = 40;
     let net = Net::start();
-    let ends = run_many(&patient_client(&net), JOBS, 25);
+    let client = patient_client(&net);
+    run(&client);
+    net.nodes[0].state().requests.clear();
+    let ends = run_in_parallel(&client, JOBS);
     let jobs: BTreeSet<_> = ends.into_iter().map(|end| end.unwrap().last_job().job()).collect();
-    assert_eq!((jobs.len(), net.included().len()), (JOBS, JOBS));
+    assert_eq!((jobs.len(), net.included().len()), (JOBS, JOBS + 1));
     let state = net.nodes[0].state();
     let count = |part| state.requests.iter().filter(|line| line.contains(part)).count();
-    assert_eq!(["/proof", "/registry/", "/v1/events", "/statement"].map(count), [1, 1, 1, JOBS]);
+    assert_eq!(["/proof", "/registry/", "/v1/events", "/statement"].map(count), [0, 0, 0, JOBS]);
 }
 
 #[test]
@@ -119,7 +113,7 @@ fn many_jobs_are_paid_once_each_although_their_node_stops() {
     let net = Net::start();
     let [first, second] = &net.nodes;
     first.state().stops_after_send = true;
-    assert!(run_many(&net.client(&[first, second]), 8, 8).iter().all(Result::is_ok));
+    assert!(run_in_parallel(&net.client(&[first, second]), 8).iter().all(Result::is_ok));
     assert_eq!(net.included().len(), 8);
 }
 
@@ -127,35 +121,21 @@ fn many_jobs_are_paid_once_each_although_their_node_stops() {
 fn a_rejected_job_leaves_its_nonce_to_the_next_order() {
     let net = Net::start();
     net.nodes[0].state().rejection_code = Some(ErrorCode::TxInsufficientBalance);
-    let ends = run_many(&net.client(&[&net.nodes[0]]), 6, 3);
+    let ends = run_in_parallel(&net.client(&[&net.nodes[0]]), 6);
     let errors: Vec<_> = ends.into_iter().filter_map(Result::err).collect();
     assert_eq!((errors, net.included().len()), (vec![ErrorCode::TxInsufficientBalance], 5));
 }
 
 type Pay = fn(&Client) -> Result<(), ErrorCode>;
 
-/// Each way to pay for one job.
-const WAYS_TO_PAY: [Pay; 4] = [
+/// Each way to wait for a job that is paid for.
+const WAYS_TO_PAY: [Pay; 2] = [
     |client| with_order(|order| client.run(&wallet(), &order)).map(drop).map_err(|it| it.code),
-    |client| with_order(|order| client.submit(&wallet(), &order)).map(drop).map_err(|it| it.code),
-    |client| run_many(client, 1, 1).remove(0).map(drop),
-    |client| send_recorded(client, None, &mut Vec::new()),
+    |client| {
+        let included = with_order(|order| client.submit(&wallet(), &order)?.wait_for_block());
+        included.map(drop).map_err(|it| it.code)
+    },
 ];
-
-fn send_recorded(
-    client: &Client,
-    earlier: Option<&[u8]>,
-    stored: &mut Vec<u8>,
-) -> Result<(), ErrorCode> {
-    let store = |charge: Charge<'_>| -> palisade_sdk::Result<()> {
-        if let Charge::Job(job) = charge {
-            *stored = job.record.to_vec();
-        }
-        Ok(())
-    };
-    let sent = with_order(|order| client.send_recorded(&wallet(), &order, &SECRET, earlier, store));
-    sent.map(drop).map_err(|problem| problem.code)
-}
 
 #[test]
 fn a_job_is_priced_anew_if_its_cached_price_is_too_low() {
@@ -189,39 +169,16 @@ fn a_job_is_priced_anew_only_once() {
 }
 
 #[test]
-fn a_recorded_job_is_priced_anew_if_its_price_is_too_low() {
-    let net = Net::start();
-    let node = &net.nodes[0];
-    let client = net.client(&[node]);
-    let mut stored = Vec::new();
-    node.state().rejection_code = Some(ErrorCode::TxInsufficientBalance);
-    assert!(send_recorded(&client, None, &mut stored).is_err());
-    node.state().rejection_code = Some(ErrorCode::JobPriceTooLow);
-    assert_eq!(send_recorded(&client, Some(stored.as_slice()), &mut Vec::new()), Ok(()));
-    assert_eq!(net.included().len(), 1);
-}
-
-#[test]
 fn a_job_is_signed_again_after_proof_that_its_nonce_is_used() {
-    let run_one: [fn(&Client) -> bool; 2] =
-        [|client| run(client).answers().len() == 1, |client| run_many(client, 1, 1)[0].is_ok()];
-    for run_one in run_one {
+    for pay in WAYS_TO_PAY {
         let net = Net::start();
         net.nodes[0].state().conflicting_tx = Some(crate::payments::conflicting_tx());
-        assert!(run_one(&net.client(&[&net.nodes[0]])));
+        assert_eq!(pay(&net.client(&[&net.nodes[0]])), Ok(()));
         assert_eq!(net.included().len(), 2);
+        let jobs = &net.journal.state().jobs;
+        assert!(matches!(jobs[0].ending, Some(Ending::Void(Some(_)))));
+        assert_eq!(jobs[1].first_job, jobs[0].open.id);
     }
-}
-
-#[test]
-fn orders_are_no_longer_taken_once_no_node_answers() {
-    let net = Net::start();
-    net.nodes[0].state().is_down = true;
-    let client = net.impatient_client(&[&net.nodes[0]]);
-    let on_end = |index, end: palisade_sdk::Result<_>| assert!(index < 2 && end.is_err());
-    let stopped =
-        with_order(|order| client.run_many(&wallet(), std::iter::repeat(order), 2, on_end));
-    assert_eq!(stopped.unwrap_err().code, ErrorCode::ApiUnreachable);
 }
 
 #[test]
@@ -239,7 +196,7 @@ fn the_stream_of_another_node_replaces_a_silent_one() {
     let [first, second] = &net.nodes;
     first.state().stream_fault = Some(StreamFault::Silent);
     let client = net.client(&[first, second]);
-    assert!(run_many(&client, 3, 3).iter().all(Result::is_ok));
+    assert!(run_in_parallel(&client, 3).iter().all(Result::is_ok));
     second.wait_until(|state| state.requests.iter().any(|line| line.contains("/v1/events")));
 }
 

@@ -195,7 +195,8 @@ fn an_answer_about_another_transaction_leaves_the_payment_in_doubt() {
 #[test]
 fn a_transaction_cannot_be_said_to_have_submitted_another_job() {
     let submit_and_resume = |client: &Client| {
-        let job = with_order(|order| client.submit(&wallet(), &order))?;
+        let job =
+            with_order(|order| client.submit(&wallet(), &order).map(|open| open.job().clone()))?;
         let found = client.resume(&job.tx.id.to_string())?;
         assert_eq!(found.job, Some(job.id));
         Ok(())

@@ -3,6 +3,7 @@
 mod endless_responses;
 mod fuel;
 mod jobs;
+mod journal;
 mod lying_node;
 mod members;
 mod paying_once;

@@ -14,13 +14,13 @@ use palisade_protocol::names::ListingName;
 use palisade_protocol::params::Access;
 use palisade_protocol::tx::{ListModel, TxBody};
 use palisade_protocol::units::Amount;
-use palisade_sdk::{Charge, Client, JobOrder, Model, OrderResult, PushOrder, Wallet};
+use palisade_sdk::{Client, JobOrder, Model, OrderResult, PushOrder, Wallet};
 use palisade_sdk_fixtures::chain::Chain;
 use palisade_sdk_fixtures::example::{self, register_models};
 use palisade_sdk_fixtures::fake_node::{FakeNode, SharedChain, example_file, example_model};
 use serde_json::json;
 
-use crate::jobs::{SECRET, with_order};
+use crate::jobs::with_order;
 use crate::payments::{Net, wallet};
 
 const ECHO: &str = "audit.example/echo";
@@ -86,7 +86,9 @@ fn start() -> Net {
 }
 
 fn client(net: &Net, nodes: &[&FakeNode]) -> Client {
-    Client::new(net.client(nodes).transport().clone(), genesis()).with_state_dir(net.state_dir())
+    Client::new(net.client(nodes).transport().clone(), genesis())
+        .with_state_dir(net.state_dir())
+        .with_journal(net.journal.clone())
 }
 
 fn name(text: &str) -> ListingName {
@@ -109,16 +111,12 @@ fn each_job_has_the_listing_of_its_own_order() {
     let models = [listed(ECHO), listed(ALIAS), example_model("demo/echo")];
     let expected = [Some(ECHO), Some(ALIAS), None];
     assert!(models[0].file.is_empty());
-    with_order(|order| {
-        let orders = models.iter().map(|model| JobOrder { model, ..order });
-        client.run_many(&wallet(), orders, 3, |index, result| {
-            let result = result.unwrap();
-            assert_eq!(listing_of(&result).as_deref(), expected[index]);
-            let client_name = result.last_job().statement().client_name.clone();
-            assert_eq!(client_name.unwrap().as_str(), "bank.example");
-        })
-    })
-    .unwrap();
+    for (model, expected) in models.iter().zip(expected) {
+        let result = run(&client, model).unwrap();
+        assert_eq!(listing_of(&result).as_deref(), expected);
+        let client_name = result.last_job().statement().client_name.clone();
+        assert_eq!(client_name.unwrap().as_str(), "bank.example");
+    }
     assert_eq!(net.included().len(), 3);
     for (text, code) in [
         ("audit.example/other", ErrorCode::ListingUnknown),
@@ -126,32 +124,6 @@ fn each_job_has_the_listing_of_its_own_order() {
     ] {
         assert_eq!(Model::listed(client.transport(), &name(text)).unwrap_err().code, code);
     }
-}
-
-#[test]
-fn a_recorded_job_continues_only_an_order_with_its_listing() {
-    let net = start();
-    let client = client(&net, &[&net.nodes[0]]);
-    let mut stored = Vec::new();
-    let mut run = |listing: Option<&str>| {
-        let model = &Model { listing: listing.map(name), ..example_model("demo/echo") };
-        let earlier = Some(stored.clone()).filter(|bytes: &Vec<u8>| !bytes.is_empty());
-        with_order(|order| {
-            let order = JobOrder { model, ..order };
-            client.run_recorded(&wallet(), &order, &SECRET, earlier.as_deref(), |charge| {
-                if let Charge::Job(job) = charge {
-                    stored = job.record.to_vec();
-                }
-                Ok(())
-            })
-        })
-    };
-    run(Some(ECHO)).unwrap();
-    for other in [None, Some(ALIAS)] {
-        assert_eq!(run(other).unwrap_err().code, ErrorCode::Usage);
-    }
-    assert_eq!(listing_of(&run(Some(ECHO)).unwrap()).as_deref(), Some(ECHO));
-    assert_eq!(net.included().len(), 1);
 }
 
 #[test]

@@ -3,13 +3,13 @@
 
 use palisade_api::ErrorCode;
 use palisade_protocol::units::Amount;
-use palisade_sdk::{Charge, Client, JobOrder, PriorityFee};
+use palisade_sdk::{Client, JobOrder, PriorityFee};
 use palisade_sdk_fixtures::example;
 use palisade_sdk_fixtures::fake_node::{FakeNode, json_response, problem};
 use serde_json::json;
 
-use crate::jobs::{SECRET, run, with_order};
-use crate::payments::{Net, PAYEE, transfer, wallet};
+use crate::jobs::{run, with_order};
+use crate::payments::{Net, PAYEE, wallet};
 
 pub(crate) fn reject_next(node: &FakeNode) {
     node.state().rejection_code = Some(ErrorCode::TxInsufficientBalance);
@@ -21,17 +21,6 @@ pub(crate) fn commit_rejected(net: &Net) {
     chain.append(kept);
     chain.run_jobs(false);
     chain.idle(1);
-}
-
-pub(crate) fn store_in(
-    journal: &mut Vec<u8>,
-) -> impl FnMut(Charge<'_>) -> palisade_sdk::Result<()> {
-    |charge| {
-        if let Charge::Job(job) = charge {
-            *journal = job.record.to_vec();
-        }
-        Ok(())
-    }
 }
 
 fn name_next_nonce(node: &FakeNode, nonce: u64) {
@@ -108,21 +97,12 @@ fn a_claim_of_expiry_does_not_renew_a_recorded_job() {
     let net = Net::start();
     let node = &net.nodes[0];
     node.lie("/statement", |_, _| problem(ErrorCode::TxExpired));
-    let (client, mut signed) = (net.client(&[node]), Vec::<Vec<u8>>::new());
-    with_order(|order| {
-        for _ in 0..2 {
-            let earlier = signed.last().cloned();
-            let ran =
-                client.run_recorded(&wallet(), &order, &SECRET, earlier.as_deref(), |charge| {
-                    if let Charge::Job(job) = charge {
-                        signed.push(job.record.to_vec());
-                    }
-                    Ok(())
-                });
-            assert_eq!(ran.unwrap_err().code, ErrorCode::JobInDoubt);
-        }
-    });
-    assert_eq!(signed.len(), 1);
+    let client = net.client(&[node]);
+    let ran = with_order(|order| client.run(&wallet(), &order));
+    assert_eq!(ran.unwrap_err().code, ErrorCode::JobInDoubt);
+    let job = net.journal.state().jobs[0].open.clone();
+    assert_eq!(client.recover_job(&wallet(), &job).unwrap_err().code, ErrorCode::JobInDoubt);
+    assert_eq!(net.journal.endings(), [None]);
 }
 
 /// Each lie meets a transfer and a job, of a new client that asks the liar first.
@@ -182,29 +162,6 @@ fn one_node_of_three_that_invents_an_inclusion_does_not_stop_a_client() {
 }
 
 #[test]
-fn a_job_that_is_sent_again_and_awaited_later_is_paid_once() {
-    let net = Net::start();
-    let node = &net.nodes[0];
-    let (client, mut signed) = (net.client(&[node]), Vec::new());
-    with_order(|order| {
-        reject_next(node);
-        let rejected = client.send_recorded(&wallet(), &order, &SECRET, None, |charge| {
-            if let Charge::Job(job) = charge {
-                signed.push(job.record.to_vec());
-            }
-            Ok(())
-        });
-        assert_eq!(rejected.unwrap_err().code, ErrorCode::TxInsufficientBalance);
-        commit_rejected(&net);
-        let earlier = Some(&signed[0][..]);
-        let sent = client.send_recorded(&wallet(), &order, &SECRET, earlier, |_| Ok(())).unwrap();
-        let ended = client.run_recorded(&wallet(), &order, &SECRET, earlier, |_| Ok(())).unwrap();
-        assert_eq!(sent.id, ended.last_job().job());
-    });
-    assert_eq!((net.included(), signed.len()), (node.state().rejected.clone(), 1));
-}
-
-#[test]
 fn a_recorded_job_that_was_rejected_gets_another_fee_only_with_the_same_nonce() {
     let keep: fn(&Net) = |_| {};
     let commit_during_retry: fn(&Net) = |net| {
@@ -217,35 +174,12 @@ fn a_recorded_job_that_was_rejected_gets_another_fee_only_with_the_same_nonce() 
         let client = net.client(&[node]);
         let job = with_order(|order| {
             reject_next(node);
-            let mut earlier = Vec::new();
-            client
-                .run_recorded(&wallet(), &order, &SECRET, None, store_in(&mut earlier))
-                .unwrap_err();
+            client.run(&wallet(), &order).unwrap_err();
             with_rejected(&net);
             let order = JobOrder { priority_fee: PriorityFee::Fixed(Amount(700)), ..order };
-            client
-                .run_recorded(&wallet(), &order, &SECRET, Some(&earlier), |_| Ok(()))
-                .unwrap()
-                .last_job()
-                .job()
+            client.run(&wallet(), &order).unwrap().last_job().job()
         });
         assert_eq!(net.chain.lock().jobs[&job].spec.priority_fee, Amount(fee));
         assert_eq!(net.included().len(), 1);
     }
-}
-
-#[test]
-fn a_payment_that_cannot_be_recorded_is_not_sent() {
-    let net = Net::start();
-    let node = &net.nodes[0];
-    let client = net.client(&[node]);
-    let sent = net.state_dir().join("sent");
-    // The record has been read by the time that the payment is signed.
-    let paid = client.transact(&wallet(), |_| {
-        std::fs::remove_dir_all(&sent).unwrap();
-        std::fs::write(&sent, "").unwrap();
-        Ok(transfer(5))
-    });
-    assert_eq!(paid.unwrap_err().code, ErrorCode::StorageFailed);
-    assert!(!node.state().requests.iter().any(|line| line.starts_with("post")));
 }

@@ -3,6 +3,7 @@
 //!
 //! A payment is *in doubt* if it was sent and the client cannot tell whether a block includes it.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use palisade_api::txs::{Heights, Transaction, TransactionStatus};
@@ -14,11 +15,14 @@ use palisade_sdk::{Client, Options, SignedTx, Timeouts, Transport, Wallet};
 use palisade_sdk_fixtures::example::{agreed, genesis};
 use palisade_sdk_fixtures::fake_node::{FakeNode, SharedChain, problem};
 
+use crate::journal::{TestJournal, unavailable};
+
 pub(crate) const PAYEE: Address = Address([7; 20]);
 
 /// A chain with two nodes that share their blocks, but not their mempools.
 pub(crate) struct Net {
     dir: tempfile::TempDir,
+    pub(crate) journal: Arc<TestJournal>,
     pub(crate) chain: SharedChain,
     pub(crate) nodes: [FakeNode; 2],
 }
@@ -31,15 +35,14 @@ impl Net {
     pub(crate) fn on(chain: SharedChain) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let nodes = [(); 2].map(|()| FakeNode::start(&chain));
-        Self { dir, chain, nodes }
+        Self { dir, journal: Arc::default(), chain, nodes }
     }
 
     pub(crate) fn state_dir(&self) -> &std::path::Path {
         self.dir.path()
     }
 
-    /// Creates a client for these nodes, as a new command would. All clients share the record of
-    /// sent transactions.
+    /// Creates a client for these nodes, as a new command would. All clients share the journal.
     pub(crate) fn client(&self, nodes: &[&FakeNode]) -> Client {
         self.client_with(nodes, Timeouts::default())
     }
@@ -52,7 +55,9 @@ impl Net {
     pub(crate) fn client_with(&self, nodes: &[&FakeNode], timeouts: Timeouts) -> Client {
         let urls: Vec<&str> = nodes.iter().map(|node| node.url.as_str()).collect();
         let transport = Transport::new(&urls, Options { timeouts, ..Options::default() }).unwrap();
-        Client::new(transport, genesis()).with_state_dir(self.state_dir())
+        Client::new(transport, genesis())
+            .with_state_dir(self.state_dir())
+            .with_journal(self.journal.clone())
     }
 
     /// Transfers 5 upal and waits until a block includes the transaction.
@@ -166,8 +171,7 @@ fn a_payment_in_doubt_is_resumed_by_its_id() {
     assert_eq!(unknown(id, 1), ErrorCode::TxInDoubt);
     assert_eq!(unknown(&"ab".repeat(32), 1), ErrorCode::TxUnknown);
     assert_eq!(unknown(&"ab".repeat(32), 2), ErrorCode::TxInDoubt, "block 1 may have it");
-    // The node loses the transaction. A new command resends it from the record of sent
-    // transactions.
+    // The node loses the transaction. A new command resends it from the journal.
     first.restart();
     let found = net.client(&[first]).resume(id);
     assert_eq!(found.unwrap().id.to_string(), id);
@@ -374,19 +378,14 @@ fn a_rejection_names_the_transaction_and_frees_its_nonce() {
     assert_eq!(net.included().len(), 1);
 }
 
-/// If a rejected payment cannot be marked as such in the record of sent transactions, the next command
-/// resends it. The test blocks the path of the temporary file with which the record is rewritten.
+/// If a rejected payment cannot be marked as such in the journal, the next command resends it.
 #[test]
 fn a_rejected_payment_that_stays_in_the_record_is_in_doubt() {
     let net = Net::start();
     let client = net.client(&[&net.nodes[0]]);
-    let account = wallet().address();
-    let (chain, process) = (genesis().chain_id.to_string(), std::process::id());
-    let temporary = format!("sent/.{account}-{}.txt.tmp-{process}", &chain[..16]);
-    let mut state = net.nodes[0].state();
-    state.rejection_code = Some(ErrorCode::TxInsufficientBalance);
-    state.blocked_path = Some(net.dir.path().join(temporary));
-    drop(state);
+    net.nodes[0].state().rejection_code = Some(ErrorCode::TxInsufficientBalance);
+    net.journal.state().before_commit =
+        Some(Box::new(|change| change.payment.map(drop).ok_or_else(unavailable)));
     assert_eq!(net.pay(&client).unwrap_err().code, ErrorCode::TxInDoubt);
 }
 

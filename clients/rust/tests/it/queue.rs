@@ -1,13 +1,13 @@
-//! Goal: a full queue costs nothing, holds a bulk call back, and lets no node choose the fee.
+//! Goal: a full queue costs nothing, and lets no node choose the fee.
 //! Method: a fake node that refuses jobs, at once or after it has accepted them.
 
 use palisade_api::ErrorCode;
 use palisade_protocol::units::Amount;
 use palisade_sdk::{JobOrder, PriorityFee};
-use palisade_sdk_fixtures::fake_node::{FakeNode, FakeState};
+use palisade_sdk_fixtures::fake_node::FakeNode;
 use serde_json::json;
 
-use crate::jobs::{run_many, with_order};
+use crate::jobs::with_order;
 use crate::payments::{Net, wallet};
 
 fn suggest(node: &FakeNode, fee: &'static str) {
@@ -33,29 +33,14 @@ fn a_single_job_is_told_the_fee_and_can_be_repeated_with_it() {
             assert_eq!(problem.code, ErrorCode::JobQueueFull);
             assert!(problem.detail.ends_with("priority fee of 0.0007 PAL"), "{problem}");
             node.state().refusal_of_jobs = None;
-            let job = client
-                .submit(&wallet(), &JobOrder { priority_fee: PriorityFee::Auto, ..order })
-                .unwrap();
+            let wallet = wallet();
+            let order = JobOrder { priority_fee: PriorityFee::Auto, ..order };
+            let mut open = client.submit(&wallet, &order).unwrap();
+            open.wait_for_block().unwrap();
+            let job = open.job().clone();
             assert_eq!(net.chain.lock().jobs[&job.id].spec.priority_fee, Amount(700));
             assert_eq!(net.included(), [job.tx.bytes]);
         });
-    }
-}
-
-#[test]
-fn a_bulk_call_waits_for_the_queue_even_beyond_the_expiry_of_its_transactions() {
-    for (dropped, blocks) in [(0, 0), (4, 0), (0, 1_010)] {
-        let net = full_queue(dropped);
-        let node = &net.nodes[0];
-        std::thread::scope(|scope| {
-            let call = scope.spawn(|| run_many(&net.client(&[node]), 6, 4));
-            node.wait_until(|state: &FakeState| state.rejected.len() > 4);
-            net.chain.lock().idle(blocks);
-            node.state().refusal_of_jobs = None;
-            let ends = call.join().unwrap();
-            assert!(ends.iter().all(Result::is_ok), "{dropped} {blocks}: {ends:?}");
-        });
-        assert_eq!(net.included().len(), 6);
     }
 }
 

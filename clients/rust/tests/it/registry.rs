@@ -1,17 +1,20 @@
 //! Goal: a job pushes its model by itself, once and within its limit, whatever a node says about
 //! the registry. Method: fake nodes on the real ledger, and a model that it does not know.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::channel;
 use std::time::Duration;
 
 use palisade_api::ErrorCode;
 use palisade_protocol::units::{Amount, Fuel, TimeMs};
-use palisade_sdk::{Charge, JobOrder, Model, PriorityFee, PushOrder, Timeouts};
+use palisade_sdk::{JobOrder, Model, PriorityFee, PushOrder, Timeouts};
 use palisade_sdk_fixtures::chain::Chain;
 use palisade_sdk_fixtures::example::genesis;
 use palisade_sdk_fixtures::fake_node::{FakeNode, SharedChain, example_model};
 use serde_json::{Value, json};
 
-use crate::jobs::{SECRET, run, with_order};
+use crate::jobs::{run, with_order};
 use crate::payments::{Net, wallet};
 
 fn with_new_model<T>(action: impl FnOnce(JobOrder<'_>) -> T) -> T {
@@ -207,27 +210,35 @@ fn a_node_that_hides_a_deposit_costs_only_the_fee_of_a_transaction() {
     assert_eq!(before.0 - balance(&net).0, again.tx.unwrap().fee.0);
 }
 
+/// The node reports the model as unregistered if the last payment that was committed is a job, and otherwise
+/// as ready.
+fn deny_the_model_of_each_job(net: &Net) {
+    let is_denied = Arc::new(AtomicBool::new(false));
+    let is_job = Arc::clone(&is_denied);
+    net.journal.state().before_commit = Some(Box::new(move |change| {
+        if let Some(payment) = change.payment {
+            is_job.store(payment.job.is_some(), Ordering::Relaxed);
+        }
+        Ok(())
+    }));
+    edit_entries(&net.nodes[0], move |entry| {
+        claim(entry, if is_denied.load(Ordering::Relaxed) { "unregistered" } else { "ready" });
+        entry["own_deposit"] = Value::Null;
+    });
+}
+
 /// The node says that the model is not registered whenever the client has a job to send.
 #[test]
 fn an_order_pushes_once_however_often_its_job_is_refused() {
     let net = Net::start();
     let node = &net.nodes[0];
     node.state().refusal_of_jobs = Some(ErrorCode::ModelNotRegistered);
-    let mut pushes = 0;
-    let record = |charge: Charge<'_>| {
-        let is_push = matches!(charge, Charge::Model { .. });
-        pushes += usize::from(is_push);
-        edit_entries(node, move |entry| {
-            claim(entry, if is_push { "ready" } else { "unregistered" });
-            entry["own_deposit"] = Value::Null;
-        });
-        Ok(())
-    };
+    deny_the_model_of_each_job(&net);
     let timeouts = Timeouts { retry: Duration::from_secs(5), ..Timeouts::default() };
     let client = net.client_with(&[node], timeouts);
-    let result = with_order(|order| client.run_recorded(&wallet(), &order, &SECRET, None, record));
+    let result = with_order(|order| client.run(&wallet(), &order));
     assert_eq!(result.unwrap_err().code, ErrorCode::ModelNotRegistered);
-    assert_eq!((pushes, net.included().len()), (1, 1));
+    assert_eq!(net.included().len(), 1);
 }
 
 /// The node refuses the job for its model, and commits it as soon as the client pushes that.
@@ -236,22 +247,33 @@ fn a_job_that_was_falsely_refused_for_its_model_is_not_signed_again() {
     let net = Net::start();
     let node = &net.nodes[0];
     node.state().refusal_of_jobs = Some(ErrorCode::ModelNotRegistered);
-    let mut signed = Vec::new();
-    let record = |charge: Charge<'_>| {
-        if let Charge::Job(job) = charge {
-            signed.push(job.id);
-            edit_entries(node, |entry| claim(entry, "unregistered"));
-        } else if let Charge::Model { .. } = charge {
-            edit_entries(node, |entry| claim(entry, "ready"));
+    deny_the_model_of_each_job(&net);
+    let deny = net.journal.state().before_commit.take();
+    let job = std::thread::scope(|scope| {
+        let (pushing, is_pushing) = channel();
+        let (commit_job, has_committed_job) = channel();
+        let mut deny = deny.unwrap();
+        net.journal.state().before_commit = Some(Box::new(move |change| {
+            if change.payment.is_some_and(|it| it.job.is_none()) && pushing.send(()).is_ok() {
+                has_committed_job.recv().unwrap();
+            }
+            deny(change)
+        }));
+        scope.spawn(move || {
+            is_pushing.recv().unwrap();
+            drop(is_pushing);
             let mut state = node.state();
-            (state.refusal_of_jobs, state.conflicting_tx) = (None, state.rejected.pop());
+            state.refusal_of_jobs = None;
+            state.conflicting_tx = state.rejected.pop();
             state.rejected.clear();
-        }
-        Ok(())
-    };
-    let job = with_order(|order| {
-        net.client(&[node]).run_recorded(&wallet(), &order, &SECRET, None, record)
+            commit_job.send(()).unwrap();
+        });
+        let job = with_order(|order| net.client(&[node]).run(&wallet(), &order));
+        // This ends the thread if the client has never pushed.
+        net.journal.state().before_commit = None;
+        job
     });
+    let signed: Vec<_> = net.journal.state().jobs.iter().map(|job| job.open.id).collect();
     assert_eq!(signed, [job.unwrap().last_job().job()]);
     assert_eq!(net.included().len(), 2, "the job and a registration");
 }

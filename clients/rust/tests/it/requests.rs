@@ -5,18 +5,17 @@ use std::sync::Mutex;
 
 use palisade_api::{ErrorCode, Problem};
 use palisade_protocol::job_files::{RequestLimits, decode_input};
-use palisade_protocol::units::{Amount, Fuel};
+use palisade_protocol::units::Fuel;
 use palisade_sdk::requests::{Activation, Card, InputUsage, Label, RequestBody, RequestError};
-use palisade_sdk::{
-    Charge, Client, Conclusion, JobOrder, Model, OrderResult, PushOrder, Request, Response,
-};
+use palisade_sdk::{Client, JobOrder, Model, OrderResult, PushOrder, Request, Response};
 use palisade_sdk_fixtures::example::{self, genesis};
 use palisade_sdk_fixtures::fake_node::{example_model, problem};
 use serde_json::json;
 
 use crate::fuel::{limits, short};
-use crate::jobs::{SECRET, with_order};
-use crate::paying_once::{commit_rejected, reject_next, store_in};
+use crate::jobs::with_order;
+use crate::journal::Ending;
+use crate::paying_once::{commit_rejected, reject_next};
 use crate::payments::{Net, wallet};
 
 /// Has twice the tokens that a client estimates.
@@ -109,22 +108,18 @@ fn labels(result: &OrderResult) -> Vec<&str> {
 }
 
 fn in_steps(client: &Client, order: JobOrder<'_>) -> OrderResult {
-    let mut job = client.submit(&wallet(), &order).unwrap();
+    let wallet = wallet();
+    let mut open = client.submit(&wallet, &order).unwrap();
     loop {
-        let end = client.wait(&job.id, |_| {}).unwrap();
-        match client.conclude(&wallet(), &order, &job, end.proven()).unwrap() {
-            Conclusion::Resubmitted(next) => job = *next,
-            Conclusion::Ended(result) => return *result,
+        open.wait_for_block().unwrap();
+        let end = open.wait_for_end(|_| {}).unwrap();
+        assert_eq!(client.ended_job(&end).unwrap().report().id, open.job().id);
+        match open.finish(&end) {
+            Ok(Some(result)) => return result,
+            Ok(None) => assert_eq!(open.finish(&end).unwrap_err().code, ErrorCode::Usage),
+            Err(problem) => return open.abandon(problem).unwrap(),
         }
     }
-}
-
-fn in_bulk(client: &Client, order: JobOrder<'_>) -> OrderResult {
-    let end = Mutex::new(None);
-    client
-        .run_many(&wallet(), [order], 1, |_, result| *end.lock().unwrap() = Some(result))
-        .unwrap();
-    end.into_inner().unwrap().unwrap().unwrap()
 }
 
 fn at_once(client: &Client, order: JobOrder<'_>) -> OrderResult {
@@ -133,7 +128,7 @@ fn at_once(client: &Client, order: JobOrder<'_>) -> OrderResult {
 
 #[test]
 fn only_the_requests_that_did_not_fit_are_resubmitted() {
-    for run in [at_once, in_steps, in_bulk] {
+    for run in [at_once, in_steps] {
         asking(&[WORDY, "plain", DENSE, TRAP, DENSE, WORDY], |net, client, order| {
             let result = run(client, order);
             assert_eq!(labels(&result), [WORDY, "plain", DENSE, "error", DENSE, WORDY]);
@@ -226,7 +221,7 @@ fn a_card_that_is_too_low_is_corrected_up_to_the_chains_limit() {
 
 #[test]
 fn a_resubmission_that_fails_does_not_lose_the_paid_answers() {
-    for run in [at_once, in_steps, in_bulk] {
+    for run in [at_once, in_steps] {
         asking(&MIXED, |net, client, order| {
             let first = Mutex::new(None);
             net.nodes[0].lie("/output", move |path, response| {
@@ -240,54 +235,34 @@ fn a_resubmission_that_fails_does_not_lose_the_paid_answers() {
     }
 }
 
-/// The last round is not killed, and is repeated all the same. The new client has learnt other limits.
 #[test]
-fn an_order_that_is_killed_at_any_step_pays_each_job_once() {
-    for killed_at in 1..=5 {
-        asking(&MIXED, |net, client, order| {
-            let (mut journal, mut step) = (Vec::new(), 0);
-            let first = client.run_recorded(&wallet(), &order, &SECRET, None, |charge| {
-                store_in(&mut journal)(charge)?;
-                step += 1;
-                if step == killed_at {
-                    Err(Problem::new(ErrorCode::Internal, "killed"))
-                } else {
-                    Ok(())
-                }
-            });
-            assert_eq!(first.is_ok(), killed_at == 5);
-            let restarted = net.client(&[&net.nodes[0]]);
-            let fuel = restarted.quote(&order).unwrap().fuel_limit;
-            restarted.run(&palisade_sdk::Wallet::dev("client-2").unwrap(), &order).unwrap();
-            assert!(restarted.quote(&order).unwrap().fuel_limit > fuel);
-
-            let mut cost = Amount::ZERO;
-            let result =
-                restarted.run_recorded(&wallet(), &order, &SECRET, Some(&journal), |charge| {
-                    if let Charge::Ended { job, .. } = charge {
-                        cost = cost.saturating_add(job.cost());
-                    }
-                    Ok(())
-                });
-            let result = result.unwrap();
-            assert_eq!((labels(&result), result.total_cost()), (MIXED.to_vec(), cost));
-            assert_eq!(paid(net), [&MIXED[..], &[DENSE; 2]], "{killed_at}");
-        });
-    }
+fn each_job_of_an_order_is_stored_with_the_positions_of_its_requests() {
+    asking(&MIXED, |net, client, order| {
+        let first = at_once(client, order).results()[0].job();
+        let jobs = &net.journal.state().jobs;
+        let positions: Vec<_> = jobs.iter().map(|job| &job.positions[..]).collect();
+        assert_eq!(positions, [&[0, 1, 2, 3][..], &[1, 3]]);
+        for job in jobs {
+            let Some(Ending::Answered(proofs)) = &job.ending else { panic!("{:?}", job.ending) };
+            let stored = proofs.iter().map(|proof| proof.request().unwrap().bytes.to_vec());
+            assert!(stored.eq(job.positions.iter().map(|at| order.requests[*at].to_bytes())));
+            assert_eq!(job.first_job, first);
+        }
+    });
 }
 
 #[test]
-fn a_node_that_gives_no_price_for_a_resubmission_does_not_end_a_recorded_order() {
+fn a_resubmission_that_the_journal_refuses_is_an_error_that_keeps_the_paid_answers() {
     asking(&MIXED, |net, client, order| {
-        let mut journal = Vec::new();
-        let first = client.run_recorded(&wallet(), &order, &SECRET, None, |charge| {
-            net.nodes[0].lie("/estimate", |_, _| problem(ErrorCode::AuthRole));
-            store_in(&mut journal)(charge)
-        });
-        assert_eq!(first.unwrap_err().code, ErrorCode::AuthRole);
-        let honest = net.client(&[&net.nodes[1]]);
-        let result = honest.run_recorded(&wallet(), &order, &SECRET, Some(&journal), |_| Ok(()));
-        assert_eq!((labels(&result.unwrap()), paid(net).len()), (MIXED.to_vec(), 2));
+        let wallet = wallet();
+        let mut open = client.submit(&wallet, &order).unwrap();
+        net.journal.state().before_commit =
+            Some(Box::new(|_| Err(Problem::new(ErrorCode::RecordsDailyLimit, "spent"))));
+        let end = open.wait_for_end(|_| {}).unwrap();
+        let refused = open.finish(&end).unwrap_err();
+        assert_eq!(refused.code, ErrorCode::RecordsDailyLimit);
+        assert!(matches!(net.journal.endings()[..], [Some(Ending::Answered(_))]));
+        assert_eq!(labels(&open.abandon(refused).unwrap()), ["first", "error", "third", "error"]);
     });
 }
 
@@ -300,31 +275,6 @@ fn a_rejected_job_is_recognised_although_its_limits_were_learnt() {
         commit_rejected(net);
         assert_eq!(labels(&at_once(&net.client(&[&net.nodes[0]]), order)), MIXED);
         assert_eq!(paid(net).len(), 3);
-    });
-}
-
-#[test]
-fn the_record_of_another_order_is_refused() {
-    asking(&MIXED, |net, client, order| {
-        let mut journal = Vec::new();
-        client.run_recorded(&wallet(), &order, &SECRET, None, store_in(&mut journal)).unwrap();
-        let (journal, other) =
-            (String::from_utf8(journal).unwrap(), ["other", DENSE, "third", DENSE].map(request));
-        let records =
-            ["[0,3]", "[1,9]", "[1]", "[]"].map(|positions| journal.replace("[1,3]", positions));
-        let cases =
-            records.iter().map(|record| (order.requests, record)).chain([(&other[..], &journal)]);
-        for (requests, record) in cases {
-            let ran = client.run_recorded(
-                &wallet(),
-                &JobOrder { requests, ..order },
-                &SECRET,
-                Some(record.as_bytes()),
-                |_| Ok(()),
-            );
-            assert_eq!(ran.unwrap_err().code, ErrorCode::Usage, "{record}");
-        }
-        assert_eq!(paid(net).len(), 2);
     });
 }
 

@@ -1,0 +1,124 @@
+//! Finishes the jobs that a journal has as open, although their sender may be gone.
+
+use std::sync::Arc;
+
+use palisade_api::{ErrorCode, Problem, refuse};
+use palisade_protocol::digest::TxId;
+
+use super::in_doubt;
+use crate::payments::{Payment, ProvenState};
+use crate::transport::most_telling;
+use crate::{Client, Input, JobEnding, OpenJob, ProvenJob, Result, SignedTx, Wallet};
+
+impl Client {
+    /// Takes an open job of the journal one step further, and returns whether it is closed now. A job that
+    /// has ended, or is proven never to run, is closed. One that nodes lack is sent again with the same
+    /// bytes. This signs no transaction and waits for no job, and is safe while the job's sender still runs.
+    ///
+    /// # Errors
+    /// `auth.role` if `wallet` has not signed the job, `job.in_doubt` or `proof.false` if it is in a block
+    /// and no node gives its statement or output, and those of nodes and the journal. The job stays open.
+    pub fn recover_job(&self, wallet: &Wallet, job: &OpenJob) -> Result<bool> {
+        let id = job.id;
+        let chain = &self.genesis.chain_id;
+        let Some(tx) = SignedTx::decode(chain, &job.tx).filter(|tx| tx.job_id(chain) == Some(id))
+        else {
+            refuse!(ErrorCode::RecordsDamaged, "the stored transaction of job {id} is damaged");
+        };
+        let account = tx.signer.address();
+        if wallet.address() != account {
+            refuse!(ErrorCode::AuthRole, "only its client {account} can finish job {id}");
+        }
+        let input = || job.input.clone().map(|bundle| Arc::new(Input::from_bundle(bundle)));
+        let no_statement = match self.ask_each(|node| self.proven_at(node, &id)) {
+            Ok(proven) => return self.close_ended(wallet, &proven, input()).map(|()| true),
+            Err(errors) => most_telling(errors.into_iter().map(|(_, problem)| problem)),
+        };
+        if self.is_running_everywhere(job) {
+            return Ok(false);
+        }
+        match self.proven_state(&tx)? {
+            ProvenState::Undecided => {
+                // The sender may have been told of a rejection since the caller has read the job.
+                if !job.is_rejected && self.holds_nonce(&tx)? {
+                    self.resend(wallet, tx, input());
+                }
+                Ok(false)
+            }
+            ProvenState::Expired => self.close_void(job, &tx, None),
+            ProvenState::Replaced(other) => self.close_void(job, &tx, Some(other)),
+            ProvenState::Included if self.is_failure_confirmed(&tx) => {
+                self.close_void(job, &tx, None)
+            }
+            ProvenState::Included => self.expect_statement(job, no_statement).map(|()| false),
+        }
+    }
+
+    fn close_ended(
+        &self,
+        wallet: &Wallet,
+        proven: &ProvenJob,
+        input: Option<Arc<Input>>,
+    ) -> Result<()> {
+        let id = proven.job();
+        let proven = self.with_found_model(proven)?;
+        if !proven.has_outputs() {
+            return self.journal.close_job(&id, JobEnding::Failed(&proven));
+        }
+        let grant = self.output_grant(id, wallet);
+        let result = self.ask_each(|node| proven.with_output(node.job_output(&id, &grant)?));
+        let mut result = result.map_err(|errors| {
+            in_doubt(&id, most_telling(errors.into_iter().map(|(_, problem)| problem)))
+        })?;
+        if let Some(input) = input {
+            result = result.with_requests(input)?;
+        }
+        self.journal.close_job(&id, JobEnding::Answered(&result))
+    }
+
+    fn close_void(&self, job: &OpenJob, tx: &SignedTx, replaced_by: Option<TxId>) -> Result<bool> {
+        self.journal.close_job(&job.id, JobEnding::Void { replaced_by })?;
+        // Otherwise an order with equal requests could be taken for its retry.
+        self.forget_tx(tx);
+        Ok(true)
+    }
+
+    /// Whether all nodes that answer say so. That saves reading blocks, and one liar cannot stall the job.
+    fn is_running_everywhere(&self, job: &OpenJob) -> bool {
+        let mut is_running = false;
+        for node in self.transport.each_node() {
+            match node.impatient().job(&job.id.to_string()) {
+                Ok(report) if !report.status.is_finished() => is_running = true,
+                Err(problem) if problem.code == ErrorCode::ApiUnreachable => {}
+                _ => return false,
+            }
+        }
+        is_running
+    }
+
+    /// Fails unless the statement of an included job may still come.
+    fn expect_statement(&self, job: &OpenJob, no_statement: Problem) -> Result<()> {
+        let is_known = || self.ask_each(|node| node.job(&job.id.to_string())).is_ok();
+        if no_statement.code == ErrorCode::JobNotDecided && is_known() {
+            return Ok(());
+        }
+        Err(in_doubt(&job.id, no_statement))
+    }
+
+    /// Sends a job to each node, because any one of them may withhold it. A refusal changes nothing: the
+    /// job stays open until blocks prove that it has expired or lost its nonce.
+    fn resend(&self, wallet: &Wallet, tx: SignedTx, input: Option<Arc<Input>>) {
+        let small_input = input.clone().filter(|input| input.is_small());
+        let large_input = input.filter(|input| !input.is_small());
+        let payment = Payment::of(SignedTx { input: small_input, ..tx });
+        for node in self.transport.each_node() {
+            if let Err(problem) = self.send_to(&node, &payment)
+                && problem.code == ErrorCode::JobBlobMissing
+                && let Some(input) = &large_input
+                && input.upload(&node.signed_by(wallet, self.genesis.chain_id)).is_ok()
+            {
+                drop(self.send_to(&node, &payment));
+            }
+        }
+    }
+}
