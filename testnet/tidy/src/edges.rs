@@ -44,6 +44,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("http", "clock api"),
     ("home", "protocol api keystore"),
     ("sdk", "protocol requests proof fs clock ledger model-files api terminal keystore"),
+    ("records", "protocol proof clock fs api requests sdk"),
     ("requests", "primitives"),
     ("constraint", "requests"),
     ("text", "requests"),
@@ -53,7 +54,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ),
     (
         "gateway",
-        "protocol proof clock heap requests metrics api http keystore sdk constraint models",
+        "protocol proof clock heap requests metrics api http keystore sdk records constraint models",
     ),
     (
         "node",
@@ -65,7 +66,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ),
     (
         "cli",
-        "protocol proof fs clock ledger net storage sandbox runner executor actors pool api terminal keystore home sdk constraint models gateway heap signer-link node testnet",
+        "protocol proof fs clock ledger net storage sandbox runner executor actors pool api terminal keystore home sdk records constraint models gateway heap signer-link node testnet",
     ),
     ("fixtures", "protocol proof clock ledger storage sandbox actors api keystore sdk testnet"),
     ("onnx-fixtures", "onnx onnx-format"),
@@ -219,7 +220,7 @@ fn forbidden_dependencies_are_reported() {
     let all_but_format = all.replace("onnx-format ", "");
     let forbidden = [
         ("node", "testnet"),
-        ("sdk", "node actors net storage onnx runner"),
+        ("sdk", "node actors net storage onnx runner records"),
         ("consensus", "ledger"),
         ("net", "storage"),
         ("runner", "sandbox"),

@@ -1,0 +1,284 @@
+//! Who has read, exported or erased which records, and who was refused.
+//!
+//! An entry names records by their ids. It never has a reference or a search term, so an erasure need
+//! not touch the log.
+//!
+//! Anybody who can reach a gateway can cause refusals. So they are counted by hour and caller, and only
+//! the newest of those entries are kept. No other entry is ever removed.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use palisade_protocol::digest::JobId;
+use palisade_protocol::units::TimeMs;
+
+use crate::sql::{Row, Sql};
+use crate::{Database, RecordId, Result, damaged};
+
+/// The most callers whose refusals are counted apart in one hour. Further ones are counted together,
+/// without an address, and by name if they have a valid token.
+pub const REFUSED_CALLERS_MAX: usize = 100;
+/// The most entries for refusals: those of four days of a flood, and about a megabyte.
+pub const REFUSAL_ENTRIES_MAX: usize = 10_000;
+/// The most records in one entry, which bounds the memory for reading a page of the log.
+const ENTRY_RECORDS_MAX: usize = 1_000;
+const HOUR_MS: u64 = 3_600_000;
+
+/// Who does something.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Actor {
+    /// The name of a token, or `user:LOGIN` for a command. Empty for a caller without a valid token.
+    pub name: String,
+    /// Where an HTTP call came from.
+    pub address: Option<IpAddr>,
+}
+
+impl Actor {
+    fn address_text(&self) -> String {
+        self.address.map(|address| address.to_string()).unwrap_or_default()
+    }
+
+    fn without_address(&self) -> Self {
+        Self { name: self.name.clone(), address: None }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Action {
+    /// Saw the references and decisions of records.
+    List,
+    /// Saw requests and responses.
+    Read,
+    Export,
+    Erase,
+    /// Called without a token that allows the call.
+    Refused,
+    CreateToken,
+    RevokeToken,
+    SetRetention,
+    /// Copied the whole database.
+    Backup,
+}
+
+impl Action {
+    const ALL: [Self; 9] = [
+        Self::List,
+        Self::Read,
+        Self::Export,
+        Self::Erase,
+        Self::Refused,
+        Self::CreateToken,
+        Self::RevokeToken,
+        Self::SetRetention,
+        Self::Backup,
+    ];
+
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::List => "list",
+            Self::Read => "read",
+            Self::Export => "export",
+            Self::Erase => "erase",
+            Self::Refused => "refused",
+            Self::CreateToken => "create_token",
+            Self::RevokeToken => "revoke_token",
+            Self::SetRetention => "set_retention",
+            Self::Backup => "backup",
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Entry {
+    /// Later entries have higher numbers. There can be gaps.
+    pub number: u64,
+    /// By the clock of the process that wrote it. For refusals, that of the first one.
+    pub time: TimeMs,
+    pub actor: Actor,
+    pub action: Action,
+    /// The number of records, or of refusals.
+    pub count: u64,
+    pub records: Vec<RecordId>,
+    /// The name of the token that was created or revoked.
+    pub token: Option<String>,
+}
+
+impl Entry {
+    fn from_row(row: &Row) -> Result<Self> {
+        let number: u64 = row.get(0)?;
+        let unreadable = || damaged(format!("entry {number} of the access log is unreadable"));
+        let address = match row.get::<String>(3)?.as_str() {
+            "" => None,
+            text => Some(text.parse().map_err(|_| unreadable())?),
+        };
+        let name: String = row.get(4)?;
+        let action = Action::ALL.into_iter().find(|action| action.name() == name);
+        let mut entry = Self {
+            number,
+            time: row.get(1)?,
+            actor: Actor { name: row.get(2)?, address },
+            action: action.ok_or_else(unreadable)?,
+            count: row.get(5)?,
+            records: Vec::new(),
+            token: None,
+        };
+        let subject: String = row.get(6)?;
+        match entry.action {
+            Action::CreateToken | Action::RevokeToken => entry.token = Some(subject),
+            _ => entry.records = parse_ids(&subject).ok_or_else(unreadable)?,
+        }
+        Ok(entry)
+    }
+}
+
+impl Database {
+    /// Writes an entry, also on a full disk. Call this before records are handed out, and hand out
+    /// nothing if it fails.
+    pub fn log_access(&self, by: &Actor, action: Action, ids: &[RecordId]) -> Result<()> {
+        self.write_with_reserve(|sql| append(sql, by, action, ids))
+    }
+
+    /// Up to `limit` entries whose numbers are above `after`, the oldest first.
+    pub fn access_log(&self, after: Option<u64>, limit: usize) -> Result<Vec<Entry>> {
+        let query = "SELECT id, time_ms, actor, address, action, count, subject FROM access_log \
+                     WHERE id > ? ORDER BY id LIMIT ?";
+        let values = [after.unwrap_or(0).into(), limit.into()];
+        self.read(|sql| sql.query(query, &values)?.iter().map(Entry::from_row).collect())
+    }
+}
+
+/// Counts refusals in memory, so that a flood of them costs one transaction for each [`Self::flush`].
+#[derive(Debug, Default)]
+pub struct Refusals {
+    counts: Mutex<BTreeMap<Actor, u64>>,
+}
+
+impl Refusals {
+    /// Counts one refusal, without any I/O. The name must be empty or that of a valid token, and never a
+    /// text that the caller chose.
+    pub fn note(&self, caller: Actor) {
+        self.add(caller, 1);
+    }
+
+    /// Writes what was counted to the log. If that fails, the next call tries again.
+    pub fn flush(&self, database: &Database) -> Result<()> {
+        let counts = std::mem::take(&mut *self.counts());
+        if counts.is_empty() {
+            return Ok(());
+        }
+        // Strangers must not use up the reserve, which is for erasures.
+        let written = database.write(|sql| count_refusals(sql, &counts));
+        if written.is_err() {
+            for (caller, count) in counts {
+                self.add(caller, count);
+            }
+        }
+        written
+    }
+
+    fn add(&self, caller: Actor, count: u64) {
+        let mut counts = self.counts();
+        let has_room = counts.len() < REFUSED_CALLERS_MAX || counts.contains_key(&caller);
+        let caller = if has_room { caller } else { caller.without_address() };
+        *counts.entry(caller).or_default() += count;
+    }
+
+    fn counts(&self) -> MutexGuard<'_, BTreeMap<Actor, u64>> {
+        self.counts.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Writes an entry in the transaction that does what it says.
+pub(crate) fn append(sql: &mut Sql, by: &Actor, action: Action, ids: &[RecordId]) -> Result<()> {
+    if ids.is_empty() {
+        return insert(sql, by, action, 0, "");
+    }
+    ids.chunks(ENTRY_RECORDS_MAX)
+        .try_for_each(|ids| insert(sql, by, action, ids.len() as u64, &format_ids(ids)))
+}
+
+pub(crate) fn append_token(sql: &mut Sql, by: &Actor, action: Action, name: &str) -> Result<()> {
+    insert(sql, by, action, 0, name)
+}
+
+fn insert(sql: &mut Sql, by: &Actor, action: Action, count: u64, subject: &str) -> Result<()> {
+    let row = [
+        palisade_clock::wall().into(),
+        by.name.as_str().into(),
+        by.address_text().into(),
+        action.name().into(),
+        count.into(),
+        subject.into(),
+    ];
+    sql.insert("access_log (time_ms, actor, address, action, count, subject)", &[row])?;
+    Ok(())
+}
+
+fn count_refusals(sql: &mut Sql, counts: &BTreeMap<Actor, u64>) -> Result<()> {
+    let refused = Action::Refused.name();
+    let hour = TimeMs(palisade_clock::wall().0 / HOUR_MS * HOUR_MS);
+    let query = "SELECT id FROM access_log WHERE action = ? AND time_ms >= ?";
+    let mut entries = sql.query(query, &[refused.into(), hour.into()])?.len();
+    let entries_before = entries;
+    for (caller, &count) in counts {
+        if add_to_entry(sql, hour, caller, count)? {
+            continue;
+        }
+        let has_room = entries < REFUSED_CALLERS_MAX;
+        let caller = if has_room { caller.clone() } else { caller.without_address() };
+        if has_room || !add_to_entry(sql, hour, &caller, count)? {
+            insert(sql, &caller, Action::Refused, count, "")?;
+            entries += 1;
+        }
+    }
+    if entries > entries_before {
+        sql.execute(
+            "DELETE FROM access_log WHERE action = ? AND id <= \
+             (SELECT id FROM access_log WHERE action = ? ORDER BY id DESC LIMIT 1 OFFSET ?)",
+            &[refused.into(), refused.into(), REFUSAL_ENTRIES_MAX.into()],
+        )?;
+    }
+    Ok(())
+}
+
+/// Returns whether the caller has an entry in this hour.
+fn add_to_entry(sql: &mut Sql, hour: TimeMs, caller: &Actor, count: u64) -> Result<bool> {
+    let statement = "UPDATE access_log SET count = count + ? WHERE id = (SELECT MAX(id) FROM \
+                     access_log WHERE action = ? AND time_ms >= ? AND actor = ? AND address = ?)";
+    let values = [
+        count.into(),
+        Action::Refused.name().into(),
+        hour.into(),
+        caller.name.as_str().into(),
+        caller.address_text().into(),
+    ];
+    Ok(sql.execute(statement, &values)? > 0)
+}
+
+/// Writes consecutive requests of a job as `JOB:FIRST-LAST`. An export of a million records would
+/// otherwise add 70 MB to the log.
+fn format_ids(ids: &[RecordId]) -> String {
+    let follows = |id: &RecordId, next: &RecordId| {
+        id.job == next.job && id.index.checked_add(1) == Some(next.index)
+    };
+    let range =
+        |run: &[RecordId]| format!("{}:{}-{}", run[0].job, run[0].index, run[run.len() - 1].index);
+    ids.chunk_by(follows).map(range).collect::<Vec<_>>().join(" ")
+}
+
+fn parse_ids(text: &str) -> Option<Vec<RecordId>> {
+    let mut ids = Vec::new();
+    for range in text.split_whitespace() {
+        let (job, indices) = range.split_once(':')?;
+        let (first, last) = indices.split_once('-')?;
+        let job: JobId = job.parse().ok()?;
+        let indices = first.parse().ok()?..=last.parse().ok()?;
+        ids.extend(indices.map(|index| RecordId { job, index }).take(ENTRY_RECORDS_MAX + 1));
+        if ids.len() > ENTRY_RECORDS_MAX {
+            return None;
+        }
+    }
+    Some(ids)
+}

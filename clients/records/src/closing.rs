@@ -1,0 +1,204 @@
+//! Closes a job: stores its records and its cost, and deletes its input, in one transaction.
+
+use palisade_proof::Proof;
+use palisade_protocol::digest::{JobId, TxId};
+use palisade_protocol::units::Amount;
+use palisade_sdk::{Answer, JobEnding, Response};
+
+use crate::private::{self, NewPrivateRows};
+use crate::record::reference_of;
+use crate::sql::{Sql, Value};
+use crate::{Database, RecordState, Result, calls, damaged, retention, spending};
+
+/// The row of an open job.
+struct JobRow {
+    id: u64,
+    account: u64,
+    nonce: u64,
+    tx: TxId,
+    fee: Amount,
+    is_stored: bool,
+    input: u64,
+    first_input: u64,
+    positions: Vec<u8>,
+}
+
+/// A record that is ready to be written.
+struct NewRecord {
+    reference: Option<String>,
+    decision: Option<String>,
+    is_error: bool,
+    /// The beginning of the proof file, with both halves and with neither.
+    body: String,
+    bare: String,
+}
+
+/// Does nothing unless the job is open. It has been paid for, so this may use the reserve of the disk.
+pub(crate) fn close(database: &Database, job: JobId, ending: JobEnding<'_>) -> Result<()> {
+    // This is most of the work, and other writers need not wait for it.
+    let records = match ending {
+        JobEnding::Answered(result) => {
+            result.answers().map(NewRecord::new).collect::<Result<_>>()?
+        }
+        _ => Vec::new(),
+    };
+    database.write_with_reserve(|sql| {
+        let Some(job) = JobRow::load(sql, job)? else { return Ok(()) };
+        private::wipe(sql, [job.input])?;
+        match ending {
+            JobEnding::Answered(result) => job.store_end(sql, result.proven().proof(), &records),
+            JobEnding::Failed(proven) => job.store_end(sql, proven.proof(), &[]),
+            JobEnding::Void { replaced_by } => job.delete(sql, replaced_by),
+        }
+    })
+}
+
+impl NewRecord {
+    fn new(answer: Answer<'_>) -> Result<Self> {
+        let proof = answer.known_proof()?;
+        let reference = proof.request().and_then(|request| reference_of(request.bytes));
+        Ok(Self {
+            reference,
+            decision: answer.response().decision().map(|decision| decision.band.clone()),
+            is_error: matches!(answer.response(), Response::Error(_)),
+            body: proof.request_part(),
+            bare: proof.without_request().without_response().request_part(),
+        })
+    }
+}
+
+impl JobRow {
+    fn load(sql: &mut Sql, job: JobId) -> Result<Option<Self>> {
+        let text = "SELECT id, account, nonce, tx_id, fee, is_stored, input, first_input, positions
+                    FROM jobs WHERE job = ? AND cost IS NULL";
+        let Some(row) = sql.query_one(text, &[job.into()])? else { return Ok(None) };
+        Ok(Some(Self {
+            id: row.get(0)?,
+            account: row.get(1)?,
+            nonce: row.get(2)?,
+            tx: row.get(3)?,
+            fee: row.get(4)?,
+            is_stored: row.get(5)?,
+            input: row.get(6)?,
+            first_input: row.get(7)?,
+            positions: row.get(8)?,
+        }))
+    }
+
+    fn store_end(&self, sql: &mut Sql, proof: &Proof, records: &[NewRecord]) -> Result<()> {
+        let statement = proof.statement();
+        let cost = statement.cost_max.saturating_add(self.fee);
+        spending::settle(sql, self.account, self.nonce, cost)?;
+        let first_record = sql.next_id("records")?;
+        if !records.is_empty() {
+            self.store_records(sql, proof, first_record, records)?;
+        }
+        let expires = retention::read(sql)?.and_then(|period| period.end(statement.time_ms));
+        sql.execute(
+            "UPDATE jobs SET cost = ?, first_record = ?, record_count = ?, expires_ms = ?, due_ms = ?,
+                job_part = ?, tx = NULL, positions = NULL
+             WHERE id = ?",
+            &[
+                cost.into(),
+                first_record.into(),
+                records.len().into(),
+                expires.into(),
+                expires.into(),
+                proof.job_part().into_bytes().into(),
+                self.id.into(),
+            ],
+        )
+        .map(drop)
+    }
+
+    fn store_records(
+        &self,
+        sql: &mut Sql,
+        proof: &Proof,
+        first_record: u64,
+        records: &[NewRecord],
+    ) -> Result<()> {
+        let model = model_row(sql, proof)?;
+        let places = self.places_in_calls(sql)?;
+        if places.len() != records.len() {
+            return Err(damaged("a job has another number of requests than was stored"));
+        }
+        let mut private = NewPrivateRows::new(sql)?;
+        let mut rows = Vec::with_capacity(records.len());
+        for ((id, record), (call, position)) in (first_record..).zip(records).zip(places) {
+            let body = self.is_stored.then_some(record.body.as_str());
+            let reference = body.and(record.reference.as_deref());
+            let decision = body.and(record.decision.as_deref());
+            let hash =
+                |text: Option<&str>| text.map(|text| sql.keyed_hash(text.as_bytes())).transpose();
+            let state = if body.is_some() { RecordState::Kept } else { RecordState::Unstored };
+            rows.push([
+                id.into(),
+                self.id.into(),
+                proof.statement().time_ms.into(),
+                model.into(),
+                state.code().into(),
+                call.into(),
+                position.into(),
+                hash(reference)?.into(),
+                hash(decision)?.into(),
+                (self.is_stored && record.is_error).into(),
+                body.map(|body| private.add_record(reference, decision, Some(body.into()))).into(),
+                body.unwrap_or(&record.bare).len().into(),
+                record.bare.as_bytes().into(),
+            ]);
+        }
+        private.append(sql)?;
+        sql.insert(
+            "records (id, job, time_ms, model, state, call, position, reference_hash, decision_hash,
+                      is_error, body, bytes, bare)",
+            &rows,
+        )
+    }
+
+    /// For each request its call and its position there. An order without claims counts as one call.
+    fn places_in_calls(&self, sql: &mut Sql) -> Result<Vec<(u64, u64)>> {
+        let positions = self.positions.as_chunks().0.iter().copied().map(u64::from_be_bytes);
+        let mut places: Vec<_> = positions.map(|position| (self.first_input, position)).collect();
+        for claim in calls::claims_of_jobs(sql, [self.id])? {
+            let claimed = places.get_mut(claim.indices);
+            let claimed = claimed.ok_or_else(|| damaged("a claim is outside its job"))?;
+            for (position, place) in (claim.position as u64..).zip(claimed) {
+                *place = (claim.call, position);
+            }
+        }
+        Ok(places)
+    }
+
+    fn delete(&self, sql: &mut Sql, replaced_by: Option<TxId>) -> Result<()> {
+        // If the ledger has refused the job, it has still taken the fee. The charge of a nonce that another
+        // transaction has, or may get, stays.
+        if replaced_by.is_none()
+            && spending::is_last_of_nonce(sql, self.account, self.nonce, self.tx)?
+        {
+            spending::settle(sql, self.account, self.nonce, self.fee)?;
+        }
+        calls::release(sql, self.id)?;
+        sql.execute("DELETE FROM jobs WHERE id = ?", &[self.id.into()]).map(drop)
+    }
+}
+
+/// The id in `models` of the proof's root and names.
+fn model_row(sql: &mut Sql, proof: &Proof) -> Result<u64> {
+    let statement = proof.statement();
+    let name = proof.model().map(|summary| summary.name.replace('\0', ""));
+    let listing = statement.listing.as_ref().map(|listed| listed.name.to_string());
+    let values: [Value; 3] = [
+        statement.model_root.into(),
+        name.unwrap_or_default().into(),
+        listing.unwrap_or_default().into(),
+    ];
+    let text = "SELECT id FROM models WHERE root = ? AND name = ? AND listing = ?";
+    if let Some(row) = sql.query_one(text, &values)? {
+        return row.get(0);
+    }
+    let id = sql.next_id("models")?;
+    let [root, name, listing] = values;
+    sql.insert("models (id, root, name, listing)", &[[id.into(), root, name, listing]])?;
+    Ok(id)
+}

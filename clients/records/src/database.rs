@@ -1,0 +1,327 @@
+//! [`Database`]: its connections, and the operations on it as a whole.
+
+use std::fmt;
+use std::ops::{Deref, DerefMut};
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+
+use palisade_api::{ErrorCode, Problem, refuse};
+
+use crate::gate::Gates;
+use crate::schema::{self, Migration};
+use crate::sql::{Durability, Sql, WRITE_LOCK};
+use crate::sqlite::{self, FileIdentity};
+use crate::{Location, Result, Retention, damaged, lock, retention, unavailable};
+
+/// The most connections that are kept for later. Each of SQLite's has a thread.
+const IDLE_CONNECTIONS_MAX: usize = 8;
+
+/// A database of records. Clones share their connections.
+#[derive(Clone)]
+pub struct Database(Arc<Shared>);
+
+struct Shared {
+    location: Location,
+    idle: Mutex<Vec<(Sql, Option<FileIdentity>)>>,
+    gates: Gates,
+    /// Once it was there, a database that is missing is lost, and must not be replaced by an empty one.
+    has_existed: AtomicBool,
+}
+
+/// A summary of a database.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Status {
+    /// The version of its schema.
+    pub schema: u32,
+    pub retention: Option<Retention>,
+    /// The number of records, including those that have neither half.
+    pub records: u64,
+    /// The number of jobs that were signed and have not been closed, of all wallets.
+    pub open_jobs: u64,
+    /// Its size on disk.
+    pub bytes: u64,
+}
+
+/// A connection that returns to its database when it is dropped.
+pub(crate) struct Connection<'a> {
+    shared: &'a Shared,
+    /// `None` only while this is dropped.
+    sql: Option<Sql>,
+    file: Option<FileIdentity>,
+}
+
+impl Database {
+    /// This does not connect yet. The first use creates the database if there is none.
+    #[must_use]
+    pub fn open(location: Location) -> Self {
+        Self(Arc::new(Shared {
+            location,
+            idle: Mutex::default(),
+            gates: Gates::default(),
+            has_existed: AtomicBool::new(false),
+        }))
+    }
+
+    #[must_use]
+    pub fn location(&self) -> &Location {
+        &self.0.location
+    }
+
+    /// Fails with `records.missing` if there is no database yet, so that a mistyped path does not look
+    /// like a database without the record.
+    pub fn require_existing(&self) -> Result<()> {
+        let exists = match self.location().path() {
+            Some(path) => sqlite::identify(path)?.is_some(),
+            None => schema::exists(&mut Sql::connect(self.location())?)?,
+        };
+        if !exists {
+            refuse!(ErrorCode::RecordsMissing, "there are no records at {}", self.location());
+        }
+        Ok(())
+    }
+
+    /// Takes the same short time for any number of records.
+    pub fn status(&self) -> Result<Status> {
+        self.read(|sql| {
+            let bytes = match self.location().path() {
+                Some(path) => sqlite::bytes(path),
+                None => sql.number("SELECT pg_database_size(current_database())", &[])?,
+            };
+            Ok(Status {
+                schema: schema::VERSION,
+                retention: retention::read(sql)?,
+                records: sql.next_id("records")? - 1,
+                open_jobs: sql.number("SELECT COUNT(*) FROM jobs WHERE cost IS NULL", &[])?,
+                bytes,
+            })
+        })
+    }
+
+    /// Fails unless the database could take a new job now.
+    pub fn check_writable(&self) -> Result<()> {
+        self.write_unsynced(|sql| {
+            self.keep_reserve()?;
+            schema::set_setting(sql, "checked_ms", &palisade_clock::wall().0.to_string())
+        })
+    }
+
+    /// Brings the schema to this release's version, in one transaction.
+    ///
+    /// # Errors
+    /// `records.missing` if there is no database, and `records.schema` if it is newer.
+    pub fn migrate(&self) -> Result<Migration> {
+        self.require_existing()?;
+        schema::migrate(&mut Sql::connect(self.location())?)
+    }
+
+    /// Copies a SQLite database of any version into a new private file, while others go on writing.
+    ///
+    /// # Errors
+    /// `usage` for PostgreSQL, or if the file exists.
+    pub fn backup(&self, file: &Path) -> Result<()> {
+        if self.location().path().is_none() {
+            return Err(Problem::new(ErrorCode::Usage, "this command copies only SQLite")
+                .hint("Back up PostgreSQL with its own tools, such as pg_dump."));
+        }
+        self.require_existing()?;
+        if file.symlink_metadata().is_ok() {
+            return Err(Problem::new(ErrorCode::Usage, format!("{} exists", file.display())).hint(
+                "A backup replaces nothing. Name a new file: palisade database backup FILE.",
+            ));
+        }
+        let file = std::path::absolute(file).map_err(unavailable)?;
+        sqlite::write_and_rename(&file, |temporary| {
+            let Some(name) = temporary.to_str() else {
+                refuse!(ErrorCode::Usage, "the path {} is not UTF-8", file.display());
+            };
+            Sql::connect(self.location())?.execute("VACUUM INTO ?", &[name.into()])?;
+            use_log(&mut Sql::connect(&Location::sqlite(temporary))?)
+        })
+    }
+
+    /// Runs queries, each of which sees all earlier commits.
+    pub(crate) fn read<T>(&self, work: impl FnOnce(&mut Sql) -> Result<T>) -> Result<T> {
+        work(&mut *self.connection()?)
+    }
+
+    /// Runs `work` in one durable transaction, as the only writer.
+    pub(crate) fn write<T>(&self, work: impl FnOnce(&mut Sql) -> Result<T>) -> Result<T> {
+        let _writing = self.gates().enter(WRITE_LOCK)?;
+        self.connection()?.transaction(Durability::Synced, work)
+    }
+
+    pub(crate) fn write_unsynced<T>(&self, work: impl FnOnce(&mut Sql) -> Result<T>) -> Result<T> {
+        let _writing = self.gates().enter(WRITE_LOCK)?;
+        self.connection()?.transaction(Durability::Unsynced, work)
+    }
+
+    /// As [`Self::write`], for what must also work on a full disk. `work` may run twice.
+    pub(crate) fn write_with_reserve<T>(
+        &self,
+        mut work: impl FnMut(&mut Sql) -> Result<T>,
+    ) -> Result<T> {
+        let _writing = self.gates().enter(WRITE_LOCK)?;
+        let mut sql = self.connection()?;
+        match sql.transaction(Durability::Synced, &mut work) {
+            Err(problem) if self.reserve_helps(&problem) => self.using_reserve(|| {
+                // The log gives its space back when it is empty. If a reader prevents that, the
+                // transaction may still fit.
+                drop(empty_log(&mut sql));
+                let value = sql.transaction(Durability::Synced, &mut work)?;
+                drop(empty_log(&mut sql));
+                Ok(value)
+            }),
+            result => result,
+        }
+    }
+
+    /// Removes the earlier versions of all pages from SQLite's files.
+    pub(crate) fn remove_old_pages(&self) -> Result<()> {
+        if self.location().path().is_none() {
+            return Ok(());
+        }
+        let _writing = self.gates().enter(WRITE_LOCK)?;
+        let mut sql = self.connection()?;
+        match empty_log(&mut sql) {
+            Err(problem) if self.reserve_helps(&problem) => {
+                self.using_reserve(|| empty_log(&mut sql))
+            }
+            result => result,
+        }
+    }
+
+    /// Fails with `records.full` unless the reserve is complete, so that new payments never use it.
+    pub(crate) fn keep_reserve(&self) -> Result<()> {
+        self.location().path().map_or(Ok(()), sqlite::keep_reserve)
+    }
+
+    fn reserve_helps(&self, problem: &Problem) -> bool {
+        problem.code == ErrorCode::RecordsFull && self.location().path().is_some()
+    }
+
+    fn using_reserve<T>(&self, work: impl FnOnce() -> Result<T>) -> Result<T> {
+        self.location().path().map_or(Ok(()), sqlite::release_reserve)?;
+        let result = work();
+        // This takes back what is left before another program does.
+        drop(self.keep_reserve());
+        result
+    }
+
+    pub(crate) fn gates(&self) -> &Gates {
+        &self.0.gates
+    }
+
+    pub(crate) fn connection(&self) -> Result<Connection<'_>> {
+        let file = self.location().path().map(|path| self.existing_file(path)).transpose()?;
+        let idle = lock(&self.0.idle).pop();
+        let sql = match idle {
+            Some((sql, its_file)) if its_file == file => sql,
+            // Opening a SQLite database creates the index of its log, which needs some space.
+            _ => match self.connect() {
+                Err(problem) if self.reserve_helps(&problem) => {
+                    self.using_reserve(|| self.connect())?
+                }
+                result => result?,
+            },
+        };
+        Ok(Connection { shared: &self.0, sql: Some(sql), file })
+    }
+
+    fn existing_file(&self, path: &Path) -> Result<FileIdentity> {
+        if let Some(file) = sqlite::identify(path)? {
+            return Ok(file);
+        }
+        self.refuse_if_lost()?;
+        sqlite::create(path, |temporary| {
+            let mut sql = Sql::connect(&Location::sqlite(temporary))?;
+            schema::create(&mut sql)?;
+            use_log(&mut sql)
+        })?;
+        sqlite::identify(path)?.ok_or_else(|| self.lost())
+    }
+
+    fn connect(&self) -> Result<Sql> {
+        let mut sql = Sql::connect(self.location())?;
+        if !sql.is_sqlite() && !schema::exists(&mut sql)? {
+            self.refuse_if_lost()?;
+            schema::create(&mut sql)?;
+        }
+        schema::adopt(&mut sql)?;
+        self.0.has_existed.store(true, Ordering::Relaxed);
+        Ok(sql)
+    }
+
+    fn refuse_if_lost(&self) -> Result<()> {
+        if self.0.has_existed.load(Ordering::Relaxed) { Err(self.lost()) } else { Ok(()) }
+    }
+
+    fn lost(&self) -> Problem {
+        damaged(format!("the records at {} have disappeared", self.location()))
+    }
+}
+
+/// Gives a SQLite file a write-ahead log, so that readers and the writer do not wait for each other.
+fn use_log(sql: &mut Sql) -> Result<()> {
+    sql.script("PRAGMA journal_mode = WAL")
+}
+
+/// Moves SQLite's log into the database, and truncates it.
+fn empty_log(sql: &mut Sql) -> Result<()> {
+    /// SQLite waits for readers and writers, but not for the checkpoint of another process.
+    const WAIT_MAX: std::time::Duration = std::time::Duration::from_secs(10);
+    sql.script("PRAGMA synchronous = FULL")?;
+    let attempt = || match sql.number("PRAGMA wal_checkpoint(TRUNCATE)", &[]) {
+        Ok(1) => None,
+        result => Some(result.map(drop)),
+    };
+    palisade_clock::poll(WAIT_MAX, attempt).unwrap_or_else(|| {
+        Err(unavailable("another program is reading the database, so its log keeps old pages")
+            .hint("Repeat the erasure when that has ended: palisade decisions erase --help."))
+    })
+}
+
+impl Drop for Shared {
+    /// Closing frees the space of SQLite's log, which may have come from the reserve.
+    fn drop(&mut self) {
+        lock(&self.idle).clear();
+        if let Some(path) = self.location.path()
+            && self.has_existed.load(Ordering::Relaxed)
+        {
+            drop(sqlite::keep_reserve(path));
+        }
+    }
+}
+
+impl fmt::Debug for Database {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Database").field(self.location()).finish()
+    }
+}
+
+impl Deref for Connection<'_> {
+    type Target = Sql;
+
+    fn deref(&self) -> &Sql {
+        self.sql.as_ref().expect("it is taken only by `drop`")
+    }
+}
+
+impl DerefMut for Connection<'_> {
+    fn deref_mut(&mut self) -> &mut Sql {
+        self.sql.as_mut().expect("it is taken only by `drop`")
+    }
+}
+
+impl Drop for Connection<'_> {
+    fn drop(&mut self) {
+        let Some(mut sql) = self.sql.take() else { return };
+        // A panic may have left a transaction open.
+        if sql.rest() && !std::thread::panicking() {
+            let mut idle = lock(&self.shared.idle);
+            if idle.len() < IDLE_CONNECTIONS_MAX {
+                idle.push((sql, self.file));
+            }
+        }
+    }
+}

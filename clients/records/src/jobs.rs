@@ -1,0 +1,154 @@
+//! Open jobs: those that were signed, and whose end is not stored yet.
+
+use std::time::Duration;
+
+use palisade_proof::Proof;
+use palisade_protocol::digest::JobId;
+use palisade_protocol::units::TimeMs;
+use palisade_sdk::{Client, NewJob, OpenJob, SignedTx, Wallet};
+
+use crate::private::{self, NewPrivateRows};
+use crate::sql::Sql;
+use crate::{Database, Result, Storage, damaged};
+
+/// How a proof file begins if it has only a statement.
+const STATEMENT_ONLY: &[u8] = b"{\"schema\": \"palisade.proof/1\"";
+
+/// The result of [`open`].
+pub(crate) struct Opened {
+    /// The id in `jobs`.
+    pub(crate) row: u64,
+    /// Whether the payment repeats a rejected one, whose job has run all the same.
+    pub(crate) has_ended: bool,
+}
+
+impl Database {
+    /// `None` if the job is closed, or was not paid through this database.
+    pub fn open_job(&self, job: &JobId) -> Result<Option<OpenJob>> {
+        let text = "SELECT tx, private.value, is_rejected
+                    FROM jobs LEFT JOIN private ON private.id = jobs.input WHERE job = ? AND cost IS NULL";
+        let Some(row) = self.read(|sql| sql.query_one(text, &[(*job).into()]))? else {
+            return Ok(None);
+        };
+        Ok(Some(OpenJob {
+            id: *job,
+            tx: row.get(0)?,
+            input: row.get(1)?,
+            is_rejected: row.get(2)?,
+        }))
+    }
+
+    /// The proof of the statement of a job that has ended without an output.
+    pub fn failed_job(&self, job: &JobId) -> Result<Option<Proof>> {
+        let text = "SELECT job_part FROM jobs WHERE job = ? AND record_count = 0";
+        let Some(row) = self.read(|sql| sql.query_one(text, &[(*job).into()]))? else {
+            return Ok(None);
+        };
+        let proof = Proof::parse(&[STATEMENT_ONLY, &row.get::<Vec<u8>>(0)?].concat());
+        proof.map(Some).map_err(|why| damaged(format!("the statement of {job} is damaged: {why}")))
+    }
+
+    /// Makes one pass over the wallet's open jobs that were signed at least `age_min` ago. It closes those
+    /// that have ended, and sends the same bytes again for the others. Returns how many it has closed.
+    ///
+    /// # Errors
+    /// The first error, after all jobs were tried.
+    pub fn recover_jobs(
+        &self,
+        client: &Client,
+        wallet: &Wallet,
+        age_min: Duration,
+    ) -> Result<usize> {
+        let genesis = client.genesis();
+        // Without an age, a job counts even if the clock of its sender was ahead.
+        let opened_by = match u64::try_from(age_min.as_millis()) {
+            Ok(0) => TimeMs::MAX,
+            age => palisade_clock::wall().saturating_sub(TimeMs(age.unwrap_or(u64::MAX))),
+        };
+        let text = "SELECT job FROM jobs
+                    WHERE cost IS NULL AND opened_ms <= ?
+                        AND account = (SELECT id FROM accounts WHERE chain = ? AND address = ?)
+                    ORDER BY nonce";
+        let values = [opened_by.into(), genesis.chain_id.into(), wallet.address().into()];
+        let client = client.with_journal(self.journal(genesis));
+        let mut closed = 0;
+        let mut first_problem = None;
+        for row in self.read(|sql| sql.query(text, &values))? {
+            // Inputs are large, so only one is in memory at a time.
+            let Some(job) = self.open_job(&row.get(0)?)? else { continue };
+            match client.recover_job(wallet, &job) {
+                Ok(is_closed) => closed += usize::from(is_closed),
+                Err(problem) => first_problem = first_problem.or(Some(problem)),
+            }
+        }
+        first_problem.map_or(Ok(closed), Err)
+    }
+}
+
+/// Stores a job that is about to be sent. If it is open already, the new payment replaces the earlier one.
+pub(crate) fn open(
+    sql: &mut Sql,
+    private: &mut NewPrivateRows,
+    account: u64,
+    tx: &SignedTx,
+    job: &NewJob<'_>,
+    storage: Storage,
+) -> Result<Opened> {
+    let text = "SELECT id, input, cost FROM jobs WHERE job = ?";
+    let row = match sql.query_one(text, &[job.id.into()])? {
+        None => sql.next_id("jobs")?,
+        Some(known) => {
+            let row: u64 = known.get(0)?;
+            if known.get::<Option<u64>>(2)?.is_some() {
+                return Ok(Opened { row, has_ended: true });
+            }
+            private::wipe(sql, [known.get(1)?])?;
+            sql.execute("DELETE FROM jobs WHERE id = ?", &[row.into()])?;
+            row
+        }
+    };
+    let is_stored = storage == Storage::Stored;
+    let input = private.add(is_stored.then(|| job.input.to_vec()));
+    let mut first_input = input;
+    if job.first_job != job.id {
+        let text = "SELECT first_input FROM jobs WHERE first_job = ? LIMIT 1";
+        if let Some(earlier) = sql.query_one(text, &[job.first_job.into()])? {
+            first_input = earlier.get(0)?;
+        }
+    }
+    let positions = job.positions.iter().flat_map(|position| (*position as u64).to_be_bytes());
+    sql.insert(
+        "jobs (id, job, first_job, account, nonce, tx_id, fee, model_root, opened_ms, is_rejected,
+               is_stored, input, first_input, tx, positions)",
+        &[[
+            row.into(),
+            job.id.into(),
+            job.first_job.into(),
+            account.into(),
+            tx.nonce.into(),
+            tx.id.into(),
+            tx.fee.into(),
+            job.model.into(),
+            palisade_clock::wall().into(),
+            false.into(),
+            is_stored.into(),
+            input.into(),
+            first_input.into(),
+            tx.bytes.as_slice().into(),
+            positions.collect::<Vec<u8>>().into(),
+        ]],
+    )?;
+    Ok(Opened { row, has_ended: false })
+}
+
+/// Wipes the secrets that were kept with the rejected transactions of these jobs' nonces.
+pub(crate) fn wipe_secrets(sql: &mut Sql, job_rows: impl IntoIterator<Item = u64>) -> Result<()> {
+    let text = "SELECT transactions.secret FROM jobs
+                LEFT JOIN transactions ON transactions.account = jobs.account AND transactions.nonce = jobs.nonce
+                WHERE jobs.id IN (?*)";
+    let mut secrets = Vec::new();
+    for row in sql.query_in(text, job_rows)? {
+        secrets.extend(row.get::<Option<u64>>(0)?);
+    }
+    private::wipe(sql, secrets)
+}

@@ -1,0 +1,283 @@
+//! The database as a client's [`Journal`]: the lock of an account, and the commit of a payment.
+
+use std::fs::File;
+use std::sync::{Arc, Mutex};
+
+use palisade_protocol::digest::{Address, ChainId, JobId, TxId};
+use palisade_protocol::genesis::Genesis;
+use palisade_protocol::job::JobSecret;
+use palisade_protocol::units::Amount;
+use palisade_sdk::{AccountLock, Change, JobEnding, Journal, NewPayment, StoredTx};
+
+use crate::calls::{self, Claimant, Part};
+use crate::database::Connection;
+use crate::gate::GateGuard;
+use crate::private::{self, NewPrivateRows};
+use crate::sql::{Durability, Row, Sql, WRITE_LOCK};
+use crate::{Database, Result, closing, jobs, lock, random, retention, spending, sqlite};
+
+/// Whether the requests and responses of an order are written to the database.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Storage {
+    Stored,
+    /// Only proofs with neither half are. No other process can send the job's input again.
+    Unstored,
+}
+
+#[derive(Debug)]
+struct DatabaseJournal {
+    database: Database,
+    is_local_chain: bool,
+    parts: Vec<Part>,
+    storage: Storage,
+    daily_limit: Option<Amount>,
+    /// The jobs that have claimed `parts` through this journal.
+    own_jobs: Mutex<Vec<JobId>>,
+}
+
+/// In PostgreSQL, the session that holds the lock also commits. So a client that has lost the lock,
+/// because the server has ended its session, cannot commit.
+struct DatabaseLock<'a> {
+    journal: &'a DatabaseJournal,
+    sql: Connection<'a>,
+    chain: ChainId,
+    address: Address,
+    /// The id in `accounts`, which the first commit adds.
+    account: Option<u64>,
+    revision: u64,
+    /// The lock itself, for SQLite.
+    _file: Option<File>,
+    _gate: GateGuard<'a>,
+}
+
+impl Database {
+    /// A journal for any number of payments on this chain. Unless the chain is local, it refuses a job
+    /// with `records.retention` while the database has no retention period.
+    #[must_use]
+    pub fn journal(&self, genesis: &Genesis) -> Arc<dyn Journal> {
+        Arc::new(DatabaseJournal::new(self, genesis))
+    }
+
+    /// A journal for one order, which consists of `parts`. Each of its jobs claims its requests.
+    ///
+    /// It refuses a payment with `records.daily_limit` if all payments of the account through such journals
+    /// would exceed the limit. It refuses a job with `records.claimed` if a job that a part does not know has
+    /// its requests or its idempotency key, or if its call was erased.
+    #[must_use]
+    pub fn journal_for(
+        &self,
+        genesis: &Genesis,
+        parts: Vec<Part>,
+        storage: Storage,
+        daily_limit: Amount,
+    ) -> Arc<dyn Journal> {
+        let plain = DatabaseJournal::new(self, genesis);
+        Arc::new(DatabaseJournal { parts, storage, daily_limit: Some(daily_limit), ..plain })
+    }
+
+    /// How many nonces of an account were used without this database since its first payment here.
+    /// `proven_nonce` is the first nonce that no proven block has used.
+    pub fn foreign_nonces(
+        &self,
+        chain: &ChainId,
+        account: &Address,
+        proven_nonce: u64,
+    ) -> Result<u64> {
+        let text = "SELECT next_nonce, skipped_nonces FROM accounts
+                    WHERE chain = ? AND address = ? AND next_nonce IS NOT NULL";
+        let row = self.read(|sql| sql.query_one(text, &[(*chain).into(), (*account).into()]))?;
+        let Some(row) = row else { return Ok(0) };
+        Ok(proven_nonce.saturating_sub(row.get(0)?).saturating_add(row.get(1)?))
+    }
+}
+
+impl DatabaseJournal {
+    fn new(database: &Database, genesis: &Genesis) -> Self {
+        Self {
+            database: database.clone(),
+            is_local_chain: genesis.is_local(),
+            parts: Vec::new(),
+            storage: Storage::Stored,
+            daily_limit: None,
+            own_jobs: Mutex::default(),
+        }
+    }
+
+    fn store_payment(
+        &self,
+        sql: &mut Sql,
+        private: &mut NewPrivateRows,
+        account: u64,
+        payment: &NewPayment<'_>,
+    ) -> Result<()> {
+        let nonce = payment.tx.nonce;
+        self.database.keep_reserve()?;
+        if let Some(job) = &payment.job {
+            if !self.is_local_chain {
+                retention::require(sql, &self.database)?;
+            }
+            let opened = jobs::open(sql, private, account, payment.tx, job, self.storage)?;
+            let claimant = Claimant {
+                row: opened.row,
+                job: job.id,
+                account,
+                nonce,
+                positions: job.positions,
+                own_jobs: &lock(&self.own_jobs),
+            };
+            calls::claim(sql, private, &self.parts, &claimant)?;
+            if opened.has_ended {
+                return Ok(());
+            }
+        }
+        if let Some(limit) = self.daily_limit {
+            spending::charge(sql, account, payment, limit)?;
+        }
+        let text = "UPDATE accounts
+                    SET skipped_nonces = skipped_nonces + COALESCE(? - next_nonce, 0), next_nonce = ? + 1
+                    WHERE id = ? AND COALESCE(next_nonce, 0) <= ?";
+        sql.execute(text, &[nonce.into(), nonce.into(), account.into(), nonce.into()]).map(drop)
+    }
+}
+
+impl Journal for DatabaseJournal {
+    fn lock(&self, chain: &ChainId, account: &Address) -> Result<Box<dyn AccountLock + '_>> {
+        // Two accounts with the same number would only wait for each other.
+        let number =
+            i64::from_be_bytes(std::array::from_fn(|at| account.0[at] ^ chain.as_bytes()[at]));
+        let gate = self.database.gates().enter(number)?;
+        let mut sql = self.database.connection()?;
+        let file = match self.database.location().path() {
+            Some(path) => Some(sqlite::lock_file(path, &account.to_string())?),
+            None => sql.execute("SELECT pg_advisory_lock(?)", &[number.into()]).map(|_| None)?,
+        };
+        let mut lock = DatabaseLock {
+            journal: self,
+            sql,
+            chain: *chain,
+            address: *account,
+            account: None,
+            revision: 0,
+            _file: file,
+            _gate: gate,
+        };
+        let text = "SELECT id, revision FROM accounts WHERE chain = ? AND address = ?";
+        if let Some(row) = lock.sql.query_one(text, &[(*chain).into(), (*account).into()])? {
+            lock.account = Some(row.get(0)?);
+            lock.revision = row.get(1)?;
+        }
+        Ok(Box::new(lock))
+    }
+
+    fn find_tx(&self, chain: &ChainId, id: &TxId) -> Result<Option<Vec<u8>>> {
+        let text =
+            "SELECT bytes FROM transactions JOIN accounts ON accounts.id = transactions.account
+                    WHERE transactions.id = ? AND chain = ? AND is_rejected = 0";
+        let row =
+            self.database.read(|sql| sql.query_one(text, &[(*id).into(), (*chain).into()]))?;
+        row.map(|row| row.get(0)).transpose()
+    }
+
+    fn close_job(&self, job: &JobId, ending: JobEnding<'_>) -> Result<()> {
+        closing::close(&self.database, *job, ending)
+    }
+}
+
+impl AccountLock for DatabaseLock<'_> {
+    fn revision(&self) -> u64 {
+        self.revision
+    }
+
+    fn transactions(&mut self) -> Result<Vec<StoredTx>> {
+        let Some(account) = self.account else { return Ok(Vec::new()) };
+        let text = "SELECT transactions.id, nonce, bytes, is_rejected, private.value
+                    FROM transactions LEFT JOIN private ON private.id = transactions.secret
+                    WHERE account = ? ORDER BY nonce";
+        let read = |row: &Row| {
+            Ok(StoredTx {
+                id: row.get(0)?,
+                nonce: row.get(1)?,
+                bytes: row.get(2)?,
+                is_rejected: row.get(3)?,
+                secret: row.get::<Option<_>>(4)?.map(JobSecret),
+            })
+        };
+        self.sql.query(text, &[account.into()])?.iter().map(read).collect()
+    }
+
+    fn commit(&mut self, change: &Change<'_>) -> Result<()> {
+        let Self { journal, chain, address, account: known_account, .. } = *self;
+        // A counter would repeat itself after a restore. The column has 63 bits, and 0 means no commit.
+        let revision = (u64::from_be_bytes(random()?) >> 1).max(1);
+        let _writing = journal.database.gates().enter(WRITE_LOCK)?;
+        let account = self.sql.transaction(Durability::Synced, |sql| {
+            let account = match known_account {
+                Some(account) => account,
+                None => sql.next_id("accounts")?,
+            };
+            sql.execute(
+                "INSERT INTO accounts (id, chain, address, revision) VALUES (?, ?, ?, ?)
+                 ON CONFLICT (id) DO UPDATE SET revision = excluded.revision",
+                &[account.into(), chain.into(), address.into(), revision.into()],
+            )?;
+            let mut private = NewPrivateRows::new(sql)?;
+            store_transactions(sql, &mut private, account, change)?;
+            if let Some(payment) = &change.payment {
+                journal.store_payment(sql, &mut private, account, payment)?;
+            }
+            private.append(sql)?;
+            Ok(account)
+        })?;
+        self.account = Some(account);
+        self.revision = revision;
+        if let Some(job) = change.payment.and_then(|payment| payment.job)
+            && !journal.parts.is_empty()
+        {
+            lock(&journal.own_jobs).push(job.id);
+        }
+        Ok(())
+    }
+}
+
+impl Drop for DatabaseLock<'_> {
+    fn drop(&mut self) {
+        if !self.sql.is_sqlite() && self.sql.script("SELECT pg_advisory_unlock_all()").is_err() {
+            self.sql.abandon();
+        }
+    }
+}
+
+fn store_transactions(
+    sql: &mut Sql,
+    private: &mut NewPrivateRows,
+    account: u64,
+    change: &Change<'_>,
+) -> Result<()> {
+    let replaced = change.stored.iter().map(|tx| tx.id).chain(change.removed.iter().copied());
+    let mut secrets = Vec::new();
+    for row in
+        sql.query_in("DELETE FROM transactions WHERE id IN (?*) RETURNING secret", replaced)?
+    {
+        secrets.extend(row.get::<Option<u64>>(0)?);
+    }
+    private::wipe(sql, secrets)?;
+    let mut rows = Vec::new();
+    for tx in &change.stored {
+        let secret = tx.secret.map(|secret| private.add(Some(secret.0.to_vec())));
+        rows.push([
+            tx.id.into(),
+            account.into(),
+            tx.nonce.into(),
+            tx.is_rejected.into(),
+            secret.into(),
+            tx.bytes.as_slice().into(),
+        ]);
+        // A job keeps the flag, because it may stay open after its transaction is removed.
+        if change.payment.is_none_or(|payment| payment.job.is_none() || payment.tx.id != tx.id) {
+            let text =
+                "UPDATE jobs SET is_rejected = ? WHERE cost IS NULL AND account = ? AND tx_id = ?";
+            sql.execute(text, &[tx.is_rejected.into(), account.into(), tx.id.into()])?;
+        }
+    }
+    sql.insert("transactions (id, account, nonce, is_rejected, secret, bytes)", &rows)
+}

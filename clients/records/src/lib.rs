@@ -1,0 +1,84 @@
+//! The database of decisions and payments, in SQLite or PostgreSQL.
+//!
+//! Validators delete an input when its job ends, so the sender has the only copy. A [`Database`] keeps it,
+//! as one [`Record`] for each request of each job. It is also the [`Journal`](palisade_sdk::Journal) of
+//! the clients that pay for those jobs, so a job takes two commits however many requests it has:
+//!
+//! 1. Before a node sees the job: its signed transaction, its input, its charge against the daily limit,
+//!    and a [`Claim`] for each [`Call`] of a gateway that it serves.
+//! 2. Before a caller sees an answer: its records and its proven cost. The input is deleted.
+//!
+//! ```no_run
+//! use palisade_records::{Database, Filter, Location};
+//!
+//! let database = Database::open(Location::sqlite("records.db"));
+//! let filter = Filter { reference: Some("2027-114".into()), ..Filter::default() };
+//! for record in database.find(&filter, None, 100)? {
+//!     println!("{}: {:?}", record.id, record.decision);
+//! }
+//! # Ok::<(), palisade_sdk::Problem>(())
+//! ```
+//!
+//! All methods block, and must not be called on a thread that drives an asynchronous runtime. Any of them
+//! can fail with `records.unavailable`, `records.damaged`, `records.schema` or `records.full`.
+#![forbid(unsafe_code)]
+
+pub mod access_log;
+mod calls;
+mod closing;
+mod database;
+mod erasure;
+mod filter;
+mod gate;
+mod jobs;
+mod journal;
+mod location;
+mod postgres;
+mod private;
+mod record;
+mod retention;
+mod schema;
+mod search;
+mod spending;
+mod sql;
+mod sqlite;
+pub mod tokens;
+
+use std::fmt::Display;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use palisade_api::{ErrorCode, Problem};
+pub use palisade_sdk::Result;
+
+pub use self::calls::{Call, CallEnd, Claim, EndedCall, JobState, Part, StoredCall};
+pub use self::database::{Database, Status};
+pub use self::erasure::OpenCase;
+pub use self::filter::Filter;
+pub use self::journal::Storage;
+pub use self::location::Location;
+pub use self::record::{Record, RecordId, RecordState, json_line};
+pub use self::retention::Retention;
+pub use self::schema::Migration;
+pub use self::search::Export;
+
+const DAY_MS: u64 = 24 * 60 * 60 * 1000;
+
+fn damaged(detail: impl Display) -> Problem {
+    Problem::new(ErrorCode::RecordsDamaged, detail)
+}
+
+fn unavailable(detail: impl Display) -> Problem {
+    Problem::new(ErrorCode::RecordsUnavailable, detail)
+}
+
+/// Bytes from the operating system's generator.
+fn random<const N: usize>() -> Result<[u8; N]> {
+    let mut bytes = [0; N];
+    getrandom::fill(&mut bytes).map_err(|error| Problem::new(ErrorCode::Internal, error))?;
+    Ok(bytes)
+}
+
+/// Locks a mutex. No value in this crate is left inconsistent by a panic, so poisoning is ignored.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,133 @@
+//! [`Record`]: what a search shows of one request.
+
+use std::fmt;
+use std::str::FromStr;
+
+use palisade_api::{ErrorCode, Problem};
+use palisade_proof::Proof;
+use palisade_protocol::digest::{Address, ChainId, Digest, JobId};
+use palisade_protocol::units::TimeMs;
+use palisade_requests::Request;
+use serde::{Deserialize, Serialize};
+
+use crate::{Result, damaged};
+
+/// Names one request of a job. It is written `JOB-INDEX`, and a job alone stands for its first request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct RecordId {
+    pub job: JobId,
+    pub index: u32,
+}
+
+/// One request of one job. Its texts are other people's: escape them before printing.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Record {
+    pub id: RecordId,
+    /// The time of the block that decided the job.
+    pub time: TimeMs,
+    pub chain: ChainId,
+    pub wallet: Address,
+    /// The root of the model.
+    pub model: Digest,
+    /// The listing by which the job named the model, or else the name in its manifest.
+    pub model_name: Option<String>,
+    pub reference: Option<String>,
+    /// The band that the model's policy chose, such as `declined`.
+    pub decision: Option<String>,
+    /// Whether it is kept, and its response is an error. A further attempt may have the answer.
+    pub is_error: bool,
+    pub state: RecordState,
+    /// `None` if it is kept for ever.
+    pub expires: Option<TimeMs>,
+    /// The length of its proof as it was stored, without the few kilobytes that those of a job share.
+    pub bytes: usize,
+}
+
+/// Unless a record is kept, it has no reference or decision, and its proof has neither half.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RecordState {
+    Kept = 0,
+    Erased = 1,
+    Expired = 2,
+    /// Its sender did not want it stored.
+    Unstored = 3,
+}
+
+impl RecordId {
+    /// The request that a proof is about.
+    #[must_use]
+    pub fn of(proof: &Proof) -> Self {
+        Self { job: proof.statement().job, index: proof.index().unwrap_or(0) }
+    }
+}
+
+impl fmt::Display for RecordId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}", self.job, self.index)
+    }
+}
+
+impl FromStr for RecordId {
+    type Err = Problem;
+
+    fn from_str(text: &str) -> Result<Self> {
+        let (job, index) = text.split_once('-').unwrap_or((text, "0"));
+        match (job.parse(), index.parse()) {
+            (Ok(job), Ok(index)) => Ok(Self { job, index }),
+            _ => Err(Problem::new(ErrorCode::Usage, "the id of a record is written JOB-INDEX")
+                .hint("palisade decisions find lists the ids.")),
+        }
+    }
+}
+
+/// Omits the reference and the decision.
+impl fmt::Debug for Record {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Record")
+            .field("id", &self.id)
+            .field("state", &self.state)
+            .finish_non_exhaustive()
+    }
+}
+
+impl RecordState {
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Kept => "kept",
+            Self::Erased => "erased",
+            Self::Expired => "expired",
+            Self::Unstored => "unstored",
+        }
+    }
+
+    /// Its value in the table.
+    pub(crate) const fn code(self) -> u32 {
+        self as u32
+    }
+
+    pub(crate) fn from_code(code: u32) -> Result<Self> {
+        let all = [Self::Kept, Self::Erased, Self::Expired, Self::Unstored];
+        let state = all.into_iter().find(|state| state.code() == code);
+        state.ok_or_else(|| damaged("a record has an unknown state"))
+    }
+}
+
+/// A proof file on one line, with its line feed.
+#[must_use]
+pub fn json_line(proof: &Proof) -> String {
+    // The file has one member on each line, and escapes all line feeds within them.
+    let file = proof.request_part() + &proof.job_part();
+    file.split('\n').map(str::trim_start).chain(["\n"]).collect()
+}
+
+/// Reads the reference of an encoded request, and skips all else.
+pub(crate) fn reference_of(request: &[u8]) -> Option<String> {
+    #[derive(Deserialize)]
+    struct Labelled {
+        reference: Option<String>,
+    }
+    let json = request.get(..Request::json_len(request))?;
+    serde_json::from_slice::<Labelled>(json).ok()?.reference
+}

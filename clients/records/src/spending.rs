@@ -1,0 +1,90 @@
+//! The daily limit of an account, which all replicas share.
+//!
+//! From the moment it is signed, a payment counts with the most that it can cost. The proven cost of a job
+//! replaces that. A node that says it has rejected a payment may be lying, so that frees nothing. But the
+//! chain includes only one transaction for each nonce, so a nonce counts once, with its dearest one.
+
+use palisade_api::amount::format_pal;
+use palisade_api::{ErrorCode, refuse};
+use palisade_protocol::digest::{Address, ChainId, TxId};
+use palisade_protocol::units::Amount;
+use palisade_sdk::NewPayment;
+
+use crate::sql::Sql;
+use crate::{DAY_MS, Database, Result, damaged};
+
+impl Database {
+    /// What the payments through [`Self::journal_for`] have spent or locked on this day in UTC.
+    pub fn spent_today(&self, chain: &ChainId, account: &Address) -> Result<Amount> {
+        let text =
+            "SELECT spent FROM accounts WHERE chain = ? AND address = ? AND spending_day >= ?";
+        let values = [(*chain).into(), (*account).into(), today().into()];
+        self.read(|sql| sql.query_one(text, &values))?.map_or(Ok(Amount::ZERO), |row| row.get(0))
+    }
+}
+
+fn today() -> u64 {
+    palisade_clock::wall().0 / DAY_MS
+}
+
+/// Counts a payment.
+///
+/// # Errors
+/// `records.daily_limit` if the account would then have spent more than `limit`.
+pub(crate) fn charge(
+    sql: &mut Sql,
+    account: u64,
+    payment: &NewPayment<'_>,
+    limit: Amount,
+) -> Result<()> {
+    let nonce = payment.tx.nonce;
+    let text = "SELECT spending_day, spent, charges.amount FROM accounts
+                LEFT JOIN charges ON charges.account = accounts.id AND charges.nonce = ?
+                WHERE accounts.id = ?";
+    let row = sql.query_one(text, &[nonce.into(), account.into()])?;
+    let row = row.ok_or_else(|| damaged("an account is missing"))?;
+    let last_day: u64 = row.get(0)?;
+    let mut spent: Amount = row.get(1)?;
+    let mut before = row.get::<Option<Amount>>(2)?.unwrap_or_default();
+    // A clock that is behind that of another replica does not begin a new day.
+    let day = today().max(last_day);
+    if day > last_day {
+        sql.execute("DELETE FROM charges WHERE account = ?", &[account.into()])?;
+        spent = Amount::ZERO;
+        before = Amount::ZERO;
+    }
+    let added = payment.cost_max.saturating_sub(before);
+    let free = limit.saturating_sub(spent);
+    if added > free {
+        let [added, free, limit] = [added, free, limit].map(|amount| format_pal(amount.0));
+        refuse!(
+            ErrorCode::RecordsDailyLimit,
+            "this request would lock {added}, and {free} of the --daily-limit of {limit} is neither \
+             spent nor locked"
+        );
+    }
+    sql.execute(
+        "INSERT INTO charges (account, nonce, tx, amount) VALUES (?, ?, ?, ?)
+         ON CONFLICT (account, nonce) DO UPDATE SET tx = excluded.tx, amount = excluded.amount",
+        &[account.into(), nonce.into(), payment.tx.id.into(), before.max(payment.cost_max).into()],
+    )?;
+    let text = "UPDATE accounts SET spending_day = ?, spent = ? WHERE id = ?";
+    sql.execute(text, &[day.into(), spent.saturating_add(added).into(), account.into()]).map(drop)
+}
+
+/// Replaces the charge of a nonce, if it has one, by what it has provably cost.
+pub(crate) fn settle(sql: &mut Sql, account: u64, nonce: u64, cost: Amount) -> Result<()> {
+    let text = "SELECT amount FROM charges WHERE account = ? AND nonce = ?";
+    let Some(row) = sql.query_one(text, &[account.into(), nonce.into()])? else { return Ok(()) };
+    let before: Amount = row.get(0)?;
+    let text = "UPDATE charges SET amount = ? WHERE account = ? AND nonce = ?";
+    sql.execute(text, &[cost.into(), account.into(), nonce.into()])?;
+    let text = "UPDATE accounts SET spent = spent - ? + ? WHERE id = ?";
+    sql.execute(text, &[before.into(), cost.into(), account.into()]).map(drop)
+}
+
+/// Whether no later transaction was charged with the nonce of this one.
+pub(crate) fn is_last_of_nonce(sql: &mut Sql, account: u64, nonce: u64, tx: TxId) -> Result<bool> {
+    let text = "SELECT COUNT(*) FROM charges WHERE account = ? AND nonce = ? AND tx = ?";
+    Ok(sql.number(text, &[account.into(), nonce.into(), tx.into()])? > 0)
+}

@@ -1,0 +1,256 @@
+//! [`Sql`]: one blocking connection to either database. Placeholders are written `?`.
+
+mod driver;
+mod value;
+
+use std::time::Duration;
+
+use hmac::{Hmac, KeyInit as _, Mac as _};
+use palisade_api::{ErrorCode, Problem};
+use sha2::Sha256;
+use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::time::timeout;
+
+pub(crate) use self::driver::failure;
+use self::driver::{Driver, Operation, Outcome};
+pub(crate) use self::value::{Row, Value};
+use crate::location::{Kind, Location};
+use crate::{Result, damaged, postgres, sqlite, unavailable};
+
+/// The number of prepared statements of a connection.
+pub(crate) const STATEMENTS_CACHED: usize = 256;
+/// The most rows in one statement. Lengths are powers of two, so that few statements are prepared.
+const CHUNK_ROWS_MAX: usize = 256;
+/// How long PostgreSQL may take for a statement, which includes waiting for another replica's lock.
+const STATEMENT_TIMEOUT: Duration = Duration::from_secs(30);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The number of the advisory lock that a writer holds in PostgreSQL: "palisade" in ASCII.
+pub(crate) const WRITE_LOCK: i64 = 0x7061_6c69_7361_6465;
+
+/// Whether a commit waits for the disk.
+#[derive(Clone, Copy)]
+pub(crate) enum Durability {
+    Synced,
+    /// A loss of power may undo the commit.
+    Unsynced,
+}
+
+pub(crate) struct Sql {
+    location: Location,
+    /// `None` after an error that leaves the state of the session unknown.
+    driver: Option<Driver>,
+    /// It has no thread: the caller drives it. `None` only while this is dropped.
+    runtime: Option<Runtime>,
+    /// Whether the next statement is the first since the connection was idle.
+    was_idle: bool,
+    hasher: Option<Hmac<Sha256>>,
+}
+
+impl Sql {
+    pub(crate) fn connect(location: &Location) -> Result<Self> {
+        let runtime = Builder::new_current_thread().enable_all().build().map_err(unavailable)?;
+        let mut sql = Self {
+            location: location.clone(),
+            driver: None,
+            runtime: Some(runtime),
+            was_idle: false,
+            hasher: None,
+        };
+        sql.start_session()?;
+        Ok(sql)
+    }
+
+    fn start_session(&mut self) -> Result<()> {
+        let Some(runtime) = &self.runtime else { return Err(closed()) };
+        let driver = match &self.location.0 {
+            Kind::Sqlite(path) => runtime.block_on(sqlite::connect(path)).map(Driver::Sqlite),
+            Kind::Postgres { url, password_file } => runtime
+                .block_on(postgres::connect(url, password_file.as_deref()))
+                .map(Driver::Postgres),
+        };
+        self.driver = Some(driver.map_err(|problem| self.locate(problem))?);
+        Ok(())
+    }
+
+    pub(crate) fn is_sqlite(&self) -> bool {
+        self.location.path().is_some()
+    }
+
+    /// Marks the connection as idle. Returns whether it can be used again.
+    pub(crate) fn rest(&mut self) -> bool {
+        self.was_idle = true;
+        self.driver.is_some()
+    }
+
+    /// Ends the session, and with it its transaction and its locks.
+    pub(crate) fn abandon(&mut self) {
+        self.driver = None;
+    }
+
+    /// Returns the number of rows that the statement has changed.
+    pub(crate) fn execute(&mut self, text: &str, values: &[Value]) -> Result<u64> {
+        Ok(self.run(Operation::Execute, text, values)?.changed)
+    }
+
+    pub(crate) fn query(&mut self, text: &str, values: &[Value]) -> Result<Vec<Row>> {
+        Ok(self.run(Operation::Query, text, values)?.rows)
+    }
+
+    pub(crate) fn query_one(&mut self, text: &str, values: &[Value]) -> Result<Option<Row>> {
+        Ok(self.query(text, values)?.into_iter().next())
+    }
+
+    /// Runs a query that always gives one number.
+    pub(crate) fn number(&mut self, text: &str, values: &[Value]) -> Result<u64> {
+        self.query_one(text, values)?.ok_or_else(|| damaged("a row is missing"))?.get(0)
+    }
+
+    /// Runs several statements without parameters.
+    pub(crate) fn script(&mut self, text: &str) -> Result<()> {
+        self.run(Operation::Script, text, &[]).map(drop)
+    }
+
+    /// Adds rows to `table (column, ...)`.
+    pub(crate) fn insert<const N: usize>(&mut self, into: &str, rows: &[[Value; N]]) -> Result<()> {
+        self.execute_rows(&format!("INSERT INTO {into} VALUES (?*)"), rows.as_flattened(), N)
+    }
+
+    /// Runs a statement in which `(?*)` stands for any number of rows with `width` values each.
+    pub(crate) fn execute_rows(
+        &mut self,
+        text: &str,
+        values: &[Value],
+        width: usize,
+    ) -> Result<()> {
+        let row = format!("({})", vec!["?"; width].join(","));
+        let mut rest = values;
+        while !rest.is_empty() {
+            let count = CHUNK_ROWS_MAX.min(1 << (rest.len() / width).ilog2());
+            let (chunk, later) = rest.split_at(count * width);
+            self.execute(&text.replace("(?*)", &vec![row.as_str(); count].join(",")), chunk)?;
+            rest = later;
+        }
+        Ok(())
+    }
+
+    /// Runs a statement whose only placeholder is `IN (?*)`. A long list is split over several
+    /// statements, so the result has no order.
+    pub(crate) fn query_in<T: Into<Value>>(
+        &mut self,
+        text: &str,
+        list: impl IntoIterator<Item = T>,
+    ) -> Result<Vec<Row>> {
+        self.query_in_values(text, &list.into_iter().map(T::into).collect::<Vec<_>>())
+    }
+
+    fn query_in_values(&mut self, text: &str, list: &[Value]) -> Result<Vec<Row>> {
+        let mut rows = Vec::new();
+        for chunk in list.chunks(CHUNK_ROWS_MAX) {
+            let mut padded = chunk.to_vec();
+            padded.resize(chunk.len().next_power_of_two(), chunk[0].clone());
+            let text = text.replace("?*", &vec!["?"; padded.len()].join(","));
+            rows.append(&mut self.query(&text, &padded)?);
+        }
+        Ok(rows)
+    }
+
+    /// The id after the largest one of a table. It stays free until the transaction ends.
+    pub(crate) fn next_id(&mut self, table: &str) -> Result<u64> {
+        self.number(&format!("SELECT COALESCE(MAX(id), 0) + 1 FROM {table}"), &[])
+    }
+
+    /// Runs `work` in a transaction, as the only writer. PostgreSQL could have several, but then each
+    /// rule about claims, spending and erasure would need an argument of its own for each database.
+    pub(crate) fn transaction<T>(
+        &mut self,
+        durability: Durability,
+        work: impl FnOnce(&mut Self) -> Result<T>,
+    ) -> Result<T> {
+        let begin = match (self.is_sqlite(), durability) {
+            (true, Durability::Synced) => "PRAGMA synchronous = FULL; BEGIN IMMEDIATE".into(),
+            (true, Durability::Unsynced) => "PRAGMA synchronous = NORMAL; BEGIN IMMEDIATE".into(),
+            (false, Durability::Synced) => {
+                format!("BEGIN; SELECT pg_advisory_xact_lock({WRITE_LOCK})")
+            }
+            (false, Durability::Unsynced) => format!(
+                "BEGIN; SET LOCAL synchronous_commit = off; SELECT pg_advisory_xact_lock({WRITE_LOCK})"
+            ),
+        };
+        let result = self.script(&begin).and_then(|()| {
+            let value = work(self)?;
+            self.script("COMMIT")?;
+            Ok(value)
+        });
+        // SQLite refuses this if the error has ended the transaction already.
+        if result.is_err() && self.script("ROLLBACK").is_err() && !self.is_sqlite() {
+            self.abandon();
+        }
+        result
+    }
+
+    pub(crate) fn set_hash_key(&mut self, key: &[u8]) {
+        self.hasher = Hmac::new_from_slice(key).ok();
+    }
+
+    /// What an index has in place of a private value. With the key, nobody can choose values that collide.
+    pub(crate) fn keyed_hash(&self, bytes: &[u8]) -> Result<i64> {
+        let hasher =
+            self.hasher.clone().ok_or_else(|| damaged("the key of the indexes is missing"))?;
+        let hash = hasher.chain_update(bytes).finalize().into_bytes();
+        Ok(i64::from_be_bytes(std::array::from_fn(|at| hash[at])))
+    }
+
+    fn run(&mut self, operation: Operation, text: &str, values: &[Value]) -> Result<Outcome> {
+        let was_idle = std::mem::take(&mut self.was_idle);
+        let is_sqlite = self.is_sqlite();
+        let (Some(runtime), Some(driver)) = (&self.runtime, &mut self.driver) else {
+            return Err(closed());
+        };
+        let statement = Box::pin(driver.run(operation, text, values));
+        let result = if is_sqlite {
+            Ok(runtime.block_on(statement))
+        } else {
+            runtime.block_on(async { timeout(STATEMENT_TIMEOUT, statement).await })
+        };
+        let problem = match result {
+            Ok(Ok(outcome)) => return Ok(outcome),
+            Ok(Err(error)) if is_sqlite => return Err(self.locate(failure(&error))),
+            // The server ends idle sessions, and may have restarted. The first statement of a caller
+            // reads, locks or begins a transaction, so it can be repeated.
+            Ok(Err(_)) if was_idle => {
+                self.abandon();
+                self.start_session()?;
+                return self.run(operation, text, values);
+            }
+            Ok(Err(error)) => failure(&error),
+            Err(_) => postgres::no_answer(STATEMENT_TIMEOUT),
+        };
+        self.abandon();
+        Err(self.locate(problem))
+    }
+
+    fn locate(&self, problem: Problem) -> Problem {
+        Problem { detail: format!("{}: {}", self.location, problem.detail), ..problem }
+    }
+}
+
+fn closed() -> Problem {
+    Problem::new(ErrorCode::RecordsUnavailable, "the connection to the database was lost")
+}
+
+impl Drop for Sql {
+    fn drop(&mut self) {
+        let Some(runtime) = self.runtime.take() else { return };
+        // SQLite's last connection moves the log into the database when it is closed, so that a copy of
+        // that one file is complete. A thread of a runtime must not wait for that.
+        if let Some(driver) = self.driver.take()
+            && Handle::try_current().is_err()
+        {
+            drop(
+                runtime.block_on(async { timeout(CLOSE_TIMEOUT, Box::pin(driver.close())).await }),
+            );
+        }
+        runtime.shutdown_background();
+    }
+}
