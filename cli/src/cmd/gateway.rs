@@ -1,6 +1,8 @@
 //! `palisade gateway`: chooses the nodes, the chain and the wallet as other commands do, and starts the
 //! gateway with them.
 
+mod token;
+
 use std::fs::Permissions;
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt as _;
@@ -13,18 +15,23 @@ use palisade_api::{ErrorCode, Exit, Problem};
 use palisade_gateway::Started;
 use palisade_home::Chain;
 use palisade_keystore::file;
+use palisade_records::Database;
 use palisade_sdk::Timeouts;
 use palisade_sdk::testnet::{GATEWAY_TOKEN_FILE, gateway_url};
 use serde::Serialize;
 use tempfile::TempDir;
 
+use self::token::TokenCommand;
 use super::Context;
 use crate::client::checkpoint::CheckpointArg;
 use crate::client::discovery::genesis_file;
 use crate::client::node_client::NodeClient;
+use crate::client::records::KeepArg;
 use crate::lifetime::{on_end_of_stdin, on_removal};
 use crate::local::LocalEngine;
-use crate::output::Output;
+use crate::output::{Output, from_error};
+
+const RETENTION_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct GatewayArgs {
@@ -48,26 +55,21 @@ pub(crate) struct GatewayArgs {
     wallet: Option<PathBuf>,
     #[command(flatten)]
     checkpoint: CheckpointArg,
+    #[command(flatten)]
+    keep: KeepArg,
     /// Serve only the program that starts this gateway, until stdin ends: on a free port, with a new token,
     /// without spending limits, and with any file as a model. The Python package uses this.
-    #[arg(long, hide = true, conflicts_with_all = ["listen", "token_file", "state_dir", "model", "request_limit", "daily_limit"])]
+    #[arg(long, hide = true, conflicts_with_all = ["listen", "token_file", "model", "request_limit", "daily_limit"])]
     private: bool,
 }
 
 #[derive(clap::Subcommand, Debug)]
 enum GatewayCommand {
-    /// Print a bearer token, and create the owner's if there is none.
+    /// Print the owner's bearer token, or manage named tokens.
     Token {
-        /// What the token allows.
-        #[arg(long, value_enum, default_value_t = palisade_gateway::Role::Owner)]
-        role: palisade_gateway::Role,
+        #[command(subcommand)]
+        command: Option<TokenCommand>,
     },
-}
-
-#[derive(Serialize)]
-struct TokenDocument<'a> {
-    schema: &'static str,
-    token: &'a str,
 }
 
 #[derive(Serialize)]
@@ -76,21 +78,30 @@ struct StartedDocument<'a> {
     url: &'a str,
     metrics_address: Option<SocketAddr>,
     token_file: &'a Path,
+    database: String,
     account: String,
     daily_limit: String,
     models: &'a [String],
 }
 
 pub(crate) fn run(context: &Context, args: &GatewayArgs) -> Result<Exit> {
-    match args.command {
+    match &args.command {
         None => serve(&context.with_checkpoint(&args.checkpoint)?, args)?,
-        Some(GatewayCommand::Token { role }) => {
-            let token = role.token(&options(context, args).token()?);
-            let document = TokenDocument { schema: "palisade.gateway-token/1", token: &token };
-            context.output.document(&document, || token.clone());
+        Some(GatewayCommand::Token { command: None }) => {
+            token::print_owners(context.output, &options(context, args).token()?);
+        }
+        Some(GatewayCommand::Token { command: Some(command) }) => {
+            token::run(context.output, &database(context, args)?, command)?;
         }
     }
     Ok(Exit::Ok)
+}
+
+fn database(context: &Context, args: &GatewayArgs) -> Result<Database> {
+    match &args.genesis {
+        Some(genesis) => context.database_of(genesis),
+        None => context.database(),
+    }
 }
 
 /// The URL and the token file of the gateway of the testnet that this command would use.
@@ -110,9 +121,9 @@ fn options(context: &Context, args: &GatewayArgs) -> palisade_gateway::Options {
 }
 
 fn serve(context: &Context, args: &GatewayArgs) -> Result<()> {
-    let private_state = args.private.then(temporary_state).transpose()?;
-    let state_dir = private_state.as_ref().map(|dir| dir.path().to_owned());
-    if let Some(dir) = state_dir.clone() {
+    let private_dir = args.private.then(temporary_token_dir).transpose()?;
+    let token_dir = private_dir.as_ref().map(|dir| dir.path().to_owned());
+    if let Some(dir) = token_dir.clone() {
         on_end_of_stdin(move || exit(Some(&dir), Exit::Ok));
     }
     let timeouts =
@@ -124,7 +135,11 @@ fn serve(context: &Context, args: &GatewayArgs) -> Result<()> {
         Some(path) => Chain::read(path).map(|chain| (node.client_of_other_chain(&chain), chain))?,
     };
     let mut options =
-        state_dir.as_ref().map_or_else(|| options(context, args), |dir| args.options.private(dir));
+        token_dir.as_ref().map_or_else(|| options(context, args), |dir| args.options.private(dir));
+    #[cfg(node)]
+    if matches!(context.global.log_format, Some(palisade_node::config::LogFormat::Json)) {
+        options.log_format = palisade_gateway::LogFormat::Json;
+    }
     #[cfg(node)]
     let socket = super::node::inherited_sockets().api.filter(|_| !args.private);
     #[cfg(not(node))]
@@ -132,15 +147,18 @@ fn serve(context: &Context, args: &GatewayArgs) -> Result<()> {
     match socket {
         // The supervisor that has passed the socket also stops the gateway.
         Some(socket) => options.listen_on(socket)?,
-        None => exit_with_testnet(context, args, state_dir)?,
+        None => exit_with_testnet(context, args, token_dir)?,
     }
     let wallet = match &args.wallet {
         None => node.wallet(&chain)?,
         Some(path) => node.open(&file::load(path)?, chain.genesis.is_local())?,
     };
-    let announce = |started: &Started| print_start(context.output, started);
+    let database = database(context, args)?;
+    set_retention(args, &database)?;
+    let announce = |started: &Started| print_start(context.output, started, &database);
     let engine = Box::new(LocalEngine::new(context.output));
-    let served = palisade_gateway::serve(&options, client, wallet, &announce, engine);
+    let served =
+        palisade_gateway::serve(&options, client, wallet, database.clone(), &announce, engine);
     Ok(served.map_err(|problem| match gateway_of_testnet(context, args) {
         Some((url, _)) if problem.code == ErrorCode::PortTaken => {
             let hint = format!(
@@ -154,7 +172,24 @@ fn serve(context: &Context, args: &GatewayArgs) -> Result<()> {
     })?)
 }
 
-fn temporary_state() -> Result<TempDir, Problem> {
+/// Applies `--keep`. A shared gateway also starts while its database is down, and then tries again later.
+fn set_retention(args: &GatewayArgs, database: &Database) -> Result<()> {
+    let Err(error) = args.keep.apply(database) else { return Ok(()) };
+    let code = from_error(&error).code;
+    if args.private || !matches!(code, ErrorCode::RecordsUnavailable | ErrorCode::RecordsFull) {
+        return Err(error);
+    }
+    let keep = args.keep.clone();
+    let database = database.clone();
+    std::thread::Builder::new().name("retention".to_owned()).spawn(move || {
+        while keep.apply(&database).is_err() {
+            std::thread::sleep(RETENTION_RETRY_INTERVAL);
+        }
+    })?;
+    Ok(())
+}
+
+fn temporary_token_dir() -> Result<TempDir, Problem> {
     let mut builder = tempfile::Builder::new();
     builder.prefix("palisade-gateway-").permissions(Permissions::from_mode(0o700));
     builder.tempdir().map_err(|error| {
@@ -167,7 +202,7 @@ fn temporary_state() -> Result<TempDir, Problem> {
 fn exit_with_testnet(
     context: &Context,
     args: &GatewayArgs,
-    private_state: Option<PathBuf>,
+    token_dir: Option<PathBuf>,
 ) -> Result<()> {
     let genesis =
         args.genesis.clone().map_or_else(|| genesis_file(&context.global, &context.home), Ok)?;
@@ -179,28 +214,27 @@ fn exit_with_testnet(
             "the testnet was deleted or replaced, with all its jobs",
         )
         .hint("Start the gateway again, or in Python create a new Client.");
-        on_removal(genesis, move || exit(private_state.as_deref(), output.problem(&problem)))?;
+        on_removal(genesis, move || exit(token_dir.as_deref(), output.problem(&problem)))?;
     }
     Ok(())
 }
 
 /// Ends the process without waiting for open requests. Jobs that were sent go on.
-fn exit(private_state: Option<&Path>, code: Exit) {
-    if let Some(dir) = private_state {
-        // Requests may still be creating files under the old name.
-        let ended = dir.with_extension("ended");
-        drop(std::fs::rename(dir, &ended).and_then(|()| std::fs::remove_dir_all(&ended)));
+fn exit(token_dir: Option<&Path>, code: Exit) {
+    if let Some(dir) = token_dir {
+        drop(std::fs::remove_dir_all(dir));
     }
     std::process::exit(code.code().into());
 }
 
-fn print_start(output: Output, started: &Started) {
+fn print_start(output: Output, started: &Started, database: &Database) {
     let Started { url, metrics_address, token_file, account, daily_limit, models } = started;
     let document = StartedDocument {
         schema: "palisade.gateway/1",
         url,
         metrics_address: *metrics_address,
         token_file,
+        database: database.location().to_string(),
         account: account.to_string(),
         daily_limit: daily_limit.to_string(),
         models,
@@ -211,9 +245,10 @@ fn print_start(output: Output, started: &Started) {
             names => names.join(", "),
         };
         format!(
-            "pays    from {account}, up to {} a day\nmodels  {models}\n\
+            "pays    from {account}, up to {} a day\nrecords in {}\nmodels  {models}\n\
              next:   export OPENAI_BASE_URL={url}/v1 OPENAI_API_KEY=$(cat {})",
             format_pal(daily_limit.0),
+            database.location(),
             token_file.display()
         )
     });

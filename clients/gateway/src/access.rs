@@ -1,79 +1,186 @@
-//! [`Role`]: what the holder of a token may do.
+//! [`Access`]: who a caller is, and what its token allows.
+//!
+//! Named tokens are in the database. A call is checked against a copy of them, and its refusal is counted
+//! in memory, so that no number of calls, with right or wrong tokens, causes more queries.
 
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, mpsc};
+use std::time::{Duration, Instant};
+
+use palisade_api::Problem;
 use palisade_http::Method;
+use palisade_metrics::IntCounter;
 use palisade_protocol::digest::{Digest, sha256};
-use serde::Serialize;
+use palisade_records::Database;
+use palisade_records::access_log::{Actor, Refusals};
+use palisade_records::tokens::{OWNER_NAME, Role, ValidTokens};
 
+use crate::error::{Code, Refusal, Result};
 use crate::routes::Route;
+use crate::{blocking, lock};
 
-/// What a token of the gateway allows.
-#[derive(clap::ValueEnum, Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Role {
-    /// Everything. The other tokens are derived from this one, and change with it.
-    Owner,
-    /// Send requests, which the wallet pays for.
-    Spend,
-    /// List and read stored proofs, with their inputs.
-    Read,
-    /// List and delete stored proofs.
-    Delete,
-    /// Read the metrics.
-    Monitor,
+/// How soon a new or revoked token takes effect.
+const RELOAD_INTERVAL: Duration = Duration::from_millis(500);
+/// An older copy of the tokens is not used, because one of them may have been revoked.
+const COPY_AGE_MAX: Duration = Duration::from_secs(30);
+/// How long the start waits for the first copy.
+const FIRST_LOAD_TIMEOUT: Duration = Duration::from_secs(2);
+const FLUSH_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The holder of a valid token.
+pub(crate) struct Caller {
+    pub(crate) actor: Actor,
+    pub(crate) role: Role,
 }
 
-impl Role {
-    const ALL: [Self; 5] = [Self::Owner, Self::Spend, Self::Read, Self::Delete, Self::Monitor];
+pub(crate) struct Access {
+    /// Hashes are compared, so that the time of a comparison says nothing about a token.
+    owner: Digest,
+    named: Mutex<Named>,
+    refusals: Refusals,
+    refused: IntCounter,
+}
 
-    pub(crate) const fn name(self) -> &'static str {
-        match self {
-            Self::Owner => "owner",
-            Self::Spend => "spend",
-            Self::Read => "read",
-            Self::Delete => "delete",
-            Self::Monitor => "monitor",
+/// What is known about the named tokens.
+enum Named {
+    /// They are not accepted. A private gateway lets its caller read the user's files.
+    Ignored,
+    NotLoaded,
+    Loaded {
+        tokens: ValidTokens,
+        at: Instant,
+    },
+}
+
+impl Access {
+    /// Accepts only the owner's token until [`Self::follow_tokens`]. `refused` counts the refusals.
+    pub(crate) fn new(owner_token: &str, refused: IntCounter) -> Self {
+        Self {
+            owner: sha256(owner_token.as_bytes()),
+            named: Mutex::new(Named::Ignored),
+            refusals: Refusals::default(),
+            refused,
         }
     }
 
-    /// The token of this role, which reveals neither the owner's nor that of another role.
-    #[must_use]
-    pub fn token(self, owners: &str) -> String {
-        let name = self.name();
-        match self {
-            Self::Owner => owners.to_owned(),
-            _ => {
-                format!("{name}-{}", sha256(format!("palisade gateway {name} {owners}").as_bytes()))
+    /// Accepts the named tokens of the database from now on.
+    pub(crate) fn follow_tokens(self: &Arc<Self>, database: Database) -> Result<(), Problem> {
+        *lock(&self.named) = Named::NotLoaded;
+        let access = self.clone();
+        let (first_load, first_load_ended) = mpsc::channel::<()>();
+        blocking::spawn("tokens", move || {
+            let mut was_loaded = access.reload(&database, &Ok(()));
+            drop(first_load);
+            loop {
+                std::thread::sleep(RELOAD_INTERVAL);
+                was_loaded = access.reload(&database, &was_loaded);
+            }
+        })?;
+        // The gateway also starts while its database does not answer.
+        first_load_ended.recv_timeout(FIRST_LOAD_TIMEOUT).unwrap_or_default();
+        Ok(())
+    }
+
+    /// Logs an error only if the `previous` attempt had none.
+    fn reload(&self, database: &Database, previous: &Result<(), Problem>) -> Result<(), Problem> {
+        let at = palisade_clock::now();
+        let tokens = match database.valid_tokens() {
+            Ok(tokens) => tokens,
+            Err(problem) => {
+                if previous.is_ok() {
+                    tracing::warn!(next = %problem.hint, "cannot read the tokens: {problem}");
+                }
+                return Err(problem);
+            }
+        };
+        *lock(&self.named) = Named::Loaded { tokens, at };
+        Ok(())
+    }
+
+    /// Writes refusals to the access log from now on.
+    pub(crate) fn log_refusals(self: &Arc<Self>, database: Database) -> Result<(), Problem> {
+        let access = self.clone();
+        blocking::spawn("refusals", move || {
+            loop {
+                std::thread::sleep(FLUSH_INTERVAL);
+                access.flush(&database);
+            }
+        })
+    }
+
+    /// Writes the refusals since the last time. They are kept for the next time if that fails.
+    pub(crate) fn flush(&self, database: &Database) {
+        if let Err(error) = self.refusals.flush(database) {
+            tracing::debug!("cannot log refusals: {error}");
+        }
+    }
+
+    /// Finds the caller by the value of its header `Authorization`.
+    pub(crate) fn authenticate(&self, header: &[u8], address: Option<IpAddr>) -> Result<Caller> {
+        let (scheme, token) = header.split_at_checked("Bearer ".len()).unwrap_or_default();
+        let has_token = scheme.eq_ignore_ascii_case(b"Bearer ");
+        let found = if has_token { self.find(token) } else { Ok(None) };
+        if let Ok(Some((name, role))) = found {
+            return Ok(Caller { actor: Actor { name, address }, role });
+        }
+        self.note_refusal(Actor { name: String::new(), address });
+        found?;
+        let text = if has_token {
+            "the token is unknown or revoked; palisade gateway token create NAME --role ROLE makes a new one"
+        } else {
+            "send Authorization: Bearer TOKEN; palisade gateway token prints the token"
+        };
+        Err(Refusal::new(Code::InvalidApiKey, text))
+    }
+
+    /// The name and the role of a token.
+    fn find(&self, token: &[u8]) -> Result<Option<(String, Role)>> {
+        if sha256(token) == self.owner {
+            return Ok(Some((OWNER_NAME.to_owned(), Role::Owner)));
+        }
+        match &*lock(&self.named) {
+            Named::Ignored => Ok(None),
+            Named::Loaded { tokens, at } if at.elapsed() <= COPY_AGE_MAX => {
+                Ok(tokens.find(token).map(|token| (token.name.clone(), token.role)))
+            }
+            Named::Loaded { .. } | Named::NotLoaded => {
+                let text = "the token cannot be checked while the database does not answer";
+                Err(Refusal::new(Code::TokensUnavailable, text))
             }
         }
     }
 
-    /// The roles that may use a route, besides the owner.
-    pub(crate) fn of_route(route: &Route) -> &'static [Self] {
-        match route.pattern {
-            "/openapi.json" => &Self::ALL,
-            "/metrics" => &[Self::Monitor],
-            "/v1/proofs" => &[Self::Read, Self::Delete],
-            "/v1/proofs/{id}" if route.method == Method::DELETE => &[Self::Delete],
-            "/v1/proofs/{id}" => &[Self::Read],
-            // It fetches the answer of any job of the wallet.
-            "/client/results" => &[Self::Owner],
-            // It affects the requests of all other callers.
-            "/client/fault" => &[Self::Owner],
-            _ => &[Self::Spend],
+    pub(crate) fn authorize(&self, caller: &Caller, route: &Route) -> Result<()> {
+        let allowed = roles_of(route);
+        if caller.role == Role::Owner || allowed.contains(&caller.role) {
+            return Ok(());
         }
+        self.note_refusal(caller.actor.clone());
+        let text = format!(
+            "this needs another token: palisade gateway token create NAME --role {}",
+            allowed[0]
+        );
+        Err(Refusal::new(Code::WrongRole, text))
+    }
+
+    fn note_refusal(&self, actor: Actor) {
+        self.refused.inc();
+        self.refusals.note(actor);
     }
 }
 
-/// Hashes are compared, so that the time of a comparison says nothing about a token.
-pub(crate) struct Tokens([(Digest, Role); Role::ALL.len()]);
-
-impl Tokens {
-    pub(crate) fn new(owners: &str) -> Self {
-        Self(Role::ALL.map(|role| (sha256(role.token(owners).as_bytes()), role)))
-    }
-
-    pub(crate) fn role_of(&self, token: &[u8]) -> Option<Role> {
-        let hash = sha256(token);
-        self.0.iter().find(|(known, _)| *known == hash).map(|(_, role)| *role)
+/// The roles that may use a route, besides the owner.
+fn roles_of(route: &Route) -> &'static [Role] {
+    match route.pattern {
+        "/openapi.json" => &Role::ALL,
+        "/metrics" => &[Role::Monitor],
+        "/v1/proofs" | "/v1/proofs/{id}" if route.method == Method::DELETE => &[Role::Delete],
+        "/v1/proofs" => &[Role::Read, Role::Delete],
+        "/v1/proofs/export" | "/v1/proofs/{id}" => &[Role::Read],
+        // It fetches the answer of any job of the wallet.
+        "/client/results" => &[Role::Owner],
+        // It affects the requests of all other callers.
+        "/client/fault" => &[Role::Owner],
+        _ => &[Role::Spend],
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use palisade_api::{ErrorCode, Problem};
+use palisade_api::{ErrorCode, Exit, Problem};
 use palisade_models::Store;
 use palisade_protocol::digest::{Digest, sha256};
 use palisade_protocol::manifest::ModelManifest;
@@ -11,6 +11,7 @@ use palisade_protocol::names::ListingName;
 use palisade_requests::{Card, Task};
 use palisade_sdk::{Model, Transport};
 
+use crate::blocking::on_nodes;
 use crate::error::{Code, Refusal, Result};
 use crate::lock;
 
@@ -20,6 +21,10 @@ const LISTINGS_MAX: usize = 256;
 /// An open model.
 pub(crate) struct Served {
     pub(crate) model: Model,
+    /// The root of `model`, which would otherwise be hashed for each call.
+    pub(crate) root: Digest,
+    /// What the requests of one job must have in common: the model, and the listing by which they name it.
+    pub(crate) key: Digest,
     /// `None` for a model that takes only tensors.
     pub(crate) card: Option<Card>,
     /// Whether its fuel is measured on this machine. That is for imported models without a card.
@@ -27,17 +32,17 @@ pub(crate) struct Served {
 }
 
 impl Served {
-    fn new(model: Model) -> Arc<Self> {
+    fn new(model: Model) -> Self {
+        let root = model.root();
+        let with_listing =
+            |name: &ListingName| sha256(&[&root.0, name.as_str().as_bytes()].concat());
+        let key = model.listing.as_ref().map_or(root, with_listing);
         let card = model.card();
-        Arc::new(Self { has_trials: card.is_none() && !model.file.is_empty(), model, card })
+        Self { has_trials: card.is_none() && !model.file.is_empty(), model, root, key, card }
     }
 
     fn entry(&self, name: &str) -> Entry {
-        Entry {
-            name: name.to_owned(),
-            root: self.model.root(),
-            listing: self.model.listing.clone(),
-        }
+        Entry { name: name.to_owned(), root: self.root, listing: self.model.listing.clone() }
     }
 
     pub(crate) fn task(&self) -> Task {
@@ -73,13 +78,17 @@ pub(crate) struct Entry {
     pub(crate) listing: Option<ListingName>,
 }
 
-/// What the requests of one job must have in common: the model, and the listing by which they name it.
-pub(crate) fn model_key(model: &Model) -> Digest {
-    let root = model.root();
-    model
-        .listing
-        .as_ref()
-        .map_or(root, |name| sha256(&[&root.0, name.as_str().as_bytes()].concat()))
+/// A model that only a node can describe.
+#[derive(PartialEq, Eq)]
+enum Remote {
+    Listed(ListingName),
+    Registered(Digest),
+}
+
+impl Remote {
+    fn parse(source: &str) -> Option<Self> {
+        source.parse().map(Self::Listed).ok().or_else(|| source.parse().map(Self::Registered).ok())
+    }
 }
 
 pub(crate) struct Catalog {
@@ -87,9 +96,9 @@ pub(crate) struct Catalog {
     transport: Transport,
     /// `None` allows whatever is imported or listed, now or later.
     allowed: Option<Vec<Entry>>,
-    /// The allowed listings that were withdrawn or suspended at the start, by their names here. Their
-    /// models may be gone from the nodes, so they are opened when they are published again.
-    awaited: BTreeMap<String, ListingName>,
+    /// The allowed models that could not be opened at the start, by their names here: no node answered, or
+    /// their listings were withdrawn or suspended. They are opened when a caller asks for them.
+    awaited: BTreeMap<String, Remote>,
     imported: Mutex<BTreeMap<Digest, Arc<Served>>>,
     /// The models that are used without being imported. Only the gateway's owner adds to them.
     added: Mutex<BTreeMap<Digest, Arc<Served>>>,
@@ -119,12 +128,16 @@ impl Catalog {
                 let text = format!("--model gives the name {name} to two models");
                 return Err(Problem::new(ErrorCode::Usage, text).hint("Rename one of them."));
             }
-            match (catalog.open_source(source), source.parse()) {
+            match (catalog.open_source(source), Remote::parse(source)) {
                 (Ok(served), _) => catalog.allowed.get_or_insert_default().push(served.entry(name)),
                 // Another member can cause this, and must not keep the other models from being served.
-                (Err(problem), Ok(listing)) if is_out_of_force(&problem) => {
+                (Err(problem), Some(remote)) if is_out_of_force(&problem) => {
                     tracing::warn!("{name} is not served until it is published again: {problem}");
-                    catalog.awaited.insert(name.to_owned(), listing);
+                    catalog.awaited.insert(name.to_owned(), remote);
+                }
+                (Err(problem), Some(remote)) if problem.exit_code == Exit::Unavailable.code() => {
+                    tracing::warn!("{name} is not served until a node answers: {problem}");
+                    catalog.awaited.insert(name.to_owned(), remote);
                 }
                 (Err(problem), _) => return Err(problem),
             }
@@ -134,7 +147,9 @@ impl Catalog {
 
     fn open_source(&self, source: &str) -> Result<Arc<Served>, Problem> {
         if let Ok(listing) = source.parse() {
-            return self.load_listed(&listing);
+            return Ok(
+                self.keep_listed(&listing, self.store.load_listed(&self.transport, &listing)?)
+            );
         }
         let root = self.store.root_of(source)?;
         if !self.store.contains(&root) {
@@ -149,34 +164,87 @@ impl Catalog {
         self.allowed.clone().unwrap_or_else(|| self.store.list().into_iter().map(entry).collect())
     }
 
-    /// The listings that are served besides [`Self::list`]. There are none while no node answers.
-    pub(crate) fn listings(&self) -> Vec<Entry> {
-        let all = self.allowed.is_none().then(|| self.transport.listings().ok()).flatten();
-        let usable =
-            all.into_iter().flatten().filter(|listing| !listing.suspended && !listing.withdrawn);
-        let entry = |name: ListingName| Some(self.load_listed(&name).ok()?.entry(name.as_str()));
-        let listed = usable.take(LISTINGS_MAX).filter_map(|listing| entry(listing.name));
-        listed.chain(self.published_again()).collect()
+    /// The names of [`Self::list`], and those that are not served yet.
+    pub(crate) fn names(&self) -> Vec<String> {
+        let open = self.list().into_iter().map(|entry| entry.name);
+        open.chain(self.awaited.keys().cloned()).collect()
     }
 
-    fn published_again(&self) -> impl Iterator<Item = Entry> {
-        self.awaited
-            .iter()
-            .filter_map(|(name, listing)| Some(self.load_listed(listing).ok()?.entry(name)))
+    /// What the records call a model. They know roots, listings and the names in manifests, which may
+    /// have had several roots. A name that only this gateway uses is replaced by its root.
+    pub(crate) fn name_in_records(&self, name: String) -> String {
+        match self.awaited.get(&name) {
+            Some(Remote::Listed(listing)) => return listing.to_string(),
+            Some(Remote::Registered(root)) => return root.to_string(),
+            None => {}
+        }
+        let Some(entry) = self.list().into_iter().find(|entry| entry.name == name) else {
+            return name;
+        };
+        // A manifest's name may end in a precision, as in `NAME (int8)`.
+        let is_own_name =
+            |served: Arc<Served>| served.model.manifest.name.split(" (").next() == Some(&*name);
+        match entry.listing {
+            Some(listing) => listing.to_string(),
+            None if self.load(&entry.root).is_ok_and(is_own_name) => name,
+            None => entry.root.to_string(),
+        }
+    }
+
+    /// The models that are served besides [`Self::list`]. There are none while no node answers.
+    pub(crate) async fn listings(&self) -> Result<Vec<Entry>> {
+        if self.allowed.is_some() {
+            return Ok(self.opened_late().await);
+        }
+        let transport = self.transport.clone();
+        let mut all = on_nodes(move || transport.listings()).await?.unwrap_or_default();
+        all.retain(|listing| !listing.suspended && !listing.withdrawn);
+        all.truncate(LISTINGS_MAX);
+        let mut entries = Vec::new();
+        for listing in all {
+            if let Ok(served) = self.load_listed(&listing.name).await {
+                entries.push(served.entry(listing.name.as_str()));
+            }
+        }
+        Ok(entries)
+    }
+
+    /// Those of the awaited models that can be opened now.
+    async fn opened_late(&self) -> Vec<Entry> {
+        let mut entries = Vec::new();
+        for (name, remote) in &self.awaited {
+            if let Ok(served) = self.load_remote(remote).await {
+                entries.push(served.entry(name));
+            }
+        }
+        entries
     }
 
     /// The allowed model with this name, listing or root.
-    pub(crate) fn find(&self, name: &str) -> Result<Entry> {
+    pub(crate) async fn find(&self, name: &str) -> Result<Entry> {
+        let remote = Remote::parse(name);
+        if let (None, Some(Remote::Listed(listing))) = (&self.allowed, &remote) {
+            return Ok(self.load_listed(listing).await.map_err(not_served)?.entry(name));
+        }
+        let is_asked =
+            |(own, awaited): &(&String, &Remote)| *own == name || Some(*awaited) == remote.as_ref();
+        let asked = self.awaited.iter().find(is_asked);
+        if let Some((own, awaited)) = asked {
+            return Ok(self.load_remote(awaited).await.map_err(not_served)?.entry(own));
+        }
+        // The usual case reads one small file, and not the whole folder of names. It is read for each call,
+        // because an import may have given the name to another model.
+        if self.allowed.is_none()
+            && remote.is_none()
+            && let Ok(root) = self.store.root_of(name)
+        {
+            return Ok(Entry { name: name.to_owned(), root, listing: None });
+        }
+        self.find_in_list(name)
+    }
+
+    fn find_in_list(&self, name: &str) -> Result<Entry> {
         let listing = name.parse::<ListingName>().ok();
-        if let (None, Some(listing)) = (&self.allowed, &listing) {
-            return Ok(self.load_listed(listing).map_err(not_served)?.entry(name));
-        }
-        let is_asked = |(own, awaited): &(&String, &ListingName)| {
-            *own == name || Some(*awaited) == listing.as_ref()
-        };
-        if let Some((own, awaited)) = self.awaited.iter().find(is_asked) {
-            return Ok(self.load_listed(awaited).map_err(not_served)?.entry(own));
-        }
         let entries = self.list();
         let root = name.parse::<Digest>().ok();
         let matching = entries.iter().filter(|entry| {
@@ -199,28 +267,35 @@ impl Catalog {
         })
     }
 
-    pub(crate) fn manifest(&self, name: &str) -> Result<ModelManifest> {
-        Ok(self.manifest_of(&self.find(name)?)?)
+    pub(crate) async fn manifest(&self, name: &str) -> Result<ModelManifest> {
+        let entry = self.find(name).await?;
+        self.manifest_of(&entry).await
     }
 
-    fn manifest_of(&self, entry: &Entry) -> Result<ModelManifest, Problem> {
-        let listed = entry.listing.as_ref().map(|name| self.load_listed(name)).transpose()?;
-        let open = listed.or_else(|| self.added(&entry.root));
-        open.map_or_else(|| self.store.manifest(&entry.root), |it| Ok(it.model.manifest.clone()))
-    }
-
-    pub(crate) fn get(&self, name: &str) -> Result<Arc<Served>> {
-        match name.parse().ok().and_then(|root| self.added(&root)) {
-            Some(served) => Ok(served),
-            None => Ok(self.load_entry(&self.find(name)?)?),
+    pub(crate) async fn manifest_of(&self, entry: &Entry) -> Result<ModelManifest> {
+        let open = match &entry.listing {
+            Some(name) => Some(self.load_listed(name).await?),
+            None => self.added(&entry.root),
+        };
+        match open {
+            Some(served) => Ok(served.model.manifest.clone()),
+            None => Ok(self.store.manifest(&entry.root)?),
         }
+    }
+
+    pub(crate) async fn get(&self, name: &str) -> Result<Arc<Served>> {
+        if let Some(served) = name.parse().ok().and_then(|root| self.added(&root)) {
+            return Ok(served);
+        }
+        let entry = self.find(name).await?;
+        self.load_entry(&entry).await
     }
 
     /// Serves a model under its root from now on. It never runs on this machine: the SDK learns its
     /// fuel from its jobs.
     pub(crate) fn add(&self, model: Model) -> Arc<Served> {
-        let served = Arc::new(Served { card: model.card(), model, has_trials: false });
-        lock(&self.added).insert(served.model.root(), served.clone());
+        let served = Arc::new(Served { has_trials: false, ..Served::new(model) });
+        lock(&self.added).insert(served.root, served.clone());
         served
     }
 
@@ -229,14 +304,20 @@ impl Catalog {
     }
 
     /// The named model, or else the only one for the task.
-    pub(crate) fn get_or_only(&self, name: Option<&str>, task: Task) -> Result<Arc<Served>> {
+    pub(crate) async fn get_or_only(&self, name: Option<&str>, task: Task) -> Result<Arc<Served>> {
         if let Some(name) = name {
-            return self.get(name);
+            return self.get(name).await;
         }
-        let card = |entry: &Entry| Card::from_bytes(&self.manifest_of(entry).ok()?.card);
-        let mut entries = self.list();
-        entries.extend(self.published_again());
-        entries.retain(|entry| card(entry).is_some_and(|card| card.task == task));
+        let mut candidates = self.list();
+        candidates.extend(self.opened_late().await);
+        let mut entries = Vec::new();
+        for entry in candidates {
+            let manifest = self.manifest_of(&entry).await.ok();
+            let card = manifest.and_then(|manifest| Card::from_bytes(&manifest.card));
+            if card.is_some_and(|card| card.task == task) {
+                entries.push(entry);
+            }
+        }
         let Some(first) = entries.first() else {
             let text = format!("no model for {task} is served; run palisade model import SOURCE");
             return Err(Refusal::new(Code::ModelNotFound, text).of_param("model"));
@@ -246,39 +327,70 @@ impl Catalog {
             let names: Vec<&str> = entries.iter().map(|entry| entry.name.as_str()).collect();
             return Err(Refusal::invalid("model", format!("is missing; name one of {names:?}")));
         }
-        Ok(self.load_entry(first)?)
+        self.load_entry(first).await
     }
 
-    fn load_entry(&self, entry: &Entry) -> Result<Arc<Served>, Problem> {
-        entry.listing.as_ref().map_or_else(|| self.load(&entry.root), |name| self.load_listed(name))
+    async fn load_entry(&self, entry: &Entry) -> Result<Arc<Served>> {
+        match &entry.listing {
+            Some(name) => Ok(self.load_listed(name).await?),
+            None => Ok(self.load(&entry.root)?),
+        }
+    }
+
+    async fn load_remote(&self, remote: &Remote) -> Result<Arc<Served>, Problem> {
+        let root = match remote {
+            Remote::Listed(name) => return self.load_listed(name).await,
+            Remote::Registered(root) => *root,
+        };
+        if let Some(served) = self.added(&root) {
+            return Ok(served);
+        }
+        let transport = self.transport.clone();
+        Ok(self.add(ask_node(move || Model::registered(&transport, &root)).await?))
     }
 
     /// A listing never changes, so a node is asked again only if its model has been imported since.
-    fn load_listed(&self, name: &ListingName) -> Result<Arc<Served>, Problem> {
+    async fn load_listed(&self, name: &ListingName) -> Result<Arc<Served>, Problem> {
         let is_current = |served: &Arc<Served>| {
-            !served.model.file.is_empty() || !self.store.contains(&served.model.root())
+            !served.model.file.is_empty() || !self.store.contains(&served.root)
         };
         let known = lock(&self.listed).get(name).cloned();
         if let Some(served) = known.filter(is_current) {
             return Ok(served);
         }
-        let served = Served::new(self.store.load_listed(&self.transport, name)?);
+        let store = self.store.clone();
+        let transport = self.transport.clone();
+        let asked = name.clone();
+        let model = ask_node(move || store.load_listed(&transport, &asked)).await?;
+        Ok(self.keep_listed(name, model))
+    }
+
+    fn keep_listed(&self, name: &ListingName, model: Model) -> Arc<Served> {
+        let served = Arc::new(Served::new(model));
         let mut listed = lock(&self.listed);
         if self.allowed.is_none() && listed.len() >= LISTINGS_MAX {
             listed.pop_last();
         }
         listed.insert(name.clone(), served.clone());
-        Ok(served)
+        served
     }
 
     fn load(&self, root: &Digest) -> Result<Arc<Served>, Problem> {
         if let Some(served) = self.added(root).or_else(|| lock(&self.imported).get(root).cloned()) {
             return Ok(served);
         }
-        let served = Served::new(self.store.load(root)?);
+        let served = Arc::new(Served::new(self.store.load(root)?));
         lock(&self.imported).insert(*root, served.clone());
         Ok(served)
     }
+}
+
+async fn ask_node(
+    question: impl FnOnce() -> Result<Model, Problem> + Send + 'static,
+) -> Result<Model, Problem> {
+    on_nodes(question)
+        .await
+        .map_err(|refusal| Problem::new(ErrorCode::Internal, refusal.message))?
 }
 
 /// Whether a listing exists, and its member has to publish it again.

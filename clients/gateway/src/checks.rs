@@ -7,6 +7,7 @@ use std::sync::Mutex;
 use palisade_protocol::digest::{Digest, sha256};
 use palisade_requests::{Card, Generation, JSON_BYTES_MAX, Prompt, Request, RequestBody, Task};
 
+use crate::blocking::on_cpu;
 use crate::catalog::Served;
 use crate::error::{Refusal, Result};
 use crate::fields::Fields;
@@ -22,43 +23,27 @@ const CONSTRAINTS_MAX: usize = 4_096;
 pub(crate) struct Checks {
     /// Hashes of the constraints that have passed. Applications send the same schema with every call.
     supported: Mutex<BTreeSet<Digest>>,
-    /// Checking one can take tens of megabytes, so only one thread does it at a time.
-    compiling: Mutex<()>,
+    /// Checking one can take tens of megabytes, so only one is checked at a time.
+    compiling: tokio::sync::Mutex<()>,
 }
 
 impl Checks {
-    pub(crate) fn check_all(
+    pub(crate) async fn check_all(
         &self,
         served: &Served,
         requests: &[Request],
         fields: Fields<'_>,
     ) -> Result<()> {
-        requests.iter().enumerate().try_for_each(|(at, one)| self.check(served, one, at, fields))
+        for (at, request) in requests.iter().enumerate() {
+            check_request(served, request, at, fields)?;
+            if let RequestBody::Generation(generation) = &request.body {
+                self.check_constraint(generation, at, fields).await?;
+            }
+        }
+        Ok(())
     }
 
-    /// Checks the request at position `at` of a call.
-    fn check(
-        &self,
-        served: &Served,
-        request: &Request,
-        at: usize,
-        fields: Fields<'_>,
-    ) -> Result<()> {
-        let card = served.card.as_ref();
-        let checked = request.check(&served.model.manifest, card);
-        checked.map_err(|refusal| fields.refuse(at, &refusal.error, &refusal.message))?;
-        if let Some(card) =
-            card.filter(|_| ![Task::Tensors, Task::Table].contains(&request.body.task()))
-        {
-            check_length(card, request, at, fields)?;
-        }
-        match &request.body {
-            RequestBody::Generation(generation) => self.check_constraint(generation, at, fields),
-            _ => Ok(()),
-        }
-    }
-
-    fn check_constraint(
+    async fn check_constraint(
         &self,
         generation: &Generation,
         at: usize,
@@ -73,13 +58,9 @@ impl Checks {
         if lock(&self.supported).contains(&key) {
             return Ok(());
         }
-        let _turn = lock(&self.compiling);
-        if let Err(error) = palisade_constraint::check(generation) {
-            let only_tools = Generation { format: None, ..generation.clone() };
-            let (member, error) = match palisade_constraint::check(&only_tools) {
-                Ok(()) => ("/format", error),
-                Err(error) => ("/prompt/chat/tools", error),
-            };
+        let _turn = self.compiling.lock().await;
+        let generation = generation.clone();
+        if let Err((member, error)) = on_cpu(move || compile(generation)).await? {
             return Err(Refusal::unsupported(&(fields.name)(at, member), error));
         }
         let mut supported = lock(&self.supported);
@@ -88,6 +69,26 @@ impl Checks {
         }
         supported.insert(key);
         Ok(())
+    }
+}
+
+/// Checks the request at position `at` of a call.
+fn check_request(served: &Served, request: &Request, at: usize, fields: Fields<'_>) -> Result<()> {
+    let card = served.card.as_ref();
+    let checked = request.check(&served.model.manifest, card);
+    checked.map_err(|refusal| fields.refuse(at, &refusal.error, &refusal.message))?;
+    match card.filter(|_| ![Task::Tensors, Task::Table].contains(&request.body.task())) {
+        Some(card) => check_length(card, request, at, fields),
+        None => Ok(()),
+    }
+}
+
+/// The error has the member of the request that is not supported, and the reason.
+fn compile(generation: Generation) -> Result<(), (&'static str, String)> {
+    let Err(error) = palisade_constraint::check(&generation) else { return Ok(()) };
+    match palisade_constraint::check(&Generation { format: None, ..generation }) {
+        Ok(()) => Err(("/format", error.to_string())),
+        Err(error) => Err(("/prompt/chat/tools", error.to_string())),
     }
 }
 

@@ -7,10 +7,14 @@
 pub(crate) mod jobs;
 pub(crate) mod models;
 
+use std::sync::Arc;
+
+use palisade_sdk::Client;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::Gateway;
+use crate::blocking::on_nodes;
 use crate::error::{Code, Refusal, Result};
 use crate::options::Mode;
 use crate::request::HttpRequest;
@@ -33,15 +37,19 @@ struct ChainStatus {
 /// Name the account that pays
 #[utoipa::path(get, path = "/client/account", tag = "Python package",
     responses((status = 200, description = "Its address", body = PayingAccount)))]
-pub(crate) fn account(gateway: &Gateway, _: &HttpRequest) -> Result<HttpResponse> {
+pub(crate) async fn account(gateway: &Arc<Gateway>, _: &HttpRequest) -> Result<HttpResponse> {
     Ok(HttpResponse::json(&PayingAccount { address: gateway.payer.account().to_string() }))
 }
 
 /// Describe the chain
 #[utoipa::path(get, path = "/client/status", tag = "Python package",
     responses((status = 200, description = "Its present state", body = ChainStatus)))]
-pub(crate) fn status(gateway: &Gateway, _: &HttpRequest) -> Result<HttpResponse> {
-    let client = gateway.payer.client();
+pub(crate) async fn status(gateway: &Arc<Gateway>, _: &HttpRequest) -> Result<HttpResponse> {
+    let client = gateway.payer.client().clone();
+    on_nodes(move || describe_chain(&client)).await?
+}
+
+fn describe_chain(client: &Client) -> Result<HttpResponse> {
     let checkpoint = client.catch_up()?.history().to_string();
     let validators = client.transport().validators().map(|list| list.validators);
     let hosts = validators.iter().flatten().map(|it| it.counted_hosts).max().unwrap_or(1);

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::num::{NonZeroU32, NonZeroUsize};
+use std::sync::Arc;
 
 use palisade_requests::{Side, Task, Truncate};
 use serde::{Deserialize, Serialize};
@@ -41,7 +42,7 @@ pub(crate) struct CohereRerankRequest {
     max_chunks_per_doc: Option<u32>,
     #[serde(default)]
     metadata: Metadata,
-    /// Whether the gateway keeps the proofs, with their texts, on disk.
+    /// Whether the database keeps the texts and their answers.
     store: Option<bool>,
     /// Accepted for compatibility, and ignored.
     #[serde(rename = "priority")]
@@ -81,41 +82,41 @@ struct CohereMeta {
 /// Rank documents with version 1 of Cohere's API.
 #[utoipa::path(post, path = "/v1/rerank", tag = "Cohere", request_body = CohereRerankRequest,
     responses((status = 200, description = "The most relevant first.", body = CohereRanking)))]
-pub(crate) fn rerank_v1(
-    gateway: &Gateway,
+pub(crate) async fn rerank_v1(
+    gateway: &Arc<Gateway>,
     http: &HttpRequest,
     body: CohereRerankRequest,
 ) -> Result<HttpResponse> {
-    rerank(gateway, http, body, "max_chunks_per_doc to 1")
+    rerank(gateway, http, body, "max_chunks_per_doc to 1").await
 }
 
 /// Rank documents.
 #[utoipa::path(post, path = "/v2/rerank", tag = "Cohere", request_body = CohereRerankRequest,
     responses((status = 200, description = "The most relevant first.", body = CohereRanking)))]
-pub(crate) fn rerank_v2(
-    gateway: &Gateway,
+pub(crate) async fn rerank_v2(
+    gateway: &Arc<Gateway>,
     http: &HttpRequest,
     body: CohereRerankRequest,
 ) -> Result<HttpResponse> {
-    rerank(gateway, http, body, "max_tokens_per_doc")
+    rerank(gateway, http, body, "max_tokens_per_doc").await
 }
 
 /// `setting` is what requests truncation in the caller's version.
-fn rerank(
-    gateway: &Gateway,
+async fn rerank(
+    gateway: &Arc<Gateway>,
     http: &HttpRequest,
     body: CohereRerankRequest,
     setting: &'static str,
 ) -> Result<HttpResponse> {
     neutral("rank_fields", body.rank_fields, vec![TEXT.to_owned()])?;
-    let served = gateway.catalog.get_or_only(body.model.as_deref(), Task::Reranking)?;
+    let served = gateway.catalog.get_or_only(body.model.as_deref(), Task::Reranking).await?;
     let tokens = served.card_for(&[Task::Reranking])?.tokens_max;
     let document_tokens = body.max_tokens_per_doc.map(NonZeroU32::get);
     let may_truncate = document_tokens.is_some() || body.max_chunks_per_doc == Some(1);
-    let documents = body.documents.iter().enumerate().map(text_of);
+    let documents = body.documents.iter().enumerate().map(text_of).collect::<Result<Vec<_>>>()?;
     let ranking = RankingCall {
         query: &body.query,
-        documents: &documents.collect::<Result<Vec<_>>>()?,
+        documents: &documents,
         truncate: may_truncate.then_some(Truncate { tokens, side: Side::Right }),
         document_tokens,
         texts: Texts {
@@ -125,7 +126,7 @@ fn rerank(
             store: body.store,
         },
     };
-    let ranking = ranking.run(gateway, http, &served)?;
+    let ranking = ranking.run(gateway, http, &served).await?;
     let best = ranking.documents.iter().take(body.top_n.map_or(usize::MAX, NonZeroUsize::get));
     let results = best.map(|ranked| CohereResult {
         id: ranked.id.to_string(),

@@ -39,6 +39,8 @@ pub(crate) enum Code {
     Timeout,
     IdempotencyKeyReused,
     AnswerNotStored,
+    /// The records of the call that this one repeats were erased.
+    Erased,
     RequestTooLarge,
     /// A job has run, and its response to this request is not an answer.
     RequestFailed,
@@ -50,6 +52,8 @@ pub(crate) enum Code {
     RateLimitExceeded,
     Internal,
     NotReady,
+    /// The database has not said for some time which tokens are valid.
+    TokensUnavailable,
     /// An error of the SDK or of a node, which keeps its own code.
     Sdk {
         code: ErrorCode,
@@ -83,6 +87,7 @@ impl Code {
             Self::Timeout => (408, "timeout"),
             Self::IdempotencyKeyReused => (400, "idempotency_key_reused"),
             Self::AnswerNotStored => (410, "answer_not_stored"),
+            Self::Erased => (410, "erased"),
             Self::RequestTooLarge => (413, "request_too_large"),
             Self::RequestFailed => (422, "request_failed"),
             Self::JobFailed { reason, status } => {
@@ -91,6 +96,7 @@ impl Code {
             Self::RateLimitExceeded => (429, "rate_limit_exceeded"),
             Self::Internal => (500, "internal"),
             Self::NotReady => (503, "not_ready"),
+            Self::TokensUnavailable => (503, ErrorCode::RecordsUnavailable.as_str()),
             Self::Sdk { code, status } => (*status, code.as_str()),
         }
     }
@@ -143,6 +149,10 @@ impl Refusal {
 
     pub(crate) fn busy(why: impl Display) -> Self {
         Self::new(Code::RateLimitExceeded, format!("{why}; try again, or send fewer at once"))
+    }
+
+    pub(crate) fn panicked() -> Self {
+        Self::new(Code::Internal, "the gateway's log has the cause")
     }
 
     /// For a proven response that validators of this release do not give to such a request.
@@ -236,6 +246,13 @@ impl From<Problem> for Refusal {
             ErrorCode::ListingSuspended
             | ErrorCode::ListingWithdrawn
             | ErrorCode::ModelNotRegistered => 404,
+            ErrorCode::RecordsDailyLimit => {
+                let refusal = Self::new(Code::DailyLimit, &problem);
+                return Self { hint: Some(problem.hint), ..refusal };
+            }
+            // Only the gateway's owner can choose a period, so a retry would not help.
+            ErrorCode::RecordsRetention => 409,
+            ErrorCode::RecordsDamaged => 500,
             ErrorCode::JobQueueFull => 429,
             ErrorCode::JobFailed => 422,
             ErrorCode::Internal | ErrorCode::StorageFailed | ErrorCode::StorageDenied => 500,

@@ -5,7 +5,7 @@
 //! delays or drops their responses.
 
 use std::num::NonZeroU64;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
 use palisade_keystore::format::random;
 use serde::{Deserialize, Serialize};
@@ -105,8 +105,8 @@ impl Faults {
 /// and affects the requests that run a model, on all routes.
 #[utoipa::path(post, path = "/client/fault", tag = "Python package", request_body = FaultRequest,
     responses((status = 200, description = "The fault is in effect", body = FaultResponse)))]
-pub(crate) fn set_fault(
-    gateway: &Gateway,
+pub(crate) async fn set_fault(
+    gateway: &Arc<Gateway>,
     _: &HttpRequest,
     wanted: FaultRequest,
 ) -> Result<HttpResponse> {

@@ -24,7 +24,7 @@ const COMPLETION_TOKENS: u32 = 16;
 
 /// A model that generates text.
 pub(crate) struct Generator<'a> {
-    gateway: &'a Gateway,
+    gateway: &'a Arc<Gateway>,
     http: &'a HttpRequest,
     served: Arc<Served>,
     names: Names,
@@ -77,19 +77,19 @@ pub(crate) struct Reply {
 }
 
 impl<'a> Generator<'a> {
-    pub(crate) fn open(
-        gateway: &'a Gateway,
+    pub(crate) async fn open(
+        gateway: &'a Arc<Gateway>,
         http: &'a HttpRequest,
         model: &str,
         names: Names,
     ) -> Result<Self> {
-        let served = gateway.catalog.get(model)?;
+        let served = gateway.catalog.get(model).await?;
         served.card_for(&[Task::Generation])?;
         Ok(Self { gateway, http, served, names })
     }
 
     pub(crate) fn root(&self) -> Digest {
-        self.served.model.root()
+        self.served.root
     }
 
     fn card(&self) -> &Card {
@@ -97,9 +97,9 @@ impl<'a> Generator<'a> {
     }
 
     /// Generates the assistant's next message.
-    pub(crate) fn chat(&self, mut chat: Chat, settings: &Settings) -> Result<Reply> {
+    pub(crate) async fn chat(&self, mut chat: Chat, settings: &Settings) -> Result<Reply> {
         chat.thinking = self.take_thinking(&mut chat, settings)?;
-        Ok(self.generate(vec![Prompt::Chat(chat)], settings)?.remove(0))
+        Ok(self.generate(vec![Prompt::Chat(chat)], settings).await?.remove(0))
     }
 
     /// A model that can think does so by default, unless its answer must have a format or be a call.
@@ -125,22 +125,29 @@ impl<'a> Generator<'a> {
     }
 
     /// Returns an answer for each prompt, in the same order.
-    pub(crate) fn generate(&self, prompts: Vec<Prompt>, settings: &Settings) -> Result<Vec<Reply>> {
+    pub(crate) async fn generate(
+        &self,
+        prompts: Vec<Prompt>,
+        settings: &Settings,
+    ) -> Result<Vec<Reply>> {
         settings.check(self.names)?;
         if prompts.len() > 1 {
             let shared = serde_json::to_vec(&(&settings.format, &settings.stop));
             let bytes = json::decoded_bytes_max(&shared.expect("all keys are strings"), None)?;
-            self.http.reserve(prompts.len() * bytes)?;
+            self.http.reserve(prompts.len() * bytes).await?;
         }
         let name = |_, member: &str| self.name_of(member, settings).to_owned();
         let fields = Fields { name: &name, truncation: self.names.truncation };
-        let call = Call::begin(self.gateway, self.http, &self.served, settings.store, fields)?;
+        let call =
+            Call::begin(self.gateway, self.http, &self.served, settings.store, fields).await?;
+        let fuel_max = self.gateway.payer.params().await?.job_fuel_max.0;
         let mut bodies = Vec::new();
         for (at, prompt) in prompts.into_iter().enumerate() {
-            let generation = self.generation(prompt, settings, call.salt(), at)?;
+            let generation = self.generation(prompt, settings, &call.salt(), at, fuel_max)?;
             bodies.push(RequestBody::Generation(Box::new(generation)));
         }
-        let answers = call.run(&settings.metadata.label_all(self.http, bodies.into_iter())?)?;
+        let requests = settings.metadata.label_all(self.http, bodies).await?;
+        let answers = call.run(&requests).await?;
         let replies = answers.into_iter().map(|Answer { id, response }| match response {
             Response::Generation(generated) => Ok(Reply { id, generated: *generated }),
             _ => Err(Refusal::unexpected(id)),
@@ -154,6 +161,7 @@ impl<'a> Generator<'a> {
         settings: &Settings,
         salt: &Salt,
         at: usize,
+        fuel_max: u64,
     ) -> Result<Generation> {
         let context = self.card().tokens_max;
         if matches!(&prompt, Prompt::Text(text) if text.is_empty()) {
@@ -176,12 +184,20 @@ impl<'a> Generator<'a> {
             logprobs: settings.logprobs,
             truncate: kept.map(|tokens| Truncate { tokens, side: Side::Left }),
         };
-        Ok(Generation { max_tokens: self.max_tokens(&generation, settings)?, ..generation })
+        Ok(Generation {
+            max_tokens: self.max_tokens(&generation, settings, fuel_max)?,
+            ..generation
+        })
     }
 
     /// Refuses a limit of the caller's that cannot fit, and lowers the default one until it does.
-    fn max_tokens(&self, generation: &Generation, settings: &Settings) -> Result<u32> {
-        let (card, fuel_max) = (self.card(), self.gateway.payer.params()?.job_fuel_max.0);
+    fn max_tokens(
+        &self,
+        generation: &Generation,
+        settings: &Settings,
+        fuel_max: u64,
+    ) -> Result<u32> {
+        let card = self.card();
         let estimate: u32 = Request::from(generation.clone()).estimate_tokens(card).iter().sum();
         // Only token ids can be counted here.
         let least = if matches!(generation.prompt, Prompt::Tokens(_)) { estimate } else { 1 };

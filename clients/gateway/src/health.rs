@@ -1,19 +1,21 @@
 //! The health probes. They need no token, because orchestrators send none. Anybody can therefore
-//! flood them, so a probe gets no thread of its own and uses very little of a node's rate limit.
+//! flood them, so probes share their checks, which use very little of a node or the database.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use palisade_api::Problem;
 use serde::Serialize;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep_until, timeout};
 use utoipa::ToSchema;
 
 use crate::Gateway;
+use crate::blocking::Pool;
 use crate::error::{Code, Refusal, Result};
 use crate::response::HttpResponse;
 
-/// The least time between two checks of the nodes.
+/// The least time between two checks.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -27,22 +29,39 @@ struct ServerReady {
     ready: bool,
 }
 
-/// When the last check began, and its result. It is locked while a check runs.
-#[derive(Default)]
-pub(crate) struct Readiness(Arc<Mutex<Option<(Instant, bool)>>>);
+struct Check {
+    began: Instant,
+    result: Result<()>,
+}
+
+pub(crate) struct Readiness {
+    /// It is locked while a check runs.
+    last: Arc<Mutex<Option<Check>>>,
+    /// A probe must not wait behind the jobs of a busy gateway.
+    thread: Pool,
+}
 
 impl Readiness {
+    pub(crate) fn new() -> Result<Self, Problem> {
+        Ok(Self { last: Arc::default(), thread: Pool::new("readiness", 1)? })
+    }
+
     /// All probes that arrive before a check begins share its result.
-    async fn check(&self, gateway: Arc<Gateway>) -> bool {
+    async fn check(&self, gateway: Arc<Gateway>) -> Result<()> {
         let arrived = Instant::now();
-        let mut last = self.0.clone().lock_owned().await;
-        match *last {
-            Some((began, is_ready)) if began >= arrived => return is_ready,
-            Some((began, _)) => sleep_until(began + CHECK_INTERVAL).await,
+        let mut last = self.last.clone().lock_owned().await;
+        match &*last {
+            Some(check) if check.began >= arrived => return check.result.clone(),
+            Some(check) => sleep_until(check.began + CHECK_INTERVAL).await,
             None => {}
         }
-        let check = move || last.insert((Instant::now(), gateway.payer.is_ready())).1;
-        tokio::task::spawn_blocking(check).await.unwrap_or(false)
+        let check = move || {
+            let began = Instant::now();
+            let result = gateway.payer.check_ready();
+            *last = Some(Check { began, result: result.clone() });
+            result
+        };
+        self.thread.run(check).await?
     }
 }
 
@@ -53,12 +72,13 @@ pub(crate) fn live() -> HttpResponse {
     HttpResponse::json(&ServerLive { live: true })
 }
 
-/// Check that the gateway can submit jobs
+/// Check that a request could succeed
 #[utoipa::path(get, path = "/v2/health/ready", tag = "Inference protocol", security(()),
-    responses((status = 200, description = "A node is in sync with the chain", body = ServerReady)))]
+    responses((status = 200, description = "The database takes writes, a node is in sync, and the wallet can pay", body = ServerReady)))]
 pub(crate) async fn ready(gateway: Arc<Gateway>, readiness: &Readiness) -> Result<HttpResponse> {
     match timeout(PROBE_TIMEOUT, readiness.check(gateway)).await {
-        Ok(true) => Ok(HttpResponse::json(&ServerReady { ready: true })),
-        _ => Err(Refusal::new(Code::NotReady, "no node is in sync with the chain")),
+        Ok(Ok(())) => Ok(HttpResponse::json(&ServerReady { ready: true })),
+        Ok(Err(refusal)) => Err(Refusal::new(Code::NotReady, refusal.message)),
+        Err(_) => Err(Refusal::new(Code::NotReady, "the database or the nodes do not answer")),
     }
 }

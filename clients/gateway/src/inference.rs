@@ -8,6 +8,8 @@ mod elements;
 mod table;
 mod tensors;
 
+use std::sync::Arc;
+
 use palisade_protocol::limits::INPUT_BYTES_MAX;
 use palisade_protocol::tensor::Tensor;
 use palisade_protocol::units::Fuel;
@@ -59,7 +61,7 @@ struct InferenceParameters {
     fuel_limit: Option<u64>,
     #[serde(default)]
     metadata: Metadata,
-    /// Whether the proof, with the input, is kept on disk.
+    /// Whether the database keeps the input and the output.
     store: Option<bool>,
 }
 
@@ -111,16 +113,21 @@ fn model_name(http: &HttpRequest) -> &str {
     request_body(content((InferenceRequest = "application/json"), ("application/octet-stream"))),
     responses((status = 200, description = "The verified outputs",
         content((InferenceResponse = "application/json"), ("application/octet-stream")))))]
-pub(crate) fn infer(gateway: &Gateway, http: &HttpRequest, body: Vec<u8>) -> Result<HttpResponse> {
+pub(crate) async fn infer(
+    gateway: &Arc<Gateway>,
+    http: &HttpRequest,
+    body: Vec<u8>,
+) -> Result<HttpResponse> {
     let model_name = model_name(http);
-    let served = gateway.catalog.get(model_name)?;
+    let served = gateway.catalog.get(model_name).await?;
     let (text, binary) = split_body(http, &body)?;
-    http.reserve(json::decoded_bytes_max(text, Some("data"))?)?;
+    http.reserve(json::decoded_bytes_max(text, Some("data"))?).await?;
     let InferenceRequest { id, parameters, inputs, outputs: chosen, .. } = json::decode(text)?;
-    let arrays = read_inputs(http, inputs, binary)?;
+    let arrays = read_inputs(http, inputs, binary).await?;
     drop(body);
 
-    let (fuel_limit, params) = (parameters.fuel_limit.map(Fuel), gateway.payer.params()?);
+    let fuel_limit = parameters.fuel_limit.map(Fuel);
+    let params = gateway.payer.params().await?;
     let terms = Terms { fuel_limit: fuel_limit.map(Fuel::rounded_up), ..Terms::default() };
     if terms.fuel_limit.is_some_and(|fuel| fuel == Fuel::ZERO || fuel > params.job_fuel_max) {
         let why = format!("must be between 1 and {}", params.job_fuel_max);
@@ -129,8 +136,8 @@ pub(crate) fn infer(gateway: &Gateway, http: &HttpRequest, body: Vec<u8>) -> Res
     let names = chosen.iter().map(|output| output.name.clone()).collect();
     let inference = Inference { gateway, http, served: &served, parameters: &parameters, terms };
     let (ids, tensors) = match served.card.as_ref().and_then(|card| card.table.as_ref()) {
-        Some(table) => inference.of_rows(table, arrays, names)?,
-        None => inference.of_tensors(arrays, names)?,
+        Some(table) => inference.of_rows(table, arrays, names).await?,
+        None => inference.of_tensors(arrays, names).await?,
     };
 
     let job = ids[0].job;
@@ -146,26 +153,25 @@ pub(crate) fn infer(gateway: &Gateway, http: &HttpRequest, body: Vec<u8>) -> Res
     }
     let id = id.unwrap_or_else(|| ids[0].short());
     // The input is gone, so the largest answer fits after the largest input.
-    http.hold_only(2 * (id.len() + tensors.iter().map(|it| it.elements.len()).sum::<usize>()));
+    http.memory().set(2 * (id.len() + tensors.iter().map(|it| it.elements.len()).sum::<usize>()));
     let json_bytes = outputs.iter().flat_map(|it| &it.data).map(Elements::json_bytes_max).sum();
-    http.reserve(json_bytes).map_err(|refusal| refusal.of_job(job))?;
-    let parameters =
-        InferenceJob { job: job.to_string(), model_root: served.model.root().to_string() };
+    http.reserve(json_bytes).await.map_err(|refusal| refusal.of_job(job))?;
+    let parameters = InferenceJob { job: job.to_string(), model_root: served.root.to_string() };
     let answer = InferenceResponse { model_name, model_version: VERSION, id, parameters, outputs };
     Ok(respond(&answer, &binary).of_requests(ids))
 }
 
 struct Inference<'a> {
-    gateway: &'a Gateway,
+    gateway: &'a Arc<Gateway>,
     http: &'a HttpRequest,
-    served: &'a Served,
+    served: &'a Arc<Served>,
     parameters: &'a InferenceParameters,
     terms: Terms,
 }
 
 /// Both take the inputs and the names of the chosen outputs, and return the requests' ids and the outputs.
 impl Inference<'_> {
-    fn of_tensors(
+    async fn of_tensors(
         &self,
         inputs: Vec<(Option<String>, Array)>,
         outputs: Vec<String>,
@@ -173,20 +179,20 @@ impl Inference<'_> {
         let tensors = self.served.model.tensors(inputs)?;
         self.served.model.check_outputs(&outputs)?;
         let request = self.parameters.metadata.label(RequestBody::Tensors { tensors, outputs });
-        let answer = self.call(&|_, _| "inputs".to_owned())?.run(&[request])?.remove(0);
+        let answer = self.call(&|_, _| "inputs".to_owned()).await?.run(&[request]).await?.remove(0);
         match answer.response {
             Response::Tensors { tensors, .. } => Ok((vec![answer.id], tensors)),
             _ => Err(Refusal::unexpected(answer.id)),
         }
     }
 
-    fn of_rows(
+    async fn of_rows(
         &self,
         table: &Table,
         inputs: Vec<(Option<String>, Array)>,
         chosen: Vec<String>,
     ) -> Result<(Vec<RequestId>, Vec<Tensor>)> {
-        let rows = table::rows(self.http, table, inputs)?;
+        let rows = table::rows(self.http, table, inputs).await?;
         let policy = self.served.card.as_ref().and_then(|card| card.policy.as_ref());
         let all = table::outputs(table, policy, rows.len() as u64);
         let names = Vec::from_iter(all.iter().map(|output| &output.name));
@@ -197,18 +203,21 @@ impl Inference<'_> {
         };
         let mut outputs = outputs
             .ok_or_else(|| Refusal::invalid("outputs", format!("the model has {names:?}")))?;
-        let requests = tables::requests_of(self.http, &self.parameters.metadata, rows)?;
-        let answers = self.call(&|at, _| format!("inputs, row {at}"))?.run(&requests)?;
+        let requests = tables::requests_of(self.http, &self.parameters.metadata, rows).await?;
+        let answers = self.call(&|at, _| format!("inputs, row {at}")).await?.run(&requests).await?;
         for output in &mut outputs {
             answers.iter().try_for_each(|answer| table::append(output, table, answer))?;
         }
         Ok((answers.iter().map(|answer| answer.id).collect(), outputs))
     }
 
-    fn call<'a>(&'a self, name: &'a (dyn Fn(usize, &str) -> String + Sync)) -> Result<Call<'a>> {
+    async fn call<'a>(
+        &'a self,
+        name: &'a (dyn Fn(usize, &str) -> String + Sync),
+    ) -> Result<Call<'a>> {
         let fields = Fields { name, truncation: "" };
         let call = Call::begin(self.gateway, self.http, self.served, self.parameters.store, fields);
-        Ok(call?.with_terms(self.terms))
+        Ok(call.await?.with_terms(self.terms))
     }
 }
 
@@ -217,13 +226,13 @@ impl Inference<'_> {
 ///
 /// One more copy in Base64 exists for a moment, and is not counted. Otherwise the largest input would
 /// not fit beside the bodies of waiting calls, and could wait for ever.
-pub(crate) fn reserve_inputs(
+pub(crate) async fn reserve_inputs(
     http: &HttpRequest,
     binary_bytes: usize,
     other_bytes: usize,
 ) -> Result<()> {
     let bytes = binary_bytes + other_bytes;
-    http.reserve(3 * bytes + bytes * 4 / 3 - binary_bytes)
+    http.reserve(3 * bytes + bytes * 4 / 3 - binary_bytes).await
 }
 
 /// The JSON of a request, and the elements of its binary tensors.
@@ -236,12 +245,13 @@ fn split_body<'a>(http: &HttpRequest, body: &'a [u8]) -> Result<(&'a [u8], &'a [
     }
 }
 
-fn read_inputs(
+async fn read_inputs(
     http: &HttpRequest,
     inputs: Vec<RequestInput<'_>>,
     mut binary: &[u8],
 ) -> Result<Vec<(Option<String>, Array)>> {
-    reserve_inputs(http, binary.len(), inputs.iter().map(RequestInput::data_bytes_max).sum())?;
+    let data_bytes = inputs.iter().map(RequestInput::data_bytes_max).sum();
+    reserve_inputs(http, binary.len(), data_bytes).await?;
     let arrays = inputs.into_iter().enumerate().map(|(at, input)| input.read(at, &mut binary));
     let arrays = arrays.collect::<Result<_>>()?;
     match binary.len() {

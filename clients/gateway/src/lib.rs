@@ -7,17 +7,20 @@
 //! ```text
 //! server -> routes -> a protocol's handler -> catalog: the model and its card
 //!                                          -> generation | texts | ranking: the requests
-//!                                          -> payer: limits, retries, stored proofs -> SDK -> nodes
+//!                                          -> payer: limits, retries, jobs -> SDK -> nodes
+//!                  -> proofs: find, read, export, erase -> database
 //! ```
-//! Reading order: `routes`, `server::dispatch`, `openai`, `payer`, `memory`.
+//! Reading order: `routes`, `server::dispatch`, `openai`, `payer`, `blocking`, `memory`.
 //!
-//! Invariants: status 200 is sent only after all outputs are verified. A transaction is on disk, and counted
-//! against the limits, before any node sees it. A call that the gateway itself refuses costs nothing.
+//! Invariants: status 200 is sent only after all outputs are verified and recorded. A transaction is in the
+//! database, and counted against the limits, before any node sees it. A call that the gateway itself refuses
+//! costs nothing. Handlers are futures, so the number of threads does not depend on the number of calls.
 //!
-//! It is not a service for others: whoever has the token spends its one wallet and reads its proofs.
+//! It is not a service for others: all callers spend one wallet, and share one database.
 #![forbid(unsafe_code)]
 
 mod access;
+mod blocking;
 mod catalog;
 mod checks;
 mod client_api;
@@ -56,16 +59,16 @@ use std::io::IsTerminal as _;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use palisade_api::{ErrorCode, Problem};
+use palisade_records::Database;
 use palisade_sdk::{Client, Wallet};
 
-pub use crate::access::Role;
 use crate::catalog::Catalog;
 use crate::checks::Checks;
 use crate::faults::Faults;
 use crate::metrics::Metrics;
 pub use crate::metrics::metric_families;
 use crate::options::Mode;
-pub use crate::options::Options;
+pub use crate::options::{LogFormat, Options};
 use crate::payer::Payer;
 pub use crate::server::Started;
 pub use crate::trial::Engine;
@@ -73,42 +76,67 @@ use crate::trial::Trials;
 
 /// What all requests share.
 struct Gateway {
+    database: Database,
     catalog: Catalog,
     checks: Checks,
     trials: Trials,
     payer: Payer,
     faults: Faults,
+    /// Held during an erasure.
+    erasing: tokio::sync::Mutex<()>,
     metrics: Metrics,
     mode: Mode,
 }
 
 /// Runs the gateway until a signal stops it, and calls `announce` once it listens. It pays from `wallet`,
-/// through the nodes of `client`. It also sets up the log and the allocator of the process.
+/// through the nodes of `client`, and records into `database`. Neither has to answer yet. It also sets up
+/// the log and the allocator of the process.
 ///
 /// # Errors
-/// If an option does not suit the chain, or if the address or the state directory cannot be used.
+/// If an option does not suit the chain, or if the address or the token file cannot be used.
 pub fn serve(
     options: &Options,
     client: Client,
     wallet: Wallet,
+    database: Database,
     announce: &dyn Fn(&Started),
     engine: Box<dyn Engine>,
 ) -> Result<(), Problem> {
     palisade_heap::keep_small();
-    let log = tracing_subscriber::fmt().with_writer(std::io::stderr).with_target(false);
-    let log = log.with_env_filter("warn,palisade=info");
-    log.with_ansi(std::io::stderr().is_terminal()).init();
-    let tls = options.tls()?;
+    start_log(options.log_format);
+    let certificate = options.certificate()?;
     let limits = options.limits(client.genesis())?;
     let models = options.models(client.genesis())?;
     let token = options.token()?;
     let metrics = Metrics::new().map_err(|error| Problem::new(ErrorCode::Internal, error))?;
-    let catalog = Catalog::open(models, client.transport())?;
-    let payer =
-        Payer::open(client, wallet, &options.state_dir(), limits, options.mode, metrics.clone())?;
-    let (checks, trials, faults) = (Checks::default(), Trials::new(engine), Faults::default());
-    let gateway = Gateway { catalog, checks, trials, payer, faults, metrics, mode: options.mode };
-    server::run(gateway, options, &token, tls, announce)
+    blocking::start()?;
+    let gateway = Gateway {
+        catalog: Catalog::open(models, client.transport())?,
+        checks: Checks::default(),
+        trials: Trials::new(engine),
+        payer: Payer::new(&client, wallet, database.clone(), limits, options.mode, metrics.clone()),
+        faults: Faults::default(),
+        erasing: tokio::sync::Mutex::default(),
+        database,
+        metrics,
+        mode: options.mode,
+    };
+    server::run(gateway, options, &token, certificate, announce)
+}
+
+fn start_log(format: LogFormat) {
+    let log = tracing_subscriber::fmt()
+        .with_writer(std::io::stderr)
+        .with_env_filter("warn,palisade=info")
+        // A line that cannot be written, as on a full disk, is lost. Reporting that on stderr would panic.
+        .log_internal_errors(false);
+    match format {
+        LogFormat::Text => log.with_target(false).with_ansi(std::io::stderr().is_terminal()).init(),
+        LogFormat::Json => {
+            log.json().flatten_event(true).init();
+            std::panic::set_hook(Box::new(|panic| tracing::error!("{panic}")));
+        }
+    }
 }
 
 /// Locks a mutex. No value in this crate is left inconsistent by a panic, so poisoning is ignored.

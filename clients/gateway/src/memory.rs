@@ -16,8 +16,8 @@ const LARGE_LEVEL: usize = 384 << 20;
 /// Handling a body takes several times its size, so bodies stop being read sooner.
 const SMALL_BODY_BYTES_MAX: usize = 256 << 10;
 const LARGE_BODY_LEVEL: usize = 128 << 20;
-/// How many handlers may wait for memory. Each blocks a thread, and small requests need threads
-/// too.
+/// How many handlers may wait for memory. The number of open requests is limited, and small ones
+/// must still be admitted.
 const WAITING_MAX: usize = 128;
 const WAIT_MAX: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_millis(50);
@@ -57,7 +57,12 @@ impl Memory {
 }
 
 impl Reservation {
-    /// The first reservation of a request, which waits without a thread.
+    /// An empty reservation from the same budget, for what outlives a handler.
+    pub(crate) fn sibling(&self) -> Self {
+        self.memory.reservation()
+    }
+
+    /// The first reservation of a request, for its body.
     pub(crate) async fn add_body(&self, bytes: usize) -> Result<()> {
         let level = if bytes <= SMALL_BODY_BYTES_MAX { BYTES_MAX } else { LARGE_BODY_LEVEL };
         let started = palisade_clock::now();
@@ -70,8 +75,26 @@ impl Reservation {
         Ok(())
     }
 
-    /// Reserves more, and blocks until that is possible.
-    pub(crate) fn add(&self, bytes: usize) -> Result<()> {
+    /// Reserves more, and waits until that is possible.
+    pub(crate) async fn add(&self, bytes: usize) -> Result<()> {
+        let Some(waiter) = self.add_or_queue(bytes)? else { return Ok(()) };
+        while !waiter.try_again()? {
+            tokio::time::sleep(PAUSE).await;
+        }
+        Ok(())
+    }
+
+    /// As [`Self::add`], on a thread that may block.
+    pub(crate) fn add_blocking(&self, bytes: usize) -> Result<()> {
+        let Some(waiter) = self.add_or_queue(bytes)? else { return Ok(()) };
+        while !waiter.try_again()? {
+            std::thread::sleep(PAUSE);
+        }
+        Ok(())
+    }
+
+    /// `None` if the bytes were added at once.
+    fn add_or_queue(&self, bytes: usize) -> Result<Option<Waiter<'_>>> {
         let held = self.bytes.load(Relaxed);
         let level = match held.saturating_add(bytes) {
             total if total <= SMALL_BYTES_MAX => BYTES_MAX,
@@ -79,7 +102,7 @@ impl Reservation {
             total => return Err(too_large(total)),
         };
         if self.try_add(bytes, level) {
-            return Ok(());
+            return Ok(None);
         }
         let mut budget = lock(&self.memory.0);
         // A handler never waits for what the earlier waiters hold, so they cannot deadlock.
@@ -88,16 +111,7 @@ impl Reservation {
         }
         budget.waiting += 1;
         budget.waiting_bytes += held;
-        drop(budget);
-        let (started, mut is_added) = (palisade_clock::now(), false);
-        while !is_added && started.elapsed() < WAIT_MAX {
-            std::thread::sleep(PAUSE);
-            is_added = self.try_add(bytes, level);
-        }
-        let mut budget = lock(&self.memory.0);
-        budget.waiting -= 1;
-        budget.waiting_bytes -= held;
-        is_added.then_some(()).ok_or_else(exhausted)
+        Ok(Some(Waiter { reservation: self, held, bytes, level, since: palisade_clock::now() }))
     }
 
     fn try_add(&self, bytes: usize, level: usize) -> bool {
@@ -128,6 +142,32 @@ impl Drop for Reservation {
     }
 }
 
+/// A request that counts as waiting for memory, until this is dropped.
+struct Waiter<'a> {
+    reservation: &'a Reservation,
+    held: usize,
+    bytes: usize,
+    level: usize,
+    since: Instant,
+}
+
+impl Waiter<'_> {
+    fn try_again(&self) -> Result<bool> {
+        if self.since.elapsed() > WAIT_MAX {
+            return Err(exhausted());
+        }
+        Ok(self.reservation.try_add(self.bytes, self.level))
+    }
+}
+
+impl Drop for Waiter<'_> {
+    fn drop(&mut self) {
+        let mut budget = lock(&self.reservation.memory.0);
+        budget.waiting -= 1;
+        budget.waiting_bytes -= self.held;
+    }
+}
+
 fn exhausted() -> Refusal {
     Refusal::busy("other requests are using the gateway's memory")
 }
@@ -148,9 +188,9 @@ mod tests {
     fn large_requests_leave_memory_to_small_ones() {
         let memory = Memory::default();
         let large = memory.reservation();
-        large.add(LARGE_LEVEL).unwrap();
-        assert_eq!(large.add(1).unwrap_err().code, Code::RequestTooLarge);
-        memory.reservation().add(SMALL_BYTES_MAX).unwrap();
+        large.add_blocking(LARGE_LEVEL).unwrap();
+        assert_eq!(large.add_blocking(1).unwrap_err().code, Code::RequestTooLarge);
+        memory.reservation().add_blocking(SMALL_BYTES_MAX).unwrap();
         large.set(7);
         assert_eq!(memory.reserved(), 7);
     }
@@ -159,8 +199,8 @@ mod tests {
     fn of_two_requests_that_need_each_others_memory_one_is_served() {
         let memory = Memory::default();
         let both = [memory.reservation(), memory.reservation()];
-        both.iter().for_each(|one| one.add(LARGE_LEVEL / 2).unwrap());
-        let threads = both.map(|one| std::thread::spawn(move || one.add(1)));
+        both.iter().for_each(|one| one.add_blocking(LARGE_LEVEL / 2).unwrap());
+        let threads = both.map(|one| std::thread::spawn(move || one.add_blocking(1)));
         let refusals = threads.into_iter().filter_map(|thread| thread.join().unwrap().err());
         assert_eq!(refusals.map(|it| it.code).collect::<Vec<_>>(), [Code::RateLimitExceeded]);
         assert_eq!(memory.reserved(), 0);

@@ -45,20 +45,20 @@ impl Metadata {
     }
 
     /// Also reserves the memory for a copy of the reference in each request.
-    pub(crate) fn label_all(
+    pub(crate) async fn label_all(
         &self,
         http: &HttpRequest,
-        bodies: impl ExactSizeIterator<Item = RequestBody>,
+        bodies: Vec<RequestBody>,
     ) -> Result<Vec<Request>> {
         let reference = self.reference();
         let bytes = serde_json::to_vec(&reference).map_or(0, |json| json.len());
-        http.reserve(bodies.len() * TEXT_COPIES * bytes)?;
-        Ok(bodies.map(|body| Request { body, reference: reference.clone() }).collect())
+        http.reserve(bodies.len() * TEXT_COPIES * bytes).await?;
+        Ok(bodies.into_iter().map(|body| Request { body, reference: reference.clone() }).collect())
     }
 }
 
 /// The requests of a call, with the reference in its [`REFERENCE_HEADER`].
-pub(crate) fn with_header_reference<'a>(
+pub(crate) async fn with_header_reference<'a>(
     http: &HttpRequest,
     requests: &'a [Request],
 ) -> Result<Cow<'a, [Request]>> {
@@ -67,8 +67,9 @@ pub(crate) fn with_header_reference<'a>(
         let why = "must be a text in UTF-8, and the body must not give a reference too";
         return Err(Refusal::invalid(REFERENCE_HEADER, why));
     }
-    let bytes = requests.iter().map(|one| one.to_bytes().len() + TEXT_COPIES * reference.len());
-    http.reserve(bytes.sum())?;
+    let bytes_of = |one: &Request| one.to_bytes().len() + TEXT_COPIES * reference.len();
+    let bytes = requests.iter().map(bytes_of).sum();
+    http.reserve(bytes).await?;
     let label =
         |one: &Request| Request { body: one.body.clone(), reference: Some(reference.to_owned()) };
     Ok(requests.iter().map(label).collect())

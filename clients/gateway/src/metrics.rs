@@ -1,9 +1,10 @@
 //! What `GET /metrics` reports.
 
-use palisade_api::jobs::JobStatus;
+use std::sync::Arc;
 use std::time::Instant;
 
 use palisade_api::ErrorCode;
+use palisade_api::jobs::JobStatus;
 use palisade_api::phases::BUCKETS_SECONDS;
 use palisade_metrics::{
     Error, Family, Gauge, HistogramVec, IntCounter, IntCounterVec, IntGauge, Registry,
@@ -116,11 +117,17 @@ pub(crate) struct Metrics {
     pub(crate) joined: IntCounter,
     pub(crate) gathered: IntCounter,
     pub(crate) waiting: IntGauge,
+    pub(crate) calls_queued: IntGauge,
     pub(crate) model_fees: IntCounter,
     pub(crate) model_deposits: IntCounter,
     pub(crate) spent: IntGauge,
     pub(crate) daily_limit: IntGauge,
     pub(crate) reserved: IntGauge,
+    pub(crate) database_up: IntGauge,
+    pub(crate) database_bytes: IntGauge,
+    pub(crate) open_jobs: IntGauge,
+    pub(crate) foreign_nonces: IntGauge,
+    pub(crate) refused_access: IntCounter,
 }
 
 impl Metrics {
@@ -178,6 +185,10 @@ impl Metrics {
                 "palisade_gateway_retries_waiting",
                 "Retries that wait for a running job.",
             )?,
+            calls_queued: registry.gauge(
+                "palisade_gateway_calls_queued",
+                "Calls that wait in the queue of their model, to share its next job.",
+            )?,
             model_fees: registry.counter(
                 "palisade_gateway_model_fees_upal_total",
                 "Upper bound on the fees paid to push models.",
@@ -195,9 +206,34 @@ impl Metrics {
                 "palisade_gateway_memory_reserved_bytes",
                 "Memory reserved by requests in progress.",
             )?,
+            database_up: registry.gauge(
+                "palisade_gateway_database_up",
+                "1 if the database took a write at the last check, and otherwise 0.",
+            )?,
+            database_bytes: registry.gauge(
+                "palisade_gateway_database_bytes",
+                "Size of the database.",
+            )?,
+            open_jobs: registry.gauge(
+                "palisade_gateway_open_jobs",
+                "Jobs of the wallet that are paid for, and whose end is not recorded yet.",
+            )?,
+            foreign_nonces: registry.gauge(
+                "palisade_gateway_foreign_nonces",
+                "Transactions of the wallet on the chain that this database has not issued.",
+            )?,
+            refused_access: registry.counter(
+                "palisade_gateway_refused_access_total",
+                "Requests that were refused for their token or its role.",
+            )?,
             job_requests,
             registry,
         })
+    }
+
+    /// Asks neither a node nor the database, so that a scrape succeeds when they are down.
+    pub(crate) fn text(&self) -> String {
+        self.registry.text()
     }
 
     /// A request that was resubmitted with higher limits counts once, with its last response.
@@ -215,13 +251,9 @@ impl Metrics {
 /// Read the metrics
 #[utoipa::path(get, path = "/metrics", tag = "Gateway",
     responses((status = 200, description = "Prometheus' text format", body = String)))]
-pub(crate) fn metrics(gateway: &Gateway, _: &HttpRequest) -> Result<HttpResponse> {
-    Ok(HttpResponse::new(palisade_http::metrics::CONTENT_TYPE, text(gateway).into_bytes()))
-}
-
-pub(crate) fn text(gateway: &Gateway) -> String {
-    gateway.payer.update_metrics();
-    gateway.metrics.registry.text()
+pub(crate) async fn metrics(gateway: &Arc<Gateway>, _: &HttpRequest) -> Result<HttpResponse> {
+    let text = gateway.metrics.text();
+    Ok(HttpResponse::new(palisade_http::metrics::CONTENT_TYPE, text.into_bytes()))
 }
 
 /// Adds one to a gauge until it is dropped.

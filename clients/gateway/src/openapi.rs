@@ -1,5 +1,7 @@
 //! The OpenAPI document, generated from the types that the handlers read and write.
 
+use std::sync::Arc;
+
 use palisade_http::Method;
 use utoipa::openapi::path::{Operation, ParameterBuilder, ParameterIn};
 use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityScheme};
@@ -7,6 +9,7 @@ use utoipa::openapi::{self, Content, HeaderBuilder, Ref, RefOr, Required, Respon
 use utoipa::{OpenApi, PartialSchema as _};
 
 use crate::Gateway;
+use crate::blocking::on_cpu;
 use crate::error::Result;
 use crate::metadata::REFERENCE_HEADER;
 use crate::protocol::{
@@ -47,7 +50,9 @@ use crate::timing::SERVER_TIMING;
     crate::faults::set_fault,
     crate::proofs::list_proofs,
     crate::proofs::get_proof,
-    crate::proofs::delete_proof,
+    crate::proofs::export_proofs,
+    crate::proofs::erase_proof,
+    crate::proofs::erase_proofs,
     crate::health::live,
     crate::health::ready,
     crate::metrics::metrics,
@@ -64,7 +69,7 @@ struct Handlers;
         (name = "Hugging Face", description = "Labels, entities and rankings"),
         (name = "Cohere", description = "Rankings"),
         (name = "Inference protocol", description = "Tensors, and rows of a table"),
-        (name = "Gateway", description = "Proofs and metrics"),
+        (name = "Gateway", description = "Records and metrics"),
         (name = "Python package", description = "For the Python client of the same release"),
     ),
     components(schemas(OpenAiError, InferenceError, HuggingFaceError, CohereError, ClientError)),
@@ -74,8 +79,8 @@ struct Common;
 /// Read this document
 #[utoipa::path(get, path = "/openapi.json", tag = "Gateway",
     responses((status = 200, description = "OpenAPI 3.1", body = Object)))]
-pub(crate) fn openapi(_: &Gateway, _: &HttpRequest) -> Result<HttpResponse> {
-    Ok(HttpResponse::json(&document()))
+pub(crate) async fn openapi(_: &Arc<Gateway>, _: &HttpRequest) -> Result<HttpResponse> {
+    on_cpu(|| HttpResponse::json(&document())).await
 }
 
 fn document() -> openapi::OpenApi {

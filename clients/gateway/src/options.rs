@@ -12,11 +12,9 @@ use palisade_keystore::format::random;
 use palisade_protocol::genesis::Genesis;
 use palisade_protocol::units::Amount;
 use palisade_sdk::{PriorityFee, Result, user_state_dir};
-use rustls::ServerConfig;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
-use crate::payer::{DAY_SECONDS, Limits, Retention};
+use crate::payer::{DAY_SECONDS, Limits};
+use crate::server::Certificate;
 
 /// The daily limit on a local chain.
 const LOCAL_DAILY_LIMIT: u64 = 100_000_000;
@@ -27,12 +25,20 @@ const HELP: &str = "palisade gateway --help";
 /// Whom a gateway serves.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Mode {
-    /// Every caller with the token, within the owner's limits.
+    /// Every caller with a token, within the owner's limits.
     #[default]
     Shared,
-    /// Only the program that has started it, which can use the user's files and wallet anyway. Nobody
-    /// reads the state of such a gateway after it has ended.
+    /// Only the program that has started it, which can use the user's files and wallet anyway.
     Private,
+}
+
+/// How the log on stderr is written.
+#[derive(Clone, Copy, Debug, Default)]
+pub enum LogFormat {
+    #[default]
+    Text,
+    /// One object a line.
+    Json,
 }
 
 /// What a gateway serves, and how much it may spend.
@@ -44,7 +50,7 @@ pub struct Options {
     /// Also serve /metrics here, in plain HTTP and without a token, such as 127.0.0.1:9615.
     #[arg(long, value_name = "ADDRESS", value_parser = parse_address)]
     pub(crate) metrics: Option<SocketAddr>,
-    /// PEM file with the certificate to serve HTTPS with.
+    /// PEM file with the certificate to serve HTTPS with. SIGHUP reads it and its key again.
     #[arg(long, requires = "tls_key", value_name = "FILE")]
     tls_cert: Option<PathBuf>,
     /// PEM file with the private key of --tls-cert, mode 0600.
@@ -54,13 +60,10 @@ pub struct Options {
     /// network.
     #[arg(long, conflicts_with = "tls_cert")]
     allow_plain: bool,
-    /// File with the bearer token, mode 0600. By default one is created in the state directory.
+    /// File with the owner's bearer token, mode 0600. By default the testnet's, or else one that is
+    /// created in $XDG_STATE_HOME/palisade/gateway.
     #[arg(long, global = true, value_name = "FILE")]
     token_file: Option<PathBuf>,
-    /// Folder for the token, spending, open requests and proofs; $XDG_STATE_HOME/palisade/gateway by
-    /// default.
-    #[arg(long, global = true, value_name = "DIR")]
-    state_dir: Option<PathBuf>,
     /// A model to serve; repeat for each. NAME is an imported model, MEMBER/MODEL a listed one, and ROOT a
     /// registered one. Neither of the last two is downloaded, and NAME=… renames them. On a local chain,
     /// all imported and listed models by default.
@@ -73,7 +76,8 @@ pub struct Options {
     /// model's deposit does not, because it is returned.
     #[arg(long, default_value = "25PAL", value_name = "AMOUNT", value_parser = parse_amount)]
     request_limit: u64,
-    /// The most to spend from midnight to midnight, UTC. On a local chain, 100PAL by default.
+    /// The most to spend from midnight to midnight, UTC, by all who share the wallet and the database.
+    /// On a local chain, 100PAL by default.
     #[arg(long, value_name = "AMOUNT", value_parser = parse_amount)]
     daily_limit: Option<u64>,
     /// An extra fee that each job pays to move up the queue. `auto` pays what a node suggests, up
@@ -84,14 +88,15 @@ pub struct Options {
     /// job, and to a delivered answer if the client marks its request as a retry.
     #[arg(long, alias = "repeat-seconds", default_value_t = 120, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(..=DAY_SECONDS))]
     retry_seconds: u64,
-    /// Write no inputs, answers or proofs to disk, unless a request has "store": true. Proofs then stay
-    /// in memory for ten minutes.
+    /// Write no inputs or answers to the database, unless a request has "store": true. Whole proofs then
+    /// stay in memory for ten minutes.
     #[arg(long)]
     no_store: bool,
-    /// Delete stored proofs, with their inputs and text, after this time. This includes those of earlier
-    /// wallets and chains in the state directory.
-    #[arg(long, default_value_t = 30, value_name = "DAYS", value_parser = clap::value_parser!(u32).range(1..))]
-    keep_days: u32,
+    /// Where a token is created if there is no `token_file`.
+    #[arg(skip = user_state_dir().join("gateway"))]
+    token_dir: PathBuf,
+    #[arg(skip)]
+    pub log_format: LogFormat,
     #[arg(skip)]
     pub(crate) mode: Mode,
     #[arg(skip)]
@@ -100,17 +105,16 @@ pub struct Options {
 
 impl Options {
     /// The options of a gateway that serves only the program which has started it. Its caller may name
-    /// any file as a model, and has no spending limit. `state_dir` must be new, so that the token is.
+    /// any file as a model, and has no spending limit. `token_dir` must be new, so that the token is.
     #[must_use]
-    pub fn private(&self, state_dir: &Path) -> Self {
+    pub fn private(&self, token_dir: &Path) -> Self {
         Self {
             listen: (Ipv4Addr::LOCALHOST, 0).into(),
             token_file: None,
-            state_dir: Some(state_dir.to_owned()),
+            token_dir: token_dir.to_owned(),
             all_models: true,
             request_limit: u64::MAX,
             daily_limit: Some(u64::MAX),
-            no_store: true,
             mode: Mode::Private,
             ..self.clone()
         }
@@ -128,27 +132,21 @@ impl Options {
 
     /// Uses the token in this file, unless the options say where the token is.
     pub fn default_to_token(&mut self, file: PathBuf) {
-        if self.state_dir.is_none() {
-            self.token_file.get_or_insert(file);
-        }
-    }
-
-    pub(crate) fn state_dir(&self) -> PathBuf {
-        self.state_dir.clone().unwrap_or_else(|| user_state_dir().join("gateway"))
+        self.token_file.get_or_insert(file);
     }
 
     pub(crate) fn token_path(&self) -> PathBuf {
-        self.token_file.clone().unwrap_or_else(|| self.state_dir().join("token"))
+        self.token_file.clone().unwrap_or_else(|| self.token_dir.join("token"))
     }
 
-    /// Reads the bearer token. Without `--token-file`, creates one if there is none.
+    /// Reads the owner's bearer token. Without `--token-file`, creates one if there is none.
     ///
     /// # Errors
     /// If others may read the file, or if it holds no valid token.
     pub fn token(&self) -> Result<String> {
         let path = self.token_path();
         if self.token_file.is_none() && !path.exists() {
-            file::private_dir(&self.state_dir())?;
+            file::private_dir(&self.token_dir)?;
             file::write_private(&path, format!("{}\n", hex::encode(random::<24>()?)).as_bytes())?;
         }
         file::check_mode(&path).map_err(as_file_problem)?;
@@ -156,7 +154,7 @@ impl Options {
         let token = token.trim_ascii();
         if token.len() < TOKEN_BYTES_MIN || !token.iter().all(u8::is_ascii_graphic) {
             let why = format!("a token has at least {TOKEN_BYTES_MIN} visible ASCII characters");
-            return Err(invalid(&path, &why));
+            return Err(invalid_file(&path, &why));
         }
         Ok(String::from_utf8_lossy(token).into_owned())
     }
@@ -176,13 +174,12 @@ impl Options {
             daily: Amount(daily.ok_or_else(|| needed("--daily-limit"))?),
             priority_fee: self.priority_fee,
             retry_window: Duration::from_secs(self.retry_seconds),
-            retention: if self.no_store { Retention::Memory } else { Retention::Disk },
-            keep: Duration::from_secs(u64::from(self.keep_days) * DAY_SECONDS),
+            store: !self.no_store,
         })
     }
 
-    /// The settings for HTTPS; `None` where plain HTTP is allowed.
-    pub(crate) fn tls(&self) -> Result<Option<ServerConfig>> {
+    /// `None` where plain HTTP is allowed.
+    pub(crate) fn certificate(&self) -> Result<Option<Arc<Certificate>>> {
         let (Some(cert), Some(key)) = (&self.tls_cert, &self.tls_key) else {
             if self.listen.ip().is_loopback() || self.allow_plain {
                 return Ok(None);
@@ -190,16 +187,7 @@ impl Options {
             return Err(Problem::new(ErrorCode::ConfigPlain, format!("--listen {}", self.listen))
                 .hint("Add --tls-cert and --tls-key, or --allow-plain behind a TLS proxy."));
         };
-        let chain = CertificateDer::pem_file_iter(cert).and_then(Iterator::collect);
-        let chain = chain.map_err(|error| invalid(cert, &error))?;
-        file::check_mode(key).map_err(as_file_problem)?;
-        let secret = PrivateKeyDer::from_pem_file(key).map_err(|error| invalid(key, &error))?;
-        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-        ServerConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .and_then(|config| config.with_no_client_auth().with_single_cert(chain, secret))
-            .map(Some)
-            .map_err(|error| invalid(cert, &error))
+        Ok(Some(Arc::new(Certificate::read(cert, key)?)))
     }
 }
 
@@ -212,6 +200,6 @@ fn needed(option: &str) -> Problem {
     Problem::new(ErrorCode::Usage, format!("a chain that is not local needs {option}")).hint(HELP)
 }
 
-fn invalid(path: &Path, why: &dyn std::fmt::Display) -> Problem {
+pub(crate) fn invalid_file(path: &Path, why: &dyn std::fmt::Display) -> Problem {
     Problem::new(ErrorCode::ConfigInvalid, format!("{}: {why}", path.display())).hint(HELP)
 }

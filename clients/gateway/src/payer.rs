@@ -1,66 +1,65 @@
-//! [`Payer`]: runs the jobs of a call within the spending limits, pays once however often the call is
-//! retried, and keeps the proofs. Begin with [`call`].
+//! [`Payer`]: runs the jobs of a call within the spending limits, and pays once however often the call is retried.
+//!
+//! ```text
+//! attempt: takes its turn among equal requests
+//!    -> call: origin and earlier say what the database has of it
+//!    -> queue: small calls for one model share a job
+//!    -> order: the SDK commits the job with its claims, sends it, and records its responses
+//! ```
+//! All state that must outlive the process is in the database. Begin with [`call`].
 
-mod audit_trail;
+mod attempt;
 mod call;
 mod delivery;
+mod earlier;
 mod fault;
-mod files;
-mod folders;
-mod gathering;
 mod identity;
-mod job_file;
-mod journal;
+mod meter;
+mod order;
+mod origin;
 mod output_memory;
-mod proof_store;
-mod recent;
-mod record;
-mod requests;
-mod run;
-mod shared_job;
-mod spending;
+mod queue;
+mod stored_calls;
+mod unstored;
+mod upkeep;
 
-use std::path::Path;
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
 use palisade_api::{ErrorCode, Problem};
-use palisade_protocol::digest::{Address, sha256};
+use palisade_proof::Proof;
+use palisade_protocol::digest::Address;
 use palisade_protocol::params::Params;
 use palisade_protocol::units::Amount;
-use palisade_sdk::{Client, JobOrder, PriorityFee, Quote, Wallet};
-use serde::{Deserialize, Serialize};
+use palisade_records::{Database, Filter};
+use palisade_sdk::{Client, PriorityFee, Wallet};
 use tokio::sync::Semaphore;
 
-pub(crate) use self::audit_trail::Action;
-pub(crate) use self::call::{Answer, Call, Terms};
+pub(crate) use self::attempt::Attempt;
+use self::attempt::Turns;
+pub(crate) use self::call::{Answer, Call, Sent};
 pub(crate) use self::delivery::Delivery;
-use self::folders::Folders;
+use self::earlier::Recoveries;
 pub(crate) use self::identity::Identity;
+pub(crate) use self::order::Terms;
+use self::order::{Order, OrderOutcome, QuotedOrder, quote_all};
+pub(crate) use self::origin::Salt;
 pub(crate) use self::output_memory::TENSOR_COPIES;
-pub(crate) use self::proof_store::{Filter, Listed, ProofStore};
-pub(crate) use self::requests::Attempt;
-use self::requests::Requests;
-use self::shared_job::SharedJobs;
-use self::spending::Spending;
+use self::queue::Queues;
+use self::stored_calls::StoredCalls;
+use self::unstored::UnstoredProofs;
 use crate::error::{OUTBID, Refusal, Result};
 use crate::metrics::{Counted, Metrics};
 use crate::options::Mode;
+use crate::request_id::RequestId;
+use crate::{Gateway, blocking, lock};
 
 pub(crate) const DAY_SECONDS: u64 = 24 * 60 * 60;
 
-/// Days since 1970, in UTC.
-fn today() -> u64 {
-    palisade_clock::unix_seconds() / DAY_SECONDS
-}
-
-/// The most jobs that run at once. The caller of a private gateway chooses that itself.
-const JOBS_MAX: usize = 32;
-/// How long [`Retention::Memory`] lasts.
-const MEMORY_AGE_MAX: Duration = Duration::from_secs(600);
-const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
-/// Short enough that the SDK finds its trusted header recent, and so asks nothing more before it pays.
-const CATCH_UP_INTERVAL: Duration = Duration::from_secs(20);
+/// The most orders that run at once. Each has one of the threads for nodes.
+const ORDERS_MAX: usize = 32;
+/// How long calls use the chain's parameters without asking the SDK again.
+const PARAMS_AGE_MAX: Duration = Duration::from_millis(250);
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
@@ -69,88 +68,58 @@ pub(crate) struct Limits {
     pub(crate) priority_fee: PriorityFee,
     /// How long a failure is replayed, and a delivered answer to a client that says it is retrying.
     pub(crate) retry_window: Duration,
-    /// How long proofs stay on disk.
-    pub(crate) keep: Duration,
-    /// For requests without `store`.
-    pub(crate) retention: Retention,
-}
-
-/// Where the proofs of a request are kept, and its record once it has ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum Retention {
-    Disk,
-    Memory,
-}
-
-/// The random bytes and the time from which a request's jobs are built. Retries reuse them, so that
-/// they build the same jobs.
-#[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Salt {
-    random: [u8; 32],
-    /// When the request first arrived. A chat template may put this into the prompt.
-    pub(crate) unix_seconds: u64,
-}
-
-impl Salt {
-    /// Random bytes that reveal nothing about those for another purpose.
-    pub(crate) fn derive(&self, purpose: &str) -> [u8; 32] {
-        sha256(&[&self.random, purpose.as_bytes()].concat()).0
-    }
+    /// Whether requests without the field `store` are written to the database.
+    pub(crate) store: bool,
 }
 
 pub(crate) struct Payer {
     client: Client,
     wallet: Wallet,
+    database: Database,
     limits: Limits,
     mode: Mode,
-    spending: Spending,
-    requests: Arc<Requests>,
-    shared: SharedJobs,
-    proofs: ProofStore,
-    places: Semaphore,
     metrics: Metrics,
-    folders: Folders,
+    turns: Arc<Turns>,
+    calls: Arc<StoredCalls>,
+    queues: Queues,
+    recoveries: Recoveries,
+    unstored: Mutex<UnstoredProofs>,
+    order_permits: Semaphore,
+    params: tokio::sync::Mutex<Option<(Result<Params>, Instant)>>,
 }
 
 impl Payer {
-    pub(crate) fn open(
-        client: Client,
+    /// Asks neither a node nor the database. No call is answered before [`Self::start`].
+    pub(crate) fn new(
+        client: &Client,
         wallet: Wallet,
-        state: &Path,
+        database: Database,
         limits: Limits,
         mode: Mode,
         metrics: Metrics,
-    ) -> Result<Self, Problem> {
-        let chain = client.genesis().chain_id.to_string();
-        let folders = Folders::open(state, &format!("{chain:.16}-{}", wallet.address()))?;
-        let [spending, requests, proofs] = [folders::SPENDING, folders::REQUESTS, folders::PROOFS]
-            .map(|part| folders.own.join(part));
-        let payer = Self {
-            spending: Spending::open(spending, mode, limits.daily, today)?,
-            shared: SharedJobs::new(folders.own.join(folders::GATHERED)),
-            requests: Requests::new(requests, mode, limits.retry_window),
-            proofs: ProofStore::new(proofs),
-            places: Semaphore::new(match mode {
-                Mode::Shared => JOBS_MAX,
-                Mode::Private => Semaphore::MAX_PERMITS,
-            }),
-            client,
+    ) -> Self {
+        Self {
+            client: client.with_journal(database.journal(client.genesis())),
+            calls: Arc::new(StoredCalls::new(database.clone(), limits.retry_window)),
             wallet,
+            database,
             limits,
             mode,
             metrics,
-            folders,
-        };
-        payer.restore_shared_jobs()?;
-        Ok(payer)
+            turns: Arc::default(),
+            queues: Queues::default(),
+            recoveries: Recoveries::default(),
+            unstored: Mutex::new(UnstoredProofs::new()),
+            order_permits: Semaphore::new(ORDERS_MAX),
+            params: tokio::sync::Mutex::default(),
+        }
     }
 
     pub(crate) fn account(&self) -> Address {
         self.wallet.address()
     }
 
-    /// For questions that cost nothing.
+    /// Its payments are recorded, but bypass the limits.
     pub(crate) fn client(&self) -> &Client {
         &self.client
     }
@@ -164,18 +133,20 @@ impl Payer {
         self.limits
     }
 
-    pub(crate) fn params(&self) -> Result<Params> {
-        self.client.params().map_err(|problem| self.explain(problem))
-    }
-
-    fn quote(&self, order: &JobOrder<'_>) -> Result<Quote> {
-        self.client.quote_for(self.account(), order).map_err(|problem| self.explain(problem))
-    }
-
-    pub(crate) fn is_ready(&self) -> bool {
-        let chain = self.client.genesis().chain_id;
-        let mut nodes = self.client.transport().each_node();
-        nodes.any(|node| node.check_ready().is_ok_and(|status| status.chain_id == chain))
+    /// Calls that ask together share one question to the SDK, and also its failure.
+    pub(crate) async fn params(&self) -> Result<Params> {
+        let arrived = palisade_clock::now();
+        let mut last = self.params.lock().await;
+        if let Some((params, answered)) = last.as_ref()
+            && (*answered > arrived || params.is_ok() && answered.elapsed() < PARAMS_AGE_MAX)
+        {
+            return params.clone();
+        }
+        let client = self.client.clone();
+        let params = blocking::on_nodes(move || client.params()).await?;
+        let params = params.map_err(|problem| self.explain(problem));
+        *last = Some((params.clone(), palisade_clock::now()));
+        params
     }
 
     /// Retries a step at the other nodes if one refuses it, because that may be a lie. A wait that has
@@ -229,57 +200,51 @@ impl Payer {
         Problem { detail: problem.detail.clone() + &advice, ..problem }.into()
     }
 
-    pub(crate) fn update_metrics(&self) {
-        let gauge = |amount: Amount| i64::try_from(amount.0).unwrap_or(i64::MAX);
-        self.metrics.spent.set(gauge(self.spending.today()));
-        self.metrics.daily_limit.set(gauge(self.limits.daily));
-    }
-
-    /// Not part of a scrape, which must not wait for a node.
-    #[expect(clippy::cast_precision_loss, reason = "metrics are floats")]
-    fn measure_balance(&self) {
-        if let Ok(account) = self.client.transport().account(&self.account()) {
-            self.metrics.balance.set(account.balance.0 as f64);
-        }
-    }
-
-    pub(crate) fn proofs(&self) -> &ProofStore {
-        &self.proofs
-    }
-
-    /// Whether the proofs of a request with this `store` field are written to disk.
+    /// Whether a request with this `store` field is written to the database.
     pub(crate) fn stores(&self, store: Option<bool>) -> bool {
-        store.unwrap_or(self.limits.retention == Retention::Disk)
+        store.unwrap_or(self.limits.store)
     }
 
-    /// Deletes what has expired, from time to time.
-    pub(crate) fn sweep_for_ever(&self) -> ! {
-        loop {
-            self.requests.sweep(palisade_clock::file_time());
-            self.shared.sweep(palisade_clock::file_time());
-            self.proofs.sweep(palisade_clock::file_time());
-            self.folders.sweep(self.limits.keep, palisade_clock::file_time());
-            std::thread::sleep(SWEEP_INTERVAL);
-        }
+    /// The proof of a recent request with `store: false`, if this process has answered it.
+    pub(crate) fn unstored_proof(&self, id: RequestId) -> Option<Proof> {
+        lock(&self.unstored).get(&id).cloned()
     }
 
-    /// Follows the validator set even without requests. Otherwise an idle gateway would trust keys that were
-    /// retired meanwhile, and would need a checkpoint once its header is older than the unbonding period.
-    pub(crate) fn catch_up_for_ever(&self) -> ! {
-        loop {
-            if let Err(problem) = self.client.catch_up() {
-                tracing::warn!(next = %problem.hint, "cannot follow the chain: {problem}");
-            } else if self.mode == Mode::Shared {
-                self.measure_balance();
-            }
-            std::thread::sleep(CATCH_UP_INTERVAL);
-        }
+    /// Drops such proofs after an erasure, and returns their number.
+    pub(crate) fn forget_unstored(&self, filter: &Filter) -> usize {
+        lock(&self.unstored).remove_if(|proof| filter.matches(proof))
     }
 
-    /// Waits until no earlier attempt at the same request is running. Dropping the future leaves the queue.
+    /// Waits until no earlier attempt at the same call is running. Dropping the future leaves the line.
     pub(crate) async fn attempt(&self, identity: Identity) -> Attempt {
-        let arrived = palisade_clock::file_time();
         let _waiting = Counted::new(&self.metrics.waiting);
-        self.requests.attempt(identity, arrived).await
+        Attempt::wait(&self.turns, self.calls.clone(), identity).await
     }
+}
+
+/// Checks the limits for an order that is the only one of its calls, and runs it.
+async fn run_order(gateway: &Arc<Gateway>, order: Order) -> OrderOutcome {
+    with_order_permit(gateway, |gateway| match quote_all(gateway, vec![order]) {
+        Ok(mut quoted) => quoted.swap_remove(0).run(gateway),
+        Err(refusal) => refusal.into(),
+    })
+    .await
+}
+
+async fn run_quoted(gateway: &Arc<Gateway>, order: QuotedOrder) -> OrderOutcome {
+    with_order_permit(gateway, |gateway| order.run(gateway)).await
+}
+
+async fn with_order_permit(
+    gateway: &Arc<Gateway>,
+    run: impl FnOnce(&Gateway) -> OrderOutcome + Send + 'static,
+) -> OrderOutcome {
+    let _permit = gateway.payer.order_permits.acquire().await;
+    let gateway = gateway.clone();
+    blocking::on_nodes(move || run(&gateway)).await.unwrap_or_else(OrderOutcome::from)
+}
+
+/// For a task that has ended without a reply, which only a panic causes.
+fn task_ended(_: impl std::error::Error) -> Refusal {
+    Refusal::panicked()
 }

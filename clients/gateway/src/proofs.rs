@@ -1,37 +1,59 @@
-//! `/v1/proofs`: lists, returns and deletes the proofs that the gateway keeps.
+//! `/v1/proofs`: finds, returns, exports and erases the records of the database. None of this needs a node.
+//!
+//! An access is logged before anything is handed out, and is refused if it cannot be logged.
 
-use std::collections::BinaryHeap;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::sync::Arc;
 
+use futures::StreamExt as _;
+use palisade_api::{ErrorCode, Problem};
+use palisade_http::Bytes;
+use palisade_records::access_log::{Action, Actor};
+use palisade_records::tokens::Role;
+use palisade_records::{Database, Export, Filter, Record, RecordId, RecordState, json_line};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::Gateway;
+use crate::blocking::on_database;
 use crate::error::{Code, Refusal, Result};
-use crate::payer::{Action, Filter, Listed};
+use crate::memory::Reservation;
 use crate::request::HttpRequest;
 use crate::request_id::RequestId;
 use crate::response::HttpResponse;
 
+/// Says whether a proof has its request and its response, or why not.
+const RECORD_STATE: &str = "x-palisade-record";
+const JSON_LINES: &str = "application/x-ndjson";
 const PAGE_DEFAULT: usize = 100;
 const PAGE_MAX: usize = 1_000;
 /// How often a proof is in memory while it is read, checked and written again.
 const COPIES_PERCENT: usize = 350;
+/// What is reserved before a page of an export is read. One large proof can exceed it.
+const EXPORT_PAGE_BYTES: usize = 16 << 20;
+
+/// A record must match all parameters.
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+struct FilterQuery {
+    /// Only requests with exactly this reference.
+    reference: Option<String>,
+    /// Only records of this day or later, such as 2027-03-01. A record has its block's day in UTC.
+    from: Option<String>,
+    /// Only records of this day or earlier.
+    to: Option<String>,
+    /// Only the model with this name, listing or root.
+    model: Option<String>,
+    /// Only this decision of a model's policy, such as `declined`.
+    decision: Option<String>,
+}
 
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
-struct ListQuery {
+struct PageQuery {
     /// Only the proofs of the response that had this `x-request-id`, in the order of its texts.
     request: Option<String>,
-    /// Only the proofs of the model with this name or root.
-    model: Option<String>,
-    /// Only the proofs of requests with exactly this reference.
-    reference: Option<String>,
-    /// Only proofs that were created at this Unix time, in seconds, or later.
-    since: Option<u64>,
-    /// Only proofs that were created before this Unix time.
-    until: Option<u64>,
     /// The `last_id` of the previous page.
     after: Option<String>,
     /// The most proofs to return, from 1 to 1000. The default is 100.
@@ -55,10 +77,17 @@ struct ProofList {
 struct ProofEntry {
     /// The id of the proof: the job's id, a hyphen, and the index of the request in the job.
     id: String,
-    /// When the proof was stored, as Unix time in seconds.
+    /// The time of the block in which its job ended, as Unix time in seconds.
     created: u64,
     /// The root of the model.
     model: String,
+    model_name: Option<String>,
+    /// Null for a token with the role `delete`.
+    reference: Option<String>,
+    /// Null for a token with the role `delete`, and for a model without a policy.
+    decision: Option<String>,
+    /// `kept` if the record has its request and its response. Otherwise `erased`, `expired` or `unstored`.
+    state: &'static str,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -67,110 +96,267 @@ struct DeletedProof {
     deleted: bool,
 }
 
+#[derive(Serialize, ToSchema)]
+struct ErasedProofs {
+    /// How many records this call has erased.
+    erased: u64,
+}
+
 /// List the proofs
-#[utoipa::path(get, path = "/v1/proofs", tag = "Gateway", params(ListQuery),
+#[utoipa::path(get, path = "/v1/proofs", tag = "Gateway", params(FilterQuery, PageQuery),
     responses((status = 200, description = "A page of proofs, the oldest first", body = ProofList)))]
-pub(crate) fn list_proofs(gateway: &Gateway, http: &HttpRequest) -> Result<HttpResponse> {
-    let (query, store) = (http.query::<ListQuery>()?, gateway.payer.proofs());
-    let limit = query.limit.unwrap_or(PAGE_DEFAULT);
+pub(crate) async fn list_proofs(
+    gateway: &Arc<Gateway>,
+    http: &HttpRequest,
+) -> Result<HttpResponse> {
+    let (page, filter): (PageQuery, FilterQuery) =
+        http.split_query(&["request", "after", "limit"])?;
+    let filter = filter.resolve(gateway)?;
+    let limit = page.limit.unwrap_or(PAGE_DEFAULT);
     if !(1..=PAGE_MAX).contains(&limit) {
         return Err(Refusal::invalid("limit", format!("must be between 1 and {PAGE_MAX}")));
     }
-    let cursor = |id: String| {
-        let why = "must be the id of a proof that is still kept; begin again without it";
-        find(gateway, &id).map_err(|_| Refusal::invalid("after", why))
+    let after = page.after.map(|id| parse_id(&id).ok_or_else(unknown_cursor)).transpose()?;
+    let wrong_call = || Refusal::invalid("request", "must be a response's x-request-id");
+    let call = page.request.map(|id| parse_id(&id).ok_or_else(wrong_call)).transpose()?;
+    let database = gateway.database.clone();
+    let actor = http.actor();
+    let role = http.role();
+    let list = move || {
+        let mut records = match call {
+            Some(first) => find_in_call(&database, first, &filter, after, limit + 1)?,
+            None => find(&database, &filter, after, limit + 1)?,
+        };
+        let has_more = records.len() > limit;
+        records.truncate(limit);
+        let ids: Vec<RecordId> = records.iter().map(|record| record.id).collect();
+        database.log_access(&actor, Action::List, &ids)?;
+        let data = records.into_iter().map(|record| ProofEntry::new(record, role)).collect();
+        let last_id = ids.last().map(RecordId::to_string);
+        Ok(HttpResponse::json(&ProofList { object: "list", data, has_more, last_id }))
     };
-    let after = query.after.map(cursor).transpose()?;
-    let period = query.since.unwrap_or(0)..query.until.unwrap_or(u64::MAX);
-    let is_in_period = |created| period.contains(&unix_seconds(created));
-    // A root need not be served any more.
-    let root_of =
-        |name: String| name.parse().or_else(|_| gateway.catalog.find(&name).map(|it| it.root));
-    let filter = Filter::new(query.model.map(root_of).transpose()?, query.reference.as_deref());
-    let proofs: Vec<Listed> = if let Some(first) = &query.request {
-        let wrong = || Refusal::invalid("request", "must be a response's x-request-id");
-        let all = store.of_call(RequestId::parse(first).ok_or_else(wrong)?)?;
-        let start = all.iter().position(|proof| Some(*proof) == after).map_or(0, |at| at + 1);
-        all.into_iter()
-            .skip(start)
-            .filter(|it| is_in_period(it.created) && filter.takes(it))
-            .collect()
-    } else {
-        let from = after.map(|proof| (proof.created, proof.id.job));
-        let chosen = |job| store.of_job(job).into_iter().filter(move |proof| filter.takes(proof));
-        let jobs = store.jobs().filter(|job| Some(*job) >= from && is_in_period(job.0));
-        let jobs = jobs.filter(|(_, job)| filter.takes_all() || chosen(*job).next().is_some());
-        // Each job adds a proof, except perhaps that of the cursor.
-        let proofs = oldest(limit + 2, jobs).into_iter().flat_map(|(_, job)| chosen(job));
-        proofs.filter(|proof| Some(*proof) > after).take(limit + 1).collect()
+    on_database(list).await?
+}
+
+fn find(
+    database: &Database,
+    filter: &Filter,
+    after: Option<RecordId>,
+    limit: usize,
+) -> Result<Vec<Record>> {
+    database.find(filter, after, limit).map_err(|problem| match problem.code {
+        ErrorCode::RecordsUnknown => unknown_cursor(),
+        _ => problem.into(),
+    })
+}
+
+/// As [`find`], among the records of the call whose first request is `first`.
+fn find_in_call(
+    database: &Database,
+    first: RecordId,
+    filter: &Filter,
+    after: Option<RecordId>,
+    limit: usize,
+) -> Result<Vec<Record>> {
+    let all = database.records_of_call(first)?;
+    let start = match after {
+        Some(id) => 1 + all.iter().position(|record| record.id == id).ok_or_else(unknown_cursor)?,
+        None => 0,
     };
-    gateway.payer.audit(http, Action::List, None)?;
-    let entry = |proof: &Listed| ProofEntry {
-        id: proof.id.to_string(),
-        created: unix_seconds(proof.created),
-        model: proof.model.to_string(),
-    };
-    let data: Vec<_> = proofs.iter().take(limit).map(entry).collect();
-    let last_id = data.last().map(|last| last.id.clone());
-    Ok(HttpResponse::json(&ProofList {
-        object: "list",
-        data,
-        has_more: proofs.len() > limit,
-        last_id,
-    }))
+    let mut found = Vec::new();
+    for record in all.into_iter().skip(start) {
+        let only_this = Filter { id: Some(record.id), ..filter.clone() };
+        if filter.is_empty() || !database.find(&only_this, None, 1)?.is_empty() {
+            found.push(record);
+        }
+        if found.len() == limit {
+            break;
+        }
+    }
+    Ok(found)
 }
 
 /// Get the proof of a request
 ///
 /// Its id is `JOB-INDEX`. The id of a job alone means its first request. The proof has the request and
-/// the response; `palisade proof redact` withholds either.
+/// the response; `palisade proof redact` withholds either. Once its record is erased or has expired, it
+/// has neither.
 #[utoipa::path(get, path = "/v1/proofs/{id}", tag = "Gateway",
-    responses((status = 200, description = "The file that verifiers take", body = Object)))]
-pub(crate) fn get_proof(gateway: &Gateway, http: &HttpRequest) -> Result<HttpResponse> {
+    responses((status = 200, description = "The file that verifiers take", body = Object,
+        headers(("x-palisade-record" = String, description = "`kept`, `erased`, `expired` or `unstored`")))))]
+pub(crate) async fn get_proof(gateway: &Arc<Gateway>, http: &HttpRequest) -> Result<HttpResponse> {
     http.query::<EmptyQuery>()?;
-    let listed = find(gateway, http.path("id"))?;
-    http.reserve(listed.bytes.saturating_mul(COPIES_PERCENT) / 100)?;
-    let kept = gateway.payer.proofs().get(listed.id)?.ok_or_else(not_found)?;
-    gateway.payer.audit(http, Action::Read, Some(listed.id))?;
-    Ok(HttpResponse::new("application/json", kept.to_bytes()))
+    let record = record_in_path(gateway, http).await?;
+    http.reserve(record.bytes.saturating_mul(COPIES_PERCENT) / 100).await?;
+    let gateway = gateway.clone();
+    let actor = http.actor();
+    let read = move || {
+        let (record, stored) = gateway.database.proof(record.id)?.ok_or_else(not_found)?;
+        let id = RequestId { job: record.id.job, index: record.id.index };
+        let is_unstored = record.state == RecordState::Unstored;
+        let proof = gateway.payer.unstored_proof(id).filter(|_| is_unstored).unwrap_or(stored);
+        gateway.database.log_access(&actor, Action::Read, &[record.id])?;
+        let response = HttpResponse::new("application/json", proof.to_bytes());
+        Ok(response.with_header(RECORD_STATE, record.state.name()))
+    };
+    on_database(read).await?
 }
 
-/// Delete the proof of a request
+/// Export proofs
 ///
-/// Its id is `JOB-INDEX`. The id of a job alone means its first request.
+/// The body has one proof a line, the oldest first, and may be of any length. If an error occurs after the
+/// first line, the connection is closed before the body is complete.
+#[utoipa::path(get, path = "/v1/proofs/export", tag = "Gateway", params(FilterQuery),
+    responses((status = 200, description = "JSON lines", content((String = "application/x-ndjson")))))]
+pub(crate) async fn export_proofs(
+    gateway: &Arc<Gateway>,
+    http: &HttpRequest,
+) -> Result<HttpResponse> {
+    let filter = http.query::<FilterQuery>()?.resolve(gateway)?;
+    let exporter = Exporter {
+        pages: gateway.database.export(&filter),
+        database: gateway.database.clone(),
+        actor: http.actor(),
+        memory: http.memory().sibling(),
+    };
+    // An error of the first page still gets its status.
+    let Some((first, exporter)) = exporter.next_page().await? else {
+        return Ok(HttpResponse::new(JSON_LINES, Vec::new()));
+    };
+    let connection = http.connection.clone();
+    let further = futures::stream::unfold(exporter, move |exporter| {
+        let connection = connection.clone();
+        async move {
+            match exporter.next_page().await {
+                Ok(page) => page,
+                Err(refusal) => {
+                    tracing::warn!(code = refusal.code.name(), "{}", refusal.message);
+                    // A body that ended normally would pass for a complete export.
+                    connection.close().await;
+                    None
+                }
+            }
+        }
+    });
+    Ok(HttpResponse::streaming(JSON_LINES, futures::stream::iter([first]).chain(further).boxed()))
+}
+
+/// An export in progress. It has no thread and no transaction while its client reads.
+struct Exporter {
+    pages: Export,
+    database: Database,
+    actor: Actor,
+    /// For the page that is being sent.
+    memory: Reservation,
+}
+
+impl Exporter {
+    async fn next_page(mut self) -> Result<Option<(Bytes, Self)>> {
+        self.memory.set(0);
+        self.memory.add(EXPORT_PAGE_BYTES).await?;
+        on_database(move || Ok(self.read_page()?.map(|lines| (lines, self)))).await?
+    }
+
+    fn read_page(&mut self) -> Result<Option<Bytes>, Problem> {
+        let Some(page) = self.pages.next().transpose()? else { return Ok(None) };
+        let ids: Vec<RecordId> = page.iter().map(|(record, _)| record.id).collect();
+        self.database.log_access(&self.actor, Action::Export, &ids)?;
+        let lines: String = page.into_iter().map(|(_, proof)| json_line(&proof)).collect();
+        self.memory.set(lines.len());
+        Ok(Some(lines.into()))
+    }
+}
+
+/// Erase the record of a request
+///
+/// Its id is `JOB-INDEX`. The id of a job alone means its first request. A proof without the request and
+/// the response remains.
 #[utoipa::path(delete, path = "/v1/proofs/{id}", tag = "Gateway",
-    responses((status = 200, description = "The request and its response are deleted", body = DeletedProof)))]
-pub(crate) fn delete_proof(gateway: &Gateway, http: &HttpRequest) -> Result<HttpResponse> {
-    let id = find(gateway, http.path("id"))?.id;
-    gateway.payer.audit(http, Action::Delete, Some(id))?;
-    gateway.payer.proofs().delete(id)?;
+    responses((status = 200, description = "The request and its response are erased", body = DeletedProof)))]
+pub(crate) async fn erase_proof(
+    gateway: &Arc<Gateway>,
+    http: &HttpRequest,
+) -> Result<HttpResponse> {
+    let id = record_in_path(gateway, http).await?.id;
+    erase(gateway, http, Filter { id: Some(id), ..Filter::default() }).await?;
     Ok(HttpResponse::json(&DeletedProof { id: id.to_string(), deleted: true }))
 }
 
-fn find(gateway: &Gateway, id: &str) -> Result<Listed> {
-    let id = RequestId::parse(id).ok_or_else(not_found)?;
-    let kept = gateway.payer.proofs().of_job(id.job);
-    kept.into_iter().find(|proof| proof.id == id).ok_or_else(not_found)
+/// Erase records
+///
+/// It needs at least one parameter, and waits for a matching job that is still running.
+#[utoipa::path(delete, path = "/v1/proofs", tag = "Gateway", params(FilterQuery),
+    responses((status = 200, description = "The requests and their responses are erased", body = ErasedProofs)))]
+pub(crate) async fn erase_proofs(
+    gateway: &Arc<Gateway>,
+    http: &HttpRequest,
+) -> Result<HttpResponse> {
+    let filter = http.query::<FilterQuery>()?.resolve(gateway)?;
+    if filter.is_empty() {
+        return Err(Refusal::invalid("query", "needs reference, from, to, model or decision"));
+    }
+    let erased = erase(gateway, http, filter).await?;
+    Ok(HttpResponse::json(&ErasedProofs { erased }))
+}
+
+async fn erase(gateway: &Arc<Gateway>, http: &HttpRequest, filter: Filter) -> Result<u64> {
+    // An erasure may wait for a job, whose calls need the other threads of the database.
+    let _turn = gateway.erasing.lock().await;
+    let gateway = gateway.clone();
+    let actor = http.actor();
+    let erase = move || {
+        let erased = gateway.database.erase(&filter, &actor);
+        gateway.payer.forget_unstored(&filter);
+        erased
+    };
+    Ok(on_database(erase).await??)
+}
+
+impl FilterQuery {
+    fn resolve(self, gateway: &Gateway) -> Result<Filter> {
+        let model = self.model.map(|name| gateway.catalog.name_in_records(name));
+        let filter = Filter {
+            reference: self.reference,
+            model,
+            decision: self.decision,
+            ..Filter::default()
+        };
+        let filter = filter.with_days(self.from.as_deref(), self.to.as_deref());
+        filter.map_err(|problem| Refusal::invalid("query", problem.detail))
+    }
+}
+
+impl ProofEntry {
+    fn new(record: Record, role: Role) -> Self {
+        let may_read = role != Role::Delete;
+        Self {
+            id: record.id.to_string(),
+            created: record.time.0 / 1_000,
+            model: record.model.to_string(),
+            model_name: record.model_name,
+            reference: record.reference.filter(|_| may_read),
+            decision: record.decision.filter(|_| may_read),
+            state: record.state.name(),
+        }
+    }
+}
+
+async fn record_in_path(gateway: &Gateway, http: &HttpRequest) -> Result<Record> {
+    let id = parse_id(http.path("id")).ok_or_else(not_found)?;
+    let database = gateway.database.clone();
+    on_database(move || database.record(id)).await??.ok_or_else(not_found)
+}
+
+fn parse_id(text: &str) -> Option<RecordId> {
+    RequestId::parse(text).map(|RequestId { job, index }| RecordId { job, index })
+}
+
+fn unknown_cursor() -> Refusal {
+    Refusal::invalid("after", "must be the last_id of a page; begin again without it")
 }
 
 fn not_found() -> Refusal {
-    let text = "the gateway has no proof with this id, or no longer; palisade proof fetch ID asks a \
-                node for one without the request";
+    let text = "the database has no record with this id; palisade proof fetch ID asks a node for a \
+                proof without the request";
     Refusal::new(Code::ProofNotFound, text)
-}
-
-/// Sorts without holding more than a page, because there may be millions of jobs.
-fn oldest<T: Ord>(count: usize, jobs: impl Iterator<Item = T>) -> Vec<T> {
-    let mut oldest = BinaryHeap::new();
-    for job in jobs {
-        oldest.push(job);
-        if oldest.len() > count {
-            oldest.pop();
-        }
-    }
-    oldest.into_sorted_vec()
-}
-
-fn unix_seconds(time: SystemTime) -> u64 {
-    time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
 }

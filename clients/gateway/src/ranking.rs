@@ -4,6 +4,7 @@
 //! are sent as one request, unless that would exceed the limits of a job.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use palisade_requests::{
     JSON_BYTES_MAX, Rank, Request, RequestBody, Response, Task, Truncate, UnreadReason,
@@ -45,26 +46,27 @@ pub(crate) struct RankedDocument {
 }
 
 impl RankingCall<'_> {
-    pub(crate) fn run(
+    pub(crate) async fn run(
         &self,
-        gateway: &Gateway,
+        gateway: &Arc<Gateway>,
         http: &HttpRequest,
-        served: &Served,
+        served: &Arc<Served>,
     ) -> Result<Ranking> {
         let Texts { param, truncation, ref metadata, store } = self.texts;
         self.texts.check_count(self.documents.len())?;
-        let size = self.documents_per_request(gateway, http, served)?;
-        let bodies = self.documents.chunks(size).map(|documents| self.body(documents));
-        let requests = metadata.label_all(http, bodies)?;
+        let size = self.documents_per_request(gateway, http, served).await?;
+        let bodies = self.documents.chunks(size).map(|documents| self.body(documents)).collect();
+        let requests = metadata.label_all(http, bodies).await?;
         let name =
             |at, member: &str| match member.strip_prefix("/documents/").map(str::parse::<usize>) {
                 Some(Ok(index)) => format!("{param}[{}]", index.saturating_add(at * size)),
                 _ if member == "/query" => "query".to_owned(),
                 _ => param.to_owned(),
             };
-        let call = Call::begin(gateway, http, served, store, Fields { name: &name, truncation })?;
+        let call =
+            Call::begin(gateway, http, served, store, Fields { name: &name, truncation }).await?;
         let mut all = Ranking::default();
-        for (at, Answer { id, response }) in call.run(&requests)?.into_iter().enumerate() {
+        for (at, Answer { id, response }) in call.run(&requests).await?.into_iter().enumerate() {
             let Response::Reranking { ranking, input } = response else {
                 return Err(Refusal::unexpected(id));
             };
@@ -81,14 +83,14 @@ impl RankingCall<'_> {
     }
 
     /// Also reserves the memory for a copy of the query in each request.
-    fn documents_per_request(
+    async fn documents_per_request(
         &self,
-        gateway: &Gateway,
+        gateway: &Arc<Gateway>,
         http: &HttpRequest,
-        served: &Served,
+        served: &Arc<Served>,
     ) -> Result<usize> {
         let card = served.card_for(&[Task::Reranking])?;
-        let fuel_max = gateway.payer.params()?.job_fuel_max.0.saturating_sub(card.fuel.setup);
+        let fuel_max = gateway.payer.params().await?.job_fuel_max.0.saturating_sub(card.fuel.setup);
         let fits = |documents: &[String]| {
             let request: Request = self.texts.metadata.label(self.body(documents));
             request.to_bytes().len() <= JSON_BYTES_MAX
@@ -99,7 +101,7 @@ impl RankingCall<'_> {
         while size > 1 && fits(&[]) && !self.documents.chunks(size).all(fits) {
             let (before, half) = (self.documents.len().div_ceil(size), size.div_ceil(2));
             let added = self.documents.len().div_ceil(half) - before;
-            http.reserve(added * TEXT_COPIES * self.query.len())?;
+            http.reserve(added * TEXT_COPIES * self.query.len()).await?;
             size = half;
         }
         Ok(size)

@@ -7,7 +7,8 @@ use palisade_proof::Proof;
 use palisade_protocol::params::ModelPrice;
 use palisade_protocol::statement;
 use palisade_protocol::units::Amount;
-use palisade_requests::Response;
+use palisade_requests::{RequestError, Response};
+use palisade_sdk::ProvenJob;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -92,6 +93,26 @@ impl Finished {
         let receipt = self.clone().receipt();
         let message = format!("{}. Its job has cost {}", refusal.message, format_pal(receipt.cost));
         Err(Refusal { message, id: Some(id), receipt: Some(Box::new(receipt)), ..refusal })
+    }
+
+    /// The error in the response, if higher limits might avoid it.
+    pub(crate) fn exceeded_limit(&self) -> Option<RequestError> {
+        // Nearly all responses are answers, and those need not be decoded.
+        let bytes = self.proof.response().filter(|bytes| RequestError::code_of(bytes).is_some())?;
+        match Response::from_bytes(bytes).ok()? {
+            Response::Error(
+                error
+                @ (RequestError::FuelExhausted { .. } | RequestError::ResponseTooLarge { .. }),
+            ) => Some(error),
+            _ => None,
+        }
+    }
+
+    /// The error for a job without outputs, of which this is the proof.
+    pub(crate) fn refusal_of_failed(self, job: &ProvenJob) -> Refusal {
+        let receipt = self.receipt();
+        let cost = Amount(receipt.cost.saturating_add(receipt.earlier_cost));
+        Refusal::of_outcome(job.job(), &job.statement().outcome, cost).with_receipt(job, receipt)
     }
 
     pub(crate) fn receipt(self) -> Receipt {

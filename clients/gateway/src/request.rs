@@ -1,12 +1,14 @@
 //! [`HttpRequest`]: what a handler knows about an HTTP request besides its body.
 
-use std::net::IpAddr;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
+use palisade_http::ConnectionHandle;
 use palisade_http::header::HeaderMap;
+use palisade_records::access_log::Actor;
+use palisade_records::tokens::Role;
 use serde::de::DeserializeOwned;
 
-use crate::access::Role;
+use crate::access::Caller;
 use crate::error::{Refusal, Result};
 use crate::faults::Fault;
 use crate::memory::Reservation;
@@ -14,30 +16,45 @@ use crate::payer::{Attempt, Delivery};
 use crate::timing::Timing;
 
 pub(crate) struct HttpRequest {
-    pub(crate) role: Role,
-    pub(crate) address: Option<IpAddr>,
     /// The fault that a test has injected, once the request is about to be paid.
     pub(crate) fault: OnceLock<Option<Fault>>,
+    pub(crate) connection: ConnectionHandle,
+    caller: Caller,
     headers: HeaderMap,
     /// The parameters in the route's pattern, with their values.
-    path: Vec<(String, String)>,
+    path: Vec<(&'static str, String)>,
     query: String,
     attempt: Option<Attempt>,
-    memory: Reservation,
+    memory: Arc<Reservation>,
 }
 
 impl HttpRequest {
     pub(crate) fn new(
         http: &palisade_http::Request,
-        role: Role,
-        path: Vec<(String, String)>,
+        caller: Caller,
+        path: Vec<(&'static str, String)>,
         attempt: Option<Attempt>,
-        memory: Reservation,
+        memory: Arc<Reservation>,
     ) -> Self {
-        let (headers, query) =
-            (http.headers.clone(), http.uri.query().unwrap_or_default().to_owned());
-        let address = http.peer.address.map(|address| address.ip());
-        Self { role, address, fault: OnceLock::new(), headers, path, query, attempt, memory }
+        Self {
+            fault: OnceLock::new(),
+            connection: http.connection.clone(),
+            caller,
+            headers: http.headers.clone(),
+            path,
+            query: http.uri.query().unwrap_or_default().to_owned(),
+            attempt,
+            memory,
+        }
+    }
+
+    pub(crate) fn role(&self) -> Role {
+        self.caller.role
+    }
+
+    /// Who the access log names.
+    pub(crate) fn actor(&self) -> Actor {
+        self.caller.actor.clone()
     }
 
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
@@ -46,12 +63,21 @@ impl HttpRequest {
 
     /// A parameter of the path; empty if the route has none of this name.
     pub(crate) fn path(&self, name: &str) -> &str {
-        self.path.iter().find(|(known, _)| known == name).map_or("", |(_, value)| value)
+        self.path.iter().find(|(known, _)| *known == name).map_or("", |(_, value)| value)
     }
 
     pub(crate) fn query<T: DeserializeOwned>(&self) -> Result<T> {
-        let query = serde_urlencoded::from_str(&self.query);
-        query.map_err(|error| Refusal::invalid("query", format!("{:.300}", error.to_string())))
+        decode_query(&self.query)
+    }
+
+    /// The parameters with these `names`, and all others.
+    pub(crate) fn split_query<T: DeserializeOwned, U: DeserializeOwned>(
+        &self,
+        names: &[&str],
+    ) -> Result<(T, U)> {
+        let is_named = |pair: &&str| pair.split('=').next().is_some_and(|it| names.contains(&it));
+        let (named, others): (Vec<&str>, Vec<&str>) = self.query.split('&').partition(is_named);
+        Ok((decode_query(&named.join("&"))?, decode_query(&others.join("&"))?))
     }
 
     /// What lets the payer recognise a retry.
@@ -64,18 +90,23 @@ impl HttpRequest {
         self.attempt.as_ref()?.timing()
     }
 
-    /// Takes memory from the budget until the handler returns. This may wait for other requests.
-    pub(crate) fn reserve(&self, bytes: usize) -> Result<()> {
-        self.memory.add(bytes)
+    /// The request's share of the memory budget, for work on other threads.
+    pub(crate) fn memory(&self) -> &Arc<Reservation> {
+        &self.memory
     }
 
-    /// Returns all reserved memory but this much.
-    pub(crate) fn hold_only(&self, bytes: usize) {
-        self.memory.set(bytes);
+    /// Takes memory from the budget until the handler returns. This may wait for other requests.
+    pub(crate) async fn reserve(&self, bytes: usize) -> Result<()> {
+        self.memory.add(bytes).await
     }
 
     /// Reports the handler's error to the payer, and returns what the response must keep.
-    pub(crate) fn finish(self, refusal: Option<&Refusal>) -> (Delivery, Reservation) {
-        (self.attempt.map(|attempt| attempt.finish(refusal)).unwrap_or_default(), self.memory)
+    pub(crate) fn finish(self, refusal: Option<&Refusal>) -> Delivery {
+        self.attempt.map(|attempt| attempt.finish(refusal)).unwrap_or_default()
     }
+}
+
+fn decode_query<T: DeserializeOwned>(query: &str) -> Result<T> {
+    let decoded = serde_urlencoded::from_str(query);
+    decoded.map_err(|error| Refusal::invalid("query", format!("{:.300}", error.to_string())))
 }

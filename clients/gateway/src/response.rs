@@ -1,7 +1,8 @@
 //! [`HttpResponse`]: what a handler answers.
 
+use futures::stream::BoxStream;
 use indexmap::IndexSet;
-use palisade_http::{Body, StatusCode};
+use palisade_http::{Body, Bytes, StatusCode};
 use palisade_protocol::digest::JobId;
 use serde::Serialize;
 
@@ -14,17 +15,23 @@ pub(crate) const JOBS: &str = "x-palisade-jobs";
 /// Proxies refuse heads of more than 4 KiB.
 const LISTED_JOBS_MAX: usize = 48;
 
-#[derive(Debug)]
 pub(crate) struct HttpResponse {
     status: StatusCode,
     content_type: &'static str,
     headers: Vec<(&'static str, String)>,
     pub(crate) body: Vec<u8>,
+    /// Replaces `body`.
+    parts: Option<BoxStream<'static, Bytes>>,
 }
 
 impl HttpResponse {
     pub(crate) fn new(content_type: &'static str, body: Vec<u8>) -> Self {
-        Self { status: StatusCode::OK, content_type, headers: Vec::new(), body }
+        Self { status: StatusCode::OK, content_type, headers: Vec::new(), body, parts: None }
+    }
+
+    /// A response whose next part is made when the client has read most of the last.
+    pub(crate) fn streaming(content_type: &'static str, parts: BoxStream<'static, Bytes>) -> Self {
+        Self { parts: Some(parts), ..Self::new(content_type, Vec::new()) }
     }
 
     pub(crate) fn json(body: &impl Serialize) -> Self {
@@ -60,7 +67,10 @@ impl HttpResponse {
         self,
         on_last_piece: Box<dyn FnOnce() + Send>,
     ) -> palisade_http::Response {
-        let body = Body::notifying(self.body, on_last_piece);
+        let body = match self.parts {
+            Some(parts) => Body::streaming(parts),
+            None => Body::notifying(self.body, on_last_piece),
+        };
         let mut http = palisade_http::response(self.status, self.content_type, body);
         for (name, value) in self.headers {
             http.headers_mut().insert(name, value.parse().expect("no header has a caller's text"));

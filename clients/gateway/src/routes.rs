@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use palisade_http::Method;
 use serde::de::DeserializeOwned;
 
@@ -47,23 +48,55 @@ pub(crate) fn all() -> Vec<Route> {
         Route::post("/client/results", "client", Client, client_api::jobs::fetch_result),
         Route::post("/client/fault", "client", Client, faults::set_fault),
         Route::get("/v1/proofs", "proofs", OpenAi, proofs::list_proofs),
+        Route::delete("/v1/proofs", "proofs", OpenAi, proofs::erase_proofs),
+        Route::get("/v1/proofs/export", "proofs", OpenAi, proofs::export_proofs),
         Route::get("/v1/proofs/{id}", "proofs", OpenAi, proofs::get_proof),
-        Route::delete("/v1/proofs/{id}", "proofs", OpenAi, proofs::delete_proof),
+        Route::delete("/v1/proofs/{id}", "proofs", OpenAi, proofs::erase_proof),
         Route::get("/metrics", "metrics", OpenAi, metrics::metrics),
         Route::get("/openapi.json", "openapi", OpenAi, openapi::openapi),
     ]
 }
 
-/// Gets the request's body. It has a thread of its own.
-pub(crate) type Blocking =
-    dyn Fn(&Gateway, &HttpRequest, Vec<u8>) -> Result<HttpResponse> + Send + Sync;
-type WithoutBody = fn(&Gateway, &HttpRequest) -> Result<HttpResponse>;
-type WithBody<T> = fn(&Gateway, &HttpRequest, T) -> Result<HttpResponse>;
+/// A handler that takes the bytes of the request's body. It must not block: see [`crate::blocking`].
+pub(crate) type Run =
+    dyn for<'a> Fn(&'a Arc<Gateway>, &'a HttpRequest, Vec<u8>) -> Answering<'a> + Send + Sync;
 
 pub(crate) enum Handler {
     Live,
     Ready,
-    Blocking { run: Arc<Blocking>, body_bytes_max: usize },
+    Task { run: Arc<Run>, body_bytes_max: usize },
+}
+
+/// An `async fn(&Arc<Gateway>, &HttpRequest)`. Unlike `AsyncFn`, this can say that its future is `Send`.
+trait WithoutBody<'a>: Copy + Send + Sync + 'static {
+    fn call(self, gateway: &'a Arc<Gateway>, http: &'a HttpRequest) -> Answering<'a>;
+}
+
+/// An `async fn(&Arc<Gateway>, &HttpRequest, T)`.
+trait WithBody<'a, T>: Copy + Send + Sync + 'static {
+    fn call(self, gateway: &'a Arc<Gateway>, http: &'a HttpRequest, body: T) -> Answering<'a>;
+}
+
+type Answering<'a> = BoxFuture<'a, Result<HttpResponse>>;
+
+impl<'a, F, A> WithoutBody<'a> for F
+where
+    F: Fn(&'a Arc<Gateway>, &'a HttpRequest) -> A + Copy + Send + Sync + 'static,
+    A: Future<Output = Result<HttpResponse>> + Send + 'a,
+{
+    fn call(self, gateway: &'a Arc<Gateway>, http: &'a HttpRequest) -> Answering<'a> {
+        Box::pin(self(gateway, http))
+    }
+}
+
+impl<'a, F, T, A> WithBody<'a, T> for F
+where
+    F: Fn(&'a Arc<Gateway>, &'a HttpRequest, T) -> A + Copy + Send + Sync + 'static,
+    A: Future<Output = Result<HttpResponse>> + Send + 'a,
+{
+    fn call(self, gateway: &'a Arc<Gateway>, http: &'a HttpRequest, body: T) -> Answering<'a> {
+        Box::pin(self(gateway, http, body))
+    }
 }
 
 pub(crate) struct Route {
@@ -98,10 +131,10 @@ impl Route {
         pattern: &'static str,
         name: &'static str,
         protocol: Protocol,
-        run: WithoutBody,
+        run: impl for<'a> WithoutBody<'a>,
     ) -> Self {
-        let run: Arc<Blocking> = Arc::new(move |gateway, http, _| run(gateway, http));
-        let handler = Handler::Blocking { run, body_bytes_max: 0 };
+        let run: Arc<Run> = Arc::new(move |gateway, http, _| run.call(gateway, http));
+        let handler = Handler::Task { run, body_bytes_max: 0 };
         Self { method: Method::GET, pattern, name, protocol, handler }
     }
 
@@ -109,25 +142,27 @@ impl Route {
         pattern: &'static str,
         name: &'static str,
         protocol: Protocol,
-        run: WithoutBody,
+        run: impl for<'a> WithoutBody<'a>,
     ) -> Self {
         Self { method: Method::DELETE, ..Self::get(pattern, name, protocol, run) }
     }
 
     /// A route whose body is the JSON of a `T`.
-    fn post<T: DeserializeOwned + 'static>(
+    fn post<T: DeserializeOwned + Send + 'static>(
         pattern: &'static str,
         name: &'static str,
         protocol: Protocol,
-        run: WithBody<T>,
+        run: impl for<'a> WithBody<'a, T>,
     ) -> Self {
-        let run: Arc<Blocking> = Arc::new(move |gateway, http, bytes| {
-            http.reserve(json::decoded_bytes_max(&bytes, None)?)?;
-            let body = json::decode(&bytes)?;
-            drop(bytes);
-            run(gateway, http, body)
+        let run: Arc<Run> = Arc::new(move |gateway, http, bytes| {
+            Box::pin(async move {
+                http.reserve(json::decoded_bytes_max(&bytes, None)?).await?;
+                let body = json::decode(&bytes)?;
+                drop(bytes);
+                run.call(gateway, http, body).await
+            })
         });
-        let handler = Handler::Blocking { run, body_bytes_max: json::BYTES_MAX };
+        let handler = Handler::Task { run, body_bytes_max: json::BYTES_MAX };
         Self { method: Method::POST, pattern, name, protocol, handler }
     }
 
@@ -136,10 +171,10 @@ impl Route {
         pattern: &'static str,
         name: &'static str,
         protocol: Protocol,
-        run: WithBody<Vec<u8>>,
+        run: impl for<'a> WithBody<'a, Vec<u8>>,
     ) -> Self {
-        let handler =
-            Handler::Blocking { run: Arc::new(run), body_bytes_max: inference::body_bytes_max() };
+        let run: Arc<Run> = Arc::new(move |gateway, http, bytes| run.call(gateway, http, bytes));
+        let handler = Handler::Task { run, body_bytes_max: inference::body_bytes_max() };
         Self { method: Method::POST, pattern, name, protocol, handler }
     }
 }

@@ -1,6 +1,7 @@
 //! The HTTP server: its limits, its start and its stop. [`dispatch`] takes a request to its handler.
 
 mod body;
+mod certificate;
 mod dispatch;
 mod router;
 
@@ -12,18 +13,29 @@ use std::time::Duration;
 
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use palisade_api::{ErrorCode, Problem};
-use palisade_http::{Admission, Connections, Limits, Listener, Socket};
+use palisade_http::{Admission, Connections, Limits, Listener, Server, Socket};
 use palisade_protocol::digest::Address;
 use palisade_protocol::units::Amount;
-use rustls::ServerConfig;
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::runtime;
+use tokio::signal::unix::{Signal, SignalKind, signal};
 
+pub(crate) use self::certificate::Certificate;
 use self::dispatch::Shared;
 use crate::Gateway;
+use crate::access::Access;
+use crate::blocking::{self, on_database};
 use crate::memory::Memory;
-use crate::options::Options;
+use crate::options::{Mode, Options};
+use crate::payer::Payer;
 
-const CONNECTIONS_MAX: usize = 2_048;
+/// Two thirds of them may have a token, which is one for each request that is admitted.
+const CONNECTIONS_MAX: usize = 2_304;
+/// They serve connections, and run the handlers of small requests.
+const LISTENER_THREADS: usize = 2;
+/// They run the handlers of large requests.
+const BULK_THREADS: usize = 2;
+/// How long a gateway that stops tries to write what is only in its memory.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a client may take for a head, or for the next MiB of a body.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
 /// How long it may take for that MiB while another request waits for memory.
@@ -37,7 +49,7 @@ pub struct Started {
     pub url: String,
     /// Where the metrics are served without a token.
     pub metrics_address: Option<SocketAddr>,
-    /// The file with the bearer token.
+    /// The file with the owner's bearer token.
     pub token_file: PathBuf,
     /// The account that pays.
     pub account: Address,
@@ -48,65 +60,112 @@ pub struct Started {
 }
 
 /// Serves until SIGINT, or until SIGTERM and the end of the open requests. Jobs that are still running
-/// then are on disk, where a retry finds them.
+/// then are in the database, where a retry or another replica finds them.
 pub(crate) fn run(
     gateway: Gateway,
     options: &Options,
     token: &str,
-    tls: Option<ServerConfig>,
+    certificate: Option<Arc<Certificate>>,
     announce: &dyn Fn(&Started),
 ) -> Result<(), Problem> {
-    let internal = |error: io::Error| Problem::new(ErrorCode::Internal, error);
     let socket = match &options.socket {
         Some(socket) => socket.try_clone().map_err(internal)?,
         None => bind(options.listen, "--listen")?,
     };
     let metrics_socket = options.metrics.map(|address| bind(address, "--metrics")).transpose()?;
     let gateway = Arc::new(gateway);
-    let (for_sweeper, for_follower) = (gateway.clone(), gateway.clone());
-    std::thread::spawn(move || for_sweeper.payer.sweep_for_ever());
-    std::thread::spawn(move || for_follower.payer.catch_up_for_ever());
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .max_blocking_threads(CONNECTIONS_MAX)
+    let access = Arc::new(Access::new(token, gateway.metrics.refused_access.clone()));
+    if gateway.mode == Mode::Shared {
+        access.follow_tokens(gateway.database.clone())?;
+    }
+    access.log_refusals(gateway.database.clone())?;
+    let main = runtime::Builder::new_current_thread().enable_all().build().map_err(internal)?;
+    let bulk = runtime::Builder::new_multi_thread()
+        .worker_threads(BULK_THREADS)
+        .thread_name("bulk")
         .enable_all()
         .build()
         .map_err(internal)?;
-    let served = runtime.block_on(async {
-        let mut interrupt = signal(SignalKind::interrupt())?;
-        let mut terminate = signal(SignalKind::terminate())?;
-        let scheme = if tls.is_some() { "https" } else { "http" };
-        let url = format!("{scheme}://{}", socket.local_addr()?);
-        let connections = Connections::new(limits()?);
-        let shared = Arc::new(Shared::new(gateway.clone(), token));
-        tokio::spawn(close_stalled_transfers(connections.clone(), shared.memory.clone()));
-        let metrics_address = metrics_socket.as_ref().map(TcpListener::local_addr).transpose()?;
-        if let Some(socket) = metrics_socket {
-            let shared = shared.clone();
-            palisade_http::metrics::serve(socket, move || shared.scrape())?;
-        }
-        let server = Listener::new(Socket::Tcp(socket, tls.map(Arc::new)), connections)
-            .start(Arc::new(move |http, body| Box::pin(shared.clone().handle(http, body))))?;
-        announce(&Started {
-            url,
-            metrics_address,
+    let shared = Arc::new(Shared::new(gateway.clone(), access.clone(), bulk.handle().clone())?);
+    let served = main.block_on(async {
+        let mut interrupt = signal(SignalKind::interrupt()).map_err(internal)?;
+        let mut terminate = signal(SignalKind::terminate()).map_err(internal)?;
+        let hangup = signal(SignalKind::hangup()).map_err(internal)?;
+        tokio::spawn(reload_on_hangup(hangup, certificate.clone()));
+        Payer::start(&gateway)?;
+        let scheme = if certificate.is_some() { "https" } else { "http" };
+        let started = Started {
+            url: format!("{scheme}://{}", socket.local_addr().map_err(internal)?),
+            metrics_address: serve_metrics(metrics_socket, shared.clone()).map_err(internal)?,
             token_file: options.token_path(),
             account: gateway.payer.account(),
             daily_limit: gateway.payer.limits().daily,
-            models: gateway.catalog.list().into_iter().map(|model| model.name).collect(),
-        });
+            models: gateway.catalog.names(),
+        };
+        let tls = certificate.map(Certificate::server_config).transpose()?;
+        let server = listen(Socket::Tcp(socket, tls), shared).map_err(internal)?;
+        announce(&started);
         let terminated = async {
             terminate.recv().await;
-            server.stop();
-            tokio::task::spawn_blocking(|| server.join()).await.map_err(io::Error::other)
+            stop(server).await
         };
         tokio::select! {
-            stopped = terminated => stopped,
-            _ = interrupt.recv() => Ok(()),
+            stopped = terminated => stopped?,
+            _ = interrupt.recv() => {}
         }
+        let database = gateway.database.clone();
+        let flushed = on_database(move || access.flush(&database));
+        let flushed = futures::future::join(gateway.payer.stop(), flushed);
+        drop(tokio::time::timeout(FLUSH_TIMEOUT, flushed).await);
+        Ok(())
     });
-    // A SIGINT that follows a SIGTERM must not wait for the server either.
-    runtime.shutdown_background();
-    served.map_err(internal)
+    // A SIGINT that follows a SIGTERM must not wait for the handlers either.
+    main.shutdown_background();
+    bulk.shutdown_background();
+    served
+}
+
+fn internal(error: io::Error) -> Problem {
+    Problem::new(ErrorCode::Internal, error)
+}
+
+fn listen(socket: Socket, shared: Arc<Shared>) -> io::Result<Server> {
+    let connections = Connections::new(limits()?);
+    tokio::spawn(close_stalled_transfers(connections.clone(), shared.memory.clone()));
+    let listener = Listener { threads: LISTENER_THREADS, ..Listener::new(socket, connections) };
+    listener.start(Arc::new(move |http, body| Box::pin(shared.clone().handle(http, body))))
+}
+
+fn serve_metrics(
+    socket: Option<TcpListener>,
+    shared: Arc<Shared>,
+) -> io::Result<Option<SocketAddr>> {
+    let Some(socket) = socket else { return Ok(None) };
+    let address = socket.local_addr()?;
+    palisade_http::metrics::serve(socket, move || shared.scrape())?;
+    Ok(Some(address))
+}
+
+/// Waits for the open requests.
+async fn stop(server: Server) -> Result<(), Problem> {
+    server.stop();
+    let (running, stopped) = tokio::sync::oneshot::channel::<()>();
+    blocking::spawn("stop", move || {
+        server.join();
+        drop(running);
+    })?;
+    stopped.await.unwrap_or_default();
+    Ok(())
+}
+
+async fn reload_on_hangup(mut hangup: Signal, certificate: Option<Arc<Certificate>>) {
+    while hangup.recv().await.is_some() {
+        match certificate.as_deref().map(Certificate::reload) {
+            None => tracing::info!("nothing was reloaded, because there is no --tls-cert"),
+            Some(Ok(())) => tracing::info!("reloaded the certificate"),
+            Some(Err(problem)) => tracing::warn!("keeping the previous certificate: {problem}"),
+        }
+    }
 }
 
 fn bind(address: SocketAddr, option: &str) -> Result<TcpListener, Problem> {
@@ -116,7 +175,7 @@ fn bind(address: SocketAddr, option: &str) -> Result<TcpListener, Problem> {
     })
 }
 
-/// Raises the limit on open files, and leaves half of them to jobs and the state directory.
+/// Raises the limit on open files, and leaves half of them to nodes and the database.
 fn limits() -> io::Result<Limits> {
     let (_, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
     // macOS reports no hard limit, but refuses more than its `OPEN_MAX`.

@@ -1,5 +1,8 @@
 //! Rows of a table, as records in the form of KServe's first protocol and of TensorFlow Serving.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use indexmap::IndexMap;
 use palisade_requests::{Json, Request, RequestBody, Response, Row, Table, Task};
 use serde::{Deserialize, Serialize};
@@ -28,7 +31,7 @@ pub(crate) struct PredictRows {
     references: Option<Vec<String>>,
     #[serde(default)]
     metadata: Metadata,
-    /// Whether the proofs, with their rows, are kept on disk.
+    /// Whether the database keeps the rows and their answers.
     store: Option<bool>,
 }
 
@@ -61,17 +64,33 @@ struct RowPrediction<'a> {
     value: Option<f32>,
 }
 
+/// Records are found and erased by reference, so one for two rows would hand one person's data to another.
+fn check_references(references: &[String]) -> Result<()> {
+    let mut positions = BTreeMap::new();
+    for (at, reference) in references.iter().enumerate() {
+        let why = match positions.insert(reference, at) {
+            Some(first) => {
+                format!("is the same as references[{first}], and each row needs its own")
+            }
+            None if reference.trim().is_empty() => "must not be empty".to_owned(),
+            None => continue,
+        };
+        return Err(Refusal::invalid(&format!("references[{at}]"), why));
+    }
+    Ok(())
+}
+
 /// Predict rows of a table
 ///
 /// Each row has a proof of its own.
 #[utoipa::path(post, path = "/v1/models/{model}:predict", tag = "Inference protocol", request_body = PredictRows,
     responses((status = 200, description = "A verified prediction for each row", body = RowPredictions)))]
-pub(crate) fn predict_rows(
-    gateway: &Gateway,
+pub(crate) async fn predict_rows(
+    gateway: &Arc<Gateway>,
     http: &HttpRequest,
     body: PredictRows,
 ) -> Result<HttpResponse> {
-    let served = gateway.catalog.get(http.path("model"))?;
+    let served = gateway.catalog.get(http.path("model")).await?;
     let table = table_of(&served)?;
     check_count("instances", body.instances.len())?;
     let rows = body.instances.into_iter().enumerate().map(|(at, one)| match one {
@@ -82,12 +101,14 @@ pub(crate) fn predict_rows(
             Err(Refusal::invalid(&format!("instances[{at}]"), why))
         }
     });
-    let mut requests = requests_of(http, &body.metadata, rows.collect::<Result<_>>()?)?;
+    let rows = rows.collect::<Result<_>>()?;
+    let mut requests = requests_of(http, &body.metadata, rows).await?;
     if let Some(references) = body.references {
         if references.len() != requests.len() || body.metadata.reference().is_some() {
             let why = "must have one entry for each of the instances, and replaces metadata";
             return Err(Refusal::invalid("references", why));
         }
+        check_references(&references)?;
         requests.iter_mut().zip(references).for_each(|(one, text)| one.reference = Some(text));
     }
     let name = |at, member: &str| match member {
@@ -95,7 +116,8 @@ pub(crate) fn predict_rows(
         _ => format!("instances[{at}]"),
     };
     let fields = Fields { name: &name, truncation: "" };
-    let answers = Call::begin(gateway, http, &served, body.store, fields)?.run(&requests)?;
+    let answers =
+        Call::begin(gateway, http, &served, body.store, fields).await?.run(&requests).await?;
 
     let predictions = answers.iter().zip(&requests).map(|(answer, request)| {
         let Response::Table { decision, reasons, labels, value } = &answer.response else {
@@ -116,9 +138,9 @@ pub(crate) fn predict_rows(
             value: *value,
         })
     });
-    let (predictions, root) = (predictions.collect::<Result<_>>()?, served.model.root());
+    let predictions = predictions.collect::<Result<_>>()?;
     let response =
-        HttpResponse::json(&RowPredictions { predictions, model_root: root.to_string() });
+        HttpResponse::json(&RowPredictions { predictions, model_root: served.root.to_string() });
     Ok(response.of_requests(answers.iter().map(|answer| answer.id)))
 }
 
@@ -139,13 +161,14 @@ pub(crate) fn named(table: &Table, values: impl IntoIterator<Item = Json>) -> Ro
     table.columns.iter().map(|column| column.name.clone()).zip(values).collect()
 }
 
-pub(crate) fn requests_of(
+pub(crate) async fn requests_of(
     http: &HttpRequest,
     metadata: &Metadata,
     rows: Vec<Row>,
 ) -> Result<Vec<Request>> {
     // Rows that arrive as lists get a copy of every name.
-    let names = rows.iter().flat_map(Row::keys).map(|name| 128 + name.len());
-    http.reserve(crate::json::TEXT_COPIES * names.sum::<usize>())?;
-    metadata.label_all(http, rows.into_iter().map(|row| RequestBody::Table { row }))
+    let name_bytes: usize = rows.iter().flat_map(Row::keys).map(|name| 128 + name.len()).sum();
+    http.reserve(crate::json::TEXT_COPIES * name_bytes).await?;
+    let bodies = rows.into_iter().map(|row| RequestBody::Table { row }).collect();
+    metadata.label_all(http, bodies).await
 }

@@ -1,6 +1,8 @@
 //! [`Texts`]: a call for a model that embeds or classifies, in any protocol. Each text is a request
 //! of its own, so its proof shows no other text.
 
+use std::sync::Arc;
+
 use palisade_requests::{Card, RequestBody, Side, Truncate};
 
 use crate::Gateway;
@@ -26,18 +28,18 @@ pub(crate) struct Texts {
 
 impl Texts {
     /// Returns an answer for each text, in the same order.
-    pub(crate) fn run(
+    pub(crate) async fn run(
         &self,
-        gateway: &Gateway,
+        gateway: &Arc<Gateway>,
         http: &HttpRequest,
-        served: &Served,
-        bodies: impl ExactSizeIterator<Item = RequestBody>,
+        served: &Arc<Served>,
+        bodies: Vec<RequestBody>,
     ) -> Result<Vec<Answer>> {
         self.check_count(bodies.len())?;
-        let requests = self.metadata.label_all(http, bodies)?;
+        let requests = self.metadata.label_all(http, bodies).await?;
         let name = |at, _: &str| format!("{}[{at}]", self.param);
         let fields = Fields { name: &name, truncation: self.truncation };
-        Call::begin(gateway, http, served, self.store, fields)?.run(&requests)
+        Call::begin(gateway, http, served, self.store, fields).await?.run(&requests).await
     }
 
     pub(crate) fn check_count(&self, count: usize) -> Result<()> {

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use palisade_api::phases::{Phases, seconds};
 use palisade_metrics::HistogramVec;
-use palisade_sdk::Charge;
+use palisade_sdk::{ProvenJob, SubmittedJob};
 
 /// The header of <https://www.w3.org/TR/server-timing/>.
 pub(crate) const SERVER_TIMING: &str = "server-timing";
@@ -22,12 +22,12 @@ pub(crate) struct Timing {
 /// Measures a [`Timing`] from what the SDK reports about an order.
 pub(crate) struct OrderClock {
     timing: Timing,
-    /// When the current job was signed, or when this request began to wait for an earlier one.
+    /// When the current job was signed.
     since: Instant,
     is_job_open: bool,
 }
 
-fn in_ms(time: Duration) -> u64 {
+pub(crate) fn in_ms(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
@@ -36,29 +36,31 @@ impl OrderClock {
         Self { timing: Timing::default(), since: palisade_clock::now(), is_job_open: false }
     }
 
-    pub(crate) fn note(&mut self, charge: &Charge<'_>) {
-        match charge {
-            Charge::Model { .. } => return,
-            Charge::Job(job) => self.timing.distribution_ms += in_ms(job.distribution),
-            Charge::Ended { job, .. } => self.job_ended(job.phases().unwrap_or_default()),
-        }
-        (self.since, self.is_job_open) = (palisade_clock::now(), matches!(charge, Charge::Job(_)));
+    pub(crate) fn job_signed(&mut self) {
+        self.since = palisade_clock::now();
+        self.is_job_open = true;
+    }
+
+    pub(crate) fn job_ended(&mut self, job: &SubmittedJob, end: &ProvenJob) {
+        self.timing.distribution_ms += in_ms(job.distribution);
+        self.add_phases(end.phases().unwrap_or_default());
     }
 
     /// The node's figures may be false, or cover time before this request arrived.
-    fn job_ended(&mut self, claimed: Phases) {
+    fn add_phases(&mut self, claimed: Phases) {
         let waited_ms = in_ms(self.since.elapsed());
         let phases = claimed.within(waited_ms);
         self.timing.submit_ms += waited_ms - phases.total_ms();
         self.timing.jobs.push(phases);
+        self.is_job_open = false;
     }
 
     /// `None` if no job was signed or has ended.
-    pub(crate) fn stop(mut self) -> Option<Timing> {
+    pub(crate) fn stop(&mut self) -> Option<Timing> {
         if self.is_job_open {
-            self.job_ended(Phases::default());
+            self.add_phases(Phases::default());
         }
-        (!self.timing.jobs.is_empty()).then_some(self.timing)
+        (!self.timing.jobs.is_empty()).then(|| self.timing.clone())
     }
 }
 

@@ -1,6 +1,7 @@
 //! Passes requests to jobs, and returns their responses with their proofs.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use palisade_api::{ErrorCode, Problem};
@@ -9,25 +10,26 @@ use palisade_protocol::digest::JobId;
 use palisade_protocol::units::{Amount, Fuel};
 use palisade_requests::{Request, RequestBody};
 use palisade_sdk::npy::Array;
-use palisade_sdk::{Client, PriorityFee, ProvenJob, SentJob};
+use palisade_sdk::{Client, PriorityFee, ProvenJob};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::{IntoParams, ToSchema};
 
 use super::require_private;
 use crate::catalog::Served;
-use crate::error::{Code, Refusal, Result};
+use crate::error::{Refusal, Result};
 use crate::fields::Fields;
 use crate::generation::{CHAT_TOKENS, add_date};
 use crate::inference::reserve_inputs;
 use crate::json::TextOr;
+use crate::memory::Reservation;
 use crate::metadata::Metadata;
-use crate::payer::{Call, TENSOR_COPIES, Terms};
+use crate::payer::{Call, Sent, TENSOR_COPIES, Terms};
 use crate::receipt::{Finished, Receipt};
 use crate::request::HttpRequest;
 use crate::request_id::RequestId;
 use crate::response::HttpResponse;
-use crate::{Gateway, json};
+use crate::{Gateway, blocking, json};
 
 /// How long a job that another program has just sent may take to appear in a block.
 const INCLUSION_WAIT: Duration = Duration::from_secs(15);
@@ -146,8 +148,8 @@ struct JobResponses {
     responses(
         (status = 200, description = "The verified response", content((JobResponse = "application/octet-stream"), (JobResponses = "application/vnd.palisade.responses"))),
         (status = 202, description = "A node has accepted the job", body = JobSubmitted)))]
-pub(crate) fn submit_or_run(
-    gateway: &Gateway,
+pub(crate) async fn submit_or_run(
+    gateway: &Arc<Gateway>,
     http: &HttpRequest,
     body: Vec<u8>,
 ) -> Result<HttpResponse> {
@@ -156,47 +158,41 @@ pub(crate) fn submit_or_run(
     if line.len() > json::BYTES_MAX {
         return Err(Refusal::too_large(json::BYTES_MAX));
     }
-    http.reserve(json::decoded_bytes_max(line, None)?)?;
-    reserve_inputs(http, elements.len(), 0)?;
+    http.reserve(json::decoded_bytes_max(line, None)?).await?;
+    reserve_inputs(http, elements.len(), 0).await?;
     let job: JobRequest<'_> = json::decode(line)?;
-    let (served, fuel_limit) = (gateway.catalog.get(&job.model)?, job.fuel_limit.map(Fuel));
-    let (is_list, offset) = (job.requests.is_some(), job.offset as usize);
+    let served = gateway.catalog.get(&job.model).await?;
+    let fuel_limit = job.fuel_limit.map(Fuel);
+    let is_list = job.requests.is_some();
+    let offset = job.offset as usize;
     let mut requests = job.read(&served, elements.get(1..).unwrap_or_default())?;
     drop(body);
 
     let name = |at, member: &str| format!("inputs[{}]{}", offset + at, without_column(member));
     let fields = if is_list { Fields { name: &name, ..FIELDS } } else { FIELDS };
     if matches!(step, Step::Check) {
-        gateway.checks.check_all(&served, &requests, fields)?;
+        gateway.checks.check_all(&served, &requests, fields).await?;
         return Ok(HttpResponse::json(&serde_json::Map::new()));
     }
     let priority_fee = priority_fee.map(|fee| fee.parse::<PriorityFee>()).transpose()?;
     let terms = Terms { fuel_limit, max_price: max_price.map(Amount), priority_fee };
-    let call = Call::begin(gateway, http, &served, None, fields)?.with_terms(terms);
+    let call = Call::begin(gateway, http, &served, None, fields).await?.with_terms(terms);
     for request in &mut requests {
         if let (RequestBody::Generation(generation), Some(card)) = (&mut request.body, &served.card)
         {
-            add_date(&mut generation.prompt, card, call.salt());
+            add_date(&mut generation.prompt, card, &call.salt());
         }
     }
-    match step {
-        Step::Submit => Ok(submitted(call.send(&requests)?)),
-        Step::Result if !call.is_signed(&requests)? => {
-            let text =
-                "the gateway no longer knows this request; palisade job watch JOB asks the nodes";
-            Err(Refusal::new(Code::AnswerNotStored, text))
-        }
-        _ if is_list => {
-            let all = call.prove(&requests)?;
-            let cost = call.cost(&all).0;
-            Ok(answers(all, cost, fields))
-        }
-        _ => {
-            let finished = call.prove(&requests)?.remove(0);
-            finished.answer(0, fields)?;
-            Ok(answer(&finished))
-        }
+    let (all, cost) = match step {
+        Step::Submit => return Ok(submitted(&call.send(requests).await?, terms.max_price)),
+        Step::Result => call.collect(requests).await?,
+        Step::Check | Step::Run => call.prove(requests).await?,
+    };
+    if is_list {
+        return Ok(answers(all, cost.0, fields));
     }
+    all[0].answer(0, fields)?;
+    Ok(answer(&all[0]))
 }
 
 impl JobRequest<'_> {
@@ -264,22 +260,28 @@ impl JobRequest<'_> {
 /// keep that.
 #[utoipa::path(post, path = "/client/results", tag = "Python package", request_body = ResultRequest,
     responses((status = 200, description = "The verified response", content((JobResponse = "application/octet-stream")))))]
-pub(crate) fn fetch_result(
-    gateway: &Gateway,
+pub(crate) async fn fetch_result(
+    gateway: &Arc<Gateway>,
     http: &HttpRequest,
     body: ResultRequest,
 ) -> Result<HttpResponse> {
     require_private(gateway, "fetch the results of other requests", "palisade job watch JOB")?;
     let wrong =
         || Refusal::invalid("job", "must have 64 hexadecimal digits, and may end in -INDEX");
-    let (id, client) = (RequestId::parse(&body.job).ok_or_else(wrong)?, gateway.payer.client());
+    let id = RequestId::parse(&body.job).ok_or_else(wrong)?;
+    let gateway = gateway.clone();
+    let memory = http.memory().clone();
+    blocking::on_nodes(move || download_result(&gateway, &memory, id)).await?
+}
+
+fn download_result(gateway: &Gateway, memory: &Reservation, id: RequestId) -> Result<HttpResponse> {
+    let client = gateway.payer.client();
     let job = wait_for_end(client, &id.job)?;
     if !job.has_outputs() {
-        let refusal = Refusal::of_outcome(id.job, &job.statement().outcome, job.cost());
-        let receipt = Finished::of(job.proof().clone()).receipt();
-        return Err(refusal.with_receipt(&job, receipt));
+        return Err(Finished::of(job.proof().clone()).refusal_of_failed(&job));
     }
-    http.reserve(TENSOR_COPIES * job.statement().run.map_or(0, |run| run.output_bytes as usize))?;
+    let output_bytes = job.statement().run.map_or(0, |run| run.output_bytes as usize);
+    memory.add_blocking(TENSOR_COPIES * output_bytes)?;
     let result = client.result(&job, gateway.payer.wallet())?;
     let Some(found) = result.answers().nth(id.index as usize) else {
         let why = format!("the index must be below {}", result.answers().len());
@@ -304,14 +306,18 @@ fn wait_for_end(client: &Client, id: &JobId) -> Result<ProvenJob, Problem> {
     }
 }
 
-fn submitted(sent: SentJob) -> HttpResponse {
-    let SentJob { id, model_fee, model_deposit, max_price, is_fuel_guessed } = sent;
+fn submitted(sent: &Sent, max_price: Option<Amount>) -> HttpResponse {
+    let (id, new) = match sent {
+        Sent::New(job) => (job.id, Some(job)),
+        Sent::Earlier(id) => (*id, None),
+    };
+    let model_fee_max = new.map_or(Amount::ZERO, |job| job.model_fee_max());
     let body = JobSubmitted {
         job: id.to_string(),
-        model_fee: model_fee.0,
-        model_deposit: model_deposit.0,
-        max_price: max_price.map(|limit| limit.0),
-        is_fuel_guessed,
+        model_fee: new.map_or(0, |job| job.model_fee().saturating_add(job.model_tx_fee()).0),
+        model_deposit: new.map_or(0, |job| job.model_deposit().0),
+        max_price: max_price.map(|limit| limit.saturating_sub(model_fee_max).0),
+        is_fuel_guessed: new.is_some_and(|job| job.quote.is_fuel_guessed),
     };
     HttpResponse::json(&body).with_status(202).of_job(id)
 }

@@ -14,6 +14,7 @@ use utoipa::ToSchema;
 
 use super::require_private;
 use crate::Gateway;
+use crate::blocking::{on_cpu, on_nodes};
 use crate::catalog::Served;
 use crate::error::{Code, Refusal, Result};
 use crate::inference::datatype::name_of;
@@ -91,20 +92,23 @@ struct RemovalResponse {
 /// Open a model
 #[utoipa::path(post, path = "/client/models", tag = "Python package", request_body = ModelSource,
     responses((status = 200, description = "Jobs can now name its root", body = OpenedModel)))]
-pub(crate) fn open_model(
-    gateway: &Gateway,
+pub(crate) async fn open_model(
+    gateway: &Arc<Gateway>,
     _: &HttpRequest,
     source: ModelSource,
 ) -> Result<HttpResponse> {
     let served = match (source.name, source.path) {
-        (Some(name), None) => open_named(gateway, &name)?,
-        (None, Some(path)) => open_file(gateway, Path::new(&path))?,
+        (Some(name), None) => open_named(gateway, &name).await?,
+        (None, Some(path)) => {
+            let gateway = gateway.clone();
+            on_cpu(move || open_file(&gateway, Path::new(&path))).await??
+        }
         _ => return Err(Refusal::invalid("name", "give either this or path")),
     };
     let manifest = &served.model.manifest;
     Ok(HttpResponse::json(&OpenedModel {
         name: &manifest.name,
-        root: manifest.root().to_string(),
+        root: served.root.to_string(),
         listing: served.model.listing.as_ref().map(ListingName::as_str),
         task: served.task().to_string(),
         card: served.card.as_ref(),
@@ -119,18 +123,22 @@ pub(crate) fn open_model(
 /// pays nothing.
 #[utoipa::path(post, path = "/client/deposits", tag = "Python package", request_body = PushRequest,
     responses((status = 200, description = "Validators hold the model", body = PushResponse)))]
-pub(crate) fn push_model(
-    gateway: &Gateway,
+pub(crate) async fn push_model(
+    gateway: &Arc<Gateway>,
     _: &HttpRequest,
     body: PushRequest,
 ) -> Result<HttpResponse> {
     require_private(gateway, "push models in advance", "palisade model push NAME")?;
-    let client = gateway.payer.client();
-    let wallet = gateway.payer.wallet();
-    let served = gateway.catalog.get(&body.model)?;
+    let served = gateway.catalog.get(&body.model).await?;
     let order = PushOrder { max_price: body.max_price.map(Amount) };
-    let Registration { fee, deposit, tx, .. } = client.push_model(wallet, &served.model, order)?;
-    client.wait_until_ready(wallet, &served.model)?;
+    let gateway = gateway.clone();
+    let push = move || {
+        let client = gateway.payer.client();
+        let wallet = gateway.payer.wallet();
+        let registration = client.push_model(wallet, &served.model, order)?;
+        client.wait_until_ready(wallet, &served.model).map(|_| registration)
+    };
+    let Registration { fee, deposit, tx, .. } = on_nodes(push).await??;
     let model_fee = fee.saturating_add(tx.map_or(Amount::ZERO, |tx| tx.fee)).0;
     Ok(HttpResponse::json(&PushResponse { model_fee, model_deposit: deposit.0 }))
 }
@@ -141,22 +149,25 @@ pub(crate) fn push_model(
 /// member's listings of the model. The deposit is returned once no open job depends on it.
 #[utoipa::path(post, path = "/client/removals", tag = "Python package", request_body = RemovalRequest,
     responses((status = 200, description = "The deposit has ended", body = RemovalResponse)))]
-pub(crate) fn remove_model(
-    gateway: &Gateway,
+pub(crate) async fn remove_model(
+    gateway: &Arc<Gateway>,
     _: &HttpRequest,
     body: RemovalRequest,
 ) -> Result<HttpResponse> {
     require_private(gateway, "remove models", "palisade model remove NAME")?;
     let wrong = |_| Refusal::invalid("root", "must have 64 hexadecimal digits");
     let root = body.root.parse().map_err(wrong)?;
-    let inclusion = gateway.payer.client().remove_model(gateway.payer.wallet(), root)?;
+    let gateway = gateway.clone();
+    let remove = move || gateway.payer.client().remove_model(gateway.payer.wallet(), root);
+    let inclusion = on_nodes(remove).await??;
     Ok(HttpResponse::json(&RemovalResponse { height: inclusion.height.0 }))
 }
 
-fn open_named(gateway: &Gateway, name: &str) -> Result<Arc<Served>> {
-    match (gateway.catalog.get(name), name.parse(), gateway.mode) {
+async fn open_named(gateway: &Arc<Gateway>, name: &str) -> Result<Arc<Served>> {
+    match (gateway.catalog.get(name).await, name.parse(), gateway.mode) {
         (Err(refusal), Ok(root), Mode::Private) if refusal.code == Code::ModelNotFound => {
-            match Model::registered(gateway.payer.client().transport(), &root) {
+            let transport = gateway.payer.client().transport().clone();
+            match on_nodes(move || Model::registered(&transport, &root)).await? {
                 Err(problem) if problem.code == ErrorCode::ModelUnknown => {
                     let text = format!("no node knows a model with the root {root}");
                     Err(Refusal {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::num::NonZeroUsize;
+use std::sync::Arc;
 
 use palisade_requests::{
     Activation, Aggregation, Card, Entity, RequestBody, Response, Side, Task, Truncate,
@@ -31,7 +32,7 @@ pub(crate) struct PipelineRequest {
     parameters: PipelineParameters,
     #[serde(default)]
     metadata: Metadata,
-    /// Whether the gateway keeps the proofs, with their texts, on disk.
+    /// Whether the database keeps the texts and their answers.
     store: Option<bool>,
     #[serde(rename = "options")]
     _options: Option<PipelineOptions>,
@@ -133,23 +134,23 @@ enum EntityLabel {
 /// Classify texts, or find the entities in them.
 #[utoipa::path(post, path = "/models/{model}", tag = "Hugging Face", request_body = PipelineRequest,
     responses((status = 200, description = "The decision if the model has a policy, and the labels, the best first. Or entities.", body = PipelineAnswer)))]
-pub(crate) fn pipeline(
-    gateway: &Gateway,
+pub(crate) async fn pipeline(
+    gateway: &Arc<Gateway>,
     http: &HttpRequest,
     body: PipelineRequest,
 ) -> Result<HttpResponse> {
-    let served = gateway.catalog.get(http.path("model"))?;
+    let served = gateway.catalog.get(http.path("model")).await?;
     if served.task() == Task::TokenClassification {
-        find_entities(gateway, http, &served, body)
+        find_entities(gateway, http, &served, body).await
     } else {
-        classify(gateway, http, &served, body)
+        classify(gateway, http, &served, body).await
     }
 }
 
-fn classify(
-    gateway: &Gateway,
+async fn classify(
+    gateway: &Arc<Gateway>,
     http: &HttpRequest,
-    served: &Served,
+    served: &Arc<Served>,
     body: PipelineRequest,
 ) -> Result<HttpResponse> {
     let (texts, parameters) = (body.inputs.texts(), body.parameters);
@@ -162,17 +163,17 @@ fn classify(
         ScoreFunction::None => Activation::Identity,
     });
     let truncate = parameters.truncate(card)?;
-    let bodies = texts.into_iter().map(|text| classification(card, text, truncate));
-    let answers = inputs(body.metadata, body.store).run(gateway, http, served, bodies)?;
+    let bodies = texts.into_iter().map(|text| classification(card, text, truncate)).collect();
+    let answers = inputs(body.metadata, body.store).run(gateway, http, served, bodies).await?;
     let count = parameters.top_k.map_or(usize::MAX, NonZeroUsize::get);
     let labels = PipelineAnswer::Labels(predictions(card, &answers, activation, count)?);
     Ok(HttpResponse::json(&labels).of_requests(answers.iter().map(|answer| answer.id)))
 }
 
-fn find_entities(
-    gateway: &Gateway,
+async fn find_entities(
+    gateway: &Arc<Gateway>,
     http: &HttpRequest,
-    served: &Served,
+    served: &Arc<Served>,
     body: PipelineRequest,
 ) -> Result<HttpResponse> {
     let (card, parameters) = (served.card_for(&[Task::TokenClassification])?, body.parameters);
@@ -184,8 +185,8 @@ fn find_entities(
     }
     let aggregation = parameters.aggregation_strategy.unwrap_or_default();
     let request = |(text, _)| RequestBody::TokenClassification { text, aggregation, truncate };
-    let bodies = texts.into_iter().map(request);
-    let answers = inputs(body.metadata, body.store).run(gateway, http, served, bodies)?;
+    let bodies = texts.into_iter().map(request).collect();
+    let answers = inputs(body.metadata, body.store).run(gateway, http, served, bodies).await?;
 
     let ignored = parameters.ignore_labels.unwrap_or_else(|| ["O".to_owned()].into());
     let (mut ids, mut lists) = (Vec::new(), Vec::new());

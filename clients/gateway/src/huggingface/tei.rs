@@ -38,7 +38,7 @@ pub(crate) struct PredictRequest {
     truncation_direction: Side,
     #[serde(default)]
     metadata: Metadata,
-    /// Whether the gateway keeps the proofs, with their texts, on disk.
+    /// Whether the database keeps the texts and their answers.
     store: Option<bool>,
 }
 
@@ -80,7 +80,7 @@ pub(crate) struct RerankRequest {
     truncation_direction: Side,
     #[serde(default)]
     metadata: Metadata,
-    /// Whether the gateway keeps the proofs, with their texts, on disk.
+    /// Whether the database keeps the texts and their answers.
     store: Option<bool>,
 }
 
@@ -97,8 +97,8 @@ struct Rank {
 /// Classify texts or pairs with the model in the body, or the only classifier.
 #[utoipa::path(post, path = "/predict", tag = "Hugging Face", request_body = PredictRequest,
     responses((status = 200, description = "The decision if the model has a policy, and all labels, the best first.", body = PredictAnswer)))]
-pub(crate) fn predict(
-    gateway: &Gateway,
+pub(crate) async fn predict(
+    gateway: &Arc<Gateway>,
     http: &HttpRequest,
     body: PredictRequest,
 ) -> Result<HttpResponse> {
@@ -107,18 +107,18 @@ pub(crate) fn predict(
         PredictInputs::Row(row) => vec![text_of(row)?],
         PredictInputs::Batch(rows) => rows.iter().map(|row| text_of(row)).collect::<Result<_>>()?,
     };
-    let served = model(gateway, http, body.model, Task::Classification)?;
+    let served = model(gateway, http, body.model, Task::Classification).await?;
     let card = classifier(&served, &texts)?;
     let truncate = Truncate { tokens: card.tokens_max, side: body.truncation_direction };
     let truncate = body.truncate.then_some(truncate);
-    let bodies = texts.into_iter().map(|text| classification(card, text, truncate));
+    let bodies = texts.into_iter().map(|text| classification(card, text, truncate)).collect();
     let call = Texts {
         param: "inputs",
         truncation: TRUNCATION,
         metadata: body.metadata,
         store: body.store,
     };
-    let answers = call.run(gateway, http, &served, bodies)?;
+    let answers = call.run(gateway, http, &served, bodies).await?;
     let activation = body.raw_scores.then_some(Activation::Identity);
     let mut lists = predictions(card, &answers, activation, usize::MAX)?;
     let answer = match body.inputs {
@@ -131,23 +131,23 @@ pub(crate) fn predict(
 /// Classify texts or pairs.
 #[utoipa::path(post, path = "/models/{model}/predict", tag = "Hugging Face", request_body = PredictRequest,
     responses((status = 200, description = "The decision if the model has a policy, and all labels, the best first.", body = PredictAnswer)))]
-pub(crate) fn model_predict(
-    gateway: &Gateway,
+pub(crate) async fn model_predict(
+    gateway: &Arc<Gateway>,
     http: &HttpRequest,
     body: PredictRequest,
 ) -> Result<HttpResponse> {
-    predict(gateway, http, body)
+    predict(gateway, http, body).await
 }
 
 /// Rank texts with the model in the body, or the only reranker.
 #[utoipa::path(post, path = "/rerank", tag = "Hugging Face", request_body = RerankRequest,
     responses((status = 200, description = "The most relevant first.", body = Vec<Rank>)))]
-pub(crate) fn rerank(
-    gateway: &Gateway,
+pub(crate) async fn rerank(
+    gateway: &Arc<Gateway>,
     http: &HttpRequest,
     body: RerankRequest,
 ) -> Result<HttpResponse> {
-    let served = model(gateway, http, body.model, Task::Reranking)?;
+    let served = model(gateway, http, body.model, Task::Reranking).await?;
     let tokens = served.card_for(&[Task::Reranking])?.tokens_max;
     let ranking = RankingCall {
         query: &body.query,
@@ -161,7 +161,7 @@ pub(crate) fn rerank(
             store: body.store,
         },
     };
-    let ranking = ranking.run(gateway, http, &served)?;
+    let ranking = ranking.run(gateway, http, &served).await?;
     let ranks = ranking.documents.iter().map(|ranked| Rank {
         id: ranked.id.to_string(),
         index: ranked.index,
@@ -174,26 +174,26 @@ pub(crate) fn rerank(
 /// Rank texts.
 #[utoipa::path(post, path = "/models/{model}/rerank", tag = "Hugging Face", request_body = RerankRequest,
     responses((status = 200, description = "The most relevant first.", body = Vec<Rank>)))]
-pub(crate) fn model_rerank(
-    gateway: &Gateway,
+pub(crate) async fn model_rerank(
+    gateway: &Arc<Gateway>,
     http: &HttpRequest,
     body: RerankRequest,
 ) -> Result<HttpResponse> {
-    rerank(gateway, http, body)
+    rerank(gateway, http, body).await
 }
 
-fn model(
-    gateway: &Gateway,
+async fn model(
+    gateway: &Arc<Gateway>,
     http: &HttpRequest,
     in_body: Option<String>,
     task: Task,
 ) -> Result<Arc<Served>> {
     match (http.path("model"), in_body) {
-        ("", name) => gateway.catalog.get_or_only(name.as_deref(), task),
+        ("", name) => gateway.catalog.get_or_only(name.as_deref(), task).await,
         (name, Some(other)) if name != other => {
             Err(Refusal::invalid("model", "differs from the model in the path; omit it"))
         }
-        (name, _) => gateway.catalog.get(name),
+        (name, _) => gateway.catalog.get(name).await,
     }
 }
 

@@ -1,5 +1,7 @@
 //! The routes that describe the server and its models.
 
+use std::sync::Arc;
+
 use palisade_protocol::manifest::{DimSpec, InputSpec, OutputSpec};
 use palisade_protocol::tensor::Tensor;
 use palisade_requests::{Card, Column};
@@ -47,7 +49,7 @@ struct TensorMetadata {
 /// Describe the server
 #[utoipa::path(get, path = "/v2", tag = "Inference protocol",
     responses((status = 200, description = "Its name and extensions", body = ServerMetadata)))]
-pub(crate) fn server_metadata(_: &Gateway, _: &HttpRequest) -> Result<HttpResponse> {
+pub(crate) async fn server_metadata(_: &Arc<Gateway>, _: &HttpRequest) -> Result<HttpResponse> {
     let (name, version) = (env!("CARGO_PKG_NAME"), env!("CARGO_PKG_VERSION"));
     Ok(HttpResponse::json(&ServerMetadata {
         name,
@@ -59,18 +61,24 @@ pub(crate) fn server_metadata(_: &Gateway, _: &HttpRequest) -> Result<HttpRespon
 /// Check that a model is served
 #[utoipa::path(get, path = "/v2/models/{model}/ready", tag = "Inference protocol",
     responses((status = 200, description = "It is served", body = ModelReady)))]
-pub(crate) fn model_ready(gateway: &Gateway, http: &HttpRequest) -> Result<HttpResponse> {
+pub(crate) async fn model_ready(
+    gateway: &Arc<Gateway>,
+    http: &HttpRequest,
+) -> Result<HttpResponse> {
     let name = model_name(http);
-    gateway.catalog.get(name)?;
+    gateway.catalog.get(name).await?;
     Ok(HttpResponse::json(&ModelReady { name, ready: true }))
 }
 
 /// Describe the tensors of a model
 #[utoipa::path(get, path = "/v2/models/{model}", tag = "Inference protocol",
     responses((status = 200, description = "Its inputs and outputs", body = ModelMetadata)))]
-pub(crate) fn model_metadata(gateway: &Gateway, http: &HttpRequest) -> Result<HttpResponse> {
+pub(crate) async fn model_metadata(
+    gateway: &Arc<Gateway>,
+    http: &HttpRequest,
+) -> Result<HttpResponse> {
     let name = model_name(http);
-    let manifest = gateway.catalog.manifest(name)?;
+    let manifest = gateway.catalog.manifest(name).await?;
     let length = |dim: &DimSpec| match dim {
         DimSpec::Fixed(length) => i64::try_from(*length).unwrap_or(-1),
         _ => -1,

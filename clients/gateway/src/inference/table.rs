@@ -14,7 +14,7 @@ use crate::tables::{check_count, named};
 const VALUE_BYTES: usize = 256;
 
 /// `inputs` are one tensor for each column, or a single matrix with all columns.
-pub(super) fn rows(
+pub(super) async fn rows(
     http: &HttpRequest,
     table: &Table,
     inputs: Vec<(Option<String>, Array)>,
@@ -23,7 +23,7 @@ pub(super) fn rows(
     let length = usize::try_from(count).unwrap_or(usize::MAX);
     check_count("inputs", length)?;
     let width = table.columns.len();
-    http.reserve(length * width.max(inputs.len()) * VALUE_BYTES)?;
+    http.reserve(length * width.max(inputs.len()) * VALUE_BYTES).await?;
     if let [(_, matrix)] = &inputs[..]
         && matrix.dims == [count, width as u64]
     {

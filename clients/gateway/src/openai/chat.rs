@@ -3,6 +3,7 @@
 mod message;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use palisade_requests::{Chat, Json, Logprobs};
 use serde::Serialize;
@@ -108,8 +109,8 @@ struct MessageDelta {
         (Envelope<ChatChunkChoice> = "text/event-stream"),
     )))
 )]
-pub(crate) fn chat(
-    gateway: &Gateway,
+pub(crate) async fn chat(
+    gateway: &Arc<Gateway>,
     http: &HttpRequest,
     mut body: ChatRequest,
 ) -> Result<HttpResponse> {
@@ -128,10 +129,10 @@ pub(crate) fn chat(
     let chat = Chat {
         tools: tools::read(body.tools, body.tool_choice, body.parallel_tool_calls)?,
         variables: body.chat_template_kwargs,
-        ..message::read_all(http, body.messages)?.into()
+        ..message::read_all(http, body.messages).await?.into()
     };
-    let model = Generator::open(gateway, http, &body.model, CHAT_NAMES)?;
-    let reply = model.chat(chat, &settings)?;
+    let model = Generator::open(gateway, http, &body.model, CHAT_NAMES).await?;
+    let reply = model.chat(chat, &settings).await?;
 
     let finish_reason = match (reply.is_complete(), reply.generated.tool_calls.len()) {
         (false, _) => FinishReason::Length,

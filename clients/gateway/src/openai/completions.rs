@@ -1,5 +1,7 @@
 //! `POST /v1/completions`: continues or scores prompts without the chat template.
 
+use std::sync::Arc;
+
 use palisade_requests::{Generated, Logprobs, Prompt};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -59,8 +61,8 @@ struct CompletionChoice {
         (Envelope<CompletionChoice> = "text/event-stream"),
     )))
 )]
-pub(crate) fn completions(
-    gateway: &Gateway,
+pub(crate) async fn completions(
+    gateway: &Arc<Gateway>,
     http: &HttpRequest,
     mut body: CompletionRequest,
 ) -> Result<HttpResponse> {
@@ -79,8 +81,8 @@ pub(crate) fn completions(
         body.echo && (body.logprobs.is_some() || settings.max_tokens == Some(0) || needs_tokens);
     settings.logprobs =
         body.logprobs.or(prompt.then_some(0)).map(|alternatives| Logprobs { alternatives, prompt });
-    let model = Generator::open(gateway, http, &body.model, NAMES)?;
-    let answers = model.generate(prompts.clone(), &settings)?;
+    let model = Generator::open(gateway, http, &body.model, NAMES).await?;
+    let answers = model.generate(prompts.clone(), &settings).await?;
 
     let choice = |(index, (prompt, answer)): (usize, (Prompt, &Reply))| {
         let Generated { text, input, logprobs: scored, .. } = &answer.generated;

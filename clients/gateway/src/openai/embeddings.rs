@@ -1,5 +1,7 @@
 //! `POST /v1/embeddings`.
 
+use std::sync::Arc;
+
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use palisade_requests::{Card, RequestBody, Side, Task};
@@ -38,7 +40,7 @@ pub(crate) struct EmbeddingRequest {
     truncation_side: Side,
     #[serde(default)]
     metadata: Metadata,
-    /// Whether the gateway keeps the proofs, with their texts, on disk.
+    /// Whether the database keeps the texts and their answers.
     store: Option<bool>,
     /// Accepted for compatibility, and ignored.
     #[serde(rename = "user")]
@@ -86,22 +88,22 @@ struct EmbeddingUsage {
 /// Embed texts.
 #[utoipa::path(post, path = "/v1/embeddings", tag = "OpenAI", request_body = EmbeddingRequest,
     responses((status = 200, description = "A vector for each text.", body = EmbeddingList)))]
-pub(crate) fn embeddings(
-    gateway: &Gateway,
+pub(crate) async fn embeddings(
+    gateway: &Arc<Gateway>,
     http: &HttpRequest,
     body: EmbeddingRequest,
 ) -> Result<HttpResponse> {
     let texts = read_texts(&body.input)?;
-    let served = gateway.catalog.get(&body.model)?;
+    let served = gateway.catalog.get(&body.model).await?;
     let card = served.card_for(&[Task::Embedding])?;
     let kept = kept_dimensions(card, body.dimensions)?;
     let to_length =
         |tokens| truncate_to(card, "truncate_prompt_tokens", tokens, body.truncation_side);
     let truncate = body.truncate_prompt_tokens.map(to_length).transpose()?;
-    let bodies = texts.into_iter().map(|text| RequestBody::Embedding { text, truncate });
+    let bodies = texts.into_iter().map(|text| RequestBody::Embedding { text, truncate }).collect();
     let truncation = "truncate_prompt_tokens to -1";
     let call = Texts { param: "input", truncation, metadata: body.metadata, store: body.store };
-    let answers = call.run(gateway, http, &served, bodies)?;
+    let answers = call.run(gateway, http, &served, bodies).await?;
 
     let inputs = answers.iter().filter_map(|answer| answer.response.input());
     let tokens = inputs.map(|input| u64::from(input.tokens)).sum();
@@ -117,7 +119,7 @@ pub(crate) fn embeddings(
         id: answers[0].id.short(),
         object: "list",
         model: body.model,
-        system_fingerprint: served.model.root().to_string(),
+        system_fingerprint: served.root.to_string(),
         data: data.collect(),
         usage: EmbeddingUsage { prompt_tokens: tokens, total_tokens: tokens },
     };

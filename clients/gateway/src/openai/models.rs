@@ -1,5 +1,7 @@
 //! `/v1/models`: the models that the gateway serves.
 
+use std::sync::Arc;
+
 use palisade_requests::{Card, Policy, Row};
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -45,21 +47,26 @@ struct ModelList {
 /// List the models
 #[utoipa::path(get, path = "/v1/models", tag = "OpenAI",
     responses((status = 200, description = "All models that are served", body = ModelList)))]
-pub(crate) fn models(gateway: &Gateway, _: &HttpRequest) -> Result<HttpResponse> {
-    let models = gateway.catalog.list().into_iter().chain(gateway.catalog.listings());
-    let data = models.map(|model| describe(gateway, model)).collect();
+pub(crate) async fn models(gateway: &Arc<Gateway>, _: &HttpRequest) -> Result<HttpResponse> {
+    let mut models = gateway.catalog.list();
+    models.extend(gateway.catalog.listings().await?);
+    let mut data = Vec::new();
+    for model in models {
+        data.push(describe(gateway, model).await);
+    }
     Ok(HttpResponse::json(&ModelList { object: "list", data }))
 }
 
 /// Describe a model
 #[utoipa::path(get, path = "/v1/models/{model}", tag = "OpenAI",
     responses((status = 200, description = "The model", body = ModelObject)))]
-pub(crate) fn model(gateway: &Gateway, http: &HttpRequest) -> Result<HttpResponse> {
-    Ok(HttpResponse::json(&describe(gateway, gateway.catalog.find(http.path("model"))?)))
+pub(crate) async fn model(gateway: &Arc<Gateway>, http: &HttpRequest) -> Result<HttpResponse> {
+    let model = gateway.catalog.find(http.path("model")).await?;
+    Ok(HttpResponse::json(&describe(gateway, model).await))
 }
 
-fn describe(gateway: &Gateway, model: Entry) -> ModelObject {
-    let manifest = gateway.catalog.manifest(&model.name).ok();
+async fn describe(gateway: &Arc<Gateway>, model: Entry) -> ModelObject {
+    let manifest = gateway.catalog.manifest_of(&model).await.ok();
     let card = manifest.as_ref().and_then(|manifest| Card::from_bytes(&manifest.card));
     ModelObject {
         id: model.name,

@@ -69,7 +69,7 @@ macro_rules! generation_request {
             truncate_prompt_tokens: Option<i64>,
             #[serde(default)]
             metadata: crate::metadata::Metadata,
-            /// Whether the gateway keeps the proof, with its text, on disk.
+            /// Whether the database keeps the text and its answer.
             store: Option<bool>,
             /// Sends the answer as server-sent events. They begin only when the whole answer has
             /// been verified.

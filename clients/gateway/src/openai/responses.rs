@@ -5,6 +5,8 @@ mod input;
 mod output;
 mod parameters;
 
+use std::sync::Arc;
+
 use palisade_requests::Chat;
 
 use self::events::ResponseEvent;
@@ -32,19 +34,20 @@ const NAMES: Names = Names {
         (ResponseEvent = "text/event-stream"),
     )))
 )]
-pub(crate) fn responses(
-    gateway: &Gateway,
+pub(crate) async fn responses(
+    gateway: &Arc<Gateway>,
     http: &HttpRequest,
     mut body: ResponsesRequest,
 ) -> Result<HttpResponse> {
     let (settings, tools) = (body.settings()?, body.tools()?);
-    let messages = input::read(http, body.instructions.clone(), body.input.take())?;
+    let messages = input::read(http, body.instructions.clone(), body.input.take()).await?;
     let chat = Chat {
         tools,
         variables: std::mem::take(&mut body.chat_template_kwargs),
         ..messages.into()
     };
-    let reply = Generator::open(gateway, http, &body.model, NAMES)?.chat(chat, &settings)?;
+    let reply =
+        Generator::open(gateway, http, &body.model, NAMES).await?.chat(chat, &settings).await?;
 
     let (job, outcome) = (reply.id.job, Outcome::of(&reply));
     body.store = Some(gateway.payer.stores(body.store));
@@ -53,6 +56,7 @@ pub(crate) fn responses(
     let mut response = HttpResponse::json(&object);
     if is_stream {
         http.reserve(events::COPIES * response.body.len())
+            .await
             .map_err(|refusal| refusal.of_job(job))?;
         response = events::stream(object);
     }

@@ -154,16 +154,18 @@ pub(crate) fn calls_of(reply: &Reply) -> Vec<ToolCall> {
     calls.collect()
 }
 
+/// Call this before [`earlier_call`], because the limits on a body do not count the values inside a string.
+pub(crate) async fn reserve_arguments(http: &HttpRequest, arguments: &str) -> Result<()> {
+    http.reserve(decoded_bytes_max(arguments.as_bytes(), None)?).await
+}
+
 /// A call in an earlier message, whose path in the body is `param`.
 pub(crate) fn earlier_call(
-    http: &HttpRequest,
     param: &str,
     id: String,
     name: String,
     arguments: &str,
 ) -> Result<requests::ToolCall> {
-    // The limits on a body do not count the values inside a string.
-    http.reserve(decoded_bytes_max(arguments.as_bytes(), None)?)?;
     match serde_json::from_str(if arguments.is_empty() { "{}" } else { arguments }) {
         Ok(arguments @ Json::Object(_)) => Ok(requests::ToolCall { id, name, arguments }),
         _ => Err(Refusal::invalid(param, "`arguments` must be a string with a JSON object")),

@@ -1,47 +1,61 @@
-//! [`Call`]: one call of an API, which becomes requests, and those become the orders of the SDK.
+//! [`Call`]: one call of an API, which becomes requests, and those become orders.
 //!
 //! ```text
-//! check all requests -> reserve memory -> split into orders -> gather, or reserve money -> run
+//! check all requests -> reserve memory -> read earlier attempts -> join the queue, or split into orders -> answer
+//!                                                  ^------------ if another job has the requests -'
 //! ```
 //! Everything that can be refused is refused before the first job is paid.
 
-use palisade_protocol::job::JobSecret;
-use palisade_protocol::units::{Amount, Fuel};
-use palisade_requests::{Request, Response, Task};
-use palisade_sdk::{JobOrder, PriorityFee, SentJob, TrialRun};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
 
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use palisade_clock::Deadline;
+use palisade_keystore::format::random;
+use palisade_protocol::digest::JobId;
+use palisade_protocol::units::{Amount, Fuel};
+use palisade_records::{self as records, CallEnd, Claim, JobState, Storage};
+use palisade_requests::{Request, RequestError, Response, Task};
+use palisade_sdk::SubmittedJob;
+use tokio::sync::oneshot;
+
+use super::earlier::{Progress, still_open};
+use super::order::{Order, OrderOutcome, Paid, Remedy, Setback, Share, Terms, quote_all};
+use super::origin::{Arrival, History, Origin, Salt};
 use super::output_memory::OutputMemory;
-use super::record::{JobKey, Origin};
-use super::run::{Planned, Run};
-use super::shared_job::Fate;
-use super::{Retention, Salt};
-use crate::Gateway;
+use super::queue::Size;
+use super::{run_order, run_quoted, task_ended};
 use crate::catalog::Served;
-use crate::error::{Refusal, Result};
+use crate::error::{Code, Refusal, Result};
 use crate::faults::Fault;
 use crate::fields::Fields;
 use crate::metadata::with_header_reference;
+use crate::metrics::Counted;
 use crate::receipt::Finished;
 use crate::request::HttpRequest;
 use crate::request_id::RequestId;
+use crate::{Gateway, blocking};
 
+/// The most jobs of one call that run at once.
+const CALL_JOBS_MAX: usize = 8;
+/// How often a call reads the database again after a [`Setback`], before its caller gets that.
+const REREADS_MAX: usize = 8;
+/// How long a retry waits for a job that another attempt has left open. Such a job can stay open for ever.
+const OPEN_JOB_WAIT: Duration = Duration::from_secs(900);
+/// As [`OPEN_JOB_WAIT`], for a job that a node has rejected, and whose nonce the retry could not get.
+const REJECTED_JOB_WAIT: Duration = Duration::from_secs(10);
+
+#[derive(Clone)]
 pub(crate) struct Call<'a> {
-    gateway: &'a Gateway,
+    pub(super) gateway: &'a Arc<Gateway>,
     http: &'a HttpRequest,
-    served: &'a Served,
+    served: &'a Arc<Served>,
     fields: Fields<'a>,
-    origin: Origin,
     terms: Terms,
-}
-
-/// What the caller may choose for each job, within the gateway's limits.
-#[derive(Clone, Copy, Default)]
-pub(crate) struct Terms {
-    /// `None` leaves it to the SDK.
-    pub(crate) fuel_limit: Option<Fuel>,
-    pub(crate) max_price: Option<Amount>,
-    /// `None` stands for the gateway's `--priority-fee`.
-    pub(crate) priority_fee: Option<PriorityFee>,
+    origin: Origin,
+    history: History,
 }
 
 /// A verified response, which is not an error.
@@ -50,19 +64,59 @@ pub(crate) struct Answer {
     pub(crate) response: Response,
 }
 
+/// What a call may do about requests that have no answer yet.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Payment {
+    /// It may share a job with other calls.
+    Shared,
+    /// It has jobs of its own.
+    Alone,
+    /// As `Alone`, but a job that has failed is reported, because the caller has asked for the end of that job.
+    Collect,
+}
+
+/// The checked requests of a call, and the memory for their responses.
+#[derive(Clone)]
+pub(super) struct Work {
+    requests: Arc<Vec<Request>>,
+    memory: Arc<OutputMemory>,
+}
+
+/// The job that [`Call::send`] has paid for, or has found.
+pub(crate) enum Sent {
+    New(Box<SubmittedJob>),
+    Earlier(JobId),
+}
+
 impl<'a> Call<'a> {
     /// Begins a call, or joins it if this is a retry. `store` is the caller's field of that name.
-    pub(crate) fn begin(
-        gateway: &'a Gateway,
+    pub(crate) async fn begin(
+        gateway: &'a Arc<Gateway>,
         http: &'a HttpRequest,
-        served: &'a Served,
+        served: &'a Arc<Served>,
         store: Option<bool>,
         fields: Fields<'a>,
     ) -> Result<Self> {
-        let retention =
-            if gateway.payer.stores(store) { Retention::Disk } else { Retention::Memory };
-        let origin = http.attempt().begin(retention)?;
-        Ok(Self { gateway, http, served, fields, origin, terms: Terms::default() })
+        let identity = &http.attempt().identity;
+        let record = records::Call {
+            key: identity.key(&gateway.payer.client.genesis().chain_id, served.key),
+            is_idempotent: identity.has_idempotency_key,
+            fingerprint: identity.fingerprint(served.key),
+            salt: random()?,
+            created: palisade_clock::wall(),
+        };
+        let storage = if gateway.payer.stores(store) { Storage::Stored } else { Storage::Unstored };
+        let mut call = Self {
+            gateway,
+            http,
+            served,
+            fields,
+            terms: Terms::default(),
+            origin: Origin { call: record, storage },
+            history: History::default(),
+        };
+        call.reread().await?;
+        Ok(call)
     }
 
     pub(crate) fn with_terms(self, terms: Terms) -> Self {
@@ -70,135 +124,324 @@ impl<'a> Call<'a> {
     }
 
     /// A retry gets the same salt, and must make the same requests of it.
-    pub(crate) fn salt(&self) -> &Salt {
-        &self.origin.salt
+    pub(crate) fn salt(&self) -> Salt {
+        self.origin.salt()
     }
 
-    /// Returns an answer for each request, in the same order. It pays for no job that an earlier
-    /// attempt has signed.
-    pub(crate) fn run(&self, requests: &[Request]) -> Result<Vec<Answer>> {
-        let Self { gateway: Gateway { payer, .. }, http, served, fields, origin, .. } = *self;
-        let requests = with_header_reference(http, requests)?;
-        let (orders, memory) = self.prepare(&requests)?;
-        self.inject_fault(&orders, |_| true)?;
-        let read = |at, finished: Finished| {
-            let response = finished.answer(at, fields)?;
+    /// Returns an answer for each request, in the same order. It pays only for requests that no earlier attempt
+    /// has put into a job.
+    pub(crate) async fn run(&self, requests: &[Request]) -> Result<Vec<Answer>> {
+        let requests = with_header_reference(self.http, requests).await?.into_owned();
+        let work = self.prepare(requests, |_| true).await?;
+        let paid = self.clone().complete(&work, Payment::Shared).await?;
+        let read = |(at, finished): (usize, Finished)| {
+            let response = finished.answer(at, self.fields)?;
             Ok(Answer { id: RequestId::of(&finished.proof), response })
         };
-        let fate = match &orders[..] {
-            [order] if self.terms.fuel_limit.is_none() => {
-                payer.gather(http.attempt(), origin, served, order)?
-            }
-            _ => Fate::ALONE,
-        };
-        let answers = match fate {
-            Fate::Answered(all) => {
-                all.into_iter().enumerate().map(|(at, one)| read(at, one)).collect::<Result<_>>()?
-            }
-            Fate::Alone { superseded, _running } => {
-                let answers = self.start(&orders, memory).and_then(|run| run.all(&orders, read));
-                if answers.as_ref().err().is_none_or(Refusal::is_paid_failure) {
-                    superseded.into_iter().try_for_each(|id| payer.proofs.delete(id))?;
-                }
-                answers?
-            }
-        };
-        let ids: Vec<RequestId> = answers.iter().map(|answer| answer.id).collect();
-        payer.proofs.add_call(&ids, origin.retention)?;
-        Ok(answers)
+        paid.finished.into_iter().enumerate().map(read).collect()
     }
 
-    /// As [`Self::run`], for a caller that gets the proofs and the costs, and therefore jobs of its own.
-    /// A response may be an error.
-    pub(crate) fn prove(&self, requests: &[Request]) -> Result<Vec<Finished>> {
-        let (orders, memory) = self.prepare(requests)?;
-        self.inject_fault(&orders, |_| true)?;
-        self.start(&orders, memory)?.all(&orders, |_, finished| Ok(finished))
+    /// As [`Self::run`], for a caller that gets the proofs and the cost of all attempts, and therefore jobs of
+    /// its own. A response may be an error.
+    pub(crate) async fn prove(self, requests: Vec<Request>) -> Result<(Vec<Finished>, Amount)> {
+        let work = self.prepare(requests, |_| true).await?;
+        let paid = self.complete(&work, Payment::Alone).await?;
+        Ok((paid.finished, paid.cost))
     }
 
-    /// What the jobs with these proofs have cost, with their fees and the attempts before them.
-    pub(crate) fn cost(&self, all: &[Finished]) -> Amount {
-        let cost = |job| {
-            let last = all.iter().find(|one| one.proof.statement().job == job)?;
-            Some(
-                last.proof
-                    .statement()
-                    .cost_max
-                    .saturating_add(last.fee)
-                    .saturating_add(last.earlier_cost),
-            )
-        };
-        self.http
-            .attempt()
-            .last_jobs()
-            .into_iter()
-            .filter_map(cost)
-            .fold(Amount::ZERO, Amount::saturating_add)
-    }
-
-    /// Pays for the first job. A later attempt at the same call gets the results.
-    pub(crate) fn send(&self, requests: &[Request]) -> Result<SentJob> {
-        self.http.attempt().leave_open();
-        let (orders, memory) = self.prepare(requests)?;
-        self.inject_fault(&orders, |fault| !fault.concerns_result())?;
-        self.start(&orders, memory)?.send(&orders[0])
-    }
-
-    /// Whether an earlier attempt has signed a job for these requests.
-    pub(crate) fn is_signed(&self, requests: &[Request]) -> Result<bool> {
-        Ok(self.http.attempt().recorded_job(self.split(requests)?[0].job_key).is_some())
-    }
-
-    /// Fails if a test has asked for a fault that `applies` to this call.
-    fn inject_fault(&self, orders: &[Planned<'_>], applies: fn(&Fault) -> bool) -> Result<()> {
-        let (Gateway { payer, faults, .. }, attempt) = (self.gateway, self.http.attempt());
-        let fault = *self.http.fault.get_or_init(|| faults.take(applies));
-        let (Some(fault), Some(first)) = (fault, orders.first()) else { return Ok(()) };
-        payer.inject(fault, attempt, first, || {
-            let run = Run::new(payer, attempt, self.origin, orders, None)?;
-            Ok(run.all(orders, |_, finished| Ok(finished))?.remove(0))
-        })
-    }
-
-    fn prepare<'r>(
-        &'r self,
-        requests: &'r [Request],
-    ) -> Result<(Vec<Planned<'r>>, OutputMemory<'a>)> {
-        self.gateway.checks.check_all(self.served, requests, self.fields)?;
-        let memory = OutputMemory::expect(self.http, self.served.card.as_ref(), requests)?;
-        Ok((self.split(requests)?, memory))
-    }
-
-    fn start(&self, orders: &[Planned<'_>], memory: OutputMemory<'a>) -> Result<Run<'a>> {
-        Run::new(&self.gateway.payer, self.http.attempt(), self.origin, orders, Some(memory))
-    }
-
-    fn split<'r>(&'r self, requests: &'r [Request]) -> Result<Vec<Planned<'r>>> {
-        let (payer, served) = (&self.gateway.payer, self.served);
-        // The requests of a job run in turn, and generating takes long.
-        let groups = if requests.len() == 1 || served.task() == Task::Generation {
-            requests.chunks(1).collect()
-        } else {
-            payer.client.split(&served.model, requests).map_err(|problem| payer.explain(problem))?
-        };
-        let (mut orders, mut first) = (Vec::new(), 0);
-        for group in groups {
-            orders.push(self.plan(first, group));
-            first += group.len();
+    /// As [`Self::prove`], after [`Self::send`].
+    pub(crate) async fn collect(self, requests: Vec<Request>) -> Result<(Vec<Finished>, Amount)> {
+        if self.history.claims.is_empty() {
+            let text =
+                "the gateway no longer knows this request; palisade job watch JOB asks the nodes";
+            return Err(Refusal::new(Code::AnswerNotStored, text));
         }
-        Ok(orders)
+        let work = self.prepare(requests, |_| true).await?;
+        let paid = self.complete(&work, Payment::Collect).await?;
+        Ok((paid.finished, paid.cost))
     }
 
-    fn plan<'r>(&'r self, first: usize, requests: &'r [Request]) -> Planned<'r> {
-        let Gateway { payer, trials, .. } = self.gateway;
-        let mut order = JobOrder::new(&self.served.model, requests);
-        order.fuel_limit = self.terms.fuel_limit;
-        // The reservation enforces the gateway's own limits. As `max_price`, a lying node could claim
-        // all of them as the priority fee.
-        order.max_price = self.terms.max_price;
-        order.priority_fee = self.terms.priority_fee.unwrap_or(payer.limits.priority_fee);
-        order.trial = self.served.has_trials.then_some(trials as &dyn TrialRun);
-        let secret = JobSecret(self.salt().derive(&format!("job {first}")));
-        Planned { job_key: JobKey::of(&order, &secret), order, secret, first }
+    /// Pays for the first order, and returns once a node has its job. The order goes on, and a later attempt at
+    /// the same call gets the results.
+    pub(crate) async fn send(self, requests: Vec<Request>) -> Result<Sent> {
+        let attempt = self.http.attempt();
+        attempt.leave_open();
+        let work = self.prepare(requests, |fault| !fault.concerns_result()).await?;
+        let may_run =
+            |claim: &&Claim| claim.requests.start == 0 && claim.state != JobState::Rejected;
+        if let Some(claim) = self.history.claims.iter().rfind(may_run) {
+            self.gateway.payer.recoveries.advance(self.gateway, claim.job).await?;
+            return Ok(Sent::Earlier(claim.job));
+        }
+        let mut orders = self.orders_of_all(&work).await?;
+        let is_only_order = orders.len() == 1;
+        let mut order = orders.swap_remove(0);
+        let (sender, submitted) = oneshot::channel();
+        order.on_submitted = Some(sender);
+        let gateway = self.gateway.clone();
+        let origin = self.origin;
+        let turn = attempt.turn.clone();
+        let running = tokio::spawn(async move {
+            let result = run_order(&gateway, order).await.result;
+            // The SDK has tried all that it could, so the next attempt must not raise any limit again.
+            if result.is_ok() && is_only_order && origin.call.is_idempotent {
+                gateway.payer.calls.end(&origin, CallEnd::Delivered(palisade_clock::wall()));
+            }
+            drop(turn);
+            result.err()
+        });
+        match submitted.await {
+            Ok(job) => Ok(Sent::New(Box::new(job))),
+            Err(error) => match running.await.map_err(task_ended)? {
+                Some(setback) => Err(setback.refusal),
+                None => Err(task_ended(error)),
+            },
+        }
+    }
+
+    /// Also fails if a test has asked for a fault that `applies` to this call.
+    async fn prepare(&self, requests: Vec<Request>, applies: fn(&Fault) -> bool) -> Result<Work> {
+        self.gateway.checks.check_all(self.served, &requests, self.fields).await?;
+        let memory = OutputMemory::expect(self.http, self.served.card.as_ref(), &requests).await?;
+        let work = Work { requests: Arc::new(requests), memory: Arc::new(memory) };
+        let fault = *self.http.fault.get_or_init(|| self.gateway.faults.take(applies));
+        if let Some(fault) = fault.filter(|_| !work.requests.is_empty()) {
+            Box::pin(self.inject(fault, &work)).await?;
+        }
+        Ok(work)
+    }
+
+    async fn reread(&mut self) -> Result<()> {
+        let payer = &self.gateway.payer;
+        let attempt = self.http.attempt();
+        let arrival =
+            Arrival { time: attempt.arrived, is_marked_retry: attempt.identity.is_marked_retry };
+        let stored = payer.calls.find(self.origin.call.key).await?;
+        self.history = self.origin.join(stored, arrival, payer.limits.retry_window)?;
+        attempt.set_origin(self.origin);
+        Ok(())
+    }
+
+    /// Gets a response for each request: from earlier attempts where it can, and otherwise from new jobs.
+    async fn complete(mut self, work: &Work, mut payment: Payment) -> Result<Paid> {
+        let mut rereads = 0;
+        loop {
+            Box::pin(self.wait_for_jobs(JobState::Open, OPEN_JOB_WAIT)).await?;
+            let count = work.requests.len();
+            let read =
+                Progress::read(self.gateway, &self.origin, &self.history, count, &work.memory);
+            let progress = Box::pin(read).await?;
+            if rereads == 0 {
+                self.gateway.metrics.joined.inc_by(progress.costs.len() as u64);
+            }
+            let setback = match self.pay_for_rest(work, progress, payment).await {
+                Ok(paid) => return Ok(paid),
+                Err(setback) => setback,
+            };
+            if setback.remedy == Remedy::None || rereads == REREADS_MAX {
+                return Err(setback.refusal);
+            }
+            rereads += 1;
+            self.reread().await?;
+            // The last tries are alone, so that a call never fails because of the claims of others.
+            let is_unlucky = payment == Payment::Shared && rereads > REREADS_MAX / 2;
+            if setback.remedy == Remedy::RunAlone || is_unlucky {
+                payment = Payment::Alone;
+            }
+            if setback.remedy == Remedy::Reread && rereads > 1 {
+                // A new job can replace a rejected one only by taking its nonce, and that has failed. The first
+                // refusal may have been about another call in a shared job.
+                Box::pin(self.wait_for_jobs(JobState::Rejected, REJECTED_JOB_WAIT)).await?;
+            }
+        }
+    }
+
+    /// Waits until no job of the call is in this state.
+    async fn wait_for_jobs(&mut self, state: JobState, timeout: Duration) -> Result<()> {
+        let deadline = Deadline::after(timeout);
+        loop {
+            let mut claims = self.history.claims.iter();
+            let Some(job) = claims.find(|claim| claim.state == state).map(|claim| claim.job) else {
+                return Ok(());
+            };
+            if deadline.passed() {
+                return Err(still_open(job));
+            }
+            let _waiting = Counted::new(&self.gateway.metrics.waiting);
+            self.gateway.payer.recoveries.advance(self.gateway, job).await?;
+            self.reread().await?;
+        }
+    }
+
+    async fn pay_for_rest(
+        &self,
+        work: &Work,
+        mut progress: Progress,
+        payment: Payment,
+    ) -> Result<Paid, Setback> {
+        // A call that has ended is answered in the same way again, which must cost nothing.
+        let has_ended = self.history.end.is_some();
+        if (has_ended || payment == Payment::Collect)
+            && let Some(refusal) = progress.failure(self.gateway).await?
+        {
+            return Err(refusal.into());
+        }
+        let may_raise_limits = !has_ended && self.terms.fuel_limit.is_none();
+        let needs_job = |at: &usize| match &progress.finished[*at] {
+            Some(finished) => may_raise_limits && finished.exceeded_limit().is_some(),
+            None => true,
+        };
+        let positions: Vec<_> = (0..work.requests.len()).filter(needs_job).collect();
+        let mut cost = progress.cost();
+        if !positions.is_empty() {
+            if has_ended {
+                let text = "this request has ended, and replaying it would need a new job; send it \
+                            with a new Idempotency-Key to pay for that";
+                return Err(Refusal::new(Code::AnswerNotStored, text).into());
+            }
+            let paid = self.pay(work, &progress, positions.clone(), payment).await;
+            let paid = paid.map_err(|mut setback| {
+                let earlier = progress.costs.keys().next().map(|job| RequestId::from(*job));
+                setback.refusal.id = setback.refusal.id.or(earlier);
+                setback
+            })?;
+            cost = cost.saturating_add(paid.cost);
+            for (at, mut finished) in positions.into_iter().zip(paid.finished) {
+                finished.earlier_cost = finished.earlier_cost.saturating_add(progress.spent[at]);
+                progress.finished[at] = Some(finished);
+            }
+        }
+        Ok(Paid { finished: progress.finished.into_iter().flatten().collect(), cost })
+    }
+
+    /// Returns the responses to the requests at these positions.
+    async fn pay(
+        &self,
+        work: &Work,
+        progress: &Progress,
+        positions: Vec<usize>,
+        payment: Payment,
+    ) -> Result<Paid, Setback> {
+        let payer = &self.gateway.payer;
+        let share = self.share(work, positions, progress.costs.keys().copied().collect());
+        let params = payer.params().await?;
+        // The input of a shared job is in the database while it runs.
+        let may_share = payment == Payment::Shared
+            && self.origin.storage == Storage::Stored
+            && self.terms.fuel_limit.is_none()
+            && progress.finished.iter().all(Option::is_none);
+        if let Some(card) = self.served.card.as_ref().filter(|_| may_share)
+            && let Some(size) = Size::if_small(card, &work.requests, &params)
+        {
+            let outcome = payer.queues.run(self.gateway, self.served, share, size).await;
+            return self.note_timing(outcome);
+        }
+        let mut terms = self.terms;
+        let spent = share.positions.iter().map(|at| progress.spent[*at]).max().unwrap_or_default();
+        terms.max_price = terms.max_price.map(|limit| limit.saturating_sub(spent));
+        // The SDK would begin with the estimate that was too low.
+        if let [at] = share.positions[..]
+            && let Some(needed) = progress.finished[at].as_ref().and_then(|it| self.fuel_for(it))
+            && needed <= params.job_fuel_max
+        {
+            terms.fuel_limit = Some(needed);
+        }
+        let orders = self.orders(work, share, terms).await?;
+        Box::pin(self.run_all(orders)).await
+    }
+
+    /// The fuel limit of a job for only this request, if its response says what it needs.
+    fn fuel_for(&self, finished: &Finished) -> Option<Fuel> {
+        let RequestError::FuelExhausted { needed } = finished.exceeded_limit()? else {
+            return None;
+        };
+        let setup = self.served.card.as_ref()?.fuel.setup;
+        Some(Fuel(needed?.saturating_add(setup)).rounded_up())
+    }
+
+    /// Runs a few orders at a time. After a failure no further one begins, and those that run are waited for.
+    async fn run_all(&self, mut orders: Vec<Order>) -> Result<Paid, Setback> {
+        if orders.len() == 1 {
+            return self.note_timing(run_order(self.gateway, orders.remove(0)).await);
+        }
+        let gateway = self.gateway.clone();
+        let quoted = blocking::on_nodes(move || quote_all(&gateway, orders)).await??;
+        let mut waiting = quoted.into_iter().enumerate();
+        let start = |(at, order)| async move { (at, run_quoted(self.gateway, order).await) };
+        let mut running: FuturesUnordered<_> =
+            waiting.by_ref().take(CALL_JOBS_MAX).map(start).collect();
+        let mut results = BTreeMap::new();
+        while let Some((at, outcome)) = running.next().await {
+            results.insert(at, self.note_timing(outcome));
+            if results.values().all(Result::is_ok) {
+                running.extend(waiting.next().map(start));
+            }
+        }
+        let mut all = Paid { finished: Vec::new(), cost: Amount::ZERO };
+        for result in results.into_values() {
+            let paid = result?;
+            all.finished.extend(paid.finished);
+            all.cost = all.cost.saturating_add(paid.cost);
+        }
+        Ok(all)
+    }
+
+    fn note_timing(&self, outcome: OrderOutcome) -> Result<Paid, Setback> {
+        self.http.attempt().set_timing(outcome.timing);
+        outcome.result
+    }
+
+    fn share(&self, work: &Work, positions: Vec<usize>, ended_jobs: Vec<JobId>) -> Share {
+        Share { origin: self.origin, requests: work.requests.clone(), positions, ended_jobs }
+    }
+
+    /// The orders of a call that has no responses yet.
+    pub(super) async fn orders_of_all(&self, work: &Work) -> Result<Vec<Order>> {
+        let share = self.share(work, (0..work.requests.len()).collect(), Vec::new());
+        self.orders(work, share, self.terms).await
+    }
+
+    /// Divides requests into orders that each fit one job.
+    async fn orders(&self, work: &Work, share: Share, terms: Terms) -> Result<Vec<Order>> {
+        // The requests of a job run in turn, and generating takes long.
+        let lengths = if share.positions.len() == 1 || self.served.task() == Task::Generation {
+            vec![1; share.positions.len()]
+        } else {
+            let gateway = self.gateway.clone();
+            let served = self.served.clone();
+            let share = share.clone();
+            let split = move || {
+                let requests = share.selected();
+                let parts = gateway.payer.client.split(&served.model, &requests);
+                let parts = parts.map_err(|problem| gateway.payer.explain(problem))?;
+                Ok::<_, Refusal>(parts.iter().map(|part| part.len()).collect())
+            };
+            blocking::on_nodes(split).await??
+        };
+        let mut positions = share.positions.iter().copied();
+        let order = |length| Order {
+            served: self.served.clone(),
+            shares: vec![self.share(
+                work,
+                positions.by_ref().take(length).collect(),
+                share.ended_jobs.clone(),
+            )],
+            terms,
+            memory: Some(work.memory.clone()),
+            on_submitted: None,
+        };
+        Ok(lengths.into_iter().map(order).collect())
+    }
+
+    /// Runs the call for a fault that comes after the payment, and returns its first response.
+    pub(super) async fn run_for_fault(&self, work: &Work) -> Result<Finished> {
+        Ok(self.clone().complete(work, Payment::Alone).await?.finished.swap_remove(0))
+    }
+
+    /// The same call under a key that no retry has.
+    pub(super) fn detached(&self) -> Result<Self> {
+        let call = records::Call { key: random()?, is_idempotent: false, ..self.origin.call };
+        let origin = Origin { call, ..self.origin };
+        Ok(Self { origin, history: History::default(), ..self.clone() })
     }
 }

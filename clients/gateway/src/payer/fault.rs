@@ -4,54 +4,57 @@
 use palisade_api::jobs::{FailureReason, JobStatus};
 use palisade_api::{ErrorCode, Problem};
 use palisade_protocol::units::Amount;
-use palisade_sdk::JobOrder;
+use palisade_sdk::Quote;
 
-use super::run::Planned;
-use super::{Attempt, Payer};
+use super::call::{Call, Work};
+use super::meter::{check_daily_limit, check_request_limit};
+use crate::blocking;
 use crate::error::{Refusal, Result};
 use crate::faults::Fault;
 use crate::receipt::{Finished, Receipt};
 
 const CAUSE: &str = "a test has injected this failure";
 
-impl Payer {
-    /// Fails a call with a fault. `planned` is its first job, which `run` pays for if the real failure would
-    /// come after the payment. Faults of the connection are left to the server, and return `Ok`.
-    pub(super) fn inject(
-        &self,
-        fault: Fault,
-        attempt: &Attempt,
-        planned: &Planned<'_>,
-        run: impl Fn() -> Result<Finished>,
-    ) -> Result<()> {
-        let quote =
-            |order: &JobOrder<'_>| self.client.quote(order).map_err(|error| self.explain(error));
-        let of_sdk = |code| self.explain(Problem::new(code, CAUSE));
-        let paid = |code| Err(of_sdk(code).of_job(run()?.proof.statement().job));
+impl Call<'_> {
+    /// Fails a call with a fault, and pays for it if the real failure would come after the payment. Faults of the
+    /// connection are left to the server, and return `Ok`.
+    pub(super) async fn inject(&self, fault: Fault, work: &Work) -> Result<()> {
+        let payer = &self.gateway.payer;
+        let of_sdk = |code| payer.explain(Problem::new(code, CAUSE));
+        let paid = |code, finished: Finished| of_sdk(code).of_job(finished.proof.statement().job);
         match fault {
             Fault::NoFunds => Err(of_sdk(ErrorCode::TxInsufficientBalance)),
             Fault::DailyLimit => {
-                self.spending.check_free(quote(&planned.order)?.price, Amount::ZERO)
+                let price = self.quote(work, None).await?.price;
+                check_daily_limit(price, Amount::ZERO, payer.limits.daily)
             }
             Fault::RequestLimit => {
-                self.spending.reserve(quote(&planned.order)?.price, Amount::ZERO).map(drop)
+                check_request_limit(self.quote(work, None).await?.price, Amount::ZERO)
             }
-            Fault::PriceLimit => {
-                quote(&JobOrder { max_price: Some(Amount::ZERO), ..planned.order }).map(drop)
-            }
+            Fault::PriceLimit => self.quote(work, Some(Amount::ZERO)).await.map(drop),
             Fault::Busy => Err(Refusal::busy(CAUSE)),
             Fault::QueueFull => Err(of_sdk(ErrorCode::JobQueueFull)),
             Fault::Unavailable => Err(of_sdk(ErrorCode::ApiUnreachable)),
             Fault::Expired => {
-                let refusal = as_failed(run()?, FailureReason::Expired);
-                attempt.give_up(planned.job_key)?;
-                Err(refusal)
+                // After a real expiry a retry pays for a new job, so it must not find this one.
+                let finished = self.detached()?.run_for_fault(work).await?;
+                Err(as_failed(finished, FailureReason::Expired))
             }
-            Fault::JobFailed => Err(as_failed(run()?, FailureReason::RunAborted)),
-            Fault::FalseProof => paid(ErrorCode::ProofFalse),
-            Fault::InDoubt => paid(ErrorCode::JobInDoubt),
+            Fault::JobFailed => {
+                Err(as_failed(self.run_for_fault(work).await?, FailureReason::RunAborted))
+            }
+            Fault::FalseProof => Err(paid(ErrorCode::ProofFalse, self.run_for_fault(work).await?)),
+            Fault::InDoubt => Err(paid(ErrorCode::JobInDoubt, self.run_for_fault(work).await?)),
             Fault::Timeout | Fault::AnswerLost => Ok(()),
         }
+    }
+
+    /// The terms of the call's first job.
+    async fn quote(&self, work: &Work, max_price: Option<Amount>) -> Result<Quote> {
+        let mut order = self.orders_of_all(work).await?.swap_remove(0);
+        order.terms.max_price = max_price.or(order.terms.max_price);
+        let gateway = self.gateway.clone();
+        blocking::on_nodes(move || order.quote(&gateway)).await?
     }
 }
 

@@ -3,12 +3,13 @@
 //! The expected size is reserved before the job is paid, so a call that is too large costs nothing.
 //! If an output is larger than expected, the rest is reserved before it is read.
 
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
 use palisade_requests::{Card, Request, RequestBody, Task};
 
 use crate::error::Result;
 use crate::lock;
+use crate::memory::Reservation;
 use crate::request::HttpRequest;
 
 /// Tensors are held three times by the SDK's result, and then by the proof and its files.
@@ -22,16 +23,16 @@ const DECISION_BYTES: usize = 512;
 /// The hashes of one request's proof.
 const PROOF_BYTES: usize = 2 << 10;
 
-pub(super) struct OutputMemory<'a> {
-    http: &'a HttpRequest,
+pub(super) struct OutputMemory {
+    reservation: Arc<Reservation>,
     copies: usize,
     /// The bytes of output that are reserved for, and not yet read.
     expected: Mutex<usize>,
 }
 
-impl<'a> OutputMemory<'a> {
-    pub(super) fn expect(
-        http: &'a HttpRequest,
+impl OutputMemory {
+    pub(super) async fn expect(
+        http: &HttpRequest,
         card: Option<&Card>,
         requests: &[Request],
     ) -> Result<Self> {
@@ -39,16 +40,25 @@ impl<'a> OutputMemory<'a> {
         let copies = if has_tensors { TENSOR_COPIES } else { RESPONSE_COPIES };
         let each = requests.iter().filter_map(|request| Some(expected_bytes(card?, request)));
         let expected: usize = each.sum();
-        http.reserve(copies * expected + PROOF_BYTES * requests.len())?;
-        Ok(Self { http, copies, expected: Mutex::new(expected) })
+        http.reserve(copies * expected + PROOF_BYTES * requests.len()).await?;
+        Ok(Self { reservation: http.memory().clone(), copies, expected: Mutex::new(expected) })
     }
 
-    /// For the output of a job.
+    /// For the output of a job. This blocks until the memory is free.
     pub(super) fn reserve(&self, bytes: usize) -> Result<()> {
+        self.reservation.add_blocking(self.beyond_expected(bytes))
+    }
+
+    /// As [`Self::reserve`], without a thread.
+    pub(super) async fn reserve_async(&self, bytes: usize) -> Result<()> {
+        self.reservation.add(self.beyond_expected(bytes)).await
+    }
+
+    fn beyond_expected(&self, bytes: usize) -> usize {
         let mut expected = lock(&self.expected);
-        self.http.reserve(self.copies * bytes.saturating_sub(*expected))?;
+        let unexpected = bytes.saturating_sub(*expected);
         *expected = expected.saturating_sub(bytes);
-        Ok(())
+        self.copies * unexpected
     }
 }
 

@@ -1,40 +1,46 @@
 //! Takes a request to its handler. The cheapest checks come first:
 //!
 //! ```text
-//! token -> method -> role -> body, within the memory budget -> its turn among retries -> thread -> handler
+//! token -> method -> role -> body, within the memory budget -> its turn among retries -> task -> handler
 //! ```
 
 use std::sync::Arc;
 
+use palisade_api::Problem;
 use palisade_http::header::{AUTHORIZATION, CONTENT_ENCODING, HeaderValue};
 use palisade_http::{Method, RequestBody};
+use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
 use super::body;
 use super::router::{self, Target};
 use crate::Gateway;
-use crate::access::{Role, Tokens};
+use crate::access::{Access, Caller};
 use crate::error::{Code, Refusal, Result};
 use crate::faults::Fault;
 use crate::health::{self, Readiness};
 use crate::memory::{Memory, Reservation};
-use crate::metrics::{self, OpenRequest};
+use crate::metrics::OpenRequest;
 use crate::payer::{Delivery, Identity};
 use crate::protocol::Protocol;
 use crate::request::HttpRequest;
 use crate::response::HttpResponse;
-use crate::routes::{self, Blocking, Handler, Route};
+use crate::routes::{self, Handler, Route, Run};
 use crate::timing::SERVER_TIMING;
 
-/// The most requests that are handled at once. Each may have a thread.
+/// The most requests that are handled at once, including those whose callers have left.
 const REQUESTS_MAX: usize = 1_536;
+/// A larger body may take long to decode, so it is not handled on the threads that serve connections.
+const SMALL_BODY_BYTES_MAX: usize = 16 << 10;
 
 pub(super) struct Shared {
     gateway: Arc<Gateway>,
     routes: Vec<Route>,
-    tokens: Tokens,
-    places: Arc<Semaphore>,
+    access: Arc<Access>,
+    request_permits: Arc<Semaphore>,
     readiness: Readiness,
+    /// Runs the handlers of large requests.
+    bulk: Handle,
     pub(super) memory: Memory,
 }
 
@@ -42,7 +48,7 @@ pub(super) struct Shared {
 #[derive(Default)]
 struct Unsent {
     delivery: Delivery,
-    memory: Option<Reservation>,
+    memory: Option<Arc<Reservation>>,
     server_timing: Option<String>,
     fault: Option<Fault>,
 }
@@ -50,8 +56,9 @@ struct Unsent {
 /// Logs a refusal if it concerns the operator, and puts it in the form of a protocol.
 fn refuse(refusal: Refusal, protocol: Protocol, routes: &[&Route]) -> HttpResponse {
     let Refusal { code, id, .. } = refusal;
-    // Probes need no token, and must not fill the log.
-    if (refusal.status() >= 500 || id.is_some()) && code != Code::NotReady {
+    // Callers without a valid token must not fill the log.
+    let is_anonymous = matches!(code, Code::NotReady | Code::TokensUnavailable);
+    if (refusal.status() >= 500 || id.is_some()) && !is_anonymous {
         let (status, id) = (refusal.status(), id.map(|id| id.to_string()));
         // A template's refusal may quote the caller's text, which does not belong in the log.
         let message = if status == 400 { "a paid request was refused" } else { &refusal.message };
@@ -63,29 +70,25 @@ fn refuse(refusal: Refusal, protocol: Protocol, routes: &[&Route]) -> HttpRespon
     }
 }
 
-fn authorize(role: Option<Role>, route: &Route) -> Result<Role> {
-    let allowed = Role::of_route(route);
-    role.filter(|role| *role == Role::Owner || allowed.contains(role)).ok_or_else(|| {
-        let needed = allowed[0].name();
-        let text = format!("this needs another token: palisade gateway token --role {needed}");
-        Refusal::new(Code::WrongRole, text)
-    })
-}
-
 fn methods(routes: &[&Route]) -> String {
     routes.iter().flat_map(|route| route.methods()).collect::<Vec<_>>().join(", ")
 }
 
 impl Shared {
-    pub(super) fn new(gateway: Arc<Gateway>, token: &str) -> Self {
-        Self {
+    pub(super) fn new(
+        gateway: Arc<Gateway>,
+        access: Arc<Access>,
+        bulk: Handle,
+    ) -> Result<Self, Problem> {
+        Ok(Self {
             gateway,
             routes: routes::all(),
-            tokens: Tokens::new(token),
-            places: Arc::new(Semaphore::new(REQUESTS_MAX)),
-            readiness: Readiness::default(),
+            access,
+            request_permits: Arc::new(Semaphore::new(REQUESTS_MAX)),
+            readiness: Readiness::new()?,
+            bulk,
             memory: Memory::default(),
-        }
+        })
     }
 
     pub(super) async fn handle(
@@ -93,8 +96,8 @@ impl Shared {
         http: palisade_http::Request,
         body: RequestBody,
     ) -> palisade_http::Response {
-        let (started, target) =
-            (palisade_clock::now(), router::find(&self.routes, http.uri.path()));
+        let started = palisade_clock::now();
+        let target = router::find(&self.routes, http.uri.path());
         let (name, protocol) = match target.routes.first() {
             Some(route) => (route.name, route.protocol),
             None if target.path.starts_with("/v2/") => ("none", Protocol::Inference),
@@ -130,7 +133,7 @@ impl Shared {
     /// What the listener of `--metrics` serves.
     pub(super) fn scrape(&self) -> String {
         self.measure_memory();
-        metrics::text(&self.gateway)
+        self.gateway.metrics.text()
     }
 
     fn measure_memory(&self) {
@@ -146,15 +149,16 @@ impl Shared {
     ) -> Result<HttpResponse> {
         let routes = &target.routes;
         let is_public = routes.first().is_some_and(|route| route.is_public());
-        let role = (!is_public).then(|| self.authenticate(http)).transpose()?;
+        let caller = (!is_public).then(|| self.authenticate(http)).transpose()?;
         let route =
             routes.iter().find(|route| route.methods().any(|it| it == http.method.as_str()));
         match route.map(|route| (route, &route.handler)) {
             Some((_, Handler::Live)) => Ok(health::live()),
             Some((_, Handler::Ready)) => health::ready(self.gateway.clone(), &self.readiness).await,
-            Some((route, Handler::Blocking { run, body_bytes_max })) => {
-                let role = authorize(role, route)?;
-                self.run((http, role), body, target, unsent, run.clone(), *body_bytes_max).await
+            Some((route, Handler::Task { run, body_bytes_max })) => {
+                let caller = caller.expect("only probes are public");
+                self.access.authorize(&caller, route)?;
+                self.run((http, caller), body, target, unsent, run.clone(), *body_bytes_max).await
             }
             None if routes.is_empty() => {
                 let text = format!("no route {:.100}; GET /openapi.json lists all", target.path);
@@ -166,39 +170,36 @@ impl Shared {
         }
     }
 
-    fn authenticate(&self, http: &palisade_http::Request) -> Result<Role> {
-        let value = http.headers.get(AUTHORIZATION).map_or(&[][..], HeaderValue::as_bytes);
-        let (scheme, token) = value.split_at_checked("Bearer ".len()).unwrap_or_default();
-        let role = self.tokens.role_of(token).filter(|_| scheme.eq_ignore_ascii_case(b"Bearer "));
-        let Some(role) = role else {
-            let text = "send Authorization: Bearer TOKEN; palisade gateway token prints the token";
-            return Err(Refusal::new(Code::InvalidApiKey, text));
-        };
+    fn authenticate(&self, http: &palisade_http::Request) -> Result<Caller> {
+        let header = http.headers.get(AUTHORIZATION).map_or(&[][..], HeaderValue::as_bytes);
+        let address = http.peer.address.map(|address| address.ip().to_canonical());
+        let caller = self.access.authenticate(header, address)?;
         if !http.connection.authenticate() {
             return Err(Refusal::busy("the gateway's limit on open files allows no more requests"));
         }
-        Ok(role)
+        Ok(caller)
     }
 
     async fn run(
         &self,
-        (http, role): (&palisade_http::Request, Role),
+        (http, caller): (&palisade_http::Request, Caller),
         body: RequestBody,
         target: &Target<'_>,
         unsent: &mut Unsent,
-        handler: Arc<Blocking>,
+        handler: Arc<Run>,
         body_bytes_max: usize,
     ) -> Result<HttpResponse> {
         if http.headers.get(CONTENT_ENCODING).is_some_and(|encoding| encoding != "identity") {
             return Err(Refusal::unsupported("Content-Encoding", "compression is not supported"));
         }
-        let (gateway, memory) = (self.gateway.clone(), self.memory.reservation());
+        let gateway = self.gateway.clone();
+        let memory = Arc::new(self.memory.reservation());
         self.measure_memory();
         let arrived = palisade_clock::now();
         let body = body::read(body, body_bytes_max, &memory).await?;
-        let place = self.places.clone().try_acquire_owned();
-        let place =
-            place.map_err(|_| Refusal::busy(format!("{REQUESTS_MAX} requests are open")))?;
+        let permit = self.request_permits.clone().try_acquire_owned();
+        let permit =
+            permit.map_err(|_| Refusal::busy(format!("{REQUESTS_MAX} requests are open")))?;
         let attempt = match http.method {
             Method::POST => {
                 let identity = Identity::of(&target.path, &http.headers, &body);
@@ -206,20 +207,22 @@ impl Shared {
             }
             _ => None,
         };
-        let request = HttpRequest::new(http, role, target.parameters.clone(), attempt, memory);
-        // The thread continues if the client hangs up, so that a retry finds the result.
-        let handled = tokio::task::spawn_blocking(move || {
-            let _place = place;
-            let result = handler(&gateway, &request, body);
+        let path = target.parameters.clone();
+        let request = HttpRequest::new(http, caller, path, attempt, memory.clone());
+        let is_small = body.len() <= SMALL_BODY_BYTES_MAX;
+        // The task continues if the client hangs up, so that a retry finds the result.
+        let task = async move {
+            let _permit = permit;
+            let result = handler(&gateway, &request, body).await;
+            let fault = request.fault.get().copied().flatten();
             let histogram = &gateway.metrics.phase_seconds;
             let server_timing = request.timing().map(|it| it.report(arrived.elapsed(), histogram));
-            let fault = request.fault.get().copied().flatten();
-            let (delivery, memory) = request.finish(result.as_ref().err());
             memory.set(result.as_ref().map_or(0, |response| response.body.len()));
+            let delivery = request.finish(result.as_ref().err());
             (result, Unsent { delivery, memory: Some(memory), server_timing, fault })
-        });
-        let panicked = |_| Refusal::new(Code::Internal, "the gateway's log has the cause");
-        let (result, left) = handled.await.map_err(panicked)?;
+        };
+        let handled = if is_small { tokio::spawn(task) } else { self.bulk.spawn(task) };
+        let (result, left) = handled.await.map_err(|_| Refusal::panicked())?;
         *unsent = left;
         result
     }

@@ -1,5 +1,7 @@
 //! Finds the routes of a request's path.
 
+use std::borrow::Cow;
+
 use percent_encoding::percent_decode_str;
 
 use crate::routes::Route;
@@ -11,7 +13,7 @@ pub(super) struct Target<'a> {
     /// The routes of the first pattern that matches, one for each method.
     pub(super) routes: Vec<&'a Route>,
     /// The parameters in that pattern, with their decoded values.
-    pub(super) parameters: Vec<(String, String)>,
+    pub(super) parameters: Vec<(&'static str, String)>,
 }
 
 pub(super) fn find<'a>(all: &'a [Route], path: &str) -> Target<'a> {
@@ -24,18 +26,21 @@ pub(super) fn find<'a>(all: &'a [Route], path: &str) -> Target<'a> {
 }
 
 /// The parameters of a pattern; `None` if the segments of a path do not match it.
-fn capture(pattern: &str, mut segments: &[&str]) -> Option<Vec<(String, String)>> {
+fn capture(pattern: &'static str, mut segments: &[&str]) -> Option<Vec<(&'static str, String)>> {
     let extra_segments = segments.len().checked_sub(pattern.matches('/').count())?;
     let mut parameters = Vec::new();
     for part in pattern.split('/').skip(1) {
         let count = if part.contains(":.+}") { 1 + extra_segments } else { 1 };
-        let text = segments.split_off(..count)?.join("/");
+        let text = match segments.split_off(..count)? {
+            [segment] => Cow::Borrowed(*segment),
+            several => Cow::Owned(several.join("/")),
+        };
         // Clients send the slash of a model's name as it is, or as %2F.
         let value = percent_decode_str(&text).decode_utf8_lossy();
         match part.strip_prefix('{').and_then(|rest| rest.split([':', '}']).next()) {
             Some(name) => {
                 let (_, suffix) = part.split_once('}')?;
-                parameters.push((name.to_owned(), value.strip_suffix(suffix)?.to_owned()));
+                parameters.push((name, value.strip_suffix(suffix)?.to_owned()));
             }
             None if part == value => {}
             None => return None,

@@ -5,6 +5,7 @@ import os
 import pathlib
 import sys
 
+import databases
 import httpx
 import proxy
 import pytest
@@ -86,11 +87,25 @@ def auditor(palisade, node_url, tmp_path):
     return Recipient(Palisade(palisade.program, tmp_path), node_url)
 
 
+@pytest.fixture(scope="session")
+def postgres():
+    with databases.postgres_server() as server:
+        yield server
+
+
 @pytest.fixture
-def start(palisade, tmp_path):
-    """Starts gateways that share a state directory of their own."""
+def database(request, tmp_path):
+    """An empty database. It is SQLite's, unless the test is marked as `databases.py` offers."""
+    if getattr(request, "param", "sqlite") == "postgresql":
+        return request.getfixturevalue("postgres").create_database()
+    return databases.Sqlite(tmp_path / "records")
+
+
+@pytest.fixture
+def start(palisade, database):
+    """Starts gateways that share the test's database."""
     with contextlib.ExitStack() as stack:
-        yield lambda *options: stack.enter_context(Gateway(palisade, "--state-dir", tmp_path / "state", *options))
+        yield lambda *options, log=None: stack.enter_context(Gateway(palisade, *database.options, *options, log=log))
 
 
 @pytest.fixture(scope="session")

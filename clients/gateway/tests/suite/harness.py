@@ -48,7 +48,9 @@ class Gateway:
         self.palisade = palisade
         command = [palisade.program, "gateway", "--listen", "127.0.0.1:0", "--output", "json", *options]
         self.process = subprocess.Popen(command, cwd=palisade.folder, env=os.environ | palisade.env, stdout=subprocess.PIPE, stderr=log)
-        started = json.loads(self.process.stdout.readline())
+        line = self.process.stdout.readline()
+        assert line, f"the gateway has ended with the code {self.process.wait()}"
+        started = json.loads(line)
         self.url, self.account = started["url"], started["account"]
         self.token = pathlib.Path(started["token_file"]).read_text().strip()
         self.http = httpx.Client(base_url=self.url, headers=self.headers, timeout=300, limits=httpx.Limits(), verify=TLS)
@@ -73,7 +75,13 @@ class Gateway:
         self.process.wait()
 
     def metric(self, name):
-        return int(re.search(f"^palisade_gateway_{name} (.*)$", self.http.get("/metrics").text, re.M)[1])
+        page = self.http.get("/metrics").text
+        found = re.search(f"^palisade_gateway_{name} (.*)$", page, re.M)
+        assert found, page
+        return int(found[1])
+
+    def is_ready(self):
+        return self.http.get("/v2/health/ready").status_code == 200
 
     def proof(self, request_id):
         return self.http.get(f"/v1/proofs/{request_id}").raise_for_status().content
@@ -150,6 +158,15 @@ def wait_for(condition):
     while not condition():
         assert time.monotonic() < deadline
         time.sleep(0.1)
+
+
+def write_certificate(folder):
+    """A new certificate for the loopback address, and its key."""
+    certificate = folder / "cert.pem"
+    key = folder / "key.pem"
+    request = ["openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-subj", "/CN=gateway"]
+    subprocess.run([*request, "-addext", "subjectAltName=IP:127.0.0.1", "-out", certificate, "-keyout", key], check=True, capture_output=True)
+    return certificate, key
 
 
 def account(node_url, address):

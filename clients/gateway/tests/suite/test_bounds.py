@@ -122,10 +122,10 @@ def test_connections_without_the_token_do_not_displace_the_owner(connect, target
     assert any(b"HTTP/1.1 400" in line for line in answers)
 
 
-def test_connections_do_not_use_up_a_low_limit_on_files(palisade, connect, tmp_path, monkeypatch):
+def test_connections_do_not_use_up_a_low_limit_on_files(palisade, connect, database, monkeypatch):
     popen = subprocess.Popen
     monkeypatch.setattr(subprocess, "Popen", lambda command, **more: popen(["prlimit", "--nofile=128", *command], **more))
-    with Gateway(palisade, "--state-dir", tmp_path / "state") as gateway:
+    with Gateway(palisade, *database.options) as gateway:
         for _ in range(FLOOD):
             connect(gateway, b"")
         assert_owner_is_served(gateway)
@@ -139,13 +139,18 @@ def test_readiness_probes_share_one_check_of_a_node_that_hangs(start, node, conn
         is_over.wait()
         return honest()
 
+    def threads():
+        return len(list(pathlib.Path(f"/proc/{gateway.process.pid}/task").iterdir()))
+
+    idle_threads = threads()
     node.lie = hang
     try:
         for _ in range(FLOOD):
             connect(gateway, b"GET /v2/health/ready HTTP/1.1\r\nHost: a\r\n\r\n")
         wait_for(lambda: asked)
         assert [gateway.http.get(path).status_code for path in ("/v1/models", "/v2/health/live")] == [200, 200]
-        assert len(list(pathlib.Path(f"/proc/{gateway.process.pid}/task").iterdir())) < 32
+        # Each new connection to SQLite has a thread.
+        assert threads() < idle_threads + 16
     finally:
         is_over.set()
     assert gateway.http.get("/v2/health/ready").status_code == 200

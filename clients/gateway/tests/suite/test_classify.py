@@ -121,7 +121,7 @@ def test_truncation_on_request_is_in_the_proof(gateway, reference, auditor):
     assert found == close(reference(CLASSIFIER, inputs, **parameters))
     whole, *cut = (auditor.report(gateway.proof(one), CLASSIFIER) for one in listed(gateway, request=job))
     assert [warnings(report) for report in (whole, *cut)] == [[], ["shortened_input"], ["shortened_input"]]
-    assert texts(cut[0]["question"]) == ["c d e f g", LONG.rstrip() + r"\u{20}"]
+    assert texts(cut[0]["question"]) == ["c d e f g", LONG.rstrip() + "␣"]
     assert [len(part.split()) for part in marked(cut[0]["question"], "truncated")] == [2, 596]
 
     end, _ = post(gateway, f"{path}/predict", inputs=[[LONG], [LONG[-2 * 510 :]]], truncate=True, truncation_direction="Left")

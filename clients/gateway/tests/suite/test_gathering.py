@@ -10,11 +10,12 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from databases import on_both_databases
 from formats.proofs import ProofFile
 from harness import account, texts, wait_for, warnings
 from paid import REQUESTS, ROW, UNDERESTIMATED, job_of, jobs_held, listed, rows
 from tiny import EMBEDDER, LOAN
-from together import Call, SharedJob
+from together import JOBS_IN_FLIGHT_MAX, Call, SharedJob
 
 pytestmark = pytest.mark.usefixtures("tiny")
 
@@ -28,17 +29,12 @@ TEXTS = [embed("4711-0815"), embed(["1", "2 3 4 5 6 7 8 9"]), embed("42!")]
 
 
 @pytest.fixture
-def share(start, node, tmp_path):
+def share(start, node):
     def share(requests, *options):
         busy = embed("0") if "input" in requests[0].body else rows(ROW)
-        return SharedJob(start("--api", node.url, *options), node, tmp_path / "state", busy, requests)
+        return SharedJob(start("--api", node.url, *options), node, busy, requests)
 
     return share
-
-
-@pytest.fixture
-def on_disk(tmp_path):
-    return lambda: b"".join(path.read_bytes() for path in (tmp_path / "state").rglob("*") if path.is_file())
 
 
 def job_shared_by(answers):
@@ -86,27 +82,29 @@ def test_a_proof_from_the_largest_job_is_small_and_shows_no_other_row(share, rec
         assert f"case-{at:04}" in "".join(texts(report["settings"])) and warnings(report) == []
 
 
-def test_calls_share_a_job_only_with_those_that_name_the_same_listing(start, node, tmp_path, palisade, recipient):
+def test_calls_share_a_job_only_with_those_that_name_the_same_listing(start, node, palisade, recipient):
     listing = palisade.json("--key", "client-1", "model", "publish", EMBEDDER, "embedder", "--yes")["listing"]
     gateway = start("--api", node.url)
     assert listing in [model.id for model in gateway.openai.models.list()]
-    shared = SharedJob(gateway, node, tmp_path / "state", embed("0").but(model=listing), [asked.but(model=listing) for asked in TEXTS])
+    shared = SharedJob(gateway, node, embed("0").but(model=listing), [asked.but(model=listing) for asked in TEXTS])
     job = job_shared_by(shared.answers())
     assert recipient.report(gateway.proof(job), listing)["model"]["listing"]["name"] == listing
 
-    # Behind this many jobs, calls wait for each other.
-    shared.hold(embed("0"), 12)
-    shared.calls = [Call(gateway, asked.but(model=model)) for asked in TEXTS for model in (EMBEDDER, listing)]
-    jobs = [palisade.json("job", "show", job_of(answer)[:64]) for answer in shared.answers()]
-    assert [job["listing"] for job in jobs] == [None, listing] * len(TEXTS)
+    mixed = [asked.but(model=model) for asked in TEXTS for model in (EMBEDDER, listing)]
+    with jobs_held(node):
+        # These are more than may be in flight, so that some wait for each other.
+        calls = [Call(gateway, asked) for asked in mixed * JOBS_IN_FLIGHT_MAX]
+        wait_for(lambda: gateway.metric("requests_in_flight") == len(calls))
+    jobs = [palisade.json("job", "show", job_of(call.answer())[:64]) for call in calls]
+    assert [job["listing"] for job in jobs] == [None, listing] * len(TEXTS) * JOBS_IN_FLIGHT_MAX
 
 
-def test_an_unstored_call_shares_no_job(start, node, on_disk):
+def test_an_unstored_call_shares_no_job(start, node, database):
     gateway = start("--api", node.url)
     with jobs_held(node):
         calls = [Call(gateway, asked.unstored()) for asked in APPLICANTS]
         wait_for(lambda: gateway.metric("jobs_signed_total") == len(calls))
-        assert b"applicant" not in on_disk()
+        assert b"applicant" not in database.content()
     assert len({job_of(call.answer())[:64] for call in calls}) == len(calls) and gateway.metric("requests_gathered_total") == 0
 
 
@@ -118,7 +116,7 @@ def test_a_text_that_is_too_long_fails_alone_and_its_retry_is_free(share):
 
 
 @pytest.mark.parametrize("is_killed", [False, True])
-def test_a_text_that_needs_more_fuel_leaves_the_job_and_no_copy(share, start, node, on_disk, is_killed):
+def test_a_text_that_needs_more_fuel_leaves_the_job_and_no_copy(share, start, node, database, is_killed):
     shared = share([embed(UNDERESTIMATED), *TEXTS])
     gateway, (hungry, *others) = shared.gateway, shared.calls
     if is_killed:
@@ -129,16 +127,16 @@ def test_a_text_that_needs_more_fuel_leaves_the_job_and_no_copy(share, start, no
         shared.release()
     job = job_shared_by([call.answer() for call in others])
     if is_killed:
-        wait_for(lambda: any(b'"signed"' in path.read_bytes() and b'"gathered"' in path.read_bytes() for path in shared.file.parent.parent.glob("requests/*")))
+        wait_for(lambda: gateway.metric("jobs_signed_total") == JOBS_IN_FLIGHT_MAX + 2)
         gateway.kill()
         gateway = start()
     own = job_of(hungry.retry(gateway) if is_killed else hungry.answer())
     assert own[:64] != job
     gateway.http.delete(f"/v1/proofs/{own}").raise_for_status()
-    assert UNDERESTIMATED.encode() not in on_disk()
+    assert UNDERESTIMATED.encode() not in database.content()
 
 
-def test_a_call_that_is_abandoned_retried_and_deleted_affects_no_other(share, on_disk):
+def test_a_call_that_is_abandoned_retried_and_deleted_affects_no_other(share, database):
     shared = share(APPLICANTS)
     gateway, (first, *others) = shared.gateway, shared.calls
     first.hang_up()
@@ -147,16 +145,16 @@ def test_a_call_that_is_abandoned_retried_and_deleted_affects_no_other(share, on
     assert_each_has_its_own_row(gateway, answers)
     proofs = [gateway.proof(job_of(answer)) for answer in answers[1:]]
 
-    assert on_disk().count(b"applicant-0") == 1
+    assert b"applicant-0" in database.content()
     gateway.http.delete(f"/v1/proofs/{job_of(answers[0])}").raise_for_status()
-    assert first.retry(gateway).status_code == 410 and b"applicant-0" not in on_disk()
+    assert first.retry(gateway).status_code == 410 and b"applicant-0" not in database.content()
     assert [call.retry(gateway).content for call in others] == [answer.content for answer in answers[1:]]
     assert [gateway.proof(job_of(answer)) for answer in answers[1:]] == proofs and shared.paid() == 1
 
 
-@pytest.mark.parametrize("crashed", ["gateway", "machine"])
+@on_both_databases
 @pytest.mark.parametrize("moment", ["before the node has it", "while it runs", "before delivery"])
-def test_a_crash_pays_for_no_call_twice(share, start, on_disk, moment, crashed):
+def test_a_crash_pays_for_no_call_twice(share, start, database, moment):
     shared = share(APPLICANTS)
     if moment != "before the node has it":
         shared.submit()
@@ -164,40 +162,19 @@ def test_a_crash_pays_for_no_call_twice(share, start, on_disk, moment, crashed):
         for call in shared.calls:
             call.hang_up()
         shared.release()
-        wait_for(lambda: b"applicant" not in shared.file.read_bytes())
+        wait_for(lambda: listed(shared.gateway, reference="applicant-0"))
     shared.gateway.kill()
     shared.lose()
     assert shared.paid() == (moment != "before the node has it")
-    if crashed == "machine":
-        # Only the record of the job itself was synced.
-        for path in shared.file.parent.parent.glob("requests/*"):
-            if "shared" not in path.name:
-                path.unlink()
 
     gateway = start()
     with ThreadPoolExecutor() as pool:
         # The last call comes when the others have finished the job.
         answers = [*pool.map(lambda call: call.retry(gateway), shared.calls[:-1]), shared.calls[-1].retry(gateway)]
     assert_each_has_its_own_row(gateway, answers)
-    assert (shared.paid(), gateway.metric("jobs_signed_total")) == (1, 0) and b"applicant" not in shared.file.read_bytes()
-
-
-def test_a_crash_right_after_the_proofs_are_stored_keeps_no_second_copy(share, start, on_disk):
-    shared = share(APPLICANTS)
-    with_requests, answers = shared.file.read_bytes(), shared.answers()
-    shared.gateway.kill()
-    shared.file.write_bytes(with_requests)
-    start().http.delete(f"/v1/proofs/{job_of(answers[0])}").raise_for_status()
-    assert b"applicant-0" not in on_disk()
-
-
-def test_a_file_that_a_crash_has_left_half_written_is_removed(start, tmp_path):
-    start().kill()
-    (folder,) = tmp_path.glob("state/*/gathered")
-    torn = folder / f".{'0' * 64}.tmp-1"
-    torn.write_text('{"fuel_limit":')
-    job_of(APPLICANTS[0].send(start()))
-    assert not torn.exists()
+    assert (shared.paid(), gateway.metric("jobs_signed_total")) == (1, 0)
+    gateway.http.delete(f"/v1/proofs/{job_of(answers[0])}").raise_for_status()
+    assert b"applicant-0" not in database.content()
 
 
 def test_a_job_that_the_node_refuses_is_paid_once_by_the_retries(share, node):

@@ -11,7 +11,7 @@ PAGE = "examples/moderation.md"
 def test_the_author_of_a_removed_post_can_check_the_decision(palisade, gateway, in_browser):
     printed = book.follow(PAGE, palisade, gateway)
     published_root = book.blocks(PAGE, "text")[0].split()[0]
-    shown = in_browser((palisade.folder / "case-2027-114.json").read_bytes(), model=published_root)
+    shown = in_browser((palisade.folder / "2027-114.json").read_bytes(), model=published_root)
     assert "You are an idiot, and nobody wants you here." in shown.text("#question")
     assert "2027-114" in shown.text("#reference")
     assert shown.text("#band") == "remove"

@@ -7,14 +7,13 @@ and a node lies.
 import json
 import re
 import ssl
-import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
 import httpx
 import pytest
 from formats.proofs import ProofFile, Statement, StatementPath
-from harness import LABEL, TLS, Gateway, Palisade, account, wait_for
+from harness import IMAGE, LABEL, TLS, Gateway, Palisade, account, wait_for, write_certificate
 from paid import REQUESTS, RESUBMITTED, job_of, jobs_held, listed, on_every_route, output_of
 from proxy import truth
 from tiny import CHAT, EMBEDDER, WIDTH
@@ -200,7 +199,8 @@ def test_a_node_that_rejects_jobs_and_includes_them_cannot_exceed_the_limit(star
         return problem(422, "job.paused") if is_submission(request) else answer
 
     node.lie = reject
-    statuses = [gateway.classify().status_code for _ in range(10)]
+    # An equal input would take over the rejected job, and get its answer.
+    statuses = [gateway.classify(image=IMAGE + at).status_code for at in range(10)]
     assert 200 not in statuses and statuses[-1] == 402
     assert 0 < account(node_url, gateway.account)[0] - before <= 3
 
@@ -480,27 +480,25 @@ def test_only_allowed_models_and_requests_within_their_limit_are_paid(start, tin
     assert gateway.classify().status_code == 402 and gateway.metric("jobs_signed_total") == 0
 
 
-def test_only_the_owner_lets_a_model_be_used_that_was_never_imported(palisade, tiny, tmp_path):
+def test_only_the_owner_lets_a_model_be_used_that_was_never_imported(palisade, tiny, database, tmp_path):
     user = Palisade(palisade.program, palisade.folder, XDG_DATA_HOME=tmp_path / "data")
     embedder, chat = tiny[EMBEDDER]["root"], tiny[CHAT]["root"]
-    embed, state = REQUESTS["embeddings"], ["--state-dir", tmp_path / "state"]
+    embed = REQUESTS["embeddings"]
     for options in ["--all-models"], ["--model", chat]:
-        with Gateway(user, *state, *options) as gateway:
+        with Gateway(user, *database.options, *options) as gateway:
             assert gateway.http.post("/client/models", json={"name": embedder}).status_code == 404
             assert embed.but(model=embedder).send(gateway).status_code == 404
-    with Gateway(user, *state, "--model", chat, "--model", f"ours={embedder}") as gateway:
+    with Gateway(user, *database.options, "--model", chat, "--model", f"ours={embedder}") as gateway:
         models = [(model.id, model.task) for model in gateway.openai.models.list()]
         assert models == [(chat, "generation"), ("ours", "embedding")]
         job_of(embed.but(model="ours").send(gateway))
         job_of(REQUESTS["schema"].but(model=chat).send(gateway))
     assert not (tmp_path / "data").exists()
-    assert user.fails("gateway", *state, "--model", "0" * 64)["code"] == "model.unknown"
+    assert user.fails("gateway", *database.options, "--model", "0" * 64)["code"] == "model.unknown"
 
 
 def test_other_addresses_than_loopback_need_tls(palisade, start, tmp_path):
     assert palisade.fails("gateway", "--listen", "0.0.0.0:0")["code"] == "config.plain"
-    cert, key = tmp_path / "cert.pem", tmp_path / "key.pem"
-    request = ["openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-subj", "/CN=gateway"]
-    subprocess.run([*request, "-addext", "subjectAltName=IP:127.0.0.1", "-out", cert, "-keyout", key], check=True, capture_output=True)
+    cert, key = write_certificate(tmp_path)
     gateway = start("--tls-cert", cert, "--tls-key", key)
     assert httpx.get(f"{gateway.url}/v2", headers=gateway.headers, verify=ssl.create_default_context(cafile=cert)).status_code == 200

@@ -15,7 +15,11 @@ def document(gateway):
 
 
 def operation_of(document, request):
-    (item,) = (item for path, item in document["paths"].items() if re.fullmatch(re.sub("{.*?}", "[^/:]+", path), request.url.path))
+    paths = document["paths"]
+    # As in OpenAPI, a path without parameters comes first.
+    (item,) = [paths[request.url.path]] if request.url.path in paths else (
+        item for path, item in paths.items() if re.fullmatch(re.sub("{.*?}", "[^/:]+", path), request.url.path)
+    )
     return item[request.method.lower()]
 
 
@@ -57,5 +61,7 @@ def test_all_other_routes_and_which_need_the_token(gateway, document):
     for path, item in document["paths"].items():
         for method in filter(item.get, ["get", "delete"]):
             url, is_public = path.format(model="digits", id=job), item[method].get("security") == [{}]
+            if (method, path) == ("delete", "/v1/proofs"):
+                url += "?reference=nobody"
             check(document, gateway.http.request(method, url, headers={"Authorization": ""}), 200 if is_public else 401)
             check(document, gateway.http.request(method, url), 200)

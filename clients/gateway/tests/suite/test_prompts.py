@@ -1,7 +1,6 @@
 """Goal: end tokens, control tokens, dates and hostile templates, on the whole way of a paid request."""
 
 import datetime
-import json
 
 import openai
 import pytest
@@ -61,15 +60,14 @@ def test_an_honest_chat_has_no_warning_in_any_layout(palisade, gateway, recipien
     assert (warnings(report), texts(report["question"])) == ([], turns)
 
 
-def test_a_template_gets_the_date_of_the_first_attempt(palisade, start, tmp_path):
+def test_a_template_gets_the_date_of_the_first_attempt(palisade, start):
     import_clerk(palisade, "dated", "{{ 'the ' * (strftime_now('%d') | int) }}" + ECHO)
     key = {"Idempotency-Key": "dated"}
+    before = datetime.datetime.now(datetime.UTC).date()
     with start() as gateway:
         first = ask(gateway, "dated", "blue?", extra_headers=key)
         date = datetime.date.fromisoformat(gateway.proven(first.id)[0]["prompt"]["chat"]["date"])
-    (record,) = tmp_path.glob("state/*/requests/*")
-    arrived = json.loads(record.read_text().split()[0])["signed"]["origin"]["salt"]["unix_seconds"]
-    assert date == datetime.datetime.fromtimestamp(arrived, datetime.UTC).date()
+    assert before <= date <= datetime.datetime.now(datetime.UTC).date()
     assert first.usage.prompt_tokens == date.day + 1
     assert ask(start(), "dated", "blue?", extra_headers=key).id == first.id
 

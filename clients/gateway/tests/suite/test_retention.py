@@ -1,68 +1,91 @@
-"""Goal: with `store: false`, the disk has nothing about a delivered request; the proofs that are kept can be found.
+"""Goal: with `store: false`, the disk never has the text of a request; the proofs that are kept can be found and erased.
 
-Method: give the gateway a home and a temporary folder of its own, and account for every file in them.
+Method: give the gateway a home, a temporary folder and a database of its own, and search every byte of them.
 """
 
 import json
-import os
-import time
 
 import pytest
+from databases import on_both_databases
 from harness import wait_for
 from paid import REQUESTS, RESUBMITTED, SAMPLE, TEXT, UNDERESTIMATED, job_of, jobs_held, listed, on_every_route
 from proxy import job_input
+from together import Call
 
 pytestmark = pytest.mark.usefixtures("tiny")
 
 
 @pytest.fixture
-def files(tmp_path, monkeypatch):
-    """Returns the gateway's files, except its token, its costs, its audit trail, and the SDK's copies of what is on the chain."""
+def on_disk(database, tmp_path, monkeypatch):
+    """Returns all that the gateway has written."""
+    home = tmp_path / "home"
+    home.mkdir()
     for variable in "HOME", "TMPDIR", "XDG_STATE_HOME", "XDG_CACHE_HOME":
-        monkeypatch.setenv(variable, str(tmp_path))
-    harmless = ["token", "*lock", "spending/*", "audit/*", "palisade/sent/*", "palisade/trusted/*"]
-    return lambda: [path for path in tmp_path.rglob("*") if path.is_file() and not any(map(path.match, harmless))]
+        monkeypatch.setenv(variable, str(home))
+    return lambda: database.content() + b"".join(path.read_bytes() for path in home.rglob("*") if path.is_file())
+
+
+def states(gateway):
+    return [record["state"] for record in gateway.http.get("/v1/proofs").json()["data"]]
 
 
 @on_every_route
-def test_an_unstored_request_leaves_no_file_and_its_proofs_can_be_fetched(start, files, capfd, asked):
+def test_an_unstored_request_is_not_written_and_its_proofs_can_be_fetched(start, on_disk, capfd, asked):
     gateway = start()
     ids = listed(gateway, request=job_of(asked.unstored().send(gateway)))
-    assert files() == [] and len(set(map(gateway.proof, ids))) == asked.proofs
-    assert TEXT not in capfd.readouterr().err
+    proofs = [json.loads(gateway.proof(one)) for one in ids]
+    content = on_disk()
+    assert [proof[half] for proof in proofs for half in ("request", "response") if proof[half].encode() in content] == []
+    assert TEXT.encode() not in content and TEXT not in capfd.readouterr().err
+    assert states(gateway) == ["unstored"] * asked.proofs == ["unstored"] * len(ids)
 
 
-def test_the_operator_sets_the_default_and_a_request_overrides_it(start, files):
+@on_both_databases
+@pytest.mark.parametrize("store", [True, False])
+def test_the_input_of_an_open_job_is_written_only_if_it_is_to_be_stored(start, node, on_disk, store):
+    gateway = start("--api", node.url)
+    with jobs_held(node):
+        call = Call(gateway, REQUESTS["rows"].but(store=store))
+        wait_for(lambda: gateway.metric("jobs_signed_total") == 1)
+        assert (TEXT.encode() in on_disk()) == store
+    job_of(call.answer())
+    assert (TEXT.encode() in on_disk()) == store
+
+
+def test_the_operator_sets_the_default_and_a_request_overrides_it(start, on_disk):
     with start("--no-store") as gateway:
         unstored = gateway.openai.chat.completions.create(**SAMPLE.body).id
-        assert files() == [] and gateway.proof(unstored)
+        assert TEXT.encode() not in on_disk() and TEXT.encode() in gateway.proof(unstored)
         stored = gateway.openai.chat.completions.create(**SAMPLE.body, store=True).id
     gateway = start()
-    assert listed(gateway) == [f"{stored}-0"] and stored in {path.name for path in files()}
-    assert gateway.http.get(f"/v1/proofs/{unstored}").json()["error"]["code"] == "proof_not_found"
+    assert listed(gateway) == [f"{unstored}-0", f"{stored}-0"] and states(gateway) == ["unstored", "kept"]
+    assert TEXT.encode() in gateway.proof(stored)
+    assert json.loads(gateway.proof(unstored)).keys().isdisjoint({"request", "response"})
 
 
-def test_an_unstored_answer_that_nobody_has_fetched_survives_a_restart(start, files, node):
+def test_an_unstored_answer_that_nobody_has_fetched_survives_a_restart(start, on_disk, node):
     with start("--api", node.url, "--no-store") as gateway:
         with jobs_held(node), SAMPLE.abandoned(gateway):
             wait_for(lambda: gateway.metric("jobs_signed_total") == 1)
         wait_for(lambda: listed(gateway))
         (job,) = listed(gateway)
-    assert [path.parent.name for path in files()] == ["requests"]
     gateway = start("--no-store")
-    assert job_of(SAMPLE.send(gateway)) + "-0" == job and files() == []
+    assert job_of(SAMPLE.send(gateway)) + "-0" == job and TEXT.encode() not in on_disk()
 
 
-def test_the_key_of_an_unstored_request_never_pays_twice(start, files):
+@on_both_databases
+def test_the_key_of_an_unstored_request_never_pays_twice(start):
     with start("--no-store") as gateway:
         assert job_of(SAMPLE.send(gateway, key="a")) == job_of(SAMPLE.send(gateway, key="a"))
-    assert [list(json.loads(path.read_text())) for path in files()] == [["ended"]]
+        gateway.process.terminate()
+        gateway.process.wait()
     gateway = start("--no-store")
     refused = SAMPLE.send(gateway, key="a")
     assert (refused.status_code, refused.json()["error"]["code"], gateway.metric("jobs_signed_total")) == (410, "answer_not_stored", 0)
 
 
-def test_proofs_are_listed_in_pages_and_deleted(start, files):
+@on_both_databases
+def test_proofs_are_listed_in_pages_exported_and_erased(start):
     gateway = start()
     first, second, batch = (job_of(asked.send(gateway)) for asked in (SAMPLE, SAMPLE.unstored(), REQUESTS["embeddings"]))
     page = gateway.http.get("/v1/proofs?limit=2").json()
@@ -70,57 +93,37 @@ def test_proofs_are_listed_in_pages_and_deleted(start, files):
     last = gateway.http.get(f"/v1/proofs?limit=2&after={page['last_id']}").json()
     assert [proof["id"] for proof in last["data"]] == listed(gateway, request=batch) and not last["has_more"]
     assert listed(gateway, after=batch) == listed(gateway, after=batch, request=batch) == [f"{batch}-1"]
-    assert len(listed(gateway, since=page["data"][0]["created"])) == 4
-    assert listed(gateway, since=last["data"][1]["created"] + 1) == []
+    exported = list(map(json.loads, gateway.http.get("/v1/proofs/export").text.splitlines()))
+    assert ["request" in proof for proof in exported] == [True, False, True, True]
+    assert exported[3] == json.loads(gateway.proof(f"{batch}-1"))
 
-    for job in listed(gateway):
-        statuses = [gateway.http.request(method, f"/v1/proofs/{job}").status_code for method in ("DELETE", "GET", "DELETE")]
-        assert statuses == [200, 404, 404]
-    # The list of the ids of a call stays until it expires.
-    assert [path.name for path in files() if path.parent.name == "proofs"] == [f"{batch}-0.ids"]
-    for param, value in ("limit", 0), ("limit", 1001), ("after", first), ("request", "../token"):
+    assert gateway.http.delete("/v1/proofs").status_code == 400
+    for one in listed(gateway):
+        assert [gateway.http.delete(f"/v1/proofs/{one}").status_code for _ in range(2)] == [200, 200]
+        assert json.loads(gateway.proof(one)).keys().isdisjoint({"request", "response"})
+    assert "kept" not in states(gateway)
+    unknown = "0" * 64
+    assert [gateway.http.request(method, f"/v1/proofs/{unknown}").status_code for method in ("GET", "DELETE")] == [404, 404]
+    for param, value in ("limit", 0), ("limit", 1001), ("after", unknown), ("request", "../token"):
         refused = gateway.http.get("/v1/proofs", params={param: value})
         assert (refused.status_code, refused.json()["error"]["param"]) == (400, param)
 
 
+@on_both_databases
 @pytest.mark.parametrize("store", [True, False])
-def test_a_deleted_text_is_in_no_file_and_the_others_keep_their_proofs(start, node, files, tmp_path, store):
-    def on_disk():
-        return b"".join(path.read_bytes() for path in tmp_path.rglob("*") if path.is_file())
-
+def test_an_erased_text_is_in_no_byte_and_the_others_keep_their_proofs(start, node, on_disk, store):
     gateway, sent = start("--api", node.url), []
     node.lie = lambda request, honest: sent.append(job_input(request)) or honest()
     ids = listed(gateway, request=job_of(RESUBMITTED.but(store=store).send(gateway)))
-    assert sorted(ids) == sorted(listed(gateway)) and len({one[:64] for one in ids}) == 2
-    last, times = gateway.proof(ids[2]), {path: path.stat().st_mtime_ns for path in files()}
+    assert len(ids) == 3 and len({one[:64] for one in ids}) == 2
+    last = gateway.proof(ids[2])
     for one, text in zip(ids, [TEXT, UNDERESTIMATED]):
-        assert on_disk().count(text.encode()) == store
+        assert (text.encode() in on_disk()) == store
         gateway.http.delete(f"/v1/proofs/{one}").raise_for_status()
         assert text.encode() not in on_disk()
-    assert listed(gateway) == ids[2:] and gateway.proof(ids[2]) == last
-    assert all(path.stat().st_mtime_ns == times[path] for path in files())
+        assert all(text.encode() not in gateway.proof(other) for other in listed(gateway))
+    assert gateway.proof(ids[2]) == last
 
     # With the job's secret, a leaf's hash would confirm a guess.
     secret = b"".join(sent)[:32]
     assert secret not in on_disk() and secret.hex().encode() not in on_disk()
-
-
-@pytest.mark.parametrize("change", ["nothing", "wallet", "chain"])
-def test_everything_expires_whatever_has_changed(start, tmp_path, change):
-    with start() as gateway:
-        job_of(RESUBMITTED.send(gateway, key="a"))
-        for path in tmp_path.glob("state/*/*/*"):
-            os.utime(path, (time.time() - 3 * 86_400,) * 2)
-    (folder,) = (path.parent for path in tmp_path.glob("state/*/proofs"))
-    if change == "chain":
-        folder = folder.rename(folder.with_name("0" * 16 + folder.name[16:]))
-    wallet = ["--key", "client-1"] if change == "wallet" else []
-
-    def kept():
-        return {path.parent.name for path in folder.glob("*/*")}
-
-    with start(*wallet, "--keep-days", "4"):
-        wait_for(lambda: "requests" not in kept())
-    assert kept() == {"proofs", "spending"}
-    start(*wallet, "--keep-days", "2")
-    wait_for(lambda: not kept())

@@ -1,7 +1,6 @@
 """Goal: retries end in the answer and pay once, however long a job takes; a request after its answer is new.
 
-Method: a node holds jobs back while clients time out. `test_money.py` covers every route, and the unit tests of
-`payer/requests.rs` the windows of time.
+Method: a node holds jobs back while clients time out. `test_money.py` covers every route.
 """
 
 import contextlib

@@ -132,19 +132,21 @@ def test_a_full_queue_and_a_displaced_job_invite_a_retry(own):
         assert account(url, gateway.account)[0] == 3
 
 
-def test_a_displaced_shared_job_invites_a_retry_of_each_call(tiny, own, node, tmp_path):
+def test_a_displaced_shared_job_invites_a_retry_of_each_call(tiny, own, node, database):
     for model in "digits", LOAN:
         own.json("model", "push", model, "--key", "client-1")
     node.client.base_url = own.net.api()
     requests = [rows(ROW, references=[f"applicant-{at}"]) for at in range(2)]
-    with Gateway(own, "--api", node.url, "--state-dir", tmp_path / "state") as gateway:
-        shared = SharedJob(gateway, node, tmp_path / "state", rows(ROW), requests)
+    with Gateway(own, "--api", node.url, *database.options) as gateway:
+        shared = SharedJob(gateway, node, rows(ROW), requests)
         wait_for(lambda: states(own).isdisjoint({"queued", "running"}))
         drain(own, "--force")
         shared.submit()
         outbid(own)
         assert [(answer.status_code, answer.headers["x-should-retry"]) for answer in shared.answers()] == [(429, "true")] * 2
-        assert b"applicant" not in shared.file.read_bytes()
+        # The job has left no record, but SQLite's log has its input until the next erasure.
+        assert gateway.http.delete("/v1/proofs", params={"reference": "applicant-0"}).json() == {"erased": 0}
+        assert b"applicant" not in database.content()
         drain(own, "--off")
         wait_for(lambda: "queued" not in states(own))
         assert [call.retry(gateway).status_code for call in shared.calls * 2] == [200] * 4 and shared.paid() == 3

@@ -54,6 +54,8 @@ def ask(gateway, schema):
 def samples(palisade, gateway, answer, count):
     """The complete answers to the same request with some seeds, of which the job had the first."""
     request, response = gateway.proven(answer.raise_for_status().json()["id"])
+    # Several rows cannot have one reference.
+    del request["reference"]
     lines = (json.dumps(request | {"sampling": request["sampling"] | {"seed": seed}}) for seed in range(count))
     (palisade.folder / "samples.jsonl").write_text("\n".join(lines))
     results = palisade.json("model", "run", "babbler", "--requests", "samples.jsonl")["results"]

@@ -51,15 +51,11 @@ def tenth_of_a_core(pid):
         group.rmdir()
 
 
-def test_the_readme_snippet_is_slow_or_refunded_on_slow_validators(
-    minilm, monkeypatch, tmp_path
-):
+def test_the_readme_snippet_is_slow_or_refunded_on_slow_validators(minilm, monkeypatch):
     monkeypatch.setenv("PALISADE__NET__UPLINK", "12MiB")
     program = pathlib.Path(os.environ["PALISADE"])
     with local_net.running(program) as net, contextlib.ExitStack() as stack:
-        gateway = stack.enter_context(
-            Gateway(Palisade(program, net.folder), "--state-dir", tmp_path / "state")
-        )
+        gateway = stack.enter_context(Gateway(Palisade(program, net.folder)))
         for pid in net.nodes():
             stack.enter_context(tenth_of_a_core(pid))
 

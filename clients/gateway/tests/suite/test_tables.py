@@ -1,6 +1,7 @@
 """Goal: a table model takes rows in every client's form, and each row has a proof that can be found again."""
 
 import asyncio
+import datetime
 import math
 
 import kserve
@@ -71,6 +72,9 @@ def test_a_wrong_row_is_named_with_its_column_and_costs_nothing(start, node_url)
         (rows(ROW, [40, "rent"]), ["instances[1]", "list of 3 values"]),
         (rows(), ["instances", "1 to 16384 rows"]),
         (rows(ROW, references=["a", "b"]), ["references"]),
+        (rows(ROW, ROW, ROW, references=["a", "b", "a"]), ["references[2]", "same as references[0]"]),
+        (rows(ROW, references=[""]), ["references[0]", "empty"]),
+        (rows(ROW, ROW, references=["a", " "]), ["references[1]", "empty"]),
         (rows(ROW, references=["a"], metadata={"case": "b"}), ["references"]),
         (Request(f"/v1/models/{EMBEDDER}:predict", {"instances": [ROW]}), ["/v1/embeddings"]),
         (REQUESTS["embeddings"].but(model=LOAN), [":predict"]),
@@ -164,16 +168,17 @@ def test_proofs_are_found_by_model_reference_and_time(start, tiny):
 
     gateway, loans, texts = start(), [], []
     for store in True, False, True:
-        loans += [one["id"] for one in predictions(gateway, rows(ROW, ROW, ROW, references=["a", "ab", "a"], store=store))]
+        loans += [one["id"] for one in predictions(gateway, rows(ROW, ROW, ROW, references=["a", "ab", "ac"], store=store))]
         texts += [job_of(REQUESTS["embeddings"].but(input="1").send(gateway, reference="a")) + "-0"]
     everything = gateway.http.get("/v1/proofs").json()["data"]
     assert [proof["id"] for proof in everything if proof["model"] == tiny[LOAN]["root"]] == loans
     assert paged(model=LOAN) == paged(model=tiny[LOAN]["root"]) == loans and paged(model=EMBEDDER) == texts
-    assert paged(reference="ab") == loans[1::3] and paged(reference="a", model=EMBEDDER) == texts and len(paged(reference="a")) == 9
-    assert paged(reference="a", request=loans[0]) == [loans[0], loans[2]] and paged(reference="b") == paged(model="0" * 64) == []
-    for time in everything[0]["created"], everything[6]["created"], everything[-1]["created"] + 1:
-        assert paged(until=time) == [proof["id"] for proof in everything if proof["created"] < time]
-        assert paged(until=time, model=LOAN) + paged(since=time, model=LOAN) == loans
-    assert gateway.http.get("/v1/proofs?model=none").status_code == 404
+    # The reference of a request that is not stored is not stored either.
+    assert paged(reference="ab") == loans[1::6] and paged(reference="a", model=EMBEDDER) == texts and len(paged(reference="a")) == 5
+    assert paged(reference="a", request=loans[0]) == [loans[0]] and paged(reference="b") == paged(model="0" * 64) == []
+    first, last = (datetime.datetime.fromtimestamp(everything[at]["created"], datetime.UTC).date() for at in (0, -1))
+    day = datetime.timedelta(days=1)
+    assert paged(model=LOAN, to=last, **{"from": first}) == loans
+    assert paged(to=first - day) == paged(**{"from": last + day}) == paged(model="none") == []
     gateway.http.delete(f"/v1/proofs/{loans[1]}").raise_for_status()
-    assert paged(reference="ab") == loans[4::3]
+    assert paged(reference="ab") == [loans[7]]

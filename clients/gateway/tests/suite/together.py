@@ -1,7 +1,7 @@
 """Makes calls share a job.
 
-A gateway waits for further calls only briefly, but the longer the more jobs of the model are running. So a node
-holds some jobs back. If the calls still miss each other, they end, and are sent again behind more jobs.
+Calls queue while their model has as many jobs in flight as it may. So a node holds that many back until all calls
+have queued, and then lets them end.
 """
 
 import contextlib
@@ -16,19 +16,25 @@ from harness import account, wait_for
 from paid import jobs_held
 from proxy import truth
 
+# `JOBS_IN_FLIGHT_MAX` in `payer/queue.rs`.
+JOBS_IN_FLIGHT_MAX = 4
+
 
 class Call:
     """A request that has been sent, and whose answer has not been read."""
 
-    def __init__(self, gateway, asked):
-        url, self.asked, self.key = httpx.URL(gateway.url), asked, str(uuid.uuid4())
+    def __init__(self, gateway, asked, key=None):
+        self.asked = asked
+        self.key = key or str(uuid.uuid4())
+        url = httpx.URL(gateway.url)
         self.connection = http.client.HTTPConnection(url.host, url.port, timeout=300)
         self.connection.request("POST", asked.path, json.dumps(asked.body).encode(), gateway.headers | {"Idempotency-Key": self.key})
 
     def answer(self):
         with contextlib.closing(self.connection):
             response = self.connection.getresponse()
-            return httpx.Response(response.status, headers=response.getheaders(), content=response.read())
+            request = httpx.Request("POST", self.asked.path)
+            return httpx.Response(response.status, headers=response.getheaders(), content=response.read(), request=request)
 
     def hang_up(self):
         with contextlib.closing(self.connection):
@@ -42,44 +48,42 @@ class Call:
 class SharedJob:
     """A job for all `calls` that the gateway has signed, and that the node has not accepted yet.
 
-    `busy` is a request for the same model. `state` is the gateway's state directory.
+    `busy` is a request for the same model.
     """
 
-    def __init__(self, gateway, node, state, busy, requests):
-        self.gateway, self.node, self.may_submit, self.is_lost = gateway, node, threading.Event(), False
-        for count in 3, 6, 12, 24:
-            self.hold(busy, count)
-            signed, earlier = gateway.metric("jobs_signed_total"), set(state.glob("*/gathered/*"))
-            self.calls = [Call(gateway, asked) for asked in requests]
-            wait_for(lambda: gateway.metric("jobs_signed_total") > signed)
-            # Temporary files have longer names.
-            for self.file in set(state.glob("*/gathered/" + "?" * 64)) - earlier:
-                if len(json.loads(self.file.read_bytes().splitlines()[0])["calls"]) == len(requests):
-                    return
-            for answer in self.answers():
-                for proof in gateway.http.get("/v1/proofs", params={"request": answer.headers["x-request-id"]}).json()["data"]:
-                    gateway.http.delete(f"/v1/proofs/{proof['id']}")
-        raise AssertionError("the calls never shared a job")
+    def __init__(self, gateway, node, busy, requests):
+        self.gateway = gateway
+        self.node = node
+        self.may_submit = threading.Event()
+        self.is_lost = False
+        self.nonce = self.account()[0]
+        with jobs_held(node):
+            held = node.lie
+        node.lie = held
+        busy_calls = []
+        for _ in range(JOBS_IN_FLIGHT_MAX):
+            busy_calls.append(Call(gateway, busy))
+            wait_for(lambda: self.paid() == len(busy_calls))
+        self.nonce += len(busy_calls)
+        self.calls = [Call(gateway, asked) for asked in requests]
+        wait_for(lambda: gateway.metric("calls_queued") == len(requests))
 
-    def hold(self, busy, count):
-        self.busy, self.nonce = [], self.account()[0]
-        with jobs_held(self.node):
-            held = self.node.lie
+        earlier_jobs = [job["id"] for job in node.client.get("/v1/jobs").json()["jobs"]]
+        is_offered = threading.Event()
 
         def withhold(request, honest):
+            if any(job in request.path for job in earlier_jobs):
+                return honest()
             if request.command == "POST" and request.path in ("/v1/jobs", "/v1/tx"):
+                is_offered.set()
                 self.may_submit.wait(300)
                 if self.is_lost:
                     return 500, b""
             return held(request, honest)
 
-        self.node.lie = held
-        for _ in range(count):
-            self.busy.append(Call(self.gateway, busy))
-            wait_for(lambda: self.paid() == len(self.busy))
-        self.nonce += count
-        self.may_submit.clear()
-        self.node.lie = withhold
+        self.busy = busy_calls
+        node.lie = withhold
+        assert is_offered.wait(300)
 
     def account(self):
         return account(str(self.node.client.base_url).rstrip("/"), self.gateway.account)

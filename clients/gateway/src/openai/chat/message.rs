@@ -7,7 +7,7 @@ use utoipa::ToSchema;
 
 use crate::error::{Refusal, Result};
 use crate::json::TextOr;
-use crate::openai::tools::{ToolCall, earlier_call};
+use crate::openai::tools::{ToolCall, earlier_call, reserve_arguments};
 use crate::request::HttpRequest;
 
 #[derive(Deserialize, ToSchema)]
@@ -52,15 +52,23 @@ struct ChatPart {
     text: Option<String>,
 }
 
-pub(super) fn read_all(http: &HttpRequest, messages: Vec<ChatMessage>) -> Result<Vec<Message>> {
+pub(super) async fn read_all(
+    http: &HttpRequest,
+    messages: Vec<ChatMessage>,
+) -> Result<Vec<Message>> {
     if messages.is_empty() {
         return Err(Refusal::invalid("messages", "needs at least one message"));
     }
-    messages.into_iter().enumerate().map(|(at, message)| message.read(http, at)).collect()
+    for message in &messages {
+        for call in &message.tool_calls {
+            reserve_arguments(http, &call.function.arguments).await?;
+        }
+    }
+    messages.into_iter().enumerate().map(|(at, message)| message.read(at)).collect()
 }
 
 impl ChatMessage {
-    fn read(self, http: &HttpRequest, at: usize) -> Result<Message> {
+    fn read(self, at: usize) -> Result<Message> {
         let param = |field: &str| format!("messages[{at}].{field}");
         let role = match self.role {
             ChatRole::System | ChatRole::Developer => Role::System,
@@ -89,7 +97,7 @@ impl ChatMessage {
         let calls = self.tool_calls.into_iter().enumerate();
         let calls = calls.map(|(number, call)| {
             let param = param(&format!("tool_calls[{number}]"));
-            earlier_call(http, &param, call.id, call.function.name, &call.function.arguments)
+            earlier_call(&param, call.id, call.function.name, &call.function.arguments)
         });
         Ok(Message {
             role,

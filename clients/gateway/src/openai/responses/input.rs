@@ -6,7 +6,7 @@ use utoipa::ToSchema;
 
 use crate::error::{Refusal, Result};
 use crate::json::TextOr;
-use crate::openai::tools::earlier_call;
+use crate::openai::tools::{earlier_call, reserve_arguments};
 use crate::request::HttpRequest;
 
 /// A `message` has `role` and `content`; a `function_call` has `call_id`, `name` and `arguments`; a
@@ -62,7 +62,7 @@ struct InputPart {
     text: Option<String>,
 }
 
-pub(super) fn read(
+pub(super) async fn read(
     http: &HttpRequest,
     instructions: Option<String>,
     input: Option<TextOr<Vec<InputItem>>>,
@@ -72,7 +72,10 @@ pub(super) fn read(
         Some(TextOr::Text(text)) => messages.push(Message::new(Role::User, text)),
         Some(TextOr::Other(items)) if !items.is_empty() => {
             for (at, item) in items.into_iter().enumerate() {
-                append(&mut messages, item.read(http, &format!("input[{at}]"))?);
+                if let Some(arguments) = &item.arguments {
+                    reserve_arguments(http, arguments).await?;
+                }
+                append(&mut messages, item.read(&format!("input[{at}]"))?);
             }
         }
         _ => {
@@ -105,7 +108,7 @@ fn append(messages: &mut Vec<Message>, next: Message) {
 }
 
 impl InputItem {
-    fn read(self, http: &HttpRequest, param: &str) -> Result<Message> {
+    fn read(self, param: &str) -> Result<Message> {
         let Self { r#type, role, content, call_id, name, arguments, output, .. } = self;
         let wrong = |fields| {
             Refusal::invalid(param, format!("an item of this type must have exactly {fields}"))
@@ -126,7 +129,7 @@ impl InputItem {
                 (Some(name), Some(arguments)),
                 None,
             ) => {
-                let tool_calls = vec![earlier_call(http, param, id, name, &arguments)?];
+                let tool_calls = vec![earlier_call(param, id, name, &arguments)?];
                 Ok(Message { tool_calls, ..Message::new(Role::Assistant, "") })
             }
             (InputType::FunctionCallOutput, (None, None), Some(id), (name, None), Some(output)) => {

@@ -62,7 +62,7 @@ pub(crate) struct ResponsesRequest {
     truncation: TruncationMode,
     #[serde(default)]
     metadata: Metadata,
-    /// Whether the gateway keeps the proof, with its text, on disk.
+    /// Whether the database keeps the text and its answer.
     pub(super) store: Option<bool>,
     /// Sends the answer as server-sent events. They begin only when the whole answer has been
     /// verified.

@@ -1,0 +1,105 @@
+//! [`UnstoredProofs`]: holds the proofs of calls with `store: false` in memory, for a while.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::{Duration, Instant};
+
+use palisade_proof::Proof;
+
+use crate::request_id::RequestId;
+
+pub(super) const AGE_MAX: Duration = Duration::from_secs(600);
+const BYTES_MAX: usize = 64 << 20;
+/// An upper bound on the memory of a proof, without its request and its response.
+const PROOF_BYTES: usize = 4 << 10;
+
+pub(super) type UnstoredProofs = Recent<RequestId, Proof>;
+
+/// A map that drops its oldest entries when it is full.
+pub(super) struct Recent<K, V> {
+    values: BTreeMap<K, V>,
+    /// The oldest is first.
+    entries: VecDeque<Entry<K>>,
+    bytes: usize,
+}
+
+struct Entry<K> {
+    key: K,
+    bytes: usize,
+    added: Instant,
+}
+
+impl UnstoredProofs {
+    pub(super) fn add(&mut self, proof: &Proof) {
+        let request_bytes = proof.request().map_or(0, |request| request.bytes.len());
+        let bytes = PROOF_BYTES + request_bytes + proof.response().map_or(0, <[u8]>::len);
+        self.insert(RequestId::of(proof), || proof.clone(), bytes, palisade_clock::now());
+    }
+}
+
+impl<K: Ord + Copy, V> Recent<K, V> {
+    pub(super) const fn new() -> Self {
+        Self { values: BTreeMap::new(), entries: VecDeque::new(), bytes: 0 }
+    }
+
+    /// A value that could never fit is dropped, and displaces nothing.
+    fn insert(&mut self, key: K, value: impl FnOnce() -> V, bytes: usize, now: Instant) {
+        if bytes > BYTES_MAX || self.values.contains_key(&key) {
+            return;
+        }
+        while self.bytes + bytes > BYTES_MAX {
+            self.remove_oldest();
+        }
+        self.bytes += bytes;
+        self.values.insert(key, value());
+        self.entries.push_back(Entry { key, bytes, added: now });
+    }
+
+    pub(super) fn get(&self, key: &K) -> Option<&V> {
+        self.values.get(key)
+    }
+
+    /// Returns how many values it has removed.
+    pub(super) fn remove_if(&mut self, mut is_removed: impl FnMut(&V) -> bool) -> usize {
+        let count = self.values.len();
+        self.values.retain(|_, value| !is_removed(value));
+        self.entries.retain(|entry| self.values.contains_key(&entry.key));
+        self.bytes = self.entries.iter().map(|entry| entry.bytes).sum();
+        count - self.values.len()
+    }
+
+    pub(super) fn remove_expired(&mut self, now: Instant) {
+        while self.entries.front().is_some_and(|entry| entry.added + AGE_MAX < now) {
+            self.remove_oldest();
+        }
+    }
+
+    fn remove_oldest(&mut self) {
+        if let Some(entry) = self.entries.pop_front() {
+            self.values.remove(&entry.key);
+            self.bytes -= entry.bytes;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_oldest_entries_leave_when_memory_or_time_runs_out() {
+        let start = palisade_clock::now();
+        let at = |seconds| start + Duration::from_secs(seconds);
+        let keys = |recent: &Recent<char, char>| recent.values.keys().collect::<String>();
+        let mut recent = Recent::new();
+        for (seconds, key) in (0..).zip("dcbba".chars()) {
+            recent.insert(key, || key, BYTES_MAX / 3, at(seconds));
+        }
+        recent.insert('x', || 'x', BYTES_MAX + 1, at(5));
+        assert_eq!(keys(&recent), "abc");
+        assert_eq!(recent.remove_if(|value| *value == 'b'), 1);
+        recent.insert('e', || 'e', BYTES_MAX / 3, at(6));
+        assert_eq!(keys(&recent), "ace");
+        recent.remove_expired(at(5) + AGE_MAX);
+        assert_eq!(keys(&recent), "e");
+    }
+}
