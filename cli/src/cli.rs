@@ -25,8 +25,8 @@ pub(crate) struct Cli {
 pub(crate) enum Command {
     /// Get a model's verified answer from the network.
     ///
-    /// Imports and registers the model if necessary, pays for a job, verifies the answer, and saves its
-    /// proof. On an open chain, the model becomes public.
+    /// Imports and registers the model if necessary, pays for a job, verifies the answer, and records it
+    /// with its proof in the database. On an open chain, the model becomes public.
     Run(Box<cmd::job::run::RunArgs>),
     /// Create the home directory of a client or a node.
     Init(cmd::init::InitArgs),
@@ -55,6 +55,12 @@ pub(crate) enum Command {
     Tx(WithCheckpoint<cmd::tx::TxCommand>),
     /// Inspect or report evidence of double signing.
     Evidence(WithCheckpoint<cmd::evidence::EvidenceCommand>),
+    /// Find, show, save, export and erase recorded decisions.
+    #[command(subcommand)]
+    Decisions(cmd::decisions::DecisionsCommand),
+    /// Inspect, migrate and back up the database of decisions.
+    #[command(subcommand)]
+    Database(cmd::database::DatabaseCommand),
     /// Download the proof of a job, and prepare it for its recipient.
     #[command(subcommand)]
     Proof(cmd::proof::ProofCommand),
@@ -111,7 +117,7 @@ pub(crate) fn print_version() {
 #[cfg(test)]
 mod tests {
     /// Codes whose remedy is not a `palisade` command.
-    const NO_COMMAND: [&str; 32] = [
+    const NO_COMMAND: [&str; 33] = [
         "api.content_type",
         "api.cross_site",
         "api.head_too_large",
@@ -142,6 +148,7 @@ mod tests {
         "mempool.superseded",
         "model.private",
         "model.refused",
+        "records.claimed",
         "testnet.left_out",
         "tx.too_long",
     ];

@@ -32,7 +32,7 @@ pub(crate) struct Global {
     /// ends in .key.
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) cert: Option<PathBuf>,
-    /// Format of the log. By default it is taken from the configuration.
+    /// Format of the log. By default it is taken from the configuration, and a gateway writes text.
     #[arg(long, global = true, value_enum, value_name = "FORMAT")]
     #[cfg(node)]
     pub(crate) log_format: Option<palisade_node::config::LogFormat>,
@@ -46,6 +46,14 @@ pub(crate) struct Global {
     /// Read the password of the key from this file, which must have mode 0600.
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) password_file: Option<PathBuf>,
+    /// Database of decisions and payments: a SQLite file, or a URL such as postgres://USER@HOST/NAME. The
+    /// default is $PALISADE_DATABASE, else the testnet's, else $XDG_STATE_HOME/palisade/records.db.
+    #[arg(long, global = true, value_name = "FILE|URL")]
+    pub(crate) database: Option<String>,
+    /// Read the password for PostgreSQL from this file, which must have mode 0600. The default is
+    /// $PALISADE_DATABASE_PASSWORD_FILE.
+    #[arg(long, global = true, value_name = "FILE")]
+    pub(crate) database_password_file: Option<PathBuf>,
     /// Name of the local testnet to use if there is no home directory.
     #[arg(long, global = true, value_name = "NAME", default_value = "default")]
     pub(crate) net: String,

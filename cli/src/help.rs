@@ -13,8 +13,9 @@ use crate::global_options::Global;
 const ABOUT: &str = "Run ONNX models on a network of validators, and get a proof of each answer.";
 
 /// The commands by who needs them. The first group is for newcomers, and must fit on the first screen.
-const GROUPS: [(&str, &str); 6] = [
+const GROUPS: [(&str, &str); 7] = [
     ("Run models", "testnet run verify model gateway job proof explain"),
+    ("Keep records", "decisions database"),
     ("Manage an account", "init keys account faucet tx"),
     ("Run a validator", "join status doctor validator node drain upgrade pool worker"),
     ("Configure a node", "config net certs signer sign-state sandbox audit health"),
@@ -36,6 +37,7 @@ pub(crate) const OUTPUT: [&str; 3] = ["output", "quiet", "color"];
 const CONFIG: &str = "home config";
 const NODE: &str = "home config api ca net";
 const KEY: &str = "key password-file";
+const DATABASE: &str = "database database-password-file";
 const ADMIN: &str = "admin-api cert ca";
 const LOG: &str = "log-format verbose";
 
@@ -44,11 +46,16 @@ const LOG: &str = "log-format verbose";
 /// An option with `!` is not listed: the command runs code that reads it, but refuses it or has no use for it.
 const USES: &[(&str, &[&str])] = &[
     (
-        "run, job, model push, model remove, model publish, gateway, proof fetch, account transfer, gov, \
+        "run, job, model push, model remove, model publish, proof fetch, account transfer, gov, \
          member, evidence submit, validator",
-        &[NODE, KEY, "checkpoint"],
+        &[NODE, KEY, DATABASE, "checkpoint"],
     ),
-    ("validator join, validator rotate, validator takeover", &[NODE, KEY, ADMIN, "checkpoint"]),
+    ("job estimate", &[NODE, KEY, "checkpoint"]),
+    ("tx show", &[NODE, DATABASE, "checkpoint"]),
+    (
+        "validator join, validator rotate, validator takeover",
+        &[NODE, KEY, DATABASE, ADMIN, "checkpoint"],
+    ),
     ("account, faucet", &[NODE, KEY]),
     (
         "job show, job explain, tx, site, chain params, chain block, chain checkpoint",
@@ -62,7 +69,7 @@ const USES: &[(&str, &[&str])] = &[
     ("status", &[NODE, ADMIN, "key"]),
     ("doctor, net peers", &[NODE, ADMIN]),
     ("drain", &[CONFIG, ADMIN, KEY]),
-    ("found, join", &["home !config !api !admin-api", KEY]),
+    ("found, join", &["home !config !api !admin-api", KEY, DATABASE]),
     ("invite", &[CONFIG, "!api"]),
     ("pool", &["home !config !admin-api"]),
     ("member apply", &[CONFIG, KEY, "net !api"]),
@@ -75,11 +82,14 @@ const USES: &[(&str, &[&str])] = &[
          sandbox attack",
         &[CONFIG],
     ),
+    ("decisions, database", &["home net", DATABASE]),
     ("worker", &[LOG]),
     ("net pass", &["home"]),
     ("init", &["home ca"]),
     ("keys", &["home password-file"]),
+    ("gateway", &[NODE, KEY, DATABASE, "checkpoint log-format"]),
     ("gateway token", &["home net"]),
+    ("gateway token create, gateway token list, gateway token revoke", &["home net", DATABASE]),
     (
         "keys list, keys export, genesis build, genesis check, node checkpoint, sign-state, signer, \
          certs client, upgrade switch",
@@ -173,7 +183,7 @@ pub(crate) fn overview() -> Command {
             _ => format!("{GOOD}{:<19}{GOOD:#}{}\n", format!("{title}:"), names.join(" ")),
         };
     }
-    root.help_template(text + "\nMore: `palisade --help`, or `palisade help COMMAND`.")
+    root.help_template(text + "More: `palisade --help`, or `palisade help COMMAND`.")
 }
 
 fn introduction() -> String {

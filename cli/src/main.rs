@@ -58,6 +58,14 @@ fn main() -> ExitCode {
     if !matches!(cli.command, cli::Command::Gateway(_)) {
         palisade_node::panic::install();
     }
+    // Progress messages are plain text, which a collector of JSON lines could not read.
+    #[cfg(node)]
+    let cli = {
+        let mut cli = cli;
+        cli.global.quiet |= matches!(cli.command, cli::Command::Gateway(_))
+            && matches!(cli.global.log_format, Some(palisade_node::config::LogFormat::Json));
+        cli
+    };
     output::set_color(cli.global.color);
     if !cli.global.quiet {
         palisade_terminal::show_progress();

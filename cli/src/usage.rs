@@ -8,6 +8,7 @@ use clap::{Command, CommandFactory as _, FromArgMatches as _};
 use palisade_api::{ErrorCode, Problem};
 
 use crate::cli::Cli;
+use crate::cmd::job::references;
 use crate::help;
 use crate::output::{Format, Output, set_color};
 
@@ -31,7 +32,10 @@ pub(crate) fn parse(args: &[OsString]) -> Result<Cli, clap::Error> {
     })?;
     let mut cli = Cli::from_arg_matches(&matches)?;
     let path = std::iter::successors(matches.subcommand(), |(_, inner)| inner.subcommand());
-    cli.global.command = Some(path.map(|(name, _)| name).collect::<Vec<_>>().join(" "));
+    cli.global.command = Some(path.clone().map(|(name, _)| name).collect::<Vec<_>>().join(" "));
+    if let Some((_, command)) = path.last() {
+        references::check_quoted(command)?;
+    }
     Ok(cli)
 }
 

@@ -186,7 +186,10 @@ fn entries_to_remove(path: &Path) -> std::io::Result<Vec<fs::DirEntry>> {
 }
 
 fn is_net_entry(entry: &str) -> bool {
-    NET_ENTRIES.contains(&entry) || palisade_fs::destination_of(Path::new(entry)).is_some()
+    // The database has several files, whose names all begin with its own.
+    NET_ENTRIES.contains(&entry)
+        || entry.starts_with(palisade_sdk::testnet::DATABASE_FILE)
+        || palisade_fs::destination_of(Path::new(entry)).is_some()
 }
 
 fn try_lock(path: &Path) -> Result<Option<File>> {

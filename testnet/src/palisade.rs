@@ -8,6 +8,7 @@ use std::process::{Command, Output, Stdio};
 use anyhow::{Context, Result, anyhow};
 use palisade_api::Problem;
 use palisade_protocol::digest::JobId;
+use palisade_sdk::testnet::DATABASE_FILE;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -47,6 +48,7 @@ struct SubmitOutput {
 pub struct PalisadeCli {
     api: String,
     genesis: PathBuf,
+    database: PathBuf,
     /// Home directory of the client.
     home: PathBuf,
 }
@@ -55,7 +57,12 @@ impl PalisadeCli {
     /// Creates a client for the API at this URL. It signs with the development account `client-0`.
     #[must_use]
     pub fn new(api: &str, dir: &NetDir) -> Self {
-        Self { api: api.to_owned(), genesis: dir.file("genesis.toml"), home: dir.file("client") }
+        Self {
+            api: api.to_owned(),
+            genesis: dir.file("genesis.toml"),
+            database: dir.file(DATABASE_FILE),
+            home: dir.file("client"),
+        }
     }
 
     fn command(&self, arguments: &[&str]) -> Result<Command> {
@@ -70,6 +77,11 @@ impl PalisadeCli {
         std::os::unix::process::CommandExt::arg0(&mut command, "palisade")
             .arg("--home")
             .arg(&self.home)
+            .arg("--database")
+            .arg(&self.database)
+            // These are meant for the user's own database.
+            .env_remove("PALISADE_DATABASE_PASSWORD_FILE")
+            .env_remove("PALISADE_KEEP")
             .args(["--api", &self.api, "--output", "json"])
             .args(arguments)
             .stdin(Stdio::null());
@@ -131,7 +143,7 @@ impl PalisadeCli {
             arguments.extend(["--input", input]);
         }
         if watch {
-            arguments.extend(["--watch", "--no-proof"]);
+            arguments.push("--watch");
         }
         arguments.extend(flags);
         let document: Value = self.json(&arguments)?;

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, Once, PoisonError};
+use std::sync::{Arc, Mutex, Once, OnceLock, PoisonError};
 
 use anyhow::Result;
 use palisade_api::members::MemberList;
@@ -14,17 +14,18 @@ use palisade_api::status::Status;
 use palisade_api::{ErrorCode, Problem, printable, refuse};
 use palisade_home::{Chain, Home};
 use palisade_keystore::{KeyRole, dev, file, password};
-#[cfg(node)]
 use palisade_protocol::digest::Address;
 use palisade_protocol::keys::{PublicKey, SecretKey};
+use palisade_protocol::tx::TxBody;
+use palisade_records::Database;
 use palisade_sdk::{
-    CheckpointSource, Client, Options, ProvenJob, Timeouts, Tls, Transport, Wallet,
+    CheckpointSource, Client, Inclusion, Options, SignedTx, Timeouts, Tls, Transport, Wallet,
 };
 
-use super::discovery::{default_source, known_nodes, local_chain};
-
+use super::discovery::{default_source, genesis_file, known_nodes, local_chain};
+use super::records;
 use crate::global_options::Global;
-use crate::output::Output;
+use crate::output::{Output, from_error};
 
 /// Hint for a home without the operator's key. A new key would have neither money nor a validator.
 const OPERATOR_KEY_HINT: &str = "Run the command in the home that has the operator's key, which \
@@ -41,6 +42,9 @@ pub(crate) struct NodeClient {
     /// Ensures that the notice about using a development account is printed only once.
     dev_wallet_notice: Once,
     checkpoint: Option<CheckpointSource>,
+    database: OnceLock<Database>,
+    /// Starts the recovery of abandoned jobs with the command's first payment.
+    upkeep: Once,
     pub(crate) transport: Transport,
 }
 
@@ -69,6 +73,8 @@ impl NodeClient {
             signers: Mutex::default(),
             dev_wallet_notice: Once::new(),
             checkpoint: None,
+            database: OnceLock::new(),
+            upkeep: Once::new(),
             transport,
         })
     }
@@ -77,10 +83,45 @@ impl NodeClient {
         Self { checkpoint, ..self }
     }
 
-    /// The SDK's client, which verifies the answers of the nodes against this chain.
+    /// The SDK's client, which verifies the answers of the nodes against this chain. It is for reading:
+    /// payments need [`Self::paying_client`].
     pub(crate) fn client(&self, chain: &Chain) -> Client {
         let source = self.checkpoint.clone().or_else(|| default_source(&self.global, &self.home));
         self.client_trusting(chain, source)
+    }
+
+    /// The database of [`Self::chain`]. All clients of this command share its connections.
+    pub(crate) fn database(&self) -> Result<Database> {
+        if let Some(database) = self.database.get() {
+            return Ok(database.clone());
+        }
+        let genesis = genesis_file(&self.global, &self.home).ok();
+        let database = records::open(&self.global, genesis.as_deref())?;
+        Ok(self.database.get_or_init(|| database).clone())
+    }
+
+    /// As [`Self::client`], but it also knows the transactions that this user has sent.
+    pub(crate) fn client_with_journal(&self, chain: &Chain) -> Result<Client> {
+        Ok(self.client(chain).with_journal(self.database()?.journal(&chain.genesis)))
+    }
+
+    /// The client with which `wallet` pays. It commits each transaction to the database before it sends it.
+    pub(crate) fn paying_client(&self, chain: &Chain, wallet: &Wallet) -> Result<Client> {
+        let client = self.client_with_journal(chain)?;
+        let database = self.database()?;
+        self.upkeep.call_once(|| records::start_upkeep(database, client.clone(), wallet.clone()));
+        Ok(client)
+    }
+
+    /// Signs and sends a transaction, whose body is built from its nonce, and waits until it is included.
+    pub(crate) fn transact(
+        &self,
+        chain: &Chain,
+        wallet: &Wallet,
+        body: impl Fn(u64) -> Result<TxBody, Problem>,
+    ) -> Result<(SignedTx, Inclusion), Problem> {
+        let client = self.paying_client(chain, wallet).map_err(|error| from_error(&error))?;
+        client.transact(wallet, body)
     }
 
     /// As [`Self::client`], for a chain that is not [`Self::chain`]. The home or the testnet in the
@@ -109,8 +150,8 @@ impl NodeClient {
 
     /// The key with which to ask for the outputs of a job: that of its client, if it is the one that
     /// `--key` names, or without that option any local key.
-    pub(crate) fn client_key(&self, chain: &Chain, job: &ProvenJob) -> Result<Option<Wallet>> {
-        let is_client = |key: &PublicKey| key.address() == job.statement().client;
+    pub(crate) fn client_key(&self, chain: &Chain, client: Address) -> Result<Option<Wallet>> {
+        let is_client = |key: &PublicKey| key.address() == client;
         if self.global.key.is_some() {
             let wallet = if_present(self.wallet(chain))?;
             return Ok(wallet.filter(|wallet| is_client(&wallet.key.public())));

@@ -59,7 +59,7 @@ pub(crate) fn run(context: &Context, command: &EvidenceCommand) -> Result<Exit> 
                 .map_err(|error| Problem::new(ErrorCode::EvidenceNotContradicting, error))?;
             let kind = pair.kind();
             let body = TxBody::SubmitEvidence(SubmitEvidence { kind, a, b });
-            let (tx, included) = node.client(&chain).transact(&signer, |_| Ok(body.clone()))?;
+            let (tx, included) = node.transact(&chain, &signer, |_| Ok(body.clone()))?;
             let document = IncludedTx::new("palisade.evidence-submit/1", &tx, &included);
             context.output.document(&document, || {
                 format!("{} included at height {}", kind.name(), included.height)

@@ -1,44 +1,49 @@
 //! `palisade job …`: submits jobs, follows them and prints their results.
 
 pub(crate) mod answer;
+pub(super) mod csv_answers;
 mod decision;
 mod inputs;
 mod node_watch;
 pub(super) mod outputs;
 mod probe;
+pub(super) mod recorded;
+pub(crate) mod references;
 pub(super) mod requests;
 pub(crate) mod run;
+mod save;
 mod story;
 mod submit;
+mod summary;
 mod text;
 mod watch;
-
-use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use clap::Subcommand;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use palisade_api::events::Event;
 use palisade_api::jobs::{Job, JobStatus, PaymentState};
-use palisade_api::{ErrorCode, Exit, Problem};
+use palisade_api::{Exit, Problem};
 use palisade_home::Chain;
 use palisade_protocol::digest::{JobId, ValidatorId};
 use palisade_protocol::statement::Statement;
 use palisade_protocol::tx::{CancelJob, TxBody};
 use palisade_sdk::{
-    Client, Conclusion, EndedJob, JobOrder, OrderResult, SubmittedJob, Transport, Wallet,
+    Client, EndedJob, JobOrder, OpenOrder, OrderResult, SubmittedJob, Transport, Wallet,
 };
 use serde::Serialize;
 
+use self::save::SaveArgs;
 use self::submit::Submission;
 pub(crate) use self::submit::SubmitArgs;
+use self::summary::Summary;
 use self::text::{Names, false_seals, format_job};
-use self::watch::{Watched, WatchedInput};
+use self::watch::JobProgress;
 use super::Context;
 use super::account::IncludedTx;
 use super::model::listings::suggest_listing;
-use super::proof::files;
 use crate::client::node_client::NodeClient;
+use crate::client::records::KeepArg;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum JobCommand {
@@ -50,23 +55,17 @@ pub(crate) enum JobCommand {
         /// Wait for the result (implied by --output-dir and --proof). Ctrl-C detaches; the job continues.
         #[arg(long)]
         watch: bool,
-        /// Write the input with the job's secret to this file as soon as the job is submitted, for
-        /// `job watch --saved-input`. Without it or --watch, no proof can show the requests.
-        #[arg(long, value_name = "FILE")]
-        save_input: Option<PathBuf>,
+        #[command(flatten)]
+        keep: KeepArg,
         #[command(flatten)]
         args: Box<SubmitArgs>,
         #[command(flatten)]
         save: SaveArgs,
     },
-    /// Wait for a job, and print its result once it is proven.
+    /// Wait for a job, and print and record its result once it is proven.
     Watch {
         #[command(flatten)]
         job: JobArg,
-        /// File of `job submit --save-input` or of an interrupted command, with which proofs disclose the
-        /// requests too.
-        #[arg(long, value_name = "FILE")]
-        saved_input: Option<PathBuf>,
         #[command(flatten)]
         save: SaveArgs,
     },
@@ -102,70 +101,24 @@ pub(crate) struct JobArg {
     pub(super) job: String,
 }
 
-/// Files to write when a watched job has ended.
-#[derive(clap::Args, Debug)]
-#[command(next_help_heading = "Files")]
-pub(crate) struct SaveArgs {
-    /// Directory to write output tensors (.npy) and proofs to.
-    #[arg(long, value_name = "DIR")]
-    output_dir: Option<PathBuf>,
-    /// File for the proof of a single request; by default proof.json in --output-dir or the current
-    /// directory. If that is taken, the proof is named after its job. Several proofs get a folder.
-    #[arg(long, value_name = "FILE")]
-    proof: Option<PathBuf>,
-    /// Verify the result, but do not save its proof.
-    #[arg(long, conflicts_with = "proof")]
-    no_proof: bool,
-}
-
-impl SaveArgs {
-    /// Fails before a job is paid for if its outputs or its proof could not be stored.
-    fn check_writable(&self) -> Result<()> {
-        self.output_dir.as_deref().map(outputs::create_writable_dir).transpose()?;
-        if let Some(file) = &self.proof {
-            outputs::create_writable_dir(palisade_fs::parent_dir(file))?;
-            files::check_replaceable(file, None)?;
-        }
-        Ok(())
-    }
-
-    fn watched(&self, job: &SubmittedJob) -> Watched {
-        let beside_proof = self.proof.as_deref().and_then(Path::parent);
-        let dir = self.output_dir.as_deref().or(beside_proof).unwrap_or(Path::new(""));
-        let input = match self.no_proof {
-            true => WatchedInput::None,
-            false => WatchedInput::Unsaved(job.input.clone(), dir.to_owned()),
-        };
-        Watched { id: job.id, input }
-    }
-
-    fn check_count(&self, requests: usize) -> Result<(), Problem> {
-        if self.proof.is_some() && requests > 1 {
-            let text =
-                format!("--proof names one file, and each of the {requests} requests has a proof");
-            return Err(Problem::new(ErrorCode::Usage, text).hint("Use --output-dir DIR instead."));
-        }
-        Ok(())
-    }
-}
-
 pub(crate) fn run(context: &Context, command: &JobCommand) -> Result<Exit> {
     match command {
-        JobCommand::Submit { save, .. } => save.check_writable()?,
-        JobCommand::Watch { save: SaveArgs { output_dir: Some(dir), .. }, .. } => {
-            outputs::create_writable_dir(dir)?;
+        JobCommand::Submit { save, .. } => {
+            save.check_writable()?;
+            save.check_replaceable()?;
         }
+        JobCommand::Watch { save, .. } => save.check_writable()?,
         _ => {}
     }
     let node = context.node_client()?;
     match command {
         JobCommand::Estimate(args) => submit::estimate(context, &node, args),
-        JobCommand::Submit { args, watch, save_input, save } => {
-            let is_watched = *watch || save.output_dir.is_some() || save.proof.is_some();
-            submit(context, &node, args, save_input.as_deref(), is_watched.then_some(save))
+        JobCommand::Submit { args, watch, keep, save } => {
+            let is_watched = *watch || save.names_files();
+            submit(context, &node, args, keep, is_watched.then_some(save))
         }
-        JobCommand::Watch { job, saved_input, save } => {
-            watch::run(context, &node, job.full_id(&node.transport)?, saved_input.as_deref(), save)
+        JobCommand::Watch { job, save } => {
+            watch::run(context, &node, job.full_id(&node.transport)?, save)
         }
         JobCommand::Show(job) => {
             let job = ShownJob::fetch(&node, job)?;
@@ -194,41 +147,38 @@ fn submit(
     context: &Context,
     node: &NodeClient,
     args: &SubmitArgs,
-    mut save_input: Option<&Path>,
+    keep: &KeepArg,
     watch: Option<&SaveArgs>,
 ) -> Result<Exit> {
     let chain = node.chain()?;
     let submission = Submission::read(context, node, &chain, args)?;
     let JobOrder { model, requests, .. } = submission.order();
-    watch.map(|save| save.check_count(requests.len())).transpose()?;
-    let payer = Payer::new(context, node, &chain, &submission)?;
+    watch.map(|save| save.prepare_for(requests.len())).transpose()?;
+    let payer = Payer::new(context, node, &chain, &submission, keep)?;
     if model.listing.is_none() {
         suggest_listing(context, &node.transport, &model.root());
     }
-    let mut keep_input = |job: &SubmittedJob| {
-        // The job is paid for, so the command must not fail here.
-        if let Some(Err(error)) = save_input.map(|to| files::save_input(to, &job.input)) {
-            context.output.progress(&format!("warning: input not saved: {error:#}"));
-        }
-        // Of several requests, the first job answers some, so a later job must not replace its input.
-        save_input = save_input.filter(|_| requests.len() == 1);
-    };
-    let job = payer.submit()?;
+    let mut order = payer.submit()?;
     let Some(save) = watch else {
-        keep_input(&job);
-        let text = || format!("{0}\nnext: palisade job watch {0}", job.id);
-        context.output.document(&submission.document(&job), text);
+        // The job stays open in the database, with its input, until `job watch` or a later payment closes it.
+        let inclusion = order.wait_for_block()?;
+        let text = || format!("{0}\nnext: palisade job watch {0}", order.job().id);
+        context.output.document(&submission.document(order.job(), &inclusion), text);
         return Ok(Exit::Ok);
     };
-    let announce = |job: &SubmittedJob| {
-        keep_input(job);
-        context.output.event(&submission.document(job), &format!("submitted {}", job.id));
+    let announce = |order: &mut OpenOrder<'_>| {
+        let inclusion = order.wait_for_block()?;
+        let job = order.job();
+        context
+            .output
+            .event(&submission.document(job, &inclusion), &format!("submitted {}", job.id));
+        Ok(())
     };
-    let (job, ended, result) = payer
-        .finish(context, job, save, announce, |report, line| context.output.event(report, line))?;
-    let summary = watch::Summary::of_order(&ended, &result);
-    summary.report(context, node, save).map_err(|error| in_doubt(&job, &error))?;
-    summary.exit(result.require_answers())
+    let paid = payer
+        .finish(context, order, announce, |report, line| context.output.event(report, line))?;
+    let summary = Summary::of_order(&paid, requests);
+    summary.report(context, node, save).map_err(|error| paid.in_doubt(&error))?;
+    summary.exit(paid.result.require_answers())
 }
 
 /// An order that has been checked and priced, with the wallet that pays for it.
@@ -239,14 +189,32 @@ struct Payer<'a> {
     _node_watch: node_watch::NodeWatch,
 }
 
+/// An order that has ended, and whose answers are recorded.
+struct PaidOrder {
+    last_submitted: SubmittedJob,
+    last_ended: EndedJob,
+    result: OrderResult,
+}
+
+impl PaidOrder {
+    /// Makes an error say that the job must not be paid for again.
+    fn in_doubt(&self, error: &anyhow::Error) -> Problem {
+        self.last_submitted.in_doubt(crate::output::from_error(error))
+    }
+}
+
 impl<'a> Payer<'a> {
     fn new(
         context: &Context,
         node: &NodeClient,
         chain: &Chain,
         submission: &'a Submission<'_>,
+        keep: &KeepArg,
     ) -> Result<Self> {
-        let (client, wallet) = (node.client(chain), node.wallet(chain)?);
+        let wallet = node.wallet(chain)?;
+        // This comes before the quote, whose prices would age while the user thinks.
+        keep.apply_or_ask(&node.database()?, chain)?;
+        let client = node.paying_client(chain, &wallet)?;
         let node_watch = node_watch::NodeWatch::start(&node.transport);
         client.check_access(wallet.address())?;
         submission.quote(&client)?;
@@ -254,39 +222,35 @@ impl<'a> Payer<'a> {
         Ok(Self { client, wallet, order: submission.order(), _node_watch: node_watch })
     }
 
-    fn submit(&self) -> Result<SubmittedJob, Problem> {
+    fn submit(&self) -> Result<OpenOrder<'_>, Problem> {
         self.client.submit(&self.wallet, &self.order)
     }
 
-    /// Waits for a job, and for further ones with the requests whose limits were too low. Returns the last
-    /// job, its end, and the answers of all.
+    /// Waits for a job, and for further ones with the requests whose limits were too low. These are the steps
+    /// of [`OpenOrder::wait`], with their progress shown.
     fn finish(
         &self,
         context: &Context,
-        mut job: SubmittedJob,
-        save: &SaveArgs,
-        mut on_submitted: impl FnMut(&SubmittedJob),
+        mut order: OpenOrder<'_>,
+        on_submitted: impl Fn(&mut OpenOrder<'_>) -> Result<(), Problem>,
         on_status: impl Fn(&Job, &str),
-    ) -> Result<(SubmittedJob, EndedJob, OrderResult)> {
-        let Self { client, wallet, order, .. } = self;
-        loop {
-            on_submitted(&job);
-            let ended = watch::wait(context, client, save.watched(&job), &on_status)
-                .map_err(|error| in_doubt(&job, &error))?;
-            // An output that cannot be fetched is paid for. Without one, an error is that of the next job.
-            let explain = |problem| {
-                if ended.proven().has_outputs() { job.in_doubt(problem) } else { problem }
-            };
-            match client.conclude(wallet, order, &job, ended.proven()).map_err(explain)? {
-                Conclusion::Resubmitted(next) => job = *next,
-                Conclusion::Ended(result) => return Ok((job, ended, *result)),
+    ) -> Result<PaidOrder> {
+        let mut follow = || loop {
+            let mut progress = JobProgress::start(context, order.job().id);
+            on_submitted(&mut order)?;
+            let end = order.wait_for_end(|report| progress.show(report, &on_status))?;
+            drop(progress);
+            if let Some(result) = order.finish(&end)? {
+                return Ok(result);
             }
-        }
+        };
+        let followed: Result<OrderResult, Problem> = follow();
+        let last_submitted = order.job().clone();
+        let result = followed.or_else(|problem| order.abandon(problem))?;
+        let last_ended = self.client.ended_job(result.last_job());
+        let last_ended = last_ended.map_err(|problem| last_submitted.in_doubt(problem))?;
+        Ok(PaidOrder { last_submitted, last_ended, result })
     }
-}
-
-fn in_doubt(job: &SubmittedJob, error: &anyhow::Error) -> Problem {
-    job.in_doubt(crate::output::from_error(error))
 }
 
 impl JobArg {
@@ -376,7 +340,7 @@ fn cancel(context: &Context, node: &NodeClient, job: &JobArg) -> Result<Exit> {
     let chain = node.chain()?;
     let job = job.full_id(&node.transport)?;
     let body = |_| Ok(TxBody::CancelJob(CancelJob { job }));
-    let (tx, inclusion) = node.client(&chain).transact(&node.wallet(&chain)?, body)?;
+    let (tx, inclusion) = node.transact(&chain, &node.wallet(&chain)?, body)?;
     let document = IncludedTx::new("palisade.job-cancel/1", &tx, &inclusion);
     context
         .output

@@ -280,7 +280,7 @@ impl Newcomer<'_> {
             context.output.progress(&describe_money(&members));
         }
         context.output.progress(&validator::describe_risks(self.chain, self_bond.0));
-        let sent = self.node.client(self.chain).transact(&wallet, |nonce| {
+        let sent = self.node.transact(self.chain, &wallet, |nonce| {
             let registrant = Registrant { chain: self.chain.id, operator: wallet.address(), nonce };
             let body = registration::fetch(context, Some(&wallet), &registrant)
                 .map_err(|error| from_error(&error))?;

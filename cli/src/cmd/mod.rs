@@ -10,6 +10,8 @@ pub(crate) mod chain;
 pub(crate) mod completions;
 #[cfg(node)]
 pub(crate) mod config;
+pub(crate) mod database;
+pub(crate) mod decisions;
 #[cfg(node)]
 pub(crate) mod doctor;
 mod entry_file;
@@ -78,11 +80,14 @@ use anyhow::Result;
 use palisade_api::txs::Heights;
 use palisade_api::{ErrorCode, Exit, Problem, refuse};
 use palisade_home::Home;
+use palisade_records::Database;
 use palisade_sdk::CheckpointSource;
 
 use crate::cli::Command;
 use crate::client::checkpoint::{CheckpointArg, WithCheckpoint};
+use crate::client::discovery::genesis_file;
 use crate::client::node_client::NodeClient;
+use crate::client::records;
 use crate::global_options::Global;
 use crate::output::Output;
 
@@ -133,6 +138,17 @@ impl Context {
         }
     }
 
+    /// The database of the chain that the options or the home select. It needs no node, and connects when
+    /// it is first used.
+    pub(crate) fn database(&self) -> Result<Database> {
+        records::open(&self.global, genesis_file(&self.global, &self.home).ok().as_deref())
+    }
+
+    /// As [`Self::database`], for the chain of this genesis file.
+    pub(crate) fn database_of(&self, genesis_file: &Path) -> Result<Database> {
+        records::open(&self.global, Some(genesis_file))
+    }
+
     /// Creates a client for the node that the options or the home select.
     pub(crate) fn node_client(&self) -> Result<NodeClient> {
         self.global.check_help_lists("api");
@@ -155,6 +171,8 @@ pub(crate) fn run(command: Command, context: &Context) -> Result<Exit> {
         Command::Faucet(args) => account::faucet(context, &args),
         Command::Tx(group) => run_group(context, &group, tx::run),
         Command::Evidence(group) => run_group(context, &group, evidence::run),
+        Command::Decisions(command) => decisions::run(context, &command),
+        Command::Database(command) => database::run(context, &command),
         Command::Proof(command) => proof::run(context, &command),
         Command::Verify(args) => verify::run(context, &args),
         Command::Site(args) => site::run(context, &args),

@@ -15,6 +15,7 @@ use serde::Serialize;
 
 use super::Context;
 use super::job::JobArg;
+use super::job::recorded::RecordedJob;
 use super::verify::{SourceArgs, read, split_id};
 use crate::client::checkpoint::CheckpointArg;
 use crate::client::node_client::NodeClient;
@@ -22,7 +23,8 @@ use crate::output::as_text;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum ProofCommand {
-    /// Download and verify the proof of a request. It has the response if you are the job's client.
+    /// Download and verify the proof of a request. It has the response if you are the job's client, and the
+    /// request if your database has recorded it.
     Fetch(FetchArgs),
     /// Move a proof to another checkpoint, so that whoever trusts that one can verify it offline.
     #[command(mut_arg("checkpoint", |arg| arg.required(true)))]
@@ -51,12 +53,9 @@ pub(crate) struct FetchArgs {
     /// Id of the job, or at least its first 8 digits, and the index of the request (by default 0).
     #[arg(value_name = "JOB[-INDEX]", value_parser = split_id)]
     request: (String, Option<u32>),
-    /// File to write; by default proof.json, or proof-ID.json if that name is taken.
+    /// File to write; by default REFERENCE.json or proof.json, with the id added if that name is taken.
     #[arg(long, value_name = "FILE")]
     to: Option<PathBuf>,
-    /// File of `job submit --save-input`, with which the proof discloses the request too.
-    #[arg(long, value_name = "FILE")]
-    saved_input: Option<PathBuf>,
     #[command(flatten)]
     checkpoint: CheckpointArg,
 }
@@ -126,16 +125,23 @@ fn fetch(context: &Context, args: &FetchArgs) -> Result<(Proof, PathBuf)> {
     let client = node.client(&chain);
     let (job, index) = args.request.clone();
     let job = client.proven_job(&JobArg { job }.full_id(&node.transport)?)?;
-    let wallet = job.has_outputs().then(|| node.client_key(&chain, &job)).transpose()?.flatten();
-    let proof = match wallet.map(|wallet| client.result(&job, &wallet)) {
-        None => public_proof(&node, &job),
-        Some(Err(problem)) if is_withheld(&problem) => {
+    let wallet = job
+        .has_outputs()
+        .then(|| node.client_key(&chain, job.statement().client))
+        .transpose()?
+        .flatten();
+    let Some(wallet) = wallet else {
+        return files::save(public_proof(&node, &job), args.to.as_deref(), Path::new(""));
+    };
+    let index = index.unwrap_or(0);
+    let proof = match client.result(&job, &wallet) {
+        Err(problem) if is_withheld(&problem) => {
             context.output.progress(&format!("no outputs: {problem}"));
             public_proof(&node, &job)
         }
-        Some(result) => {
-            let result = files::with_saved_input(result?, args.saved_input.as_deref())?;
-            let answer = result.answers().nth(index.unwrap_or(0) as usize).ok_or_else(|| {
+        result => {
+            let result = result?;
+            let answer = result.answers().nth(index as usize).ok_or_else(|| {
                 let last = result.answers().len() - 1;
                 Problem::new(
                     ErrorCode::Usage,
@@ -146,7 +152,12 @@ fn fetch(context: &Context, args: &FetchArgs) -> Result<(Proof, PathBuf)> {
             files::proof_of(answer)?
         }
     };
-    files::save(proof, args.to.as_deref(), Path::new(""))
+    let recorded = RecordedJob::find(&node, &chain, job.job())?;
+    if proof.response().is_some() {
+        recorded.close()?;
+    }
+    let stored = recorded.proofs(index..=index)?.pop().flatten();
+    files::save(files::completed(proof, stored), args.to.as_deref(), Path::new(""))
 }
 
 /// The proof of a job without its outputs. It names the model if a node still has the manifest.

@@ -150,8 +150,9 @@ impl<'a> Sender<'a> {
         if let Some((file, path)) = self.unsigned_file(bodies)? {
             return file.write(self.context, path);
         }
-        let (client, mut last) = (self.node.client(&self.chain), None);
+        let mut last = None;
         if let Signer::Key(wallet) = &self.signer {
+            let client = self.node.paying_client(&self.chain, wallet)?;
             for body in bodies {
                 let body = |nonce| body(&self.at(nonce)).map_err(|error| from_error(&error));
                 last = Some(client.transact(wallet, body)?);
@@ -171,7 +172,7 @@ impl<'a> Sender<'a> {
         let Signer::Offline { account, file, valid_until } = &self.signer else {
             return Ok(None);
         };
-        let first = self.node.client(&self.chain).next_nonce(account)?;
+        let first = self.node.client_with_journal(&self.chain)?.next_nonce(account)?;
         let bodies = (first..).zip(bodies).map(|(nonce, body)| body(&self.at(nonce)));
         let (bodies, name) = (bodies.collect::<Result<Vec<_>>>()?, &self.chain.genesis.chain_name);
         Ok(Some((UnsignedFile::new(name, &self.at(first), *valid_until, &bodies), file)))

@@ -55,7 +55,7 @@ pub(crate) fn run(context: &Context, command: &TxCommand) -> Result<Exit> {
         TxCommand::Show { id, wait: true } => {
             let node = context.node_client()?;
             check_id(id, ErrorCode::TxUnknown)?;
-            print_tx(context, &node.client(&node.chain()?).resume(id)?);
+            print_tx(context, &node.client_with_journal(&node.chain()?)?.resume(id)?);
         }
         TxCommand::Send { file, dry_run: true, .. } => {
             let (node, bytes) = (context.node_client()?, read_tx(file)?);
@@ -111,8 +111,8 @@ fn look_up(node: &NodeClient, id: &str) -> Result<Transaction, Problem> {
     if found.status != TransactionStatus::Unknown {
         return Ok(found);
     }
-    Err(match node.chain() {
-        Ok(chain) => node.client(&chain).unknown_tx_error(&found),
+    Err(match node.chain().and_then(|chain| node.client_with_journal(&chain)) {
+        Ok(client) => client.unknown_tx_error(&found),
         Err(_) => palisade_sdk::unknown_tx(&found),
     })
 }

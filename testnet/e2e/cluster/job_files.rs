@@ -3,7 +3,6 @@
 //! validators have 15 % of the stake each, so together they stay below a third.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Mutex;
 
 use palisade_api::jobs::{FailureReason, Job};
 use palisade_fixtures::cli::{arg, number, text};
@@ -19,7 +18,7 @@ use palisade_protocol::limits::SMALL_INPUT_BYTES_MAX;
 use palisade_protocol::manifest::ManifestRef;
 use palisade_protocol::signed::{Message as _, Signed};
 use palisade_protocol::tensor::Dtype;
-use palisade_sdk::{JobOrder, Model, Wallet, npy};
+use palisade_sdk::{JobOrder, Model, OpenOrder, Wallet, npy};
 use serde_json::Value;
 
 use crate::extra_node::ExtraNode;
@@ -145,15 +144,10 @@ fn a_validator_sends_one_transaction_per_block(net: &Cluster) {
     let (sdk, wallet) = (net.sdk(), Wallet::dev("client-1").unwrap());
     let model = Model::read(example("digits/digits.onnx")).unwrap();
     let requests = [model.read_request(example("digits/samples/digit-00.npy")).unwrap()];
-    let ids = Mutex::new(Vec::new());
-    let orders =
-        std::iter::repeat_n(JobOrder::new(&model, &requests).with_fuel_limit(DIGITS_FUEL), JOBS);
-    let ran = sdk.run_many(&wallet, orders, JOBS, |_, result| {
-        ids.lock().unwrap().push(result.and_then(|result| Ok(result.answer()?.job().to_string())));
-    });
-    ran.unwrap();
-    let ids: Vec<_> = ids.into_inner().unwrap().into_iter().map(Result::unwrap).collect();
-    assert_eq!(ids.len(), JOBS);
+    let order = JobOrder::new(&model, &requests).with_fuel_limit(DIGITS_FUEL);
+    let orders: Vec<_> = (0..JOBS).map(|_| sdk.submit(&wallet, &order).unwrap()).collect();
+    let id = |order: OpenOrder<'_>| order.wait().unwrap().answer().unwrap().job().to_string();
+    let ids: Vec<_> = orders.into_iter().map(id).collect();
 
     let mut entries: BTreeMap<(u64, String), Vec<String>> = BTreeMap::new();
     for job in net.wait_until_settled(&ids) {

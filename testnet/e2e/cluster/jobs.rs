@@ -111,12 +111,13 @@ fn assert_payments(net: &Cluster, job: &Job, input_bytes: usize, before: u64) {
     }
 }
 
-/// The file that `job submit --watch` saves verifies offline, and not with a changed byte.
+/// The file that `job submit --proof` saves verifies offline, and not with a changed byte.
 #[test]
 fn the_saved_proof_verifies_offline() {
     let net = Cluster::with_jobs("proof");
     let (model, image) = (example("digits/digits.onnx"), example("digits/samples/digit-02.npy"));
-    let submit = ["job", "submit", "--model", arg(&model), "--input", arg(&image), "--watch"];
+    let submit =
+        ["job", "submit", "--model", arg(&model), "--input", arg(&image), "--proof=p.json"];
     let job = net.ask("alice", &submit);
     let file = net.cli.path(text(&job["results"][0]["proof"]));
     let size = read_proof(&file).unwrap().checkpoint().size.to_string();

@@ -101,15 +101,15 @@ fn every_container_is_hardened() {
         };
         service_count += 1;
         let first_line = services.lines().nth(number + 1).unwrap_or_default().trim();
-        // Each service inherits the hardening settings from the YAML anchor `hardened`, through
-        // one of these.
-        let is_hardened = ["<<: *sealed", "<<: *tools", "<<: *validator"].contains(&first_line);
+        // Each service inherits the hardening settings from the YAML anchor `hardened`.
+        let anchor = first_line.strip_prefix("<<: *").unwrap_or_default();
+        let is_hardened = ["hardened", "sealed", "tools", "validator"].contains(&anchor);
         assert!(
             is_hardened || ["prometheus", "grafana"].contains(&name),
             "{name} is not hardened: {first_line}"
         );
     }
-    assert_eq!(service_count, 13, "services");
+    assert_eq!(service_count, 14, "services");
     for (anchor, base) in [("sealed", "hardened"), ("tools", "hardened"), ("validator", "sealed")] {
         assert!(text.contains(&format!("&{anchor}\n  <<: *{base}\n")), "{anchor} is not hardened");
     }

@@ -55,7 +55,10 @@ fn verify(dir: &Path, arguments: &str, exit: i32) -> Value {
 fn node_with_proof() -> (Node, Proof) {
     let node = Node::start();
     copy_examples(node.dir.path());
-    assert_eq!(client(&node, &format!("{SUBMIT} --watch"))["results"][0]["proof"], "proof.json");
+    assert_eq!(
+        client(&node, &format!("{SUBMIT} --proof proof.json"))["results"][0]["proof"],
+        "proof.json"
+    );
     let proof = read_proof(&node.dir.path().join("proof.json")).unwrap();
     (node, proof)
 }
@@ -184,12 +187,14 @@ fn a_rerun_has_a_verdict_of_its_own() {
 fn saving_a_proof_never_loses_an_input() {
     let (node, first) = node_with_proof();
     let saved = |name: &Value| read_proof(&node.dir.path().join(text(name))).unwrap();
-    let submitted = client(&node, &format!("{SUBMIT} --save-input input.bin"));
+    let submitted = client(&node, SUBMIT);
     let second = text(&submitted["job"]);
-    let name = &client(&node, &format!("job watch {second}"))["results"][0]["proof"];
-    assert_eq!(*name, format!("proof-{second:.12}-0.json"));
+    // Only the database that has recorded the job has its request.
+    let watch = format!("job watch {second} --proof .");
+    let name = &client(&node, &format!("--database other.db {watch}"))["results"][0]["proof"];
+    assert_eq!(*name, format!("./proof-{second:.12}-0.json"));
     assert!(saved(name).inputs().is_none());
-    client(&node, &format!("proof fetch {second} --saved-input input.bin"));
+    client(&node, &format!("proof fetch {second}"));
     assert_eq!(saved(name).inputs(), first.inputs());
 
     for command in [format!("{SUBMIT} --proof"), format!("proof fetch {second} --to")] {
@@ -198,9 +203,10 @@ fn saving_a_proof_never_loses_an_input() {
     }
 
     let job = first.statement().job.to_string();
-    let mixed_up = node.client(&["proof", "fetch", &job, "--saved-input", "input.bin"]);
-    assert_eq!(problem(&mixed_up).code.as_str(), "input.refused");
-    assert_eq!(saved(&client(&node, &format!("proof fetch {job}"))["file"]), first);
+    assert_eq!(
+        saved(&client(&node, &format!("--database other.db proof fetch {job}"))["file"]),
+        first
+    );
     assert_eq!(
         problem(&node.client(&["proof", "fetch", &format!("{job}-1")])).code.as_str(),
         "usage"
@@ -217,7 +223,7 @@ fn a_site_proves_and_updates_a_proof_after_the_node_is_gone() {
     fs::write(dir.join("proof.json"), proof.to_bytes()).unwrap();
     let mirror = format!("site {0}/tiles --origin a.example --key-file {0}/key", dir.display());
     let earlier = client(&node, &mirror);
-    client(&node, &format!("{SUBMIT} --watch --no-proof --checkpoint {own}"));
+    client(&node, &format!("{SUBMIT} --watch --checkpoint {own}"));
     let later = client(&node, &mirror);
     assert_ne!(earlier["checkpoint"], later["checkpoint"]);
     assert_eq!(

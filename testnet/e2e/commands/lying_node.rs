@@ -3,7 +3,6 @@
 //! working directory as it was.
 
 use std::io::{BufRead as _, BufReader};
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
 
@@ -11,6 +10,8 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use palisade_api::ErrorCode;
 use palisade_api::history::CertifiedStatement;
+use palisade_clock::{OFFSET_FILE_VARIABLE, poll};
+use palisade_fixtures::cluster::WAIT_TIMEOUT;
 use palisade_fixtures::command::{assert_contains, assert_fails, palisade, problem, stdout};
 use palisade_protocol::digest::{Address, Digest, JobId};
 use palisade_protocol::job_files::decode_output;
@@ -93,7 +94,7 @@ impl Setup {
     /// Asserts that every command that reports the result of `job` fails like this.
     #[track_caller]
     fn assert_no_result(&self, job: &str, code: &str, exit: i32, reason: &str) {
-        for options in [&[][..], &["--no-proof"], &["--output-dir", "../out"]] {
+        for options in [&[][..], &["--proof", "proof.json"], &["--output-dir", "../out"]] {
             self.assert_refused(&[&["job", "watch", job], options].concat(), code, exit, reason);
         }
     }
@@ -124,7 +125,7 @@ fn a_submitted_job_can_be_shown_with_the_saved_proof() {
     let [model, input] =
         ["demo/echo.onnx", "demo/echo-x.npy"].map(|name| example_file(name).display().to_string());
     let files = ["--model", &model, "--input", &input];
-    let submit = ["job", "submit", "--watch", "--no-estimate", "--fuel-limit", "1000"];
+    let submit = ["job", "submit", "--proof=proof.json", "--no-estimate", "--fuel-limit", "1000"];
     let printed = stdout(&setup.run(&[&submit[..], &files].concat()));
     let starts: Vec<_> = printed.lines().filter_map(|line| line.split(' ').next()).collect();
     assert_eq!(starts, ["submitted", "output", "attested", "cost", "proof", "next:"], "{printed}");
@@ -164,13 +165,31 @@ fn a_run_on_a_stopped_chain_warns_and_can_be_continued() {
     assert!(missing.is_empty(), "{missing:?}");
 
     let next = next.unwrap();
-    let watch: Vec<&str> = next.split(' ').collect();
-    let ["job", "watch", _, "--saved-input", file] = watch[..] else { panic!("{next}") };
-    let mode = setup.path("work").join(file).metadata().unwrap().permissions().mode();
-    assert_eq!(mode & 0o777, 0o600);
+    let watch: Vec<&str> = next.split(' ').chain(["--proof=proof.json"]).collect();
+    assert_eq!(watch[..2], ["job", "watch"]);
+    setup.assert_nothing_written();
     let chain = setup.node.state().chain.clone();
     setup.node = FakeNode::start(&chain);
     assert_contains(&stdout(&setup.run(&watch)), "it discloses request and response");
+}
+
+/// Method: the job is submitted by a clock that is a minute behind, so the next command takes it for abandoned.
+#[test]
+fn a_job_that_cannot_be_recovered_does_not_stop_other_payments() {
+    let setup = Setup::new();
+    setup.node.lie("/output", |_, _| fake_node::problem(ErrorCode::BlobMissing));
+    let [model, input] =
+        ["demo/echo.onnx", "demo/echo-x.npy"].map(|name| example_file(name).display().to_string());
+    std::fs::write(setup.path("offset"), "-60000").unwrap();
+    let mut submit = setup.command(&["job", "submit", "--no-estimate", "--model", &model, &input]);
+    let submitted = submit.env(OFFSET_FILE_VARIABLE, setup.path("offset")).output().unwrap();
+    assert!(submitted.status.success(), "{submitted:?}");
+
+    let has_tried = poll(WAIT_TIMEOUT, || {
+        setup.json(&["account", "transfer", "client-1", "1upal"]);
+        setup.node.state().requests.iter().any(|request| request.contains("/output")).then_some(())
+    });
+    assert!(has_tried.is_some());
 }
 
 #[test]
@@ -183,7 +202,7 @@ fn a_watched_job_that_runs_out_of_fuel_is_followed_by_another() {
         ["job", "submit", "--watch", "--no-estimate", "--model", &model, "--input", &input];
     let printed = stdout(&setup.run(&submit));
     assert_eq!(printed.matches("submitted ").count(), 2, "{printed}");
-    assert_contains(&printed, "PAL for earlier attempts\nproof saved");
+    assert_contains(&printed, "PAL for earlier attempts\nproof verified");
 }
 
 #[test]
@@ -234,7 +253,7 @@ fn withheld_outputs_fail_the_command_of_their_client() {
     let setup = Setup::new();
     setup.node.lie("/output", |_, _| fake_node::problem(ErrorCode::BlobMissing));
     setup.assert_no_result(&setup.job, "blob.missing", 3, "");
-    let watched = setup.json(&["--key", "client-5", "job", "watch", &setup.job, "--no-proof"]);
+    let watched = setup.json(&["--key", "client-5", "job", "watch", &setup.job]);
     assert_eq!((&watched["status"], &watched["results"]), (&json!("succeeded"), &json!([])));
 }
 

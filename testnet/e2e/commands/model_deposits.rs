@@ -8,7 +8,7 @@ use palisade_fixtures::node::{Node, client, make_members_home};
 use palisade_fixtures::paths::example;
 use serde_json::{Value, json};
 
-const ASK_BY_NAME: &str = "run audit.example/echo demo/echo-x.npy --no-proof";
+const ASK_BY_NAME: &str = "run audit.example/echo demo/echo-x.npy";
 
 /// A members' chain, with the example models in the folder `demo` and the home `client`.
 pub(crate) fn start_members_chain() -> Node {

@@ -10,6 +10,8 @@ use palisade_fixtures::node::{Node, client};
 use palisade_fixtures::paths::example;
 use serde_json::Value;
 
+use crate::verify::names_in;
+
 fn start() -> Node {
     let node = Node::start();
     std::os::unix::fs::symlink(example("demo"), node.dir.path().join("demo")).unwrap();
@@ -43,7 +45,10 @@ fn a_folder_is_imported_once_and_each_answer_keeps_its_proof() {
     for file in fs::read_dir(example("demo/tiny-classifier")).unwrap().flatten() {
         fs::copy(file.path(), dir.join("model").join(file.file_name())).unwrap();
     }
-    let [answer, receipt] = &run(&node, &["model", "red apples"], b"")[..] else { panic!() };
+    let [answer, receipt] = &run(&node, &["model", "red apples", "--proof=proof.json"], b"")[..]
+    else {
+        panic!()
+    };
     assert!(answer.ends_with(" %"), "{answer}");
     assert_contains(receipt, " PAL model fee + ");
     assert!(receipt.ends_with(" PAL deposit · run by alice.example · proof.json"), "{receipt}");
@@ -51,7 +56,7 @@ fn a_folder_is_imported_once_and_each_answer_keeps_its_proof() {
     let root = &stdout(&run_line(dir, "model names"))[..64];
     let stored = dir.join(format!("xdg/palisade/models/{root}/model.onnx"));
     let inode = stored.metadata().unwrap().ino();
-    let second = run(&node, &["model", "-"], b"pears\n");
+    let second = run(&node, &["model", "-", "--proof=."], b"pears\n");
     assert_eq!(stored.metadata().unwrap().ino(), inode);
     let (_, name) = second[1].split_once(" PAL · run by alice.example · ").unwrap();
     for (proof, model, asked) in [("proof.json", root, "red apples"), (name, "./model", "pears")] {
@@ -62,10 +67,16 @@ fn a_folder_is_imported_once_and_each_answer_keeps_its_proof() {
     }
 
     fs::write(dir.join("posts.csv"), "id,text\n7,red apples\n8,pears\n").unwrap();
-    let lines = run(&node, &[root, "posts.csv"], b"");
+    let lines = run(&node, &[root, "posts.csv", "--proof=proofs"], b"");
     assert_eq!(lines[..2], [format!("1  {answer}"), format!("2  {}", second[0])]);
-    let folder = lines[2].rsplit(" · ").next().unwrap();
-    assert_eq!(fs::read_dir(dir.join(folder)).unwrap().count(), 2);
+    assert!(lines[2].ends_with(" · proofs"), "{lines:?}");
+    // A file has the number that is printed before its answer.
+    let files = names_in(&dir.join("proofs"));
+    assert_eq!(files.len(), 2);
+    for (end, asked) in [("-row1.json", "red apples"), ("-row2.json", "pears")] {
+        let file = files.iter().find(|name| name.ends_with(end)).unwrap();
+        assert_contains(&fs::read_to_string(dir.join("proofs").join(file)).unwrap(), asked);
+    }
 
     let (config, label) = (dir.join("model/config.json"), answer.split(' ').next().unwrap());
     let renamed =
@@ -88,7 +99,7 @@ fn chats_rows_and_tensors_get_their_answers() {
     let json = run(&node, &["demo/table.onnx", request, "--output=json"], b"").concat();
     let job: Value = serde_json::from_str(&json).unwrap();
     assert_eq!(list(&job["results"])[0]["response"]["labels"][0]["label"], "b");
-    assert!(node.dir.path().join(text(&job["proof"])).is_file());
+    assert_eq!(job["proof"], Value::Null);
     assert!(node.client(&["job", "show", text(&job["results"][0]["id"])]).status.success());
 
     let piped = fs::read(example("demo/spin-x.npy")).unwrap();

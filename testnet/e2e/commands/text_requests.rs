@@ -33,13 +33,7 @@ fn a_user_without_the_model_gets_an_answer_and_a_proof_for_each_text() {
     std::os::unix::fs::symlink(dir.join("net"), other.join("net")).unwrap();
     let mut submit = client(other, &api);
     submit.args(["--key=client-1", "job", "submit", "--model", &root, "--output-dir=out"]);
-    submit.args([
-        "--reference=case 7",
-        "--text=apples",
-        "--text",
-        &"a ".repeat(70),
-        "--text=pears",
-    ]);
+    submit.args(["--text=apples", "--text", &"a ".repeat(70), "--text=pears"]);
     // A download or a trial run would need a temporary folder.
     let output = submit.env("TMPDIR", "/nowhere").output().unwrap();
     assert!(!output.status.success());
@@ -55,7 +49,7 @@ fn a_user_without_the_model_gets_an_answer_and_a_proof_for_each_text() {
         assert_eq!(result["response"], document(&alone)["results"][0]["response"]);
         let proof = text(&result["proof"]);
         let file = std::fs::read_to_string(other.join(proof)).unwrap();
-        assert!(file.contains("case 7") && !file.contains(foreign), "{file}");
+        assert!(file.contains(own) && !file.contains(foreign), "{file}");
         let verify = format!("verify {proof} --checkpoint={api} --model={root} --text={own}");
         let verified = run_line(other, &verify);
         assert!(verified.status.success(), "{verified:?}");
@@ -118,7 +112,7 @@ fn no_command_runs_a_model_outside_the_sandbox() {
         "model import ./demo/tiny-chat",
         "model run tiny-chat --text=a",
         &format!(
-            "--home=client --api={api} job submit --model=demo/echo.onnx --input=demo/echo-x.npy --watch"
+            "--home=client --api={api} job submit --model=demo/echo.onnx --input=demo/echo-x.npy --output-dir=."
         ),
         &format!("verify proof.json --checkpoint={api} --model=demo/echo.onnx --rerun"),
     ] {

@@ -1,4 +1,4 @@
-//! The gateway of a testnet: an ordinary `palisade gateway` with its state in the testnet's folder.
+//! The gateway of a testnet: an ordinary `palisade gateway` with its token and database in the testnet's folder.
 
 use std::fmt;
 use std::net::{SocketAddr, TcpListener};
@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result};
 use command_fds::{CommandFdExt as _, FdMapping};
 use palisade_keystore::{file, format};
 use palisade_sdk::CheckpointSource;
-use palisade_sdk::testnet::GATEWAY_TOKEN_FILE;
+use palisade_sdk::testnet::{DATABASE_FILE, GATEWAY_TOKEN_FILE};
 use serde::{Deserialize, Serialize};
 
 use super::control::Fault;
@@ -91,11 +91,16 @@ impl GatewayProcess {
             .args(["--api", &self.node_urls.join(",")])
             .arg("--genesis")
             .arg(dir.file("genesis.toml"))
-            .arg("--state-dir")
-            .arg(dir.home(GATEWAY))
+            .arg("--token-file")
+            .arg(dir.file(GATEWAY_TOKEN_FILE))
+            .arg("--database")
+            .arg(dir.file(DATABASE_FILE))
             // Otherwise it would look for keys in the user's own home.
             .arg("--home")
             .arg(dir.home(GATEWAY))
+            // These are meant for the user's own database.
+            .env_remove("PALISADE_DATABASE_PASSWORD_FILE")
+            .env_remove("PALISADE_KEEP")
             .env("LISTEN_FDS", "1")
             .env("LISTEN_FDNAMES", "api")
             .env_remove("LISTEN_PID")

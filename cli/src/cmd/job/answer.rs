@@ -12,11 +12,12 @@ use palisade_sdk::requests::{
     Activation, Choice, End, Entity, Generated, InputUsage, Label, Rank, RequestBody, RequestError,
     Tensor,
 };
-use palisade_sdk::{Answer, Request, Response};
+use palisade_sdk::{Request, Response};
 use serde::Serialize;
 
 use super::decision;
 use super::outputs::{self, OutputDocument};
+use super::references::RowName;
 
 /// The most labels that are printed as text.
 const LABELS_MAX: usize = 10;
@@ -24,6 +25,7 @@ const LABELS_MAX: usize = 10;
 /// The response to one request, with the files that were written for it.
 #[derive(Serialize)]
 pub(in crate::cmd) struct AnswerDocument {
+    reference: Option<String>,
     response: serde_json::Value,
     outputs: Vec<OutputDocument>,
     files: Vec<String>,
@@ -47,8 +49,9 @@ impl AnswerDocument {
         dir: Option<&Path>,
         job: Option<JobId>,
     ) -> Result<Self> {
-        let dir = dir.map(|dir| if count > 1 { dir.join(index.to_string()) } else { dir.into() });
-        let mut lines = Vec::from_iter((count > 1).then(|| format!("request {index}:")));
+        let name = RowName::of(request, index);
+        let dir = dir.map(|dir| if count > 1 { dir.join(name.file_stem()) } else { dir.into() });
+        let mut lines = Vec::from_iter((count > 1).then(|| format!("request {}:", name.to_text())));
         let (tensors, mut files) = (response.tensors(), Vec::new());
         for (tensor, name) in tensors.iter().zip(outputs::file_names(tensors)) {
             let file =
@@ -65,17 +68,9 @@ impl AnswerDocument {
         };
         // A direct conversion would widen each f32, and print 0.1 as 0.10000000149011612.
         let response = serde_json::from_str(&serde_json::to_string(response)?)?;
-        Ok(Self { response, outputs, files, lines })
+        let reference = request.and_then(|request| request.reference.clone());
+        Ok(Self { reference, response, outputs, files, lines })
     }
-}
-
-/// The request of an answer with reasons, which show its values. Other requests can be too large to copy.
-pub(super) fn explained_request(answer: Answer<'_>) -> Option<Request> {
-    let Response::Table { reasons: Some(_), .. } = answer.response() else {
-        return None;
-    };
-    let proof = answer.proof().ok()?;
-    serde_json::from_slice(proof.request()?.bytes).ok()
 }
 
 pub(crate) fn first_error<'a>(
@@ -100,7 +95,7 @@ pub(in crate::cmd) fn with_advice(problem: Problem, error: Option<&RequestError>
 
 /// The answer alone: the decision with its reasons, the label that applies, the generated text, or the
 /// documents in their order.
-pub(super) fn brief(
+pub(in crate::cmd) fn brief(
     request: &Request,
     response: &Response,
     tensor: impl Fn(&Tensor) -> String,
@@ -148,7 +143,7 @@ fn percent(score: f32) -> String {
     format!("{:.1} %", if score < 1.0 { (score * 100.0).min(99.9) } else { 100.0 })
 }
 
-fn words(response: &Response) -> Vec<String> {
+pub(in crate::cmd) fn words(response: &Response) -> Vec<String> {
     let scored = |score: f32, text: &str| format!("{score:.4}  {}", printable(text));
     match response {
         Response::Error(error) => vec![format!("no answer: {}", printable(&error.to_string()))],

@@ -10,10 +10,15 @@ use palisade_api::{ErrorCode, Problem, printable, refuse};
 use palisade_keystore::file::read_user_file;
 use palisade_protocol::limits::INPUT_BYTES_MAX;
 use palisade_sdk::requests::{Column, ColumnKind, Json, Row, Table};
-use palisade_sdk::{Result, npy, read_array};
+use palisade_sdk::{Request, Result, npy, read_array};
 
 const EXTENSIONS: [&str; 5] = ["csv", "json", "jsonl", "npy", "txt"];
 const STDIN: &str = "standard input";
+/// The column that gives each row its reference, unless the model reads a column of this name.
+pub(super) const REFERENCE: &str = "reference";
+
+/// A text or a row, with the reference that its file gives it.
+pub(super) type Referenced<T> = (T, Option<String>);
 
 /// The contents of one argument.
 pub(super) enum Input {
@@ -94,34 +99,42 @@ impl Document {
         text.strip_suffix('\r').unwrap_or(text).to_owned()
     }
 
-    /// The texts of a CSV file: those in `column`, or else in the only column or the one named `text`.
-    pub(super) fn texts(&self, column: Option<&str>) -> Result<Vec<String>> {
+    /// The texts of a CSV file: those in `column`, or else in the one named `text`, or in the only one beside
+    /// the references.
+    pub(super) fn texts(&self, column: Option<&str>) -> Result<Vec<Referenced<String>>> {
         let (header, records) = self.records()?;
-        let position = match (column, header.len()) {
-            (None, 1) => 0,
+        let others: Vec<_> = (0..header.len()).filter(|at| !is_reference(&header[*at])).collect();
+        let position = match (column, &others[..]) {
+            (None, [only]) => *only,
             _ => self.position(&header, column.unwrap_or("text")).map_err(|problem| {
                 problem.hint("Name the column that has the texts: --column NAME")
             })?,
         };
-        Ok(records.iter().map(|record| record[position].to_owned()).collect())
+        let references = reference_position(&header, &[position]);
+        let text = |record: &csv::StringRecord| {
+            (record[position].to_owned(), references.map(|at| record[at].trim().to_owned()))
+        };
+        Ok(records.iter().map(text).collect())
     }
 
-    /// The rows of a CSV file. Columns that the model does not read, such as ids, are not sent.
-    pub(super) fn rows(&self, table: &Table) -> Result<Vec<Row>> {
+    /// A request for each row of a CSV file. Other columns than the model's and the references are not sent.
+    pub(super) fn rows(&self, table: &Table) -> Result<Vec<Request>> {
         let (header, records) = self.records()?;
         let positions = table.columns.iter().map(|column| self.position(&header, &column.name));
         let positions = positions.collect::<Result<Vec<_>>>()?;
-        let row = |(record, number): (&csv::StringRecord, u32)| {
+        let references = reference_position(&header, &positions);
+        let request = |(record, number): (&csv::StringRecord, u32)| {
             let cells = table.columns.iter().zip(&positions);
             let row: Row = cells
                 .map(|(column, at)| (column.name.clone(), cell(column, &record[*at])))
                 .collect();
+            let reference = references.map(|at| record[at].trim().to_owned());
             match table.encode(&row) {
-                Ok(_) => Ok(row),
+                Ok(_) => Ok(Request { reference, ..row.into() }),
                 Err(why) => Err(malformed(&format!("row {number} of {}", self.place), why)),
             }
         };
-        records.iter().zip(1..).map(row).collect()
+        records.iter().zip(1..).map(request).collect()
     }
 
     /// The header and the other records, which all have its length.
@@ -146,6 +159,23 @@ impl Document {
             )
         })
     }
+}
+
+fn is_reference(column: &str) -> bool {
+    column.trim().eq_ignore_ascii_case(REFERENCE)
+}
+
+/// The column with the references. `read` are the positions of those that the model reads.
+fn reference_position(header: &csv::StringRecord, read: &[usize]) -> Option<usize> {
+    (0..header.len()).find(|at| is_reference(&header[*at]) && !read.contains(at))
+}
+
+/// Whether an argument is a single word that would be sent as a text.
+pub(super) fn is_word(argument: &str) -> bool {
+    argument != "-"
+        && !argument.contains(char::is_whitespace)
+        && !is_json(argument)
+        && !looks_like_path(argument)
 }
 
 /// CSV has no types, so the column decides whether `3` is a number or the name of a category.
@@ -262,10 +292,16 @@ mod tests {
         let file = "\u{feff}c,id,b,n\r\n1,7,1,1\r\n2,8,False,\r\n\"a, b\",9,TRUE, -0.5\r\n";
         let rows =
             Document::new("", file.into()).unwrap().rows(&serde_json::from_str(table).unwrap());
-        assert_eq!(
-            serde_json::to_string(&rows.unwrap()).unwrap(),
-            r#"[{"n":1,"b":true,"c":"1"},{"n":null,"b":false,"c":2},{"n":-0.5,"b":true,"c":"a, b"}]"#
-        );
+        let expected = r#"[{"n":1,"b":true,"c":"1"},{"n":null,"b":false,"c":2},{"n":-0.5,"b":true,"c":"a, b"}]"#;
+        let expected: Vec<Row> = serde_json::from_str(expected).unwrap();
+        assert_eq!(rows.unwrap(), Vec::from_iter(expected.into_iter().map(Request::from)));
+    }
+
+    #[test]
+    fn a_column_that_the_model_reads_is_no_reference() {
+        let file = Document::new("", "Reference,body\n 2027-114 ,hello\n".into()).unwrap();
+        assert_eq!(file.texts(None).unwrap(), [("hello".to_owned(), Some("2027-114".to_owned()))]);
+        assert_eq!(file.texts(Some("Reference")).unwrap(), [(" 2027-114 ".to_owned(), None)]);
     }
 
     #[test]

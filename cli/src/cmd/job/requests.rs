@@ -8,12 +8,13 @@ use palisade_keystore::file::read_user_file;
 use palisade_protocol::limits::REQUESTS_MAX;
 use palisade_sdk::requests::{
     Aggregation, Card, Format, Generation, JSON_BYTES_MAX, Json, Message, Prompt, RequestBody,
-    Role, Row, Side, Task, Truncate,
+    Role, Row, Side, Table, Task, Truncate,
 };
 use palisade_sdk::{Model, Request, Result, npy};
 use serde::de::DeserializeOwned;
 
-use super::inputs::{Document, Input, malformed};
+use super::inputs::{Document, Input, REFERENCE, Referenced, malformed};
+use super::references;
 
 const MAX_TOKENS_DEFAULT: u32 = 128;
 const HINT: &str = "palisade model show MODEL says what it takes, and palisade run --help lists the \
@@ -43,7 +44,8 @@ pub(crate) struct RequestArgs {
     /// Name of an output tensor to return; repeat for each. By default all outputs of the model.
     #[arg(long, value_name = "NAME")]
     output_name: Vec<String>,
-    /// Your own label, such as a case number. Proofs show it, and the model does not read it.
+    /// Your own label for a single request, such as a case number. The decision is found by it, its proof shows
+    /// it, and the model does not read it. Several rows take theirs from a column named reference.
     #[arg(long, value_name = "TEXT")]
     reference: Option<String>,
     #[command(flatten)]
@@ -102,8 +104,8 @@ impl RequestArgs {
         let model = open_model()?;
         let (card, mut requests) = (model.card(), self.of_inputs(&model, inputs)?);
         let reads_date = card.and_then(|card| card.chat).is_some_and(|chat| chat.reads_date);
+        references::assign(&mut requests, self.reference.as_deref())?;
         for request in &mut requests {
-            request.reference = request.reference.take().or_else(|| self.reference.clone());
             if let RequestBody::Generation(generation) = &mut request.body {
                 if let (Prompt::Chat(chat), true) = (&mut generation.prompt, reads_date) {
                     chat.date.get_or_insert_with(today);
@@ -126,13 +128,13 @@ impl RequestArgs {
             match (input, table) {
                 (Input::Array(name, array), None) => arrays.push((name, array)),
                 _ if task == Task::Tensors => return Err(wrong_kind(task)),
-                (Input::Json(json), _) => requests.extend(read_json(&json, task)?),
+                (Input::Json(json), _) => requests.extend(read_json(&json, task, table)?),
                 (Input::Csv(csv) | Input::Piped(csv), Some(table)) => {
-                    requests.extend(csv.rows(table)?.into_iter().map(Request::from));
+                    requests.extend(csv.rows(table)?);
                 }
                 (_, Some(_)) => return Err(wrong_kind(task)),
-                (Input::Text(text), _) => texts.push(text),
-                (Input::Piped(text), _) if column.is_none() => texts.push(text.into_text()),
+                (Input::Text(text), _) => texts.push((text, None)),
+                (Input::Piped(text), _) if column.is_none() => texts.push((text.into_text(), None)),
                 (Input::Csv(csv) | Input::Piped(csv), _) => texts.extend(csv.texts(column)?),
             }
         }
@@ -171,7 +173,8 @@ impl RequestArgs {
         Ok(vec![request(arrays)?])
     }
 
-    fn of_texts(&self, card: &Card, mut texts: Vec<String>) -> Result<Vec<Request>> {
+    fn of_texts(&self, card: &Card, texts: Vec<Referenced<String>>) -> Result<Vec<Request>> {
+        let (mut texts, references): (Vec<_>, Vec<_>) = texts.into_iter().unzip();
         self.check_task(card.task)?;
         let mut documents = self.options.document.clone();
         if card.task == Task::Reranking && documents.is_empty() && !self.inputs.is_empty() {
@@ -191,8 +194,10 @@ impl RequestArgs {
             (None, []) => None,
             (None, choices) => Some(Format::Choices(choices.to_vec())),
         };
-        let request = |text| self.body(card, text, &documents, format.clone()).map(Request::from);
-        texts.into_iter().map(request).collect()
+        let request = |(text, reference)| {
+            Ok(Request { body: self.body(card, text, &documents, format.clone())?, reference })
+        };
+        texts.into_iter().zip(references).map(request).collect()
     }
 
     /// An option that the task would ignore is a mistake.
@@ -267,7 +272,11 @@ impl RequestArgs {
 }
 
 /// Reads objects that follow each other, as in JSON Lines, or that are in a list.
-fn read_json(Document { place, text }: &Document, task: Task) -> Result<Vec<Request>> {
+fn read_json(
+    Document { place, text }: &Document,
+    task: Task,
+    table: Option<&Table>,
+) -> Result<Vec<Request>> {
     let mut requests = Vec::new();
     for value in serde_json::Deserializer::from_str(text).into_iter::<Json>() {
         let value =
@@ -285,7 +294,7 @@ fn read_json(Document { place, text }: &Document, task: Task) -> Result<Vec<Requ
             let request: Request = if task == Task::Table
                 && object.get("row").and_then(Json::as_object).is_none()
             {
-                parse::<Row>(json.as_bytes(), &place)?.into()
+                row_request(parse(json.as_bytes(), &place)?, table, &place)?
             } else if is_request {
                 parse(json.as_bytes(), &place)?
             } else {
@@ -300,6 +309,20 @@ fn read_json(Document { place, text }: &Document, task: Task) -> Result<Vec<Requ
         }
     }
     Ok(requests)
+}
+
+/// Takes the member `reference` out of a row, unless the model reads it.
+fn row_request(mut row: Row, table: Option<&Table>, place: &str) -> Result<Request> {
+    if table.is_some_and(|table| table.columns.iter().any(|column| column.name == REFERENCE)) {
+        return Ok(row.into());
+    }
+    let reference = match row.shift_remove(REFERENCE) {
+        None => return Ok(row.into()),
+        Some(Json::String(text)) => text,
+        Some(Json::Number(number)) => number.to_string(),
+        Some(_) => return Err(malformed(place, "its reference is neither a text nor a number")),
+    };
+    Ok(Request { reference: Some(reference), ..row.into() })
 }
 
 const fn takes(task: Task) -> &'static str {

@@ -16,7 +16,8 @@ use palisade_protocol::params::{Access, Params};
 use palisade_protocol::units::{Amount, Fuel};
 use palisade_sdk::requests::{Task, Tensor};
 use palisade_sdk::{
-    Client, JobOrder, Model, PriorityFee, Quote, Request, SubmittedJob, Transport, TrialRun,
+    Client, Inclusion, JobOrder, Model, PriorityFee, Quote, Request, SubmittedJob, Transport,
+    TrialRun,
 };
 use serde::Serialize;
 
@@ -201,9 +202,9 @@ impl<'a> Submission<'a> {
         Ok(quote)
     }
 
-    pub(super) fn document(&self, job: &SubmittedJob) -> SubmitDocument {
+    pub(super) fn document(&self, job: &SubmittedJob, inclusion: &Inclusion) -> SubmitDocument {
         SubmitDocument {
-            tx: IncludedTx::new("palisade.job-submit/1", &job.tx, &job.inclusion),
+            tx: IncludedTx::new("palisade.job-submit/1", &job.tx, inclusion),
             job: job.id.to_string(),
             job_id: job.id.to_string(),
             model_fee: job.model_fee().to_string(),

@@ -185,7 +185,7 @@ fn push_and_wait(
     model: &Model,
     price: &PriceArgs,
 ) -> Result<ModelPrice> {
-    let client = node.client(&node.chain()?);
+    let client = node.paying_client(&node.chain()?, wallet)?;
     let pushed = client.push_model(wallet, model, price.order())?;
     client.wait_until_ready(wallet, model)?;
     context.output.progress(&format!(

@@ -88,8 +88,8 @@ pub(super) fn push(context: &Context, args: &PushArgs) -> Result<()> {
         super::open(context, &args.file, None)?
     };
     let chain = node.chain()?;
-    let client = node.client(&chain);
     let wallet = node.account_key(&chain)?;
+    let client = node.paying_client(&chain, &wallet)?;
     let Registration { fee, deposit, tx, entry } =
         client.push_model(&wallet, &model, args.price.order())?;
     let entry = if args.no_wait { entry } else { client.wait_until_ready(&wallet, &model)? };

@@ -1,4 +1,4 @@
-//! Saves the proofs and inputs of this user's jobs, readable only by this user.
+//! Saves the proofs of this user's jobs, readable only by this user.
 //!
 //! A saved proof may have the only copy of a request's salt, without which the request can never be
 //! proven. So such a proof is never replaced, and saving it again keeps what was there.
@@ -8,18 +8,27 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
+use aws_lc_rs::digest::{SHA256, digest};
 use palisade_api::{ErrorCode, Problem, printable};
-use palisade_keystore::file::{as_file_problem, read_user_file, write_private};
-use palisade_protocol::limits::INPUT_BYTES_MAX;
+use palisade_keystore::file::{as_file_problem, write_private};
 use palisade_sdk::proof::Proof;
-use palisade_sdk::{Answer, Input, JobResult, read_proof};
+use palisade_sdk::{Answer, Request, read_proof};
 
 const REQUEST_MISSING: &str = "warning: the proof lacks its request, which nodes do not keep, so it is \
-    not conclusive. Add --saved-input with the file of job submit --save-input.";
+    not conclusive. Only the database in which the job was recorded has it: select that one with --database.";
+/// The most characters of a reference in a file name. File systems allow 255 bytes.
+const STEM_CHARS_MAX: usize = 100;
+/// Length of the hash that tells apart references which had to be changed for a file name.
+const STEM_HASH_BYTES: usize = 8;
 
 /// The proof of an answer. It lacks the request only if this process does not have the job's input.
 pub(in crate::cmd) fn proof_of(answer: Answer<'_>) -> Result<Proof, Problem> {
     if answer.result().input().is_some() { answer.proof() } else { answer.proof_without_request() }
+}
+
+/// A verified proof with what the database has about the same request.
+pub(in crate::cmd) fn completed(proof: Proof, stored: Option<Proof>) -> Proof {
+    stored.and_then(|stored| proof.clone().merged(stored)).unwrap_or(proof)
 }
 
 /// The warning for a saved proof that has a response without its request.
@@ -27,7 +36,29 @@ pub(in crate::cmd) fn missing_request(proof: &Proof) -> Option<&'static str> {
     (proof.response().is_some() && proof.request().is_none()).then_some(REQUEST_MISSING)
 }
 
-/// Writes a verified proof to `file`, or else under a default name in `dir`. Returns what was written.
+/// The request that a proof discloses.
+pub(in crate::cmd) fn request_of(proof: &Proof) -> Option<Request> {
+    Request::from_bytes(proof.request()?.bytes).ok()
+}
+
+/// A reference as the name of a file, without an extension. References are other people's text, so a name
+/// has only letters, digits and `-_.`, and is neither hidden nor like an option. If that changes the
+/// reference, its hash is added, so that `a/b` and `a:b` do not share a file.
+pub(in crate::cmd) fn file_stem(reference: &str) -> String {
+    let safe = |(at, character): (usize, char)| {
+        let is_safe = character.is_ascii_alphanumeric() || (at > 0 && "-.".contains(character));
+        if is_safe { character } else { '_' }
+    };
+    let stem: String = reference.chars().take(STEM_CHARS_MAX).enumerate().map(safe).collect();
+    if stem == reference && !stem.is_empty() {
+        return stem;
+    }
+    let hash = digest(&SHA256, reference.as_bytes());
+    format!("{stem}~{}", hex::encode(&hash.as_ref()[..STEM_HASH_BYTES]))
+}
+
+/// Writes a verified proof to `file`, or else into `dir`, named by its reference or `proof.json`. If that
+/// name is taken, the proof's id is added. Returns what was written.
 pub(in crate::cmd) fn save(
     proof: Proof,
     file: Option<&Path>,
@@ -38,9 +69,31 @@ pub(in crate::cmd) fn save(
         write(path, &proof)?;
         return Ok((proof, path.to_owned()));
     }
-    let (id, index) = (proof.id(), proof.index().unwrap_or(0));
-    let name = format!("proof-{id:.12}-{index}.json");
-    let paths = [dir.join("proof.json"), dir.join(&name)];
+    let names = names_of(&proof);
+    save_as_one_of(proof, dir, &names)
+}
+
+/// As [`save`] into a folder, with the proof's id in the name in any case.
+pub(in crate::cmd) fn save_with_id(proof: Proof, dir: &Path) -> Result<(Proof, PathBuf)> {
+    let [_, with_id] = names_of(&proof);
+    save_as_one_of(proof, dir, &[with_id])
+}
+
+/// The plain name of a proof's file, and the one with its id.
+fn names_of(proof: &Proof) -> [String; 2] {
+    let id = proof.id();
+    let index = proof.index().unwrap_or(0);
+    match request_of(proof).and_then(|request| request.reference) {
+        Some(reference) => {
+            let stem = file_stem(&reference);
+            [format!("{stem}.json"), format!("{stem}~{id:.12}-{index}.json")]
+        }
+        None => ["proof.json".to_owned(), format!("proof-{id:.12}-{index}.json")],
+    }
+}
+
+fn save_as_one_of(proof: Proof, dir: &Path, names: &[String]) -> Result<(Proof, PathBuf)> {
+    let paths: Vec<PathBuf> = names.iter().map(|name| dir.join(name)).collect();
     if let Some((proof, path)) = paths.iter().find_map(|path| Some((merged(&proof, path)?, path))) {
         write(path, &proof)?;
         return Ok((proof, path.clone()));
@@ -54,9 +107,12 @@ pub(in crate::cmd) fn save(
         write(&path, &proof).inspect_err(|_| drop(fs::remove_file(&path)))?;
         return Ok((proof, path));
     }
-    Err(Problem::new(ErrorCode::FileExists, format!("proof.json and {name} are taken"))
-        .hint(format!("palisade proof fetch {id} --to FILE"))
-        .into())
+    Err(Problem::new(
+        ErrorCode::FileExists,
+        format!("other files are named {}", names.join(" and ")),
+    )
+    .hint(format!("palisade proof fetch {} --to FILE", proof.id()))
+    .into())
 }
 
 /// Replaces a file atomically, so a failure leaves the old one.
@@ -111,22 +167,29 @@ pub(in crate::cmd) fn verify_command(proof: &Proof, path: &Path) -> String {
     )
 }
 
-/// Writes the file of `--save-input`: the job's secret and all its requests.
-pub(in crate::cmd) fn save_input(path: &Path, input: &Input) -> Result<(), Problem> {
-    write_private(path, &input.bundle)
-}
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
 
-/// Adds the input in a file of [`save_input`], if there is one.
-pub(in crate::cmd) fn with_saved_input(
-    result: JobResult,
-    path: Option<&Path>,
-) -> Result<JobResult, Problem> {
-    let Some(path) = path else {
-        return Ok(result);
-    };
-    let bundle = read_user_file(path, INPUT_BYTES_MAX, ErrorCode::InputRefused)?;
-    result.with_requests(Input::from_bundle(bundle)).map_err(|_| {
-        Problem::new(ErrorCode::InputRefused, format!("{} is not this job's input", path.display()))
-            .hint("Give the file that --save-input or an interrupted command wrote for this job.")
-    })
+    use super::*;
+
+    #[test]
+    fn each_reference_has_its_own_harmless_file_name() {
+        for plain in ["2027-114", "case_7", "A.1"] {
+            assert_eq!(file_stem(plain), plain);
+        }
+        let long = "é".repeat(1000);
+        let longer = format!("{long}x");
+        let hostile =
+            ["", "..", "../a", "a/b", "a:b", "a b", "-rf", ".hidden", "a\0\n", &long, &longer];
+        let stems: BTreeSet<_> = hostile.iter().map(|reference| file_stem(reference)).collect();
+        assert_eq!(stems.len(), hostile.len());
+        for stem in stems {
+            assert!(!stem.starts_with(['.', '-']) && stem.len() < 200, "{stem}");
+            assert!(
+                stem.chars().all(|it| it.is_ascii_alphanumeric() || "-_.~".contains(it)),
+                "{stem}"
+            );
+        }
+    }
 }

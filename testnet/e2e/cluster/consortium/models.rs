@@ -34,7 +34,7 @@ fn with_key(net: &Cluster, account: &str, args: &[&str]) -> CommandOutput {
 
 /// Runs `palisade run` with an input from the examples.
 fn run(net: &Cluster, account: &str, model: &str, input: &str) -> CommandOutput {
-    with_key(net, account, &["run", model, arg(&example(input)), "--no-proof"])
+    with_key(net, account, &["run", model, arg(&example(input))])
 }
 
 fn root_of(model: &str) -> Digest {

@@ -30,7 +30,9 @@ fn four_small_numbers_cannot_be_found_by_trying() {
     };
     let requests = request_of(PRIVATE);
     let order = JobOrder::new(&model, &requests).with_fuel_limit(DIGITS_FUEL);
-    let job = sdk.submit(&wallet, &order).unwrap();
+    let mut open = sdk.submit(&wallet, &order).unwrap();
+    open.wait_for_block().unwrap();
+    let job = open.job();
     // A job is settled only after its trace was revealed.
     net.wait_until_settled(&[job.id.to_string()]);
     let proven = sdk.proven_job(&job.id).unwrap();
@@ -78,7 +80,7 @@ fn four_small_numbers_cannot_be_found_by_trying() {
     assert_eq!(search(secret), control.map(|name| (PRIVATE, name)).into());
     assert!(!public.contains(&secret.0[..]));
     // No secret, that of a later job with the same request, and the salts, which a proof shows.
-    let later = sdk.submit(&wallet, &order).unwrap().input.secret().unwrap();
+    let later = sdk.submit(&wallet, &order).unwrap().job().input.secret().unwrap();
     let others =
         [[0; 32], later.0, secret.request_salt(&job.id, 0).0, secret.response_salt(&job.id, 0).0]
             .map(JobSecret);

@@ -360,7 +360,10 @@ fn an_expelled_validator_gets_nothing_more_and_its_job_finishes_elsewhere() {
     let jobs = net.wait_until_settled(&[job.id, later.id].map(|id| id.to_string()));
     assert_eq!([&jobs[0], &jobs[1]].map(state_of_mallory), [Some(SeatState::Dropped), None]);
     let root = model.model.root().to_string();
-    net.cli.json(&["verify", "before.json", "--model", &root, "--checkpoint", &net.api("alice")]);
+    let verify = ["verify", "before.json", "--model", &root, "--checkpoint", &net.api("alice")];
+    // The proof is still true. It lacks its request, because the command line has not sent the job.
+    let why = net.cli.run(&verify).assert_error(10, "proof.inconclusive");
+    assert!(why.contains("inconclusive: request withheld Read"), "{why}");
 }
 
 #[test]

@@ -242,7 +242,10 @@ fn wait_for_disks(
     };
     let mut found = Findings::new();
     let done = poll(WAIT_TIMEOUT, || {
-        found = search.in_directory(&net.file("")).into_iter().map(place).collect();
+        let mut files = search.in_directory(&net.file(""));
+        // The database is the sender's own copy.
+        files.retain(|(path, _)| !arg(path).starts_with(palisade_sdk::testnet::DATABASE_FILE));
+        found = files.into_iter().map(place).collect();
         assert!(found.is_subset(allowed), "not allowed: {:?}", &found - allowed);
         is_done(&found).then_some(())
     });

@@ -1,0 +1,171 @@
+//! `palisade database …`: looks after the database of records. None of these needs a node or a wallet.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::Result;
+use clap::Subcommand;
+use palisade_api::{ErrorCode, Exit, printable};
+use palisade_records::access_log::Action;
+use palisade_records::{Database, Retention};
+use serde::Serialize;
+
+use super::Context;
+use super::decisions::actor;
+
+const BYTES_PER_MIB: f64 = 1_048_576.0;
+
+#[derive(Subcommand, Debug)]
+pub(crate) enum DatabaseCommand {
+    /// Show where the database is, how much it holds, and how long it keeps records.
+    Status,
+    /// Show or set how long new records are kept.
+    ///
+    /// A record keeps the period that was set when it was written. To remove older records sooner, use
+    /// `palisade decisions erase --to DAY`.
+    Retention {
+        /// Days, weeks, months or years, such as 90d, 6w, 18m or 10y, or `forever`.
+        period: Option<Retention>,
+    },
+    /// Give the database the schema of this release. Make a backup first.
+    Migrate,
+    /// Copy a SQLite database to a new file, also while it is in use. For PostgreSQL, use pg_dump.
+    Backup {
+        /// File to create.
+        file: PathBuf,
+    },
+}
+
+#[derive(Serialize)]
+struct StatusDocument {
+    schema: &'static str,
+    database: String,
+    schema_version: u32,
+    retention: Option<String>,
+    records: u64,
+    open_jobs: u64,
+    bytes: u64,
+}
+
+#[derive(Serialize)]
+struct RetentionDocument {
+    schema: &'static str,
+    database: String,
+    retention: Option<String>,
+}
+
+#[derive(Serialize)]
+struct MigrationDocument {
+    schema: &'static str,
+    database: String,
+    from: u32,
+    to: u32,
+}
+
+#[derive(Serialize)]
+struct BackupDocument {
+    schema: &'static str,
+    database: String,
+    file: String,
+}
+
+pub(crate) fn run(context: &Context, command: &DatabaseCommand) -> Result<Exit> {
+    let database = context.database()?;
+    match command {
+        DatabaseCommand::Status => status(context, &database)?,
+        DatabaseCommand::Retention { period } => retention(context, &database, *period)?,
+        DatabaseCommand::Migrate => migrate(context, &database)?,
+        DatabaseCommand::Backup { file } => backup(context, &database, file)?,
+    }
+    Ok(Exit::Ok)
+}
+
+fn status(context: &Context, database: &Database) -> Result<()> {
+    database.require_existing()?;
+    let status = database.status()?;
+    let document = StatusDocument {
+        schema: "palisade.database-status/1",
+        database: database.location().to_string(),
+        schema_version: status.schema,
+        retention: status.retention.map(|period| period.to_string()),
+        records: status.records,
+        open_jobs: status.open_jobs,
+        bytes: status.bytes,
+    };
+    let lines = [
+        format!("database   {}", printable(&document.database)),
+        format!("retention  {}", document.retention.as_deref().unwrap_or("not set")),
+        format!("records    {}", status.records),
+        format!("open jobs  {}", status.open_jobs),
+        format!("size       {:.1} MiB", status.bytes as f64 / BYTES_PER_MIB),
+        format!("schema     {}", status.schema),
+    ];
+    context.output.document(&document, || lines.join("\n"));
+    Ok(())
+}
+
+fn retention(context: &Context, database: &Database, new: Option<Retention>) -> Result<()> {
+    match new {
+        // This may create the database, so that its period is set before the first job.
+        Some(period) => database.set_retention(period, &actor())?,
+        None => database.require_existing()?,
+    }
+    let period = database.retention()?;
+    let document = RetentionDocument {
+        schema: "palisade.database-retention/1",
+        database: database.location().to_string(),
+        retention: period.map(|period| period.to_string()),
+    };
+    let location = printable(&document.database);
+    let mut text = match period {
+        None => {
+            format!("{location} has no retention period\nnext: palisade database retention PERIOD")
+        }
+        Some(Retention::Forever) => format!("{location} keeps new records for ever"),
+        Some(period) => format!("{location} keeps new records for {period}"),
+    };
+    if new.is_some() {
+        text += "\nEarlier records keep the period with which they were written.";
+    }
+    context.output.document(&document, || text);
+    Ok(())
+}
+
+fn migrate(context: &Context, database: &Database) -> Result<()> {
+    let migration = context.output.while_busy("migrating", || database.migrate())?;
+    let document = MigrationDocument {
+        schema: "palisade.database-migrate/1",
+        database: database.location().to_string(),
+        from: migration.from,
+        to: migration.to,
+    };
+    let location = printable(&document.database);
+    context.output.document(&document, || match migration.from == migration.to {
+        true => format!("{location} has the schema of this release already"),
+        false => format!("{location} went from schema {} to {}", migration.from, migration.to),
+    });
+    Ok(())
+}
+
+fn backup(context: &Context, database: &Database, file: &Path) -> Result<()> {
+    database.require_existing()?;
+    match database.log_access(&actor(), Action::Backup, &[]) {
+        // This release cannot write to the log of another, and a migration needs a backup first.
+        Err(problem) if problem.code == ErrorCode::RecordsSchema => {
+            context.output.notice(
+                "warning: this backup is not logged, because the schema is another release's",
+            );
+        }
+        logged => logged?,
+    }
+    context.output.while_busy("copying the database", || database.backup(file))?;
+    let document = BackupDocument {
+        schema: "palisade.database-backup/1",
+        database: database.location().to_string(),
+        file: file.display().to_string(),
+    };
+    context.output.document(&document, || {
+        let file = printable(&document.file);
+        format!("backup saved as {file}\nIt has every request, and later erasures do not reach it.")
+    });
+    Ok(())
+}

@@ -1,0 +1,278 @@
+//! `palisade decisions …`: finds, shows, saves, exports and erases the records of the database.
+//!
+//! None of these needs a node or a wallet. Each writes its entry of the access log before it shows
+//! anything. References and requests are other people's text, so they are escaped wherever they go.
+
+mod export;
+mod log;
+mod record;
+mod selection;
+mod user;
+
+use std::path::{Path, PathBuf};
+
+use anyhow::Result;
+use clap::Subcommand;
+use palisade_api::{ErrorCode, Exit, Problem, printable};
+use palisade_keystore::file::{as_file_problem, private_dir};
+use palisade_records::access_log::Action;
+use palisade_records::{Database, Filter, Record, RecordId, RecordState};
+use palisade_sdk::proof::Proof;
+use serde::Serialize;
+
+use self::record::{RecordDocument, ShownRecord};
+use self::selection::{CaseArg, FilterArgs};
+pub(crate) use self::user::actor;
+use super::Context;
+use super::proof::files;
+
+/// The most records that `find` lists at once.
+const PAGE_MAX: i64 = 10_000;
+/// Spaces between the columns of a table.
+const COLUMN_GAP: usize = 2;
+
+#[derive(Subcommand, Debug)]
+pub(crate) enum DecisionsCommand {
+    /// List decisions, the oldest first.
+    Find {
+        #[command(flatten)]
+        filter: FilterArgs,
+        /// The most decisions to list, up to 10000.
+        #[arg(long, value_name = "N", default_value_t = 100)]
+        #[arg(value_parser = clap::value_parser!(u16).range(1..=PAGE_MAX))]
+        limit: u16,
+        /// Continue after the decision with this id.
+        #[arg(long, value_name = "ID")]
+        after: Option<String>,
+    },
+    /// Show what was asked and decided in a case.
+    Show(CaseArg),
+    /// Save the proofs of a case as files, which are named by its reference.
+    Save {
+        #[command(flatten)]
+        case: CaseArg,
+        /// Folder for the files, instead of the working directory.
+        #[arg(long, value_name = "DIR")]
+        dir: Option<PathBuf>,
+        /// File to write, if the case has only one decision.
+        #[arg(long, value_name = "FILE", conflicts_with = "dir")]
+        file: Option<PathBuf>,
+    },
+    /// Write the proofs of many decisions as JSON lines, or a table of them as CSV.
+    Export(export::ExportArgs),
+    /// Erase the requests, answers and references of decisions, for ever.
+    ///
+    /// What stays is a proof that the job had a request. Files that were saved or exported, and backups,
+    /// are not changed.
+    Erase {
+        #[command(flatten)]
+        filter: FilterArgs,
+        /// Do not ask for confirmation.
+        #[arg(long)]
+        yes: bool,
+    },
+    /// Show who has read, exported or erased decisions, and who was refused.
+    Log(log::LogArgs),
+}
+
+#[derive(Serialize)]
+struct ListDocument<'a> {
+    schema: &'static str,
+    decisions: Vec<RecordDocument<'a>>,
+    /// The value of `--after` for the next page, if there is one.
+    next: Option<String>,
+    /// The jobs that have a request with the given reference, and no records yet.
+    open_jobs: Vec<String>,
+}
+
+#[derive(Serialize)]
+struct CaseDocument<'a> {
+    schema: &'static str,
+    decisions: Vec<ShownRecord<'a>>,
+}
+
+#[derive(Serialize)]
+struct SavedDocument {
+    schema: &'static str,
+    files: Vec<String>,
+}
+
+#[derive(Serialize)]
+struct ErasedDocument {
+    schema: &'static str,
+    erased: u64,
+}
+
+pub(crate) fn run(context: &Context, command: &DecisionsCommand) -> Result<Exit> {
+    let database = context.database()?;
+    database.require_existing()?;
+    match command {
+        DecisionsCommand::Find { filter, limit, after } => {
+            find(context, &database, filter, usize::from(*limit), after.as_deref())?;
+        }
+        DecisionsCommand::Show(case) => show(context, &database, case)?,
+        DecisionsCommand::Save { case, dir, file } => {
+            save(context, &database, case, dir.as_deref(), file.as_deref())?;
+        }
+        DecisionsCommand::Export(args) => export::run(context, &database, args)?,
+        DecisionsCommand::Erase { filter, yes } => erase(context, &database, filter, *yes)?,
+        DecisionsCommand::Log(args) => log::run(context, &database, args)?,
+    }
+    Ok(Exit::Ok)
+}
+
+fn find(
+    context: &Context,
+    database: &Database,
+    filter: &FilterArgs,
+    limit: usize,
+    after: Option<&str>,
+) -> Result<()> {
+    let after = after.map(|id| selection::require_id(database, id)).transpose()?;
+    let filter = filter.resolve(database)?;
+    selection::warn_of_unknown_values(database, &filter)?;
+    let open_jobs = selection::warn_of_open_jobs(database, filter.reference.as_deref())?;
+    let mut records = database.find(&filter, after, limit + 1)?;
+    let has_more = records.len() > limit;
+    records.truncate(limit);
+    database.log_access(&actor(), Action::List, &ids(&records))?;
+    let next = records.last().filter(|_| has_more).map(|last| last.id);
+    let document = ListDocument {
+        schema: "palisade.decisions/1",
+        decisions: records.iter().map(RecordDocument::from).collect(),
+        next: next.map(|id| id.to_string()),
+        open_jobs: open_jobs.iter().map(ToString::to_string).collect(),
+    };
+    context.output.document(&document, || match records.as_slice() {
+        [] => format!("no decision matches in {}", database.location()),
+        records => record::list(records),
+    });
+    if let Some(id) = next {
+        context.output.notice(&format!("note: there are more; add --after {}", short_id(id)));
+    }
+    Ok(())
+}
+
+fn show(context: &Context, database: &Database, case: &CaseArg) -> Result<()> {
+    let proofs = read(database, &case.records(database)?)?;
+    let decisions = proofs.iter().map(|(record, proof)| ShownRecord::new(record, proof));
+    let decisions = decisions.collect::<Result<_>>()?;
+    let document = CaseDocument { schema: "palisade.decisions-show/1", decisions };
+    context.output.large_document(&document, || {
+        let texts: Vec<String> = document.decisions.iter().map(ShownRecord::to_text).collect();
+        texts.join("\n\n").into()
+    });
+    Ok(())
+}
+
+fn save(
+    context: &Context,
+    database: &Database,
+    case: &CaseArg,
+    dir: Option<&Path>,
+    file: Option<&Path>,
+) -> Result<()> {
+    let records = case.records(database)?;
+    if file.is_some() && records.len() > 1 {
+        let text =
+            format!("the case has {}, and a file holds one", decisions(records.len() as u64));
+        return Err(Problem::new(ErrorCode::Usage, text)
+            .hint("Use --dir DIR, or give one of the ids that palisade decisions find lists.")
+            .into());
+    }
+    if let Some(dir) = dir.filter(|dir| !dir.is_dir()) {
+        private_dir(dir).map_err(as_file_problem)?;
+    }
+    let mut document = SavedDocument { schema: "palisade.decisions-save/1", files: Vec::new() };
+    let mut lines = Vec::new();
+    let dir = dir.unwrap_or(Path::new(""));
+    for (record, proof) in read(database, &records)? {
+        // Among several, a file with the plain name would be taken for the decision that counts.
+        let (proof, path) = match records.len() {
+            1 => files::save(proof, file, dir)?,
+            _ => files::save_with_id(proof, dir)?,
+        };
+        let decision =
+            record.decision.as_deref().unwrap_or(if record.is_error { "(error)" } else { "-" });
+        lines.push([
+            record::clock(record.time),
+            printable(decision),
+            files::describe(&proof, &path),
+        ]);
+        document.files.push(path.display().to_string());
+    }
+    context.output.document(&document, || columns(&lines));
+    Ok(())
+}
+
+fn erase(context: &Context, database: &Database, args: &FilterArgs, yes: bool) -> Result<()> {
+    let filter = args.resolve(database)?;
+    if filter.is_empty() {
+        return Err(Problem::new(ErrorCode::Usage, "say which decisions to erase")
+            .hint("palisade decisions erase REFERENCE, or use --id, --from, --to, --model or --decision.")
+            .into());
+    }
+    let location = database.location();
+    if !yes {
+        let count = decisions(database.count(&filter)?);
+        context.output.notice(&format!("This erases {count} in {location}. It cannot be undone."));
+    }
+    context.confirm(yes)?;
+    let erased = context.output.while_busy("erasing", || database.erase(&filter, &actor()))?;
+    // After a typing error, nobody must tell a customer that the data is gone.
+    if erased == 0 && !is_blank_already(database, &filter)? {
+        let text = format!("no decision in {location} matches, so none was erased");
+        return Err(Problem::new(ErrorCode::RecordsUnknown, text).into());
+    }
+    let document = ErasedDocument { schema: "palisade.decisions-erase/1", erased };
+    context.output.document(&document, || match erased {
+        0 => "nothing was left to erase".to_owned(),
+        _ => format!(
+            "erased {}\nSaved files, exports and backups still have what they had.",
+            decisions(erased)
+        ),
+    });
+    Ok(())
+}
+
+/// Whether the filter selects a record that has no request any more. A reference never does.
+fn is_blank_already(database: &Database, filter: &Filter) -> Result<bool> {
+    Ok(database.find(filter, None, 1)?.iter().any(|record| record.state != RecordState::Kept))
+}
+
+/// The proofs of records, after their entry in the access log.
+fn read(database: &Database, records: &[Record]) -> Result<Vec<(Record, Proof)>> {
+    let ids = ids(records);
+    database.log_access(&actor(), Action::Read, &ids)?;
+    Ok(database.proofs(&ids)?)
+}
+
+fn ids(records: &[Record]) -> Vec<RecordId> {
+    records.iter().map(|record| record.id).collect()
+}
+
+/// The id as `palisade run` prints it. Every command here accepts it.
+fn short_id(id: RecordId) -> String {
+    format!("{:.12}-{}", id.job.to_string(), id.index)
+}
+
+fn decisions(count: u64) -> String {
+    format!("{count} decision{}", if count == 1 { "" } else { "s" })
+}
+
+/// Aligns the cells of all rows. The last column is not padded, so a long text belongs there.
+fn columns<const N: usize>(rows: &[[String; N]]) -> String {
+    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max();
+    let widths: [usize; N] = std::array::from_fn(|column| width(column).unwrap_or(0));
+    let line = |row: &[String; N]| {
+        let mut line = String::new();
+        for (column, cell) in row.iter().enumerate() {
+            line += cell;
+            if column + 1 < N {
+                line += &" ".repeat(widths[column] - cell.chars().count() + COLUMN_GAP);
+            }
+        }
+        line
+    };
+    rows.iter().map(line).collect::<Vec<_>>().join("\n")
+}

@@ -1,0 +1,149 @@
+//! `palisade decisions export`: writes records page by page, so that its memory does not grow with them.
+
+use std::io::{self, ErrorKind, Write};
+use std::path::{Path, PathBuf};
+
+use anyhow::Result;
+use palisade_api::{ErrorCode, Problem, printable};
+use palisade_records::access_log::Action;
+use palisade_records::{Database, Filter, Record, json_line};
+use palisade_sdk::proof::Proof;
+use serde::Serialize;
+use tempfile::NamedTempFile;
+
+use super::record::{answer_lines, model, response_of, timestamp};
+use super::selection::{self, FilterArgs};
+use super::{actor, decisions};
+use crate::cmd::Context;
+use crate::cmd::job::csv_answers::reasons;
+use crate::cmd::proof::files::request_of;
+use crate::output::csv_cell;
+
+const CSV_HEADER: [&str; 9] =
+    ["reference", "time", "model", "decision", "score", "reasons", "answer", "state", "id"];
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct ExportArgs {
+    #[command(flatten)]
+    filter: FilterArgs,
+    /// Write a table for a spreadsheet, which has neither requests nor proofs.
+    #[arg(long)]
+    csv: bool,
+    /// New file to write, which only you can read. Without it, the export goes to stdout.
+    #[arg(long, value_name = "FILE")]
+    file: Option<PathBuf>,
+}
+
+#[derive(Serialize)]
+struct Document {
+    schema: &'static str,
+    exported: u64,
+    file: String,
+}
+
+pub(super) fn run(context: &Context, database: &Database, args: &ExportArgs) -> Result<()> {
+    let filter = args.filter.resolve(database)?;
+    selection::warn_of_unknown_values(database, &filter)?;
+    selection::warn_of_open_jobs(database, filter.reference.as_deref())?;
+    let Some(path) = &args.file else {
+        return to_stdout(context, database, &filter, args);
+    };
+    if path.symlink_metadata().is_ok() {
+        return Err(file_problem(path, &ErrorKind::AlreadyExists.into()).into());
+    }
+    // The file gets its name when it is complete, so that nobody takes a part for the whole.
+    let mut file = NamedTempFile::new_in(palisade_fs::parent_dir(path))
+        .map_err(|error| file_problem(path, &error))?;
+    let written =
+        context.output.while_busy("exporting", || write(database, &filter, args, &mut file));
+    let exported = written.map_err(|error| match error.downcast_ref::<io::Error>() {
+        Some(error) => file_problem(path, error).into(),
+        None => error,
+    })?;
+    file.as_file().sync_all().map_err(|error| file_problem(path, &error))?;
+    file.persist_noclobber(path).map_err(|failure| file_problem(path, &failure.error))?;
+    let file = path.display().to_string();
+    let text = format!("exported {} to {}", decisions(exported), printable(&file));
+    let document = Document { schema: "palisade.decisions-export/1", exported, file };
+    context.output.document(&document, || text);
+    Ok(())
+}
+
+fn to_stdout(
+    context: &Context,
+    database: &Database,
+    filter: &Filter,
+    args: &ExportArgs,
+) -> Result<()> {
+    match write(database, filter, args, &mut io::stdout()) {
+        Ok(exported) => context.output.progress(&format!("exported {}", decisions(exported))),
+        Err(error) => context.output.exit_on_write_error(&error.downcast::<io::Error>()?),
+    }
+    Ok(())
+}
+
+/// Returns the number of records. An [`io::Error`] is one of `to`.
+fn write(
+    database: &Database,
+    filter: &Filter,
+    args: &ExportArgs,
+    to: &mut dyn Write,
+) -> Result<u64> {
+    let actor = actor();
+    let mut exported = 0;
+    if args.csv {
+        writeln!(to, "{}", CSV_HEADER.join(","))?;
+    }
+    for page in database.export(filter) {
+        let page = page?;
+        let ids: Vec<_> = page.iter().map(|(record, _)| record.id).collect();
+        database.log_access(&actor, Action::Export, &ids)?;
+        let bytes = match args.csv {
+            true => csv_rows(&page)?,
+            false => {
+                page.iter().map(|(_, proof)| json_line(proof)).collect::<String>().into_bytes()
+            }
+        };
+        to.write_all(&bytes)?;
+        exported += page.len() as u64;
+    }
+    to.flush()?;
+    Ok(exported)
+}
+
+fn csv_rows(page: &[(Record, Proof)]) -> Result<Vec<u8>> {
+    // Some spreadsheets split an unquoted cell at a semicolon, and would run what follows it.
+    let mut writer =
+        csv::WriterBuilder::new().quote_style(csv::QuoteStyle::NonNumeric).from_writer(Vec::new());
+    for (record, proof) in page {
+        let response = response_of(proof)?;
+        let decision = response.as_ref().and_then(|response| response.decision());
+        let answer = match (&response, decision) {
+            (Some(response), None) => answer_lines(request_of(proof).as_ref(), response).join(" "),
+            _ => String::new(),
+        };
+        let cells = [
+            record.reference.clone().unwrap_or_default(),
+            timestamp(record.time),
+            model(record),
+            record.decision.clone().unwrap_or_default(),
+            decision.map(|decision| decision.score.to_string()).unwrap_or_default(),
+            response.as_ref().map(reasons).unwrap_or_default(),
+            answer,
+            record.state.name().to_owned(),
+            record.id.to_string(),
+        ];
+        // The table may go to a terminal too.
+        writer.write_record(cells.iter().map(|cell| csv_cell(&printable(cell)).into_owned()))?;
+    }
+    Ok(writer.into_inner()?)
+}
+
+fn file_problem(path: &Path, error: &io::Error) -> Problem {
+    let path = printable(&path.to_string_lossy());
+    if error.kind() == ErrorKind::AlreadyExists {
+        return Problem::new(ErrorCode::FileExists, path)
+            .hint("Name another file, or delete that one.");
+    }
+    Problem::new(ErrorCode::FileUnreadable, format!("cannot write {path}: {error}"))
+}

@@ -1,0 +1,175 @@
+//! Shows records as text and as JSON.
+
+use anyhow::Result;
+use palisade_api::{ErrorCode, Problem, printable};
+use palisade_clock::timestamp::rfc3339;
+use palisade_protocol::units::TimeMs;
+use palisade_records::{Record, RecordState};
+use palisade_sdk::proof::Proof;
+use palisade_sdk::requests::RequestBody;
+use palisade_sdk::{Request, Response};
+use serde::Serialize;
+
+use super::{columns, short_id};
+use crate::cmd::job::{answer, outputs};
+use crate::cmd::proof::files::request_of;
+
+/// What a table shows for a missing value.
+pub(super) const NONE: &str = "-";
+/// The most characters of a model's name or a decision in a list, so that one cannot widen all rows.
+const CELL_CHARS_MAX: usize = 60;
+
+/// A record without its request and response.
+#[derive(Serialize)]
+pub(super) struct RecordDocument<'a> {
+    id: String,
+    reference: Option<&'a str>,
+    time: String,
+    model: String,
+    model_name: Option<&'a str>,
+    decision: Option<&'a str>,
+    is_error: bool,
+    state: RecordState,
+    expires: Option<String>,
+    chain: String,
+    wallet: String,
+}
+
+impl<'a> From<&'a Record> for RecordDocument<'a> {
+    fn from(record: &'a Record) -> Self {
+        Self {
+            id: record.id.to_string(),
+            reference: record.reference.as_deref(),
+            time: timestamp(record.time),
+            model: record.model.to_string(),
+            model_name: record.model_name.as_deref(),
+            decision: record.decision.as_deref(),
+            is_error: record.is_error,
+            state: record.state,
+            expires: record.expires.map(timestamp),
+            chain: record.chain.to_string(),
+            wallet: record.wallet.to_string(),
+        }
+    }
+}
+
+/// A record with what its proof discloses.
+#[derive(Serialize)]
+pub(super) struct ShownRecord<'a> {
+    #[serde(flatten)]
+    document: RecordDocument<'a>,
+    request: Option<Request>,
+    response: Option<Response>,
+    #[serde(skip)]
+    record: &'a Record,
+}
+
+impl<'a> ShownRecord<'a> {
+    pub(super) fn new(record: &'a Record, proof: &Proof) -> Result<Self> {
+        let response = response_of(proof)?;
+        Ok(Self { document: record.into(), request: request_of(proof), response, record })
+    }
+
+    /// Texts of other people are indented or follow a label, so that none can pose as a line of this program.
+    pub(super) fn to_text(&self) -> String {
+        let record = self.record;
+        let until = record
+            .expires
+            .map_or_else(|| "for ever".to_owned(), |at| format!("until {}", clock(at)));
+        let state = match record.state {
+            RecordState::Kept => format!("kept {until}"),
+            RecordState::Erased => "erased".to_owned(),
+            RecordState::Expired => "erased, because its retention period has ended".to_owned(),
+            RecordState::Unstored => "never stored, as its sender asked".to_owned(),
+        };
+        let head = [
+            [
+                "Case".to_owned(),
+                record.reference.as_deref().map_or_else(|| NONE.to_owned(), printable),
+            ],
+            ["Decided".to_owned(), clock(record.time)],
+            ["Model".to_owned(), printable(&model(record))],
+            ["Id".to_owned(), record.id.to_string()],
+            ["Record".to_owned(), state],
+        ];
+        let mut lines = vec![columns(&head)];
+        if let Some(response) = &self.response {
+            lines.push("Answer".to_owned());
+            let answer = answer_lines(self.request.as_ref(), response);
+            lines.extend(answer.iter().map(|line| format!("  {line}")));
+        }
+        if let Some(request) = &self.request {
+            lines.push("Request".to_owned());
+            lines
+                .extend(request_lines(request).iter().map(|line| format!("  {}", printable(line))));
+        }
+        lines.join("\n")
+    }
+}
+
+pub(super) fn response_of(proof: &Proof) -> Result<Option<Response>> {
+    let read = |bytes| {
+        Response::from_bytes(bytes).map_err(|_| {
+            let text = format!("this release cannot read the response of {}", proof.id());
+            Problem::new(ErrorCode::RecordsSchema, text)
+                .hint("Use a newer release. palisade decisions save still writes its proof.")
+        })
+    };
+    Ok(proof.response().map(read).transpose()?)
+}
+
+/// The answer as `palisade run` has printed it.
+pub(super) fn answer_lines(request: Option<&Request>, response: &Response) -> Vec<String> {
+    match request {
+        Some(request) => answer::brief(request, response, outputs::to_text),
+        None => answer::words(response),
+    }
+}
+
+/// Not escaped yet.
+fn request_lines(request: &Request) -> Vec<String> {
+    if let RequestBody::Table { row } = &request.body {
+        return row.iter().map(|(column, value)| format!("{column}: {value}")).collect();
+    }
+    let Ok(serde_json::Value::Object(members)) = serde_json::to_value(&request.body) else {
+        return Vec::new();
+    };
+    let given = members.iter().filter(|(_, value)| !value.is_null());
+    given.map(|(name, value)| format!("{name}: {value}")).collect()
+}
+
+/// The reference comes last, so that spaces in it cannot imitate the other columns.
+pub(super) fn list(records: &[Record]) -> String {
+    let cell = |text: &str| format!("{:.CELL_CHARS_MAX$}", printable(text));
+    let row = |record: &Record| {
+        let decision = match record.state {
+            RecordState::Kept if record.is_error => "(error)".to_owned(),
+            RecordState::Kept => cell(record.decision.as_deref().unwrap_or(NONE)),
+            state => format!("({})", state.name()),
+        };
+        let model = record
+            .model_name
+            .as_deref()
+            .map_or_else(|| format!("{:.12}", record.model.to_string()), cell);
+        let reference = printable(record.reference.as_deref().unwrap_or(NONE));
+        [short_id(record.id), clock(record.time), model, decision, reference]
+    };
+    let mut rows = vec![["ID", "DECIDED", "MODEL", "DECISION", "CASE"].map(str::to_owned)];
+    rows.extend(records.iter().map(row));
+    columns(&rows)
+}
+
+/// The model's name, or its root if it has none.
+pub(super) fn model(record: &Record) -> String {
+    record.model_name.clone().unwrap_or_else(|| record.model.to_string())
+}
+
+/// `2027-03-03T09:12:45Z`
+pub(super) fn timestamp(time: TimeMs) -> String {
+    rfc3339(time.0 / 1_000)
+}
+
+/// `2027-03-03 09:12:45 UTC`
+pub(super) fn clock(time: TimeMs) -> String {
+    timestamp(time).replace('T', " ").replace('Z', " UTC")
+}
