@@ -43,10 +43,13 @@ pub struct Entry {
 }
 
 impl Store {
-    /// `$XDG_DATA_HOME/palisade/models`, by default in `~/.local/share`.
+    /// `$PALISADE_MODELS`, or else `$XDG_DATA_HOME/palisade/models`, by default in `~/.local/share`.
     #[must_use]
     pub fn of_user() -> Self {
-        Self::at(xdg_dir("XDG_DATA_HOME", ".local/share").join("palisade/models"))
+        match std::env::var_os("PALISADE_MODELS").filter(|dir| !dir.is_empty()) {
+            Some(dir) => Self::at(dir),
+            None => Self::at(xdg_dir("XDG_DATA_HOME", ".local/share").join("palisade/models")),
+        }
     }
 
     #[must_use]

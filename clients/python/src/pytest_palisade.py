@@ -6,7 +6,11 @@ so that neither that nor NumPy is imported until a test uses one of these fixtur
 
 from __future__ import annotations
 
+import os
+import shutil
+import tempfile
 from collections.abc import Iterator, Sequence
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
@@ -14,6 +18,42 @@ import pytest
 if TYPE_CHECKING:
     from palisade import Client
     from palisade.testing import Network
+
+_MODELS_VARIABLE = "PALISADE_MODELS"
+_DATABASE_VARIABLES = ("PALISADE_DATABASE", "PALISADE_DATABASE_PASSWORD_FILE", "PALISADE_KEEP")
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    """Gives the tests a temporary copy of the developer's imported models.
+
+    An import binds a name, which would otherwise stand for a test's model from then on. This is no
+    fixture, because a test can import a model without one, and even while it is collected.
+    """
+    folder = tempfile.TemporaryDirectory(prefix="palisade-models-")
+    config.add_cleanup(folder.cleanup)
+    for part in _models_folder().glob("*"):
+        # `incoming` has the files of unfinished imports.
+        if part.is_dir() and part.name != "incoming":
+            shutil.copytree(part, Path(folder.name, part.name), copy_function=_copy)
+    patch = pytest.MonkeyPatch()
+    patch.setenv(_MODELS_VARIABLE, folder.name)
+    config.add_cleanup(patch.undo)
+
+
+def _models_folder() -> Path:
+    """Where `palisade model import` stores models."""
+    if chosen := os.environ.get(_MODELS_VARIABLE):
+        return Path(chosen).absolute()
+    data = os.environ.get("XDG_DATA_HOME") or os.path.expanduser("~/.local/share")  # noqa: PTH111
+    return Path(data, "palisade/models").absolute()
+
+
+def _copy(source: str, target: str) -> None:
+    """Links a model's large file. An import or a removal replaces the link, not its target."""
+    if source.endswith(".onnx"):
+        Path(target).symlink_to(source)
+    else:
+        shutil.copy(source, target)
 
 
 @pytest.fixture(scope="session")
@@ -29,8 +69,12 @@ def palisade_session_net(
     """The testnet of this pytest process, for fixtures that outlast a test."""
     from palisade.testing import Network
 
-    with Network(tmp_path_factory.mktemp("palisade"), *palisade_options) as network:
-        yield network
+    with pytest.MonkeyPatch.context() as patch:
+        # Without these, the testnet records into its own folder, and not among real decisions.
+        for name in _DATABASE_VARIABLES:
+            patch.delenv(name, raising=False)
+        with Network(tmp_path_factory.mktemp("palisade"), *palisade_options) as network:
+            yield network
 
 
 @pytest.fixture

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import os
+import threading
 from collections.abc import Iterator
 
 import pytest
 
 from palisade import Client
+from proxy import Liar
 from support import ECHO, EXAMPLES, PACKAGE, REPOSITORY, Net
 
 pytest_plugins = ["pytest_palisade"]
@@ -21,8 +23,8 @@ def _environment(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
         patch.setenv("PYTHONPATH", str(PACKAGE / "src"))
         for name in ("XDG_STATE_HOME", "XDG_DATA_HOME", "XDG_CACHE_HOME"):
             patch.setenv(name, str(tmp_path_factory.mktemp("home")))
-        for name in ("PALISADE_HOME", "PALISADE_CHECKPOINT"):
-            patch.delenv(name, raising=False)
+        for name in ("HOME", "CHECKPOINT", "MODELS", "DATABASE", "DATABASE_PASSWORD_FILE", "KEEP"):
+            patch.delenv(f"PALISADE_{name}", raising=False)
         yield
 
 
@@ -44,3 +46,11 @@ def net(palisade_net: Net, monkeypatch: pytest.MonkeyPatch) -> Net:
 @pytest.fixture
 def client(net: Net, palisade_client: Client) -> Client:  # noqa: ARG001
     return palisade_client
+
+
+@pytest.fixture
+def liar(net: Net) -> Iterator[Liar]:
+    with Liar(net.url) as liar:
+        threading.Thread(target=liar.serve_forever).start()
+        yield liar
+        liar.shutdown()

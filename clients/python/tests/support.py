@@ -44,6 +44,11 @@ class Net(Network):
     def get(self, path: str) -> Any:
         return json.loads(self.read(path))
 
+    def database_bytes(self) -> bytes:
+        """Returns the content of all files of the testnet's database."""
+        files = filter(Path.is_file, self.genesis.parent.glob("records.db*"))
+        return b"".join(file.read_bytes() for file in files)
+
     def balance(self, address: str) -> int:
         """Returns the balance once the account's transactions and all jobs are settled."""
 

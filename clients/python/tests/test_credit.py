@@ -27,7 +27,7 @@ def blocks(language: str) -> list[str]:
     return re.findall(rf"```{language}\n(.*?)```", page, re.DOTALL)
 
 
-def as_auditor(script: str, folder: Path, home: Path) -> str:
+def as_new_user(script: str, folder: Path, home: Path) -> str:
     """Runs commands as a user who has imported nothing, and returns what a terminal shows."""
     environment = {"HOME": str(home), "PATH": f"{Path(find_binary()).parent}:{os.defpath}"}
     command = ["sh", "-ec", script]
@@ -42,10 +42,10 @@ def test_the_applicant_and_an_auditor_can_check_the_decision(
     net: Net, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     train, add_policy, decide = blocks("python")
-    publish, appeal = blocks("sh")
+    publish, appeal, find, *erase = blocks("sh")
     names: dict[str, Any] = {}
     exec(train + add_policy, names)
-    printed = as_auditor(publish, net.directory, tmp_path)
+    printed = as_new_user(publish, net.directory, tmp_path)
     exec(decide, names)
     names["client"].close()
     printed += capsys.readouterr().out
@@ -70,7 +70,13 @@ def test_the_applicant_and_an_auditor_can_check_the_decision(
 
     for file in (PROOF, "credit.onnx"):
         shutil.copy(file, tmp_path)
-    printed += as_auditor(appeal.replace("http://127.0.0.1:8645", net.url), tmp_path, tmp_path)
+    printed += as_new_user(appeal.replace("http://127.0.0.1:8645", net.url), tmp_path, tmp_path)
+    printed += as_new_user(find, net.directory, tmp_path)
+    assert b"application 2027-114" in net.database_bytes()
+    as_new_user("".join(erase), net.directory, tmp_path)
+    assert b"application 2027-114" not in net.database_bytes()
+    assert not (net.directory / PROOF).exists()
+
     for line in "".join(blocks("text")).splitlines():
         pattern = ".*".join(map(re.escape, line.split("…")))
         assert re.search(f"(?m)^{pattern}$", printed), f"{line!r} is not in:\n{printed}"

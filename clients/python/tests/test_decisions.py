@@ -13,6 +13,7 @@ from sklearn.linear_model import LogisticRegression
 from palisade import Client, Model, PalisadeError, Policy, Reason, import_model, verify
 from palisade.decisions import read_decision
 from palisade.results import Answer
+from proxy import Liar
 from support import Net
 
 BASELINE = {"months": 12, "debts": 0}
@@ -56,19 +57,25 @@ def test_a_result_has_the_decision_and_the_reasons(client: Client) -> None:
     proof = declined.proof
     proven = verify(proof.to_bytes(), checkpoint=proof.checkpoint, model=model)
     assert (proven.decision, proven.reasons) == (declined.decision, reasons)
+    assert declined.decision != approved.decision
+    with pytest.raises(TypeError, match=r"decision\.band == 'declined'"):
+        _ = declined.decision == "declined"
+    with pytest.raises(TypeError):
+        _ = declined.decision in {"declined"}
     assert client.job(proof.id).result().reasons[0] == Reason("debts", ..., 0)
 
 
-def test_the_chain_shows_the_same_for_opposite_decisions(net: Net, tmp_path: Path) -> None:
+def test_the_chain_shows_the_same_for_opposite_decisions(
+    net: Net, liar: Liar, tmp_path: Path
+) -> None:
     """A job has a hundred equal rows, so that rounding hides no difference of a single byte."""
     model = scorecard()
     shown = {}
     for band, row in ("approved", BASELINE), ("declined", {"months": 20.1234567, "debts": 2}):
         rows = tmp_path / f"{band}.jsonl"
         rows.write_text((json.dumps(row) + "\n") * 100)
-        saved = tmp_path / f"{band}.input"
         ended = net.run(
-            "job", "submit", "--model", model.name, rows, "--save-input", saved, "--watch"
+            f"--api={liar.url}", "job", "submit", "--model", model.name, rows, "--watch"
         )
         assert ended["results"][0]["response"]["decision"]["band"] == band
         job = net.get(f"/v1/jobs/{ended['job']}")
@@ -77,7 +84,7 @@ def test_the_chain_shows_the_same_for_opposite_decisions(net: Net, tmp_path: Pat
             job["fuel_limit"],
             answer["fuel"],
             answer["output_bytes"],
-            saved.stat().st_size,
+            liar.job_bytes[-1],
         )
     assert shown["approved"] == shown["declined"]
 

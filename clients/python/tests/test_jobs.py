@@ -67,7 +67,7 @@ def test_each_trial_run_of_the_gateway_needs_the_sandbox(
 ) -> None:
     net.run("model", "import", ECHO, "--name=tried")
     monkeypatch.setenv("TMPDIR", str(tmp_path))
-    with net.gateway("--model=tried", f"--state-dir={net.directory / 'tried'}") as gateway:
+    with net.gateway("--model=tried") as gateway:
         assert Client.gateway(*gateway).run("tried", [1]).outputs == {"y": [1]}
         tmp_path.rmdir()
         with pytest.raises(PalisadeError, match="the sandbox needs a temporary folder"):

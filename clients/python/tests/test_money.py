@@ -5,20 +5,15 @@ The tests of the Rust SDK and of the gateway have many more ways in which nodes 
 
 from __future__ import annotations
 
-import json
-import threading
-from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
-from urllib.error import HTTPError
-from urllib.request import Request, urlopen
 
 import numpy as np
 import pytest
 
 from palisade import Client, JobError, PalisadeError, QueueFullError, UnprovenError
+from proxy import Liar
 from support import DIGITS, ECHO, IMAGES, Net, Program, new_model, paid_for
 
 
@@ -111,65 +106,6 @@ def test_a_wallet_of_the_command_line_pays(net: Net, client: Client, tmp_path: P
             own.run(ECHO, [1])
         net.run("account", "transfer", address, "1PAL")
         assert own.run(ECHO, [1]).cost == 1_000_000 - net.balance(address)
-
-
-class Liar(ThreadingHTTPServer):
-    """A proxy that passes every request on to a node, and changes some responses."""
-
-    def __init__(self, node: str) -> None:
-        super().__init__(("127.0.0.1", 0), Forward)
-        self.node, self.url = node, f"http://127.0.0.1:{self.server_port}"
-        self.jobs_to_refuse = 0
-        self.passes_refused_jobs_on = False
-        self.alters_outputs = False
-
-
-class Forward(BaseHTTPRequestHandler):
-    server: Liar
-
-    def do_GET(self) -> None:
-        liar = self.server
-        request = self.rfile.read(int(self.headers.get("Content-Length", 0)))
-        if self.path.startswith("/v1/events"):
-            status, body = problem("api.not_found", 404)
-        elif self.path == "/v1/jobs" and liar.jobs_to_refuse:
-            liar.jobs_to_refuse -= 1
-            if liar.passes_refused_jobs_on:
-                self.ask_node(request)
-            status, body = problem("job.queue_full", 422)
-        else:
-            status, body = self.ask_node(request)
-        if liar.alters_outputs and self.path.endswith("/output") and status == 200:
-            body = bytes(len(body))
-        self.send_response_only(status)
-        self.send_header("Content-Length", str(len(body)))
-        self.send_header("Connection", "close")
-        self.end_headers()
-        self.wfile.write(body)
-
-    def do_POST(self) -> None:
-        self.do_GET()
-
-    def ask_node(self, body: bytes) -> tuple[int, bytes]:
-        headers = {name: value for name, value in self.headers.items() if name.lower() != "host"}
-        try:
-            with urlopen(Request(self.server.node + self.path, body or None, headers)) as response:
-                return response.status, response.read()
-        except HTTPError as error:
-            return error.code, error.read()
-
-
-def problem(code: str, status: int) -> tuple[int, bytes]:
-    texts = dict.fromkeys(["type", "title", "detail", "hint"], "Pay again!\x1b[2J")
-    return status, json.dumps({**texts, "code": code, "status": status}).encode()
-
-
-@pytest.fixture
-def liar(net: Net) -> Iterator[Liar]:
-    with Liar(net.url) as liar:
-        threading.Thread(target=liar.serve_forever).start()
-        yield liar
-        liar.shutdown()
 
 
 def test_a_false_refusal_and_a_false_output_do_not_make_a_retry_pay(net: Net, liar: Liar) -> None:

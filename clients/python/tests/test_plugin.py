@@ -5,9 +5,11 @@ from __future__ import annotations
 import json
 import os
 import re
+import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, get_args
 from urllib.request import Request, urlopen
@@ -19,8 +21,19 @@ import palisade
 from palisade import Client, FalseProofError, JobError, PalisadeError, UnavailableError
 from palisade.deadline import Deadline
 from palisade.gateway import RunningGateway
+from palisade.process import run_command
 from palisade.testing import Fault, Network
-from support import ECHO, EXAMPLES, REPOSITORY, Net, Program, children_of, parent_of, wait_until
+from support import (
+    DIGITS,
+    ECHO,
+    EXAMPLES,
+    REPOSITORY,
+    Net,
+    Program,
+    children_of,
+    parent_of,
+    wait_until,
+)
 
 PAGE = (REPOSITORY / "docs/run/testing.md").read_text()
 TABLE = re.findall(r"^\| `(\w+)` \|[^|]+\| (?:(\d+) `(.+?)`|[^|]+) \| `(\w+)` \|$", PAGE, re.M)
@@ -136,11 +149,18 @@ def test_only_the_owner_of_a_local_gateway_injects_faults(net: Net, tmp_path: Pa
     def inject(url: str, token: str) -> None:
         RunningGateway(url, token).call("fault", {"fault": "busy"}, Deadline(None), "the refusal")
 
+    def is_known() -> bool:
+        with suppress(PalisadeError):
+            return bool(Client.gateway(net.gateway_url, token).checkpoint())
+        return False
+
+    token = net.run("gateway", "token", "create", "shop", "--role=spend")["token"]
+    wait_until(is_known)
     with pytest.raises(PalisadeError, match="wrong_role"):
-        inject(net.gateway_url, net.run("gateway", "token", "--role=spend")["token"])
+        inject(net.gateway_url, token)
     chain = ["--nodes=1", "--keys=random", "--chain-name=real-1", "--client=carl"]
     net.run("testnet", "init", f"--dir={tmp_path}/real", *chain)
-    options = [f"--home={tmp_path}/real/clients/carl", f"--state-dir={tmp_path}/state"]
+    options = [f"--home={tmp_path}/real/clients/carl", f"--database={tmp_path}/records.db"]
     with (
         net.gateway(*options, f"--api={net.url}", "--all-models", "--daily-limit=1PAL") as real,
         pytest.raises(PalisadeError, match="local_only"),
@@ -168,6 +188,49 @@ def test_the_page_runs_in_parallel(net: Net, tmp_path: Path) -> None:
     subprocess.run(command, cwd=tmp_path, env=os.environ | offline, check=True)
     assert len(list(tmp_path.glob("tmp/*/palisade0"))) == 2
     assert not list(tmp_path.rglob("genesis.toml"))
+
+
+APPLICATION_TESTS = """
+from pathlib import Path
+from palisade.process import run_command
+
+run_command("model", "import", {echo!r}, "--name=collected")
+
+def test_models_and_decisions(palisade_net, palisade_client):
+    assert palisade_client.model(palisade_net.model("mine")).outputs != ("y",)
+    run_command("model", "forget", "mine")
+    name = palisade_net.model(Path("digits.onnx"))
+    result = palisade_client.run(name, [1], reference="a test's case")
+    assert (name, result.outputs["y"]) == ("digits", 1)
+    assert palisade_net.verify(result.proof.id, model=name)
+"""
+
+
+@pytest.mark.parametrize("database", ["", "data/chosen.db"])
+def test_the_developers_models_and_decisions_are_left_alone(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, database: str
+) -> None:
+    def developers_files() -> dict[Path, bytes]:
+        files = [*tmp_path.glob("data/**/*"), *tmp_path.glob("state/**/records*")]
+        return {file: file.read_bytes() for file in files if file.is_file()}
+
+    monkeypatch.setenv("XDG_DATA_HOME", str(tmp_path / "data"))
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
+    if database:
+        monkeypatch.setenv("PALISADE_DATABASE", str(tmp_path / database))
+    for name in ("digits", "mine"):
+        run_command("model", "import", str(DIGITS), f"--name={name}")
+    run_command("database", "retention", "10y", cwd=tmp_path)
+    before = developers_files()
+    assert any(file.suffix == ".db" for file in before)
+
+    # Another model, whose import takes the name of the developer's.
+    shutil.copy(ECHO, tmp_path / "digits.onnx")
+    (tmp_path / "test_app.py").write_text(APPLICATION_TESTS.format(echo=str(ECHO)))
+    command = [sys.executable, "-m", "pytest", *PYTEST, "--basetemp=tmp"]
+    alone = {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+    subprocess.run(command, cwd=tmp_path, env=os.environ | alone, check=True)
+    assert developers_files() == before
 
 
 def test_the_network_dies_with_a_killed_process(tmp_path: Path) -> None:

@@ -89,6 +89,13 @@ def test_mistakes_name_the_column_and_cost_nothing(net: Net, client: Client, mod
     assert net.balance(client.address) == before
 
 
+def test_an_index_named_reference_gives_the_references(client: Client, model: Model) -> None:
+    frame = FRAME[:2].assign(reference=[114, 115]).set_index("reference")
+    assert [result.reference for result in client.map(model, frame)] == ["114", "115"]
+    assert client.run(model, frame.iloc[[1]]).reference == "115"
+    assert client.map(model, frame.rename_axis("other"))[0].reference is None
+
+
 def test_each_row_has_its_own_proof(net: Net, client: Client, model: Model, tmp_path: Path) -> None:
     before = net.balance(client.address)
     results = client.map(model, FRAME, references=[f"case {at}" for at in range(COUNT)])

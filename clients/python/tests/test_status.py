@@ -87,7 +87,7 @@ def run_jobs(net: Net) -> History:
         headers = {"Authorization": f"Bearer {token.strip()}"}
         metrics = read(Request(f"{url}/metrics", headers=headers))
     texts = ["--text=apples", "--text=" + "a " * 70]
-    mixed = command(net, "job", "submit", "--model=posts", *texts, "--watch", "--no-proof")
+    mixed = command(net, "job", "submit", "--model=posts", *texts, "--watch")
     wait_until(lambda: [job["payment"] for job in net.get("/v1/jobs")["jobs"]] == ["settled"] * 4)
     return History(net, succeeded.proof, trapped.value, out_of_fuel.value, mixed, metrics)
 
@@ -149,7 +149,7 @@ def test_the_commands_have_the_status(history: History) -> None:
     for arguments, code in [
         (["job", "show", job], 0),
         (["job", "explain", job], 0),
-        (["--key=client-5", "job", "watch", job, "--no-proof"], 7),
+        (["--key=client-5", "job", "watch", job], 7),
     ]:
         done = command(net, *arguments)
         assert (done.returncode, status in done.stdout) == (code, True), done

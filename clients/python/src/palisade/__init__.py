@@ -5,8 +5,8 @@
     result = Client.testnet().run("digits.onnx", {"image": x})
     print(result.outputs["label"], result.proof.validators, result.cost)
 
-This package converts arguments and results. The program `palisade` pays and verifies: `Client`
-talks to `palisade gateway`, and `verify` runs `palisade verify`.
+This package converts arguments and results. The program `palisade` pays, verifies and records:
+`Client` talks to `palisade gateway`, and `verify` runs `palisade verify`.
 """
 
 from palisade.amount import Amount
@@ -19,6 +19,7 @@ from palisade.errors import (
     PalisadeError,
     ProofError,
     QueueFullError,
+    RetentionError,
     UnavailableError,
     UndecidedProofError,
     UnprovenError,
@@ -46,6 +47,7 @@ __all__ = [
     "Reason",
     "Registration",
     "Result",
+    "RetentionError",
     "UnavailableError",
     "UndecidedProofError",
     "UnprovenError",

@@ -54,13 +54,13 @@ class Group:
     ) -> Iterator[Group]:
         """Copies each input at once, because the caller may reuse its buffer for the next."""
         arrays: list[dict[str, Array]] = []
-        requests: dict[int, str] = {}
+        requests: dict[int, tuple[str, str | None]] = {}
         per_list = per_job or _PER_JOB.get(model.task, 1)
         for at, (each, reference) in enumerate(inputs):
             deadline.check("the inputs")
             label = f"inputs[{at}]"
             if per_list > 1 and not arrays and is_worded(model, each):
-                requests[at] = terms.request(model, each, label, reference)
+                requests[at] = (terms.request(model, each, label, reference), reference)
             elif per_job in (None, 1):
                 yield from cls._lists(model, requests, per_list, terms)
                 requests = {}
@@ -78,17 +78,22 @@ class Group:
 
     @classmethod
     def _lists(
-        cls, model: Model, requests: dict[int, str], per_job: int, terms: Terms
+        cls, model: Model, requests: dict[int, tuple[str, str | None]], per_job: int, terms: Terms
     ) -> Iterator[Group]:
-        """Divides consecutive requests, which are given by their positions, among jobs."""
-        shared, size = [], 0
-        for at, request in requests.items():
+        """Divides consecutive requests, given by position and with references, among jobs."""
+        shared: list[str] = []
+        references: list[str | None] = []
+        size = 0
+        for at, (request, reference) in requests.items():
             shared.append(request)
+            references.append(reference)
             size += len(request.encode())
             if len(shared) == per_job or size > _LIST_BYTES_MAX or at + 1 not in requests:
-                order = terms.order_of_list(model, shared, at + 1 - len(shared))
+                order = terms.order_of_list(model, shared, references, at + 1 - len(shared))
                 yield cls(order, (), [None] * len(shared))
-                shared, size = [], 0
+                shared = []
+                references = []
+                size = 0
 
     @classmethod
     def of(cls, model: Model, inputs: Sequence[dict[str, Array]], terms: Terms) -> Group:

@@ -5,13 +5,21 @@ from __future__ import annotations
 import getpass
 import sys
 import threading
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from itertools import zip_longest
+from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import Any
 
 from palisade.amount import Amount
-from palisade.arguments import Money, PathLike, authority, count, existing_file, http_address, upal
+from palisade.arguments import (
+    Money,
+    PathLike,
+    absolute,
+    authority,
+    count,
+    existing_file,
+    http_address,
+    upal,
+)
 from palisade.batch import Batch, Group
 from palisade.deadline import Deadline
 from palisade.errors import PalisadeError, UnavailableError
@@ -19,13 +27,14 @@ from palisade.gateway import Gateway, PrivateGateway, RunningGateway
 from palisade.jobs import Job, Jobs, PriorityFee, Terms
 from palisade.models import Inputs, Model, ModelSource, Registration, open_model
 from palisade.process import run_command
+from palisade.references import ONE_EACH, Reference, index_references, reference_of, with_references
 from palisade.requests import each_input
 from palisade.results import Result
 
 # Jobs at a time that keep a validator's host busy while others wait for blocks.
 _JOBS_PER_HOST = 8
 _PARALLEL_MIN = 32
-# Each has a thread here, and another in the gateway.
+# Each has a thread here.
 _PARALLEL_MAX = 256
 
 
@@ -43,6 +52,13 @@ class Client:
     the default is `$PALISADE_CHECKPOINT`. `ca` is a PEM file with the authorities to trust for
     HTTPS, instead of the system's.
 
+    Every request is recorded with its proof, in the same database as those of `palisade run`.
+    `database` chooses another: the path of a SQLite file, or a PostgreSQL URL whose password is in
+    `database_password_file`. `keep` is a period such as "10y", or "forever". It sets the retention
+    of a database that has none, and never changes one. Without any, a job on a chain that is not
+    local raises `RetentionError`. The defaults are `$PALISADE_DATABASE`,
+    `$PALISADE_DATABASE_PASSWORD_FILE` and `$PALISADE_KEEP`.
+
     This does not wait for the gateway, so the first call reports a wrong password or address.
     Threads can share a client. Every `timeout` is in seconds, and limits the whole call.
     """
@@ -57,6 +73,9 @@ class Client:
         checkpoint: str | None = None,
         password: str | None = None,
         ca: PathLike | None = None,
+        database: PathLike | None = None,
+        database_password_file: PathLike | None = None,
+        keep: str | None = None,
     ) -> None:
         given = url if isinstance(url, list | tuple) and url else [url]
         urls = [http_address(each, "https://node.example:8645") for each in given]
@@ -76,15 +95,27 @@ class Client:
             "ca": authority(ca),
         }
         options = [f"--{name}={value}" for name, value in values.items() if value is not None]
+        options += _database_options(database, database_password_file, keep)
         directory = Path.cwd()
         self._open(lambda: PrivateGateway(options, directory, password))
 
     @classmethod
     def testnet(
-        cls, name: str = "default", account: str = "client-0", *, directory: PathLike = "."
+        cls,
+        name: str = "default",
+        account: str = "client-0",
+        *,
+        directory: PathLike = ".",
+        database: PathLike | None = None,
+        database_password_file: PathLike | None = None,
+        keep: str | None = None,
     ) -> Client:
-        """Uses the testnet that `palisade testnet up` runs in `directory` or one of its parents."""
+        """Uses the testnet that `palisade testnet up` runs in `directory` or one of its parents.
+
+        By default, requests are recorded in the testnet's own database, in its folder.
+        """
         here = Path(directory).absolute()
+        recording = _database_options(database, database_password_file, keep)
 
         def start() -> Gateway:
             nets = here / "palisade-testnet"
@@ -96,14 +127,14 @@ class Client:
                 hint = "Start one with `palisade testnet up --detach`, or pass its directory=."
                 raise UnavailableError("testnet.unavailable", detail, hint)
             # The user's own home would take precedence over the testnet, and pay real money.
-            options = [f"--home={nets}", f"--net={name}", f"--key={account}"]
+            options = [f"--home={nets}", f"--net={name}", f"--key={account}", *recording]
             return PrivateGateway(options, nets.parent)
 
         return cls.__new__(cls)._open(start)
 
     @classmethod
     def gateway(cls, url: str, token: str, *, ca: PathLike | None = None) -> Client:
-        """Uses a gateway that is already running, with its wallet, limits and imported models.
+        """Uses a gateway that is already running, with its wallet, limits, models and database.
 
         You trust that gateway to verify the results. It refuses model files, `push`, `remove`
         and `job`.
@@ -119,15 +150,16 @@ class Client:
         fuel_limit: int | None = None,
         max_price: Money | None = None,
         priority_fee: PriorityFee = None,
-        reference: str | None = None,
+        reference: Reference | None = None,
         timeout: float | None = None,
         **options: Any,
     ) -> Result:
         """Submits a job and waits for its verified result. See `submit` and `Job.result`."""
         deadline, jobs = Deadline(timeout), self._jobs()
-        terms = Terms(outputs, fuel_limit, max_price, priority_fee, reference, options)
+        terms = Terms(outputs, fuel_limit, max_price, priority_fee, options)
         model = open_model(jobs.gateway, model, deadline)
-        with jobs.borrow(terms.order(model, inputs)) as job, job._explaining():
+        reference = reference_of(model, inputs, reference, "inputs")
+        with jobs.borrow(terms.order(model, inputs, reference=reference)) as job, job._explaining():
             job._submit(deadline)
             return job._result(deadline)
 
@@ -140,7 +172,7 @@ class Client:
         fuel_limit: int | None = None,
         max_price: Money | None = None,
         priority_fee: PriorityFee = None,
-        reference: str | None = None,
+        reference: Reference | None = None,
         timeout: float | None = None,
         **options: Any,
     ) -> Job:
@@ -165,16 +197,18 @@ class Client:
         `priority_fee` buys a better place in the queue, and "auto" pays what a node suggests. Write
         amounts as "0.5 PAL"; an `int` counts upal, which are millionths of a PAL.
 
-        `reference` is your own label, such as a case number. The model does not read it, but the
-        validators see it, and so does the reader of a proof that is saved with its input.
+        `reference` is your own label, such as a case number, by which you find and erase the
+        record. A row can have it in a column named "reference" instead. The model does not read
+        it, but the validators see it, and so does the reader of a proof with its input.
 
         Raises `QueueFullError`, `UnavailableError` or another `PalisadeError`. An equal call on
         this client then continues with the same job, and does not pay for a second one.
         """
         deadline, jobs = Deadline(timeout), self._jobs()
-        terms = Terms(outputs, fuel_limit, max_price, priority_fee, reference, options)
+        terms = Terms(outputs, fuel_limit, max_price, priority_fee, options)
         model = open_model(jobs.gateway, model, deadline)
-        with jobs.borrow(terms.order(model, inputs)) as job:
+        reference = reference_of(model, inputs, reference, "inputs")
+        with jobs.borrow(terms.order(model, inputs, reference=reference)) as job:
             job._submit(deadline)
             return job
 
@@ -185,21 +219,23 @@ class Client:
         *,
         parallel: int | None = None,
         per_job: int | None = None,
-        references: Iterable[str] | None = None,
+        references: Iterable[Reference] | None = None,
         outputs: Sequence[str] = (),
         fuel_limit: int | None = None,
         max_price: Money | None = None,
         priority_fee: PriorityFee = None,
-        reference: str | None = None,
         timeout: float | None = None,
         **options: Any,
     ) -> list[Result]:
         """Runs a model on many inputs, and returns their results in the same order.
 
         Rows of a table, as in a DataFrame, share jobs by the thousand, and texts for an encoder by
-        the dozen. Each still has a proof of its own, and its entry of `references`. `per_job` sets
-        that number. For arrays, it joins that many along their first axis into one request, whose
-        outputs are split along theirs. That is right if the model treats rows independently.
+        the dozen. Each still has a proof of its own. `per_job` sets that number. For arrays, it
+        joins that many along their first axis into one request, whose outputs are split along
+        theirs. That is right if the model treats rows independently.
+
+        Each input has its own reference: `references`, or a column or index named "reference".
+        One reference for several inputs is refused.
 
         `parallel` jobs run at a time, at most 256. The default is 32, or more if validators have
         many workers. The other arguments are those of `submit`, and apply to each job.
@@ -210,10 +246,14 @@ class Client:
         the attribute `results` of a `KeyboardInterrupt`.
         """
         deadline, jobs = Deadline(timeout), self._jobs()
-        terms = Terms(outputs, fuel_limit, max_price, priority_fee, reference, options)
+        terms = Terms(outputs, fuel_limit, max_price, priority_fee, options)
+        if "reference" in options:
+            raise PalisadeError("usage", "one reference cannot stand for several inputs", ONE_EACH)
         per_job = None if per_job is None else count("per_job", per_job)
         model = open_model(jobs.gateway, model, deadline)
-        labelled = _labelled(each_input(model, inputs), references, reference)
+        if references is None:
+            references = index_references(model, inputs)
+        labelled = with_references(model, each_input(model, inputs), references)
         groups = list(Group.all_of(model, labelled, per_job, terms, deadline))
         if parallel is None:
             hosts = self._status(deadline)["hosts"] if len(groups) > _PARALLEL_MIN else 1
@@ -313,16 +353,18 @@ class Client:
         return self._jobs().gateway.call("status", None, deadline, "the state of the chain")
 
 
-def _labelled(
-    inputs: Iterable[Inputs], references: Iterable[str] | None, common: str | None
-) -> Iterator[tuple[Inputs, str | None]]:
-    if references is None:
-        yield from ((each, None) for each in inputs)
-        return
-    wrong = PalisadeError("usage", "references is a string for each input, and replaces reference")
-    if common is not None or isinstance(references, str):
-        raise wrong
-    for each, reference in zip_longest(inputs, references):
-        if each is None or not isinstance(reference, str):
-            raise wrong
-        yield each, reference
+def _database_options(
+    database: PathLike | None, password_file: PathLike | None, keep: str | None
+) -> list[str]:
+    """The gateway reads the environment variable of each option that is left out."""
+    options = []
+    if database is not None:
+        # A testnet's gateway runs in another folder than this program.
+        is_url = isinstance(database, str) and "://" in database
+        options.append(f"--database={database if is_url else absolute(database)}")
+    if password_file is not None:
+        file = existing_file("database_password_file", password_file, "a file with the password")
+        options.append(f"--database-password-file={file}")
+    if keep is not None:
+        options.append(f"--keep={keep}")
+    return options

@@ -43,6 +43,12 @@ class Decision:
     bands: dict[str, float | None]
     """As in `Policy`."""
 
+    def __eq__(self, other: object) -> bool:
+        # False would approve everybody, and True would make different decisions equal to one text.
+        if isinstance(other, str):
+            raise TypeError(f"a Decision is not a string: write decision.band == {other!r}")
+        return vars(self) == vars(other) if isinstance(other, Decision) else NotImplemented
+
     def __str__(self) -> str:
         score = f"{_subject(self.label)} is {self.score}"
         return printable(f"{self.band}: {score}, and the limit is {self.limit}")

@@ -17,6 +17,8 @@ _HINTS = {
     "model.price_too_high": 'Allow it with client.push(model, max_price="99 PAL"), or your amount.',
     "config.invalid": "Check that file. chain= takes the network's genesis.toml.",
     "key.unknown": 'Give wallet=FILE, or the name of a key, such as a testnet\'s "client-1".',
+    "records.retention": 'Nothing was paid. Give the Client a period, such as keep="10y" or '
+    'keep="forever", or run `palisade database retention PERIOD` on that database.',
     "key.password": "The password is missing or wrong. Pass it as password=, without a line end.",
 }
 
@@ -56,6 +58,10 @@ class UnprovenError(PalisadeError):
 
 class QueueFullError(PalisadeError):
     """The network's queue is full, and the job does not outbid the last one in it."""
+
+
+class RetentionError(PalisadeError):
+    """Nobody has said how long the database keeps records, so the job was not sent."""
 
 
 class JobError(PalisadeError):

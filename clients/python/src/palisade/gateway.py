@@ -24,7 +24,13 @@ from urllib.parse import urlsplit
 
 from palisade.arguments import PathLike, authority, http_address
 from palisade.deadline import Deadline, in_background
-from palisade.errors import PalisadeError, QueueFullError, UnavailableError, UnprovenError
+from palisade.errors import (
+    PalisadeError,
+    QueueFullError,
+    RetentionError,
+    UnavailableError,
+    UnprovenError,
+)
 from palisade.process import Process
 
 # More than the largest outputs together with their proofs.
@@ -51,6 +57,8 @@ class Response:
         kind = PalisadeError
         if code == "job.queue_full":
             kind, hint = QueueFullError, 'Try again later, or with priority_fee="auto".'
+        elif code == "records.retention":
+            kind = RetentionError
         elif self.status == 502 or code == "checkpoint.needed":
             kind = UnprovenError
         elif self.status in (429, 503):
@@ -159,7 +167,7 @@ class PrivateGateway(Gateway):
                 arguments.append(f"--password-file=/dev/fd/{file.fileno()}")
                 self._process = Process(arguments, cwd, [file.fileno()])
         started = self._process.document
-        self._process.failure.add_done_callback(lambda _: _remove_state(started))
+        self._process.failure.add_done_callback(lambda _: _remove_token(started))
 
     def request(self, path: str, body: bytes | None, headers: Mapping[str, str]) -> Response:
         self._process.document.result()
@@ -216,8 +224,8 @@ def split_json(data: bytes) -> tuple[Any, memoryview]:
     return json.loads(data[:end]), memoryview(data)[end:]
 
 
-def _remove_state(started: Future[Any]) -> None:
-    """A private gateway removes its temporary folder itself, unless it is killed."""
+def _remove_token(started: Future[Any]) -> None:
+    """A private gateway removes the folder of its token itself, unless it is killed."""
     if document := started.result():
         shutil.rmtree(Path(document["token_file"]).parent, ignore_errors=True)
 

@@ -38,6 +38,8 @@ class Order:
     body: bytes
     prices: Mapping[str, int | str] = field(compare=False)
     """A call that differs from a failed one only in these is still a retry."""
+    references: Sequence[str | None] = field(compare=False)
+    """That of each request in the body."""
     is_list: bool = False
 
 
@@ -50,7 +52,6 @@ class Terms:
         fuel_limit: int | None,
         max_price: Money | None,
         priority_fee: PriorityFee,
-        reference: str | None,
         options: Mapping[str, Any],
     ) -> None:
         if isinstance(outputs, str):
@@ -66,10 +67,6 @@ class Terms:
         self._fields: dict[str, Any] = {}
         if fuel_limit is not None:
             self._fields["fuel_limit"] = count("fuel_limit", fuel_limit)
-        if reference is not None:
-            if not isinstance(reference, str):
-                raise PalisadeError("usage", 'a reference is a string, such as "case 17"')
-            self._options["reference"] = reference
 
     def order(
         self, model: Model, inputs: Inputs, label: str = "inputs", reference: str | None = None
@@ -82,7 +79,7 @@ class Terms:
             described = {"task": "tensors", "tensors": [it for it, _ in encoded]}
             request = _encode({**self._with(reference), **described}, label)
             rest = b"\n" + b"".join(elements for _, elements in encoded)
-        return Order(self._body(model, f'"request":{request}') + rest, self._prices)
+        return Order(self._body(model, f'"request":{request}') + rest, self._prices, [reference])
 
     def request(self, model: Model, inputs: Inputs, label: str, reference: str | None) -> str:
         """Returns the JSON for a text or a row."""
@@ -92,10 +89,12 @@ class Terms:
             raise PalisadeError(error.code, f"{label}: {error.detail}", error.hint) from None
         return _encode(request, label)
 
-    def order_of_list(self, model: Model, requests: Sequence[str], offset: int) -> Order:
+    def order_of_list(
+        self, model: Model, requests: Sequence[str], references: Sequence[str | None], offset: int
+    ) -> Order:
         """`offset` is the position of the first request among all inputs."""
         members = f'"offset":{offset},"requests":[{",".join(requests)}]'
-        return Order(self._body(model, members), self._prices, is_list=True)
+        return Order(self._body(model, members), self._prices, references, is_list=True)
 
     def _with(self, reference: str | None) -> Mapping[str, Any]:
         return self._options if reference is None else {**self._options, "reference": reference}
@@ -181,7 +180,8 @@ class Job:
             # It decides which step is next.
             self._submission.exception()
         response = self._request("result" if self._submitted else "run")
-        outcomes = read_outcomes(response, self._submitted)
+        references = self._order.references if self._order else [None]
+        outcomes = read_outcomes(response, self._submitted, references)
         self.id = outcomes[0].proof.job if self._order else self.id
         return outcomes
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import tempfile
 import warnings
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Literal
@@ -16,6 +16,7 @@ from palisade.arguments import PathLike, absolute
 from palisade.decisions import Decision, Reason, read_decision
 from palisade.errors import JobError, PalisadeError, printable
 from palisade.gateway import Response, split_json
+from palisade.references import file_stem
 from palisade.tensors import Array
 
 
@@ -38,6 +39,8 @@ class JobProof:
     job: str
     index: int
     """The position of the request in its job. The proof shows no other."""
+    reference: str | None
+    """The request's reference. It is `None` if there is none, and after `Client.job`."""
     height: int
     status: Literal["succeeded", "failed"]
     """A job has succeeded if it has answered at least one of its requests without an error."""
@@ -81,19 +84,35 @@ class JobProof:
             )
         return self._beginning + self._end
 
-    def save(self, path: PathLike) -> None:
-        """Writes `to_bytes` to a file that only its owner can read. Raises `OSError`."""
+    def save(self, path: PathLike) -> Path:
+        """Writes `to_bytes` to a file that only its owner can read, and returns that file's path.
+
+        If `path` is a folder, the file in it is named by the reference, as `palisade run` names it.
+        If another file has that name, the proof's id is added. Raises `OSError`.
+        """
         path = absolute(path)
+        content = self.to_bytes()
+        if path.is_dir():
+            path = self._file_in(path, content)
         # Otherwise the error would name the temporary file.
         if not path.parent.is_dir():
             raise FileNotFoundError(f"there is no folder {path.parent}")
-        if path.is_dir():
-            raise IsADirectoryError(f"{path} is a folder; give a file, such as proof.json")
         with tempfile.TemporaryDirectory(dir=path.parent) as folder:
             file = Path(folder, "proof")
-            file.write_bytes(self.to_bytes())
+            file.write_bytes(content)
             file.chmod(0o600)
             file.replace(path)
+        return path
+
+    def _file_in(self, folder: Path, content: bytes) -> Path:
+        short_id = f"{self.job[:12]}-{self.index}"
+        if self.reference is None:
+            return folder / f"proof-{short_id}.json"
+        stem = file_stem(self.reference)
+        file = folder / f"{stem}.json"
+        # A case can be decided twice, and the second proof must not replace the first.
+        is_taken = file.exists() and file.read_bytes() != content
+        return folder / f"{stem}~{short_id}.json" if is_taken else file
 
     def __repr__(self) -> str:
         names = ", ".join(map(repr, self.validators)) or "nobody"
@@ -182,6 +201,11 @@ class Result(Answer):
     model_deposit: Amount
     """What it has locked for the model. That returns when the model is removed or dropped."""
 
+    @property
+    def reference(self) -> str | None:
+        """The reference that the request was sent with, such as a case number."""
+        return self.proof.reference
+
     def _row(self) -> Mapping[str, Any]:
         request = json.loads(self.proof._beginning + self.proof._end).get("request")
         return json.loads(request)["row"] if request else {}
@@ -193,6 +217,8 @@ class Result(Answer):
                 shown = f"{member}={getattr(self, member, self.response[member])!r:.200}"
         if "decision" in self.response:
             shown = "; ".join(map(str, [self.decision, *self.reasons]))
+        if self.reference is not None:
+            shown = f"{self.reference}: {shown}"
         push = f", model fee {self.model_fee}, deposit {self.model_deposit}"
         return printable(f"Result({shown}; {self.cost}{push if self.model_fee else ''})")
 
@@ -200,27 +226,32 @@ class Result(Answer):
 Outcome = Result | JobError
 
 
-def read_outcomes(response: Response, submitted: Mapping[str, Any]) -> list[Outcome]:
+def read_outcomes(
+    response: Response, submitted: Mapping[str, Any], references: Sequence[str | None]
+) -> list[Outcome]:
     """Converts the gateway's last word on a job. Raises `JobError` if that has no answer at all.
 
     `submitted` is the gateway's answer to an earlier step, which may have pushed the model.
+    `references` has that of each request.
     """
     if "answers" in response.document:
-        return list(_read_list(response, submitted))
+        return list(_read_list(response, submitted, references))
     document, rest = response.document, response.binary
     receipt = document["receipt"]
     if receipt is None:
         raise response.error()
     cost = Amount(receipt["cost"] + receipt["earlier_cost"])
     fee, deposit = _model_price(submitted, [receipt])
+    # A job without any answer has one error, which belongs to none of several requests.
+    reference = references[0] if len(references) == 1 else None
     if "response_bytes" not in document:
         code = "request.failed" if receipt["has_responses"] else "job.failed"
         error = JobError(code, document["detail"], document["hint"] or "")
-        error.proof, error.cost = _read_proof(receipt, b""), cost
+        error.proof, error.cost = _read_proof(receipt, b"", reference), cost
         error.model_fee, error.model_deposit = fee, deposit
         raise error
     size = document["response_bytes"]
-    proof = _read_proof(receipt, bytes(rest[size:]), document.get("index", 0))
+    proof = _read_proof(receipt, bytes(rest[size:]), reference, document.get("index", 0))
     return [Result(*_read_answer(bytes(rest[:size])), proof, cost, fee, deposit)]
 
 
@@ -235,18 +266,20 @@ def _model_price(
     return fee, deposit
 
 
-def _read_list(response: Response, submitted: Mapping[str, Any]) -> Iterator[Outcome]:
+def _read_list(
+    response: Response, submitted: Mapping[str, Any], references: Sequence[str | None]
+) -> Iterator[Outcome]:
     """The requests share the cost equally, and the first has the model's fee and deposit."""
     document, rest, end = response.document, bytes(response.binary), 0
     receipts, answers = document["receipts"], document["answers"]
-    jobs = [vars(_read_proof(receipt, b"")) for receipt in receipts]
+    jobs = [vars(_read_proof(receipt, b"", None)) for receipt in receipts]
     share, remainder = divmod(document["cost"], len(answers))
     fee, deposit = _model_price(submitted, receipts)
     for at, (job, index, answer_bytes, beginning_bytes) in enumerate(answers):
         start = end
         middle = start + answer_bytes
         end = middle + beginning_bytes
-        own = {"index": index, "_beginning": rest[middle:end]}
+        own = {"index": index, "reference": references[at], "_beginning": rest[middle:end]}
         proof, cost = JobProof(**jobs[job] | own), Amount(share + (at < remainder))
         if detail := document["errors"].get(str(at)):
             error = JobError("request.failed", detail, "Change this input, and send it again.")
@@ -266,10 +299,13 @@ def _read_answer(encoded: bytes) -> tuple[dict[str, Any], dict[str, Array]]:
     return answer, outputs
 
 
-def _read_proof(receipt: dict[str, Any], beginning: bytes, index: int = 0) -> JobProof:
+def _read_proof(
+    receipt: dict[str, Any], beginning: bytes, reference: str | None, index: int = 0
+) -> JobProof:
     return JobProof(
         job=receipt["job"],
         index=index,
+        reference=reference,
         height=receipt["height"],
         status=receipt["status"],
         reason=receipt["reason"],

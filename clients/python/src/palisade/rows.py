@@ -36,7 +36,23 @@ def rows_of(inputs: Any, columns: Sequence[str], ignored: Collection[str] = ()) 
 
 
 def row_of(record: Any, columns: Sequence[str], ignored: Collection[str] = ()) -> Row:
-    """Converts a mapping, a Series, a DataFrame of one row, or values in the order of `columns`."""
+    """Converts what `members_of` takes, or values in the order of `columns`. Drops a reference."""
+    members = members_of(record)
+    if members is None:
+        values = np.ravel(np.array(record, object))
+        if len(values) != len(columns):
+            detail = f"a row has {len(columns)} values, and this has {len(values)}"
+            raise PalisadeError("input.refused", detail, f"The columns are {', '.join(columns)}.")
+        members = dict(zip(columns, values, strict=True))
+    kept = ((str(name), value) for name, value in members.items() if str(name) not in ignored)
+    return {name: _value(name, value) for name, value in kept if not is_reference(name, columns)}
+
+
+def members_of(record: Any) -> Mapping[Any, Any] | None:
+    """Returns the values of a row by their names, or `None` if they have no names.
+
+    The row is a mapping, a Series, a named tuple, a NumPy record or a DataFrame of one row.
+    """
     if is_frame(record):
         if len(record) != 1:
             detail = f"this takes one row, and the DataFrame has {len(record)}"
@@ -46,15 +62,12 @@ def row_of(record: Any, columns: Sequence[str], ignored: Collection[str] = ()) -
         record = record._asdict()
     elif isinstance(record, np.void) and record.dtype.names:
         record = dict(zip(record.dtype.names, record.item(), strict=True))
-    elif not hasattr(record, "items"):
-        values = np.ravel(np.array(record, object))
-        if len(values) != len(columns):
-            detail = f"a row has {len(columns)} values, and this has {len(values)}"
-            raise PalisadeError("input.refused", detail, f"The columns are {', '.join(columns)}.")
-        record = dict(zip(columns, values, strict=True))
-    named: Mapping[Any, Any] = record
-    kept = ((str(name), value) for name, value in named.items() if str(name) not in ignored)
-    return {name: _value(name, value) for name, value in kept}
+    return cast("Mapping[Any, Any]", record) if hasattr(record, "items") else None
+
+
+def is_reference(name: object, columns: Collection[str]) -> bool:
+    """Whether this column has the row's reference. One that the model reads never has."""
+    return str(name).strip().lower() == "reference" and name not in columns
 
 
 def _value(column: object, given: Any) -> str | float | None:

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import fcntl
-import os
 import re
 import weakref
 from collections.abc import Iterator
@@ -79,9 +77,9 @@ class Network:
     def model(self, source: PathLike) -> str:
         """Makes a model ready for requests, and returns the name by which they choose it.
 
-        `source` is a repository on Hugging Face or the name of one of your imports. A repository is
-        imported only once on this machine. The `Path` of a folder or an ONNX file may have changed,
-        so each network imports it again, as `palisade model import` does.
+        `source` is a repository on Hugging Face or the name of one of your imports. The `Path` of a
+        folder or an ONNX file may have changed, so each network imports it again. Under pytest,
+        imports go to a temporary copy of your models.
         """
         with name_or_path(source) as place:
             if place not in self._models:
@@ -141,7 +139,7 @@ class Network:
     def reset(self) -> None:
         """Ends any fault, and makes the gateway forget its requests and their idempotency keys.
 
-        Blocks, balances, models and stored proofs remain.
+        Blocks, balances, models and records remain.
         """
         self._is_failing = False
         self._set_fault(None)
@@ -159,14 +157,9 @@ class Network:
         self.close()
 
     def _import(self, source: str | Path) -> str:
-        cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "palisade")
-        cache.mkdir(parents=True, exist_ok=True)
-        # Imports are atomic, but without the lock each worker of `pytest -n` would make its own.
-        with (cache / "import.lock").open("w") as lock:
-            fcntl.flock(lock, fcntl.LOCK_EX)
-            if source in (it["name"] for it in run_command("model", "names")["models"]):
-                return str(source)
-            return str(run_command("model", "import", str(source))["name"])
+        if source in (it["name"] for it in run_command("model", "names")["models"]):
+            return str(source)
+        return str(run_command("model", "import", str(source))["name"])
 
     def _set_fault(self, fault: Fault | None, times: int | None = None) -> int:
         """Returns how many requests the previous fault has affected."""
