@@ -48,6 +48,13 @@ x-tools: &tools
   # These services run no sandbox, so the engine's own profiles apply.
   security_opt: [no-new-privileges]
 
+# Client and gateway share a wallet, and therefore a database: SQLite in the volume `net`, unless
+# deploy/docker/postgres.env names another.
+x-recording: &recording
+  XDG_STATE_HOME: /net/clients/client/state
+  PALISADE_DATABASE: ${PALISADE_COMPOSE_DATABASE:-/net/clients/client/records.db}
+  PALISADE_KEEP: 30d
+
 x-validator: &validator
   <<: *sealed
   command: [node, run]
@@ -142,10 +149,7 @@ services:
       - --input=/examples/digits/samples/digit-00.npy
     healthcheck: { disable: true }
     restart: "no"
-    # Where the job's proof is written.
-    working_dir: /net/clients/client
-    # Clients that run at the same time share the nonces of their account.
-    environment: { XDG_STATE_HOME: /net/clients/client/state }
+    environment: *recording
     depends_on:
       alice: { condition: service_healthy }
       bob: { condition: service_healthy }
@@ -154,6 +158,7 @@ services:
     networks: [edge]
     volumes:
       - net:/net
+      - postgres-socket:/run/postgresql
       - ./examples:/examples:ro
 
   # Imports the sample model for the gateway. More of them:
@@ -184,7 +189,7 @@ services:
       - --password-file=/net/clients/client/password
       - --daily-limit=100PAL
       - --all-models
-    environment: { XDG_STATE_HOME: /net/clients/client/state }
+    environment: *recording
     healthcheck: { disable: true }
     restart: "no"
     ports: ["127.0.0.1:${PALISADE_GATEWAY_PORT:-8650}:8650"]
@@ -196,7 +201,30 @@ services:
       monitoring: { ipv4_address: 10.77.2.15 }
     volumes:
       - net:/net
+      - postgres-socket:/run/postgresql
       - gateway:/home/palisade
+
+  # docker compose --env-file deploy/docker/postgres.env up: pulls PostgreSQL, in which client and gateway record.
+  postgres:
+    <<: *hardened
+    profiles: [postgres]
+    image: ${PALISADE_POSTGRES_IMAGE:-postgres:18}
+    user: postgres
+    security_opt: [no-new-privileges]
+    tmpfs: [/tmp]
+    # Only containers with its socket can connect, so it needs neither a password nor TLS.
+    network_mode: none
+    environment: { PGDATA: /var/lib/postgresql/data }
+    entrypoint: [sh, -ec]
+    command:
+      - |
+        [ -e "$$PGDATA/PG_VERSION" ] || initdb --username palisade --auth trust --encoding UTF8
+        exec postgres -c listen_addresses= -c unix_socket_directories=/run/postgresql
+    stop_signal: SIGINT
+    restart: on-failure
+    volumes:
+      - postgres:/var/lib/postgresql
+      - postgres-socket:/run/postgresql
 
   # docker compose --env-file deploy/docker/workers.env up --scale worker=3: alice runs her jobs on workers.
   # This service creates the pool in her home, and gives broker and workers only their own certificates.
@@ -326,6 +354,8 @@ volumes:
   carol: {}
   dave: {}
   gateway: {}
+  postgres: {}
+  postgres-socket: {}
   broker: {}
   worker: {}
   prometheus: {}

@@ -35,14 +35,18 @@ project=palisade-check-$$
 export PALISADE_IMAGE=$project PALISADE_TARGET=prebuilt PALISADE_API_PORT=${PALISADE_API_PORT:-28645}
 export PALISADE_GATEWAY_PORT=${PALISADE_GATEWAY_PORT:-28650}
 export PALISADE_TOOLS_IMAGE=$project-tools PALISADE_PROMETHEUS_IMAGE=$project-prometheus
+export PALISADE_POSTGRES_IMAGE=$project-postgres
 context=$(mktemp -d)
 
 with_workers() { "${compose[@]}" -p "$project" --env-file deploy/docker/workers.env "$@"; }
+with_postgres() { "${compose[@]}" -p "$project" --env-file deploy/docker/postgres.env "$@"; }
 
 tidy() {
     docker rm -f "$project-prometheus" >/dev/null 2>&1 || true
+    with_postgres rm --stop --force postgres >/dev/null 2>&1 || true
     with_workers down -v --remove-orphans >/dev/null 2>&1 || true
-    docker image rm -f "$PALISADE_PROMETHEUS_IMAGE" "$PALISADE_TOOLS_IMAGE" "$project" >/dev/null 2>&1 || true
+    docker image rm -f "$PALISADE_POSTGRES_IMAGE" "$PALISADE_PROMETHEUS_IMAGE" "$PALISADE_TOOLS_IMAGE" "$project" \
+        >/dev/null 2>&1 || true
     rm -rf "$context"
 }
 trap tidy EXIT
@@ -123,11 +127,10 @@ timeout 120 docker wait "$client" >/dev/null || fail "the job did not end: $(doc
 docker logs "$client" 2>&1 | grep -E '^(cost|attested by|output label)'
 
 step "its proof verifies against the checkpoint of a node"
-docker cp "$client:/net/clients/client/proof.json" "$context/proof.json" >/dev/null ||
-    fail "no proof: $(docker logs "$client" 2>&1 | tail -3)"
-model=$(docker logs "$client" 2>&1 | grep -Eo -- '--model [0-9a-f]{64}') || fail "the client names no model"
+sealed --no-deps client decisions export >"$context/proof.json" || fail "the job is not recorded"
+model=$(sealed --no-deps client --output json decisions find | field model)
 report=$("${compose[@]}" -p "$project" exec -T alice palisade --output json verify /dev/stdin \
-    "${model/ /=}" --checkpoint http://127.0.0.1:8645 <"$context/proof.json") || fail "not proven: $report"
+    --model "$model" --checkpoint http://127.0.0.1:8645 <"$context/proof.json") || fail "not proven: $report"
 
 step "a job's output is for who paid, on a listener off loopback"
 job=$(grep -o '"job":{.*' <<<"$report" | field id)
@@ -141,10 +144,12 @@ fi
 step "the gateway gives a verified answer"
 token=$("${compose[@]}" -p "$project" exec -T gateway palisade gateway token)
 pixels=$(printf '0,%.0s' {1..63})0
-curl --silent --show-error --fail-with-body --noproxy '*' --header "Authorization: Bearer $token" \
-    --data '{"inputs":[{"name":"image","datatype":"FP32","shape":[1,1,8,8],"data":['"$pixels"']}]}' \
-    "http://127.0.0.1:$PALISADE_GATEWAY_PORT/v2/models/digits/infer" >"$context/answer" ||
-    fail "gateway: $(cat "$context/answer")"
+ask_gateway() {
+    curl --silent --show-error --fail-with-body --noproxy '*' --header "Authorization: Bearer $token" \
+        --data '{"inputs":[{"name":"image","datatype":"FP32","shape":[1,1,8,8],"data":['"$pixels"']}]}' \
+        "http://127.0.0.1:$PALISADE_GATEWAY_PORT/v2/models/digits/infer" >"$context/answer"
+}
+ask_gateway || fail "gateway: $(cat "$context/answer")"
 grep -o '"job":"[0-9a-f]*"' "$context/answer"
 
 step "the profile workers: one worker, three workers, a paid job"
@@ -197,4 +202,28 @@ for container in $(with_workers ps -q); do
         "$container")
     [ "$found" = 'false [ALL] [] true 10001:10001' ] || fail "$container is $found"
 done
+
+step "the profile postgres: the gateway records there"
+# This machine's PostgreSQL takes the place of the image that Compose would pull.
+prefix=$(dirname "$(dirname "$(realpath "$(command -v postgres)")")")
+root=$context/postgres/root
+mkdir -p "$root$prefix" "$root/etc" "$context"/postgres/own/{var/lib,run}/postgresql
+cp -a "$prefix"/{bin,lib,share} "$root$prefix"
+for library in $(ldd "$prefix"/bin/{initdb,postgres,psql} "$prefix"/lib/libc*.so* 2>/dev/null | grep -o '\s/[^ ]*' | sort -u); do
+    [[ $library == "$prefix"/* ]] || install -D "$library" "$root$library"
+done
+echo 'postgres:x:999:999::/var/lib/postgresql:/bin/sh' >"$root/etc/passwd"
+printf '%s\n' "FROM $PALISADE_TOOLS_IMAGE" 'COPY root/ /' 'COPY --chown=999:999 own/ /' "ENV PATH=$prefix/bin:/bin" \
+    >"$context/postgres/Dockerfile"
+docker build --quiet --tag "$PALISADE_POSTGRES_IMAGE" "$context/postgres" >/dev/null
+with_postgres up -d --no-deps postgres gateway >/dev/null 2>"$context/up" || fail "up: $(tail "$context/up")"
+deadline=$((SECONDS + 120))
+until curl --silent --fail --noproxy '*' "http://127.0.0.1:$PALISADE_GATEWAY_PORT/v2/health/ready" >/dev/null; do
+    [ $SECONDS -lt $deadline ] || fail "the gateway is not ready: $(with_postgres logs --tail 10 postgres gateway)"
+    sleep 1
+done
+ask_gateway || fail "gateway: $(cat "$context/answer")"
+job=$(field job <"$context/answer")
+with_postgres exec -T gateway palisade --output json decisions find | grep -o "$job-0" || fail "job $job is not recorded"
+with_postgres exec -T gateway palisade database status | grep postgres || fail "the gateway uses another database"
 echo "containers hold: all checks passed"

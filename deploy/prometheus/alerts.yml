@@ -41,6 +41,22 @@ groups:
           summary: A gateway does not answer.
           description: "Prometheus cannot scrape the gateway {{ $labels.instance }}."
           runbook_url: http://127.0.0.1:8645/runbooks#gateway-down
+      - alert: PalisadeGatewayDatabaseDown
+        expr: palisade_gateway_database_up == 0
+        for: 1m
+        labels: { severity: critical, incident_level: INC-2 }
+        annotations:
+          summary: A gateway cannot write to its database.
+          description: "{{ $labels.instance }} refuses all requests, because it could not record them."
+          runbook_url: http://127.0.0.1:8645/runbooks#gateway-database-down
+      # A gateway that starts with earlier ones has no increase, so each is reported once.
+      - alert: PalisadeGatewayWalletShared
+        expr: delta(palisade_gateway_foreign_nonces[1h]) > 0
+        labels: { severity: warning, incident_level: INC-3 }
+        annotations:
+          summary: A gateway's wallet has paid without its database.
+          description: "The wallet of {{ $labels.instance }} has sent transactions that its database did not issue. Their decisions are not recorded there."
+          runbook_url: http://127.0.0.1:8645/runbooks#gateway-wallet-shared
       - alert: PalisadeGatewayNearDailyLimit
         expr: palisade_gateway_spent_today_upal / palisade_gateway_daily_limit_upal > 0.8
         for: 5m

@@ -63,6 +63,26 @@ tests:
         eval_time: 40m
         exp_samples:
           - { labels: '{alertname="PalisadeGatewayDown",instance="a"}', value: 1 }
+  - name: GatewayDatabaseDown
+    interval: 1m
+    input_series:
+      - { series: 'palisade_gateway_database_up{instance="a"}', values: 1x36 0x3 }
+      - { series: 'palisade_gateway_database_up{instance="restarting"}', values: 1x39 0 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 40m
+        exp_samples:
+          - { labels: '{alertname="PalisadeGatewayDatabaseDown",instance="a"}', value: 1 }
+  - name: GatewayWalletShared
+    interval: 1m
+    input_series:
+      - { series: 'palisade_gateway_foreign_nonces{instance="a"}', values: 0x30 1x9 }
+      - { series: 'palisade_gateway_foreign_nonces{instance="long-ago"}', values: 3x40 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 40m
+        exp_samples:
+          - { labels: '{alertname="PalisadeGatewayWalletShared",instance="a"}', value: 1 }
   - name: GatewayNearDailyLimit
     interval: 1m
     input_series:

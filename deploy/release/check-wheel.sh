@@ -40,7 +40,8 @@ cd "$HOME/project"
 palisade testnet up >up.log &
 until grep OPENAI_BASE_URL up.log; do kill -0 $! && sleep 1 || exit; done
 set -x
-palisade run distilbert/distilbert-base-uncased-finetuned-sst-2-english "Terrible service, never again." | tee answer
+palisade run distilbert/distilbert-base-uncased-finetuned-sst-2-english "Terrible service, never again." \
+    --proof proof.json | tee answer
 head -1 answer | grep -q ^NEGATIVE
 palisade verify proof.json --checkpoint http://127.0.0.1:8645 --text "Terrible service, never again." \
     --model distilbert/distilbert-base-uncased-finetuned-sst-2-english >/dev/null

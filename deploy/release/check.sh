@@ -18,6 +18,7 @@ name=palisade-release-check-$$
 work=$(mktemp -d)
 # Neither the sources of the client nor the user's own files may stand in for the release.
 unset PYTHONPATH PYTHONPYCACHEPREFIX PALISADE PALISADE_HOME
+unset PALISADE_DATABASE PALISADE_DATABASE_PASSWORD_FILE PALISADE_KEEP PALISADE_MODELS
 export XDG_STATE_HOME=$work/state XDG_DATA_HOME=$work/data
 
 clean_up() {
@@ -120,7 +121,7 @@ apt-get install --yes ./palisade-signer_*.deb
 id palisade-signer
 palisade-signer identity
 systemd-analyze verify --man=no /lib/systemd/system/palisade*
-for unit in palisade palisade-broker palisade-worker palisade-signer; do test "$(systemctl is-enabled $unit)" = disabled; done
+for unit in palisade palisade-broker palisade-gateway palisade-worker palisade-signer; do test "$(systemctl is-enabled $unit)" = disabled; done
 test -s /usr/share/palisade/verify.html
 palisade testnet init --dir /net --names alice --addr 127.0.0.1 --keys random
 export PALISADE_HOME=/net/nodes/alice

@@ -66,7 +66,7 @@ node:
   livenessProbe: { timeoutSeconds: 5, failureThreshold: 6 }
   readinessProbe: { periodSeconds: 5, timeoutSeconds: 5 }
 
-  # Broker and workers take the following values too.
+  # Broker, workers and gateway take the following values too.
   # Annotations of the StatefulSet or Deployment.
   annotations: {}
   podLabels: {}
@@ -215,6 +215,61 @@ worker:
   extraInitContainers: []
   extraContainers: []
 
+# Replicas of a gateway, at http://RELEASE-gateway.NAMESPACE.svc:8650. They share a wallet and a database.
+gateway:
+  enabled: false
+  replicas: 2
+  # The Secret with genesis.toml, wallet.json, wallet-password, token and database-password; RELEASE-gateway by
+  # default. Its entries are in /credentials, so it can also hold the database's certificate authority.
+  secret: ""
+  # Required: the URL of a PostgreSQL database, without its password.
+  database: ""
+  # How long a new database keeps decisions, such as 10y or forever. It never changes an existing period.
+  keep: ""
+  # The URLs of nodes; this release's node by default, which needs node.api.enabled.
+  api: []
+  # The https:// URL of a source that you trust to say who the validators are. A new pod needs one unless the chain is young.
+  checkpoint: ""
+  # Required: the listings, or NAME=ROOT of registered models, that callers may use.
+  models: []
+  # Required: the most that all replicas together spend in a day, such as 20PAL.
+  dailyLimit: ""
+  # Further options of `palisade gateway`.
+  extraArgs: []
+  resources:
+    requests: { cpu: 500m, memory: 1Gi }
+    limits: { memory: 1Gi }
+  # Open requests get 30 seconds.
+  terminationGracePeriodSeconds: 45
+  startupProbe: { periodSeconds: 1, failureThreshold: 60 }
+  livenessProbe: { timeoutSeconds: 5, failureThreshold: 6 }
+  readinessProbe: { periodSeconds: 5, timeoutSeconds: 5 }
+
+  # See `node`.
+  annotations: {}
+  podLabels: {}
+  podAnnotations: {}
+  serviceAccount:
+    create: true
+    name: ""
+    annotations: {}
+  podSecurityContext: {}
+  containerSecurityContext: {}
+  priorityClassName: ""
+  runtimeClassName: ""
+  nodeSelector: {}
+  tolerations: []
+  affinity: {}
+  topologySpreadConstraints: []
+  dnsConfig: {}
+  hostAliases: []
+  extraEnv: []
+  extraEnvFrom: []
+  extraVolumes: []
+  extraVolumeMounts: []
+  extraInitContainers: []
+  extraContainers: []
+
 seccomp:
   # The path of a profile that you have installed, relative to the kubelet's folder `seccomp`.
   # If it is empty, a DaemonSet installs the image's profile on the workers' hosts.
@@ -227,12 +282,14 @@ seccomp:
 # The lists hold NetworkPolicyPeer objects. An empty list allows nobody.
 networkPolicy:
   enabled: true
-  # Who may scrape the node and the workers.
+  # Who may scrape the node, the workers and the gateway.
   metricsFrom:
     - namespaceSelector:
         matchLabels: { kubernetes.io/metadata.name: monitoring }
-  # Who may use the node's API.
+  # Who may use the node's API, apart from this release's gateway.
   apiFrom: []
+  # Who may call the gateway.
+  gatewayFrom: []
   # Who may connect to the broker, apart from this release's node and workers.
   brokerFrom: []
   # Where workers resolve the broker's name. With NodeLocal DNSCache, add its address as an ipBlock.

@@ -16,6 +16,7 @@ import time
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 
+import gateway
 import onnx
 import variants
 from machines import ROOT, say, wait
@@ -126,7 +127,7 @@ def pool_has(count):
 
 def pay_for_job():
     """The client verifies the result. The high fuel limit gives a frozen run a distant deadline."""
-    shown = run(f"""{CLIENT} --api {API} job submit --watch --no-proof --no-estimate \
+    shown = run(f"""{CLIENT} --api {API} job submit --watch --keep 30d --no-estimate \
         --fuel-limit 50000000000 --model {MODEL} --input examples/demo/spin-x.npy""")
     assert re.search("attested by.*kube", shown), shown
 
@@ -352,6 +353,7 @@ def main():
     variants.check()
     prepare_operator()
     install()
+    gateway.check(HOST, API, CLIENT, lambda: pods("gateway"))
     roll_out()
     delete_only_worker(ThreadPoolExecutor())
     follow("Scale")

@@ -17,6 +17,8 @@ REFUSED = {
     "worker: {autoscaling: {mode: keda}}": "prometheusUrl",
     "{node: {enabled: false}, worker: {autoscaling: {mode: keda, prometheusUrl: x}}}": "nodeLabels",
     "worker: {resources: {limits: {memory: null}}}": "memory",
+    "gateway: {database: /data/records.db}": "database",
+    "gateway: {enabled: true, api: [x], models: [x], dailyLimit: 1PAL}": "gateway.database",
 }
 # What each of node, broker and worker takes.
 POD_VALUES = yaml.safe_load("""

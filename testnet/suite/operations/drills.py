@@ -18,7 +18,7 @@ import tomllib
 
 import book
 from book import PAL, balance, blocks_pass, failing, fetch, get, height, status, validators
-from machines import each, isolated, say, wait
+from machines import LOG_ADDITIONS, each, isolated, say, wait
 from pools import Pool, readiness
 
 BINARY, NEXT = (pathlib.Path(path).resolve() for path in sys.argv[1:3])
@@ -70,6 +70,41 @@ def a_new_operator_key(ada, bob, *_):
 def run_job(client):
     shown = client.host.type(f"palisade --home wallet {JOB} --watch")
     assert "label i64 [1] = 4" in shown, shown
+
+
+def gateway_service(ada, *_):
+    """A gateway runs under its unit, and finds a case again after its database was lost."""
+    host = ada.host
+    host.write("etc/pam.d/runuser", "auth sufficient pam_rootok.so\nsession required pam_permit.so\n")
+    host.add_to_unit("machine", LOG_ADDITIONS, "palisade-gateway")
+    host.must("install -m 0644 palisade-gateway.service /etc/systemd/system/")
+    (wallet,) = (ada.media / "wallet/keys").glob("wallet*.json")
+    root = get(host, "/v1/jobs")["jobs"][0]["model_root"]
+    options = {"WALLET": wallet.relative_to(ada.media), "MODEL": f"digits={root}"}
+    ada.follow("gateway", "Install", 0, NODES=host.url, TRUSTED=status(host)["checkpoint"], **options)
+    curl = "curl --silent --fail-with-body 127.0.0.1:8650"
+    wait("the gateway", lambda: not host.run(f"{curl}/v2/health/ready").returncode)
+    token = ada.follow("gateway", "Install", 1).split()[0]
+    wait("the token", lambda: not host.run(f"{curl}/v1/models --oauth2-bearer {token}").returncode)
+
+    def decide(reference):
+        image = {"name": "image", "datatype": "FP32", "shape": [1, 1, 8, 8], "data": [0] * 64}
+        body = json.dumps({"inputs": [image]})
+        headers = f"--oauth2-bearer {token} --header 'Palisade-Reference: {reference}'"
+        host.type(f"{curl}/v2/models/digits/infer {headers} --data '{body}'")
+
+    decide("before the backup")
+    ada.follow("gateway", "Back up")
+    decide("after the backup")
+    ada.follow("gateway", "Restore")
+    wait("the gateway", lambda: not host.run(f"{curl}/v2/health/ready").returncode)
+    host.must("systemctl reload palisade-gateway")
+    decide("after the restore")
+    assert host.service("NRestarts", "palisade-gateway") == "0"
+    host.must("systemctl disable --now palisade-gateway")
+    found = host.must("palisade --database /var/lib/palisade-gateway/records.db decisions find")
+    assert "before the backup" in found and "after the restore" in found, found
+    assert "after the backup" not in found, found
 
 
 def workers(ada, bob, cyd, dan):
@@ -378,6 +413,7 @@ DRILLS = [
     first_job,
     offline_key,
     a_new_operator_key,
+    gateway_service,
     workers,
     behind_sentries,
     two_crashes_do_not_pause_the_chain,

@@ -214,7 +214,7 @@ def young(site):
         join(kind(site, name), members)
         assert "joining_by_blocks" in members[-1].host.log()
     assert height(ada.host) < 1_000 and ":" in ada.host.must("palisade node checkpoint")
-    assert "label i64 [1] = 4" in ada.host.type("palisade --home wallet run digits.onnx digit-00.npy --no-proof")
+    assert "label i64 [1] = 4" in ada.host.type("palisade --home wallet run digits.onnx digit-00.npy")
     # The founder has no part in it.
     grant_money(ada, members[1:])
 

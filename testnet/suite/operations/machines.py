@@ -71,7 +71,10 @@ def isolated(test):
     if os.getpid() != 1:
         with tempfile.TemporaryDirectory(prefix="palisade-") as folder:
             unshare = ["unshare", "--net", "--mount-proc", "--pid", "--kill-child"]
-            environment = os.environ | {"SITE": folder, "XDG_STATE_HOME": folder}
+            # The database is that of the clients outside the machines.
+            records = {"PALISADE_DATABASE": f"{folder}/records.db", "PALISADE_KEEP": "forever"}
+            environment = os.environ | records | {"SITE": folder, "XDG_STATE_HOME": folder}
+            environment.pop("PALISADE_DATABASE_PASSWORD_FILE", None)
             sys.exit(subprocess.call([*unshare, sys.executable, *sys.argv], env=environment))
     site = Site(pathlib.Path(os.environ["SITE"]))
     try:
@@ -191,7 +194,7 @@ class Machine:
     def command(self, script, variables=()):
         """The command that runs `script` in a new login shell, which stops at the first error."""
         login = 'cd /media; for file in /etc/profile.d/*; do . "$file"; done'
-        settings = [f"{name}={value}" for name, value in dict(variables).items()]
+        settings = [f"{name}={value}" for name, value in {"PALISADE_KEEP": "forever", **dict(variables)}.items()]
         enter = ["nsenter", "--all", "--target", str(self.pid), "/usr/bin/env", "-i", "HOME=/root"]
         return [*enter, *settings, "/bin/bash", "-euo", "pipefail", "-c", f"{login}\n{script}"]
 

@@ -69,6 +69,34 @@ spec:
     - from: {{ toJson . }}
       ports: [{ port: 8645 }]
     {{- end }}
+    {{- if .Values.gateway.enabled }}
+    - from:
+        - podSelector:
+            matchLabels:
+              {{- include "palisade.selector" (list . "gateway") | nindent 14 }}
+      ports: [{ port: 8645 }]
+    {{- end }}
+{{- end }}
+{{- if .Values.gateway.enabled }}
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  {{- include "palisade.metadata" (list . "gateway") | nindent 2 }}
+spec:
+  podSelector:
+    matchLabels:
+      {{- include "palisade.selector" (list . "gateway") | nindent 6 }}
+  policyTypes: [Ingress]
+  ingress:
+    {{- with .Values.networkPolicy.gatewayFrom }}
+    - from: {{ toJson . }}
+      ports: [{ port: 8650 }]
+    {{- end }}
+    {{- with .Values.networkPolicy.metricsFrom }}
+    - from: {{ toJson . }}
+      ports: [{ port: 9615 }]
+    {{- end }}
 {{- end }}
 {{- if not .Values.seccomp.existingProfile }}
 ---

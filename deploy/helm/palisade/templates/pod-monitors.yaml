@@ -1,5 +1,7 @@
 {{- if .Values.podMonitor.enabled }}
-{{- range $component, $job := dict "node" "palisade" "worker" "palisade-worker" }}
+{{- $jobs := dict "node" "palisade" "worker" "palisade-worker" }}
+{{- if .Values.gateway.enabled }}{{ $_ := set $jobs "gateway" "palisade-gateway" }}{{ end }}
+{{- range $component, $job := $jobs }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor

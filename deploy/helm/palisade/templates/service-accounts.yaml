@@ -1,4 +1,4 @@
-{{- range $component := list "node" "broker" "worker" }}
+{{- range $component := list "node" "broker" "worker" "gateway" }}
 {{- $values := get $.Values $component }}
 {{- if and $values.serviceAccount.create (dig "enabled" true $values) }}
 ---
