@@ -10,12 +10,17 @@ built=$target/$TRIPLE
 
 # Where `setup` installs. Outside the clone, so that the next clone finds it.
 tools=$CI_TOOLS
-export PATH=$tools/bin:$PATH:/usr/sbin
+# PostgreSQL is named by its real path, which a user without privileges can reach.
+PATH=$tools/bin:$(realpath -m "$tools/postgres")/programs:$PATH:/usr/sbin
+export PATH
 python=$tools/python/bin/python
 unset PYTHONDONTWRITEBYTECODE
 export PYTHONPYCACHEPREFIX=$tools/python/bytecode PYTHONPATH=$root/clients/python/src
 
 work=$(mktemp -d)
+# No stage may record its jobs in the developer's own database.
+unset PALISADE_DATABASE PALISADE_DATABASE_PASSWORD_FILE PALISADE_KEEP PALISADE_MODELS
+export XDG_STATE_HOME=$work/state
 testnet_is_up=
 clean_up() {
     if [ -n "$testnet_is_up" ]; then (cd "$work" && "$palisade" testnet down >/dev/null); fi

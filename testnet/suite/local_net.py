@@ -8,6 +8,9 @@ import subprocess
 import tempfile
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
+# Without these a testnet records its jobs in its own folder, and not in the developer's database.
+for variable in ("PALISADE_DATABASE", "PALISADE_DATABASE_PASSWORD_FILE", "PALISADE_KEEP"):
+    os.environ.pop(variable, None)
 
 
 def read_stat(path):

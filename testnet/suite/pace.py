@@ -88,7 +88,7 @@ class Firm:
 
     def start(self, *args, home="node"):
         """Returns the process of a command, and the file that gets its output."""
-        environment = {"HOME": self.folder, "PALISADE__SANDBOX__ALLOW_DEGRADED": '["cgroup"]'}
+        environment = {"HOME": self.folder, "PALISADE_KEEP": "forever", "PALISADE__SANDBOX__ALLOW_DEGRADED": '["cgroup"]'}
         command = [self.program, "--home", self.folder / home, "--password-file", "secret", *args]
         log = tempfile.NamedTemporaryFile(dir=self.folder, prefix=args[0], suffix=".log", delete=False)
         with log, self.host.entered():

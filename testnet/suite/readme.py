@@ -20,8 +20,8 @@ import driver
 README = (ROOT / "README.md").read_text()
 BLOCKS = re.findall(r"^```(\w*)\n(.*?)^```", README, re.DOTALL | re.MULTILINE)
 END = "-- exit code "
-# What differs between two runs: text that is left out, times, prices, and who is chosen to run a job.
-VARYING = r"…|[\d.]+(?= s | PAL)|(?<=run by ).*(?= ·)"
+# What differs between two runs: text that is left out, times, prices, ids, and who is chosen to run a job.
+VARYING = r"…|[\d.]+(?= s | PAL)|(?<=run by ).*(?= ·)|(?<=recorded as )\w+"
 
 
 def steps():
@@ -92,5 +92,6 @@ def test_the_other_commands_print_what_is_shown(shell, tmp_path):
     for command, shown in session:
         pattern = ".+".join(map(re.escape, re.split(VARYING, shown.strip())))
         assert re.match(pattern, shell(command)), shown
+    assert [file.name for file in tmp_path.iterdir() if file.is_file()] == ["decision.json"]
     open_the_pages(tmp_path / "decision.json")
     shell(stop)

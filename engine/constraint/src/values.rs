@@ -242,8 +242,8 @@ mod tests {
             (r#"{"minimum": 0, "maximum": 1}"#, "|1", "open"),
             (r#"{"type": ["string", "null"]}"#, "|null", "open"),
             (r#"{"type": ["object", "null"]}"#, "|null", "open"),
-            (r#"{"type": ["array", "null"], "maxItems": 0}"#, "|null", "[] null"),
-            (r#"{"type": ["array", "null"], "maxItems": 0}"#, "|[]", "[] null"),
+            (r#"{"type": ["array", "null"], "maxItems": 0}"#, "|null", "null []"),
+            (r#"{"type": ["array", "null"], "maxItems": 0}"#, "|[]", "null []"),
             (r#"{"anyOf": [{"const": "no"}, {"const": {}}]}"#, r#"|"no""#, r#""no" {}"#),
             (r#"{"pattern": "^no+$"}"#, r#"|"no""#, "open"),
         ] {

@@ -60,7 +60,7 @@ def start_gateway(net, tmp_path):
 
         def start(*options):
             command = [net.program, "gateway", "--output=json", "--listen=127.0.0.1:0", "--metrics=127.0.0.1:0"]
-            command += ["--state-dir", tmp_path / "gateway", *options]
+            command += ["--database", tmp_path / "records.db", *options]
             process = stack.enter_context(subprocess.Popen(command, cwd=net.folder, stdout=subprocess.PIPE))
             stack.callback(process.kill)
             return Gateway(process)
