@@ -165,7 +165,8 @@ impl<'a> Summary<'a> {
         save: &SaveArgs,
     ) -> Result<Saved> {
         let _task = Task::new("saving the results");
-        let (proven, id) = (self.job.proven(), self.job.proven().job().to_string());
+        let proven = self.job.proven();
+        let id = proven.job().to_string();
         let target = save.proof_target(self.rows.len());
         let saved = target.map_or_else(Vec::new, |target| self.save_proofs(context, node, target));
         if let Some(warning) = saved.iter().flatten().find_map(|proof| proof.warning) {
@@ -250,7 +251,8 @@ impl<'a> Summary<'a> {
     }
 
     fn to_text(&self, document: &WatchDocument, saved: &[Option<SavedProof>]) -> String {
-        let (WatchDocument { report, results, .. }, proven) = (document, self.job.proven());
+        let WatchDocument { report, results, .. } = document;
+        let proven = self.job.proven();
         let description = |index: usize| match saved.get(index) {
             Some(Some(proof)) => proof.description.clone(),
             _ => "proof verified; --proof FILE saves it".to_owned(),

@@ -443,7 +443,8 @@ fn a_required_call_lists_the_choices_of_name_and_arguments() {
 
 #[test]
 fn the_empty_arguments_of_a_tool_without_parameters_are_no_choice() {
-    let (start, end) = ("<tool_call>\n{\"name\": \"", "\", \"arguments\": {}}\n</tool_call>");
+    let start = "<tool_call>\n{\"name\": \"";
+    let end = "\", \"arguments\": {}}\n</tool_call>";
     let toy = Toy::new(&[
         ("^", start, 1.0),
         (start, "g", 0.7),
