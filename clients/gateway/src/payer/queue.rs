@@ -1,17 +1,20 @@
 //! [`Queues`]: puts concurrent calls for the same model into one job.
 //!
-//! Each model has a task that sends whatever has queued, as soon as fewer than [`JOBS_IN_FLIGHT_MAX`] of its jobs
-//! are running, and a node has the previous one. So a lone call starts at once, and under load a few large jobs
-//! replace many small ones.
+//! Each model has a task that sends whatever has queued, as soon as that is [worth a job](Load::is_worth_a_job),
+//! fewer than [`JOBS_IN_FLIGHT_MAX`] of its jobs are running, and a node has the previous one. So a lone call starts
+//! at once, and under load a few jobs of similar size replace many small ones.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use palisade_protocol::digest::Digest;
 use palisade_protocol::params::Params;
 use palisade_protocol::units::{Amount, Fuel};
 use palisade_requests::{Card, Request, Task};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
+use tokio::time::sleep;
 
 use super::order::{Order, OrderOutcome, Paid, Remedy, Setback, Share, Terms};
 use super::{run_order, task_ended};
@@ -21,11 +24,16 @@ use crate::receipt::Finished;
 use crate::request_id::RequestId;
 use crate::{Gateway, lock};
 
-/// How many jobs of a model run before its calls wait for each other. A full job does not count, because waiting
-/// could not make it larger.
-const JOBS_IN_FLIGHT_MAX: usize = 4;
-/// The most requests in a shared job. Each doubling of this number adds a hash to every proof.
-const REQUESTS_MAX: usize = 1_024;
+/// How many jobs of a model run before its calls wait for each other. A full job starts regardless, because
+/// waiting could not make it larger.
+const JOBS_IN_FLIGHT_MAX: usize = 6;
+/// How large a job should be, in percent of the requests that are running. That keeps about four jobs in flight.
+const JOB_SHARE_PERCENT: usize = 40;
+/// How long a call waits for others to make its job that large.
+const GATHERING_TIME_MAX: Duration = Duration::from_millis(150);
+/// The most requests in a shared job. Its fixed cost is small beside so many, and all of its callers wait until
+/// the last of its records is written.
+const REQUESTS_MAX: usize = 256;
 const INPUT_BYTES_MAX: usize = 1 << 20;
 
 #[derive(Default)]
@@ -40,10 +48,52 @@ struct QueuedCall {
 /// The right to start a job of a model.
 struct Slot {
     /// Held until the job has ended.
-    running: OwnedSemaphorePermit,
+    running: RunningJob,
     /// Held until a node has the job. The next job would only wait for the wallet's lock meanwhile, so it waits
-    /// in the queue, where it still grows. Otherwise the first calls of a burst would each take a slot.
-    submitting: OwnedSemaphorePermit,
+    /// in the queue, where it still grows. Otherwise the first calls of a burst would each take a slot. A full job
+    /// does not wait for it.
+    submitting: Option<OwnedSemaphorePermit>,
+}
+
+/// What is running for one model.
+#[derive(Clone, Copy, Default)]
+struct Load {
+    jobs: usize,
+    requests: usize,
+}
+
+/// Is part of a model's [`Load`] until it is dropped.
+struct RunningJob {
+    load: watch::Sender<Load>,
+    requests: usize,
+}
+
+impl Load {
+    /// The callers of a job return in a burst. If its first took a job of its own, the others would have to wait
+    /// and join the next burst, until one job had them all. Validators and gateway would then take turns, instead
+    /// of working at the same time.
+    fn is_worth_a_job(self, queued: Size) -> bool {
+        queued.requests * 100 >= self.requests * JOB_SHARE_PERCENT
+    }
+}
+
+impl RunningJob {
+    fn new(load: &watch::Sender<Load>, size: Size) -> Self {
+        load.send_modify(|load| {
+            load.jobs += 1;
+            load.requests += size.requests;
+        });
+        Self { load: load.clone(), requests: size.requests }
+    }
+}
+
+impl Drop for RunningJob {
+    fn drop(&mut self) {
+        self.load.send_modify(|load| {
+            load.jobs -= 1;
+            load.requests -= self.requests;
+        });
+    }
 }
 
 /// What requests take of a job.
@@ -118,34 +168,43 @@ impl Queues {
     }
 }
 
-/// The task of one model. `send` starts a job, which has no slot if it is full.
+/// The task of one model. `send` starts a job.
 async fn form_jobs<T>(
     mut queue: mpsc::UnboundedReceiver<(T, Size)>,
-    mut send: impl FnMut(Vec<T>, Option<Slot>),
+    mut send: impl FnMut(Vec<T>, Slot),
 ) {
-    let running = Arc::new(Semaphore::new(JOBS_IN_FLIGHT_MAX));
+    let load = watch::Sender::new(Load::default());
     let submitting = Arc::new(Semaphore::new(1));
-    let free_slot = || async {
-        Some(Slot {
-            running: running.clone().acquire_owned().await.ok()?,
-            submitting: submitting.clone().acquire_owned().await.ok()?,
-        })
-    };
     let mut calls = Vec::new();
     let mut total = Size::default();
+    let mut gathering_end = pin!(sleep(GATHERING_TIME_MAX));
     loop {
+        let may_start = async {
+            let mut changes = load.subscribe();
+            tokio::select! {
+                _ = changes.wait_for(|load| load.is_worth_a_job(total)) => {}
+                () = &mut gathering_end => {}
+            }
+            drop(changes.wait_for(|load| load.jobs < JOBS_IN_FLIGHT_MAX).await);
+            submitting.clone().acquire_owned().await.ok()
+        };
         tokio::select! {
             // All that have queued are taken before a job is sent.
             biased;
             next = queue.recv() => {
                 let Some((call, size)) = next else { return };
                 total = total.plus(size).unwrap_or_else(|| {
-                    send(std::mem::take(&mut calls), None);
+                    let slot = Slot { running: RunningJob::new(&load, total), submitting: None };
+                    send(std::mem::take(&mut calls), slot);
                     size
                 });
+                if calls.is_empty() {
+                    gathering_end.set(sleep(GATHERING_TIME_MAX));
+                }
                 calls.push(call);
             }
-            slot = free_slot(), if !calls.is_empty() => {
+            submitting = may_start, if !calls.is_empty() => {
+                let slot = Slot { running: RunningJob::new(&load, total), submitting };
                 send(std::mem::take(&mut calls), slot);
                 total = Size::default();
             }
@@ -153,7 +212,7 @@ async fn form_jobs<T>(
     }
 }
 
-async fn run_job(gateway: Arc<Gateway>, calls: Vec<QueuedCall>, slot: Option<Slot>) {
+async fn run_job(gateway: Arc<Gateway>, calls: Vec<QueuedCall>, slot: Slot) {
     let Some(served) = calls.first().map(|call| call.served.clone()) else { return };
     gateway.metrics.calls_queued.sub(calls.len().try_into().unwrap_or(i64::MAX));
     let (shares, mut replies): (Vec<_>, Vec<_>) = calls
@@ -166,7 +225,7 @@ async fn run_job(gateway: Arc<Gateway>, calls: Vec<QueuedCall>, slot: Option<Slo
     let (sender, submitted) = oneshot::channel();
     let on_submitted = Some(sender);
     let order = Order { served, shares, terms: Terms::default(), memory: None, on_submitted };
-    let (running, submitting) = slot.map(|slot| (slot.running, slot.submitting)).unzip();
+    let Slot { running, submitting } = slot;
     let let_next_submit = async move {
         drop(submitted.await);
         drop(submitting);
@@ -215,44 +274,94 @@ fn share_of_setback(setback: &Setback, first: usize) -> Setback {
 
 #[cfg(test)]
 mod tests {
-    use std::cell::RefCell;
-
-    use futures::FutureExt as _;
+    use tokio::task::JoinHandle;
+    use tokio::time::timeout;
 
     use super::*;
 
-    /// Three such calls fill a job.
-    const SIZE: Size = Size { requests: 1, input_bytes: 1, fuel: Fuel(1), fuel_max: Fuel(3) };
+    /// Twenty such calls fill a job.
+    const SIZE: Size = Size { requests: 1, input_bytes: 1, fuel: Fuel(1), fuel_max: Fuel(20) };
+    /// How long a test watches a queue that must not send anything.
+    const QUIET_TIME: Duration = GATHERING_TIME_MAX.saturating_mul(3);
+
+    struct Queue {
+        calls: mpsc::UnboundedSender<((), Size)>,
+        jobs: mpsc::UnboundedReceiver<(usize, Slot)>,
+        _task: JoinHandle<()>,
+    }
+
+    impl Queue {
+        fn new() -> Self {
+            let (calls, queued) = mpsc::unbounded_channel();
+            let (started, jobs) = mpsc::unbounded_channel();
+            let send = move |calls: Vec<()>, slot| drop(started.send((calls.len(), slot)));
+            Self { calls, jobs, _task: tokio::spawn(form_jobs(queued, send)) }
+        }
+
+        fn add(&self, count: usize) {
+            for _ in 0..count {
+                self.calls.send(((), SIZE)).unwrap();
+            }
+        }
+
+        /// Waits for the next job, which must have this many calls.
+        async fn expect(&mut self, count: usize) -> Slot {
+            let (calls, slot) = self.jobs.recv().await.unwrap();
+            assert_eq!(calls, count);
+            slot
+        }
+
+        async fn expect_none(&mut self) {
+            assert!(timeout(QUIET_TIME, self.jobs.recv()).await.is_err());
+        }
+    }
 
     #[test]
-    fn calls_wait_for_each_other_only_while_no_slot_is_free_and_their_job_has_room() {
-        let (sender, receiver) = mpsc::unbounded_channel();
-        let jobs = RefCell::new(Vec::new());
-        let slots = RefCell::new(Vec::new());
-        let mut task = Box::pin(form_jobs(receiver, |calls: Vec<char>, slot| {
-            jobs.borrow_mut().push(String::from_iter(calls));
-            slots.borrow_mut().extend(slot);
-        }));
-        let mut jobs_after = |calls: &str| {
-            for call in calls.chars() {
-                sender.send((call, SIZE)).unwrap();
-                assert!((&mut task).now_or_never().is_none());
-            }
-            jobs.take().join(" ")
-        };
-        let submit = || slots.borrow_mut().pop().unwrap().running;
-
-        assert_eq!(jobs_after("ab"), "a");
-        let mut running = vec![submit()];
-        assert_eq!(jobs_after("c"), "bc");
-        running.push(submit());
-        while running.len() < JOBS_IN_FLIGHT_MAX {
-            assert_eq!(jobs_after("d"), "d");
-            running.push(submit());
+    fn a_job_is_worth_starting_at_once_unless_it_is_small_beside_those_that_run() {
+        for (running, queued, is_worth) in
+            [(0, 1, true), (2, 1, true), (3, 1, false), (700, 279, false), (700, 280, true)]
+        {
+            let load = Load { jobs: 0, requests: running };
+            let size = Size { requests: queued, ..SIZE };
+            assert_eq!(load.is_worth_a_job(size), is_worth, "{queued} beside {running}");
         }
-        assert_eq!(jobs_after("efg"), "");
-        assert_eq!(jobs_after("h"), "efg");
+    }
+
+    #[tokio::test]
+    async fn a_lone_call_does_not_wait_for_the_end_of_a_large_job() {
+        let mut queue = Queue::new();
+        queue.add(19);
+        let _large = queue.expect(19).await.running;
+        queue.add(1);
+        queue.expect(1).await;
+    }
+
+    #[tokio::test]
+    async fn calls_wait_until_a_node_has_the_previous_job() {
+        let mut queue = Queue::new();
+        queue.add(1);
+        let first = queue.expect(1).await;
+        queue.add(1);
+        queue.expect_none().await;
+        queue.add(1);
+        drop(first.submitting);
+        queue.expect(2).await;
+    }
+
+    #[tokio::test]
+    async fn only_a_full_job_starts_while_all_slots_are_taken() {
+        let mut queue = Queue::new();
+        let mut running = Vec::new();
+        while running.len() < JOBS_IN_FLIGHT_MAX {
+            queue.add(1);
+            running.push(queue.expect(1).await.running);
+        }
+        queue.add(20);
+        queue.expect_none().await;
+        queue.add(2);
+        drop(queue.expect(20).await);
+        queue.expect_none().await;
         running.pop();
-        assert_eq!(jobs_after("i"), "hi");
+        queue.expect(2).await;
     }
 }

@@ -67,14 +67,14 @@ def test_a_response_is_the_same_alone_and_among_others(share, requests):
 
 def test_a_proof_from_the_largest_job_is_small_and_shows_no_other_row(share, recipient, tiny):
     def half(first):
-        numbers = range(first, first + 512)
+        numbers = range(first, first + 128)
         return rows(*(ROW | {"age": 7_654_000 + at} for at in numbers), references=[f"case-{at:04}" for at in numbers])
 
-    shared = share([half(0), half(512)])
+    shared = share([half(0), half(128)])
     ids = [one["id"] for answer in shared.answers() for one in answer.json()["predictions"]]
-    assert set(ids) == {f"{ids[0][:64]}-{index}" for index in range(1024)}
-    assert listed(shared.gateway, request=ids[512], limit=1000) == ids[512:]
-    for at in 0, 511, 512, 1023:
+    assert set(ids) == {f"{ids[0][:64]}-{index}" for index in range(256)}
+    assert listed(shared.gateway, request=ids[128], limit=1000) == ids[128:]
+    for at in 0, 127, 128, 255:
         proof = shared.gateway.proof(ids[at])
         content = b"".join(ProofFile(proof).parts.values()).decode("latin-1")
         assert len(proof) <= 4_000 and re.findall(r"765\d{4}|case-\d+", content) == [str(7_654_000 + at), f"case-{at:04}"]

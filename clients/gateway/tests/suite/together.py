@@ -17,7 +17,7 @@ from paid import jobs_held
 from proxy import truth
 
 # `JOBS_IN_FLIGHT_MAX` in `payer/queue.rs`.
-JOBS_IN_FLIGHT_MAX = 4
+JOBS_IN_FLIGHT_MAX = 6
 
 
 class Call:
