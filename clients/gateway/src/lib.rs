@@ -102,7 +102,7 @@ pub fn serve(
     announce: &dyn Fn(&Started),
     engine: Box<dyn Engine>,
 ) -> Result<(), Problem> {
-    palisade_heap::keep_small();
+    palisade_heap::keep_gateway_small();
     start_log(options.log_format);
     let certificate = options.certificate()?;
     let limits = options.limits(client.genesis())?;

@@ -30,8 +30,6 @@ use crate::payer::Payer;
 
 /// Two thirds of them may have a token, which is one for each request that is admitted.
 const CONNECTIONS_MAX: usize = 2_304;
-/// They serve connections, and run the handlers of small requests.
-const LISTENER_THREADS: usize = 2;
 /// They run the handlers of large requests.
 const BULK_THREADS: usize = 2;
 /// How long a gateway that stops tries to write what is only in its memory.
@@ -132,7 +130,8 @@ fn internal(error: io::Error) -> Problem {
 fn listen(socket: Socket, shared: Arc<Shared>) -> io::Result<Server> {
     let connections = Connections::new(limits()?);
     tokio::spawn(close_stalled_transfers(connections.clone(), shared.memory.clone()));
-    let listener = Listener { threads: LISTENER_THREADS, ..Listener::new(socket, connections) };
+    // Its one thread serves thousands of small requests a second. A second would mostly pass tasks back and forth.
+    let listener = Listener::new(socket, connections);
     listener.start(Arc::new(move |http, body| Box::pin(shared.clone().handle(http, body))))
 }
 

@@ -154,17 +154,16 @@ impl Database {
     /// gets the stored answer.
     pub fn end_calls(&self, ended: &[EndedCall]) -> Result<()> {
         self.write_unsynced(|sql| {
-            let (hashes, found) = load(sql, ended.iter().map(|one| &one.call.key))?;
+            let unended = load_unended(sql, ended)?;
             let mut rows: BTreeMap<u64, [Value; 4]> = BTreeMap::new();
-            for (one, hash) in ended.iter().zip(&hashes) {
-                let own = found.get(hash).into_iter().flatten().find(|row| row.is(&one.call));
-                let Some(own) = own.filter(|own| own.end.is_none()) else { continue };
+            for one in ended {
+                let secrets = [one.call.fingerprint, one.call.salt];
+                let Some(&id) = unended.get(secrets.as_flattened()) else { continue };
                 let (CallEnd::Delivered(time) | CallEnd::Failed(time)) = one.end;
                 let has_failed = matches!(one.end, CallEnd::Failed(_));
-                let lifetime_end = own.created.saturating_add(CALL_LIFETIME);
+                let lifetime_end = one.call.created.saturating_add(CALL_LIFETIME);
                 let due = one.wipe_at.map_or(lifetime_end, |time| time.min(lifetime_end));
-                rows.entry(own.id)
-                    .or_insert([own.id.into(), time.into(), has_failed.into(), due.into()]);
+                rows.entry(id).or_insert([id.into(), time.into(), has_failed.into(), due.into()]);
             }
             let text = "UPDATE calls
                         SET ended_ms = ended.column2, has_failed = ended.column3, due_ms = ended.column4
@@ -291,6 +290,15 @@ fn load<'a>(
         calls.push(call);
     }
     Ok((hashes, found))
+}
+
+/// The ids of the calls that have one of these keys and no end, by their fingerprint and salt.
+fn load_unended(sql: &mut Sql, ended: &[EndedCall]) -> Result<BTreeMap<Vec<u8>, u64>> {
+    let hashes = ended.iter().map(|one| sql.keyed_hash(&one.call.key));
+    let hashes: BTreeSet<i64> = hashes.collect::<Result<_>>()?;
+    let text = "SELECT private.value, calls.id FROM calls JOIN private ON private.id = calls.id
+                WHERE calls.key_hash IN (?*) AND calls.ended_ms IS NULL AND private.value IS NOT NULL";
+    sql.query_in(text, hashes)?.iter().map(|row| Ok((row.get(0)?, row.get(1)?))).collect()
 }
 
 /// For each part, those of its requests that are among the `positions` of the order.

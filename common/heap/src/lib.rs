@@ -12,9 +12,11 @@
 #![allow(unsafe_code)]
 #![cfg_attr(not(target_env = "gnu"), allow(dead_code))]
 
-/// Number of arenas. Our threads seldom allocate at the same time, and each further arena adds
+/// Number of arenas. A node's threads seldom allocate at the same time, and each further arena adds
 /// fragmentation.
 const ARENAS: i32 = 1;
+/// A gateway's listener, jobs and database all allocate for each row, and would wait for one arena's lock.
+const GATEWAY_ARENAS: i32 = 4;
 /// Minimum size of buffers that get a memory mapping of their own, which is unmapped when freed.
 const MAPPED_BYTES_MIN: i32 = 128 << 10;
 /// Maximum unused bytes at the top of the heap; more are returned to the system.
@@ -30,11 +32,21 @@ const RUNNER_UNUSED_TOP_BYTES_MAX: i32 = 64 << 20;
 ///
 /// Returns whether the allocator accepted every option.
 pub fn keep_small() -> bool {
+    keep_small_with(ARENAS)
+}
+
+/// As [`keep_small`], with a few arenas, so that the threads of a gateway can allocate at the same time.
+pub fn keep_gateway_small() -> bool {
+    keep_small_with(GATEWAY_ARENAS)
+}
+
+#[cfg_attr(not(target_env = "gnu"), allow(unused_variables))]
+fn keep_small_with(arenas: i32) -> bool {
     #[cfg(not(target_env = "gnu"))]
     return false;
     #[cfg(target_env = "gnu")]
     set_options(&[
-        (libc::M_ARENA_MAX, ARENAS),
+        (libc::M_ARENA_MAX, arenas),
         (libc::M_MMAP_THRESHOLD, MAPPED_BYTES_MIN),
         (libc::M_TRIM_THRESHOLD, UNUSED_TOP_BYTES_MAX),
     ])

@@ -20,7 +20,9 @@ use crate::{blocking, lock};
 /// The least time for which an ended call is kept, for the retries that are waiting for their turn.
 const ENDED_AGE_MIN: Duration = Duration::from_secs(30);
 /// The pause after writing ends, in which further ones collect. No caller waits for them.
-const WRITE_PAUSE: Duration = Duration::from_millis(20);
+const WRITE_PAUSE: Duration = Duration::from_millis(100);
+/// The pause after a lookup, in which further ones collect. A statement costs as much as dozens of its keys.
+const LOOKUP_PAUSE: Duration = Duration::from_millis(3);
 const PAUSE_AFTER_ERROR: Duration = Duration::from_secs(5);
 
 type CallKey = [u8; 32];
@@ -101,6 +103,7 @@ impl StoredCalls {
                     }
                 }
             }
+            tokio::time::sleep(LOOKUP_PAUSE).await;
         }
     }
 
