@@ -9,6 +9,7 @@
 //! job_files job_secret        the requests and responses of a job, and their hashes
 //! merkle tiles                the trees of RFC 9162, and their form as static files
 //! statement history           what the chain records of a job for ever
+//! archive                     the ids and statements of blocks, as a node keeps them for audits
 //! ```
 //!
 //! Proofs that users keep contain these formats. A change to one needs a new version beside the old.
@@ -26,6 +27,7 @@
     )
 )]
 
+pub mod archive;
 pub mod codec;
 pub mod digest;
 pub mod history;

@@ -8,6 +8,7 @@ use serde::Serialize;
 use crate::exchange::Exchange;
 use crate::json::Json;
 use crate::marks::{Marker, Piece, escape};
+use crate::proof::Proof;
 use crate::rows::{MISSING_VALUE, Scale, cell};
 
 /// No runner gives more.
@@ -65,6 +66,14 @@ impl Cell {
 
 fn pieces(text: &str) -> Vec<Piece> {
     Marker::default().pieces(text, &[])
+}
+
+impl Proof {
+    /// The score of its decision as a report would show it, such as `31 %`. This verifies nothing.
+    #[must_use]
+    pub fn score_text(&self) -> Option<String> {
+        Decision::of(&Exchange::of(self)).map(|decision| decision.score)
+    }
 }
 
 impl Decision {

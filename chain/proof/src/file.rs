@@ -97,6 +97,17 @@ impl Proof {
     }
 }
 
+impl Disclosure {
+    /// Reads a [`Proof::request_part`] that has a leaf, without checking it against a job.
+    pub(crate) fn parse(request_part: &[u8]) -> Option<Self> {
+        let mut members = Members::parse(&[request_part, b"}"].concat()).ok()?;
+        let leaf = decode(&members.binary("leaf").ok()??, Part::Leaf).ok()?;
+        let request = members.half(Half::REQUEST).ok()?;
+        let response = members.half(Half::RESPONSE).ok()?;
+        members.0.is_empty().then_some(Self { leaf, request, response })
+    }
+}
+
 /// Escapes invisible characters too, which an editor would hide or obey.
 fn write_text(file: &mut String, name: &str, text: &str) {
     file.extend([",\n  \"", name, "\": \""]);

@@ -10,7 +10,7 @@
 //!
 //! A client makes proofs with [`JobProofs`], and a recipient starts with [`Proof::parse`] and
 //! [`verify()`]. A [`Report`] is safe to print, and says nothing about a job that is not proven. The
-//! crate performs no I/O and keeps no state.
+//! crate performs no I/O and keeps no state. An [`audit`] shows whether many proofs are all there are.
 #![forbid(unsafe_code)]
 #![cfg_attr(
     not(test),
@@ -25,6 +25,7 @@
     )
 )]
 
+pub mod audit;
 mod content;
 mod decision;
 mod exchange;

@@ -167,7 +167,7 @@ fn examine(text: &str) -> Vec<Character> {
 }
 
 /// White space that keyboards, forms and word processors put into ordinary texts.
-const fn is_typed_space(character: char) -> bool {
+pub(crate) const fn is_typed_space(character: char) -> bool {
     matches! { character,
         '\t' | '\u{a0}' | '\u{2002}' | '\u{2003}' | '\u{2007}' | '\u{2009}' | '\u{202f}' | '\u{3000}'
     }

@@ -53,6 +53,16 @@ impl Canonical for Leaf {
 }
 
 impl Disclosure {
+    /// Checks that it belongs to the job whose statement has this [`Statement::output_root`].
+    pub(crate) fn check(&self, output_root: Option<Digest>) -> Result<(), Failure> {
+        let Leaf { index, count, ref siblings, limits, .. } = self.leaf;
+        require(limits.is_some() == self.request.is_some(), Part::Leaf)?;
+        let leaf = job_files::leaf(&self.request_hash(), &self.response_hash());
+        let tree = root_of_path(leaf, index.into(), count.into(), siblings);
+        let root = job_files::result_root(count, &tree.ok_or(Failure::Altered(Part::Leaf))?);
+        require(output_root == Some(root), Part::Leaf)
+    }
+
     fn request(&self) -> Option<RequestRecord<'_>> {
         Some(RequestRecord { limits: self.leaf.limits?, bytes: self.request.as_deref()? })
     }
@@ -86,12 +96,7 @@ impl Proof {
     }
 
     pub(crate) fn with_disclosure(self, disclosure: Disclosure) -> Result<Self, Failure> {
-        let Leaf { index, count, ref siblings, limits, .. } = disclosure.leaf;
-        require(limits.is_some() == disclosure.request.is_some(), Part::Leaf)?;
-        let leaf = job_files::leaf(&disclosure.request_hash(), &disclosure.response_hash());
-        let tree = root_of_path(leaf, index.into(), count.into(), siblings);
-        let root = job_files::result_root(count, &tree.ok_or(Failure::Altered(Part::Leaf))?);
-        require(self.statement.output_root() == Some(root), Part::Leaf)?;
+        disclosure.check(self.statement.output_root())?;
         Ok(self.disclosing(Some(disclosure)))
     }
 
@@ -175,6 +180,10 @@ impl Proof {
     #[must_use]
     pub const fn model(&self) -> Option<&ModelSummary> {
         self.model.as_ref()
+    }
+
+    pub(crate) const fn disclosure(&self) -> Option<&Disclosure> {
+        self.disclosure.as_ref()
     }
 
     pub(crate) fn request_leaf(&self) -> Option<&Leaf> {

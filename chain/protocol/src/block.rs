@@ -200,6 +200,14 @@ mod tests {
     }
 
     #[test]
+    fn an_auditor_reads_id_and_time_from_the_encoded_header() {
+        let header = block().header;
+        let encoded = crate::archive::EncodedHeader(encode(&header));
+        assert_eq!(encoded.id(), header.id());
+        assert_eq!(encoded.time_ms(), Some(header.time_ms));
+    }
+
+    #[test]
     fn builders_sign_all_but_their_signature() {
         let (header, chain) = (block().header, ChainId::of_genesis(b"one"));
         let digest = header.signing_digest(&chain);

@@ -68,6 +68,6 @@ pub mod validators;
 pub mod vote;
 
 pub use palisade_primitives::{
-    codec, digest, history, job_files, limits, manifest, merkle, names, statement, tensor, text,
-    tiles, units,
+    archive, codec, digest, history, job_files, limits, manifest, merkle, names, statement, tensor,
+    text, tiles, units,
 };

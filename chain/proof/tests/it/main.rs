@@ -1,5 +1,6 @@
 //! Tests of the verifier, and the source of the vectors that all verifiers share.
 
+mod audit;
 mod chain;
 mod hostile;
 mod jobs;

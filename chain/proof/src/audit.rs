@@ -1,0 +1,29 @@
+//! Audits: whether an export shows *every* request that a member has sent in a period.
+//!
+//! ```text
+//! pages of a node's archive -> PeriodCheck -> statements -> Selection ─┐
+//!                                                                      ├─> Tally -> Audit
+//! lines of the exports      -> RecordReader, on any thread -> records ─┘
+//! ```
+//! The history commits to all statements of each block, so the chain says which jobs there were. The
+//! statement of a job commits to its requests and their number, so any proof of one request says how
+//! many more are due. The auditor trusts one checkpoint, and neither the node nor the export.
+//!
+//! Memory grows with the number of jobs and requests, and not with their contents.
+
+mod cases;
+mod findings;
+mod period;
+mod record;
+mod selection;
+mod tally;
+
+pub use cases::{Attempt, DifferingCase, DifferingValue};
+pub use findings::{
+    AuditVerdict, ChainName, Entry, Excerpt, Findings, IncompleteJob, LISTED_MAX, Lines,
+    ModelTotals, RejectedLine, ScopedModel, Status, Totals, UnapprovedJob,
+};
+pub use period::{Period, PeriodCheck, PeriodError, ProvenPeriod};
+pub use record::{Place, Record, RecordReader};
+pub use selection::{ModelName, Scope, Selection};
+pub use tally::{Audit, Tally};

@@ -1,0 +1,139 @@
+//! Cases that were decided more than once. A *case* is all decisions with the same reference, apart
+//! from hidden characters and extra spaces.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use palisade_primitives::digest::{Digest, JobId};
+use serde::Serialize;
+
+use super::findings::{Entry, text};
+use super::record::shortened;
+use crate::decision::Decision;
+use crate::exchange::Exchange;
+use crate::json::Json;
+use crate::proof::Proof;
+
+/// Number of attempts that are listed for a case, and of the values in which they differ.
+pub(super) const ATTEMPTS_LISTED_MAX: usize = 16;
+const VALUES_LISTED_MAX: usize = 16;
+/// Length of the name or the text of such a value.
+const VALUE_BYTES_MAX: usize = 200;
+
+/// A case that did not always get the same decision.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct DifferingCase {
+    /// As its first attempt has it.
+    pub reference: String,
+    /// How often it was decided.
+    pub attempt_count: u64,
+    /// In the order of time. Of very many, only some are listed, which include each decision if possible.
+    pub attempts: Vec<Attempt>,
+    /// Whether the listed attempts were decided by more than one model.
+    pub models_differ: bool,
+    /// Whether they spell the reference in more than one way.
+    pub references_differ: bool,
+    /// Where their requests differ; `None` if their lines could not be read again.
+    pub differences: Option<Vec<DifferingValue>>,
+}
+
+/// One decision of a case.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct Attempt {
+    #[serde(serialize_with = "text")]
+    pub job: JobId,
+    pub index: u32,
+    /// As it is written in this request.
+    pub reference: String,
+    pub time_ms: u64,
+    #[serde(serialize_with = "text")]
+    pub model: Digest,
+    pub model_name: String,
+    pub decision: String,
+    /// As a verifier shows it, such as `31 %`, or else as the response has it.
+    pub score: String,
+}
+
+/// A column of a table's row, or another member of a request, that is not the same in all attempts.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct DifferingValue {
+    pub name: String,
+    /// One for each listed attempt; `None` where the request has no such value. Long ones are cut.
+    pub values: Vec<Option<String>>,
+}
+
+impl DifferingCase {
+    /// `listed` are its listed attempts, and `proof_of` gives the verified proof of one.
+    pub(super) fn new(
+        attempt_count: usize,
+        listed: &[Entry<'_>],
+        proof_of: impl FnMut(&Entry<'_>) -> Option<Proof>,
+    ) -> Self {
+        let proofs = Vec::from_iter(listed.iter().map(proof_of));
+        let exchanges = Vec::from_iter(proofs.iter().map(|proof| proof.as_ref().map(Exchange::of)));
+        let attempts = listed.iter().zip(&exchanges).map(|(entry, exchange)| {
+            let decision = exchange.as_ref().and_then(Decision::of);
+            let written_score = entry.score.unwrap_or_default();
+            Attempt {
+                job: entry.job,
+                index: entry.index.unwrap_or_default(),
+                reference: entry.reference.unwrap_or_default().to_owned(),
+                time_ms: entry.time_ms,
+                model: entry.model,
+                model_name: entry.model_name.to_owned(),
+                decision: entry.decision.unwrap_or_default().to_owned(),
+                score: decision.map_or_else(|| written_score.to_owned(), |shown| shown.score),
+            }
+        });
+        let requests: Option<Vec<Json<'_>>> =
+            exchanges.iter().map(|exchange| Some(exchange.as_ref()?.request)).collect();
+        let reference = listed.first().and_then(|entry| entry.reference);
+        let spellings = BTreeSet::from_iter(listed.iter().map(|entry| entry.reference));
+        Self {
+            reference: reference.unwrap_or_default().to_owned(),
+            attempt_count: attempt_count.try_into().unwrap_or(u64::MAX),
+            attempts: attempts.collect(),
+            models_differ: BTreeSet::from_iter(listed.iter().map(|entry| entry.model)).len() > 1,
+            references_differ: spellings.len() > 1,
+            differences: requests.as_deref().map(differences),
+        }
+    }
+}
+
+fn differences(requests: &[Json<'_>]) -> Vec<DifferingValue> {
+    let requests = Vec::from_iter(requests.iter().copied().map(values_of));
+    let keys = BTreeSet::from_iter(requests.iter().flat_map(BTreeMap::keys));
+    let differing = keys.into_iter().filter_map(|key| {
+        let values = Vec::from_iter(requests.iter().map(|request| request.get(key)));
+        let is_constant = values.iter().all(|value| Some(value) == values.first());
+        let show = |value: &Json<'_>| shortened(&value.text(), VALUE_BYTES_MAX);
+        let (ValueName::Column(name) | ValueName::Member(name)) = key;
+        (!is_constant).then(|| DifferingValue {
+            name: shortened(name, VALUE_BYTES_MAX),
+            values: values.iter().map(|value| value.map(show)).collect(),
+        })
+    });
+    differing.take(VALUES_LISTED_MAX).collect()
+}
+
+/// A column may have the name of a member, such as `task`.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum ValueName {
+    Column(String),
+    Member(String),
+}
+
+/// The members of a request that its model reads, with the columns of a row in place of the row.
+fn values_of(request: Json<'_>) -> BTreeMap<ValueName, Json<'_>> {
+    let mut values = BTreeMap::new();
+    for (name, value) in request.object().unwrap_or_default() {
+        if name == "row"
+            && let Some(columns) = value.object()
+        {
+            values.extend(columns.into_iter().map(|(name, cell)| (ValueName::Column(name), cell)));
+        } else if name != "reference" {
+            values.insert(ValueName::Member(name), value);
+        }
+    }
+    values.retain(|_, value| value.0 != "null");
+    values
+}

@@ -1,0 +1,293 @@
+//! [`Findings`]: what an audit has found, as it is serialised in JSON.
+//!
+//! References, decisions, values and the names of chains are other people's text, and are given as they
+//! are. Whoever prints them must [escape](crate::escape) them.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::ops::Range;
+
+use palisade_primitives::digest::{Address, ChainId, Digest, JobId};
+use palisade_primitives::history::Checkpoint;
+use palisade_primitives::names::ListingName;
+use serde::{Serialize, Serializer};
+
+use super::cases::DifferingCase;
+use super::record::Place;
+
+/// Number of items that an [`Excerpt`] lists.
+pub const LISTED_MAX: usize = 1_000;
+
+/// What an auditor concludes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum AuditVerdict {
+    /// There is no gap, no rejected line, and no case with differing decisions.
+    Clean,
+    /// The only gaps are records with neither half. Nobody can tell erased ones from hidden ones.
+    OnlyErased,
+    /// Nothing is proven against the sender, but the exports go on after the checkpoint, or the jobs with
+    /// an unapproved model may be those of a listing whose root is unknown.
+    Undecided,
+    Failed,
+}
+
+/// The result of an audit. Times are in milliseconds since 1970, UTC.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct Findings {
+    pub verdict: AuditVerdict,
+    #[serde(serialize_with = "text")]
+    pub checkpoint: Checkpoint,
+    pub start_ms: u64,
+    /// The first time that the audit does not cover.
+    pub end_ms: u64,
+    /// The chains that decided any job in the period: more than one if a successor took over.
+    pub chains: Vec<ChainName>,
+    pub approved: Vec<ScopedModel>,
+    pub ignored: Vec<ScopedModel>,
+    pub totals: Totals,
+    pub lines: Lines,
+    /// For each model that ran and is not ignored, the approved ones first.
+    pub models: Vec<ModelTotals>,
+    /// Jobs of approved models that have a request which is neither shown nor erased.
+    pub incomplete_jobs: Excerpt<IncompleteJob>,
+    /// Jobs of approved models that have a request which is erased according to the sender.
+    pub jobs_with_erasures: Excerpt<IncompleteJob>,
+    pub unapproved_jobs: Excerpt<UnapprovedJob>,
+    pub rejected_lines: Excerpt<RejectedLine>,
+    pub differing_cases: Excerpt<DifferingCase>,
+}
+
+impl Findings {
+    /// Whether there are jobs with an unapproved model, which may be one that the auditor has named by a
+    /// listing whose root is unknown.
+    #[must_use]
+    pub fn has_unmatched_jobs(&self) -> bool {
+        let mut named = self.approved.iter().chain(&self.ignored);
+        self.unapproved_jobs.count > 0 && named.any(|model| model.root.is_none())
+    }
+}
+
+/// The first items of a list that may be very long.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct Excerpt<T> {
+    /// The length of the whole list.
+    pub count: u64,
+    /// At most [`LISTED_MAX`].
+    pub first: Vec<T>,
+}
+
+impl<T> Default for Excerpt<T> {
+    fn default() -> Self {
+        Self { count: 0, first: Vec::new() }
+    }
+}
+
+impl<T> Excerpt<T> {
+    /// Counts an item, and makes it only if it is listed.
+    pub(super) fn push_with(&mut self, item: impl FnOnce() -> T) {
+        increment(&mut self.count);
+        if self.first.len() < LISTED_MAX {
+            self.first.push(item());
+        }
+    }
+}
+
+/// A chain as its statements name it.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct ChainName {
+    #[serde(serialize_with = "text")]
+    pub id: ChainId,
+    pub name: String,
+    /// Whether it is a test chain, whose keys are public.
+    pub local: bool,
+}
+
+/// A model that the auditor has named.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct ScopedModel {
+    pub name: String,
+    /// `None` for a listing that the caller has not resolved and no job of the period has named.
+    #[serde(serialize_with = "optional_text")]
+    pub root: Option<Digest>,
+}
+
+/// Counts of the sender's jobs in the period, and of the requests of those with an approved model.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
+pub struct Totals {
+    /// All jobs, with whatever model. If there is none, the auditor may have misspelt the sender.
+    pub jobs: u64,
+    pub ignored_jobs: u64,
+    /// Jobs of approved models that ended without an output, by their outcome. They decided nothing.
+    pub jobs_without_output: BTreeMap<String, u64>,
+    /// Jobs of approved models with an output, and without a proof of any request. Each lacks at least
+    /// one request, which the counts below do not include.
+    pub missing_jobs: u64,
+    /// The sum of the next five counts.
+    pub requests: u64,
+    pub shown: u64,
+    pub erased: u64,
+    pub redacted: u64,
+    pub unreferenced: u64,
+    pub missing: u64,
+    /// The shown requests that have a decision, and those that have an error.
+    pub decisions: u64,
+    pub errors: u64,
+    /// The distinct references of decisions, by whatever model that is not ignored.
+    pub cases: u64,
+    /// Cases that were decided more than once, and always alike.
+    pub repeated_cases: u64,
+}
+
+/// Counts of the lines of the exports.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
+pub struct Lines {
+    /// All lines that are not blank.
+    pub read: u64,
+    /// Proofs of a request that another line has proven too. Exports may overlap, so this is no finding.
+    pub duplicates: u64,
+    /// Proofs of a job alone, which show no request.
+    pub without_request: u64,
+    /// Lines that claim another period, another sender or an ignored model. They are not verified.
+    pub outside_scope: u64,
+    /// Lines that claim to be in a period without an end, but newer than the checkpoint. They cannot be
+    /// verified.
+    pub after_checkpoint: u64,
+}
+
+/// What one model has answered. Of an unapproved model, only the jobs are counted.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct ModelTotals {
+    #[serde(serialize_with = "text")]
+    pub root: Digest,
+    /// The auditor's name for it, or else a listing of it, or else its root.
+    pub name: String,
+    pub approved: bool,
+    pub jobs: u64,
+    /// The shown requests by their decision.
+    pub decisions: BTreeMap<String, u64>,
+    /// The shown requests with an answer that is no decision, and those with an error.
+    pub other_answers: u64,
+    pub errors: u64,
+}
+
+/// A job of which the exports do not show everything. Ranges are of the positions of its requests.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct IncompleteJob {
+    #[serde(serialize_with = "text")]
+    pub job: JobId,
+    pub time_ms: u64,
+    #[serde(serialize_with = "text")]
+    pub client: Address,
+    #[serde(serialize_with = "text")]
+    pub model: Digest,
+    #[serde(serialize_with = "optional_text")]
+    pub listing: Option<ListingName>,
+    /// The number of its requests; `None` if no proof tells it, and so the whole job is missing.
+    pub requests: Option<u32>,
+    pub missing: Vec<Range<u32>>,
+    pub redacted: Vec<Range<u32>>,
+    pub unreferenced: Vec<Range<u32>>,
+    pub erased: Vec<Range<u32>>,
+}
+
+/// A job whose model the auditor has neither approved nor ignored.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct UnapprovedJob {
+    #[serde(serialize_with = "text")]
+    pub job: JobId,
+    pub time_ms: u64,
+    #[serde(serialize_with = "text")]
+    pub client: Address,
+    #[serde(serialize_with = "text")]
+    pub model: Digest,
+    #[serde(serialize_with = "optional_text")]
+    pub listing: Option<ListingName>,
+    pub outcome: String,
+    /// The number of its requests, if a proof tells it.
+    pub requests: Option<u32>,
+    /// The first few references that the exports show of it.
+    pub references: Vec<String>,
+}
+
+/// A line of an export that is false or unreadable. Nothing of its contents is repeated.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct RejectedLine {
+    pub place: Place,
+    /// Whether it contradicts itself or the history. Otherwise it may only be damaged.
+    pub is_false: bool,
+    /// As [`crate::Failure::code`].
+    pub reason: &'static str,
+    pub message: String,
+}
+
+/// How a request, or a job whose requests are unknown, is accounted for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Status {
+    /// Proven with both halves, and with a reference if it has a decision.
+    Shown,
+    /// Proven with neither half.
+    Erased,
+    /// Proven with only one half.
+    Redacted,
+    /// A decision without a reference, which can be compared with no other.
+    Unreferenced,
+    Missing,
+    /// A job that ended without an output. Its statement is all there is.
+    NoOutput,
+    /// Its model is not approved, which is a gap whatever the exports show.
+    UnapprovedModel,
+}
+
+impl Status {
+    /// The stable name in JSON and CSV.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Shown => "shown",
+            Self::Erased => "erased",
+            Self::Redacted => "redacted",
+            Self::Unreferenced => "unreferenced",
+            Self::Missing => "missing",
+            Self::NoOutput => "no_output",
+            Self::UnapprovedModel => "unapproved_model",
+        }
+    }
+}
+
+/// One request, or one job of which no request is known.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Entry<'a> {
+    pub job: JobId,
+    /// The position of the request in its job; `None` if the entry stands for the whole job.
+    pub index: Option<u32>,
+    pub time_ms: u64,
+    pub client: Address,
+    pub model: Digest,
+    /// As [`ModelTotals::name`].
+    pub model_name: &'a str,
+    /// How the job ended.
+    pub outcome: &'a str,
+    pub status: Status,
+    /// As it is written. A very long one is cut, and ends with `…`.
+    pub reference: Option<&'a str>,
+    pub decision: Option<&'a str>,
+    /// The score that decided, as the response has it, such as `0.31`.
+    pub score: Option<&'a str>,
+    /// The code of a response that is an error.
+    pub error: Option<&'a str>,
+    /// The line that has its proof.
+    pub place: Option<Place>,
+}
+
+pub(super) const fn increment(count: &mut u64) {
+    *count = count.saturating_add(1);
+}
+
+pub(super) fn text<S: Serializer>(value: &impl Display, to: S) -> Result<S::Ok, S::Error> {
+    to.collect_str(value)
+}
+
+fn optional_text<S: Serializer>(value: &Option<impl Display>, to: S) -> Result<S::Ok, S::Error> {
+    value.as_ref().map(ToString::to_string).serialize(to)
+}

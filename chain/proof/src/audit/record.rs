@@ -1,0 +1,243 @@
+//! [`RecordReader`]: checks one line of an export by itself, and keeps the little that a tally needs.
+
+use std::fmt;
+use std::sync::Arc;
+
+use palisade_primitives::digest::{Address, Digest, JobId, sha256};
+use palisade_primitives::names::MemberName;
+use palisade_primitives::units::TimeMs;
+use serde::Serialize;
+
+use crate::exchange::Half;
+use crate::failure::Failure;
+use crate::json::Json;
+use crate::marks::{is_hidden, is_typed_space};
+use crate::proof::{Disclosure, Proof};
+
+/// A reference may have 40 KiB. So much of it is kept for display, and all of it is compared.
+const REFERENCE_KEPT_BYTES_MAX: usize = 128;
+
+/// Where a line is.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
+pub struct Place {
+    /// The position of its export among those that were given, from 0.
+    pub export: u32,
+    /// Its number in that export, from 1.
+    pub line: u64,
+    /// The number of bytes before it.
+    pub offset: u64,
+}
+
+/// A line whose parts match each other, or why it is no proof. Only a [`super::Tally`] knows whether its
+/// job happened.
+pub struct Record(pub(super) Result<Claim, Failure>);
+
+impl From<Failure> for Record {
+    /// For a line that the caller has refused, such as one that is too long.
+    fn from(failure: Failure) -> Self {
+        Self(Err(failure))
+    }
+}
+
+pub(super) struct Claim {
+    pub(super) job: Arc<ClaimedJob>,
+    pub(super) request: Option<ClaimedRequest>,
+}
+
+/// What a proof says about its job.
+pub(super) struct ClaimedJob {
+    pub(super) id: JobId,
+    /// The leaf hash of its statement.
+    pub(super) statement: Digest,
+    pub(super) time: TimeMs,
+    pub(super) block_index: u64,
+    pub(super) client: Address,
+    pub(super) client_name: Option<MemberName>,
+    pub(super) model: Digest,
+}
+
+pub(super) struct ClaimedRequest {
+    pub(super) index: u32,
+    /// The number of requests of its job.
+    pub(super) count: u32,
+    pub(super) halves: Halves,
+    pub(super) reference: Option<Reference>,
+    /// `None` if the response is withheld.
+    pub(super) answer: Option<Answer>,
+    pub(super) score: Option<Box<str>>,
+}
+
+/// Which of request and response a proof discloses, from the least to the most.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Halves {
+    Neither,
+    One,
+    Both,
+}
+
+pub(super) struct Reference {
+    /// Of the whole text, [as it is read](as_read).
+    pub(super) hash: Digest,
+    /// As it is written, because the sender's register finds only that.
+    pub(super) text: Box<str>,
+}
+
+/// What kind of response a request got.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Answer {
+    /// The name of the band.
+    Decision(String),
+    /// The code of the error.
+    Error(String),
+    Other,
+}
+
+/// Reads lines. Each thread needs its own, and should get consecutive lines: the requests of a job
+/// follow each other in an export, and what their proofs share is then decoded and hashed only once.
+#[derive(Default)]
+pub struct RecordReader {
+    previous: Option<KnownJob>,
+}
+
+struct KnownJob {
+    claim: Arc<ClaimedJob>,
+    /// How the line of each of its proofs ends.
+    line_end: String,
+    output_root: Option<Digest>,
+}
+
+impl RecordReader {
+    /// Reads a line that is not blank, with or without its line break. It accepts the same as
+    /// [`Proof::parse`].
+    pub fn read(&mut self, line: &[u8]) -> Record {
+        if let Some(known) = &self.previous
+            && let Some(disclosure) = known.disclosure_in(line)
+        {
+            return Record(Claim::new(Arc::clone(&known.claim), Some(&disclosure)));
+        }
+        Record(Proof::parse(line).and_then(|proof| self.read_proof(&proof)))
+    }
+
+    fn read_proof(&mut self, proof: &Proof) -> Result<Claim, Failure> {
+        let job = Arc::new(ClaimedJob::of(proof));
+        let has_siblings = proof.request_leaf().is_some_and(|leaf| leaf.count > 1);
+        self.previous = has_siblings.then(|| KnownJob {
+            claim: Arc::clone(&job),
+            line_end: proof.job_part().lines().map(str::trim_start).collect(),
+            output_root: proof.statement().output_root(),
+        });
+        Claim::new(job, proof.disclosure())
+    }
+}
+
+impl KnownJob {
+    /// `None` unless the line is a valid proof of a request of this job, in the usual layout.
+    fn disclosure_in(&self, line: &[u8]) -> Option<Disclosure> {
+        let request_part = line.trim_ascii_end().strip_suffix(self.line_end.as_bytes())?;
+        let disclosure = Disclosure::parse(request_part)?;
+        disclosure.check(self.output_root).ok().map(|()| disclosure)
+    }
+}
+
+impl ClaimedJob {
+    fn of(proof: &Proof) -> Self {
+        let statement = proof.statement();
+        Self {
+            id: statement.job,
+            statement: statement.leaf_hash(),
+            time: statement.time_ms,
+            block_index: proof.path().index,
+            client: statement.client,
+            client_name: statement.client_name.clone(),
+            model: statement.model_root,
+        }
+    }
+}
+
+impl Claim {
+    fn new(job: Arc<ClaimedJob>, disclosure: Option<&Disclosure>) -> Result<Self, Failure> {
+        Ok(Self { job, request: disclosure.map(ClaimedRequest::of).transpose()? })
+    }
+}
+
+impl ClaimedRequest {
+    fn of(Disclosure { leaf, request, response }: &Disclosure) -> Result<Self, Failure> {
+        let halves = match (request, response) {
+            (Some(_), Some(_)) => Halves::Both,
+            (None, None) => Halves::Neither,
+            _ => Halves::One,
+        };
+        let (answer, score) = response.as_deref().map(read_response).transpose()?.unzip();
+        Ok(Self {
+            index: leaf.index,
+            count: leaf.count,
+            halves,
+            reference: request.as_deref().and_then(Reference::of),
+            answer,
+            score: score.flatten(),
+        })
+    }
+}
+
+/// The answer, and the score of a decision. A response in an unknown form could hide a decision, and
+/// so is refused.
+fn read_response(response: &[u8]) -> Result<(Answer, Option<Box<str>>), Failure> {
+    let members = Json(Half::RESPONSE.split(response).0).object().unwrap_or_default();
+    let kind = member(&members, "type").string().ok_or(Failure::UnknownVersion)?;
+    if kind == "error" {
+        return Ok((Answer::Error(member(&members, "code").text()), None));
+    }
+    let decision = member(&members, "decision");
+    if decision.is_empty() {
+        return Ok((Answer::Other, None));
+    }
+    let decision = decision.object().unwrap_or_default();
+    let band = member(&decision, "band").string().ok_or(Failure::UnknownVersion)?;
+    Ok((Answer::Decision(band), Some(member(&decision, "score").0.into())))
+}
+
+/// As [`Json::get`], for an object that has been read already.
+fn member<'a>(members: &[(String, Json<'a>)], name: &str) -> Json<'a> {
+    members.iter().find(|(own, _)| own == name).map(|(_, value)| *value).unwrap_or_default()
+}
+
+impl Reference {
+    fn of(request: &[u8]) -> Option<Self> {
+        let written = Json(Half::REQUEST.split(request).0).get("reference").string()?;
+        let read = Some(as_read(&written)).filter(|text| !text.is_empty())?;
+        Some(Self {
+            hash: sha256(read.as_bytes()),
+            text: shortened(&written, REFERENCE_KEPT_BYTES_MAX).into(),
+        })
+    }
+}
+
+/// The words of a reference without hidden characters, and with one plain space between them. What a
+/// reader would not see must not make another case.
+fn as_read(reference: &str) -> String {
+    let words = reference.split(|character| character == ' ' || is_typed_space(character));
+    let words = words.map(|word| word.replace(is_hidden, ""));
+    Vec::from_iter(words.filter(|word| !word.is_empty())).join(" ")
+}
+
+/// The text, or its first `bytes_max` bytes and an ellipsis.
+pub(super) fn shortened(text: &str, bytes_max: usize) -> String {
+    if text.len() <= bytes_max {
+        return text.to_owned();
+    }
+    let beginning = (0..=bytes_max).rev().find_map(|end| text.get(..end));
+    format!("{}…", beginning.unwrap_or_default())
+}
+
+/// Omits what the line discloses, which may be private.
+impl fmt::Debug for Record {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Record").field(&self.0.as_ref().map(|claim| claim.job.id)).finish()
+    }
+}
+
+impl fmt::Debug for RecordReader {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("RecordReader").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,5 @@
+//! Audits of made-up histories.
+
+mod history;
+mod period;
+mod tally;
