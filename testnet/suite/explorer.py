@@ -15,6 +15,7 @@ import pathlib
 import re
 import shutil
 import subprocess
+import time
 import urllib.request
 
 import pytest
@@ -24,32 +25,30 @@ from selenium.webdriver.support.wait import WebDriverWait
 
 # The ids on each page. A path that ends in a slash is followed by the id of something on the testnet.
 PAGES = {
-    "/": "height health search finality validators jobs slash-banner charts job-rows earnings checkpoint",
-    "/members": "access member-rows listing-rows",
-    "/validators": "validator-rows earnings",
+    "/": "height health search block-interval validators jobs slash-banner job-rows earnings checkpoint",
+    "/members": "access member-rows",
+    "/validators": "validator-rows earnings slash-rows evidence-rows",
     "/validators/": "state earned uptime joining held-slashes",
     "/proposals": "proposal-rows",
     "/proposals/": "state changes votes",
     "/blocks": "block-rows",
     "/blocks/": "signatures transactions checkpoint",
-    "/history?size=2": "checkpoint by-size requested missing-tiles",
     "/jobs": "filter job-rows",
-    "/jobs/": "support timeline seat-rows dispute escrow proof",
-    "/models": "registry registry-rows model-rows",
-    "/models/": "state held used dropped deposit-rows holder-rows inputs outputs",
-    "/evidence": "evidence-rows",
+    "/jobs/": "submitted subject support timeline seat-rows dispute escrow proof",
+    "/models": "listing-rows registry registry-rows model-rows",
+    "/models/": "state held used dropped listing-rows deposit-rows holder-rows inputs outputs",
     "/evidence/": "message-a message-b",
     "/accounts/": "transactions",
     "/tx/": "height",
-    "/network": "graph peer-rows",
-    "/sandbox": "kill-rows",
-    "/audit": "audit-rows verify verdict",
     "/docs": "routes",
-    "/search?q=nobody": "results",
+    "/search?q=2027-114": "results cases",
+    "/search?q=audit.example": "results",
 }
 PAGE_MS_MAX = 300
 PAGE_BYTES_MAX = 100_000
 HOSTILE = "<img src=x onerror=alert(1)>"
+# As long as the names of real models.
+LISTING = "audit.example/digits-base-uncased-finetuned-handwriting-2-english"
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 DIGITS = ROOT / "examples/digits"
 PROOF_OF_ANOTHER_CHAIN = ROOT / "chain/proof/tests/vectors/proofs/classifier.json"
@@ -81,6 +80,11 @@ const isMisplaced = (label) =>
   labels.some((other) => other !== label && overlap(box(label), box(other)));
 return labels.filter(isMisplaced).map((label) => label.outerHTML);
 """
+# Names that are cut, and values of tables that are beyond the edge of the screen.
+OUT_OF_SIGHT = """
+const isCut = (element) => element.scrollWidth > element.clientWidth + 1;
+return [...document.querySelectorAll("main :is(bdi, .scroll)")].filter(isCut).map((element) => element.outerHTML);
+"""
 
 
 @pytest.fixture(scope="module")
@@ -103,9 +107,14 @@ def palisade(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def api(palisade, tmp_path_factory):
-    """The address of a node, after a job was paid and a validator registered, both with hostile names."""
+    """The address of a node, after a listing and a model have got a job each, and a validator has registered.
+
+    The model and the validator have hostile names.
+    """
     # A model is named after its file.
     model = shutil.copy(DIGITS / "digits.onnx", tmp_path_factory.mktemp("model") / f"{HOSTILE}.onnx")
+    palisade("model", "publish", model, LISTING.split("/")[1], "--key", "client-1", "--yes")
+    palisade("run", LISTING, DIGITS / "samples/digit-01.npy")
     job = ["--model", model, "--input", DIGITS / "samples/digit-00.npy"]
     palisade("testnet", "submit", "--name", "browser", *job, "--watch")
     net = palisade("testnet", "endpoints", "--name", "browser")
@@ -145,7 +154,7 @@ def banners(palisade, api, browser):
     browser.get(api)
     browser.execute_script("window.isSamePage = true")
     before = banner()
-    palisade("testnet", "byzantine", "--name", "browser", "mallory", "double-vote")
+    palisade("testnet", "byzantine", "--name", "browser", "dave", "double-vote")
     WebDriverWait(browser, 60).until(lambda _: banner() != before)
     return before, banner(), browser.execute_script("return window.isSamePage")
 
@@ -155,7 +164,7 @@ def links(palisade, api, banners):
     """A link to a page of each kind that shows one thing."""
     palisade("--home", "palisade-testnet/browser/nodes/alice", "gov", "propose", "params", "seat_base=15000")
     found = {}
-    for page in ["/evidence", "/jobs", "/jobs/", "/proposals"]:
+    for page in ["/jobs", "/jobs/", "/validators", "/proposals"]:
         with urllib.request.urlopen(api + found.get(page, page)) as response:
             for link, kind in re.findall(r'href="((/\w+/)\w+)"', response.read().decode()):
                 found.setdefault(kind, link)
@@ -225,6 +234,7 @@ def test_everybody_can_read_them(browser, page, scheme, width):
     assert (int(red) > 127) == (scheme == "light")
     assert browser.execute_script("return document.documentElement.scrollWidth") <= width
     assert browser.execute_script(MISPLACED_LABELS) == []
+    assert browser.execute_script(OUT_OF_SIGHT) == []
     browser.execute_script(AXE)
     assert browser.execute_async_script(BARRIERS) == []
 
@@ -252,16 +262,17 @@ def test_monikers_are_text(browser, api, banners):
 @pytest.mark.parametrize("path", ["/", "/jobs", "/jobs/", "/models"])
 def test_a_models_name_is_text_beside_its_root(browser, api, links, path):
     browser.get(api + links.get(path, path))
-    link = browser.find_element(By.CSS_SELECTOR, f'a[href="{links["/models/"]}"]')
+    link = browser.find_element(By.CSS_SELECTOR, f'a[href="{links["/models/"]}"]:has(bdi:not(.member))')
     root = links["/models/"].removeprefix("/models/")
     assert " ".join(link.text.split()) == f"{HOSTILE} {root[:8]}…"
     assert not browser.find_elements(By.TAG_NAME, "img")
 
 
-def test_a_models_page_shows_its_deposit_and_holders(browser, api, links):
+def test_a_models_page_shows_its_listing_deposit_and_holders(browser, api, links):
     browser.get(api + links["/models/"])
     assert browser.find_element(By.ID, "state").text == "ready"
-    assert browser.find_element(By.ID, "dropped").text.startswith("in ")
+    assert browser.find_element(By.ID, "dropped").text == "never"
+    assert LISTING in browser.find_element(By.ID, "listing-rows").text
     assert "active" in browser.find_element(By.ID, "deposit-rows").text
     assert "alice" in browser.find_element(By.ID, "holder-rows").text
 
@@ -298,12 +309,37 @@ def test_search_finds_a_validator(browser, api):
     WebDriverWait(browser, 30).until(lambda _: "/validators/" in browser.current_url)
 
 
-def test_the_checkpoint_of_a_size_is_that_of_the_next_header(browser, api):
+def test_search_finds_a_listing(browser, api, links):
+    browser.get(api)
+    browser.find_element(By.NAME, "q").send_keys(f"{LISTING}\n")
+    WebDriverWait(browser, 30).until(lambda _: browser.current_url == api + links["/models/"])
+
+
+def test_a_search_for_a_case_says_where_to_find_it(browser, api):
+    browser.get(f"{api}/search?q=2027-114")
+    assert "open its register" in browser.find_element(By.ID, "cases").text
+
+
+def test_a_phone_shows_all_of_a_job_and_its_page_has_date_and_listing(browser, api):
+    with urllib.request.urlopen(api + "/v1/jobs") as response:
+        by_root, by_listing = json.load(response)["jobs"]
+    assert (by_root["listing"], by_listing["listing"]) == (None, LISTING)
+    emulate(browser, "setDeviceMetricsOverride", width=360, height=800, deviceScaleFactor=1, mobile=True)
+    browser.get(f"{api}/jobs")
+    cells = browser.find_elements(By.CSS_SELECTOR, "#job-rows tr:last-child td")
+    shown = {cell.get_attribute("data-heading"): cell.text for cell in cells if cell.rect["x"] + cell.rect["width"] < 360}
+    assert LISTING in shown["model"]
+    assert shown["client"] and shown["submitted"].endswith(" ago") and shown["cost"].endswith(" PAL")
+
+    browser.get(f"{api}/jobs/{by_listing['id']}")
+    date = time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(by_listing["inclusion_time_ms"] // 1000))
+    assert browser.find_element(By.ID, "submitted").text == date
+    assert LISTING in browser.find_element(By.ID, "subject").text
+
+
+def test_the_checkpoint_after_a_block_is_that_of_the_next_header(browser, api):
     with urllib.request.urlopen(api + "/v1/blocks/4") as response:
         signed = json.load(response)["history"]
-    browser.get(f"{api}/history")
-    browser.find_element(By.NAME, "size").send_keys("3\n")
-    assert WebDriverWait(browser, 30).until(lambda _: browser.find_element(By.ID, "requested")).text == signed
     browser.get(f"{api}/blocks/3")
     assert browser.find_element(By.ID, "checkpoint").text == signed
 

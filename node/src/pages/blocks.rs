@@ -6,13 +6,13 @@ use palisade_api::blocks::Block;
 use palisade_protocol::history::Checkpoint;
 use palisade_protocol::units::Height;
 
-use super::format::{Format as _, FullId, Id};
-use super::history;
+use super::checkpoint;
+use super::format::{Date, Format as _, FullId, Id};
 use super::names::Names;
 use super::table::{cell, fields, next_page_link, table};
 
-/// Renders one page of blocks, newest first.
-pub(crate) fn list(blocks: &[Block], names: &Names) -> Markup {
+/// Renders one page of blocks, newest first. `tip` is the height of the chain.
+pub(crate) fn list(blocks: &[Block], tip: Height, names: &Names) -> Markup {
     let rows = blocks.iter().map(|block| {
         [
             cell("height", block.height),
@@ -26,7 +26,11 @@ pub(crate) fn list(blocks: &[Block], names: &Names) -> Markup {
     // The next page continues below the last height shown; block 1 is the oldest.
     let after = blocks.last().map(|block| block.height).filter(|last| *last > Height(1));
     let empty = html! {
-        "No block yet: " code { "palisade status --why" } " says what the chain waits for."
+        @if tip == Height::ZERO {
+            "No block yet: " code { "palisade status --why" } " says what the chain waits for."
+        } @else {
+            "This node has no older blocks."
+        }
     };
     html! { section { (table("block-rows", rows, empty)) (next_page_link(after)) } }
 }
@@ -41,7 +45,7 @@ pub(crate) fn show(block: &Block, checkpoint: Option<Checkpoint>, names: &Names)
                 h2 { "Header" }
                 (fields(&[
                     cell("height", block.height),
-                    cell("time", block.time_ms),
+                    cell("time", Date(block.time_ms)),
                     cell("builder", names.validator(block.builder)),
                     cell("round", block.round.0),
                     cell("parent", Id(block.parent)),
@@ -55,10 +59,7 @@ pub(crate) fn show(block: &Block, checkpoint: Option<Checkpoint>, names: &Names)
             }
         }
         @if let Some(checkpoint) = checkpoint {
-            section {
-                h2 { a href="/history" { "Checkpoint after this block" } }
-                (history::checkpoint("checkpoint", checkpoint))
-            }
+            (checkpoint::section("Checkpoint after this block", checkpoint))
         }
         section {
             h2 { "Transactions" }
@@ -81,7 +82,14 @@ mod tests {
         let page = show(&block, None, &Names::default()).into_string();
         assert!(page.contains(&a.to_text()) && page.contains(&c.to_text()), "{page}");
         assert!(!page.contains("Missing") && page.contains("/tx/0000"), "{page}");
-        let list = |height| list(&[samples::block(height)], &Names::default()).into_string();
+        let list = |height| list(&[samples::block(height)], Height(9), &Names::default()).0;
         assert!(list(7).contains("?after=7") && !list(1).contains("?after"));
+    }
+
+    #[test]
+    fn the_end_of_a_pruned_chain_is_not_taken_for_a_halt() {
+        let empty = |tip| list(&[], Height(tip), &Names::default()).into_string();
+        assert!(empty(0).contains("No block yet"));
+        assert!(empty(9).contains("no older blocks"));
     }
 }

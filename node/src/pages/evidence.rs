@@ -1,4 +1,4 @@
-//! Explorer pages for slashes and for evidence of double signing.
+//! Tables of slashes and of evidence of double signing, and the page for one piece of evidence.
 
 use maud::{Markup, html};
 use palisade_api::evidence::{Evidence, EvidenceMessages, Slash};
@@ -7,14 +7,6 @@ use palisade_protocol::evidence::{Equivocation, EvidenceKind};
 use super::format::{Format as _, FullId, Text};
 use super::names::Names;
 use super::table::{cell, fields, table};
-
-/// Evidence and slashes of the whole chain, newest first.
-pub(crate) fn list(evidence: &[Evidence], slashes: &[Slash], names: &Names) -> Markup {
-    html! {
-        section { h2 { "Double signing" } (evidence_table(evidence.iter().rev(), names)) }
-        section { h2 { "Slashes" } (slash_table(slashes.iter().rev(), names)) }
-    }
-}
 
 pub(super) fn evidence_table<'a>(
     evidence: impl Iterator<Item = &'a Evidence>,
@@ -30,11 +22,7 @@ pub(super) fn evidence_table<'a>(
             cell("reporter", evidence.reporter),
         ]
     });
-    let empty = html! {
-        "None. On a local testnet " code { "palisade testnet byzantine mallory double-vote" }
-        " creates evidence."
-    };
-    table("evidence-rows", rows, empty)
+    table("evidence-rows", rows, "None.")
 }
 
 pub(super) fn slash_table<'a>(slashes: impl Iterator<Item = &'a Slash>, names: &Names) -> Markup {

@@ -41,12 +41,14 @@ pub(super) struct State(pub(super) &'static str);
 #[derive(Clone, Copy)]
 pub(super) struct Elapsed(pub(super) u64);
 
+/// A point in time as a date in UTC. A plain [`TimeMs`] is shown relative to now.
+pub(super) struct Date(pub(super) TimeMs);
+
 /// A link to the page of an id below a path. A long id is shortened.
 pub(super) struct Link<T>(pub(super) &'static str, pub(super) T);
 
 impl Format for str {
     fn format(&self) -> Markup {
-        // Escapes are written here already, so that they count for the size of a table.
         html! { (printable(self)) }
     }
 }
@@ -78,6 +80,18 @@ impl<T: Display> Format for Id<T> {
 impl<T: Display> Format for FullId<T> {
     fn format(&self) -> Markup {
         html! { p.full-id { code { (Text(&self.0).format()) } } }
+    }
+}
+
+impl Format for Date {
+    fn format(&self) -> Markup {
+        let time = rfc3339(self.0.0 / 1_000);
+        html! {
+            @match time.trim_end_matches('Z').split_once('T') {
+                Some((day, clock)) => time datetime=(time) { (day) " " span { (clock) " UTC" } },
+                None => (time),
+            }
+        }
     }
 }
 
@@ -138,7 +152,6 @@ macro_rules! formats {
 
 formats! {
     u8, u16, u32, u64, usize: NUMBER, |number| html! { (number) };
-    f64: NUMBER, |number| html! { (format_args!("{number:?}")) };
     Amount: NUMBER, |amount| html! { (format_pal(amount.0)) };
     Fuel: NUMBER, |fuel| html! { (grouped(fuel.0)) };
     ByteLen: NUMBER, |length| html! { span title={ (grouped(length.0)) " bytes" } { (size(length)) } };
@@ -173,7 +186,7 @@ pub(crate) fn shortened(id: &str) -> String {
 }
 
 /// A number with commas between its thousands.
-pub(super) fn grouped(number: u64) -> String {
+fn grouped(number: u64) -> String {
     match number {
         ..1_000 => number.to_string(),
         _ => format!("{},{:03}", grouped(number / 1_000), number % 1_000),
@@ -237,6 +250,10 @@ mod tests {
             (Fuel(12_003_040).format(), "12,003,040"),
             (ByteLen(999).format(), "<span title=\"999 bytes\">999 B</span>"),
             (ByteLen(28_190).format(), "<span title=\"28,190 bytes\">28.1 kB</span>"),
+            (
+                Date(TimeMs(1_790_000_000_999)).format(),
+                "<time datetime=\"2026-09-21T14:13:20Z\">2026-09-21 <span>14:13:20 UTC</span></time>",
+            ),
             (Id("ab12").format(), "<code>ab12</code>"),
             (State("active").format(), "<b class=\"active\">active</b>"),
             ("<i>\u{202e}".format(), "&lt;i&gt;\\u{202e}"),

@@ -10,7 +10,7 @@ use palisade_api::phases::format_seconds;
 use palisade_protocol::units::ByteLen;
 
 use super::chart::Meter;
-use super::format::{Elapsed, Format as _, FullId, Id, State};
+use super::format::{Date, Elapsed, Format as _, FullId, Id, State};
 use super::names::Names;
 use super::scale::Fraction;
 use super::table::{Cell, cell, fields, next_page_link, pruning_note, table, tile, tiles};
@@ -18,17 +18,7 @@ use super::timeline::{self, is_final_without_half, seat_state, tally, threshold}
 
 /// Renders one page of the job list, which has only jobs with the status `filter` if there is one.
 pub(crate) fn list(list: &JobList, filter: Option<JobStatus>, names: &Names) -> Markup {
-    let rows = list.jobs.iter().map(|job| {
-        [
-            cell("job", job.id),
-            cell("status", status(job)),
-            cell("model", names.model(job.model_root)),
-            cell("client", names.account(job.client)),
-            cell("submitted", job.inclusion_time_ms),
-            cell("duration", job.phases.as_ref().map(|phases| Elapsed(phases.total_ms()))),
-            cell("cost", job.cost),
-        ]
-    });
+    let rows = list.jobs.iter().map(|job| row(job, names));
     let empty = match (filter, list.after) {
         (None, _) => none_yet(),
         (Some(status), None) => html! { "No " (status) " job." },
@@ -53,8 +43,21 @@ pub(crate) fn list(list: &JobList, filter: Option<JobStatus>, names: &Names) -> 
     }
 }
 
+/// A job in a list.
+pub(super) fn row(job: &Job, names: &Names) -> [Cell; 7] {
+    [
+        cell("job", job.id),
+        cell("status", status(job)),
+        cell("model", names.model_of(job)),
+        cell("client", names.account(job.client)),
+        cell("submitted", job.inclusion_time_ms),
+        cell("duration", job.phases.as_ref().map(|phases| Elapsed(phases.total_ms()))),
+        cell("cost", job.cost),
+    ]
+}
+
 /// The status of a job, with the reason if it has failed.
-pub(super) fn status(job: &Job) -> Markup {
+fn status(job: &Job) -> Markup {
     html! {
         (State(job.status.name()).format())
         @if let Some(reason) = job.reason { " " small title=(reason.meaning()) { (reason) } }
@@ -76,7 +79,8 @@ pub(super) fn none_yet() -> Markup {
 pub(crate) fn show(job: &Job, events: &[Event], names: &Names) -> Markup {
     html! {
         (FullId(job.id).format())
-        (summary(job, names))
+        (summary(job))
+        section #subject { (subject(job, names)) }
         section #time { h2 { "Time" } (time(job)) }
         section {
             h2 { "Timeline" }
@@ -94,7 +98,7 @@ pub(crate) fn show(job: &Job, events: &[Event], names: &Names) -> Markup {
             @if job.contested { section { h2 { "Dispute" } (disagreement(job, names)) (answers(job)) } }
         }
         div.columns {
-            section #result { h2 { "Request and result" } (request_and_result(job, names)) }
+            section #result { h2 { "Request and result" } (request_and_result(job)) }
             section #escrow {
                 h2 { "Escrow" }
                 (fields(&[
@@ -146,7 +150,7 @@ fn proof(job: &Job) -> Markup {
             pre { "palisade proof fetch " (job.id) " --to proof.json" }
             p {
                 a href="/verify" { "Verify the file in your browser" } ", or with a "
-                a href="/history" { "checkpoint" } " from a node that you trust:"
+                a href="/#checkpoint" { "checkpoint" } " from a node that you trust:"
             }
             pre { "palisade verify proof.json --checkpoint URL --model MODEL" }
         } @else {
@@ -155,7 +159,7 @@ fn proof(job: &Job) -> Markup {
     }
 }
 
-fn summary(job: &Job, names: &Names) -> Markup {
+fn summary(job: &Job) -> Markup {
     let progress = html! {
         @if let Some(reason) = job.reason { (reason.meaning()) "; " }
         @if let Some(text) = &job.waiting_for { (text) "; " }
@@ -167,15 +171,30 @@ fn summary(job: &Job, names: &Names) -> Markup {
     let needed = html! { "threshold " (threshold(job).text()) };
     tiles(&[
         tile("status", "Status", status(job), progress),
-        tile("model", "Model", names.model(job.model_root), "a name is its uploader's claim"),
+        tile("submitted", "Submitted", Date(job.inclusion_time_ms), job.inclusion_time_ms.format()),
         tile("attested", "Attested stake", share, needed),
         tile("cost", "Cost", job.cost, html! { "of " (job.locked.format()) " locked" }),
     ])
 }
 
-fn request_and_result(job: &Job, names: &Names) -> Markup {
+/// Who has asked which model.
+fn subject(job: &Job, names: &Names) -> Markup {
+    let listing = match &job.listing {
+        Some(name) => name.format(),
+        None => html! { "none: the job has named the model by its root" },
+    };
+    let model = html! {
+        (names.model(job.model_root)) " " small { "a name is its uploader's claim" }
+    };
     fields(&[
         cell("client", names.account(job.client)),
+        cell("listing", listing),
+        cell("model", model),
+    ])
+}
+
+fn request_and_result(job: &Job) -> Markup {
+    fields(&[
         cell("input", Id(job.input)),
         cell("result root", job.answer.map(|answer| Id(answer.result_root))),
         cell("output", job.answer.map(|answer| ByteLen(answer.output_bytes.into()))),
@@ -306,7 +325,7 @@ mod tests {
     use palisade_api::jobs::{FailureReason, JobListSchema, Seat, SeatState};
     use palisade_api::validators::Validator;
     use palisade_protocol::job::DeclineReason;
-    use palisade_protocol::units::{Amount, Height};
+    use palisade_protocol::units::{Amount, Height, TimeMs};
 
     use super::*;
     use crate::pages::samples::{self, attested};
@@ -370,6 +389,14 @@ mod tests {
     }
 
     #[test]
+    fn a_job_shows_its_date_and_how_it_has_named_its_model() {
+        let job = Job { inclusion_time_ms: TimeMs(1_790_000_000_000), ..samples::job() };
+        assert_shows(&job, &[">2026-09-21 <span>14:13:20 UTC<", "named the model by its root"]);
+        let job = Job { listing: "audit.example/credit".parse().ok(), ..job };
+        assert_shows(&job, &[">audit.example/credit</bdi></dd>", "<bdi>&lt;i&gt;</bdi>"]);
+    }
+
+    #[test]
     fn a_displaced_job_shows_its_priority_fee_and_reason() {
         let job = Job {
             status: JobStatus::Failed,
@@ -393,9 +420,10 @@ mod tests {
         };
         let parts = [
             "more than half",
-            ">final</b></td><td class=\"n\">2</td><td class=\"n\">2 PAL<",
-            ">wrong</b></td><td class=\"n\">1</td><td class=\"n\">1 PAL<",
-            ">wrong</b></td><td><code class=\"id\" title=\"0909",
+            ">final</b></td><td class=\"n\" data-heading=\"seats\">2</td>",
+            "data-heading=\"stake\">2 PAL<",
+            ">wrong</b></td><td class=\"n\" data-heading=\"seats\">1</td>",
+            ">wrong</b></td><td data-heading=\"result\"><code class=\"id\" title=\"0909",
         ];
         assert_shows(&job, &parts);
         let job = Job { total_stake: Amount::pal(4), ..job };

@@ -1,15 +1,15 @@
-//! Explorer page for the members, and the models that they have listed.
+//! Explorer page for the members and their money.
 
 use maud::{Markup, html};
-use palisade_api::members::{Listing, ListingList, MemberList};
+use palisade_api::members::MemberList;
 use palisade_protocol::params::Access;
 
-use super::format::{Format as _, Text};
+use super::format::Format as _;
 use super::names::Names;
 use super::table::{cell, table};
 
-/// Renders all members, and one page of listings.
-pub(crate) fn list(members: &MemberList, listings: &ListingList, names: &Names) -> Markup {
+/// Renders all members.
+pub(crate) fn list(members: &MemberList, names: &Names) -> Markup {
     let member_rows = members.members.iter().map(|member| {
         let right = match (&member.right_ends, member.may_validate) {
             (Some(end), _) => html! { "yes, if it begins by " (end.format()) },
@@ -24,14 +24,6 @@ pub(crate) fn list(members: &MemberList, listings: &ListingList, names: &Names) 
             cell("wallets", member.wallets.len()),
         ]
     });
-    let listing_rows = listings.listings.iter().map(|listing| {
-        [
-            cell("listing", Text(&listing.name)),
-            cell("model", names.model(listing.model)),
-            cell("listed", listing.time_ms),
-            cell("jobs can name it", usability(listing)),
-        ]
-    });
     let access = match members.access {
         Access::Members => "Only members may validate, register models and submit jobs.",
         Access::Open => {
@@ -42,23 +34,6 @@ pub(crate) fn list(members: &MemberList, listings: &ListingList, names: &Names) 
         p.note #access { (access) }
         section { (table("member-rows", member_rows, "None.")) }
         @if members.access == Access::Members { (money(members)) }
-        section {
-            h2 { "Listed models" }
-            (table("listing-rows", listing_rows, "None."))
-            @if let Some(next) = &listings.next {
-                p.more { a href={ "?from=" (next.as_str()) } { "More" } }
-            }
-        }
-    }
-}
-
-const fn usability(listing: &Listing) -> &'static str {
-    if listing.suspended {
-        "no: suspended"
-    } else if listing.withdrawn {
-        "no: withdrawn"
-    } else {
-        "yes"
     }
 }
 

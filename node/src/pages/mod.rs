@@ -7,33 +7,33 @@
 //! Each subject has a submodule that builds its page bodies from [`table`]s, in which the type of a
 //! value selects its [`format`](mod@format). [`chart`] has the parts of the drawings.
 //!
-//! Monikers, model names and peers' agent strings are untrusted: `maud` escapes all text, [`page`]
+//! Monikers and the names of models are untrusted: `maud` escapes all text, [`page`]
 //! makes control characters visible, and [`names`] puts the id beside the name in a link.
+//!
+//! The explorer shows the chain. How one node is doing, with its peers and its sandbox, is a matter
+//! for its metrics.
 //!
 //! Pages work without JavaScript. After new blocks, `live.js` fetches the page again and updates
 //! the elements that have an HTML id.
 
 pub(crate) mod accounts;
 mod assets;
-pub(crate) mod audit;
 pub(crate) mod blocks;
 mod chart;
+mod checkpoint;
 pub(crate) mod docs;
 mod earnings;
 pub(crate) mod evidence;
 mod format;
 pub(crate) mod governance;
-pub(crate) mod history;
 pub(crate) mod jobs;
 pub(crate) mod members;
 pub(crate) mod models;
 mod names;
-pub(crate) mod network;
 mod overview;
 pub(crate) mod runbooks;
 #[cfg(test)]
 mod samples;
-pub(crate) mod sandbox;
 mod scale;
 pub(crate) mod search;
 mod table;
@@ -53,22 +53,17 @@ pub(crate) use names::Names;
 pub(crate) use overview::Overview;
 
 /// Path and label of each navigation link, and how the JSON sources of its pages begin.
-const NAVIGATION: [(&str, &str, &str); 14] = [
+const NAVIGATION: [(&str, &str, &str); 7] = [
     ("/", "Overview", "/v1/status"),
     ("/jobs", "Jobs", "/v1/jobs"),
     ("/models", "Models", "/v1/models"),
     ("/members", "Members", "/v1/members"),
     ("/validators", "Validators", "/v1/validators"),
-    ("/blocks", "Blocks", "/v1/blocks"),
-    ("/history", "History", "/v1/history"),
     ("/proposals", "Proposals", "/v1/proposals"),
-    ("/evidence", "Evidence", "/v1/evidence"),
-    ("/network", "Network", "/v1/network"),
-    ("/sandbox", "Sandbox", "/v1/sandbox"),
-    ("/audit", "Audit", "/v1/audit"),
-    ("/docs", "API", "/openapi.json"),
-    ("/verify", "Verify a proof", "/verify"),
+    ("/blocks", "Blocks", "/v1/blocks"),
 ];
+
+const SEARCH_PROMPT: &str = "Id, height, member or listing";
 
 /// The SVG path of the logo: four stakes.
 const LOGO: &str = "M0 22V8l2-4 2 4v14zM6 22V4l2-4 2 4v18zM12 22V4l2-4 2 4v18zM18 22V8l2-4 2 4v14z";
@@ -90,7 +85,10 @@ pub(crate) fn page(title: &str, source: &str, status: Option<&Status>, body: &Ma
             body {
                 (header(source, status))
                 main { h1 { (title) } (body) }
-                footer { a href=(source) { "This page in the API" } }
+                footer {
+                    a href=(source) { "This page in the API" } " "
+                    a href="/docs" { "All routes of the API" }
+                }
             }
         }
     };
@@ -117,8 +115,7 @@ fn header(source: &str, status: Option<&Status>) -> Markup {
                 }
             }
             form #search action="/search" role="search" {
-                input type="search" name="q" aria-label="Height, id, address or name"
-                    placeholder="Height, id, address or name";
+                input type="search" name="q" aria-label=(SEARCH_PROMPT) placeholder=(SEARCH_PROMPT);
                 button { "Search" }
             }
             nav {
@@ -126,6 +123,7 @@ fn header(source: &str, status: Option<&Status>) -> Markup {
                     @let current = source.starts_with(sources).then_some("true");
                     a href=(path) aria-current=[current] { (label) } " "
                 }
+                a.verify href="/verify" { "Verify a proof" }
             }
         }
     }

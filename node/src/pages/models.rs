@@ -1,9 +1,11 @@
-//! Explorer pages for the registry of models, and for the model files that this node stores.
+//! Explorer pages for listings, for the registry of models, and for the model files that this node
+//! stores.
 
 use maud::{Markup, html};
+use palisade_api::members::{Listing, ListingList};
 use palisade_api::models::{ModelDetails, ModelList};
 use palisade_api::registry::{DEPOSITS_SHOWN_MAX, ModelState, Registry, RegistryEntry};
-use palisade_protocol::units::{Amount, ByteLen};
+use palisade_protocol::units::{Amount, ByteLen, TimeMs};
 
 use super::chart::Meter;
 use super::format::{Format as _, FullId, Id, State, Text};
@@ -14,8 +16,13 @@ use super::table::{cell, fields, next_page_link, table, tile, tiles};
 const CLAIMS: &str =
     "A model's name and licence are its uploader's claims. Only its root identifies it.";
 
-/// Renders one page of the registry and of the models that this node stores.
-pub(crate) fn list(registry: &Registry, stored: &ModelList, names: &Names) -> Markup {
+/// Renders one page of the listings, of the registry and of the models that this node stores.
+pub(crate) fn list(
+    listings: &ListingList,
+    registry: &Registry,
+    stored: &ModelList,
+    names: &Names,
+) -> Markup {
     let entries = registry.models.iter().map(|entry| {
         [
             cell("model", names.model(entry.root)),
@@ -42,7 +49,13 @@ pub(crate) fn list(registry: &Registry, stored: &ModelList, names: &Names) -> Ma
     // Both lists are ordered by root, so the lower cursor skips no row of either.
     let after = registry.after.into_iter().chain(stored.after).min();
     html! {
-        p.note { (CLAIMS) }
+        section {
+            h2 { "Listings" }
+            (listing_table(&listings.listings, names))
+            @if let Some(next) = &listings.next {
+                p.more { a href={ "?from=" (next.as_str()) } { "More" } }
+            }
+        }
         section {
             h2 { "Registry" }
             p #registry {
@@ -50,9 +63,40 @@ pub(crate) fn list(registry: &Registry, stored: &ModelList, names: &Names) -> Ma
                 " (" (Fraction::of(used, max).text()) "). Fee and deposit rise as the registry fills."
             }
             (table("registry-rows", entries, empty))
+            p.note { (CLAIMS) }
         }
         section { h2 { "Stored on this node" } (table("model-rows", rows, "None.")) }
         (next_page_link(after))
+    }
+}
+
+fn listing_table(listings: &[Listing], names: &Names) -> Markup {
+    let rows = listings.iter().map(|listing| {
+        [
+            cell("listing", &listing.name),
+            cell("model", names.model(listing.model)),
+            cell("jobs can name it", usability(listing)),
+            cell("listed", listed_at(listing)),
+        ]
+    });
+    let empty = html! {
+        "None. A member lists a model under its own name with " code { "palisade model publish" } "."
+    };
+    table("listing-rows", rows, empty)
+}
+
+/// When a listing was made. One that a successor chain has inherited as suspended has no time.
+fn listed_at(listing: &Listing) -> Option<TimeMs> {
+    (listing.time_ms != TimeMs::ZERO).then_some(listing.time_ms)
+}
+
+const fn usability(listing: &Listing) -> &'static str {
+    if listing.suspended {
+        "no: suspended"
+    } else if listing.withdrawn {
+        "no: withdrawn"
+    } else {
+        "yes"
     }
 }
 
@@ -80,8 +124,13 @@ fn drop_time(entry: &RegistryEntry) -> Markup {
     }
 }
 
-/// Renders a model's deposits and holders, and its `details` if this node has its manifest.
-pub(crate) fn show(entry: &RegistryEntry, details: Option<&ModelDetails>, names: &Names) -> Markup {
+/// Renders a model's listings, deposits and holders, and its `details` if this node has its manifest.
+pub(crate) fn show(
+    entry: &RegistryEntry,
+    details: Option<&ModelDetails>,
+    listings: &[Listing],
+    names: &Names,
+) -> Markup {
     let holders = entry.holders.iter().map(|holder| {
         [cell("validator", names.validator(holder.validator)), cell("voting power", holder.power)]
     });
@@ -124,6 +173,7 @@ pub(crate) fn show(entry: &RegistryEntry, details: Option<&ModelDetails>, names:
             tile("dropped", "Dropped", drop_time(entry), condition),
             tile("size", "Size", size.map(ByteLen), ""),
         ]))
+        section { h2 { "Listings" } (listing_table(listings, names)) }
         section { h2 { "Deposits" } (table("deposit-rows", deposits, "None.")) }
         section { h2 { "Holders" } (table("holder-rows", holders, "None.")) }
         div #file {

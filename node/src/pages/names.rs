@@ -1,17 +1,18 @@
 //! Links to validators, accounts and models by their names.
 //!
 //! A moniker is chosen by its validator, and a model's name by its uploader. Neither is unique or
-//! verified, so a name never appears in a link without the shortened id. Only the name of a member has
-//! been confirmed, and only it gets the class `member`.
+//! verified, so a name never appears in a link without the shortened id. Only the names of members and
+//! of their listings have been confirmed, and only they get the class `member`.
 
 use std::collections::BTreeMap;
 
 use maud::{Markup, html};
+use palisade_api::jobs::Job;
 use palisade_api::members::MemberList;
 use palisade_api::models::Model;
 use palisade_api::validators::Validator;
 use palisade_protocol::digest::{Address, Digest, ValidatorId};
-use palisade_protocol::names::MemberName;
+use palisade_protocol::names::{ListingName, MemberName};
 
 use super::format::{Format, shortened};
 
@@ -41,10 +42,6 @@ impl Names {
         self
     }
 
-    pub(super) fn label(&self, id: ValidatorId) -> Option<String> {
-        self.validators.get(&id).map(Validator::label)
-    }
-
     pub(super) fn validator(&self, id: ValidatorId) -> Markup {
         let unnamed = || link("/validators/", &id.to_text(), None);
         self.validators.get(&id).map_or_else(unnamed, validator_link)
@@ -63,11 +60,25 @@ impl Names {
     pub(super) fn model(&self, root: Digest) -> Markup {
         model_link(root, self.models.get(&root).map(String::as_str))
     }
+
+    /// The model of a job, by the name that the job has used if that was a listing.
+    pub(super) fn model_of(&self, job: &Job) -> Markup {
+        match &job.listing {
+            Some(listing) => link("/models/", &job.model_root.to_string(), Some(listing.format())),
+            None => self.model(job.model_root),
+        }
+    }
 }
 
 impl Format for MemberName {
     fn format(&self) -> Markup {
         html! { bdi.member title="a member of this chain" { (self.as_str()) } }
+    }
+}
+
+impl Format for ListingName {
+    fn format(&self) -> Markup {
+        html! { bdi.member title="listed by this member" { (self.as_str()) } }
     }
 }
 
@@ -133,6 +144,16 @@ mod tests {
                 "{link}"
             );
         }
+    }
+
+    #[test]
+    fn a_models_name_cannot_pose_as_a_listing() {
+        let name = "audit.example/credit";
+        let names = Names::new(&[], &[samples::model(0, name)]);
+        let by_root = names.model_of(&samples::job()).into_string();
+        assert!(by_root.contains(&format!("<bdi>{name}<")), "{by_root}");
+        let listed = names.model_of(&Job { listing: name.parse().ok(), ..samples::job() });
+        assert!(listed.0.contains("class=\"member\""), "{listed:?}");
     }
 
     #[test]

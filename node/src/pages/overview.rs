@@ -1,4 +1,4 @@
-//! The explorer's start page: block production, jobs, earnings, and this node's failed checks.
+//! The explorer's start page: the latest jobs, earnings, the newest checkpoint, and this node's failed checks.
 
 use std::collections::BTreeMap;
 
@@ -9,13 +9,12 @@ use palisade_api::evidence::Slash;
 use palisade_api::jobs::Job;
 use palisade_api::status::Status;
 use palisade_api::validators::Validator;
-use palisade_protocol::units::{Amount, Height};
+use palisade_protocol::units::Amount;
 
-use super::chart::per_block;
 use super::format::{Format as _, Id};
 use super::names::Names;
 use super::table::{cell, fields, table, tile, tiles};
-use super::{earnings, history, jobs};
+use super::{checkpoint, earnings, jobs};
 
 /// Number of rows in the table of jobs and in the chart of earnings.
 const ROWS_MAX: usize = 6;
@@ -37,25 +36,17 @@ pub(crate) struct Overview<'a> {
 impl Overview<'_> {
     /// Renders the page body.
     pub(crate) fn show(&self) -> Markup {
-        let Self { status, blocks, validators, names, .. } = *self;
-        let intervals = intervals_ms(blocks);
+        let Self { status, validators, names, .. } = *self;
         html! {
             div #slash-banner role="status" { (self.last_slash()) }
-            (self.summary(&intervals))
-            div #charts {
-                (per_block("Block interval", "in ms", &intervals))
-                (per_block("Transactions", "per block", &counts(blocks, |block| block.txs.len())))
-            }
+            (self.summary())
+            section { h2 { a href="/jobs" { "Latest jobs" } } (self.latest_jobs()) }
             div.columns {
-                section { h2 { a href="/jobs" { "Latest jobs" } } (self.latest_jobs()) }
                 section {
                     h2 { a href="/validators" { "Earnings per validator" } }
                     (earnings::chart(validators, ROWS_MAX))
                 }
-            }
-            section {
-                h2 { a href="/history" { "Newest checkpoint" } }
-                (history::checkpoint("checkpoint", status.checkpoint))
+                (checkpoint::section("Newest checkpoint", status.checkpoint))
             }
             section.this-node {
                 h2 { "This node" }
@@ -70,11 +61,10 @@ impl Overview<'_> {
         }
     }
 
-    /// The tile "Finality" shows the median time between recent blocks, because a block is final as
-    /// soon as it is committed.
-    fn summary(&self, intervals: &[(Height, u64)]) -> Markup {
+    fn summary(&self) -> Markup {
         let Self { validators, jobs, .. } = *self;
-        let finality = median(intervals).map_or_else(|| "no block yet".to_owned(), format_duration);
+        let interval = median_interval_ms(self.blocks)
+            .map_or_else(|| "no block yet".to_owned(), format_duration);
         let states = count_states(validators.iter().map(|row| row.state.name()));
         let sum = |stake: fn(&Validator) -> Amount| {
             validators.iter().map(stake).fold(Amount::ZERO, Amount::saturating_add)
@@ -93,7 +83,7 @@ impl Overview<'_> {
             None => format!("of {} registered", validators.len()),
         };
         tiles(&[
-            tile("finality", "Finality", finality, "median time between blocks"),
+            tile("block-interval", "Time between blocks", interval, "median of recent blocks"),
             tile("jobs", "Jobs", job_states, job_note),
             tile("validators", "Validators", states, validators_note),
             tile("stake", "Voting power", sum(|row| row.power), bonded),
@@ -101,14 +91,7 @@ impl Overview<'_> {
     }
 
     fn latest_jobs(&self) -> Markup {
-        let rows = self.jobs.iter().take(ROWS_MAX).map(|job| {
-            [
-                cell("job", job.id),
-                cell("model", self.names.model(job.model_root)),
-                cell("status", jobs::status(job)),
-                cell("submitted", job.inclusion_time_ms),
-            ]
-        });
+        let rows = self.jobs.iter().take(ROWS_MAX).map(|job| jobs::row(job, self.names));
         table("job-rows", rows, jobs::none_yet())
     }
 
@@ -140,22 +123,12 @@ impl Overview<'_> {
     }
 }
 
-/// The time in milliseconds from its parent to each block, oldest first.
-fn intervals_ms(blocks: &[Block]) -> Vec<(Height, u64)> {
-    let pairs = blocks.windows(2).rev();
-    pairs.map(|pair| (pair[0].height, pair[0].time_ms.saturating_sub(pair[1].time_ms).0)).collect()
-}
-
-fn median(values: &[(Height, u64)]) -> Option<u64> {
-    let mut sorted: Vec<u64> = values.iter().map(|(_, value)| *value).collect();
+/// The median time between consecutive `blocks`, which are ordered newest first.
+fn median_interval_ms(blocks: &[Block]) -> Option<u64> {
+    let interval = |pair: &[Block]| pair[0].time_ms.saturating_sub(pair[1].time_ms).0;
+    let mut sorted: Vec<u64> = blocks.windows(2).map(interval).collect();
     sorted.sort_unstable();
     sorted.get(sorted.len() / 2).copied()
-}
-
-/// A count for each block, oldest first.
-fn counts(blocks: &[Block], count: fn(&Block) -> usize) -> Vec<(Height, u64)> {
-    let point = |block: &Block| (block.height, u64::try_from(count(block)).unwrap_or(u64::MAX));
-    blocks.iter().rev().map(point).collect()
 }
 
 /// How often each state occurs, such as `3 active, 1 jailed`.
@@ -172,7 +145,7 @@ fn count_states(states: impl Iterator<Item = &'static str>) -> String {
 mod tests {
     use palisade_api::evidence::Offence;
     use palisade_api::validators::ValidatorState::{Active, Jailed};
-    use palisade_protocol::units::TimeMs;
+    use palisade_protocol::units::{Height, TimeMs};
 
     use super::*;
     use crate::pages::samples;
@@ -200,12 +173,11 @@ mod tests {
         };
         let page = overview.show().into_string();
         for part in [
-            "id=\"finality\">1.0 s<",
+            "Time between blocks</dt><dd id=\"block-interval\">1.0 s<",
             "id=\"validators\">2 active, 1 jailed<",
             "id=\"jobs\">1 succeeded</dd><dd class=\"note\">of the last 1<",
             "<bdi>mallory</bdi>",
             "<bdi>digits</bdi> <code>00000000…<",
-            ": 1,000<",
             "lost 50 PAL for double_vote at height <a href=\"/blocks/7\">",
             "&lt;b&gt;",
             ">peers<",

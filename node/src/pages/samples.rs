@@ -102,6 +102,7 @@ pub(super) fn job() -> Job {
         total_stake: Amount::ZERO,
         engine: 2,
         model_root: Digest::ZERO,
+        listing: None,
         input: Digest::ZERO,
         fuel_limit: Fuel::ZERO,
         lane: palisade_protocol::params::Lane::Short,

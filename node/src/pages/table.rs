@@ -4,11 +4,15 @@ use std::fmt::Display;
 
 use maud::{Markup, Render, html};
 use palisade_api::txs::Heights;
+use palisade_protocol::limits::MEMBERS_MAX;
 
 use super::format::Format;
 
-/// Maximum size of the rows of a table, so that a page with three of them stays below 100 kB.
-const ROWS_BYTES_MAX: usize = 30 << 10;
+/// Maximum number of rows of a table. All members and all validators fit, and so does any page of a
+/// list of the API.
+const ROWS_MAX: usize = MEMBERS_MAX;
+/// The most columns that fit side by side on a phone.
+const NARROW_COLUMNS_MAX: usize = 3;
 
 /// A formatted value with the heading of its column or field.
 pub(super) struct Cell {
@@ -23,8 +27,8 @@ pub(super) fn cell<T: Format>(heading: &'static str, value: T) -> Cell {
 }
 
 /// Renders a table with the HTML id `id`, or the message `empty` if there are no rows. Rows beyond
-/// [`ROWS_BYTES_MAX`] are replaced by their count. A table that is wider than the page scrolls
-/// horizontally.
+/// [`ROWS_MAX`] are replaced by their count. On a narrow screen, the style sheet shows each row of
+/// a wide table as a card, in which every value has its heading.
 pub(super) fn table<const COLUMNS: usize>(
     id: &'static str,
     rows: impl Iterator<Item = [Cell; COLUMNS]>,
@@ -35,19 +39,23 @@ pub(super) fn table<const COLUMNS: usize>(
         return html! { div id=(id) { p { (empty) } } };
     };
     let head = html! { tr { @for cell in first { th class=[cell.class] { (cell.heading) } } } };
-    let (mut shown, mut bytes, mut hidden) = (Vec::new(), 0, 0);
-    while let Some(cells) = rows.next() {
-        let row = html! { tr { @for cell in cells { td class=[cell.class] { (cell.html) } } } };
-        bytes += row.0.len();
-        if bytes > ROWS_BYTES_MAX {
-            hidden = 1 + rows.count();
-            break;
-        }
-        shown.push(row);
-    }
+    let is_wide = COLUMNS > NARROW_COLUMNS_MAX;
     html! {
         div.scroll id=(id) tabindex="0" {
-            table { thead { (head) } tbody { @for row in shown { (row) } } }
+            table class=[is_wide.then_some("wide")] {
+                thead { (head) }
+                tbody {
+                    @for cells in rows.by_ref().take(ROWS_MAX) {
+                        tr {
+                            @for cell in cells {
+                                @let heading = is_wide.then_some(cell.heading);
+                                td class=[cell.class] data-heading=[heading] { (cell.html) }
+                            }
+                        }
+                    }
+                }
+            }
+            @let hidden = rows.count();
             @if hidden > 0 { p { (hidden) " more are in the JSON document." } }
         }
     }
@@ -68,8 +76,7 @@ pub(super) fn tile(id: &str, heading: &str, value: impl Format, note: impl Rende
     html! { div { dt { (heading) } dd id=(id) { (value.format()) } dd.note { (note) } } }
 }
 
-/// A link to the next page of a list, unless this is the last. That page starts after the last row
-/// of the JSON document, so rows that [`table`] leaves out appear only there.
+/// A link to the next page of a list, unless this is the last.
 pub(super) fn next_page_link(after: Option<impl Display>) -> Markup {
     html! { @if let Some(after) = after { p.more { a href={ "?after=" (after) } { "More" } } } }
 }
@@ -95,15 +102,13 @@ mod tests {
     #[test]
     fn long_tables_are_cut() {
         let render = |count| {
-            let rows = (0..count).map(|_| [cell("moniker", "<\x1b".repeat(16))]);
+            let rows = (0..count).map(|index: usize| [cell("index", index)]);
             table("rows", rows, "None").into_string()
         };
         assert_eq!(render(0), "<div id=\"rows\"><p>None</p></div>");
-        assert!(!render(10).contains("more are"));
-        let long = palisade_api::printable(&render(1_000));
-        assert!(long.len() < 32_000, "{}", long.len());
-        let shown = long.matches("<td").count();
-        let more = format!("<p>{} more are", 1_000 - shown);
-        assert!(shown > 100 && long.contains(&more), "{shown}");
+        assert!(!render(ROWS_MAX).contains("more are"));
+        let long = render(ROWS_MAX + 7);
+        assert_eq!(long.matches("<td").count(), ROWS_MAX);
+        assert!(long.contains("<p>7 more are"), "{long}");
     }
 }

@@ -5,6 +5,7 @@ use std::cmp::Reverse;
 
 use maud::{Markup, html};
 use palisade_api::evidence::{Evidence, Slash};
+use palisade_api::models::Model;
 use palisade_api::validators::{Joining, Validator, ValidatorDetails, ValidatorState};
 use palisade_protocol::units::{Amount, ByteLen};
 
@@ -19,8 +20,9 @@ use super::table::{cell, fields, table, tile, tiles};
 /// Number of validators in the chart of earnings.
 const EARNERS_MAX: usize = 20;
 
-/// Renders all validators, largest stake first.
-pub(crate) fn list(validators: &[Validator]) -> Markup {
+/// Renders all validators, largest stake first, and their offences.
+pub(crate) fn list(validators: &[Validator], evidence: &[Evidence], slashes: &[Slash]) -> Markup {
+    let names = Names::new(validators, &[]);
     let mut sorted: Vec<&Validator> = validators.iter().collect();
     sorted.sort_by_key(|validator| Reverse(validator.stake));
     let total = validators.iter().map(|row| row.power).fold(Amount::ZERO, Amount::saturating_add);
@@ -41,6 +43,8 @@ pub(crate) fn list(validators: &[Validator]) -> Markup {
     html! {
         section { (table("validator-rows", rows, "None.")) }
         section { h2 { "Earnings per validator" } (earnings::chart(validators, EARNERS_MAX)) }
+        section { h2 { "Slashes" } (slash_table(slashes.iter().rev(), &names)) }
+        section { h2 { "Double signing" } (evidence_table(evidence.iter().rev(), &names)) }
     }
 }
 
@@ -70,15 +74,17 @@ fn joining(progress: &Joining, names: &Names) -> Markup {
 }
 
 /// Renders one validator. `votes` is `None` if it is not in the set, or if this node cannot
-/// tell. `evidence` and `slashes` cover all validators and are filtered here.
+/// tell. `evidence` and `slashes` cover all validators and are filtered here. `models` are those
+/// that would stop if it joined.
 pub(crate) fn show(
     details: &ValidatorDetails,
     votes: Option<bool>,
     evidence: &[Evidence],
     slashes: &[Slash],
+    models: &[Model],
 ) -> Markup {
     let validator = &details.validator;
-    let names = Names::new(std::slice::from_ref(validator), &[]);
+    let names = Names::new(std::slice::from_ref(validator), models);
     let unbonding = details.unbonding.iter();
     let unbonding =
         unbonding.map(|row| [cell("amount", row.amount), cell("matures", row.matures.0)]);
@@ -90,8 +96,8 @@ pub(crate) fn show(
             cell("held until", slash.until.0),
         ]
     });
-    let slashes = slashes.iter().filter(|slash| slash.validator == validator.id);
-    let evidence = evidence.iter().filter(|evidence| evidence.validator == validator.id);
+    let slashes = slashes.iter().rev().filter(|slash| slash.validator == validator.id);
+    let evidence = evidence.iter().rev().filter(|evidence| evidence.validator == validator.id);
     html! {
         (FullId(validator.id.to_text()).format())
         (summary(validator))
@@ -103,7 +109,7 @@ pub(crate) fn show(
             section { h2 { "Held slashes" } (table("held-slashes", held, "None.")) }
         }
         section { h2 { "Slashes" } (slash_table(slashes, &names)) }
-        section { h2 { "Evidence" } (evidence_table(evidence, &names)) }
+        section { h2 { "Double signing" } (evidence_table(evidence, &names)) }
     }
 }
 
@@ -179,6 +185,7 @@ mod tests {
     use palisade_api::validators::{HeldSlash, ValidatorDetailsSchema};
     use palisade_protocol::digest::{Digest, JobId};
     use palisade_protocol::events::Availability;
+    use palisade_protocol::limits::VALIDATORS_MAX;
     use palisade_protocol::units::Height;
 
     use super::*;
@@ -197,11 +204,11 @@ mod tests {
             held_slashes: vec![slash],
             ..samples::validator(1)
         };
-        let page = list(std::slice::from_ref(&validator)).into_string();
+        let page = list(std::slice::from_ref(&validator), &[], &[]).into_string();
         assert!(page.contains(">silent<") && page.contains(">5 PAL<"), "{page}");
         let details =
             ValidatorDetails { schema: ValidatorDetailsSchema, validator, unbonding: Vec::new() };
-        let page = show(&details, None, &[], &[]).into_string();
+        let page = show(&details, None, &[], &[], &[]).into_string();
         for part in [">silent<", ">false_seal<", "/jobs/0000", ">5 PAL<", ">700<"] {
             assert!(page.contains(part), "{part}: {page}");
         }
@@ -219,10 +226,18 @@ mod tests {
         let validator = Validator { joining: Some(joining), ..samples::validator(1) };
         let details =
             ValidatorDetails { schema: ValidatorDetailsSchema, validator, unbonding: Vec::new() };
-        let page = show(&details, None, &[], &[]).into_string();
-        for part in ["It holds 1 of 3", ">30 B<", "no longer be ready: <a", "/models/0707"] {
+        let page = show(&details, None, &[], &[], &[samples::model(7, "large")]).into_string();
+        for part in ["It holds 1 of 3", ">30 B<", "no longer be ready: <a", "<bdi>large<"] {
             assert!(page.contains(part), "{part}: {page}");
         }
+    }
+
+    #[test]
+    fn the_largest_validator_set_is_listed_in_full() {
+        let member = format!("{}.example", "m".repeat(55)).parse().ok();
+        let validators = vec![Validator { member, ..samples::validator(1) }; VALIDATORS_MAX];
+        let page = list(&validators, &[], &[]).into_string();
+        assert_eq!(page.matches("<tr><td").count(), VALIDATORS_MAX);
     }
 
     /// Goal: a moniker cannot change anything else on the page.
@@ -235,7 +250,7 @@ mod tests {
         };
         let [a, b] =
             [1, 2].map(|id| format!("/validators/{}", samples::validator_id(id).to_text()));
-        let page = list(&[row(1, 5), row(2, 30)]).into_string();
+        let page = list(&[row(1, 5), row(2, 30)], &[], &[]).into_string();
         let escaped = "&lt;img src=x onerror=alert(1)&gt;";
         // Each validator is in the table and in the chart of earnings.
         assert_eq!((page.matches(escaped).count(), page.contains("<img")), (4, false));
@@ -247,7 +262,7 @@ mod tests {
             unbonding: Vec::new(),
         };
         let evidence = [1, 2].map(samples::evidence);
-        let page = show(&details, Some(false), &evidence, &[]).into_string();
+        let page = show(&details, Some(false), &evidence, &[], &[]).into_string();
         assert!(page.contains("It does not vote.") && page.contains(escaped), "{page}");
         assert!(page.contains(&a) && !page.contains(&b), "{page}");
     }

@@ -29,24 +29,18 @@ const ESCAPED: &str = "&lt;img src=x onerror=alert(1)&gt;";
 const PEER_ID: &str = "16Uiu2HAm";
 
 /// Ids of elements that each page without parameters has. Scripts and browser tests rely on them.
-const ELEMENT_IDS: [(&str, &str); 18] = [
-    ("/", "height finality validators jobs slash-banner health charts job-rows earnings"),
-    ("/members", "access member-rows listing-rows"),
-    ("/validators", "validator-rows earnings"),
+const ELEMENT_IDS: [(&str, &str); 12] = [
+    ("/", "height finality validators jobs slash-banner health job-rows earnings checkpoint"),
+    ("/members", "access member-rows"),
+    ("/validators", "validator-rows earnings slash-rows evidence-rows"),
     ("/proposals", "proposal-rows"),
     ("/blocks", "block-rows"),
-    ("/history", "checkpoint by-size missing-tiles"),
     ("/jobs", "job-rows"),
-    ("/evidence", "evidence-rows slash-rows"),
-    ("/network", "graph peer-rows"),
-    ("/peers", "graph peer-rows"),
-    ("/sandbox", "kill-rows"),
-    ("/audit", "audit-rows verify verdict"),
-    ("/models", "registry registry-rows model-rows"),
+    ("/models", "listing-rows registry registry-rows model-rows"),
     ("/docs", "search routes"),
     ("/runbooks", "incident-response halted jobs-failing"),
     ("/search", "search"),
-    ("/search?q=%3Cb%3Enothing", "search results"),
+    ("/search?q=%3Cb%3Enothing", "search results cases"),
     ("/blocks/1", "signatures transactions"),
 ];
 

@@ -144,6 +144,7 @@ fn api_job(state: &State, id: &JobId, head: &JobHead, spec: &JobSpec) -> Job {
         total_stake: head.total_stake,
         engine: spec.engine,
         model_root: spec.model_root(),
+        listing: spec.listing.clone(),
         input: spec.input_root(),
         fuel_limit: spec.fuel_limit,
         lane: head.lane,

@@ -4,13 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use palisade_api::id_prefix::{IdRange, LISTED_MAX};
 use palisade_api::models::{Model, ModelDetails, ModelList, ModelListSchema};
 use palisade_api::{ErrorCode, Problem};
-use palisade_onnx_format::begins_like_model;
 use palisade_protocol::codec::decode_canonical;
 use palisade_protocol::digest::Digest;
-use palisade_protocol::manifest::{ModelKind, ModelManifest};
+use palisade_protocol::manifest::ModelManifest;
 use palisade_storage::blobs::{BlobClass, BlobStore};
 
 use crate::panic::run_blocking;
@@ -20,41 +18,26 @@ use crate::server::request::ApiRequest;
 /// Maximum number of cached summaries, because anybody may upload models. A full cache is cleared.
 const SUMMARIES_MAX: usize = 4_096;
 
-/// Cache of the rows of the list of models. A client can upload any file with a model's manifest;
-/// such a file has no row, and jobs for it end as `engine_refused`.
+/// Cache of the rows of the list of models, because the manifest of a large model has megabytes.
+///
+/// A row repeats what its manifest claims. Only the sandbox reads a model's file, so a file that is
+/// no model has a row too, and jobs for it end as `engine_refused`.
 #[derive(Debug, Default)]
-pub(crate) struct ModelSummaries(Mutex<BTreeMap<Digest, Option<Model>>>);
+pub(crate) struct ModelSummaries(Mutex<BTreeMap<Digest, Model>>);
 
 impl ModelSummaries {
-    /// The models that match an id prefix, for the search. Only the first [`LISTED_MAX`] matches
-    /// are considered. Blocks.
-    pub(super) fn stored_in(&self, range: &IdRange, blobs: &BlobStore) -> Vec<Digest> {
-        let mut roots = blobs.models(Bound::Included(range.first), LISTED_MAX);
-        roots.retain(|root| range.contains(root) && self.get(*root, blobs).is_some());
-        roots
-    }
-
     fn get(&self, root: Digest, blobs: &BlobStore) -> Option<Model> {
         let lock_cache = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(cached) = lock_cache().get(&root) {
-            return cached.clone();
+            return Some(cached.clone());
         }
-        let model = manifest(blobs, root)?;
-        let is_model = match model.kind {
-            ModelKind::Onnx => {
-                let start = blobs.chunk(BlobClass::Model, root, 0).ok()?;
-                begins_like_model(&start.bytes, start.size)
-            }
-            // A probe tests the sandbox. Its file is only the name of an attack to try.
-            ModelKind::Probe => true,
-        };
-        let summary = is_model.then(|| Model::from(&model));
+        let summary = Model::from(&manifest(blobs, root)?);
         let mut cache = lock_cache();
         if cache.len() >= SUMMARIES_MAX {
             cache.clear();
         }
         cache.insert(root, summary.clone());
-        summary
+        Some(summary)
     }
 }
 

@@ -11,13 +11,13 @@ use palisade_api::models::Model;
 use palisade_api::{ErrorCode, Problem};
 
 use super::{
-    accounts, audit, blocks, chain, evidence, governance, jobs, members, models, network, registry,
-    sandbox, search, txs, validators,
+    accounts, blocks, chain, evidence, governance, jobs, members, models, registry, search, txs,
+    validators,
 };
 use crate::pages::{self, Asset, Names, Overview, shortened};
 use crate::server::api_state::ApiState;
 use crate::server::health::checks::run_checks;
-use crate::server::request::{ApiRequest, parse_query};
+use crate::server::request::ApiRequest;
 use crate::server::response::{ApiResponse, ApiResult};
 
 /// Renders a page with the status of the chain in its header. `source` is the API path of the JSON
@@ -55,30 +55,32 @@ pub(crate) async fn overview(shared: Arc<ApiState>, request: ApiRequest) -> ApiR
     let blocks = blocks::list(shared.clone(), request.clone()).await?.blocks;
     let validators = validators::list(&shared, &request)?.validators;
     let jobs = jobs::list(shared.clone(), request.clone()).await?.jobs;
-    let models = models_of(&shared, &jobs).await;
+    let names = Names::new(&validators, &models_of(&shared, &jobs).await);
+    let names = names.with_members(&members::list(&shared, &request)?);
     let body = Overview {
         status: &status,
         blocks: &blocks,
         validators: &validators,
         jobs: &jobs,
         slashes: &evidence::slashes(&shared, &request)?.slashes,
-        names: &Names::new(&validators, &models),
+        names: &names,
     }
     .show();
     Ok(ApiResponse::Page(pages::page("Overview", "/v1/status", Some(&status), &body)))
 }
 
-/// `GET /members`: all members, and the page of listings that begins at `?from`.
 pub(crate) async fn member_list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
-    let (list, listings) =
-        (members::list(&shared, &request)?, members::listings(&shared, &request)?);
-    let body = pages::members::list(&list, &listings, &validator_names(&shared, &request)?);
-    page_with_source(&shared, &request, "Members", "/v1/members", &body)
+    let list = members::list(&shared, &request)?;
+    let body = pages::members::list(&list, &validator_names(&shared, &request)?);
+    page(&shared, &request, "Members", &body)
 }
 
 pub(crate) async fn validator_list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let list = validators::list(&shared, &request)?;
-    page(&shared, &request, "Validators", &pages::validators::list(&list.validators))
+    let evidence = evidence::list(&shared, &request)?.evidence;
+    let slashes = evidence::slashes(&shared, &request)?.slashes;
+    let body = pages::validators::list(&list.validators, &evidence, &slashes);
+    page(&shared, &request, "Validators", &body)
 }
 
 pub(crate) async fn validator(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
@@ -87,7 +89,10 @@ pub(crate) async fn validator(shared: Arc<ApiState>, request: ApiRequest) -> Api
     let votes = presence.and_then(|it| it.votes(&details.validator.id));
     let evidence = evidence::list(&shared, &request)?.evidence;
     let slashes = evidence::slashes(&shared, &request)?.slashes;
-    let body = pages::validators::show(&details, votes, &evidence, &slashes);
+    let stopped = details.validator.joining.iter().flat_map(|joining| &joining.models_stopped);
+    let stopped = stopped.copied().collect();
+    let models = models::summaries(shared.clone(), stopped).await;
+    let body = pages::validators::show(&details, votes, &evidence, &slashes, &models);
     page(&shared, &request, &format!("Validator {}", details.validator.label()), &body)
 }
 
@@ -109,7 +114,8 @@ pub(crate) async fn proposal(shared: Arc<ApiState>, request: ApiRequest) -> ApiR
 pub(crate) async fn block_list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let list = blocks::list(shared.clone(), request.clone()).await?;
     let names = validator_names(&shared, &request)?;
-    page(&shared, &request, "Blocks", &pages::blocks::list(&list.blocks, &names))
+    let body = pages::blocks::list(&list.blocks, shared.snapshot().height, &names);
+    page(&shared, &request, "Blocks", &body)
 }
 
 pub(crate) async fn block(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
@@ -121,20 +127,6 @@ pub(crate) async fn block(shared: Arc<ApiState>, request: ApiRequest) -> ApiResu
     let checkpoint = shared.history.checkpoint(block.history.size.saturating_add(1)).await.ok();
     let body = pages::blocks::show(&block, checkpoint, &validator_names(&shared, &request)?);
     page(&shared, &request, &format!("Block {}", block.height), &body)
-}
-
-/// `GET /history`: the newest checkpoint, and that of `?size`.
-pub(crate) async fn history(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
-    let mut source = "/v1/history/checkpoint".to_owned();
-    let mut requested = None;
-    if request.query.contains_key("size") {
-        let size = request.required_number("size")?;
-        source = format!("{source}?size={size}");
-        requested = Some(shared.history.checkpoint(size).await);
-    }
-    let status = chain::status(&shared, &request)?;
-    let body = pages::history::show(&status, requested.as_ref());
-    Ok(ApiResponse::Page(pages::page("History", &source, Some(&status), &body)))
 }
 
 /// `GET /verify`: the page that verifies a proof against this node's checkpoint.
@@ -166,13 +158,6 @@ pub(crate) async fn job(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult
     page(&shared, &request, &title, &pages::jobs::show(&job, &events, &names))
 }
 
-pub(crate) async fn evidence_list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
-    let evidence = evidence::list(&shared, &request)?.evidence;
-    let slashes = evidence::slashes(&shared, &request)?.slashes;
-    let names = validator_names(&shared, &request)?;
-    page(&shared, &request, "Evidence", &pages::evidence::list(&evidence, &slashes, &names))
-}
-
 pub(crate) async fn evidence_item(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let evidence = evidence::show(&shared, &request)?.evidence;
     // The block that contains the two conflicting messages may have been pruned.
@@ -182,55 +167,33 @@ pub(crate) async fn evidence_item(shared: Arc<ApiState>, request: ApiRequest) ->
     page(&shared, &request, "Evidence", &body)
 }
 
-pub(crate) async fn peers(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
-    let network = network::network(&shared, &request)?;
-    let peers = network::peers(&shared, &request)?;
-    let names = validator_names(&shared, &request)?;
-    page(&shared, &request, "Network", &pages::network::show(&network, &peers, &names))
-}
-
-pub(crate) async fn sandbox_runs(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
-    let sandbox = sandbox::sandbox(&shared, &request)?;
-    page(&shared, &request, "Sandbox", &pages::sandbox::show(&sandbox))
-}
-
-/// `GET /audit`: the newest records, or those before the index `?before`.
-pub(crate) async fn audit_log(shared: Arc<ApiState>, mut request: ApiRequest) -> ApiResult {
-    let log = audit::checkpoint(&shared, &request)?;
-    let before = request.query_number("before", log.records)?.min(log.records);
-    let query = audit::query_before(before, request.page_limit()?);
-    request.query = parse_query(&query)?;
-    let records = audit::records(shared.clone(), request.clone()).await?.records;
-    let source = format!("/v1/audit/records?{query}");
-    page_with_source(
-        &shared,
-        &request,
-        "Audit log",
-        &source,
-        &pages::audit::show(&records, log.gaps),
-    )
-}
-
+/// `GET /models`: the listings that begin at `?from`, and the models after the root `?after`.
 pub(crate) async fn model_list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let list = models::list(shared.clone(), request.clone()).await?;
     let registry = registry::list(&shared, &request)?;
-    let roots = registry.models.iter().map(|entry| entry.root).collect();
+    let listings = members::listings(&shared, &request)?;
+    let listed = listings.listings.iter().map(|listing| listing.model);
+    let roots = registry.models.iter().map(|entry| entry.root).chain(listed).collect();
     let names = Names::new(&[], &models::summaries(shared.clone(), roots).await);
-    page(&shared, &request, "Models", &pages::models::list(&registry, &list, &names))
+    page(&shared, &request, "Models", &pages::models::list(&listings, &registry, &list, &names))
 }
 
 pub(crate) async fn model(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let entry = registry::show(&shared, &request)?;
-    let names = validator_names(&shared, &request)?;
+    let stored = models::summaries(shared.clone(), [entry.root].into()).await;
+    let names = Names::new(&validators::list(&shared, &request)?.validators, &stored);
+    let listings = members::listings_of(&shared.snapshot().state, entry.root);
     match models::show(shared.clone(), request.clone()).await {
         Ok(details) => {
             let title = format!("Model {}", details.model.name);
-            page(&shared, &request, &title, &pages::models::show(&entry, Some(&details), &names))
+            let body = pages::models::show(&entry, Some(&details), &listings, &names);
+            page(&shared, &request, &title, &body)
         }
-        Err(_) if entry.size.is_some() => {
+        // A listing stays for ever, also after its model has been dropped.
+        Err(_) if entry.size.is_some() || !listings.is_empty() => {
             let title = format!("Model {}", shortened(&entry.root.to_string()));
             let source = format!("/v1/registry/{}", entry.root);
-            let body = pages::models::show(&entry, None, &names);
+            let body = pages::models::show(&entry, None, &listings, &names);
             page_with_source(&shared, &request, &title, &source, &body)
         }
         Err(problem) => Err(problem),

@@ -1,12 +1,14 @@
-//! The route `/v1/search`, which finds blocks, transactions, jobs, accounts, validators, evidence
-//! and models. The search box of the explorer uses it.
+//! The route `/v1/search`, which finds blocks, transactions, jobs, accounts, validators, evidence,
+//! models and listings. The search box of the explorer uses it.
 
 use std::collections::BTreeSet;
+use std::ops::Bound;
 use std::sync::Arc;
 
 use palisade_api::id_prefix::{IdRange, LISTED_MAX};
 use palisade_api::search::{SearchKind, SearchResult, SearchResults, SearchResultsSchema};
 use palisade_api::{ErrorCode, Problem};
+use palisade_ledger::State;
 use palisade_protocol::digest::{Address, BlockId, JobId, TxId};
 
 use crate::history::index_problem;
@@ -16,7 +18,7 @@ use crate::server::request::ApiRequest;
 
 /// `GET /v1/search?q=TEXT`: finds blocks by height; blocks, transactions, jobs, evidence and models
 /// by id or id prefix; accounts by address or by the name of their member; validators by id, peer id
-/// or a part of their moniker.
+/// or a part of their moniker; listings by a part of their name.
 /// Returns at most [`LISTED_MAX`] matches of each kind, and does not say whether there are more.
 pub(crate) async fn search(
     shared: Arc<ApiState>,
@@ -40,7 +42,8 @@ pub(crate) async fn search(
     Ok(SearchResults { schema: SearchResultsSchema, results, covers })
 }
 
-/// Finds a block by height, an account by address or member, and validators by id, peer id or moniker.
+/// Finds a block by height, an account by address or member, validators by id, peer id or moniker,
+/// and listings.
 fn find_by_name(shared: &ApiState, text: &str) -> Vec<SearchResult> {
     let snapshot = shared.snapshot();
     let mut found: Vec<SearchResult> = Vec::new();
@@ -63,7 +66,19 @@ fn find_by_name(shared: &ApiState, text: &str) -> Vec<SearchResult> {
     let validators =
         validators.map(|(id, _)| SearchResult::new(SearchKind::Validator, id.to_text()));
     found.extend(validators.take(LISTED_MAX));
+    found.extend(find_listings(&snapshot.state, &lowercase));
     found
+}
+
+/// Finds the listing with this name, or else those whose names contain it.
+fn find_listings(state: &State, text: &str) -> Vec<SearchResult> {
+    if let Ok(name) = text.parse()
+        && let Some(row) = state.listings.get(&name)
+    {
+        return vec![SearchResult::listing(&name, row.model)];
+    }
+    let matches = state.listings.iter().filter(|(name, _)| name.as_str().contains(text));
+    matches.take(LISTED_MAX).map(|(name, row)| SearchResult::listing(name, row.model)).collect()
 }
 
 /// Finds objects whose id is in `range`, that is, starts with the searched digits.
@@ -85,8 +100,45 @@ fn find_by_id(shared: &ApiState, range: &IdRange) -> Result<Vec<SearchResult>, P
     let snapshot = shared.snapshot();
     let registered = snapshot.state.models.iter().map(|(root, _)| *root);
     let mut models: BTreeSet<_> = registered.filter(|root| range.contains(root)).collect();
-    models.extend(shared.models.stored_in(range, shared.node.storage().blobs()));
+    let stored = shared.node.storage().blobs().models(Bound::Included(first), LISTED_MAX);
+    models.extend(stored.into_iter().filter(|root| range.contains(root)));
     let models = models.iter().map(|root| SearchResult::new(SearchKind::Model, root));
     found.extend(models.take(LISTED_MAX));
     Ok(found)
+}
+
+#[cfg(test)]
+mod tests {
+    use palisade_protocol::genesis::GenesisListing;
+    use palisade_protocol::params::Access;
+    use palisade_protocol::units::TimeMs;
+
+    use super::*;
+    use crate::server::test_chain::{genesis, model};
+
+    #[test]
+    fn a_listing_is_found_by_its_name_or_a_part_of_it() {
+        let mut listed = model(1);
+        listed.deposits[0].listed_ms = Some(TimeMs(1));
+        let root = listed.model.model_root();
+        let listing = |name: &str| GenesisListing {
+            name: name.parse().unwrap(),
+            model: root,
+            time_ms: TimeMs(1),
+        };
+        let names = ["firm-0.example/credit", "firm-0.example/credit-2", "firm-0.example/spam"];
+        let mut genesis = genesis(Access::Members, 4);
+        genesis.models = vec![listed];
+        genesis.listings = names.map(listing).to_vec();
+        let state = State::genesis(&genesis).unwrap();
+
+        let found = |text| -> Vec<String> {
+            find_listings(&state, text).into_iter().map(|result| result.id).collect()
+        };
+        assert_eq!(found("firm-0.example/credit"), names[..1]);
+        assert_eq!(found("credit"), names[..2]);
+        assert_eq!(found("firm-0.example"), names);
+        assert!(found("firm-1.example/credit").is_empty());
+        assert_eq!(find_listings(&state, "spam")[0].path, format!("/v1/models/{root}"));
+    }
 }
