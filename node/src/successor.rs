@@ -13,11 +13,12 @@ use palisade_ledger::State;
 use palisade_protocol::block::Block;
 use palisade_protocol::digest::{Digest, ValidatorId};
 use palisade_protocol::genesis::Genesis;
-use palisade_protocol::history::block_leaf;
 use palisade_protocol::units::Height;
+use palisade_storage::archive::{self, StoppedBlocks};
 use palisade_storage::blocks::BlockLog;
+use palisade_storage::chain_index::BlockResults;
 use palisade_storage::file_system::OsFileSystem;
-use palisade_storage::paths::{BLOBS, BLOCKS, HISTORY, MODELS, SIGN_STATE, STATE};
+use palisade_storage::paths::{BLOBS, BLOCKS, HISTORY, MODELS, SIGN_STATE, STATE, STATEMENTS};
 use palisade_storage::sign::export::StoppedSignState;
 use palisade_storage::sign::slot::SignerIdentity;
 use palisade_storage::state::{Backend, StateStore};
@@ -52,7 +53,7 @@ pub struct StoppedChain<'a> {
 }
 
 impl<'a> StoppedChain<'a> {
-    /// Locks the home and loads its state.
+    /// Locks the home, loads its state, and saves the statements that a crash has left only in its blocks.
     pub fn open(home: &'a Home, config: &Config) -> Result<Self> {
         let (chain, lock) = (home.chain()?, home.lock()?);
         // An interrupted `adopt` may have moved the data already.
@@ -78,6 +79,7 @@ impl<'a> StoppedChain<'a> {
         let mut last_leaves: Vec<_> = indexed.map(|results| results.leaf()).collect();
         last_leaves.reverse();
         // After a crash, the state lacks the last few blocks.
+        let mut replayed = Vec::new();
         while blocks.tip().is_some_and(|tip| tip.height > state.height()) {
             let stored = blocks.block(state.height().next()).map_err(|e| unusable(&e))?;
             let stored = stored.ok_or_else(|| unusable(&"a later block is missing"))?;
@@ -85,9 +87,19 @@ impl<'a> StoppedChain<'a> {
             let txs =
                 palisade_ledger::verify_body(&state, &block.body).map_err(|e| unusable(&e))?;
             let applied = state.apply(&block.header, &txs).map_err(|e| unusable(&e))?;
-            last_leaves.push(block_leaf(&stored.id, &applied.results_root));
+            replayed.push(BlockResults {
+                block: stored.id,
+                before: state.history().clone(),
+                results_root: applied.results_root,
+                statements: applied.statements.into(),
+            });
             state = applied.state;
         }
+        last_leaves.extend(replayed.iter().map(BlockResults::leaf));
+        let inherited_size = chain.genesis.history.size();
+        StoppedBlocks { log: &blocks, index: &index, replayed: &replayed, inherited_size }
+            .complete_archive(&data.join(STATEMENTS))
+            .map_err(|error| Problem::from_storage_error(&error))?;
         Ok(Self { home, chain, state, last_leaves, lock })
     }
 
@@ -148,7 +160,7 @@ impl<'a> StoppedChain<'a> {
     }
 
     /// Moves the home to `successor`, if that follows from this node's own state. The history
-    /// continues, so its tiles are copied. `progress` gets the number of their bytes so far.
+    /// continues, so its tiles and statements are copied. `progress` gets the bytes of tiles so far.
     ///
     /// The genesis is replaced last. After a crash before that, a validator does not start, and this can
     /// be repeated.
@@ -195,6 +207,8 @@ impl<'a> StoppedChain<'a> {
         let missing_tiles =
             history::copy_verified(&from, &to, frontier, &self.last_leaves, progress)
                 .map_err(|error| Problem::from_storage_error(&error))?;
+        archive::carry_over(&old_data.join(STATEMENTS), &data.join(STATEMENTS), frontier.size())
+            .map_err(failed)?;
         let keys = file::list(&keys)?;
         // A key that has moved away gets its sign-state on the host that has it.
         if let Some(key) =

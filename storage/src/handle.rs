@@ -22,14 +22,14 @@ use crate::attestations::{Attestation, AttestationReader, AttestationStore};
 use crate::audit::record::AuditEntry;
 use crate::blob_thread::{self, BlobRequest};
 use crate::blobs::BlobStore;
-use crate::blocks::{BlockReader, BlockRetention, CommittedBlock};
+use crate::blocks::{BlockReader, CommittedBlock};
 use crate::chain_index::ChainIndex;
 use crate::history::History;
 use crate::home::HomeLock;
 use crate::journal::{Durability, Journal, JournalRequest};
 use crate::request::{JournalError, QueueError, Reply, StorageThread};
 use crate::shared_status::SharedStatus;
-use crate::snapshot_thread::{SnapshotRequest, SnapshotThread};
+use crate::snapshot_thread::{Retention, SnapshotRequest, SnapshotThread};
 use crate::snapshots::{LeafSource, SnapshotStore};
 use crate::state::{StateCommit, StateMeta, StateStore};
 use crate::state_thread::{StateRequest, StateThread};
@@ -88,7 +88,7 @@ impl Storage {
     pub(crate) fn start(
         journal: Journal,
         (store, state_requests): (StateStore, Receiver<StateRequest>),
-        (snapshots, history, blocks_kept): (SnapshotStore, History, Option<BlockRetention>),
+        (snapshots, history, retention): (SnapshotStore, History, Retention),
         blobs: BlobStore,
         (attestations, reserve): (Option<AttestationStore>, ByteLen),
         reader: BlockReader,
@@ -113,7 +113,7 @@ impl Storage {
             history: history.clone(),
             blocks: reader.clone(),
             index: index.clone(),
-            blocks_kept,
+            retention,
             is_stopping: Arc::clone(&is_stopping),
             observer: Arc::clone(&journal.observer),
         };

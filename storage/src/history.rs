@@ -15,6 +15,7 @@
 
 mod folder;
 mod kept_blocks;
+mod statements;
 mod view;
 mod writer;
 
@@ -28,6 +29,7 @@ use palisade_protocol::history::{Checkpoint, HistoryPath};
 use palisade_protocol::merkle::{Frontier, Subtree};
 use palisade_protocol::tiles::Tile;
 
+use crate::archive::{Archive, ArchiveError};
 use crate::blocks::BlockReader;
 use crate::chain_index::ChainIndex;
 use crate::kv::StoreError;
@@ -49,6 +51,8 @@ pub enum HistoryError {
     #[error("{0} does not match the history")]
     Mismatch(Tile),
     #[error(transparent)]
+    Archive(#[from] ArchiveError),
+    #[error(transparent)]
     Index(#[from] StoreError),
     #[error("cannot write the history: {0}")]
     Io(#[from] io::Error),
@@ -64,6 +68,7 @@ pub struct History(Arc<Shared>);
 #[derive(Debug)]
 struct Shared {
     folder: Folder,
+    archive: Archive,
     blocks: KeptBlocks,
     /// The tree that the files are meant to hold.
     flushed: Mutex<Frontier>,
@@ -78,9 +83,15 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl History {
     /// The history is empty until [`Self::start`].
-    pub(crate) fn new(dir: PathBuf, blocks: BlockReader, index: ChainIndex) -> Self {
+    pub(crate) fn new(
+        dir: PathBuf,
+        archive: Archive,
+        blocks: BlockReader,
+        index: ChainIndex,
+    ) -> Self {
         Self(Arc::new(Shared {
             folder: Folder(dir),
+            archive,
             blocks: KeptBlocks::new(blocks, index),
             flushed: Mutex::default(),
             missing: Mutex::default(),

@@ -10,7 +10,7 @@
 //! ```
 //!
 //! A fifth thread writes the [`attestations`] with their outputs to a record file, and a sixth the
-//! tiles of the [`history`].
+//! tiles of the [`history`] and the statements of the [`archive`].
 //!
 //! Record files are append-only logs ([`record`]); the write-ahead log, the block log and the audit
 //! log are examples. The sign-state ([`sign`]) records what this validator has signed. Both are
@@ -37,6 +37,7 @@
 //! This crate does not validate blocks, votes or state roots.
 #![forbid(unsafe_code)]
 
+pub mod archive;
 pub mod attestations;
 pub mod audit;
 mod blob_thread;

@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | blocks, snapshots | copied, and restored | moved away, because no peer may have them |
 //! | history | copied, and restored | kept, because the node checks each tile anyway |
+//! | statements | copied, and added to those that are there | kept, because peers do not send them |
 //! | state | rebuilt from those | deleted |
 //! | audit log | copied, for the record | kept |
 //! | sign-state, write-ahead log, attestations | never: an old copy would forget signatures | kept |
@@ -19,15 +20,17 @@ use palisade_protocol::units::{ByteLen, Height};
 
 use crate::blocks::{BlockLog, BlockReader};
 use crate::file_system::OsFileSystem;
-use crate::history;
 use crate::home::{HomeError, HomeLock, STORE, io_error};
-use crate::paths::{AUDIT, BLOCKS, HISTORY, SNAPSHOTS, STATE, SegmentSizes, WAL};
+use crate::paths::{AUDIT, BLOCKS, HISTORY, SNAPSHOTS, STATE, STATEMENTS, SegmentSizes, WAL};
 use crate::set_aside::set_aside;
 use crate::snapshots::SnapshotStore;
+use crate::{archive, history};
 
 /// What a state is rebuilt from. A running node's snapshots are copied before its blocks, so that the
 /// copied blocks reach them.
 const CHAIN_DATA: [&str; 2] = [SNAPSHOTS, BLOCKS];
+/// How often a copy looks for new files of statements. A node needs far longer to write one than a pass.
+const STATEMENT_PASSES_MAX: usize = 8;
 /// An empty file, which says that the state has differed from the chain's.
 const DIVERGED: &str = "DIVERGED";
 
@@ -42,6 +45,7 @@ pub fn back_up(data: &Path, to: &Path, progress: &mut dyn FnMut(u64)) -> Result<
     for name in CHAIN_DATA.into_iter().chain([HISTORY, AUDIT]) {
         copy.tree(&data.join(name), &to.join(name))?;
     }
+    copy.statements(data, to)?;
     let tiles = to.join(HISTORY);
     if let Some(copied) = history::checkpoint_in(&tiles) {
         history::copy_newest(&data.join(HISTORY), &tiles, copied.size)
@@ -119,7 +123,7 @@ impl StoppedData<'_> {
         Ok(tip.max(kept_tip))
     }
 
-    /// After [`Self::reset`], copies blocks, snapshots and tiles of a backup, as [`back_up`] does. Returns
+    /// After [`Self::reset`], copies blocks, snapshots, tiles and statements of a backup, as [`back_up`] does. Returns
     /// the height of the last intact block.
     ///
     /// # Errors
@@ -133,6 +137,7 @@ impl StoppedData<'_> {
         for name in CHAIN_DATA.into_iter().chain([HISTORY]) {
             copy.tree(&backup.join(name), &self.dir.join(name))?;
         }
+        copy.statements(backup, &self.dir)?;
         Ok(self.tip_in(&self.dir))
     }
 
@@ -202,6 +207,24 @@ impl Copier<'_> {
             }
         }
         to.ancestors().take(2).try_for_each(palisade_fs::sync_dir).map_err(io_error("sync", to))
+    }
+
+    /// Copies the statements that the data directory `to` lacks, and leaves its others as they are.
+    fn statements(&mut self, from: &Path, to: &Path) -> Result<(), HomeError> {
+        let from = from.join(STATEMENTS);
+        let to = to.join(STATEMENTS);
+        fs::create_dir_all(&to).map_err(io_error("create", &to))?;
+        // A running node may replace its last file by a longer one, which has another name.
+        for _ in 0..STATEMENT_PASSES_MAX {
+            let names = archive::files_to_copy(&from, &to).map_err(io_error("list", &from))?;
+            if names.is_empty() {
+                break;
+            }
+            for name in &names {
+                self.file(&from.join(name), &to.join(name))?;
+            }
+        }
+        to.ancestors().take(2).try_for_each(palisade_fs::sync_dir).map_err(io_error("sync", &to))
     }
 
     fn file(&mut self, from: &Path, to: &Path) -> Result<(), HomeError> {

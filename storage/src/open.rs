@@ -14,8 +14,9 @@ use std::time::Duration;
 use palisade_protocol::digest::{ChainId, Digest};
 use palisade_protocol::keys::PublicKey;
 use palisade_protocol::signing::LastSigned;
-use palisade_protocol::units::ByteLen;
+use palisade_protocol::units::{ByteLen, TimeMs};
 
+use crate::archive::Archive;
 use crate::attestations::AttestationStore;
 use crate::audit::checkpoint::CheckpointSigner;
 use crate::audit::log::{AuditError, AuditLog};
@@ -26,14 +27,14 @@ use crate::exit::ExitKind;
 use crate::file_system::FileSystem;
 use crate::handle::Storage;
 use crate::history::History;
-use crate::home::{HomeError, HomeLock, check_store};
+use crate::home::{HomeError, HomeLock, check_store, io_error};
 use crate::input_files::InputFiles;
 use crate::journal::Journal;
 use crate::kv::StoreError;
 use crate::maintenance;
 use crate::paths::{
     ATTESTATIONS, AUDIT, BLOBS, BLOCKS, EVIDENCE, HISTORY, INPUTS, SIGN_STATE, SMALL_SEGMENT_BYTES,
-    SNAPSHOTS, STATE, SegmentSizes, WAL,
+    SNAPSHOTS, STATE, STATEMENTS, SegmentSizes, WAL,
 };
 use crate::record::log::LogError;
 use crate::request::Observer;
@@ -41,6 +42,7 @@ use crate::shared_status::SharedStatus;
 use crate::sign::presence::Presence;
 use crate::sign::slot::SignerIdentity;
 use crate::sign::state::{SignState, SignStateError};
+use crate::snapshot_thread::Retention;
 use crate::snapshots::SnapshotStore;
 use crate::state::{Backend, RebuildCause, StateImage, StateStore};
 use crate::wal::{Wal, WalRecord, complete_from, last_signed};
@@ -67,6 +69,8 @@ pub struct StorageConfig {
     pub disk_reserve: ByteLen,
     /// Which blocks to keep. `None` keeps all.
     pub blocks_kept: Option<BlockRetention>,
+    /// How long the statements of a block are kept, if that is longer than the block. `None` keeps all.
+    pub statements_kept: Option<TimeMs>,
     /// How long the output of a job is served after this node has attested it.
     pub output_retention: Duration,
     /// The database of the state.
@@ -189,7 +193,9 @@ pub fn open(config: StorageConfig, lock: HomeLock) -> Result<(Storage, Recovered
         upload_quota_bytes: config.upload_quota_bytes,
         reserve: config.disk_reserve,
     })?;
-    let history = History::new(data.join(HISTORY), blocks.reader(), state_store.index());
+    let statements = data.join(STATEMENTS);
+    let archive = Archive::open(statements.clone()).map_err(io_error("list", &statements))?;
+    let history = History::new(data.join(HISTORY), archive, blocks.reader(), state_store.index());
     // With a margin for the next blocks, because a node with less than the reserve takes no jobs.
     let kept_free = config.disk_reserve.saturating_add(ByteLen(config.disk_reserve.0 / 16));
     let input_files = InputFiles::new(data.join(INPUTS), kept_free);
@@ -219,6 +225,7 @@ pub fn open(config: StorageConfig, lock: HomeLock) -> Result<(Storage, Recovered
             .zip(sign_state.as_ref())
             .and_then(|(it, state)| it.age(state)),
     };
+    let retention = Retention { blocks: config.blocks_kept, statements: config.statements_kept };
     let status = Arc::new(SharedStatus::new(&audit));
     let reader = blocks.reader();
     let (state_sender, state_requests) = crate::state_thread::state_queue();
@@ -238,7 +245,7 @@ pub fn open(config: StorageConfig, lock: HomeLock) -> Result<(Storage, Recovered
     let storage = Storage::start(
         journal,
         (state_store, state_requests),
-        (snapshots, history, config.blocks_kept),
+        (snapshots, history, retention),
         blobs,
         (attestations, config.disk_reserve),
         reader,

@@ -10,6 +10,8 @@ pub const AUDIT: &str = "audit";
 pub const STATE: &str = "state";
 pub const SNAPSHOTS: &str = "snapshots";
 pub const HISTORY: &str = "history";
+/// The [archive](crate::archive). It is not within [`HISTORY`], because that folder may be published.
+pub const STATEMENTS: &str = "statements";
 pub const BLOBS: &str = "blobs";
 /// Within [`BLOBS`].
 pub const MODELS: &str = "models";

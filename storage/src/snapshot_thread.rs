@@ -30,13 +30,19 @@ pub(crate) enum SnapshotRequest {
     Stop,
 }
 
+/// What a node keeps of its past. `None` keeps all.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Retention {
+    pub(crate) blocks: Option<BlockRetention>,
+    pub(crate) statements: Option<TimeMs>,
+}
+
 pub(crate) struct SnapshotThread {
     pub(crate) store: SnapshotStore,
     pub(crate) history: History,
     pub(crate) blocks: BlockReader,
     pub(crate) index: ChainIndex,
-    /// Which blocks to keep; `None` keeps all.
-    pub(crate) blocks_kept: Option<BlockRetention>,
+    pub(crate) retention: Retention,
     /// Becomes true when the store is closed. The thread then ends without finishing its snapshot.
     pub(crate) is_stopping: Arc<AtomicBool>,
     pub(crate) observer: Arc<dyn Observer>,
@@ -88,17 +94,18 @@ impl SnapshotThread {
         let written = self.store.write(meta, source.leaves(), &self.is_stopping);
         if !matches!(written, Err(SnapshotStoreError::Stopping)) {
             self.delete_blocks(meta.height);
+            self.delete_statements(meta.height);
         }
         written
     }
 
-    /// Stops expecting the blocks below the lowest stored one, if even that is beyond `blocks_kept`.
+    /// Stops expecting the blocks below the lowest stored one, if even that is beyond the retention.
     ///
     /// A pruned node that has lost the record of its first height takes all earlier blocks for missing. Its
     /// peers have pruned them too, so a rebuild of the index would wait for ever, and with it all pruning.
     fn forget_expired_gap(&self, snapshot_height: Height) {
         let lowest = self.blocks.lowest().filter(|lowest| *lowest > self.blocks.first());
-        let Some((kept, lowest)) = self.blocks_kept.zip(lowest) else {
+        let Some((kept, lowest)) = self.retention.blocks.zip(lowest) else {
             return;
         };
         if kept.first_kept(lowest..snapshot_height, |height| self.time_of(height)) > lowest
@@ -113,11 +120,11 @@ impl SnapshotThread {
         Some(decode_canonical::<Header>(&stored.header).ok()?.time_ms)
     }
 
-    /// Deletes the blocks that are beyond `blocks_kept` at `snapshot_height`. All blocks from
+    /// Deletes the blocks that are beyond the retention at `snapshot_height`. All blocks from
     /// the oldest snapshot on stay, because a node that loads that snapshot must replay them.
     fn delete_blocks(&self, snapshot_height: Height) {
         let oldest = self.store.manifests().last().map(|oldest| oldest.height);
-        let Some((kept, oldest)) = self.blocks_kept.zip(oldest) else {
+        let Some((kept, oldest)) = self.retention.blocks.zip(oldest) else {
             return;
         };
         let stored = self.blocks.first()..snapshot_height;
@@ -125,6 +132,20 @@ impl SnapshotThread {
         let preserved = self.history.preserve(self.blocks.first()..below);
         if let Err(error) = preserved.and_then(|()| Ok(self.blocks.prune(below)?)) {
             tracing::warn!(%below, %error, "storage.blocks_not_deleted");
+        }
+    }
+
+    /// Deletes the statements of pruned blocks that are beyond their own retention at `snapshot_height`.
+    fn delete_statements(&self, snapshot_height: Height) {
+        let Some(kept) = self.retention.statements else {
+            return;
+        };
+        let Some(now) = self.time_of(snapshot_height) else {
+            return;
+        };
+        let expired = self.history.expire_statements(now.saturating_sub(kept), self.blocks.first());
+        if let Err(error) = expired {
+            tracing::warn!(%error, "storage.statements_not_deleted");
         }
     }
 }

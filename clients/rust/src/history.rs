@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use palisade_api::{ErrorCode, Problem};
+use palisade_api::{ErrorCode, Problem, refuse};
 use palisade_fs::{Access, parent_dir};
 use palisade_protocol::digest::Digest;
 use palisade_protocol::history::Checkpoint;
@@ -13,6 +13,7 @@ use palisade_protocol::tiles::{CHECKPOINT_FILE, Tile};
 use palisade_terminal::Task;
 
 use crate::sources::Files;
+use crate::transport::POLL_INTERVAL;
 use crate::trust::false_proof;
 use crate::{Client, Result, Transport};
 
@@ -35,6 +36,35 @@ impl Client {
             None => Ok(newest),
             Some(0) => Ok(Checkpoint::of(&Frontier::new())),
             Some(size) => self.with_next_header(|node| Ok(self.trusted_path(node, size - 1)?.1)),
+        }
+    }
+
+    /// The checkpoint of `size`, proven by the answers of one node of [`Transport::each_node`]. A caller
+    /// that cannot wait for a node that hangs asks several at once.
+    ///
+    /// # Errors
+    /// As [`Self::checkpoint`].
+    pub fn checkpoint_from(&self, node: &Transport, size: u64) -> Result<Checkpoint> {
+        let Some(last) = size.checked_sub(1) else { return Ok(Checkpoint::of(&Frontier::new())) };
+        let ask = || -> Result<Checkpoint> {
+            if self.trusted()?.history().size < size {
+                self.followed(node, |node| Ok((node.light_block(None)?, ())))?;
+            }
+            // `trusted_path` would turn to the other nodes.
+            let proven = self.trusted()?.history().size;
+            if proven < size {
+                refuse!(ErrorCode::HistoryUnknown, "the proven history has {proven} blocks");
+            }
+            self.trusted_path(node, last).map(|(_, checkpoint)| checkpoint)
+        };
+        let deadline = self.next_header_deadline();
+        loop {
+            match ask() {
+                Err(problem) if problem.code == ErrorCode::HistoryUnknown && !deadline.passed() => {
+                    std::thread::sleep(POLL_INTERVAL);
+                }
+                answer => return answer,
+            }
         }
     }
 }

@@ -11,6 +11,7 @@ mod members;
 mod models;
 mod params;
 mod payments;
+mod period;
 mod registry;
 mod sources;
 mod staking;

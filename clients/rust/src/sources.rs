@@ -24,9 +24,14 @@ use crate::{Options, Result, Tls, Transport, admin_socket};
 const FILE_BYTES_MAX: u64 = TILE_BYTES_MAX as u64;
 /// Time for all requests to one source that a checkpoint or a path takes.
 const SOURCE_TIMEOUT: Duration = Duration::from_secs(20);
+/// Where a node serves the verifier page. A site's folder can have this name too.
+const NODE_PAGE: &str = "/verify";
+/// The names of the verifier page among the files of a site.
+const SITE_PAGES: [&str; 2] = ["/index.html", "/verify.html"];
 
 /// A checkpoint that the user trusts (`SIZE:ROOT`), or the URL of a node or site that the user trusts
-/// for the newest one. A false checkpoint proves anything, so the URL must use HTTPS or loopback.
+/// for the newest one. A false checkpoint proves anything, so the URL must use HTTPS or loopback. It
+/// may be that of the verifier page, as a browser shows it.
 #[derive(Clone, Debug)]
 pub struct CheckpointSource(Source);
 
@@ -87,8 +92,8 @@ impl CheckpointSource {
     }
 
     fn of_urls(urls: &[String]) -> Result<Self> {
-        let servers = urls.iter().filter(|url| is_authentic(url)).map(|url| url.parse());
-        let servers = servers.collect::<Result<Vec<_>>>()?;
+        let servers = urls.iter().map(|url| without_page(url)).filter(|url| is_authentic(url));
+        let servers = servers.map(str::parse).collect::<Result<Vec<_>>>()?;
         if servers.is_empty() {
             let urls = printable(&urls.join(","));
             refuse!(ErrorCode::CheckpointInvalid, "{urls} is neither HTTPS nor HTTP on loopback");
@@ -158,6 +163,18 @@ fn is_authentic(url: &str) -> bool {
     !has_user && (url.starts_with("https://") || (url.starts_with("http://") && is_loopback))
 }
 
+/// The URL without what a browser's address bar may add to that of a site: the page's file name, a query
+/// and a fragment.
+fn without_page(url: &str) -> &str {
+    let url = url.split(['?', '#']).next().unwrap_or(url);
+    SITE_PAGES.iter().find_map(|page| strip_path_suffix(url, page)).unwrap_or(url)
+}
+
+/// The URL without this end of its path. In `https://verify`, the end is the host, and stays.
+fn strip_path_suffix<'a>(url: &'a str, suffix: &str) -> Option<&'a str> {
+    url.trim_end_matches('/').strip_suffix(suffix).filter(|rest| rest.contains("://"))
+}
+
 /// A copy of the history: the URL of a node or site, or a folder of tiles. What it supplies is
 /// verified, so it may belong to anybody.
 #[derive(Clone, Debug)]
@@ -174,7 +191,8 @@ impl FromStr for HistorySource {
         if text.is_empty() || !matches!(scheme, None | Some("http" | "https")) {
             refuse!(ErrorCode::Usage, "expected an http:// or https:// URL, or a folder of tiles");
         }
-        Ok(Self { location: text.to_owned(), tls: Tls::default() })
+        let location = if scheme.is_some() { without_page(text) } else { text };
+        Ok(Self { location: location.to_owned(), tls: Tls::default() })
     }
 }
 
@@ -191,25 +209,33 @@ impl HistorySource {
         Self { tls, ..self }
     }
 
-    fn open(&self) -> Result<Files> {
+    /// The places where its files may be, in the order in which to try them. Only the server knows
+    /// whether [`NODE_PAGE`] is a site's folder or a node's page.
+    fn open(&self) -> Result<Vec<Files>> {
         if !self.location.contains("://") {
-            return Ok(Files::Folder(PathBuf::from(&self.location)));
+            return Ok(vec![Files::Folder(PathBuf::from(&self.location))]);
         }
-        let options = Options { tls: self.tls.clone(), ..Options::default() };
-        let server = Box::new(Transport::new(&[&self.location], options)?);
-        Ok(Files::Server(server, Deadline::after(SOURCE_TIMEOUT)))
+        let deadline = Deadline::after(SOURCE_TIMEOUT);
+        let open_server = |url: &str| {
+            let options = Options { tls: self.tls.clone(), ..Options::default() };
+            Ok(Files::Server(Box::new(Transport::new(&[url], options)?), deadline))
+        };
+        let node = strip_path_suffix(&self.location, NODE_PAGE);
+        std::iter::once(self.location.as_str()).chain(node).map(open_server).collect()
     }
 
     fn checkpoint(&self) -> Result<Checkpoint> {
-        let files = self.open()?;
-        for name in ["v1/history/checkpoint", CHECKPOINT_FILE] {
-            if let Some(checkpoint) = files.checkpoint(name)? {
-                return Ok(checkpoint);
+        for files in self.open()? {
+            for name in ["v1/history/checkpoint", CHECKPOINT_FILE] {
+                if let Some(checkpoint) = files.checkpoint(name)? {
+                    return Ok(checkpoint);
+                }
             }
         }
         refuse!(
             ErrorCode::ApiUnreachable,
-            "{self} serves no checkpoint; for a node, give its address without a path"
+            "{self} serves no checkpoint; give the address of a node, of a site, or of the page \
+             on which they verify proofs"
         )
     }
 
@@ -219,17 +245,21 @@ impl HistorySource {
     /// If the source cannot be reached, or `history.missing` if it has no true path. The error never
     /// quotes the source, which may be a forger's.
     pub fn path(&self, index: u64, checkpoint: &Checkpoint) -> Result<HistoryPath> {
-        let (files, size) = (self.open()?, checkpoint.size);
+        let size = checkpoint.size;
         let is_true =
             |path: &HistoryPath| path.index == index && path.checkpoint() == Some(*checkpoint);
-        let answer = files.read(&format!("v1/history/path?index={index}&size={size}"))?;
-        let answer = serde_json::from_slice::<HistoryPathResponse>(&answer.unwrap_or_default());
-        let path = answer.ok().map(HistoryPath::from).filter(is_true);
-        path.or_else(|| files.path_from_tiles(index, size).filter(is_true)).ok_or_else(|| {
-            let detail = format!("{self} has no path to your checkpoint of size {size}");
-            Problem::new(ErrorCode::HistoryMissing, detail)
-                .hint("Use another node, site or folder of tiles: --history URL|DIR.")
-        })
+        for files in self.open()? {
+            let answer = files.read(&format!("v1/history/path?index={index}&size={size}"))?;
+            let answer = serde_json::from_slice::<HistoryPathResponse>(&answer.unwrap_or_default());
+            let path = answer.ok().map(HistoryPath::from).filter(is_true);
+            let path = path.or_else(|| files.path_from_tiles(index, size).filter(is_true));
+            if let Some(path) = path {
+                return Ok(path);
+            }
+        }
+        let detail = format!("{self} has no path to your checkpoint of size {size}");
+        Err(Problem::new(ErrorCode::HistoryMissing, detail)
+            .hint("Use another node, site or folder of tiles: --history URL|DIR."))
     }
 }
 

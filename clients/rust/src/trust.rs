@@ -90,7 +90,7 @@ impl Client {
 
     /// Asks one node, and verifies the block of its answer. A client that has followed the last block of a
     /// validator set no longer trusts its signers, so it then waits for the first block of the next set.
-    fn followed<T>(
+    pub(crate) fn followed<T>(
         &self,
         node: &Transport,
         ask: impl Fn(&Transport) -> Result<(LightBlock, T)>,

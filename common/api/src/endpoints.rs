@@ -162,8 +162,8 @@ endpoints! {
     /// Search by id, address, height or name.
     ///
     /// Finds blocks by height, accounts by address, validators by their whole id, their peer id or
-    /// a part of their moniker, and everything else with an id by at least its first 8 digits.
-    /// There are at most 5 results of each kind.
+    /// a part of their moniker, listings by a part of their name, and everything else with an id by
+    /// at least its first 8 digits. There are at most 5 results of each kind.
     Search = GET "/v1/search" -> SearchResults in Chain
         .parameter(search_text())
         .errors(&[ApiBadRequest, Internal]);
@@ -233,6 +233,27 @@ endpoints! {
         .see("transactions.md#light-blocks", "How to start from a checkpoint")
         .parameter(required(number("size", "Size of the checkpoint.")))
         .errors(&[ApiBadRequest, HistoryUnknown, BlockPruned, Internal, CheckSync]);
+
+    /// The statements of consecutive blocks, for an audit.
+    ///
+    /// A page has the id and all statements of each block, the header of the first block of each hour,
+    /// and the path to a checkpoint. A client that trusts the checkpoint can therefore tell that no
+    /// job is missing. Ask with `before_ms` for the first page of a period, and then with the `index`
+    /// that follows its last block.
+    GetStatements = GET "/v1/history/statements" in History
+        .see("transactions.md#pages-of-statements", "The encoding of a page")
+        .parameter(required(number("size", "Size of the checkpoint. The page has no later block.")))
+        .parameter(number("index", "Index of the first block in the history. The default is 0."))
+        .parameter(number(
+            "before_ms",
+            "Instead of `index`: begin with the last block whose statements or header show an \
+             earlier Unix time in milliseconds, or else with the first block of the history.",
+        ))
+        .bytes()
+        .status(200, "A page of about 1 MiB.")
+        .errors(&[
+            ApiBadRequest, HistoryUnknown, HistoryMissing, HistoryStatementsMissing, Internal, CheckSync,
+        ]);
 
     /// A tile of the history.
     ///

@@ -110,9 +110,12 @@ registry! {
         ApiTimeout "api.timeout" 504 Unavailable "The node did not respond in time" "Try again; `palisade status` shows whether the node responds.";
         ApiUnreachable "api.unreachable" 503 Unavailable "The node is unreachable" "Start your node with `palisade node run`, or select another with --api. For a local testnet: `palisade testnet up --detach`.";
         ApiUntrusted "api.untrusted" 502 Unavailable "The node's certificate is not trusted" "Use palisade --ca FILE with a copy of the node's HOME/tls/ca.pem. The certificate must contain the host of the URL (palisade certs rotate --name HOST). If it has expired, palisade doctor on the node's host says why.";
-        AuditBroken "audit.broken" 500 CheckFailed "The audit log does not verify" "Copy the whole directory before anything else; then compare with palisade audit verify COPY.";
-        AuditMissing "audit.missing" 404 NotFound "No audit log found" "Give its directory: palisade audit verify HOME/data/audit.";
-        AuditUnknown "audit.unknown" 404 NotFound "The audit log has no such record, or no checkpoint covers it yet" "New records get a checkpoint within ten seconds; palisade audit verify counts the records of a log.";
+        AuditBroken "audit.broken" 500 CheckFailed "The audit log does not verify" "Copy the whole directory before anything else; then compare with palisade node audit COPY.";
+        AuditErased "audit.erased" 422 OnlyErased "The only gaps are erased records" "Nobody can tell an erased record from a hidden one, so ask for the reason of each. palisade audit with --report lists them.";
+        AuditFailed "audit.failed" 422 CheckFailed "The audit has findings" "Ask for the missing records, and for an explanation of the other findings. palisade audit with --report lists them.";
+        AuditMissing "audit.missing" 404 NotFound "No audit log found" "Give its directory: palisade node audit HOME/data/audit.";
+        AuditUndecided "audit.undecided" 422 Undecided "The audit could not be completed" "The detail says what is missing. Usually it is a checkpoint from after the period, from a source that you trust: palisade audit EXPORT --checkpoint URL.";
+        AuditUnknown "audit.unknown" 404 NotFound "The audit log has no such record, or no checkpoint covers it yet" "New records get a checkpoint within ten seconds; palisade node audit counts the records of a log.";
         AuthBadSignature "auth.bad_signature" 401 Refused "The request's signature does not verify" "Sign exactly the signature base of RFC 9421, with the key that keyid names.";
         AuthExpired "auth.expired" 401 Refused "The request's signature is not valid at this time" "Compare your clock with the Date header, then sign again.";
         AuthForm "auth.form" 401 Refused "Malformed signature headers" "The Accept-Signature header of the response shows the expected form.";
@@ -200,6 +203,7 @@ registry! {
         HaltSignState "halt.sign_state" 500 SignState "The sign-state forbids this node to sign" "docs/reference/errors.md says what to do. run/halt.json has the evidence. Do not delete the sign-state.";
         HaltStuck "halt.stuck" 500 Panic "A part of the node has crashed or is stuck" "A restart recovers: palisade node run. If it happens again, report it with the log.";
         HistoryMissing "history.missing" 404 Unavailable "The node does not have this part of the history yet" "It fetches the tiles from its peers; palisade status shows how many are missing. Try again later, or ask another node or a mirror.";
+        HistoryStatementsMissing "history.statements_missing" 404 NotFound "The node lacks the statements of a part of the period" "It joined later, was reset, or has deleted them. Ask another member's node: palisade --api URL. Its operator can add them from a backup: see docs/operations/history.md#fill-a-gap.";
         HistoryUnknown "history.unknown" 404 NotFound "The node's history has not reached this size" "palisade status shows the node's newest checkpoint. If the node is behind, wait or ask another one.";
         HomeExists "home.exists" 409 Rejected "The home directory already exists" "Select another with palisade --home HOME; nothing was changed.";
         HomeMissing "home.missing" 404 NotFound "The home directory does not exist" "palisade join INVITATION for a validator, or palisade init --chain GENESIS --genesis-hash HEX --role client for a home that runs no node.";

@@ -1,7 +1,7 @@
 //! Exit codes of the `palisade` binary. They are a stable interface, documented in
 //! `docs/reference/errors.md`.
 //!
-//! Codes up to 10 are the results of commands. A node exits with 69 after a crash, from which a
+//! Codes up to 11 are the results of commands. A node exits with 69 after a crash, from which a
 //! restart recovers, and with 70 to 78 after a halt, which needs the operator. The ranges are not
 //! exclusive: a node whose port is in use exits with 4, a command with a bad configuration with 78.
 
@@ -92,8 +92,10 @@ exits! {
     /// submitted, but the command did not get its result.
     InDoubt = 9, NotApplicable;
     /// A proof is neither proven nor false, because something that its check needs is missing.
-    /// Or it is true, but its model is unconfirmed or it shows no answer.
+    /// Or it is true, but its model is unconfirmed or it shows no answer. Or an audit is undecided.
     Undecided = 10, NotApplicable;
+    /// The only gaps that an audit has found are records that were erased, according to their owner.
+    OnlyErased = 11, NotApplicable;
     /// A thread panicked or is stuck, an actor's mailbox overflowed with messages that must not be
     /// dropped, or a write failed for data that a restart rebuilds.
     Panic = 69, Yes;
@@ -135,7 +137,7 @@ mod tests {
     fn exit_code_table() {
         let codes: Vec<u8> = Exit::ALL.iter().map(|exit| exit.code()).collect();
         let expected =
-            [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 69, 70, 71, 72, 73, 74, 75, 76, 77, 78, 130];
+            [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 69, 70, 71, 72, 73, 74, 75, 76, 77, 78, 130];
         assert_eq!(codes, expected);
     }
 

@@ -5,6 +5,7 @@ mod status;
 use palisade_protocol::attestation;
 use palisade_protocol::digest::{Address, Digest, JobId, ValidatorId};
 use palisade_protocol::job::{DeclineReason, Outcome};
+use palisade_protocol::names::ListingName;
 use palisade_protocol::params::Lane;
 use palisade_protocol::units::{Amount, Fuel, Height, TimeMs};
 use serde::{Deserialize, Serialize};
@@ -151,6 +152,10 @@ pub struct Job {
     #[serde(with = "wire")]
     #[schema(value_type = wire::Hash)]
     pub model_root: Digest,
+    /// The listing by which the job has named its model; null if it has given only the root.
+    #[serde(with = "wire")]
+    #[schema(required, value_type = Option<wire::ListingName>)]
+    pub listing: Option<ListingName>,
     /// Root of the input's manifest.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Hash)]

@@ -1,5 +1,8 @@
-//! Results of a search for blocks, transactions, jobs, accounts, validators, evidence and models.
+//! Results of a search for blocks, transactions, jobs, accounts, validators, evidence, models and
+//! listings.
 
+use palisade_protocol::digest::Digest;
+use palisade_protocol::names::ListingName;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -21,18 +24,24 @@ pub struct SearchResults {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SearchResult {
     pub kind: SearchKind,
-    /// A height, an address or an id, depending on the kind.
+    /// A height, an address, an id or the name of a listing, depending on the kind.
     pub id: String,
-    /// Where this API describes it.
+    /// Where this API describes it. For a listing, that is the path of its model.
     pub path: String,
 }
 
 impl SearchResult {
-    /// The match of this kind and id.
+    /// The match of this kind and id. A listing has [`Self::listing`].
     #[must_use]
     pub fn new(kind: SearchKind, id: impl ToString) -> Self {
         let id = id.to_string();
         Self { kind, path: format!("/v1/{}/{id}", kind.collection()), id }
+    }
+
+    /// The match of a listing, which leads to the model with the root `model`.
+    #[must_use]
+    pub fn listing(name: &ListingName, model: Digest) -> Self {
+        Self { id: name.to_string(), ..Self::new(SearchKind::Listing, model) }
     }
 }
 
@@ -43,6 +52,7 @@ names! {
         Block = "block",
         Evidence = "evidence",
         Job = "job",
+        Listing = "listing",
         Model = "model",
         Transaction = "transaction",
         Validator = "validator",
@@ -58,7 +68,7 @@ impl SearchKind {
             Self::Block => "blocks",
             Self::Evidence => "evidence",
             Self::Job => "jobs",
-            Self::Model => "models",
+            Self::Listing | Self::Model => "models",
             Self::Transaction => "tx",
             Self::Validator => "validators",
         }

@@ -288,6 +288,9 @@ fn comment_of(line: &str) -> Option<&'static str> {
         "block_retention" => {
             "how long blocks are kept; at least the age of evidence and the unbonding period"
         }
+        "statement_retention" => {
+            "how long statements are kept for audits: a period, forever, or auto (forever among members)"
+        }
         "snapshot_interval" => "blocks between two snapshots of the state, 10 to 100000",
         "local_doppelganger_check" => "run the doppelganger check on a local chain too",
         "blobs" => "maximum size of all models and uploaded inputs together",

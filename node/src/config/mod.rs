@@ -21,12 +21,12 @@ use palisade_pool::access::BrokerAddress;
 use palisade_protocol::engine::THREADS_MAX;
 use palisade_protocol::history::{BadCheckpoint, Checkpoint};
 use palisade_protocol::limits::HOSTS_MAX;
-use palisade_protocol::params::{BASE_BLOCK_INTERVAL, Params};
+use palisade_protocol::params::{Access, BASE_BLOCK_INTERVAL, Params};
 use palisade_protocol::units::TimeMs;
 use palisade_storage::blocks::BlockRetention;
 use serde::{Deserialize, Serialize};
 pub use values::Size;
-use values::{GIB, Period};
+use values::{GIB, Period, StatementRetention};
 
 /// All local settings of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -264,6 +264,9 @@ pub struct StorageSection {
     /// chain's `evidence_age_blocks` and `unbonding_blocks` together, and half a second for each of those.
     /// On a network that is just under nine days, or 35 while it is idle.
     pub block_retention: Period,
+    /// How long the statements of jobs are kept for audits: a period, `forever`, or `auto`. That is for ever
+    /// on a members' chain, and as long as the blocks on an open one. They are never deleted before their block.
+    pub statement_retention: StatementRetention,
     /// Keeps all blocks, whatever `block_retention` says.
     pub archive: bool,
     /// Number of blocks between snapshots of the state, from 10 to 100000. A new node can download
@@ -279,6 +282,17 @@ impl StorageSection {
         let needed_ms = blocks.saturating_mul(BASE_BLOCK_INTERVAL.0);
         let wanted_ms = self.block_retention.0.as_secs().saturating_mul(1_000);
         (!self.archive).then_some(BlockRetention { blocks, time: TimeMs(wanted_ms.max(needed_ms)) })
+    }
+
+    /// How long the statements of a block are kept, if that is longer than the block; `None` keeps all.
+    pub fn statements_kept(&self, params: &Params) -> Option<TimeMs> {
+        match (self.statement_retention, params.access) {
+            (StatementRetention::Forever, _) | (StatementRetention::Auto, Access::Members) => None,
+            (StatementRetention::Auto, Access::Open) => Some(TimeMs::ZERO),
+            (StatementRetention::For(period), _) => {
+                Some(TimeMs(period.0.as_secs().saturating_mul(1_000)))
+            }
+        }
     }
 }
 
@@ -450,6 +464,7 @@ impl Default for StorageSection {
             output_retention: Period(std::time::Duration::from_secs(24 * 3_600)),
             // The default evidence age (14 days) and unbonding period (21 days) fit into it.
             block_retention: Period(std::time::Duration::from_secs(36 * 24 * 3_600)),
+            statement_retention: StatementRetention::Auto,
             archive: false,
             snapshot_interval: SNAPSHOT_INTERVAL,
         }
@@ -465,6 +480,20 @@ impl Default for LogSection {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn statements_are_kept_for_ever_on_a_members_chain_unless_a_period_is_set() {
+        let kept = |setting: &str, access| {
+            let storage: StorageSection = toml::from_str(setting).unwrap();
+            storage.statements_kept(&Params { access, ..Params::network() })
+        };
+        assert_eq!(kept("", Access::Members), None);
+        assert_eq!(kept("", Access::Open), Some(TimeMs::ZERO));
+        assert_eq!(kept("statement_retention = 'forever'", Access::Open), None);
+        assert_eq!(kept("statement_retention = '2d'", Access::Members), Some(TimeMs(172_800_000)));
+        let error = toml::from_str::<StorageSection>("statement_retention = 'never'").unwrap_err();
+        assert!(error.message().contains(r#"write "auto", "forever" or a period"#), "{error}");
+    }
 
     #[test]
     fn blocks_are_kept_for_36_days_or_as_long_as_evidence_counts() {

@@ -95,6 +95,40 @@ impl From<Period> for String {
     }
 }
 
+/// The setting `storage.statement_retention`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub enum StatementRetention {
+    /// For ever on a members' chain, and as long as the blocks on an open one.
+    Auto,
+    Forever,
+    For(Period),
+}
+
+impl TryFrom<String> for StatementRetention {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        match text.as_str() {
+            "auto" => Ok(Self::Auto),
+            "forever" => Ok(Self::Forever),
+            _ => Period::try_from(text.clone()).map(Self::For).map_err(|_| {
+                format!("{text:?} is not a retention: write \"auto\", \"forever\" or a period, as in \"3650d\"")
+            }),
+        }
+    }
+}
+
+impl From<StatementRetention> for String {
+    fn from(retention: StatementRetention) -> Self {
+        match retention {
+            StatementRetention::Auto => "auto".to_owned(),
+            StatementRetention::Forever => "forever".to_owned(),
+            StatementRetention::For(period) => period.into(),
+        }
+    }
+}
+
 /// Converts a multiaddress to a socket address and its transport. Anything after the port is
 /// ignored. Returns `None` if the address is malformed or has a DNS name.
 pub fn parse_multiaddr(text: &str) -> Option<(SocketAddr, Transport)> {

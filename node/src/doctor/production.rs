@@ -34,7 +34,7 @@ pub fn rows(
         ),
         CheckRow::manual(
             "P5 audit log",
-            "`palisade audit verify` runs daily",
+            "`palisade node audit` runs daily",
             "run it from a timer, and report a failure",
         ),
         CheckRow::manual(

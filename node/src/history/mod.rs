@@ -60,6 +60,8 @@ pub(crate) struct History {
     statements: Arc<StatementCache>,
     /// Apart from those of `statements`, so that verifiers do not delay paid jobs.
     tree_readers: Arc<Readers>,
+    /// Apart from both, because a page takes far longer to read than a path.
+    archive_readers: Arc<Readers>,
     storage: StorageHandle,
     chain: ChainId,
     /// Number of leaves that the history tree has from the chain's predecessors.
@@ -98,6 +100,7 @@ impl History {
             snapshots,
             statements: Arc::default(),
             tree_readers: Arc::default(),
+            archive_readers: Arc::default(),
             storage,
             chain: genesis.chain_id,
             inherited_size: genesis.history.size(),

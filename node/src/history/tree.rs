@@ -1,13 +1,16 @@
-//! Serves the [history tree](palisade_protocol::history): checkpoints, paths and tiles.
+//! Serves the [history tree](palisade_protocol::history): checkpoints, paths, tiles and the
+//! pages of the archive.
 //!
 //! The tree ends where the newest published state does. Statements are served from that state too, so
 //! the newest checkpoint covers every statement that a client has got from this node.
 
 use palisade_api::{ErrorCode, Problem};
+use palisade_protocol::codec::encode;
 use palisade_protocol::history::{Checkpoint, HistoryPath};
 use palisade_protocol::light_client::CheckpointBlock;
 use palisade_protocol::tiles::Tile;
 use palisade_protocol::units::Height;
+use palisade_storage::archive::{ArchiveError, PageStart};
 use palisade_storage::history::HistoryError;
 use palisade_storage::light_blocks::checkpoint_block;
 
@@ -21,6 +24,13 @@ fn tree_problem(error: HistoryError) -> Problem {
     let code = match error {
         HistoryError::Unknown { .. } => ErrorCode::HistoryUnknown,
         HistoryError::Missing(_) => ErrorCode::HistoryMissing,
+        HistoryError::Archive(ArchiveError::Behind) => ErrorCode::CheckSync,
+        HistoryError::Archive(ArchiveError::Gap { resumes: Some(time), .. }) => {
+            let time = palisade_clock::timestamp::rfc3339(time.0 / 1_000);
+            let text = format!("{error}; the next block that this node has is of {time}");
+            return Problem::new(ErrorCode::HistoryStatementsMissing, text);
+        }
+        HistoryError::Archive(ArchiveError::Gap { .. }) => ErrorCode::HistoryStatementsMissing,
         _ => ErrorCode::Internal,
     };
     Problem::new(code, error)
@@ -56,6 +66,19 @@ impl History {
         self.wait_for_size(size).await?;
         let (reader, tree) = (self.tree_readers.acquire().await, self.storage.history().clone());
         reader.run(move || tree.path(index, size)).await.map_err(tree_problem)
+    }
+
+    /// An encoded page of the archive, with its path to the checkpoint of `size`. May wait for a block.
+    pub(crate) async fn archive_page(
+        &self,
+        start: PageStart,
+        size: u64,
+    ) -> Result<Vec<u8>, Problem> {
+        self.wait_for_size(size).await?;
+        let reader = self.archive_readers.acquire().await;
+        let tree = self.storage.history().clone();
+        let page = reader.run(move || tree.archive_page(start, size).map(|page| encode(&page)));
+        page.await.map_err(tree_problem)
     }
 
     /// The last block of the checkpoint of `size`. May wait for that block.

@@ -230,6 +230,7 @@ pub(super) fn open_store(
         upload_quota_bytes: upload_quota_bytes(&chain.genesis.params),
         disk_reserve: ByteLen(config.storage.reserve.0),
         blocks_kept: config.storage.blocks_kept(&chain.genesis.params),
+        statements_kept: config.storage.statements_kept(&chain.genesis.params),
         output_retention: config.storage.output_retention.0,
         backend: Backend::Sled,
         fs: Arc::new(OsFileSystem),

@@ -134,6 +134,7 @@ routes! {
     GET "/v1/history/checkpoint" Public [Anyone] All Read 0 => async history::checkpoint as GetCheckpoint;
     GET "/v1/history/path" Public [Anyone] All Job 0 => async history::path as GetHistoryPath;
     GET "/v1/history/block" Public [Anyone] All Job 0 => async history::block as GetCheckpointBlock;
+    GET "/v1/history/statements" Public [Anyone] All Job 0 => async history::statements as GetStatements;
     GET "/v1/history/tile/{}/{..}" Public [Anyone] All Tile 0 => async history::tile as GetTile;
     GET "/v1/validators" Public [Anyone] All Heavy 0 => sync validators::list as ListValidators;
     GET "/v1/validators/{}" Public [Anyone] All Read 0 => sync validators::show as GetValidator;
@@ -188,16 +189,10 @@ routes! {
     GET "/proposals/{}" Public [Anyone] All Heavy 0 => page pages::proposal;
     GET "/blocks" Public [Anyone] All Heavy 0 => page pages::block_list;
     GET "/blocks/{}" Public [Anyone] All Heavy 0 => page pages::block;
-    GET "/history" Public [Anyone] All Heavy 0 => page pages::history;
     GET "/verify" Public [Anyone] All Heavy 0 => page pages::verifier;
     GET "/jobs" Public [Anyone] All Heavy 0 => page pages::job_list;
     GET "/jobs/{}" Public [Anyone] All Heavy 0 => page pages::job;
-    GET "/evidence" Public [Anyone] All Heavy 0 => page pages::evidence_list;
     GET "/evidence/{}" Public [Anyone] All Heavy 0 => page pages::evidence_item;
-    GET "/network" Public [Anyone] All Heavy 0 => page pages::peers;
-    GET "/peers" Public [Anyone] All Heavy 0 => page pages::peers;
-    GET "/sandbox" Public [Anyone] All Heavy 0 => page pages::sandbox_runs;
-    GET "/audit" Public [Anyone] All Heavy 0 => page pages::audit_log;
     GET "/models" Public [Anyone] All Heavy 0 => page pages::model_list;
     GET "/models/{}" Public [Anyone] All Heavy 0 => page pages::model;
     GET "/accounts/{}" Public [Anyone] All Heavy 0 => page pages::account;

@@ -237,7 +237,7 @@ impl AuditLog {
                     actor: "storage".to_owned(),
                     action: "audit.broken".to_owned(),
                     subject: format!(
-                        "record {broken_at}, counted from 0 without checkpoints as by audit verify"
+                        "record {broken_at}, counted from 0 without checkpoints as by node audit"
                     ),
                     body_hash: Digest::ZERO,
                 })?;

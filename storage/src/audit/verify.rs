@@ -1,4 +1,4 @@
-//! Read-only verification of an audit log, as run by `palisade audit verify`.
+//! Read-only verification of an audit log, as run by `palisade node audit`.
 //!
 //! The verifier checks the checksums, the hash chain, and the size, root and signature of every
 //! checkpoint. The key may change where a record announces it. The last key then signs the whole

@@ -1,15 +1,19 @@
 //! The part of the history that the chain index has: for each kept block its leaf, and the frontier
 //! before it.
 
+use std::ops::Range;
 use std::sync::OnceLock;
 
+use palisade_protocol::archive::EncodedHeader;
 use palisade_protocol::digest::Digest;
 use palisade_protocol::merkle::{Frontier, Subtree};
 use palisade_protocol::units::Height;
 
 use super::Result;
+use crate::archive::header_in;
 use crate::blocks::BlockReader;
-use crate::chain_index::ChainIndex;
+use crate::chain_index::{BlockResults, ChainIndex};
+use crate::kv::StoreError;
 use crate::light_blocks::INDEX_WAIT_MAX;
 
 #[derive(Debug)]
@@ -47,6 +51,23 @@ impl KeptBlocks {
             || (self.start.get().is_some()
                 && self.log.tip().is_some_and(|tip| tip.height >= height)
                 && self.index.wait_for(height, INDEX_WAIT_MAX))
+    }
+
+    /// The indexes in the history of the blocks that the chain index has.
+    pub(super) fn indexes(&self) -> std::result::Result<Range<u64>, StoreError> {
+        let oldest = self.index.complete_from(self.log.first())?;
+        Ok(self.size_at(oldest.previous())..self.size())
+    }
+
+    pub(super) fn results(
+        &self,
+        index: u64,
+    ) -> std::result::Result<Option<BlockResults>, StoreError> {
+        self.index.block_results(self.height_at(index + 1))
+    }
+
+    pub(super) fn header(&self, index: u64) -> Option<EncodedHeader> {
+        header_in(&self.log, self.height_at(index + 1))
     }
 
     /// The last of `size` leaves and the frontier before it, if its block is kept.

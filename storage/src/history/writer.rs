@@ -70,6 +70,7 @@ impl History {
                 log_failure(self.flush());
                 log_failure(self.check(unchecked.get_or_insert_with(|| Tile::all(history.size()))));
                 self.remove_superseded(palisade_clock::now());
+                log_failure(self.tend_archive());
             }
         }
     }
@@ -78,6 +79,7 @@ impl History {
     pub(crate) fn finish(&self) {
         let size = self.size();
         log_failure(self.preserve_leaves(size..size));
+        log_failure(self.preserve_statements(size));
         self.remove_superseded(palisade_clock::now() + SUPERSEDED_KEPT);
     }
 
@@ -151,10 +153,12 @@ impl History {
         Ok(())
     }
 
-    /// Makes the leaves of these blocks durable, so that the chain index may lose them.
+    /// Makes the leaves and statements of these blocks and of the next one durable, so that the chain index
+    /// may lose them.
     pub(crate) fn preserve(&self, heights: Range<Height>) -> Result<()> {
         let leaf = |height: Height| self.0.blocks.size_at(height.previous());
-        self.preserve_leaves(leaf(heights.start)..leaf(heights.end))
+        self.preserve_leaves(leaf(heights.start)..leaf(heights.end))?;
+        self.preserve_statements(self.0.blocks.size_at(heights.end))
     }
 
     /// Makes the tiles of level 0 durable, from that of `leaves.start` through that of `leaves.end`.

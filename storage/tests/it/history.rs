@@ -14,6 +14,7 @@ use palisade_protocol::merkle::{Frontier, Subtree, Tree};
 use palisade_protocol::snapshot::Leaf;
 use palisade_protocol::tiles::Tile;
 use palisade_protocol::units::Height;
+use palisade_storage::archive::{ArchiveError, PageStart};
 use palisade_storage::chain_index::{BlockResults, IndexRows};
 use palisade_storage::history::{History, HistoryError, checkpoint_in, copy_verified};
 use palisade_storage::maintenance::{StoppedData, back_up};
@@ -331,6 +332,42 @@ fn a_backup_of_a_running_node_is_a_mirror_and_is_restored() {
     data.restore(&backup.path().join("data"), &mut drop).unwrap();
     data.reset(&other.path().join("former")).unwrap();
     assert_is_mirror(&folder(other.path()), 515);
+}
+
+/// The backup is made while the node runs, so it has only what was durable before the blocks were pruned.
+#[test]
+fn the_archive_outlasts_pruning_a_restore_and_a_reset() {
+    const TIP: u64 = 34;
+    let running = home();
+    let node = Node::start(running.path(), 0);
+    node.commit_through(TIP);
+    assert!(node.prune() > 1);
+    let backup = home();
+    back_up(&running.path().join("data"), &backup.path().join("data"), &mut drop).unwrap();
+
+    let other = home();
+    let lock = HomeLock::acquire(other.path()).unwrap();
+    let config = config(other.path());
+    let data =
+        StoppedData { dir: config.data, chain: chain(), segments: config.segments, lock: &lock };
+    data.restore(&backup.path().join("data"), &mut drop).unwrap();
+    data.reset(&other.path().join("former")).unwrap();
+    drop(lock);
+    write_mirror(&folder(other.path()), 50);
+    let node = Node::join(other.path(), 50);
+    node.commit_through(53);
+
+    let checkpoint = Checkpoint::of(&frontier(53));
+    for (first, count) in [(0, TIP), (50, 3)] {
+        let page = node.history.archive_page(PageStart::Index(first), checkpoint.size).unwrap();
+        assert!(page.is_part_of(&checkpoint));
+        assert_eq!((page.before.size(), page.blocks.len() as u64), (first, count));
+    }
+    let skipped = node.history.archive_page(PageStart::Index(TIP), checkpoint.size);
+    let Err(HistoryError::Archive(ArchiveError::Gap { blocks, .. })) = skipped else {
+        panic!("{skipped:?}");
+    };
+    assert_eq!(blocks, TIP..50);
 }
 
 /// A rebuild of the index waits for every block from the first height on, and nothing is pruned meanwhile.

@@ -15,11 +15,11 @@ use palisade_api::endpoints::{
     Endpoint, EstimateJobPrice, GetAccount, GetAccountProof, GetAuditCheckpoint, GetBlock,
     GetChain, GetChainParams, GetCheckpointBlock, GetChunk, GetDuties, GetEvidence, GetGovernance,
     GetHistoryPath, GetJob, GetLightBlock, GetModel, GetNetwork, GetOutput, GetProposal,
-    GetRegistryEntry, GetSandbox, GetStatement, GetStatus, GetTransaction, GetValidator,
-    GetValidatorProof, ListAccountTransactions, ListAuditAnchors, ListBlocks, ListEarnings,
-    ListEvidence, ListJobEvents, ListJobs, ListListings, ListMembers, ListModels, ListPeers,
-    ListProposals, ListRegistry, ListSlashes, ListValidators, PreviewStake, PutChunk, PutManifest,
-    RequestFaucet, Search, SimulateTransaction, SubmitJob, SubmitTransaction,
+    GetRegistryEntry, GetSandbox, GetStatement, GetStatements, GetStatus, GetTransaction,
+    GetValidator, GetValidatorProof, ListAccountTransactions, ListAuditAnchors, ListBlocks,
+    ListEarnings, ListEvidence, ListJobEvents, ListJobs, ListListings, ListMembers, ListModels,
+    ListPeers, ListProposals, ListRegistry, ListSlashes, ListValidators, PreviewStake, PutChunk,
+    PutManifest, RequestFaucet, Search, SimulateTransaction, SubmitJob, SubmitTransaction,
 };
 use palisade_api::evidence::{Evidence, EvidenceItem, EvidenceList, SlashList};
 use palisade_api::governance::{Governance, ProposalDetails, ProposalList};
@@ -38,7 +38,8 @@ use palisade_api::status::Status;
 use palisade_api::txs::{Simulation, Transaction, TransactionId};
 use palisade_api::validators::{Duties, ValidatorDetails, ValidatorList};
 use palisade_api::{ErrorCode, Problem, refuse};
-use palisade_protocol::codec::encode;
+use palisade_protocol::archive::ArchivePage;
+use palisade_protocol::codec::{decode_canonical, encode};
 use palisade_protocol::digest::{Address, ChainId, Digest, JobId, TxId, ValidatorId};
 use palisade_protocol::evidence::{EvidenceKind, evidence_id};
 use palisade_protocol::history::HistoryPath;
@@ -180,6 +181,22 @@ impl Transport {
     /// `GET /v1/history/path`.
     pub fn history_path(&self, index: u64, size: u64) -> Result<HistoryPath> {
         self.read::<GetHistoryPath>("", &format!("?index={index}&size={size}")).map(Into::into)
+    }
+
+    /// `GET /v1/history/statements?index=…`, for the checkpoint of `size`.
+    pub fn statements_from(&self, index: u64, size: u64) -> Result<ArchivePage> {
+        self.archive_page(&format!("?index={index}&size={size}"))
+    }
+
+    /// `GET /v1/history/statements?before_ms=…`, for the checkpoint of `size`.
+    pub fn statements_before(&self, time: TimeMs, size: u64) -> Result<ArchivePage> {
+        self.archive_page(&format!("?before_ms={}&size={size}", time.0))
+    }
+
+    fn archive_page(&self, query: &str) -> Result<ArchivePage> {
+        let bytes = self.get_bytes(&path::<GetStatements>("", query))?;
+        decode_canonical(&bytes)
+            .map_err(|error| faulty_node(format!("page of statements: {error}")))
     }
 
     /// `GET /v1/history/tile/…`.

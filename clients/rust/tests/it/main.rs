@@ -8,6 +8,7 @@ mod lying_node;
 mod members;
 mod paying_once;
 mod payments;
+mod period;
 mod queue;
 mod registry;
 mod requests;

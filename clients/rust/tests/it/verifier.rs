@@ -121,9 +121,47 @@ fn a_trusted_url_needs_https_or_loopback() {
         "http://127.0.0.1.example",
         "http://127.0.0.1:80@a.example",
         "https://a.example@b.example",
+        "http://a.example#@localhost/verify",
+        "http://10.0.0.1/verify?https://a.example",
     ] {
         assert_eq!(bad.parse::<CheckpointSource>().unwrap_err().code, ErrorCode::CheckpointInvalid);
     }
+}
+
+#[test]
+fn the_address_of_the_verifier_page_stands_for_its_server() {
+    for (address, server) in [
+        ("https://a.example/proofs/index.html?from=mail#top", "https://a.example/proofs"),
+        ("https://a.example/proofs/verify.html", "https://a.example/proofs"),
+        ("https://a.example/proofs/#a/index.html", "https://a.example/proofs/"),
+        ("https://a.example/my-index.html", "https://a.example/my-index.html"),
+        ("https://index.html", "https://index.html"),
+    ] {
+        assert_eq!(address.parse::<CheckpointSource>().unwrap().to_string(), server);
+    }
+
+    let net = Net::start();
+    // The proof then needs a path, which the same address must supply.
+    net.chain.lock().idle(3);
+    let node = &net.nodes[0];
+    node.replace("/verify", 404, b"");
+    let newest = net.chain.lock().checkpoint().to_string();
+    for page in ["verify", "verify/", "verify?from=mail#top", "verify.html#top"] {
+        let address = format!("{}/{page}", node.url);
+        assert_eq!(verdict(&verifier(&[&address], &[]), agreed().proof()), "proven", "{page}");
+        let by_path = verifier(&[&newest], &[&address]);
+        assert_eq!(verdict(&by_path, agreed().proof()), "proven", "{page}");
+    }
+}
+
+#[test]
+fn a_site_in_a_folder_named_verify_is_not_taken_for_the_page_of_a_node() {
+    let net = Net::start();
+    let of_site = Checkpoint { size: 1, ..net.chain.lock().checkpoint() };
+    net.nodes[0].replace("/verify/v1", 404, b"");
+    net.nodes[0].replace("/verify/checkpoint", 200, of_site.to_string().as_bytes());
+    let source: CheckpointSource = format!("{}/verify", net.nodes[0].url).parse().unwrap();
+    assert_eq!(source.fetch().unwrap(), of_site);
 }
 
 #[test]

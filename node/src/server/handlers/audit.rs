@@ -86,16 +86,6 @@ pub(crate) async fn records(
     })
 }
 
-/// Builds the query string with which [`records`] returns up to `limit` records that directly
-/// precede `index`. The explorer uses it to page backwards through the log.
-pub(crate) fn query_before(index: u64, limit: usize) -> String {
-    let count = u64::try_from(limit).map_or(index, |limit| limit.min(index));
-    match index.checked_sub(count + 1) {
-        Some(after) => format!("after={after}&limit={count}"),
-        None => format!("limit={count}"),
-    }
-}
-
 /// `GET /v1/audit/proof?record=N`: the Merkle inclusion proof of record `N`, against the first
 /// signed checkpoint that covers it.
 pub(crate) async fn proof(
@@ -131,19 +121,5 @@ fn api_record(record: &AuditRecord) -> palisade_api::audit::AuditRecord {
         body_hash: entry.body_hash,
         prev_hash: record.prev_hash,
         hash: record.leaf_hash(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_last_records_before_an_index_are_requested() {
-        for (index, expected) in
-            [(47, "after=26&limit=20"), (21, "after=0&limit=20"), (20, "limit=20"), (7, "limit=7")]
-        {
-            assert_eq!(query_before(index, 20), expected, "{index}");
-        }
     }
 }

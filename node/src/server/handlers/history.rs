@@ -6,6 +6,8 @@ use std::sync::Arc;
 use palisade_api::history::{CheckpointBlockResponse, CheckpointBlockSchema, HistoryPathResponse};
 use palisade_api::{ErrorCode, Problem};
 use palisade_protocol::tiles::Tile;
+use palisade_protocol::units::TimeMs;
+use palisade_storage::archive::PageStart;
 
 use crate::server::api_state::ApiState;
 use crate::server::request::ApiRequest;
@@ -38,6 +40,24 @@ pub(crate) async fn block(
 ) -> Result<CheckpointBlockResponse, Problem> {
     let block = shared.history.checkpoint_block(request.required_number("size")?).await?;
     Ok(CheckpointBlockResponse { schema: CheckpointBlockSchema, block })
+}
+
+/// `GET /v1/history/statements?size=N`, with `index=I` or `before_ms=T`: a page of the archive.
+pub(crate) async fn statements(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+    let size = request.required_number("size")?;
+    let index = request.query_number("index", 0)?;
+    if index >= size {
+        let text = format!("?index={index} must be below ?size={size}");
+        return Err(Problem::new(ErrorCode::ApiBadRequest, text));
+    }
+    let start = if !request.query.contains_key("before_ms") {
+        PageStart::Index(index)
+    } else if request.query.contains_key("index") {
+        return Err(Problem::new(ErrorCode::ApiBadRequest, "give ?index or ?before_ms, not both"));
+    } else {
+        PageStart::Before(TimeMs(request.required_number("before_ms")?))
+    };
+    Ok(ApiResponse::Bytes(shared.history.archive_page(start, size).await?))
 }
 
 /// `GET /v1/history/tile/{level}/{tile}`: the hashes of one tile.

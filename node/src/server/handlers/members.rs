@@ -7,7 +7,8 @@ use palisade_api::members::{
     Balance, Listing, ListingList, ListingListSchema, Member, MemberList, MemberListSchema,
 };
 use palisade_api::{ErrorCode, Problem};
-use palisade_ledger::State;
+use palisade_ledger::{State, members as ledger};
+use palisade_protocol::digest::Digest;
 use palisade_protocol::names::ListingName;
 use palisade_protocol::params::Access;
 use palisade_protocol::units::Amount;
@@ -74,19 +75,29 @@ pub(crate) fn listings(
     let (limit, state) = (request.page_limit()?, &shared.snapshot().state);
     let from = from.or_else(|| state.listings.first().map(|(name, _)| name.clone()));
     let mut rows = from.into_iter().flat_map(|from| state.listings.range_from(from));
-    let listings = rows.by_ref().take(limit).map(|(name, row)| Listing {
-        name: name.clone(),
-        model: row.model,
-        time_ms: row.time_ms,
-        suspended: state.is_suspended(name, row),
-        withdrawn: state.is_withdrawn(name, row),
-    });
-    let listings = listings.collect();
+    let listings =
+        rows.by_ref().take(limit).map(|(name, row)| describe(state, name, row)).collect();
     Ok(ListingList {
         schema: ListingListSchema,
         listings,
         next: rows.next().map(|(name, _)| name.clone()),
     })
+}
+
+/// The rows of [`listings`] that name the model with this root.
+pub(super) fn listings_of(state: &State, root: Digest) -> Vec<Listing> {
+    let rows = state.listings.iter().filter(|(_, row)| row.model == root);
+    rows.map(|(name, row)| describe(state, name, row)).collect()
+}
+
+fn describe(state: &State, name: &ListingName, row: &ledger::Listing) -> Listing {
+    Listing {
+        name: name.clone(),
+        model: row.model,
+        time_ms: row.time_ms,
+        suspended: state.is_suspended(name, row),
+        withdrawn: state.is_withdrawn(name, row),
+    }
 }
 
 #[cfg(test)]
