@@ -27,6 +27,10 @@ const COPY_AGE_MAX: Duration = Duration::from_secs(30);
 const FIRST_LOAD_TIMEOUT: Duration = Duration::from_secs(2);
 const FLUSH_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The roles that may read records, and those that may erase them. A refusal suggests the first.
+pub(crate) const READERS: &[Role] = &[Role::Read, Role::Officer];
+pub(crate) const ERASERS: &[Role] = &[Role::Delete, Role::Officer];
+
 /// The holder of a valid token.
 pub(crate) struct Caller {
     pub(crate) actor: Actor,
@@ -152,7 +156,7 @@ impl Access {
 
     pub(crate) fn authorize(&self, caller: &Caller, route: &Route) -> Result<()> {
         let allowed = roles_of(route);
-        if caller.role == Role::Owner || allowed.contains(&caller.role) {
+        if is_allowed(caller.role, allowed) {
             return Ok(());
         }
         self.note_refusal(caller.actor.clone());
@@ -169,14 +173,19 @@ impl Access {
     }
 }
 
+pub(crate) fn is_allowed(role: Role, allowed: &[Role]) -> bool {
+    role == Role::Owner || allowed.contains(&role)
+}
+
 /// The roles that may use a route, besides the owner.
 fn roles_of(route: &Route) -> &'static [Role] {
     match route.pattern {
-        "/openapi.json" => &Role::ALL,
+        "/openapi.json" | "/v1/register/session" => &Role::ALL,
         "/metrics" => &[Role::Monitor],
-        "/v1/proofs" | "/v1/proofs/{id}" if route.method == Method::DELETE => &[Role::Delete],
-        "/v1/proofs" => &[Role::Read, Role::Delete],
-        "/v1/proofs/export" | "/v1/proofs/{id}" => &[Role::Read],
+        "/v1/proofs" | "/v1/proofs/{id}" if route.method == Method::DELETE => ERASERS,
+        "/v1/register/erase" => ERASERS,
+        "/v1/proofs" => &[Role::Read, Role::Delete, Role::Officer],
+        _ if route.is_about_records() => READERS,
         // It fetches the answer of any job of the wallet.
         "/client/results" => &[Role::Owner],
         // It affects the requests of all other callers.

@@ -32,6 +32,8 @@ pub(crate) enum Code {
     PrivateOnly,
     LocalOnly,
     WrongRole,
+    /// A browser has sent a form of another site.
+    CrossSite,
     UnknownUrl,
     ModelNotFound,
     ProofNotFound,
@@ -80,6 +82,7 @@ impl Code {
             Self::PrivateOnly => (403, "private_only"),
             Self::LocalOnly => (403, "local_only"),
             Self::WrongRole => (403, "wrong_role"),
+            Self::CrossSite => (403, "cross_site"),
             Self::UnknownUrl => (404, "unknown_url"),
             Self::ModelNotFound => (404, "model_not_found"),
             Self::ProofNotFound => (404, "proof_not_found"),

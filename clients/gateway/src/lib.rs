@@ -9,6 +9,7 @@
 //!                                          -> generation | texts | ranking: the requests
 //!                                          -> payer: limits, retries, jobs -> SDK -> nodes
 //!                  -> proofs: find, read, export, erase -> database
+//!                  -> register: the same for its page, with totals
 //! ```
 //! Reading order: `routes`, `server::dispatch`, `openai`, `payer`, `blocking`, `memory`.
 //!
@@ -45,6 +46,7 @@ mod proofs;
 mod protocol;
 mod ranking;
 mod receipt;
+mod register;
 mod request;
 mod request_id;
 mod response;
@@ -56,11 +58,12 @@ mod timing;
 mod trial;
 
 use std::io::IsTerminal as _;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use palisade_api::{ErrorCode, Problem};
 use palisade_records::Database;
-use palisade_sdk::{Client, Wallet};
+use palisade_records::csv::AnswerWords;
+use palisade_sdk::{Client, Transport, Wallet};
 
 use crate::catalog::Catalog;
 use crate::checks::Checks;
@@ -70,6 +73,7 @@ pub use crate::metrics::metric_families;
 use crate::options::Mode;
 pub use crate::options::{LogFormat, Options};
 use crate::payer::Payer;
+pub use crate::register::page::REGISTER_PATH;
 pub use crate::server::Started;
 pub use crate::trial::Engine;
 use crate::trial::Trials;
@@ -84,13 +88,18 @@ struct Gateway {
     faults: Faults,
     /// Held during an erasure.
     erasing: tokio::sync::Mutex<()>,
+    /// Held while totals are counted.
+    counting: tokio::sync::Mutex<()>,
+    /// Each known node, which is locked while it is asked for the checkpoint of a proof.
+    checkpoint_nodes: Vec<Arc<tokio::sync::Mutex<Transport>>>,
+    answer_words: AnswerWords,
     metrics: Metrics,
     mode: Mode,
 }
 
 /// Runs the gateway until a signal stops it, and calls `announce` once it listens. It pays from `wallet`,
 /// through the nodes of `client`, and records into `database`. Neither has to answer yet. It also sets up
-/// the log and the allocator of the process.
+/// the log and the allocator of the process. `answer_words` describes answers in exported tables.
 ///
 /// # Errors
 /// If an option does not suit the chain, or if the address or the token file cannot be used.
@@ -101,6 +110,7 @@ pub fn serve(
     database: Database,
     announce: &dyn Fn(&Started),
     engine: Box<dyn Engine>,
+    answer_words: AnswerWords,
 ) -> Result<(), Problem> {
     palisade_heap::keep_gateway_small();
     start_log(options.log_format);
@@ -110,13 +120,19 @@ pub fn serve(
     let token = options.token()?;
     let metrics = Metrics::new().map_err(|error| Problem::new(ErrorCode::Internal, error))?;
     blocking::start()?;
+    let payer =
+        Payer::new(&client, wallet, database.clone(), limits, options.mode, metrics.clone());
+    let nodes = payer.client().transport().each_node();
     let gateway = Gateway {
         catalog: Catalog::open(models, client.transport())?,
         checks: Checks::default(),
         trials: Trials::new(engine),
-        payer: Payer::new(&client, wallet, database.clone(), limits, options.mode, metrics.clone()),
+        payer,
         faults: Faults::default(),
         erasing: tokio::sync::Mutex::default(),
+        counting: tokio::sync::Mutex::default(),
+        checkpoint_nodes: nodes.map(|node| Arc::new(node.into())).collect(),
+        answer_words,
         database,
         metrics,
         mode: options.mode,

@@ -40,7 +40,7 @@ const OUTCOMES: [&str; 11] = [
 
 fn outcome_of(refusal: &Refusal) -> &'static str {
     match (refusal.code, refusal.status()) {
-        (Code::InvalidApiKey | Code::WrongRole, _) => "unauthorized",
+        (Code::InvalidApiKey | Code::WrongRole | Code::CrossSite, _) => "unauthorized",
         (Code::DailyLimit, _) => "daily_limit",
         (Code::Sdk { code: ErrorCode::TxInsufficientBalance | ErrorCode::AuthRole, .. }, _) => {
             "no_funds"

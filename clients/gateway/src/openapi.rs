@@ -53,6 +53,13 @@ use crate::timing::SERVER_TIMING;
     crate::proofs::export_proofs,
     crate::proofs::erase_proof,
     crate::proofs::erase_proofs,
+    crate::proofs::get_checkpoint,
+    crate::register::register_session,
+    crate::register::totals::register_overview,
+    crate::register::totals::register_totals,
+    crate::register::search::register_search,
+    crate::register::download::register_download,
+    crate::register::register_erase,
     crate::health::live,
     crate::health::ready,
     crate::metrics::metrics,
@@ -70,6 +77,7 @@ struct Handlers;
         (name = "Cohere", description = "Rankings"),
         (name = "Inference protocol", description = "Tensors, and rows of a table"),
         (name = "Gateway", description = "Records and metrics"),
+        (name = "Register", description = "What the page at /register asks for"),
         (name = "Python package", description = "For the Python client of the same release"),
     ),
     components(schemas(OpenAiError, InferenceError, HuggingFaceError, CohereError, ClientError)),
@@ -124,7 +132,7 @@ fn complete(operation: &mut Operation, route: &Route) {
             .required(Required::True));
     }
     // The routes for Palisade's own clients describe their headers themselves.
-    if route.method != Method::POST || matches!(route.protocol, Protocol::Client) {
+    if !route.may_pay() || matches!(route.protocol, Protocol::Client) {
         return;
     }
     let key = ParameterBuilder::new().name("Idempotency-Key").parameter_in(ParameterIn::Header);

@@ -1,20 +1,23 @@
-//! `/v1/proofs`: finds, returns, exports and erases the records of the database. None of this needs a node.
+//! `/v1/proofs`: finds, returns, exports and erases the records of the database. Only a checkpoint needs a node.
 //!
 //! An access is logged before anything is handed out, and is refused if it cannot be logged.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::StreamExt as _;
+use futures::future::select_ok;
 use palisade_api::{ErrorCode, Problem};
 use palisade_http::Bytes;
 use palisade_records::access_log::{Action, Actor};
+use palisade_records::csv::{self, AnswerWords};
 use palisade_records::tokens::Role;
 use palisade_records::{Database, Export, Filter, Record, RecordId, RecordState, json_line};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::Gateway;
-use crate::blocking::on_database;
+use crate::blocking::{on_database, on_nodes};
 use crate::error::{Code, Refusal, Result};
 use crate::memory::Reservation;
 use crate::request::HttpRequest;
@@ -24,18 +27,23 @@ use crate::response::HttpResponse;
 /// Says whether a proof has its request and its response, or why not.
 const RECORD_STATE: &str = "x-palisade-record";
 const JSON_LINES: &str = "application/x-ndjson";
+const CSV: &str = "text/csv; charset=utf-8";
+/// Without it, Excel reads a table in the computer's legacy encoding.
+const BYTE_ORDER_MARK: char = '\u{feff}';
 const PAGE_DEFAULT: usize = 100;
-const PAGE_MAX: usize = 1_000;
+pub(crate) const PAGE_MAX: usize = 1_000;
 /// How often a proof is in memory while it is read, checked and written again.
 const COPIES_PERCENT: usize = 350;
 /// What is reserved before a page of an export is read. One large proof can exceed it.
-const EXPORT_PAGE_BYTES: usize = 16 << 20;
+pub(crate) const EXPORT_PAGE_BYTES: usize = 16 << 20;
+/// A person waits for the checkpoint, and can read the record without it.
+const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A record must match all parameters.
-#[derive(Deserialize, IntoParams)]
+#[derive(Default, Deserialize, IntoParams, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
-struct FilterQuery {
+pub(crate) struct RecordFilter {
     /// Only requests with exactly this reference.
     reference: Option<String>,
     /// Only records of this day or later, such as 2027-03-01. A record has its block's day in UTC.
@@ -97,26 +105,42 @@ struct DeletedProof {
 }
 
 #[derive(Serialize, ToSchema)]
-struct ErasedProofs {
+pub(crate) struct ErasedProofs {
     /// How many records this call has erased.
-    erased: u64,
+    pub(crate) erased: u64,
+}
+
+#[derive(Serialize, ToSchema)]
+struct ProofCheckpoint {
+    /// Written `SIZE:ROOT`.
+    checkpoint: String,
+}
+
+/// `csv` is a table for a spreadsheet, and `jsonl` has one proof a line, for an auditor.
+#[derive(Clone, Copy, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum ExportFormat {
+    Csv,
+    Jsonl,
 }
 
 /// List the proofs
-#[utoipa::path(get, path = "/v1/proofs", tag = "Gateway", params(FilterQuery, PageQuery),
+#[utoipa::path(get, path = "/v1/proofs", tag = "Gateway", params(RecordFilter, PageQuery),
     responses((status = 200, description = "A page of proofs, the oldest first", body = ProofList)))]
 pub(crate) async fn list_proofs(
     gateway: &Arc<Gateway>,
     http: &HttpRequest,
 ) -> Result<HttpResponse> {
-    let (page, filter): (PageQuery, FilterQuery) =
+    let (page, filter): (PageQuery, RecordFilter) =
         http.split_query(&["request", "after", "limit"])?;
     let filter = filter.resolve(gateway)?;
-    let limit = page.limit.unwrap_or(PAGE_DEFAULT);
-    if !(1..=PAGE_MAX).contains(&limit) {
-        return Err(Refusal::invalid("limit", format!("must be between 1 and {PAGE_MAX}")));
+    // An answer would tell the decision, which this role is not shown.
+    if http.role() == Role::Delete && filter.decision.is_some() {
+        let text = "only a token that may read can search by decision: palisade gateway token create NAME --role read";
+        return Err(Refusal::new(Code::WrongRole, text));
     }
-    let after = page.after.map(|id| parse_id(&id).ok_or_else(unknown_cursor)).transpose()?;
+    let limit = page_limit(page.limit)?;
+    let after = parse_cursor(page.after.as_deref())?;
     let wrong_call = || Refusal::invalid("request", "must be a response's x-request-id");
     let call = page.request.map(|id| parse_id(&id).ok_or_else(wrong_call)).transpose()?;
     let database = gateway.database.clone();
@@ -125,7 +149,7 @@ pub(crate) async fn list_proofs(
     let list = move || {
         let mut records = match call {
             Some(first) => find_in_call(&database, first, &filter, after, limit + 1)?,
-            None => find(&database, &filter, after, limit + 1)?,
+            None => database.find(&filter, after, limit + 1).map_err(explain_cursor)?,
         };
         let has_more = records.len() > limit;
         records.truncate(limit);
@@ -138,19 +162,27 @@ pub(crate) async fn list_proofs(
     on_database(list).await?
 }
 
-fn find(
-    database: &Database,
-    filter: &Filter,
-    after: Option<RecordId>,
-    limit: usize,
-) -> Result<Vec<Record>> {
-    database.find(filter, after, limit).map_err(|problem| match problem.code {
-        ErrorCode::RecordsUnknown => unknown_cursor(),
-        _ => problem.into(),
-    })
+pub(crate) fn page_limit(asked: Option<usize>) -> Result<usize> {
+    let limit = asked.unwrap_or(PAGE_DEFAULT);
+    if !(1..=PAGE_MAX).contains(&limit) {
+        return Err(Refusal::invalid("limit", format!("must be between 1 and {PAGE_MAX}")));
+    }
+    Ok(limit)
 }
 
-/// As [`find`], among the records of the call whose first request is `first`.
+pub(crate) fn parse_cursor(after: Option<&str>) -> Result<Option<RecordId>> {
+    after.map(|id| parse_id(id).ok_or_else(unknown_cursor)).transpose()
+}
+
+/// For an error of a search, whose only unknown record can be its cursor.
+pub(crate) fn explain_cursor(problem: Problem) -> Refusal {
+    match problem.code {
+        ErrorCode::RecordsUnknown => unknown_cursor(),
+        _ => problem.into(),
+    }
+}
+
+/// As [`Database::find`], among the records of the call whose first request is `first`.
 fn find_in_call(
     database: &Database,
     first: RecordId,
@@ -202,27 +234,78 @@ pub(crate) async fn get_proof(gateway: &Arc<Gateway>, http: &HttpRequest) -> Res
     on_database(read).await?
 }
 
+/// Get a checkpoint for a proof
+///
+/// It has the size of the proof's own checkpoint, but does not come from the record: the gateway has
+/// followed the validators' signatures to it. Whoever verifies with it trusts this gateway.
+#[utoipa::path(get, path = "/v1/proofs/{id}/checkpoint", tag = "Gateway",
+    responses((status = 200, description = "A true proof has the same", body = ProofCheckpoint)))]
+pub(crate) async fn get_checkpoint(
+    gateway: &Arc<Gateway>,
+    http: &HttpRequest,
+) -> Result<HttpResponse> {
+    let record = record_in_path(gateway, http).await?;
+    http.reserve(record.bytes.saturating_mul(COPIES_PERCENT) / 100).await?;
+    let database = gateway.database.clone();
+    let (_, proof) =
+        on_database(move || database.proof(record.id)).await??.ok_or_else(not_found)?;
+    let size = proof.checkpoint().size;
+    // All nodes are asked at once, because one that hangs takes longer to fail than a person waits.
+    let questions = gateway.checkpoint_nodes.iter().map(|node| {
+        let client = gateway.payer.client().clone();
+        Box::pin(async move {
+            // The lock outlasts this call, so that a node which hangs costs one thread, and not those of jobs.
+            let node = node.clone().lock_owned().await;
+            let answer = on_nodes(move || client.checkpoint_from(&node, size)).await?;
+            answer.map_err(Refusal::from)
+        })
+    });
+    let too_slow =
+        |_| Refusal::new(Code::NotReady, "no node has proven the history in time; try again");
+    let first_answer = tokio::time::timeout(CHECKPOINT_TIMEOUT, select_ok(questions)).await;
+    let (checkpoint, _unanswered) = first_answer.map_err(too_slow)??;
+    Ok(HttpResponse::json(&ProofCheckpoint { checkpoint: checkpoint.to_string() }))
+}
+
 /// Export proofs
 ///
 /// The body has one proof a line, the oldest first, and may be of any length. If an error occurs after the
 /// first line, the connection is closed before the body is complete.
-#[utoipa::path(get, path = "/v1/proofs/export", tag = "Gateway", params(FilterQuery),
+#[utoipa::path(get, path = "/v1/proofs/export", tag = "Gateway", params(RecordFilter),
     responses((status = 200, description = "JSON lines", content((String = "application/x-ndjson")))))]
 pub(crate) async fn export_proofs(
     gateway: &Arc<Gateway>,
     http: &HttpRequest,
 ) -> Result<HttpResponse> {
-    let filter = http.query::<FilterQuery>()?.resolve(gateway)?;
+    let filter = http.query::<RecordFilter>()?.resolve(gateway)?;
+    export(gateway, http, &filter, ExportFormat::Jsonl).await
+}
+
+pub(crate) async fn export(
+    gateway: &Gateway,
+    http: &HttpRequest,
+    filter: &Filter,
+    format: ExportFormat,
+) -> Result<HttpResponse> {
+    let (content_type, mut start) = match format {
+        ExportFormat::Csv => {
+            (CSV, format!("{BYTE_ORDER_MARK}{}\n", csv::RECORD_COLUMNS.join(",")).into_bytes())
+        }
+        ExportFormat::Jsonl => (JSON_LINES, Vec::new()),
+    };
     let exporter = Exporter {
-        pages: gateway.database.export(&filter),
+        pages: gateway.database.export(filter),
+        format,
+        answer_words: gateway.answer_words,
         database: gateway.database.clone(),
         actor: http.actor(),
         memory: http.memory().sibling(),
     };
     // An error of the first page still gets its status.
     let Some((first, exporter)) = exporter.next_page().await? else {
-        return Ok(HttpResponse::new(JSON_LINES, Vec::new()));
+        return Ok(HttpResponse::new(content_type, start));
     };
+    start.extend_from_slice(&first);
     let connection = http.connection.clone();
     let further = futures::stream::unfold(exporter, move |exporter| {
         let connection = connection.clone();
@@ -238,12 +321,17 @@ pub(crate) async fn export_proofs(
             }
         }
     });
-    Ok(HttpResponse::streaming(JSON_LINES, futures::stream::iter([first]).chain(further).boxed()))
+    Ok(HttpResponse::streaming(
+        content_type,
+        futures::stream::iter([start.into()]).chain(further).boxed(),
+    ))
 }
 
 /// An export in progress. It has no thread and no transaction while its client reads.
 struct Exporter {
     pages: Export,
+    format: ExportFormat,
+    answer_words: AnswerWords,
     database: Database,
     actor: Actor,
     /// For the page that is being sent.
@@ -261,7 +349,11 @@ impl Exporter {
         let Some(page) = self.pages.next().transpose()? else { return Ok(None) };
         let ids: Vec<RecordId> = page.iter().map(|(record, _)| record.id).collect();
         self.database.log_access(&self.actor, Action::Export, &ids)?;
-        let lines: String = page.into_iter().map(|(_, proof)| json_line(&proof)).collect();
+        let line = |(record, proof)| match self.format {
+            ExportFormat::Csv => csv::record_line(&record, &proof, self.answer_words),
+            ExportFormat::Jsonl => Ok(json_line(&proof)),
+        };
+        let lines = page.into_iter().map(line).collect::<Result<String, Problem>>()?;
         self.memory.set(lines.len());
         Ok(Some(lines.into()))
     }
@@ -285,13 +377,13 @@ pub(crate) async fn erase_proof(
 /// Erase records
 ///
 /// It needs at least one parameter, and waits for a matching job that is still running.
-#[utoipa::path(delete, path = "/v1/proofs", tag = "Gateway", params(FilterQuery),
+#[utoipa::path(delete, path = "/v1/proofs", tag = "Gateway", params(RecordFilter),
     responses((status = 200, description = "The requests and their responses are erased", body = ErasedProofs)))]
 pub(crate) async fn erase_proofs(
     gateway: &Arc<Gateway>,
     http: &HttpRequest,
 ) -> Result<HttpResponse> {
-    let filter = http.query::<FilterQuery>()?.resolve(gateway)?;
+    let filter = http.query::<RecordFilter>()?.resolve(gateway)?;
     if filter.is_empty() {
         return Err(Refusal::invalid("query", "needs reference, from, to, model or decision"));
     }
@@ -299,7 +391,11 @@ pub(crate) async fn erase_proofs(
     Ok(HttpResponse::json(&ErasedProofs { erased }))
 }
 
-async fn erase(gateway: &Arc<Gateway>, http: &HttpRequest, filter: Filter) -> Result<u64> {
+pub(crate) async fn erase(
+    gateway: &Arc<Gateway>,
+    http: &HttpRequest,
+    filter: Filter,
+) -> Result<u64> {
     // An erasure may wait for a job, whose calls need the other threads of the database.
     let _turn = gateway.erasing.lock().await;
     let gateway = gateway.clone();
@@ -312,8 +408,8 @@ async fn erase(gateway: &Arc<Gateway>, http: &HttpRequest, filter: Filter) -> Re
     Ok(on_database(erase).await??)
 }
 
-impl FilterQuery {
-    fn resolve(self, gateway: &Gateway) -> Result<Filter> {
+impl RecordFilter {
+    pub(crate) fn resolve(self, gateway: &Gateway) -> Result<Filter> {
         let model = self.model.map(|name| gateway.catalog.name_in_records(name));
         let filter = Filter {
             reference: self.reference,

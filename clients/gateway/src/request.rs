@@ -82,7 +82,7 @@ impl HttpRequest {
 
     /// What lets the payer recognise a retry.
     pub(crate) fn attempt(&self) -> &Attempt {
-        self.attempt.as_ref().expect("only POST routes pay")
+        self.attempt.as_ref().expect("only routes that may pay ask")
     }
 
     /// `None` unless the request has signed a job or waited for one.
@@ -104,6 +104,12 @@ impl HttpRequest {
     pub(crate) fn finish(self, refusal: Option<&Refusal>) -> Delivery {
         self.attempt.map(|attempt| attempt.finish(refusal)).unwrap_or_default()
     }
+}
+
+/// Decodes the body of an HTML form.
+pub(crate) fn decode_form<T: DeserializeOwned>(body: &[u8]) -> Result<T> {
+    let decoded = serde_urlencoded::from_bytes(body);
+    decoded.map_err(|error| Refusal::invalid("form", format!("{:.300}", error.to_string())))
 }
 
 fn decode_query<T: DeserializeOwned>(query: &str) -> Result<T> {

@@ -47,6 +47,13 @@ impl HttpResponse {
         self
     }
 
+    /// Keeps browsers and proxies from storing it, from guessing its type, and from giving it to other sites.
+    pub(crate) fn uncached(self) -> Self {
+        self.with_header("cache-control", "no-store")
+            .with_header("x-content-type-options", "nosniff")
+            .with_header("cross-origin-resource-policy", "same-origin")
+    }
+
     pub(crate) fn of_job(self, job: JobId) -> Self {
         self.of_requests([job.into()])
     }

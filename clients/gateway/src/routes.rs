@@ -12,7 +12,7 @@ use crate::request::HttpRequest;
 use crate::response::HttpResponse;
 use crate::{
     Gateway, client_api, cohere, faults, huggingface, inference, json, metrics, openai, openapi,
-    proofs, tables,
+    proofs, register, tables,
 };
 
 /// The first route that matches is taken. The name of a model may contain slashes.
@@ -52,6 +52,13 @@ pub(crate) fn all() -> Vec<Route> {
         Route::get("/v1/proofs/export", "proofs", OpenAi, proofs::export_proofs),
         Route::get("/v1/proofs/{id}", "proofs", OpenAi, proofs::get_proof),
         Route::delete("/v1/proofs/{id}", "proofs", OpenAi, proofs::erase_proof),
+        Route::get("/v1/proofs/{id}/checkpoint", "proofs", OpenAi, proofs::get_checkpoint),
+        Route::get("/v1/register/session", "register", OpenAi, register::register_session),
+        Route::get("/v1/register/overview", "register", OpenAi, register::totals::register_overview),
+        Route::post("/v1/register/totals", "register", OpenAi, register::totals::register_totals),
+        Route::post("/v1/register/search", "register", OpenAi, register::search::register_search),
+        Route::form("/v1/register/download", "register", OpenAi, register::download::register_download),
+        Route::post("/v1/register/erase", "register", OpenAi, register::register_erase),
         Route::get("/metrics", "metrics", OpenAi, metrics::metrics),
         Route::get("/openapi.json", "openapi", OpenAi, openapi::openapi),
     ]
@@ -64,7 +71,12 @@ pub(crate) type Run =
 pub(crate) enum Handler {
     Live,
     Ready,
-    Task { run: Arc<Run>, body_bytes_max: usize },
+    Task {
+        run: Arc<Run>,
+        body_bytes_max: usize,
+    },
+    /// It takes an HTML form, whose field `token` replaces the header `Authorization`.
+    Form(Arc<Run>),
 }
 
 /// An `async fn(&Arc<Gateway>, &HttpRequest)`. Unlike `AsyncFn`, this can say that its future is `Send`.
@@ -116,6 +128,15 @@ impl Route {
         matches!(self.handler, Handler::Live | Handler::Ready)
     }
 
+    /// Whether it reads or erases records. Such a route never pays.
+    pub(crate) fn is_about_records(&self) -> bool {
+        matches!(self.name, "proofs" | "register")
+    }
+
+    pub(crate) fn may_pay(&self) -> bool {
+        self.method == Method::POST && !self.is_about_records()
+    }
+
     /// The methods that it answers. Load balancers probe with HEAD, for which the listener leaves the body out.
     pub(crate) fn methods(&self) -> impl Iterator<Item = &str> {
         let is_probed =
@@ -164,6 +185,16 @@ impl Route {
         });
         let handler = Handler::Task { run, body_bytes_max: json::BYTES_MAX };
         Self { method: Method::POST, pattern, name, protocol, handler }
+    }
+
+    fn form(
+        pattern: &'static str,
+        name: &'static str,
+        protocol: Protocol,
+        run: impl for<'a> WithBody<'a, Vec<u8>>,
+    ) -> Self {
+        let run: Arc<Run> = Arc::new(move |gateway, http, bytes| run.call(gateway, http, bytes));
+        Self { method: Method::POST, pattern, name, protocol, handler: Handler::Form(run) }
     }
 
     /// A route whose body may have binary tensors after its JSON.

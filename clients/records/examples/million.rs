@@ -110,9 +110,13 @@ fn measure(database: &Database) -> ExitCode {
     let are_quick = [
         search(database, "a case", 1, |round| case(spread(round))),
         search(database, "an ordinary day", JOB_REQUESTS, |_| day(ORDINARY_DAY)),
+        time("the register's overview", |_| drop(database.overview().unwrap())),
         page(database, "a page of a busy day", |round| day(round as u64 + 1)),
         page(database, "a page of a day's declined cases", |round| declined(round as u64 % 13 + 1)),
     ];
+    count(database, "an ordinary day", &day(ORDINARY_DAY));
+    count(database, "three busy days", &Filter { until: day(3).until, ..day(1) });
+    count(database, "all days", &Filter::default());
     let stopwatch = Stopwatch::start();
     assert_eq!(database.erase(&case(DECISIONS / 2), &actor()).unwrap(), 1);
     println!("figure: erasing a case takes {:.1?}", stopwatch.elapsed());
@@ -132,6 +136,12 @@ fn search(database: &Database, what: &str, count: usize, filter: impl Fn(usize) 
 
 fn page(database: &Database, what: &str, filter: impl Fn(usize) -> Filter) -> bool {
     time(what, |round| assert_eq!(database.find(&filter(round), None, PAGE).unwrap().len(), PAGE))
+}
+
+fn count(database: &Database, what: &str, filter: &Filter) {
+    let stopwatch = Stopwatch::start();
+    let total = database.totals(filter).unwrap().all.total();
+    println!("figure: counting {what}, with {total} decisions, takes {:.1?}", stopwatch.elapsed());
 }
 
 /// Returns whether the median of the rounds is within the limit.

@@ -26,6 +26,7 @@
 pub mod access_log;
 mod calls;
 mod closing;
+pub mod csv;
 mod database;
 mod erasure;
 mod filter;
@@ -43,6 +44,7 @@ mod spending;
 mod sql;
 mod sqlite;
 pub mod tokens;
+mod totals;
 
 use std::fmt::Display;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -56,10 +58,11 @@ pub use self::erasure::OpenCase;
 pub use self::filter::Filter;
 pub use self::journal::Storage;
 pub use self::location::Location;
-pub use self::record::{Record, RecordId, RecordState, json_line};
+pub use self::record::{Record, RecordId, RecordState, json_line, response_of};
 pub use self::retention::Retention;
 pub use self::schema::Migration;
 pub use self::search::Export;
+pub use self::totals::{Counts, NamedModel, Overview, RankedDecision, Totals};
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 

@@ -7,7 +7,7 @@ use palisade_api::{ErrorCode, Problem};
 use palisade_proof::Proof;
 use palisade_protocol::digest::{Address, ChainId, Digest, JobId};
 use palisade_protocol::units::TimeMs;
-use palisade_requests::Request;
+use palisade_requests::{Request, Response};
 use serde::{Deserialize, Serialize};
 
 use crate::{Result, damaged};
@@ -120,6 +120,21 @@ pub fn json_line(proof: &Proof) -> String {
     // The file has one member on each line, and escapes all line feeds within them.
     let file = proof.request_part() + &proof.job_part();
     file.split('\n').map(str::trim_start).chain(["\n"]).collect()
+}
+
+/// The response of a proof, unless it is withheld.
+///
+/// # Errors
+/// `records.schema` if it is of a kind that this release does not know.
+pub fn response_of(proof: &Proof) -> Result<Option<Response>> {
+    let read = |bytes| {
+        Response::from_bytes(bytes).map_err(|_| {
+            let text = format!("this release cannot read the response of {}", proof.id());
+            Problem::new(ErrorCode::RecordsSchema, text)
+                .hint("Use a newer release. palisade decisions save still writes its proof.")
+        })
+    };
+    proof.response().map(read).transpose()
 }
 
 /// Reads the reference of an encoded request, and skips all else.

@@ -104,10 +104,22 @@ impl Database {
         limit: usize,
     ) -> Result<Vec<Record>> {
         self.read(|sql| {
-            let cursor =
-                |id| Ok::<_, Problem>(by_id(sql, id)?.ok_or_else(|| unknown(id))?.cursor());
-            let after = after.map(cursor).transpose()?;
+            let after = after.map(|id| cursor_of(sql, id)).transpose()?;
             Ok(page(sql, filter, after, limit)?.into_iter().map(|found| found.record).collect())
+        })
+    }
+
+    /// As [`Self::find`], with the newest first.
+    pub fn find_newest(
+        &self,
+        filter: &Filter,
+        after: Option<RecordId>,
+        limit: usize,
+    ) -> Result<Vec<Record>> {
+        self.read(|sql| {
+            let before = after.map(|id| cursor_of(sql, id)).transpose()?;
+            let found = page_before(sql, filter, before, limit)?;
+            Ok(found.into_iter().map(|found| found.record).collect())
         })
     }
 
@@ -260,6 +272,30 @@ pub(crate) fn page(
     sql.query(&text, &condition.values)?.iter().map(RecordRow::read).collect()
 }
 
+/// As [`page`], backwards.
+pub(crate) fn page_before(
+    sql: &mut Sql,
+    filter: &Filter,
+    before: Option<Cursor>,
+    limit: usize,
+) -> Result<Vec<RecordRow>> {
+    let mut filter = filter.clone();
+    let before = before.filter(|before| filter.until.is_none_or(|until| before.time < until));
+    filter.until = filter.until.filter(|_| before.is_none());
+    let Some(mut condition) = filter.condition(sql)? else { return Ok(Vec::new()) };
+    if let Some(Cursor { time, row }) = before {
+        condition.and("(records.time_ms, records.id) < (?, ?)", [time.into(), row.into()]);
+    }
+    let order = "records.time_ms DESC, records.id DESC";
+    let limit = limit.min(u32::MAX as usize);
+    let text = format!("{SELECT_RECORDS} WHERE {} ORDER BY {order} LIMIT {limit}", condition.text);
+    sql.query(&text, &condition.values)?.iter().map(RecordRow::read).collect()
+}
+
+fn cursor_of(sql: &mut Sql, id: RecordId) -> Result<Cursor> {
+    Ok(by_id(sql, id)?.ok_or_else(|| unknown(id))?.cursor())
+}
+
 /// The ids of a job's rows in `records`.
 pub(crate) fn rows_of_job(sql: &mut Sql, job: JobId) -> Result<Range<u64>> {
     let text = "SELECT first_record, record_count FROM jobs WHERE job = ? AND cost IS NOT NULL";
@@ -291,7 +327,7 @@ pub(crate) fn select_in(
     rows.iter().map(RecordRow::read).collect()
 }
 
-fn with_proofs(sql: &mut Sql, records: Vec<RecordRow>) -> Result<Vec<(Record, Proof)>> {
+pub(crate) fn with_proofs(sql: &mut Sql, records: Vec<RecordRow>) -> Result<Vec<(Record, Proof)>> {
     let mut job_rows: Vec<u64> = records.iter().map(|found| found.job_row).collect();
     job_rows.dedup();
     let jobs = sql.query_in("SELECT id, job_part FROM jobs WHERE id IN (?*)", job_rows)?;

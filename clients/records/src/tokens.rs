@@ -35,12 +35,15 @@ pub enum Role {
     Read,
     /// List and erase records.
     Delete,
+    /// What `Read` and `Delete` allow together.
+    Officer,
     /// Read the metrics.
     Monitor,
 }
 
 impl Role {
-    pub const ALL: [Self; 5] = [Self::Owner, Self::Spend, Self::Read, Self::Delete, Self::Monitor];
+    pub const ALL: [Self; 6] =
+        [Self::Owner, Self::Spend, Self::Read, Self::Delete, Self::Officer, Self::Monitor];
 
     #[must_use]
     pub const fn name(self) -> &'static str {
@@ -49,6 +52,7 @@ impl Role {
             Self::Spend => "spend",
             Self::Read => "read",
             Self::Delete => "delete",
+            Self::Officer => "officer",
             Self::Monitor => "monitor",
         }
     }

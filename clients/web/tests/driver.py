@@ -1,6 +1,8 @@
 """Operates the page through the controls that a recipient uses."""
 
+import base64
 import json
+import re
 import shutil
 from contextlib import contextmanager
 from pathlib import Path
@@ -96,9 +98,9 @@ class Page:
         self.run(select, self.find(f"#{field}"))
         self.command("Input.insertText", text=text)
 
-    def choose(self, file):
-        """Chooses a file, and returns the verdict."""
-        self.find("#file").send_keys(str(file))
+    def choose(self, *files):
+        """Chooses one or more files, and returns the verdict."""
+        self.find("#file").send_keys("\n".join(map(str, files)))
         return self.verdict()
 
     def choose_tiles(self, folder):
@@ -118,6 +120,11 @@ class Page:
 
     def unfold(self):
         self.run(UNFOLD)
+
+    def printed_pages(self):
+        """The length of a printout on paper that is as narrow as A4 and as short as Letter."""
+        pdf = self.command("Page.printToPDF", paperWidth=8.27, paperHeight=11)["data"]
+        return len(re.findall(rb"/Type /Page\b", base64.b64decode(pdf)))
 
     def verdict(self):
         return self.browser.execute_async_script(WAIT_FOR_VERDICT)

@@ -25,7 +25,7 @@ return Promise.all(arguments[0].map(async ([file, checkpoint]) => {
   const report = proof instanceof Failure ? proof : await verify(proof, trusted, {}, []);
   // No report may make the layout fail either.
   showVerdict(report);
-  if (report.verdict === "proven") box("", showProven(report, proof), showDetails(report));
+  if (report.verdict === "proven") box("", showExchange(report, proof), showDetails(report));
   return toJson(report);
 }));
 """

@@ -5,6 +5,7 @@ import json
 import re
 import shutil
 from dataclasses import replace
+from datetime import UTC, datetime
 from functools import reduce
 
 import pytest
@@ -185,13 +186,83 @@ def test_there_are_no_barriers(page, scheme):
         assert not page.run(barriers)
 
 
-def test_a_printout_has_the_details_and_no_controls(page):
+def test_a_printout_is_a_certificate_with_the_date_of_the_check(page):
+    assert not page.find("#print").is_displayed()
+    page.run("window.print = () => (window.isPrinted = true)")
+    before = datetime.now(UTC).replace(second=0, microsecond=0)
     page.enter(CHAT)
+    page.find("#print").click()
+    assert page.run("return window.isPrinted")
     assert CHAT["checkpoints"][0] not in page.find("body").text
-    page.browser.print_page()
+
     page.command("Emulation.setEmulatedMedia", media="print")
-    assert CHAT["checkpoints"][0] in page.find("body").text
-    assert not page.find("#options").is_displayed()
+    date = page.text("#certificate b")
+    checked = datetime.strptime(date, "%d %B %Y at %H:%M UTC").replace(tzinfo=UTC)
+    assert before <= checked <= datetime.now(UTC)
+    report = CHAT["report"]
+    for fact in (report["checkpoint"], report["request"]["id"], report["model"]["root"]):
+        assert fact in page.find("#certificate").text
+    for control in ("#options", "#print", "#details"):
+        assert not page.find(control).is_displayed()
+
+
+def test_the_printout_of_a_false_proof_has_a_date_and_nothing_from_the_file(page):
+    page.enter(CASES["altered-response"])
+    assert page.texts("#certificate h2") == ["About this check"]
+    assert page.texts("#certificate b")
+    assert not page.texts("#certificate bdi")
+
+
+def test_the_view_for_the_register_says_whose_word_it_is(page):
+    view = """
+        const [text, checkpoint] = arguments;
+        return viewProof(new Blob([text]), { checkpoint }).then(({ view, report }) => {
+          return [report.verdict, view.textContent];
+        });
+    """
+    file = (VECTORS / CASES["decision"]["proof"]).read_text()
+    checkpoint = json.loads(file)["checkpoint"]
+    verdict, text = page.run(view, file, checkpoint)
+    assert verdict == "proven"
+    assert "relies on the sender's own gateway" in text
+    assert not re.search("fuel|PAL|height", text)
+    for other in (None, checkpoint[:-64] + "a" * 64):
+        verdict, text = page.run(view, file, other)
+        assert (verdict, "declined" in text) == ("undecided", False)
+
+
+def test_the_view_for_the_register_never_asks_for_the_expected_model(page):
+    view = """
+        const [text, checkpoint] = arguments;
+        return viewProof(new Blob([text]), { checkpoint }).then(({ view }) => view.textContent);
+    """
+    for listing, words in (
+        (None, "did not name a published"),
+        (("a.b/m", 1), "the sender's own, so"),
+    ):
+        forgery = Forgery((VECTORS / CASES["listed"]["proof"]).read_bytes())
+        forgery.set_statement(client_name="a.b", listing=listing)
+        file, checkpoint = forgery.seal()
+        text = page.run(view, file.decode(), str(checkpoint))
+        assert "Inconclusive" in text
+        assert words in text
+        assert "you expect" not in text
+
+
+def test_a_certificate_takes_one_page_unless_that_would_hide_something(page, tmp_path):
+    for name in ("decision", "chat", "schema", "entities"):
+        page.enter(CASES[name])
+        assert page.printed_pages() == 1, name
+
+    halves = Forgery((VECTORS / CASES["decision"]["proof"]).read_bytes()).halves()
+    request, response = json.loads(halves["request"]), json.loads(halves["response"])
+    request["row"] |= {f"other_column_{number}": "unemployed" for number in range(40)}
+    assert page.enter(Forgery.of(request, response).case(tmp_path / "wide.json")) == "proven"
+    assert page.printed_pages() == 1
+
+    letter = Forgery.of({"text": "A line of a long letter.\n" * 150}, response)
+    assert page.enter(letter.case(tmp_path / "long.json")) == "proven"
+    assert page.printed_pages() > 1
 
 
 @pytest.mark.parametrize(
@@ -237,13 +308,14 @@ def test_a_slow_check_does_not_replace_a_later_verdict(page):
     assert page.verdict() == "false"
 
 
-def test_one_file_can_be_dropped_anywhere(page):
+def test_files_can_be_dropped_anywhere(page):
     assert page.enter({**CHAT, "proof": "proofs/altered-response.json"}) == "false"
     file = (VECTORS / CHAT["proof"]).read_text()
     assert page.run(DROP, file)
     assert page.verdict() == "proven"
     assert page.run(DROP, file, "forged")
-    assert page.verdict() == "unchecked"
+    assert page.verdict() == "undecided"
+    assert page.texts(".banner h2") == ["2 files: 1 undecided, 1 proven"]
 
 
 def test_a_file_that_is_too_long_is_not_read(page, tmp_path):

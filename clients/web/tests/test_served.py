@@ -1,6 +1,7 @@
 """The page as a node serves it: a real one, and one that misbehaves."""
 
 import json
+import shutil
 import subprocess
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from threading import Thread
@@ -32,6 +33,9 @@ class Handler(BaseHTTPRequestHandler):
     def do_GET(self):
         """Gives the server's answer for the path. An answer that is a path is a redirect."""
         self.server.asked.append(self.path)
+        if self.server.limited.pop(self.path, False):
+            self.send_error(429)
+            return
         answer = str(self.server.answers.get(self.path, ""))
         self.send_response(302 if answer.startswith("/") else 200 if answer else 404)
         if answer.startswith("/"):
@@ -46,6 +50,8 @@ def node(page):
     with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as node:
         node.answers = {"/verify": SERVED, CHECKPOINT: NEWEST, PATH: true_path(PROOF.path.index)}
         node.asked = []
+        # The paths whose next request exceeds the rate limit.
+        node.limited = {}
         Thread(target=node.serve_forever, args=[0.01], daemon=True).start()
         page.open(f"http://127.0.0.1:{node.server_port}/verify")
         yield node
@@ -75,7 +81,9 @@ def test_a_real_node_decides_proofs(page, testnet, tmp_path):
     api = testnet("testnet", "endpoints")["api"]
     # The command waits until this node has the job's block.
     wanted = testnet("verify", file, "--checkpoint", api, "--model", digits / "digits.onnx")
-    page.open(f"{api}/verify")
+    address = f"{api}/verify?from=mail#top"
+    testnet("verify", file, "--checkpoint", address, "--model", digits / "digits.onnx")
+    page.open(address)
     assert api.removeprefix("http://") in page.text("#source")
     assert page.choose(file) == "proven"
     page.paste("model", wanted["model"]["root"])
@@ -96,6 +104,24 @@ def test_a_real_node_decides_proofs(page, testnet, tmp_path):
 def test_the_node_learns_only_the_block(page, node):
     assert page.choose(FILE) == "proven"
     assert node.asked == ["/verify", CHECKPOINT, PATH]
+
+
+def test_several_files_share_their_requests_and_wait_out_a_rate_limit(page, node, tmp_path):
+    node.limited[PATH] = True
+    assert page.choose(FILE, shutil.copy(FILE, tmp_path)) == "proven"
+    assert node.asked == ["/verify", CHECKPOINT, PATH, PATH]
+
+
+def test_only_its_own_address_stands_for_a_checkpoint(page, node):
+    own = f"http://127.0.0.1:{node.server_port}"
+    page.choose(FILE)
+    for address in (own, f"{own}/verify?from=mail#top", f"{own}/verify.html"):
+        page.paste("checkpoints", address)
+        assert page.verdict() == "proven"
+    for address in ("https://node.example/verify", f"{own}/other/verify"):
+        page.paste("checkpoints", address)
+        assert page.verdict() == "unchecked"
+        assert "open it in your browser" in page.text(".banner")
 
 
 def test_a_bad_path_is_never_false(page, node):

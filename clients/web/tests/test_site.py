@@ -106,8 +106,8 @@ def served(member, tmp_path):
 
 def test_the_file_and_an_address_give_a_green_verdict_with_names(page, member, served):
     _, address = served
-    wanted = member.run("verify", member.proof(AUDITED), "--checkpoint", address)
     for place in (address, f"{address}index.html?a#b"):
+        wanted = member.run("verify", member.proof(AUDITED), "--checkpoint", place)
         page.open(place)
         assert page.choose(member.proof(AUDITED)) == "proven"
         assert page.texts(".green h2 + p b")[0] == "bank.example"

@@ -9,7 +9,7 @@ use crate::memory::Reservation;
 
 const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 /// What is read before memory is reserved, so that merely announcing a large body takes none.
-const UNRESERVED_BYTES: usize = 16 << 10;
+pub(super) const UNRESERVED_BYTES: usize = 16 << 10;
 
 pub(super) async fn read(
     mut body: RequestBody,

@@ -3,12 +3,15 @@
 //! ```text
 //! token -> method -> role -> body, within the memory budget -> its turn among retries -> task -> handler
 //! ```
+//! The register's files need no token, and a form has its token in its body.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use palisade_api::Problem;
+use palisade_http::RequestBody;
 use palisade_http::header::{AUTHORIZATION, CONTENT_ENCODING, HeaderValue};
-use palisade_http::{Method, RequestBody};
+use serde::Deserialize;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
@@ -23,7 +26,8 @@ use crate::memory::{Memory, Reservation};
 use crate::metrics::OpenRequest;
 use crate::payer::{Delivery, Identity};
 use crate::protocol::Protocol;
-use crate::request::HttpRequest;
+use crate::register::page;
+use crate::request::{HttpRequest, decode_form};
 use crate::response::HttpResponse;
 use crate::routes::{self, Handler, Route, Run};
 use crate::timing::SERVER_TIMING;
@@ -53,8 +57,39 @@ struct Unsent {
     fault: Option<Fault>,
 }
 
-/// Logs a refusal if it concerns the operator, and puts it in the form of a protocol.
-fn refuse(refusal: Refusal, protocol: Protocol, routes: &[&Route]) -> HttpResponse {
+/// The body of a request, with its share of the memory budget.
+struct ReadBody {
+    bytes: Vec<u8>,
+    memory: Arc<Reservation>,
+    /// When its head had arrived.
+    arrived: Instant,
+}
+
+#[derive(Deserialize)]
+struct FormToken {
+    #[serde(default)]
+    token: String,
+}
+
+/// Any site can make a browser submit a form. It cannot know the reader's token, but with one of its own
+/// it could put records on the reader's disk, and the reader's address into the access log.
+fn refuse_other_sites(http: &palisade_http::Request) -> Result<()> {
+    if http.headers.get("sec-fetch-site").is_some_and(|site| site != "same-origin") {
+        return Err(Refusal::new(
+            Code::CrossSite,
+            "only the gateway's own page may send this form",
+        ));
+    }
+    Ok(())
+}
+
+/// Logs a refusal if it concerns the operator, and puts it in the form of a protocol, or of a page.
+fn refuse(
+    http: &palisade_http::Request,
+    refusal: Refusal,
+    protocol: Protocol,
+    routes: &[&Route],
+) -> HttpResponse {
     let Refusal { code, id, .. } = refusal;
     // Callers without a valid token must not fill the log.
     let is_anonymous = matches!(code, Code::NotReady | Code::TokensUnavailable);
@@ -65,6 +100,7 @@ fn refuse(refusal: Refusal, protocol: Protocol, routes: &[&Route]) -> HttpRespon
         tracing::warn!(status, code = code.name(), id, "{message}");
     }
     match code {
+        _ if page::is_navigation(http) => page::refuse(http, &refusal),
         Code::MethodNotAllowed => protocol.refuse(refusal).with_header("allow", methods(routes)),
         _ => protocol.refuse(refusal),
     }
@@ -118,7 +154,10 @@ impl Shared {
         if let Some(open) = open {
             open.finish(answer.as_ref().err());
         }
-        let response = answer.unwrap_or_else(|refusal| refuse(refusal, protocol, &target.routes));
+        let response =
+            answer.unwrap_or_else(|refusal| refuse(&http, refusal, protocol, &target.routes));
+        let is_private = target.routes.first().is_some_and(|route| route.is_about_records());
+        let response = if is_private { response.uncached() } else { response };
         let response = match unsent.server_timing {
             Some(phases) => response.with_header(SERVER_TIMING, phases),
             None => response,
@@ -148,17 +187,33 @@ impl Shared {
         unsent: &mut Unsent,
     ) -> Result<HttpResponse> {
         let routes = &target.routes;
-        let is_public = routes.first().is_some_and(|route| route.is_public());
-        let caller = (!is_public).then(|| self.authenticate(http)).transpose()?;
+        if let Some(file) = page::respond(http, &target.path) {
+            return Ok(file);
+        }
         let route =
             routes.iter().find(|route| route.methods().any(|it| it == http.method.as_str()));
-        match route.map(|route| (route, &route.handler)) {
+        let is_public = routes.first().is_some_and(|route| route.is_public());
+        let is_form = route.is_some_and(|route| matches!(route.handler, Handler::Form(_)));
+        let header = http.headers.get(AUTHORIZATION).map_or(&[][..], HeaderValue::as_bytes);
+        let needs_header = !is_public && !is_form;
+        let caller = needs_header.then(|| self.authenticate(http, header)).transpose()?;
+        match route.map(|route| (*route, &route.handler)) {
             Some((_, Handler::Live)) => Ok(health::live()),
             Some((_, Handler::Ready)) => health::ready(self.gateway.clone(), &self.readiness).await,
             Some((route, Handler::Task { run, body_bytes_max })) => {
-                let caller = caller.expect("only probes are public");
+                let caller = caller.expect("only probes and forms need no header");
                 self.access.authorize(&caller, route)?;
-                self.run((http, caller), body, target, unsent, run.clone(), *body_bytes_max).await
+                let body = self.read_body(http, body, *body_bytes_max).await?;
+                self.run((http, caller), body, (target, route), unsent, run.clone()).await
+            }
+            Some((route, Handler::Form(run))) => {
+                refuse_other_sites(http)?;
+                // The caller is not known yet, so it may take no memory from the budget.
+                let body = self.read_body(http, body, body::UNRESERVED_BYTES).await?;
+                let FormToken { token } = decode_form(&body.bytes)?;
+                let caller = self.authenticate(http, format!("Bearer {token}").as_bytes())?;
+                self.access.authorize(&caller, route)?;
+                self.run((http, caller), body, (target, route), unsent, run.clone()).await
             }
             None if routes.is_empty() => {
                 let text = format!("no route {:.100}; GET /openapi.json lists all", target.path);
@@ -170,8 +225,7 @@ impl Shared {
         }
     }
 
-    fn authenticate(&self, http: &palisade_http::Request) -> Result<Caller> {
-        let header = http.headers.get(AUTHORIZATION).map_or(&[][..], HeaderValue::as_bytes);
+    fn authenticate(&self, http: &palisade_http::Request, header: &[u8]) -> Result<Caller> {
         let address = http.peer.address.map(|address| address.ip().to_canonical());
         let caller = self.access.authenticate(header, address)?;
         if !http.connection.authenticate() {
@@ -180,32 +234,39 @@ impl Shared {
         Ok(caller)
     }
 
-    async fn run(
+    async fn read_body(
         &self,
-        (http, caller): (&palisade_http::Request, Caller),
+        http: &palisade_http::Request,
         body: RequestBody,
-        target: &Target<'_>,
-        unsent: &mut Unsent,
-        handler: Arc<Run>,
-        body_bytes_max: usize,
-    ) -> Result<HttpResponse> {
+        bytes_max: usize,
+    ) -> Result<ReadBody> {
         if http.headers.get(CONTENT_ENCODING).is_some_and(|encoding| encoding != "identity") {
             return Err(Refusal::unsupported("Content-Encoding", "compression is not supported"));
         }
-        let gateway = self.gateway.clone();
         let memory = Arc::new(self.memory.reservation());
         self.measure_memory();
         let arrived = palisade_clock::now();
-        let body = body::read(body, body_bytes_max, &memory).await?;
+        let bytes = body::read(body, bytes_max, &memory).await?;
+        Ok(ReadBody { bytes, memory, arrived })
+    }
+
+    async fn run(
+        &self,
+        (http, caller): (&palisade_http::Request, Caller),
+        ReadBody { bytes: body, memory, arrived }: ReadBody,
+        (target, route): (&Target<'_>, &Route),
+        unsent: &mut Unsent,
+        handler: Arc<Run>,
+    ) -> Result<HttpResponse> {
+        let gateway = self.gateway.clone();
         let permit = self.request_permits.clone().try_acquire_owned();
         let permit =
             permit.map_err(|_| Refusal::busy(format!("{REQUESTS_MAX} requests are open")))?;
-        let attempt = match http.method {
-            Method::POST => {
-                let identity = Identity::of(&target.path, &http.headers, &body);
-                Some(gateway.payer.attempt(identity.within_test(gateway.faults.test_id())).await)
-            }
-            _ => None,
+        let attempt = if route.may_pay() {
+            let identity = Identity::of(&target.path, &http.headers, &body);
+            Some(gateway.payer.attempt(identity.within_test(gateway.faults.test_id())).await)
+        } else {
+            None
         };
         let path = target.parameters.clone();
         let request = HttpRequest::new(http, caller, path, attempt, memory.clone());

@@ -12,7 +12,7 @@ from test_records import APPLICANT, CASE, decide
 pytestmark = pytest.mark.usefixtures("tiny")
 
 # The holder of a token of each role.
-HOLDERS = {"spend": "loan-desk", "read": "erika", "delete": "privacy-office", "monitor": "prometheus"}
+HOLDERS = {"spend": "loan-desk", "read": "erika", "delete": "privacy-office", "officer": "olivia", "monitor": "prometheus"}
 
 
 @pytest.fixture
@@ -46,19 +46,23 @@ def test_each_role_has_its_routes_and_the_log_names_the_holder(start, database, 
     assert allowed("POST", APPLICANT.path, json=rows(ROW).body) == ["spend"]
     assert allowed("GET", "/v1/models") == ["spend"]
     assert allowed("GET", "/metrics") == ["monitor"]
-    assert allowed("GET", f"/v1/proofs?reference={CASE}") == ["read", "delete"]
-    assert allowed("GET", proof) == ["read"]
-    assert allowed("GET", f"/v1/proofs/export?reference={CASE}") == ["read"]
+    assert allowed("GET", f"/v1/proofs?reference={CASE}") == ["read", "delete", "officer"]
+    assert allowed("GET", "/v1/proofs?decision=declined") == ["read", "officer"]
+    assert allowed("GET", proof) == ["read", "officer"]
+    assert allowed("GET", f"/v1/proofs/export?reference={CASE}") == ["read", "officer"]
     assert CASE in gateway.http.get(proof).json()["request"]
     assert gateway.http.get(proof, params={"input": "false"}).status_code == 400
-    assert allowed("DELETE", proof) == ["delete"]
+    assert allowed("DELETE", proof) == ["delete", "officer"]
 
-    entries = [entry for entry in access_log() if entry["action"] != "refused"]
+    entries = [entry for entry in access_log() if entry["action"] != "refused" and entry["ids"]]
     assert [(entry["who"], entry["action"]) for entry in entries] == [
         ("erika", "list"),
         ("privacy-office", "list"),
+        ("olivia", "list"),
         ("erika", "read"),
+        ("olivia", "read"),
         ("erika", "export"),
+        ("olivia", "export"),
         ("owner", "read"),
         ("privacy-office", "erase"),
     ]
@@ -66,6 +70,38 @@ def test_each_role_has_its_routes_and_the_log_names_the_holder(start, database, 
     assert CASE not in json.dumps(access_log())
     content = database.content()
     assert [text for text in (CASE, gateway.token, *tokens.values()) if text.encode() in content] == []
+
+
+def test_the_register_has_the_same_roles_and_the_same_log(start, create_token, access_log):
+    tokens = {role: create_token(name, role) for role, name in HOLDERS.items()}
+    gateway = start()
+    decision = decide(gateway)
+    case = {"reference": CASE}
+
+    def allowed(ask):
+        statuses = {role: ask(token).status_code for role, token in tokens.items()}
+        assert set(statuses.values()) <= {200, 403}
+        return [role for role, status in statuses.items() if status == 200]
+
+    def download(token):
+        return httpx.post(f"{gateway.url}/v1/register/download", data={"token": token, "format": "csv", "filter": json.dumps(case)}, verify=TLS)
+
+    sessions = [send(gateway, token, "GET", "/v1/register/session").json() for token in tokens.values()]
+    assert {session["role"]: session["name"] for session in sessions} == HOLDERS
+    readers = [session["role"] for session in sessions if session["can_read"]]
+    erasers = [session["role"] for session in sessions if session["can_erase"]]
+    assert (readers, erasers) == (["read", "officer"], ["delete", "officer"])
+    assert allowed(lambda token: send(gateway, token, "GET", "/v1/register/overview")) == readers
+    assert allowed(lambda token: send(gateway, token, "GET", f"/v1/proofs/{decision}/checkpoint")) == readers
+    assert allowed(lambda token: send(gateway, token, "POST", "/v1/register/search", json={"filter": case})) == readers
+    assert allowed(lambda token: send(gateway, token, "POST", "/v1/register/totals", json={"filter": case})) == readers
+    assert allowed(download) == readers and download("wrong").status_code == download("").status_code == 401
+    assert allowed(lambda token: send(gateway, token, "POST", "/v1/register/erase", json=case)) == erasers
+
+    entries = [entry for entry in access_log() if entry["action"] != "refused"]
+    reads = [(who, action) for action in ("list", "list", "export") for who in ("erika", "olivia")]
+    assert [(entry["who"], entry["action"]) for entry in entries] == [*reads, ("privacy-office", "erase")]
+    assert all(entry["ids"] == [decision] for entry in entries) and CASE not in json.dumps(entries)
 
 
 @on_both_databases

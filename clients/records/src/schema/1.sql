@@ -105,7 +105,8 @@ CREATE TABLE records (
     -- The beginning of the proof file with neither half.
     bare BLOB NOT NULL
 );
-CREATE INDEX records_by_time ON records (time_ms, id);
+-- The further columns let totals.rs count without reading the rows.
+CREATE INDEX records_by_time ON records (time_ms, id, model, decision_hash, state, is_error);
 CREATE INDEX records_by_model ON records (model, time_ms, id);
 CREATE INDEX records_by_call ON records (call, position);
 CREATE INDEX records_by_reference ON records (reference_hash, time_ms, id)

@@ -15,3 +15,4 @@ mod retention;
 mod search;
 mod server;
 mod tokens;
+mod totals;
