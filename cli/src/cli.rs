@@ -66,6 +66,12 @@ pub(crate) enum Command {
     Proof(cmd::proof::ProofCommand),
     /// Verify a proof, and show which model gave which answer.
     Verify(Box<cmd::verify::VerifyArgs>),
+    /// Check that an export has every decision of a period.
+    ///
+    /// The chain records every job of a member, so an audit finds what an export leaves out, jobs with other
+    /// models, and cases that got differing decisions. The records of the period come from any node: that of
+    /// --api, else of your home, else of --checkpoint. They are verified against the checkpoint.
+    Audit(Box<cmd::audit::AuditArgs>),
     /// Write the static web site at which recipients check proofs.
     ///
     /// The folder gets the verifier page, the verified hashes of the history, and a signed checkpoint. It has

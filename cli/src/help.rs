@@ -15,10 +15,10 @@ const ABOUT: &str = "Run ONNX models on a network of validators, and get a proof
 /// The commands by who needs them. The first group is for newcomers, and must fit on the first screen.
 const GROUPS: [(&str, &str); 7] = [
     ("Run models", "testnet run verify model gateway job proof explain"),
-    ("Keep records", "decisions database"),
+    ("Keep records", "decisions audit database"),
     ("Manage an account", "init keys account faucet tx"),
     ("Run a validator", "join status doctor validator node drain upgrade pool worker"),
-    ("Configure a node", "config net certs signer sign-state sandbox audit health"),
+    ("Configure a node", "config net certs signer sign-state sandbox health"),
     ("Govern a network", "found invite member gov chain evidence site genesis"),
     ("Other commands", "demo completions"),
 ];
@@ -63,7 +63,7 @@ const USES: &[(&str, &[&str])] = &[
     ),
     (
         "job list, model list, model listings, model show, gov show, gov list, gov status, member list, \
-         evidence, chain, validator status, health, audit, upgrade prepare",
+         evidence, chain, validator status, health, audit, node audit, upgrade prepare",
         &[NODE],
     ),
     ("status", &[NODE, ADMIN, "key"]),

@@ -1,4 +1,4 @@
-//! Runs a model on this machine: for an import, `model run`, a trial before a job, or `verify --rerun`.
+//! Runs a model on this machine: for an import, `model run`, a trial before a job, `verify --rerun` or an audit.
 //!
 //! Its graph, tokenizer and chat template are somebody else's programs, so they run in the sandbox that
 //! validators use. Only a host that cannot have a sandbox runs them in this process, and says so. A sandbox
@@ -35,10 +35,10 @@ pub(crate) struct Usage {
     pub(crate) fuel_for_time: Fuel,
 }
 
-/// The engine of imports and of the gateway.
+/// The engine of imports, reruns and the gateway.
 pub(crate) struct LocalEngine {
     output: Output,
-    /// The models that the gateway has run, by their roots. It runs only those that its owner has imported.
+    /// The models that have run, by their roots. They are only those that the user has imported or named.
     loaded: Mutex<BTreeMap<Digest, Loaded>>,
 }
 
@@ -68,17 +68,7 @@ pub(crate) fn check_host(model: &Model) -> Result<()> {
         .map_err(|error| declined(DeclineReason::UnsupportedCpu, &error.to_string()))
 }
 
-/// Loads a model, and runs the input file of a job.
-pub(crate) fn run(
-    context: &Context,
-    model: &Model,
-    bundle: &[u8],
-    limits: JobLimits,
-) -> Result<RunnerReport> {
-    Ok(measure(context, model, bundle, limits)?.0)
-}
-
-/// As [`run`], with what the run has used if there is a sandbox.
+/// Loads a model, and runs the input file of a job. Returns what the run has used if there is a sandbox.
 pub(crate) fn measure(
     context: &Context,
     model: &Model,
@@ -140,6 +130,21 @@ impl LocalEngine {
     pub(crate) fn new(output: Output) -> Self {
         Self { output, loaded: Mutex::default() }
     }
+
+    /// Runs the input file of a job. The model stays loaded for later runs.
+    pub(crate) fn run_loaded(
+        &self,
+        model: &Model,
+        bundle: &[u8],
+        limits: JobLimits,
+    ) -> Result<RunnerReport> {
+        let mut models = self.loaded.lock().unwrap_or_else(PoisonError::into_inner);
+        let loaded = match models.entry(model.root()) {
+            Entry::Occupied(entry) => entry.into_mut(),
+            Entry::Vacant(entry) => entry.insert(Loaded::new(self.output, model)?),
+        };
+        loaded.perform(&run_task(model, bundle, limits), bundle)
+    }
 }
 
 impl Engine for LocalEngine {
@@ -154,12 +159,7 @@ impl palisade_gateway::Engine for LocalEngine {
     }
 
     fn run(&self, model: &Model, bundle: &[u8], limits: JobLimits) -> Result<(Fuel, Vec<u8>)> {
-        let mut models = self.loaded.lock().unwrap_or_else(PoisonError::into_inner);
-        let loaded = match models.entry(model.root()) {
-            Entry::Occupied(entry) => entry.into_mut(),
-            Entry::Vacant(entry) => entry.insert(Loaded::new(self.output, model)?),
-        };
-        let report = loaded.perform(&run_task(model, bundle, limits), bundle)?;
+        let report = self.run_loaded(model, bundle, limits)?;
         match report.result {
             RunnerResult::Completed { fuel, blob } => Ok((fuel, blob)),
             RunnerResult::Failed { outcome, .. } => {

@@ -1,6 +1,5 @@
 //! Output of commands: data on stdout, everything else on stderr.
 
-use std::borrow::Cow;
 use std::fmt::Display;
 use std::io::{self, IsTerminal as _};
 
@@ -136,15 +135,6 @@ pub(crate) fn as_text<S: Serializer>(value: &impl Display, to: S) -> Result<S::O
     to.collect_str(value)
 }
 
-/// A text for a cell of a CSV file. A spreadsheet runs a cell that begins like a formula, so such a text
-/// gets an apostrophe before it. Numbers stay numbers. The caller still has to quote the cell.
-pub(crate) fn csv_cell(text: &str) -> Cow<'_, str> {
-    let is_formula =
-        text.starts_with(['\t', '\r']) || text.trim_start().starts_with(['=', '+', '-', '@']);
-    let is_number = text.parse::<f64>().is_ok_and(f64::is_finite);
-    if is_formula && !is_number { format!("'{text}").into() } else { text.into() }
-}
-
 /// Extracts the [`Problem`] from an error. Any other error type gets the code `internal`.
 pub(crate) fn from_error(error: &anyhow::Error) -> Problem {
     match error.downcast_ref::<Problem>() {
@@ -160,19 +150,4 @@ pub(crate) fn set_color(choice: clap::ColorChoice) {
         clap::ColorChoice::Always => ColorChoice::Always,
         clap::ColorChoice::Never => ColorChoice::Never,
     });
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn no_cell_is_a_formula() {
-        for formula in ["=1+1", "+A1", "-2+3", "@SUM(A1)", " =1", "\tx", "\rx", "-inf"] {
-            assert_eq!(csv_cell(formula), format!("'{formula}"));
-        }
-        for text in ["", "2027-114", "-0.5", "a=b"] {
-            assert_eq!(csv_cell(text), text);
-        }
-    }
 }

@@ -12,22 +12,24 @@ use crate::cmd::job::references;
 use crate::help;
 use crate::output::{Format, Output, set_color};
 
-/// Parses the command line. In `palisade verify *`, the sender of an archive chooses the arguments: a
-/// file called `--checkpoint=…` must not give trust, and an error must not repeat a name that spells
-/// a verdict.
+/// Parses the command line. In `palisade verify *` or `palisade audit *`, the sender of an archive chooses
+/// the arguments: a file called `--checkpoint=…` must not give trust, and an error must not repeat a name
+/// that spells a verdict.
 pub(crate) fn parse(args: &[OsString]) -> Result<Cli, clap::Error> {
-    let is_verify = || command_of(args) == "palisade verify";
+    let checks_foreign_files =
+        || matches!(command_of(args).as_str(), "palisade verify" | "palisade audit");
     let is_planted = |arg: &OsString| {
         arg.as_encoded_bytes().starts_with(b"-") && std::fs::symlink_metadata(arg).is_ok()
     };
-    if args.iter().any(is_planted) && is_verify() {
+    if args.iter().any(is_planted) && checks_foreign_files() {
         let text =
-            "a file in this folder is named like an option; verify the proof in another folder\n";
+            "a file in this folder is named like an option; check the file in another folder\n";
         return Err(clap::Error::raw(ErrorKind::InvalidValue, text));
     }
     let matches = Cli::command().try_get_matches_from(args).map_err(|error| {
         let is_word = |arg: &OsString| arg.as_encoded_bytes().iter().all(u8::is_ascii_graphic);
-        let may_quote = !error.use_stderr() || args.iter().skip(1).all(is_word) || !is_verify();
+        let may_quote =
+            !error.use_stderr() || args.iter().skip(1).all(is_word) || !checks_foreign_files();
         if may_quote { error } else { clap::Error::new(error.kind()) }
     })?;
     let mut cli = Cli::from_arg_matches(&matches)?;

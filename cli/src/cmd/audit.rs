@@ -1,322 +1,241 @@
-//! `palisade audit verify`: checks a node's audit log, and compares it with the chain.
+//! `palisade audit`: checks that exports show every decision that a member has asked for in a period.
 //!
-//! The checks of the files are in `palisade_storage::audit::verify`. This file finds out whose log it is,
-//! asks a node what the chain has of it, and prints the verdict.
+//! The rules are in [`palisade_sdk::proof::audit`]. This command gets the period's statements from a
+//! node, reads the [`exports`], runs a [`sample`] again, and presents the [`conclusion`] on the
+//! [`terminal`], as [`html`] and as [`files`] with one row for each request.
+//!
+//! The audited party controls the exports. So scope and trust come only from the options, and its text
+//! is always set apart from ours.
 
-use std::path::{Path, PathBuf};
+mod conclusion;
+mod exports;
+mod files;
+mod html;
+mod problems;
+mod sample;
+mod terminal;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 use anyhow::Result;
-use clap::{Args, Subcommand};
-use palisade_api::audit::{AuditAnchor, AuditGap};
-use palisade_api::validators::Validator;
-use palisade_api::{ErrorCode, Exit, Problem, printable, refuse};
-use palisade_home::peer_id;
-use palisade_keystore::{KeyRole, file};
-use palisade_node::keys::rotation;
-use palisade_protocol::audit::Anchor;
-use palisade_protocol::digest::ChainId;
-use palisade_protocol::keys::PublicKey;
-use palisade_storage::audit::verify::{AuditFault, AuditVerdict, ExpectedLog, verify_dir};
-use serde::Serialize;
+use clap::ArgGroup;
+use palisade_api::{ErrorCode, Exit, Problem, printable};
+use palisade_protocol::digest::{Address, Digest};
+use palisade_protocol::history::Checkpoint;
+use palisade_protocol::names::MemberName;
+use palisade_records::Filter;
+use palisade_sdk::CheckpointSource;
+use palisade_sdk::proof::audit::{ModelName, Period, Scope, Selection, Tally};
 
+use self::conclusion::Conclusion;
+use self::exports::Exports;
+use self::files::ReportFiles;
 use super::Context;
+use super::verify::own_model::OwnModel;
+use super::verify::page::Page;
+use crate::client::discovery::genesis_file;
+use crate::client::node_client::{NodeClient, tls};
+use crate::lifetime::on_end_of_stdin;
 use crate::output::from_error;
 
-/// Number of attempts to verify the log. While a node is writing, its log can briefly end with an
-/// incomplete record.
-const ATTEMPTS: u32 = 5;
-const RETRY_INTERVAL: std::time::Duration = std::time::Duration::from_millis(100);
-
-#[derive(Subcommand, Debug)]
-pub(crate) enum AuditCommand {
-    /// Check every record, checkpoint and signature, and compare the log with the chain.
-    ///
-    /// Files are only read. The validator's anchor comes from the home's node, or from the node
-    /// that --api names.
-    Verify(VerifyArgs),
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct VerifyArgs {
-    /// Directory of the audit log, or of a copy; by default the log in the home directory.
-    dir: Option<PathBuf>,
-    /// Peer key that must have signed the last checkpoint. By default it is taken from the home
-    /// directory that contains the log, else from --home, else from the log itself.
-    #[arg(long, value_name = "HEX")]
-    signer: Option<PublicKey>,
-    /// Validator whose log it is. By default it is the one with the consensus key of that home,
-    /// else the one with the signer's peer id.
-    #[arg(long, value_name = "ID")]
-    validator: Option<String>,
-    /// Number of gaps that were investigated already. They are printed, but do not fail the check.
-    #[arg(long, value_name = "COUNT", default_value_t = 0)]
-    known_gaps: u32,
-}
-
-/// What the arguments and the home directories say about the owner of a log.
-struct Owner {
-    signer: Option<PublicKey>,
-    /// Where the key was found.
-    signer_from: &'static str,
-    /// The consensus keys in the owner's home; `None` if the home is not known.
-    consensus_keys: Option<Vec<String>>,
-}
-
-/// What the chain has of the log's validator.
-#[derive(Serialize)]
-struct OnChain {
-    validator: String,
-    /// Height of the node that was asked.
-    height: u64,
-    peer_id: String,
-    anchored_records: u64,
-    gaps: u32,
-    last_gap: Option<AuditGap>,
-    #[serde(skip)]
-    anchor: Option<Anchor>,
-}
-
-#[derive(Serialize)]
-struct KeyChange {
-    record: u64,
-    /// The old and the new peer id.
+#[derive(clap::Args, Debug)]
+#[command(
+    group(ArgGroup::new("sender").required(true).multiple(true)),
+    after_help = "Exit code: 0 if nothing is missing or false and no case has differing decisions, 11 if \
+                  erased records are the only gaps, 8 for any other finding, and 10 if the audit is undecided."
+)]
+pub(crate) struct AuditArgs {
+    /// Files from the gateway's register or from `palisade decisions export`. They may overlap.
+    #[arg(required = true, value_name = "EXPORT")]
+    exports: Vec<PathBuf>,
+    /// Member whose decisions are audited, with all wallets that it had at the time.
+    #[arg(long, group = "sender", value_name = "NAME")]
+    member: Option<MemberName>,
+    /// Account whose decisions are audited, on a chain without members. Can be repeated.
+    #[arg(long, group = "sender", value_name = "ADDRESS")]
+    account: Vec<Address>,
+    /// Approved model: a listing such as audit.example/credit, a name that you have imported, your own .onnx
+    /// file or ./FOLDER, or a root. Can be repeated. A job with any other model is a finding.
+    #[arg(long, required = true, value_name = "LISTING|NAME|FILE|ROOT")]
+    model: Vec<String>,
+    /// Model whose jobs are only counted, such as one for embeddings. Can be repeated.
+    #[arg(long, value_name = "LISTING|NAME|FILE|ROOT")]
+    ignore_model: Vec<String>,
+    /// First day of the period, in UTC.
+    #[arg(long, value_name = "YYYY-MM-DD")]
     from: String,
-    to: String,
+    /// Last day of the period, which must be over. Without it, the period runs up to the checkpoint.
+    #[arg(long, value_name = "YYYY-MM-DD")]
+    to: Option<String>,
+    /// Checkpoint from a source that you trust, never from the audited party, or the address of its site or
+    /// node (HTTPS, or loopback). By default it is the newest that the validators of your home's chain have signed.
+    #[arg(long, value_name = "SIZE:ROOT|URL")]
+    checkpoint: Option<String>,
+    /// New file for the report. A table of all requests is written beside it, as FILE.csv.
+    #[arg(long, value_name = "FILE.html")]
+    report: Option<PathBuf>,
+    /// New file for the same table as JSON Lines, in which no text is altered for spreadsheets.
+    #[arg(long, value_name = "FILE.jsonl")]
+    rows: Option<PathBuf>,
+    /// Number of random requests to run again, for each --model that is your own import, file or folder.
+    #[arg(long, value_name = "COUNT", default_value_t = 20)]
+    sample: u32,
+    /// Stop when stdin ends. The Python package uses this.
+    #[arg(long, hide = true)]
+    exit_with_stdin: bool,
 }
 
-#[derive(Serialize)]
-struct Verification {
-    schema: &'static str,
-    ok: bool,
-    records: u64,
-    checkpoints: u64,
-    first_bad: Option<u64>,
-    cause: Option<&'static str>,
-    signer: Option<String>,
-    signer_from: &'static str,
-    key_changes: Vec<KeyChange>,
-    chain: Option<OnChain>,
-    /// Why `chain` is null.
-    not_compared: Option<String>,
+/// A model of the command line.
+struct NamedModel {
+    /// What the auditor has called it.
+    name: String,
+    model: OwnModel,
 }
 
-/// The reason for which a verification fails.
-struct Finding {
-    cause: &'static str,
-    text: String,
-    hint: Option<String>,
+/// Where the trusted checkpoint came from.
+enum Trust {
+    Line,
+    Server(String),
+    Home,
+    /// Anybody who can put a folder there may have made it, so it counts as a test chain whatever it says.
+    Testnet,
 }
 
-pub(crate) fn run(context: &Context, AuditCommand::Verify(args): &AuditCommand) -> Result<Exit> {
-    let chain = crate::client::discovery::local_chain(&context.global, &context.home)?.id;
-    let own_dir = || context.home.data_dir().join(palisade_storage::paths::AUDIT);
-    let dir = args.dir.clone().unwrap_or_else(own_dir);
-    let owner = find_owner(context, &dir, args)?;
-    let mut expected = ExpectedLog { chain, signer: owner.signer, anchor: None };
-    // The chain is asked first, so its anchor is never ahead of the log of a running node.
-    let on_chain = match ask_chain(context, chain) {
-        Ok(answer) => answer.of_log(args, &owner, || verify_with_retries(&dir, &expected))?,
-        Err(error) if context.global.api.is_some() || args.validator.is_some() => {
-            return Err(error);
-        }
-        Err(error) => Err(format!("{}; name a node with --api", from_error(&error).detail)),
-    };
-    expected.anchor = on_chain.as_ref().ok().and_then(|found| found.anchor);
-    let verdict =
-        context.output.while_busy("checking the log", || verify_with_retries(&dir, &expected))?;
-    let signer = verdict.signer.or(owner.signer);
-    let finding = verdict.fault.map(broken).or_else(|| {
-        let found = on_chain.as_ref().ok()?;
-        found.other_peer(signer).or_else(|| found.new_gaps(args.known_gaps))
+pub(crate) fn run(context: &Context, args: &AuditArgs) -> Result<Exit> {
+    if args.exit_with_stdin {
+        on_end_of_stdin(|| std::process::exit(Exit::Unavailable.code().into()));
+    }
+    // Every mistake in the arguments is found before the long work starts.
+    let period = args.period()?;
+    let source = args.checkpoint.as_deref().map(str::parse::<CheckpointSource>).transpose()?;
+    let approved = find_models(context, &args.model)?;
+    let ignored = find_models(context, &args.ignore_model)?;
+    check_distinct(&approved, &ignored)?;
+    let exports = Exports::open(&args.exports)?;
+    let files = ReportFiles::reserve(args.report.as_deref(), args.rows.as_deref())?;
+    if source.is_none() && !context.home.genesis_file().exists() {
+        genesis_file(&context.global, &context.home).map_err(|_| problems::checkpoint_needed())?;
+    }
+
+    let nodes = nodes(context, source.as_ref())?;
+    let (checkpoint, trust) = trusted_checkpoint(context, &nodes, source)
+        .map_err(|error| problems::of_checkpoint(from_error(&error)))?;
+    let mut selection = Selection::new(Scope {
+        member: args.member.clone(),
+        accounts: args.account.iter().copied().collect(),
+        approved: approved.iter().map(NamedModel::in_scope).collect(),
+        ignored: ignored.iter().map(NamedModel::in_scope).collect(),
+        // A node's word is no proof. The period's own statements bind the listings to their roots.
+        listings: BTreeMap::new(),
     });
-    let key_changes = verdict.key_changes.iter().map(|change| KeyChange {
-        record: change.record,
-        from: peer_id::of(&change.from),
-        to: peer_id::of(&change.to),
+    let proven = nodes
+        .transport
+        .fetch_period(period, checkpoint, |statement| selection.add(statement))
+        .map_err(|problem| problems::of_period(problem, period, palisade_clock::wall()))?;
+
+    let tally = exports.read_into(Tally::new(selection, proven))?;
+    let audit = context
+        .output
+        .while_busy("comparing the cases", || tally.finish(|place| exports.line_at(place)));
+    let sample = sample::run(context, &audit, &exports, &approved, args.sample)?;
+
+    let names = approved.iter().chain(&ignored).filter_map(NamedModel::own_name).collect();
+    let conclusion = Conclusion { args, findings: audit.findings(), sample, trust, names };
+    let written = files.write(&audit, &conclusion)?;
+    context.output.styled_document(&conclusion.document(&written)?, || {
+        terminal::describe(Page::for_terminal(), &conclusion, &written)
     });
-    let document = Verification {
-        schema: "palisade.audit-verify/1",
-        ok: finding.is_none(),
-        records: verdict.records,
-        checkpoints: verdict.checkpoints,
-        first_bad: verdict.fault.map(|(index, _)| index),
-        cause: finding.as_ref().map(|finding| finding.cause),
-        signer: signer.map(|key| key.to_string()),
-        signer_from: owner.signer_from,
-        key_changes: key_changes.collect(),
-        not_compared: on_chain.as_ref().err().cloned(),
-        chain: on_chain.ok(),
+    // The text has given the reason and the next step.
+    Ok(conclusion.problem().map_or(Exit::Ok, |problem| context.output.problem_code(&problem)))
+}
+
+impl AuditArgs {
+    /// The same days as an export with these dates has.
+    fn period(&self) -> Result<Period, Problem> {
+        let days = Filter::default()
+            .with_days(Some(&self.from), self.to.as_deref())
+            .map_err(|problem| problem.hint("palisade audit --help"))?;
+        Ok(Period { start: days.from.unwrap_or_default(), end: days.until })
+    }
+}
+
+fn find_models(context: &Context, names: &[String]) -> Result<Vec<NamedModel>> {
+    let find = |name: &String| {
+        Ok(NamedModel { name: printable(name), model: OwnModel::find(context, name)? })
     };
-    context.output.document(&document, || describe(&document, finding.as_ref()));
-    Ok(finding.map_or(Exit::Ok, |Finding { text, hint, .. }| {
-        let problem = Problem::new(ErrorCode::AuditBroken, format!("{}: {text}", dir.display()));
-        context.output.problem(&match hint {
-            Some(hint) => problem.hint(hint),
-            None => problem,
-        })
-    }))
+    names.iter().map(find).collect()
 }
 
-fn broken((index, fault): (u64, AuditFault)) -> Finding {
-    let hint = "If you have replaced the peer key, start the node, which records the change.";
-    Finding {
-        cause: fault.name(),
-        text: format!("BROKEN at record {index}: {}", fault.name()),
-        hint: (fault == AuditFault::Signer).then(|| hint.to_owned()),
-    }
+fn check_distinct(approved: &[NamedModel], ignored: &[NamedModel]) -> Result<(), Problem> {
+    let is_approved =
+        |model: &&NamedModel| approved.iter().any(|other| other.in_scope() == model.in_scope());
+    let Some(both) = ignored.iter().find(is_approved) else { return Ok(()) };
+    let detail = format!("the model {} is both approved and ignored", both.name);
+    Err(Problem::new(ErrorCode::Usage, detail)
+        .hint("Approve it to have its decisions checked, or ignore it if it decides nothing."))
 }
 
-impl OnChain {
-    /// Anybody with access to the files can record a new key. Only the operator can confirm it.
-    fn other_peer(&self, signer: Option<PublicKey>) -> Option<Finding> {
-        let own = signer.map(|key| peer_id::of(&key)).filter(|own| *own != self.peer_id)?;
-        let listed = printable(&self.peer_id);
-        let hint = "If you have replaced the peer key: palisade validator rotate --role peer";
-        Some(Finding {
-            cause: "peer_id",
-            text: format!("UNCONFIRMED KEY: {own} signs the log, but the chain names {listed}"),
-            hint: Some(hint.to_owned()),
-        })
-    }
-
-    fn new_gaps(&self, known: u32) -> Option<Finding> {
-        (self.gaps > known).then(|| Finding {
-            cause: "gap",
-            text: "GAP: the log has lost records that were anchored on the chain".to_owned(),
-            hint: Some(format!(
-                "Find out why (docs/operations/runbooks.md#audit-gap). Afterwards: palisade audit \
-                 verify --known-gaps {}",
-                self.gaps
-            )),
-        })
-    }
-}
-
-fn describe(document: &Verification, finding: Option<&Finding>) -> String {
-    let Verification { records, checkpoints, signer_from, .. } = document;
-    let mut lines = vec![finding.map_or_else(
-        || {
-            format!(
-                "ok: {records} records, {checkpoints} checkpoints, signer from the {signer_from}"
-            )
-        },
-        |finding| finding.text.clone(),
-    )];
-    lines.extend(document.key_changes.iter().map(|KeyChange { record, from, to }| {
-        format!("record {record}: the peer key changed from {from} to {to}")
-    }));
-    if let Some(OnChain { validator, height, anchored_records, gaps, last_gap, .. }) =
-        &document.chain
-    {
-        lines.push(format!(
-            "compared with the chain at height {height}: {validator} has anchored {anchored_records} records"
-        ));
-        lines.extend(last_gap.map(|AuditGap { height, records, .. }| {
-            format!("gaps: {gaps}; at height {height}, the log did not match its anchor of {records} records")
-        }));
-    }
-    lines.extend(document.not_compared.as_ref().map(|reason| {
-        let reason = printable(reason);
-        format!("NOT compared with the chain, so a cut or rewritten log would pass: {reason}")
-    }));
-    lines.join("\n")
-}
-
-/// Verifies the log, up to `ATTEMPTS` times while a checksum is wrong.
-fn verify_with_retries(dir: &Path, expected: &ExpectedLog) -> Result<AuditVerdict, Problem> {
-    let verify =
-        || verify_dir(dir, expected).map_err(|error| Problem::new(ErrorCode::AuditMissing, error));
-    for _ in 1..ATTEMPTS {
-        let verdict = verify()?;
-        if !matches!(verdict.fault, Some((_, AuditFault::Crc))) {
-            return Ok(verdict);
-        }
-        std::thread::sleep(RETRY_INTERVAL);
-    }
-    verify()
-}
-
-/// Takes the owner from the arguments, the home directory that contains the log, or `--home`.
-fn find_owner(context: &Context, dir: &Path, args: &VerifyArgs) -> Result<Owner> {
-    // The log of a node is in `HOME/data/audit`, and its keys are in `HOME/keys`.
-    let log_home_keys = dir.parent().and_then(Path::parent).map(|home| home.join("keys"));
-    let homes = [(log_home_keys, "log's home"), (Some(context.home.keys_dir()), "home")];
-    let is_named = args.signer.is_some() || args.validator.is_some();
-    for (keys, signer_from) in homes {
-        let Some(keys) = keys.filter(|keys| keys.is_dir() && !is_named) else {
-            continue;
-        };
-        let files = file::list(&keys)?;
-        if let Some(peer) = files.iter().find(|key| key.label.role == KeyRole::Peer) {
-            // During a rotation, the chain lists the next key before the node has moved its file.
-            let next = rotation::find_next(&keys, KeyRole::Consensus)?;
-            let all = files.iter().chain(&next).filter(|key| key.label.role == KeyRole::Consensus);
-            let consensus_keys = Some(all.map(|key| key.label.public_key.clone()).collect());
-            return Ok(Owner { signer: Some(peer.public()?), signer_from, consensus_keys });
+impl NamedModel {
+    /// Unlike `verify`, an audit accepts no copy under another name, because that has another root.
+    fn in_scope(&self) -> ModelName {
+        match &self.model {
+            OwnModel::Listing(listing) => ModelName::Listing(listing.clone()),
+            OwnModel::Root(root) => ModelName::Root(*root),
+            OwnModel::Imported(manifest) => ModelName::Root(manifest.root()),
+            OwnModel::File(model) => ModelName::Root(model.root()),
         }
     }
-    let signer_from = if args.signer.is_some() { "argument" } else { "log itself" };
-    Ok(Owner { signer: args.signer, signer_from, consensus_keys: None })
-}
 
-/// The validators and their anchors, as a node reports them.
-struct ChainAnswer {
-    height: u64,
-    validators: Vec<Validator>,
-    anchors: Vec<AuditAnchor>,
-}
-
-fn ask_chain(context: &Context, chain: ChainId) -> Result<ChainAnswer> {
-    let node = context.node_client()?;
-    let status = node.status()?;
-    if status.chain_id != chain {
-        refuse!(ErrorCode::ConfigChain, "the node is on chain {}", printable(&status.chain_name));
-    }
-    let anchors = node.transport.audit_anchors()?;
-    let validators = node.transport.validators()?.validators;
-    Ok(ChainAnswer { height: anchors.height.0, validators, anchors: anchors.anchors })
-}
-
-impl ChainAnswer {
-    /// Finds the validator of the log; the inner error says why there is none. The peer id is the
-    /// last resort, because any validator can register any peer id.
-    fn of_log(
-        &self,
-        args: &VerifyArgs,
-        owner: &Owner,
-        read_log: impl FnOnce() -> Result<AuditVerdict, Problem>,
-    ) -> Result<Result<OnChain, String>> {
-        let mut rows = self.validators.iter();
-        let row = match (&args.validator, &owner.consensus_keys) {
-            (Some(id), _) => match rows.find(|row| row.id.to_text() == *id) {
-                Some(row) => Ok(row),
-                None => refuse!(ErrorCode::ValidatorUnknown, "{}", printable(id)),
-            },
-            (None, Some(keys)) => rows
-                .find(|row| keys.contains(&row.consensus_pk.to_string()))
-                .ok_or("the home has no key of a validator, and only validators publish anchors"),
-            (None, None) => {
-                let peer = read_log()?.signer.or(owner.signer).map(|key| peer_id::of(&key));
-                let mut matching = rows.filter(|row| Some(&row.peer_id) == peer.as_ref());
-                let only = matching.next().filter(|_| matching.next().is_none());
-                only.ok_or(
-                    "no single validator has the signer's peer id; name one with --validator",
-                )
-            }
-        };
-        Ok(row.map(|row| self.of_validator(row)).map_err(str::to_owned))
-    }
-
-    fn of_validator(&self, row: &Validator) -> OnChain {
-        let log = self.anchors.iter().find(|log| log.validator == row.id);
-        OnChain {
-            validator: row.id.to_text(),
-            height: self.height,
-            peer_id: row.peer_id.clone(),
-            anchored_records: log.map_or(0, |log| log.records),
-            gaps: log.map_or(0, |log| log.gaps),
-            last_gap: log.and_then(|log| log.last_gap),
-            anchor: log.map(|log| Anchor { size: log.records, root: log.root }),
+    /// The root, if the auditor has a copy of the model.
+    fn root_of_copy(&self) -> Option<Digest> {
+        match &self.model {
+            OwnModel::Listing(_) | OwnModel::Root(_) => None,
+            OwnModel::Imported(manifest) => Some(manifest.root()),
+            OwnModel::File(model) => Some(model.root()),
         }
     }
+
+    fn own_name(&self) -> Option<(Digest, String)> {
+        Some((self.root_of_copy()?, self.name.clone()))
+    }
+}
+
+/// The nodes that supply the statements, which need not be trusted. An auditor without a home needs to name
+/// only one address.
+fn nodes(context: &Context, source: Option<&CheckpointSource>) -> Result<NodeClient> {
+    let mut context = context.clone();
+    if context.global.api.is_none() && !context.home.genesis_file().exists() {
+        let server = source.filter(|source| source.literal().is_none());
+        context.global.api = server.map(|server| node_address(&server.to_string()).to_owned());
+    }
+    context.node_client().map_err(|error| match from_error(&error).code {
+        // Nothing has been sent yet, so there is no address at all.
+        ErrorCode::ApiUnreachable if context.global.api.is_none() => problems::node_needed().into(),
+        _ => error,
+    })
+}
+
+/// A source of checkpoints may be the address of a node's verifier page.
+fn node_address(source: &str) -> &str {
+    let node = source.trim_end_matches('/').strip_suffix("/verify");
+    node.filter(|node| node.contains("://")).unwrap_or(source)
+}
+
+fn trusted_checkpoint(
+    context: &Context,
+    nodes: &NodeClient,
+    source: Option<CheckpointSource>,
+) -> Result<(Checkpoint, Trust)> {
+    if let Some(source) = source {
+        let trust =
+            source.literal().map_or_else(|| Trust::Server(source.to_string()), |_| Trust::Line);
+        let source = source.with_tls(tls(&context.global, &context.home));
+        let activity = format!("asking {source} for the checkpoint");
+        let checkpoint = context.output.while_busy(&activity, || source.fetch())?;
+        return Ok((checkpoint, trust));
+    }
+    let checkpoint = nodes.client(&nodes.chain()?).checkpoint(None)?;
+    let has_home = context.home.genesis_file().exists();
+    Ok((checkpoint, if has_home { Trust::Home } else { Trust::Testnet }))
 }

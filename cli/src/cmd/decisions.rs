@@ -20,6 +20,7 @@ use palisade_records::{Database, Filter, Record, RecordId, RecordState};
 use palisade_sdk::proof::Proof;
 use serde::Serialize;
 
+pub(crate) use self::record::answer_lines;
 use self::record::{RecordDocument, ShownRecord};
 use self::selection::{CaseArg, FilterArgs};
 pub(crate) use self::user::actor;

@@ -12,7 +12,7 @@ use std::time::Duration;
 use anyhow::Result;
 use palisade_api::amount::format_pal;
 use palisade_api::{ErrorCode, Exit, Problem};
-use palisade_gateway::Started;
+use palisade_gateway::{REGISTER_PATH, Started};
 use palisade_home::Chain;
 use palisade_keystore::file;
 use palisade_records::Database;
@@ -23,6 +23,7 @@ use tempfile::TempDir;
 
 use self::token::TokenCommand;
 use super::Context;
+use super::decisions::answer_lines;
 use crate::client::checkpoint::CheckpointArg;
 use crate::client::discovery::genesis_file;
 use crate::client::node_client::NodeClient;
@@ -76,6 +77,7 @@ enum GatewayCommand {
 struct StartedDocument<'a> {
     schema: &'static str,
     url: &'a str,
+    register_url: String,
     metrics_address: Option<SocketAddr>,
     token_file: &'a Path,
     database: String,
@@ -91,7 +93,8 @@ pub(crate) fn run(context: &Context, args: &GatewayArgs) -> Result<Exit> {
             token::print_owners(context.output, &options(context, args).token()?);
         }
         Some(GatewayCommand::Token { command: Some(command) }) => {
-            token::run(context.output, &database(context, args)?, command)?;
+            let url = gateway_of_testnet(context, args).map(|(url, _)| url);
+            token::run(context.output, &database(context, args)?, command, url.as_deref())?;
         }
     }
     Ok(Exit::Ok)
@@ -157,8 +160,15 @@ fn serve(context: &Context, args: &GatewayArgs) -> Result<()> {
     set_retention(args, &database)?;
     let announce = |started: &Started| print_start(context.output, started, &database);
     let engine = Box::new(LocalEngine::new(context.output));
-    let served =
-        palisade_gateway::serve(&options, client, wallet, database.clone(), &announce, engine);
+    let served = palisade_gateway::serve(
+        &options,
+        client,
+        wallet,
+        database.clone(),
+        &announce,
+        engine,
+        answer_lines,
+    );
     Ok(served.map_err(|problem| match gateway_of_testnet(context, args) {
         Some((url, _)) if problem.code == ErrorCode::PortTaken => {
             let hint = format!(
@@ -232,6 +242,7 @@ fn print_start(output: Output, started: &Started, database: &Database) {
     let document = StartedDocument {
         schema: "palisade.gateway/1",
         url,
+        register_url: format!("{url}{REGISTER_PATH}"),
         metrics_address: *metrics_address,
         token_file,
         database: database.location().to_string(),
@@ -245,7 +256,7 @@ fn print_start(output: Output, started: &Started, database: &Database) {
             names => names.join(", "),
         };
         format!(
-            "pays    from {account}, up to {} a day\nrecords in {}\nmodels  {models}\n\
+            "pays    from {account}, up to {} a day\nrecords in {}, and in a browser at {url}{REGISTER_PATH}\nmodels  {models}\n\
              next:   export OPENAI_BASE_URL={url}/v1 OPENAI_API_KEY=$(cat {})",
             format_pal(daily_limit.0),
             database.location(),

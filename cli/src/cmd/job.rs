@@ -1,7 +1,7 @@
 //! `palisade job …`: submits jobs, follows them and prints their results.
 
 pub(crate) mod answer;
-pub(super) mod csv_answers;
+mod csv_answers;
 mod decision;
 mod inputs;
 mod node_watch;

@@ -2,7 +2,6 @@
 //! [`run`] dispatches to them. A command prints through its [`Context`] and returns the exit code.
 
 pub(crate) mod account;
-#[cfg(node)]
 pub(crate) mod audit;
 #[cfg(node)]
 pub(crate) mod certs;
@@ -175,6 +174,7 @@ pub(crate) fn run(command: Command, context: &Context) -> Result<Exit> {
         Command::Database(command) => database::run(context, &command),
         Command::Proof(command) => proof::run(context, &command),
         Command::Verify(args) => verify::run(context, &args),
+        Command::Audit(args) => audit::run(context, &args),
         Command::Site(args) => site::run(context, &args),
         Command::Chain(group) => run_group(context, &group, chain::run),
         #[cfg(node)]

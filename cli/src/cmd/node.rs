@@ -1,5 +1,7 @@
 //! `palisade node …`: runs a node ([`palisade_node::run`]), and backs up, restores or resets its data
-//! ([`palisade_storage::maintenance`]).
+//! ([`palisade_storage::maintenance`]). [`audit_log`] checks its audit log.
+
+mod audit_log;
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -61,6 +63,11 @@ pub(crate) enum NodeCommand {
         #[arg(long, value_name = "SIZE:ROOT|URL")]
         checkpoint: Option<CheckpointSource>,
     },
+    /// Check that the node's audit log was not changed.
+    ///
+    /// Checks every record, checkpoint and signature, and compares the log with the chain. Files are only
+    /// read. The validator's anchor comes from the home's node, or from the node that --api names.
+    Audit(audit_log::AuditLogArgs),
 }
 
 /// Sockets inherited from the service manager, taken before any other file is opened.
@@ -84,6 +91,7 @@ pub(crate) fn run(context: &Context, command: &NodeCommand) -> Result<Exit> {
         NodeCommand::Run { die_with } => run_node(context, *die_with),
         NodeCommand::Backup { to } => back_up(context, &Home::at(to)),
         NodeCommand::Restore { backup } => restore(context, &Home::at(backup)),
+        NodeCommand::Audit(args) => audit_log::run(context, args),
         NodeCommand::Checkpoint => print_checkpoint(context),
         NodeCommand::Reset { checkpoint } => {
             reset(context, fetch_checkpoint(context, checkpoint.as_ref())?.as_ref())

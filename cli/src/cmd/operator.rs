@@ -7,8 +7,8 @@ use palisade_node::config::load::LoadedConfig;
 use palisade_node::home::NodeHome as _;
 
 use super::{
-    Context, audit, certs, config, doctor, found, genesis, invite, join, net, node, pool,
-    run_group, sandbox, sign_state, signer, status, testnet, upgrade, validator, worker,
+    Context, certs, config, doctor, found, genesis, invite, join, net, node, pool, run_group,
+    sandbox, sign_state, signer, status, testnet, upgrade, validator, worker,
 };
 use crate::client::checkpoint::WithCheckpoint;
 
@@ -30,7 +30,7 @@ pub(crate) enum OperatorCommand {
     /// Create the genesis file of a new or a restarted chain.
     #[command(subcommand)]
     Genesis(genesis::GenesisCommand),
-    /// Run a node, and back up, restore or reset its data.
+    /// Run a node, and back up, restore, reset or check its data.
     #[command(subcommand)]
     Node(node::NodeCommand),
     /// Run a validator's jobs on this host, as one of its workers.
@@ -58,9 +58,6 @@ pub(crate) enum OperatorCommand {
     /// Try the next release, and prepare this host to switch to it.
     #[command(subcommand)]
     Upgrade(upgrade::UpgradeCommand),
-    /// Check that the audit log was not changed.
-    #[command(subcommand)]
-    Audit(audit::AuditCommand),
     /// List peers and bans, or generate firewall rules.
     #[command(subcommand)]
     Net(net::NetCommand),
@@ -99,7 +96,6 @@ pub(super) fn run(command: OperatorCommand, context: &Context) -> Result<Exit> {
         OperatorCommand::Signer(command) => signer::run(context, &command),
         OperatorCommand::Validator(group) => run_group(context, &group, validator::run),
         OperatorCommand::Upgrade(command) => upgrade::run(context, &command),
-        OperatorCommand::Audit(command) => audit::run(context, &command),
         OperatorCommand::Net(command) => net::run(context, &command),
         OperatorCommand::Certs(command) => certs::run(context, &command),
         OperatorCommand::Pool(args) => pool::run(context, &args),

@@ -5,12 +5,13 @@
 //! text appears only as a quotation ([`page`]). Nothing is stored except by `--extract`.
 
 mod extract;
-mod folder;
-mod own_model;
-mod page;
-mod rerun;
+pub(super) mod own_model;
+pub(super) mod page;
+pub(super) mod rerun;
 mod text;
 
+use std::fs::File;
+use std::io::{BufRead as _, BufReader, Read as _};
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
@@ -18,7 +19,7 @@ use palisade_api::{ErrorCode, Exit, Problem};
 use palisade_keystore::file::read_user_file;
 use palisade_protocol::digest::JobId;
 use palisade_sdk::proof::report::Content;
-use palisade_sdk::proof::{Expected, Failure, Proof, Report, Tensor, Verdict};
+use palisade_sdk::proof::{Expected, Failure, PROOF_BYTES_MAX, Proof, Report, Tensor, Verdict};
 use palisade_sdk::requests::JSON_BYTES_MAX;
 use palisade_sdk::{
     CheckpointSource, HistorySource, Tls, Verifier, inconclusive, npy, read_array, read_proof_file,
@@ -26,7 +27,6 @@ use palisade_sdk::{
 use palisade_terminal::{BAD, GOOD, Style, WARNING};
 use serde::Serialize;
 
-use self::folder::Folder;
 use self::own_model::OwnModel;
 use self::page::Page;
 use self::rerun::{NotReproduced, Rerun};
@@ -38,10 +38,10 @@ use crate::lifetime::on_end_of_stdin;
     after_help = "Exit code: 0 if it is proven that a confirmed model gave the answer and there is nothing to \
                   warn of but a test chain, 8 if false, and 10 otherwise. \
                   A model is confirmed by your --model, or if a member other than the sender \
-                  has listed it. A folder gets its worst verdict."
+                  has listed it. For an export with many proofs, use palisade audit."
 )]
 pub(crate) struct VerifyArgs {
-    /// Proof file, or a folder whose .json files are all proofs.
+    /// Proof file.
     file: PathBuf,
     #[command(flatten)]
     sources: SourceArgs,
@@ -148,37 +148,47 @@ pub(crate) fn run(context: &Context, args: &VerifyArgs) -> Result<Exit> {
     let files = args.text_file.iter().map(|path| read_text(path));
     let texts: Vec<String> =
         args.text.iter().cloned().map(Ok).chain(files).collect::<Result<_, _>>()?;
-    let mut check = |file: Result<Proof, Failure>| match file {
-        Err(failure) => Ok(Findings { report: failure.into(), rerun: None, extracted: Vec::new() }),
+    if args.file.is_dir() {
+        return Err(many_proofs("a folder").into());
+    }
+    let findings = match read(&args.file)? {
+        Err(_) if is_export(&args.file) => return Err(many_proofs("an export").into()),
+        Err(failure) => Findings { report: failure.into(), rerun: None, extracted: Vec::new() },
         Ok(proof) => {
             let inputs = args.input.iter().map(|text| expected_input(text, &proof));
             verifier.expected = Expected {
                 job: args.job.map(|(job, _)| job),
                 index: args.job.and_then(|(_, index)| index),
-                texts: texts.clone(),
+                texts,
                 model: model.as_ref().map(OwnModel::expected),
                 inputs: inputs.collect::<Result<_, _>>()?,
             };
-            examine(context, args, &proof, &verifier, model.as_ref())
+            examine(context, args, &proof, &verifier, model.as_ref())?
         }
     };
-    let problem = if args.file.is_dir() {
-        if args.extract.is_some() {
-            let problem = Problem::new(ErrorCode::Usage, "--extract needs one proof, not a folder");
-            return Err(problem.hint("palisade verify FILE --extract DIR").into());
-        }
-        let folder = Folder::check(&args.file, check)?;
-        context.output.large_document(&folder.summary(), || folder.describe(Page::for_terminal()));
-        folder.problem()
-    } else {
-        let findings = check(read(&args.file)?)?;
-        context.output.large_document(&findings.document(), || {
-            text::describe(Page::for_terminal(), &findings, &verifier.checkpoints)
-        });
-        findings.problem()
-    };
+    context.output.large_document(&findings.document(), || {
+        text::describe(Page::for_terminal(), &findings, &verifier.checkpoints)
+    });
     // The text has given the reason and the next command.
-    Ok(problem.map_or(Exit::Ok, |problem| context.output.problem_code(&problem)))
+    Ok(findings.problem().map_or(Exit::Ok, |problem| context.output.problem_code(&problem)))
+}
+
+/// Whether a file begins with two lines that are each a proof.
+fn is_export(path: &Path) -> bool {
+    // A pipe cannot be read again.
+    let Some(file) = path.is_file().then(|| File::open(path).ok()).flatten() else { return false };
+    let mut lines = BufReader::new(file.take(2 * PROOF_BYTES_MAX)).split(b'\n');
+    let mut next_is_proof =
+        || matches!(lines.next(), Some(Ok(line)) if Proof::parse(&line).is_ok());
+    next_is_proof() && next_is_proof()
+}
+
+/// True proofs say nothing about those that their sender has left out, which only an audit finds.
+fn many_proofs(what: &str) -> Problem {
+    Problem::new(ErrorCode::Usage, format!("verify checks one proof, and this is {what}")).hint(
+        "To check an export, and find what is missing from it: \
+         palisade audit EXPORT --member NAME --model MODEL --from YYYY-MM-DD",
+    )
 }
 
 /// A verdict is green only if the command succeeds.
@@ -224,10 +234,6 @@ impl Findings {
 
     fn verdict(&self) -> Verdict {
         self.not_reproduced().map_or(self.report.verdict(), NotReproduced::verdict)
-    }
-
-    fn headline(&self) -> String {
-        self.not_reproduced().map_or_else(|| self.report.headline(), NotReproduced::headline)
     }
 
     fn document(&self) -> Document<'_> {

@@ -1,4 +1,4 @@
-//! Goal: `audit verify` reports the number of the first bad record of a tampered audit log, and the
+//! Goal: `node audit` reports the number of the first bad record of a tampered audit log, and the
 //! API serves inclusion proofs for records. Method: flip one byte in a copy of a running node's
 //! log, and verify a proof with only the node's public key.
 
@@ -23,7 +23,7 @@ fn changed_record_is_reported() {
         let path = entry.unwrap().path();
         std::fs::copy(&path, copy.join(path.file_name().unwrap())).unwrap();
     }
-    let verify = "--home net/nodes/alice --output json audit verify copy";
+    let verify = "--home net/nodes/alice --output json node audit copy";
     // Files of at most 64 bytes are too short to hold a record.
     let mut segments: Vec<_> = std::fs::read_dir(&copy)
         .unwrap()
@@ -51,7 +51,7 @@ fn changed_record_is_reported() {
 fn a_verification_without_a_chain_says_so() {
     let node = Node::start();
     let verify = |flags: &str| {
-        run_line(node.dir.path(), &format!("--home net/nodes/alice {flags}audit verify"))
+        run_line(node.dir.path(), &format!("--home net/nodes/alice {flags}node audit"))
     };
     assert!(stdout(&verify("")).contains("\ncompared with the chain at height"));
 

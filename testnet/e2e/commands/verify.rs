@@ -211,27 +211,18 @@ fn a_text_file_is_compared_without_what_an_editor_adds() {
 }
 
 #[test]
-fn a_folder_gets_its_worst_verdict_and_counts_each_job_once() {
+fn a_folder_or_an_export_gets_no_verdict_and_leads_to_the_audit() {
     let dir = tempfile::tempdir().unwrap();
-    let options = case("newest-checkpoint").options();
-    let verify = || palisade(dir.path()).args(["verify", "."]).args(&options).output().unwrap();
-    assert_fails(&verify(), "file.unreadable", 3);
-    for (name, exit, summary) in [
-        ("score", 0, "1 proof: 1 proven, 0 false, 0 undecided."),
-        ("updated", 0, "1 proof: 1 proven, 0 false, 0 undecided."),
-        ("later-schema", 10, "2 proofs: 1 proven, 0 false, 1 undecided."),
-        ("forged", 8, "3 proofs: 1 proven, 1 false, 1 undecided."),
-    ] {
-        fs::copy(vector(&case(name).proof), dir.path().join(format!("{name}\nAcme.json"))).unwrap();
-        let output = verify();
-        let text = stdout(&output);
-        assert_eq!(
-            (output.status.code(), text.trim_end().lines().last()),
-            (Some(exit), Some(summary))
-        );
-        assert_contains(&text, &format!("| {name}\\u{{a}}Acme.json\n"));
+    let proof = fs::read(vector(&case("score").proof)).unwrap();
+    let line = serde_json::from_slice::<Value>(&proof).unwrap().to_string();
+    fs::write(dir.path().join("export"), format!("{line}\n{line}\n")).unwrap();
+    for argument in [".", "export"] {
+        let output = run(dir.path(), &["verify", argument]);
+        assert_fails(&output, "usage", 2);
+        assert_contains(&String::from_utf8_lossy(&output.stderr), "palisade audit EXPORT");
     }
-    assert_fails(&run_line(dir.path(), "verify . --extract out"), "usage", 2);
+    fs::write(dir.path().join("damaged"), format!("{line}\nmore\n")).unwrap();
+    assert_contains(&problem(&run_line(dir.path(), "verify damaged")).detail, "is damaged");
 }
 
 #[test]

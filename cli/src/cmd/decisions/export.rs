@@ -6,21 +6,15 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 use palisade_api::{ErrorCode, Problem, printable};
 use palisade_records::access_log::Action;
-use palisade_records::{Database, Filter, Record, json_line};
+use palisade_records::{Database, Filter, Record, csv, json_line};
 use palisade_sdk::proof::Proof;
 use serde::Serialize;
 use tempfile::NamedTempFile;
 
-use super::record::{answer_lines, model, response_of, timestamp};
+use super::record::answer_lines;
 use super::selection::{self, FilterArgs};
 use super::{actor, decisions};
 use crate::cmd::Context;
-use crate::cmd::job::csv_answers::reasons;
-use crate::cmd::proof::files::request_of;
-use crate::output::csv_cell;
-
-const CSV_HEADER: [&str; 9] =
-    ["reference", "time", "model", "decision", "score", "reasons", "answer", "state", "id"];
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct ExportArgs {
@@ -92,51 +86,22 @@ fn write(
     let actor = actor();
     let mut exported = 0;
     if args.csv {
-        writeln!(to, "{}", CSV_HEADER.join(","))?;
+        writeln!(to, "{}", csv::RECORD_COLUMNS.join(","))?;
     }
     for page in database.export(filter) {
         let page = page?;
         let ids: Vec<_> = page.iter().map(|(record, _)| record.id).collect();
         database.log_access(&actor, Action::Export, &ids)?;
-        let bytes = match args.csv {
-            true => csv_rows(&page)?,
-            false => {
-                page.iter().map(|(_, proof)| json_line(proof)).collect::<String>().into_bytes()
-            }
+        let line = |(record, proof): &(Record, Proof)| match args.csv {
+            true => csv::record_line(record, proof, answer_lines),
+            false => Ok(json_line(proof)),
         };
-        to.write_all(&bytes)?;
+        let lines = page.iter().map(line).collect::<Result<String, Problem>>()?;
+        to.write_all(lines.as_bytes())?;
         exported += page.len() as u64;
     }
     to.flush()?;
     Ok(exported)
-}
-
-fn csv_rows(page: &[(Record, Proof)]) -> Result<Vec<u8>> {
-    // Some spreadsheets split an unquoted cell at a semicolon, and would run what follows it.
-    let mut writer =
-        csv::WriterBuilder::new().quote_style(csv::QuoteStyle::NonNumeric).from_writer(Vec::new());
-    for (record, proof) in page {
-        let response = response_of(proof)?;
-        let decision = response.as_ref().and_then(|response| response.decision());
-        let answer = match (&response, decision) {
-            (Some(response), None) => answer_lines(request_of(proof).as_ref(), response).join(" "),
-            _ => String::new(),
-        };
-        let cells = [
-            record.reference.clone().unwrap_or_default(),
-            timestamp(record.time),
-            model(record),
-            record.decision.clone().unwrap_or_default(),
-            decision.map(|decision| decision.score.to_string()).unwrap_or_default(),
-            response.as_ref().map(reasons).unwrap_or_default(),
-            answer,
-            record.state.name().to_owned(),
-            record.id.to_string(),
-        ];
-        // The table may go to a terminal too.
-        writer.write_record(cells.iter().map(|cell| csv_cell(&printable(cell)).into_owned()))?;
-    }
-    Ok(writer.into_inner()?)
 }
 
 fn file_problem(path: &Path, error: &io::Error) -> Problem {

@@ -1,10 +1,10 @@
 //! Shows records as text and as JSON.
 
 use anyhow::Result;
-use palisade_api::{ErrorCode, Problem, printable};
+use palisade_api::printable;
 use palisade_clock::timestamp::rfc3339;
 use palisade_protocol::units::TimeMs;
-use palisade_records::{Record, RecordState};
+use palisade_records::{Record, RecordState, response_of};
 use palisade_sdk::proof::Proof;
 use palisade_sdk::requests::RequestBody;
 use palisade_sdk::{Request, Response};
@@ -107,19 +107,8 @@ impl<'a> ShownRecord<'a> {
     }
 }
 
-pub(super) fn response_of(proof: &Proof) -> Result<Option<Response>> {
-    let read = |bytes| {
-        Response::from_bytes(bytes).map_err(|_| {
-            let text = format!("this release cannot read the response of {}", proof.id());
-            Problem::new(ErrorCode::RecordsSchema, text)
-                .hint("Use a newer release. palisade decisions save still writes its proof.")
-        })
-    };
-    Ok(proof.response().map(read).transpose()?)
-}
-
 /// The answer as `palisade run` has printed it.
-pub(super) fn answer_lines(request: Option<&Request>, response: &Response) -> Vec<String> {
+pub(crate) fn answer_lines(request: Option<&Request>, response: &Response) -> Vec<String> {
     match request {
         Some(request) => answer::brief(request, response, outputs::to_text),
         None => answer::words(response),

@@ -3,6 +3,7 @@
 use anyhow::Result;
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use palisade_clock::timestamp::rfc3339;
+use palisade_gateway::REGISTER_PATH;
 use palisade_records::Database;
 use palisade_records::tokens::{OWNER_NAME, Role, Token};
 use serde::Serialize;
@@ -18,8 +19,8 @@ pub(super) enum TokenCommand {
     Create {
         /// Who holds it. The access log shows this name, and it is never used again.
         name: String,
-        /// What it allows: `spend` sends requests, `read` reads records, `delete` erases them, `monitor`
-        /// reads the metrics, and `owner` does all of that.
+        /// What it allows: `spend` sends requests, `read` reads records, `delete` erases them, `officer`
+        /// reads and erases, `monitor` reads the metrics, and `owner` does all of that.
         #[arg(long, value_parser = role_parser())]
         role: Role,
     },
@@ -69,11 +70,21 @@ pub(super) fn print_owners(output: Output, token: &str) {
     print_token(output, token, OWNER_NAME, Role::Owner);
 }
 
-pub(super) fn run(output: Output, database: &Database, command: &TokenCommand) -> Result<()> {
+/// `gateway_url` is known only on a testnet.
+pub(super) fn run(
+    output: Output,
+    database: &Database,
+    command: &TokenCommand,
+    gateway_url: Option<&str>,
+) -> Result<()> {
     match command {
         TokenCommand::Create { name, role } => {
             let token = database.create_token(name, *role, &actor())?;
             print_token(output, &token, name, *role);
+            if matches!(role, Role::Read | Role::Officer) {
+                let url = gateway_url.unwrap_or("https://GATEWAY");
+                output.progress(&format!("next: {name} signs in with it at {url}{REGISTER_PATH}"));
+            }
         }
         TokenCommand::List => {
             database.require_existing()?;

@@ -1,12 +1,12 @@
 //! The output of `palisade run --csv`: one line for each request, in the order of the input.
 
 use anyhow::Result;
+use palisade_records::csv::{cell, reason_columns};
 use palisade_sdk::requests::Decision;
 use palisade_sdk::{Answer, OrderResult, Request, Response};
 
 use super::run::brief;
 use super::save::SaveArgs;
-use crate::output::csv_cell;
 
 const HEADER: [&str; 6] = ["reference", "answer", "score", "reasons", "error", "id"];
 
@@ -28,11 +28,11 @@ pub(super) fn to_text(
             request.reference.clone().unwrap_or_default(),
             answer,
             score.map(|score| score.to_string()).unwrap_or_default(),
-            reasons(one.response()),
+            reason_columns(one.response()).join("; "),
             error,
             one.id(),
         ];
-        writer.write_record(cells.iter().map(|cell| csv_cell(cell).into_owned()))?;
+        writer.write_record(cells.iter().map(|text| cell(text).into_owned()))?;
     }
     let text = String::from_utf8(writer.into_inner()?)?;
     Ok(text.trim_end_matches('\n').to_owned())
@@ -55,12 +55,4 @@ fn answer_and_score(request: &Request, one: Answer<'_>, save: &SaveArgs) -> (Str
         }
         _ => (brief(request, one, save).join("\n"), None),
     }
-}
-
-/// The columns that counted most against a row, the strongest first.
-pub(in crate::cmd) fn reasons(response: &Response) -> String {
-    let Response::Table { reasons: Some(reasons), .. } = response else {
-        return String::new();
-    };
-    Vec::from_iter(reasons.iter().map(|reason| reason.column.as_str())).join("; ")
 }

@@ -325,6 +325,7 @@ pub(super) mod tests {
             total_stake: Amount(6),
             engine: 2,
             model_root: Digest::ZERO,
+            listing: None,
             input: Digest::ZERO,
             fuel_limit: Fuel(9),
             lane: palisade_protocol::params::Lane::Short,

@@ -1,4 +1,4 @@
-//! [`OwnModel`]: what `verify --model` names. Nothing in it comes from the proof.
+//! [`OwnModel`]: what `--model` of `verify` and `audit` names. Nothing in it comes from a proof.
 
 use std::borrow::Cow;
 use std::path::Path;
@@ -13,7 +13,7 @@ use palisade_sdk::{LICENCE_UNKNOWN, Model};
 
 use crate::cmd::{Context, model};
 
-pub(super) enum OwnModel {
+pub(crate) enum OwnModel {
     Root(Digest),
     Listing(ListingName),
     Imported(ModelManifest),
@@ -23,7 +23,7 @@ pub(super) enum OwnModel {
 impl OwnModel {
     /// The text alone decides what it is. Otherwise a sender's file in the working directory could
     /// pose as a root, a listing or an import.
-    pub(super) fn find(context: &Context, text: &str) -> anyhow::Result<Self> {
+    pub(crate) fn find(context: &Context, text: &str) -> anyhow::Result<Self> {
         if let Ok(root) = text.parse() {
             return Ok(Self::Root(root));
         }
@@ -41,7 +41,7 @@ impl OwnModel {
         Ok(Self::Imported(store.manifest(&store.root_of(text)?)?))
     }
 
-    pub(super) fn expected(&self) -> ExpectedModel {
+    pub(crate) fn expected(&self) -> ExpectedModel {
         match self {
             Self::Root(root) => ExpectedModel::Root(*root),
             Self::Listing(name) => ExpectedModel::Listing(name.clone()),
@@ -52,7 +52,7 @@ impl OwnModel {
     }
 
     /// The model with its file. It is never downloaded.
-    pub(super) fn load(&self) -> Result<Cow<'_, Model>, Problem> {
+    pub(crate) fn load(&self) -> Result<Cow<'_, Model>, Problem> {
         let root = match self {
             Self::File(model) => return Ok(Cow::Borrowed(model)),
             Self::Root(root) => *root,

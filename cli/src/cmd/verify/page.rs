@@ -17,29 +17,29 @@ const GUTTER: &str = "| ";
 /// Has no width, and counts as a Latin letter where a terminal reorders Hebrew or Arabic.
 const LEFT_TO_RIGHT_MARK: char = '\u{200e}';
 
-pub(super) struct Page {
+pub(crate) struct Page {
     text: String,
     columns: usize,
 }
 
 /// Quoted text must be escaped already, as all text of a report is.
 impl Page {
-    pub(super) fn for_terminal() -> Self {
+    pub(crate) fn for_terminal() -> Self {
         let columns = terminal_columns().unwrap_or(COLUMNS_MAX).min(COLUMNS_MAX);
         Self { text: String::new(), columns }
     }
 
     /// One line of the verifier's words.
-    pub(super) fn line(&mut self, text: &str) {
+    pub(crate) fn line(&mut self, text: &str) {
         self.text.extend([text, "\n"]);
     }
 
-    pub(super) fn heading(&mut self, text: &str) {
+    pub(crate) fn heading(&mut self, text: &str) {
         self.text.extend(["\n", text, "\n"]);
     }
 
     /// The verifier's words after `lead`. No word is divided, so that hashes can be copied.
-    pub(super) fn paragraph(&mut self, lead: &str, text: &str) {
+    pub(crate) fn paragraph(&mut self, lead: &str, text: &str) {
         let mut line = lead.to_owned();
         for word in text.split(' ') {
             if line.len() > lead.len() && line.len() + word.len() > self.columns {
@@ -52,21 +52,21 @@ impl Page {
     }
 
     /// A value of which the sender cannot choose a word, such as a number or a hash.
-    pub(super) fn field(&mut self, label: &str, value: impl ToString) {
+    pub(crate) fn field(&mut self, label: &str, value: impl ToString) {
         self.paragraph(&padded(label), &value.to_string());
     }
 
-    pub(super) fn quote(&mut self, text: &str) {
+    pub(crate) fn quote(&mut self, text: &str) {
         self.behind_gutter("  ", text);
     }
 
-    pub(super) fn quoted_field(&mut self, label: &str, text: &str) {
+    pub(crate) fn quoted_field(&mut self, label: &str, text: &str) {
         self.behind_gutter(&padded(label), text);
     }
 
     /// Quotes a text with its marks, as in `k⟦lookalike: і⟧ll`. Such brackets in the text itself are
     /// escaped, or a sender could pass off words as unread. The sign of a space needs none.
-    pub(super) fn pieces(&mut self, lead: &str, pieces: &[Piece]) {
+    pub(crate) fn pieces(&mut self, lead: &str, pieces: &[Piece]) {
         let show = |Piece { text, marks }: &Piece| {
             let text = text.replace('⟦', "\\u{27e6}").replace('⟧', "\\u{27e7}");
             let codes: Vec<&str> = marks.iter().map(|mark| mark.code()).collect();
@@ -80,16 +80,16 @@ impl Page {
     }
 
     /// The text so far, after which the page is empty.
-    pub(super) fn take(&mut self) -> String {
+    pub(crate) fn take(&mut self) -> String {
         std::mem::take(&mut self.text)
     }
 
-    pub(super) fn finish(self) -> String {
+    pub(crate) fn finish(self) -> String {
         self.text
     }
 
     /// A line feed is shown as `\n`, which tells it from a place where the page wraps.
-    pub(super) fn behind_gutter(&mut self, lead: &str, text: &str) {
+    pub(crate) fn behind_gutter(&mut self, lead: &str, text: &str) {
         let (indent, mut lead) = (" ".repeat(lead.len()), Some(lead));
         let columns = self.columns.saturating_sub(indent.len() + GUTTER.len());
         for line in text.split_inclusive('\n').chain(text.is_empty().then_some("")) {
@@ -104,7 +104,7 @@ impl Page {
     }
 }
 
-pub(super) fn padded(label: &str) -> String {
+pub(crate) fn padded(label: &str) -> String {
     format!("{:<LABEL_COLUMNS$}", format!("  {label}"))
 }
 

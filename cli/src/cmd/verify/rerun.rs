@@ -19,7 +19,7 @@ use palisade_sdk::proof::{Proof, Report, Verdict, escape};
 use serde::{Serialize, Serializer};
 
 use crate::cmd::Context;
-use crate::local;
+use crate::local::LocalEngine;
 
 pub(super) const REPRODUCED: &str =
     "Reproduced: your model gives this response to this request on this machine.";
@@ -31,7 +31,7 @@ pub(super) enum Rerun {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) enum NotReproduced {
+pub(crate) enum NotReproduced {
     Different,
     /// The checkpoint includes the job, so the validators or this machine are at fault.
     DifferentFromChain,
@@ -51,7 +51,8 @@ pub(super) fn run(
     mut content: Content,
     report: &Report,
 ) -> Rerun {
-    match (compare(context, proof, model), report) {
+    let engine = LocalEngine::new(context.output);
+    match (compare(context, &engine, proof, model), report) {
         (Err(NotReproduced::Different), Report::Proven(_)) => {
             Rerun::NotReproduced(NotReproduced::DifferentFromChain)
         }
@@ -68,7 +69,12 @@ pub(super) fn run(
 }
 
 /// A response does not depend on the secret or the other requests of its job, so the request runs alone.
-fn compare(context: &Context, proof: &Proof, model: &Model) -> Result<(), NotReproduced> {
+pub(crate) fn compare(
+    context: &Context,
+    engine: &LocalEngine,
+    proof: &Proof,
+    model: &Model,
+) -> Result<(), NotReproduced> {
     let (request, claimed) =
         proof.request().zip(proof.response()).ok_or(NotReproduced::Withheld)?;
     let (statement, limits) = (proof.statement(), bounded(proof.statement().limits));
@@ -78,7 +84,9 @@ fn compare(context: &Context, proof: &Proof, model: &Model) -> Result<(), NotRep
     };
     let input = encode_input(&JobSecret([0; JobSecret::LEN]), &[request])
         .map_err(|error| unfinished(&error.to_string()))?;
-    let run = local::run(context, model, &input, limits)
+    let run = context
+        .output
+        .while_busy("running the model", || engine.run_loaded(model, &input, limits))
         .map_err(|problem| unfinished(&problem.detail))?;
     let is_equal = match run.result {
         RunnerResult::Completed { blob, .. } => {
@@ -105,7 +113,7 @@ fn bounded(limits: JobLimits) -> JobLimits {
 }
 
 impl NotReproduced {
-    pub(super) const fn verdict(self) -> Verdict {
+    pub(crate) const fn verdict(self) -> Verdict {
         match self {
             Self::Different | Self::DifferentFromChain => Verdict::False,
             Self::OtherEngine { .. } | Self::Withheld | Self::Unfinished => Verdict::Undecided,
@@ -113,7 +121,7 @@ impl NotReproduced {
     }
 
     /// The stable name in JSON.
-    pub(super) const fn code(self) -> &'static str {
+    pub(crate) const fn code(self) -> &'static str {
         match self {
             Self::Different => "rerun_differs",
             Self::DifferentFromChain => "rerun_differs_from_chain",

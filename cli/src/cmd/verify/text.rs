@@ -14,7 +14,7 @@ use super::page::{Page, padded};
 use super::rerun::{REPRODUCED, Rerun};
 use super::{Findings, verdict_style};
 
-pub(super) const LEGEND: &str = "Text after | is quoted from the file.";
+const LEGEND: &str = "Text after | is quoted from the file.";
 
 pub(super) fn describe(mut page: Page, findings: &Findings, sources: &[CheckpointSource]) -> Text {
     if let (Report::Proven(proven), None) = (&findings.report, findings.not_reproduced()) {
@@ -76,14 +76,14 @@ pub(super) fn next_step(failure: &Failure) -> String {
 }
 
 /// The sender's reference, on a line above the headline.
-pub(super) fn reference(page: &mut Page, content: &Content) {
+fn reference(page: &mut Page, content: &Content) {
     if !content.reference.is_empty() {
         page.pieces("Case ", &content.reference);
     }
 }
 
 /// The answer that completes the headline, and what led to it if it is a decision.
-pub(super) fn quote(page: &mut Page, content: &Content) {
+fn quote(page: &mut Page, content: &Content) {
     if !content.quote.is_empty() {
         page.pieces("  ", &content.quote);
     }
@@ -124,14 +124,14 @@ fn cell(page: &mut Page, lead: &str, cell: &Cell) {
 }
 
 /// Who listed the model, who ran it, and where the checkpoints came from.
-pub(super) fn provenance(page: &mut Page, proven: &Proven) {
+fn provenance(page: &mut Page, proven: &Proven) {
     for sentence in &proven.provenance {
         page.paragraph("", sentence);
     }
 }
 
 /// The result of a comparison, and what the marks in the texts mean.
-pub(super) fn notices(page: &mut Page, content: &Content) {
+fn notices(page: &mut Page, content: &Content) {
     if let Some(comparison) = content.comparison {
         page.paragraph("Compared: ", comparison.text());
     }
