@@ -20,22 +20,19 @@ def prompt(instruction, question):
     return {"chat": {"messages": messages, "tools": None, "thinking": False, "date": None, "variables": {}}}
 
 
-def verify(folder, model, checkpoint):
-    """The reports on all proofs in the folder, if all are true and of this model."""
-    command = ["palisade", "--output", "json", "verify", folder.resolve(), "--model", model, "--checkpoint", checkpoint]
+def verify(file, model, checkpoint):
+    """The report on a proof, if it is true and of this model."""
+    command = ["palisade", "--output", "json", "verify", file.resolve(), "--model", model, "--checkpoint", checkpoint]
     done = subprocess.run(command, stdout=subprocess.PIPE, text=True)
-    # 10 also stands for true proofs with warnings, which are judged below.
+    # 10 also stands for a true proof with warnings, which are judged below.
     if done.returncode not in (0, 10) or not done.stdout or json.loads(done.stdout)["verdict"] != "proven":
-        sys.exit("Rejected: not all proofs are proven. Run palisade verify on the folder to see why.")
-    return json.loads(done.stdout)["proofs"]
+        sys.exit(f"Rejected: not all proofs are proven. Run palisade verify on {file.name!r} to see why.")
+    return json.loads(done.stdout)
 
 
-def read_proof(folder, report):
+def read_proof(file, report):
     """The request, the response and the warnings of a verified file. A withheld half is empty."""
-    if not re.fullmatch(r"[\w.-]+", report["file"], re.ASCII):
-        # The report escapes other names, which could then lead to another file.
-        sys.exit(f"Rejected: the file {report['file']!r} needs a plain name.")
-    proof = json.loads((folder / report["file"]).read_bytes())
+    proof = json.loads(file.read_bytes())
     warnings = {warning["code"] for warning in report["warnings"]}
     return json.loads(proof.get("request", "{}")), json.loads(proof.get("response", "{}")), warnings
 
@@ -65,8 +62,9 @@ def main():
     args = parser.parse_args()
 
     exam = json.loads(args.questions.read_text())
-    reports = verify(args.proofs, args.model, args.checkpoint)
-    proofs = [read_proof(args.proofs, report) for report in reports]
+    files = sorted(file for file in args.proofs.glob("*.json") if file.is_file())
+    reports = [verify(file, args.model, args.checkpoint) for file in files]
+    proofs = [read_proof(file, report) for file, report in zip(files, reports)]
     answers = [proven_answer(exam, item["question"], proofs) for item in exam["questions"]]
     score = 0
     for item, answer in zip(exam["questions"], answers):

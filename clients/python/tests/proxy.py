@@ -17,6 +17,9 @@ class Liar(ThreadingHTTPServer):
         self.jobs_to_refuse = 0
         self.passes_refused_jobs_on = False
         self.alters_outputs = False
+        self.statement_replacements: dict[bytes, bytes] = {}
+        """What it changes in the pages of a period's statements."""
+        self.forged_pages = 0
         self.job_bytes: list[int] = []
         """The size of each submission, which has the job's input."""
 
@@ -40,6 +43,10 @@ class Forward(BaseHTTPRequestHandler):
             status, body = self.ask_node(request)
         if liar.alters_outputs and self.path.endswith("/output") and status == 200:
             body = bytes(len(body))
+        if self.path.startswith("/v1/history/statements"):
+            for true, false in liar.statement_replacements.items():
+                liar.forged_pages += true in body
+                body = body.replace(true, false)
         self.send_response_only(status)
         self.send_header("Content-Length", str(len(body)))
         self.send_header("Connection", "close")

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import json
+import re
 import subprocess
 import sys
 import textwrap
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
-from urllib.request import urlopen
+from urllib.error import HTTPError
+from urllib.request import Request, urlopen
 
 import numpy as np
 
@@ -65,6 +67,20 @@ class Net(Network):
         height = self.get("/v1/status")["height"] + count
         wait_until(lambda: self.get("/v1/status")["height"] >= height)
 
+    def token(self, name: str, role: str) -> str:
+        """Creates a named token, and returns it once the network's gateway knows it."""
+        token = str(self.run("gateway", "token", "create", name, f"--role={role}")["token"])
+        headers = {"Authorization": f"Bearer {token}"}
+        request = Request(f"{self.gateway_url}/v1/register/session", headers=headers)
+
+        def is_known() -> bool:
+            with suppress(HTTPError), urlopen(request, timeout=60):
+                return True
+            return False
+
+        wait_until(is_known)
+        return token
+
     @contextmanager
     def gateway(self, *options: str) -> Iterator[tuple[str, str]]:
         """Yields the address and the token of a shared gateway."""
@@ -92,6 +108,10 @@ def wait_until(condition: Callable[[], object]) -> None:
     while not condition():
         assert time.monotonic() < end, "the condition did not become true"
         time.sleep(0.05)
+
+
+def snippets(page: Path) -> list[str]:
+    return re.findall(r"```python\n(.*?)```", page.read_text(), re.DOTALL)
 
 
 def paid_for(result: Result) -> int:

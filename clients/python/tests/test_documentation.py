@@ -12,13 +12,9 @@ import pytest
 from PIL import Image
 
 from palisade import Client, verify
-from support import DIGITS, ECHO, EXAMPLES, IMAGES, LABELS, PACKAGE, Net
+from support import DIGITS, ECHO, EXAMPLES, IMAGES, LABELS, PACKAGE, Net, snippets
 
 QUICKSTART = r"\[4\] \(\w+\.example(, \w+\.example)+\) 0\.02\d* PAL\n"
-
-
-def snippets(page: Path) -> list[str]:
-    return re.findall(r"```python\n(.*?)```", page.read_text(), re.DOTALL)
 
 
 def run_example(name: str, *arguments: object, options: str = "-B") -> list[list[str]]:
@@ -27,7 +23,7 @@ def run_example(name: str, *arguments: object, options: str = "-B") -> list[list
 
 
 def test_the_guide(net: Net, capsys: pytest.CaptureFixture[str]) -> None:
-    """The tests of wallets and shared gateways run the snippets that name other hosts."""
+    """The tests of wallets, shared gateways and audits run the snippets that name other hosts."""
     for name in ("tiny-classifier", "tiny-chat"):
         net.run("model", "import", EXAMPLES / "demo" / name)
     names: dict[str, Any] = {}

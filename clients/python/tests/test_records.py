@@ -63,6 +63,38 @@ def test_one_search_finds_a_case_however_it_was_asked(
     assert (b"loan-001" in stored, b"loan-002" in stored) == (True, False)
 
 
+def test_the_register_is_a_data_frame_of_any_length(net: Net, client: Client) -> None:
+    policy = {"young": 0, "old": 50}
+    fitted = Ridge().fit(SAMPLE, SAMPLE["age"])
+    model = import_model(fitted, sample=SAMPLE, name="register", policy=policy)
+    more_than_a_page = SAMPLE.sample(1_001, replace=True, random_state=0)
+    results = client.map(model, more_than_a_page, references=range(70_000, 71_001))
+    bands = [result.decision.band for result in results if result.decision]
+    net.run("decisions", "erase", "70000", "--yes")
+
+    register = client.decisions(model=model)
+    assert list(register["id"]) == [result.proof.id for result in results]
+    assert list(register["state"]) == ["erased"] + ["kept"] * 1_000
+    assert register.loc[0, ["reference", "decision", "score"]].isna().all()
+    assert list(register["decision"][1:]) == bands[1:]
+    assert len(client.decisions(model=model, decision="old")) == bands[1:].count("old") > 0
+    assert list(client.decisions(70_114)["id"]) == [results[114].proof.id]
+
+    nothing = client.decisions("no such case")
+    assert (nothing.empty, list(nothing.columns)) == (True, list(register.columns))
+    assert (nothing["time"].dtype, nothing["score"].dtype) == (register["time"].dtype, float)
+
+
+def test_the_register_needs_a_token_that_may_read(net: Net) -> None:
+    token = net.token("website", "spend")
+    with (
+        Client.gateway(net.gateway_url, token) as client,
+        pytest.raises(PalisadeError) as refused,
+    ):
+        client.decisions()
+    assert refused.value.code == "wrong_role"
+
+
 @pytest.mark.parametrize("per_job", [None, 1, 2])
 def test_each_file_has_the_row_of_the_case_that_names_it(
     client: Client, model: Model, tmp_path: Path, per_job: int | None

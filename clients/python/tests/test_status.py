@@ -137,7 +137,7 @@ def test_the_explorer_lists_jobs_by_status_with_age_and_duration(history: Histor
     url = history.net.url
     assert 'href="/jobs?status=failed"' in read(f"{url}/jobs")
     page = read(f"{url}/jobs?status=failed")
-    rows = re.findall(r'href="/jobs/(\w+)".*? ago</time></td><td class="n">[\d.]+ s<', page)
+    rows = re.findall(r'href="/jobs/(\w+)".*? ago</time></td><td[^>]*>[\d.]+ s<', page)
     assert rows == [history.out_of_fuel.job, history.trapped.job]
     assert '&amp;status=failed">More<' in read(f"{url}/jobs?status=failed&limit=1")
     assert "No running job." in read(f"{url}/jobs?status=running")

@@ -6,10 +6,11 @@
     print(result.outputs["label"], result.proof.validators, result.cost)
 
 This package converts arguments and results. The program `palisade` pays, verifies and records:
-`Client` talks to `palisade gateway`, and `verify` runs `palisade verify`.
+`Client` talks to `palisade gateway`, and `verify` and `audit` run the commands of these names.
 """
 
 from palisade.amount import Amount
+from palisade.auditor import audit
 from palisade.client import Client
 from palisade.decisions import Decision, Policy, Reason
 from palisade.errors import (
@@ -53,6 +54,7 @@ __all__ = [
     "UnprovenError",
     "Validator",
     "Verified",
+    "audit",
     "import_model",
     "update_proof",
     "verify",

@@ -5,6 +5,7 @@ from __future__ import annotations
 import operator
 import os
 from contextlib import suppress
+from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from pathlib import Path
 from typing import SupportsIndex
@@ -16,6 +17,8 @@ from palisade.errors import PalisadeError
 PathLike = str | os.PathLike[str]
 Money = int | str
 """A text with its unit such as `"0.5 PAL"`, an `Amount`, or a whole number of upal."""
+Day = date | str
+"""A day in UTC, as a date or as `"2027-03-31"`."""
 
 
 def count(name: str, value: SupportsIndex) -> int:
@@ -45,6 +48,20 @@ def upal(name: str, value: object) -> int:
         hint = f'Give PAL with up to six decimals, such as {name}="0.5 PAL".'
         raise PalisadeError("usage", f"{name}={value!r} is not an amount", hint)
     return amount
+
+
+def day(name: str, value: object) -> str:
+    """Returns a `Day` as YYYY-MM-DD. A moment is refused, unless it is a midnight in UTC."""
+    if isinstance(value, datetime):
+        if value.time() == time() and value.utcoffset() in (None, timedelta()):
+            return value.date().isoformat()
+    elif isinstance(value, date):
+        return value.isoformat()
+    elif isinstance(value, str):
+        with suppress(ValueError):
+            return date.fromisoformat(value).isoformat()
+    hint = f'Periods are whole days in UTC. Give a date, or write {name}="2027-03-31".'
+    raise PalisadeError("usage", f"{name}={value!r} is not a day", hint)
 
 
 def absolute(path: PathLike) -> Path:

@@ -7,10 +7,12 @@ import sys
 import threading
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
+from palisade import register
 from palisade.amount import Amount
 from palisade.arguments import (
+    Day,
     Money,
     PathLike,
     absolute,
@@ -30,6 +32,9 @@ from palisade.process import run_command
 from palisade.references import ONE_EACH, Reference, index_references, reference_of, with_references
 from palisade.requests import each_input
 from palisade.results import Result
+
+if TYPE_CHECKING:
+    from pandas import DataFrame
 
 # Jobs at a time that keep a validator's host busy while others wait for blocks.
 _JOBS_PER_HOST = 8
@@ -314,6 +319,31 @@ class Client:
             detail = f"this {type(identifier).__name__} is not the id of a job"
             raise PalisadeError("usage", detail, "Give job.id or result.proof.id.")
         return Job(self._jobs().gateway, None, identifier)
+
+    def decisions(
+        self,
+        reference: Reference | None = None,
+        *,
+        start: Day | None = None,
+        end: Day | None = None,
+        model: str | Model | None = None,
+        decision: str | None = None,
+        timeout: float | None = None,
+    ) -> DataFrame:
+        """Returns the register as a DataFrame: a row for each recorded request, the oldest first.
+
+        A row must match all arguments. `start` and `end` are days in UTC, and both are included.
+        `model` is a name, a listing or a root, and `decision` a band such as "declined".
+
+        The columns are `reference`, `time`, `model`, `decision`, `score`, `reasons` (the names of
+        columns), `error`, `state` (`kept`, `erased`, `expired` or `unstored`) and `id`.
+
+        This is what the database says, and verifies nothing; `palisade.audit` does. It needs
+        pandas, and at a shared gateway a token that may read. The access log records it.
+        """
+        deadline = Deadline(timeout)
+        wanted = register.search_filter(reference, start, end, model, decision)
+        return register.read(self._jobs().gateway, wanted, deadline)
 
     def checkpoint(self, *, timeout: float | None = None) -> str:
         """Returns the newest verified checkpoint, as `SIZE:ROOT`."""

@@ -1,4 +1,4 @@
-"""Requests to the routes under `/client` of a gateway, shared or private."""
+"""Requests to a gateway, shared or private. Most go to its routes under `/client`."""
 
 from __future__ import annotations
 
@@ -77,6 +77,10 @@ class Gateway(ABC):
     def request(self, path: str, body: bytes | None, headers: Mapping[str, str]) -> Response:
         """Sends a POST, or without a body a GET, and waits for as long as the gateway takes."""
 
+    @abstractmethod
+    def search(self, query: Mapping[str, Any]) -> dict[str, Any]:
+        """Returns a page of the register."""
+
     def call(self, path: str, body: object, deadline: Deadline, awaited: str) -> dict[str, Any]:
         """Exchanges JSON within a deadline. `awaited` is for the message of a timeout."""
         encoded = None if body is None else json.dumps(body).encode()
@@ -114,10 +118,13 @@ class RunningGateway(Gateway):
     def proof(self, identifier: str) -> bytes:
         """Returns a proof file that the gateway has stored, with its request."""
         with self._exchange(f"v1/proofs/{identifier}", None, {}) as response:
-            if response.status != 200:
-                error = json.load(response)["error"]
-                raise PalisadeError(error["code"], error["message"])
-            return response.read(_RESPONSE_BYTES_MAX)
+            return _checked_body(response)
+
+    def search(self, query: Mapping[str, Any]) -> dict[str, Any]:
+        body = json.dumps(query).encode()
+        headers = {"Content-Type": "application/json"}
+        with self._exchange("v1/register/search", body, headers) as response:
+            return dict(json.loads(_checked_body(response)))
 
     @contextmanager
     def _exchange(
@@ -170,10 +177,19 @@ class PrivateGateway(Gateway):
         self._process.failure.add_done_callback(lambda _: _remove_token(started))
 
     def request(self, path: str, body: bytes | None, headers: Mapping[str, str]) -> Response:
+        with self._started() as gateway:
+            return gateway.request(path, body, headers)
+
+    def search(self, query: Mapping[str, Any]) -> dict[str, Any]:
+        with self._started() as gateway:
+            return gateway.search(query)
+
+    @contextmanager
+    def _started(self) -> Iterator[RunningGateway]:
         self._process.document.result()
         self._check_running()
         try:
-            return self._running.request(path, body, headers)
+            yield self._running
         except (PalisadeError, OSError):
             # If the gateway is ending, its own error says why.
             wait([self._process.failure], _EXIT_SECONDS)
@@ -216,6 +232,19 @@ def _read(response: http.client.HTTPResponse) -> Response:
     if not isinstance(document, dict) or (response.status >= 300 and "receipt" not in document):
         raise ValueError(f"status {response.status}")
     return Response(response.status, document, rest)
+
+
+def _checked_body(response: http.client.HTTPResponse) -> bytes:
+    """Reads the answer of a route under `/v1`, whose errors have OpenAI's format."""
+    body = response.read(_RESPONSE_BYTES_MAX)
+    if response.status == 200:
+        return body
+    try:
+        error = json.loads(body)["error"]
+        kind = UnavailableError if response.status in (429, 503) else PalisadeError
+        raise kind(error["code"], error["message"])
+    except (KeyError, TypeError):
+        raise ValueError(f"status {response.status}") from None
 
 
 def split_json(data: bytes) -> tuple[Any, memoryview]:

@@ -35,7 +35,7 @@ def reference_of(model: Model, inputs: Inputs, given: Reference | None, label: s
     found = _own_references(model, inputs)
     if given is not None:
         found.append(given)
-    references = sorted({_text(each, label) for each in found})
+    references = sorted({reference_text(each, label) for each in found})
     if len(references) > 1:
         raise PalisadeError(
             "usage", f"{label} has the references {references}", "Give it only one."
@@ -113,7 +113,7 @@ def _own_references(model: Model, inputs: Inputs) -> list[object]:
     return []
 
 
-def _text(reference: object, label: str) -> str:
+def reference_text(reference: object, label: str) -> str:
     if isinstance(reference, str):
         return str(reference)
     if isinstance(reference, SupportsIndex) and not isinstance(reference, bool):
