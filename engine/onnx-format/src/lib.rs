@@ -17,4 +17,4 @@ pub use declarations::{Dim, dims_of, element_type_of, graph_of, inputs_of};
 pub use error::FormatError;
 pub use external::{ExternalData, Part, plan_inlining};
 pub use structure::{Structure, decode_stream, decode_structure};
-pub use wire::{begins_like_model, count_varints, decode, varint};
+pub use wire::{count_varints, decode, varint};

@@ -134,35 +134,6 @@ pub(crate) fn descend(depth: usize) -> Result<usize> {
     })
 }
 
-/// Whether a file of `file_bytes` bytes that begins with `start` may be a model: `start` must parse as fields of
-/// `ModelProto` up to the graph field, whose length must fit in the file. The graph itself is not read.
-#[must_use]
-pub fn begins_like_model(start: &[u8], file_bytes: u64) -> bool {
-    let mut rest = start;
-    while let Ok(key) = varint(&mut rest) {
-        let Ok(value) = varint(&mut rest) else {
-            break;
-        };
-        match (key >> 3, key & 7) {
-            // Field 7 is `graph`, and `value` is its length.
-            (7, LENGTH_DELIMITED) => {
-                let read = (start.len() - rest.len()) as u64;
-                return value > 0 && read.saturating_add(value) <= file_bytes;
-            }
-            // These fields are `ir_version` and `model_version`.
-            (1 | 5, VARINT) => {}
-            // Skips strings, operator sets, metadata, training data, functions and configurations.
-            (2..=4 | 6 | 8 | 14 | 20 | 25 | 26, LENGTH_DELIMITED) => {
-                if take(&mut rest, value).is_err() {
-                    return false;
-                }
-            }
-            _ => return false,
-        }
-    }
-    false
-}
-
 fn take<'a>(bytes: &mut &'a [u8], length: u64) -> Result<&'a [u8]> {
     let length = usize::try_from(length).ok();
     let parts = length.and_then(|length| bytes.split_at_checked(length));
@@ -194,29 +165,4 @@ pub fn varint(bytes: &mut &[u8]) -> Result<u64> {
 #[must_use]
 pub fn count_varints(bytes: &[u8]) -> usize {
     bytes.iter().filter(|byte| **byte & 0x80 == 0).count()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_files_with_a_graph_begin_like_models() {
-        // ir_version 8, producer "x", a graph of two bytes, an operator set.
-        let model = [8, 8, 18, 1, 120, 58, 2, 10, 0, 66, 2, 16, 17];
-        assert!(begins_like_model(&model, 13));
-        assert!(begins_like_model(&model[..7], 13), "the rest is not needed");
-        assert!(!begins_like_model(&model, 8), "the file is cut off");
-        for other in [
-            &b"this is no model at all"[..],
-            b"{\"weights\": [1, 2, 3]}",
-            b"PK\x03\x04",
-            b"\x93NUMPY",
-            &[0; 64],
-            &model[..5],
-            &[],
-        ] {
-            assert!(!begins_like_model(other, 1_000), "{other:?}");
-        }
-    }
 }
