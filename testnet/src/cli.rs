@@ -125,7 +125,7 @@ pub enum TestnetCommand {
     Byzantine {
         #[command(flatten)]
         net_args: NetArgs,
-        /// Name of the node, such as `mallory`.
+        /// Name of the node, such as `dave`.
         node: String,
         /// Byzantine profile (docs/reference/manifest.md lists them), or `off`.
         profile: String,

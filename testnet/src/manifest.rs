@@ -25,8 +25,8 @@ pub use self::params::{Access, Preset};
 
 /// Default names of the first nodes, in this order.
 const NODE_NAMES: [&str; 16] = [
-    "alice", "bob", "carol", "mallory", "dave", "erin", "frank", "grace", "heidi", "ivan", "judy",
-    "kim", "leo", "mia", "nina", "oscar",
+    "alice", "bob", "carol", "dave", "erin", "frank", "grace", "heidi", "ivan", "judy", "kim",
+    "leo", "mia", "nina", "oscar", "peggy",
 ];
 /// Default stake of a node, as a multiple of the preset's minimum bond.
 const DEFAULT_STAKE_FACTOR: u64 = 10;
@@ -367,6 +367,13 @@ mod tests {
         assert_eq!(Manifest::parse(&text), Ok(manifest));
     }
 
+    /// The name appears in proofs, where its reader would take it for an attacker's.
+    #[test]
+    fn no_honest_node_is_called_mallory() {
+        assert_eq!(default_names(4).unwrap(), ["alice", "bob", "carol", "dave"]);
+        assert!(!default_names(nodes_max()).unwrap().contains(&"mallory".to_owned()));
+    }
+
     #[test]
     fn members_have_equal_power_whatever_their_stakes() {
         let text = "chain_name = \"palisade-local-1\"\n[node.alice]\nstake = \"9000 PAL\"\n\
@@ -427,7 +434,7 @@ mod tests {
         [node.bob]
         zone = "us"
         [node.carol]
-        [node.mallory]
+        [node.dave]
     "#;
 
     #[test]

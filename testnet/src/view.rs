@@ -252,13 +252,13 @@ impl<'a> LiveView<'a> {
         Some(true)
     }
 
-    /// Whether `palisade audit verify` accepts the audit log of every running honest node.
+    /// Whether `palisade node audit` accepts the audit log of every running honest node.
     fn audit_ok(&self) -> Option<bool> {
         for node in self.nodes_to_check()? {
             let verify = Command::new(crate::palisade::OWN_BINARY)
                 .arg("--home")
                 .arg(self.dir.home(&node))
-                .args(["--output", "json", "audit", "verify"])
+                .args(["--output", "json", "node", "audit"])
                 .output()
                 .ok()?;
             match verify.status.code() {
@@ -491,6 +491,7 @@ mod tests {
             total_stake: Amount(0),
             engine: 1,
             model_root: Digest::ZERO,
+            listing: None,
             input: Digest::ZERO,
             fuel_limit: Fuel(1),
             lane: palisade_protocol::params::Lane::Short,

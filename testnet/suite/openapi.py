@@ -112,8 +112,8 @@ def main():
         net = palisade("up", "--detach", "--no-gateway", "--idle-block-time", "1s")
         try:
             palisade("submit", "--watch")
-            palisade("byzantine", "mallory", "double-vote")
-            palisade("wait", "tombstoned(mallory)")
+            palisade("byzantine", "dave", "double-vote")
+            palisade("wait", "tombstoned(dave)")
             read_with_generated_client(net["api"])
             accounts = json.loads(pathlib.Path("palisade-testnet/default/accounts.json").read_text())["accounts"]
             (secret,) = (row["private_key"] for row in accounts if row["name"] == "client-0")

@@ -31,7 +31,7 @@ TIMEOUT_SECONDS = 300
 MANIFEST = """
 chain_name = "palisade-local-1"
 genesis = { seat_slack_blocks = 480 }
-node = { alice = {}, bob = {}, carol = {}, mallory = {} }
+node = { alice = {}, bob = {}, carol = {}, dave = {} }
 """
 
 

@@ -77,9 +77,11 @@ def open_the_pages(proof):
         renew_screenshot(page, "docs/verify.png", 1100, 622)
         page.open(explorer)
         assert page.text("#job-rows").count("succeeded") == 3
-        renew_screenshot(page, "docs/explorer.png", 1280, 806)
+        for name in ("audit.example/sentiment", "distilbert-base-uncased", "SmolLM2-135M-Instruct"):
+            assert name in page.text("#job-rows")
+        renew_screenshot(page, "docs/explorer.png", 1280, 880)
         page.open(page.find("#job-rows a").get_property("href"))
-        renew_screenshot(page, "docs/start/explorer-job.png", 1280, 628)
+        renew_screenshot(page, "docs/start/explorer-job.png", 1280, 750)
 
 
 def test_the_gate_runs_the_first_two_commands():

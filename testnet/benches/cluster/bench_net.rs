@@ -61,9 +61,8 @@ pub(crate) enum Layout {
 
 impl Layout {
     fn names(self) -> &'static [&'static str] {
-        let all = &[
-            "alice", "bob", "carol", "mallory", "dave", "erin", "frank", "grace", "heidi", "ivan",
-        ];
+        let all =
+            &["alice", "bob", "carol", "dave", "erin", "frank", "grace", "heidi", "ivan", "judy"];
         match self {
             Self::Four => &all[..4],
             Self::Wide => all,

@@ -10,7 +10,7 @@ use palisade_fixtures::sandbox::ALLOW_DEGRADED;
 #[test]
 fn allow_degraded_is_written_to_node_configs() {
     let net = Cluster::start("waived", &["--allow-degraded", "cgroup"]);
-    for node in ["alice", "mallory"] {
+    for node in ["alice", "dave"] {
         let config = std::fs::read_to_string(net.file(&format!("nodes/{node}/node.toml"))).unwrap();
         let setting = config.lines().find(|line| line.starts_with("allow_degraded"));
         assert!(setting.is_some_and(|line| line.contains("\"cgroup\"")), "{node}: {setting:?}");

@@ -96,7 +96,7 @@ fn two_drained_validators_are_passed_over(jobs: &Jobs<'_>) {
         net.wait_for_availability(node, AvailabilityState::Drained);
     }
     for job in jobs.run(3 * BATCH) {
-        assert_eq!(first_call(&job), ["alice", "mallory"], "{job:?}");
+        assert_eq!(first_call(&job), ["alice", "dave"], "{job:?}");
     }
     drain(net, "bob", &["--off"]);
     net.wait_for_availability("bob", AvailabilityState::Available);
@@ -118,7 +118,7 @@ fn a_drained_validator_reboots(jobs: &Jobs<'_>) {
 
 /// Returns the blocks that the slowest job took before the validator was silent.
 fn a_dead_validator_is_replaced_and_returns(jobs: &Jobs<'_>) -> u64 {
-    let (net, dead) = (jobs.net, "mallory");
+    let (net, dead) = (jobs.net, "dave");
     // It must die with an open seat: once it has missed a turn to propose, it gets none.
     net.testnet("byzantine", &[dead, "silent-seat"]);
     let (mut ids, mut seats) = (Vec::new(), 0);

@@ -11,7 +11,7 @@ use palisade_fixtures::cli::{list, number};
 use palisade_fixtures::cluster::{Cluster, NAMES, STAKE};
 use palisade_protocol::units::Amount;
 
-const FAULTY: &str = "mallory";
+const FAULTY: &str = "dave";
 const HONEST: [&str; 3] = ["alice", "bob", "carol"];
 
 /// The operators' balances by node name and the burned amount, before the byzantine behaviour.

@@ -5,7 +5,7 @@ use palisade_fixtures::cli::text;
 use palisade_fixtures::cluster::{Cluster, NAMES};
 use palisade_testnet::byzantine::FORGED_EVIDENCE_FEE;
 
-const FAULTY: &str = "mallory";
+const FAULTY: &str = "dave";
 
 /// Ids of the transactions in the blocks that the faulty validator built at these heights.
 fn txs_in_faulty_blocks(net: &Cluster, heights: std::ops::Range<u64>) -> Vec<String> {

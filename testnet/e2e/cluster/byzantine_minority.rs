@@ -15,8 +15,8 @@ use palisade_protocol::codec::encode;
 fn a_minority_that_serves_slowly_and_builds_empty_blocks_stops_no_jobs() {
     let net = Cluster::with_network_rules("minority", "", &[]);
     let (client, digits) = (Client::new(&net, "client-0"), JobFiles::digits(&net));
-    net.testnet("byzantine", &["mallory", "empty-blocks"]);
-    let since = net.height("mallory") + 2;
+    net.testnet("byzantine", &["dave", "empty-blocks"]);
+    let since = net.height("dave") + 2;
     let run_honest_job = || {
         let job = net.wait_until_settled(&[client.submit_digits(&digits)]).remove(0);
         assert_eq!(job.seats[0].called_height, job.inclusion_height, "it has waited: {job:?}");
@@ -25,7 +25,7 @@ fn a_minority_that_serves_slowly_and_builds_empty_blocks_stops_no_jobs() {
     // A `doc_string` (field 6) of 2 MiB.
     let padding = [&[6 << 3 | 2, 0x80, 0x80, 0x80, 1][..], &vec![b' '; 2 << 20]].concat();
     let slow = digits.with_model_file([digits.file.clone(), padding].concat());
-    let attacker = Client::at(&net, "client-1", "mallory");
+    let attacker = Client::at(&net, "client-1", "dave");
     assert_eq!(attacker.put("model", &encode(&slow.model), &slow.file).status, 200);
     let early = attacker.post_job(&attacker.spec_of(&slow, DIGITS_FUEL), &slow).unwrap_err();
     assert_eq!(early.body["code"], "model.not_registered", "no seat waits for a download");
@@ -49,11 +49,11 @@ fn a_minority_that_serves_slowly_and_builds_empty_blocks_stops_no_jobs() {
         net.wait_for_availability(node, AvailabilityState::Available);
     }
 
-    let (mallory, mut built) = (net.validator_id("mallory"), 0);
+    let (dave, mut built) = (net.validator_id("dave"), 0);
     for height in since.. {
         net.wait_until("the next block", || client.height() >= height);
         let block = net.block("alice", height);
-        if block.builder.to_text() == mallory {
+        if block.builder.to_text() == dave {
             assert_eq!(block.txs, [], "{block:?}");
             built += 1;
         }

@@ -7,7 +7,7 @@ use palisade_fixtures::cluster::Cluster;
 use palisade_fixtures::metrics::metric;
 use palisade_protocol::limits::BLOCK_BYTES_MAX;
 
-const FAULTY: &str = "mallory";
+const FAULTY: &str = "dave";
 const RESTARTED: &str = "carol";
 const HONEST: [&str; 3] = ["alice", "bob", RESTARTED];
 /// Heights that the restarted node has missed: more than one sync response contains.

@@ -10,7 +10,7 @@ use palisade_fixtures::client::{Client, DIGITS_FUEL, JobFiles};
 use palisade_fixtures::cluster::{Cluster, NAMES, STAKE, first_call, seat_of};
 use palisade_protocol::units::Amount;
 
-const FAULTY: &str = "mallory";
+const FAULTY: &str = "dave";
 const HONEST: [&str; 3] = ["alice", "bob", "carol"];
 /// A validator is in half of the first calls, so it has no seat in this many jobs with a
 /// probability below 10⁻⁹.

@@ -6,7 +6,7 @@ use palisade_fixtures::client::{Client, DIGITS_FUEL, JobFiles};
 use palisade_fixtures::cluster::{Cluster, NAMES};
 use palisade_protocol::job::Outcome;
 
-const FAULTY: &str = "mallory";
+const FAULTY: &str = "dave";
 const BATCHES: usize = 2;
 
 #[test]

@@ -45,15 +45,15 @@ pub(crate) fn submit(net: &Cluster, first: &str, second: &str) -> CommandOutput 
 type Case = (&'static str, String, String, &'static str);
 
 /// Variants of a valid pair of votes, each with one fault. `unregistered` is no validator's key.
-fn invalid_pairs(mallory: &SecretKey, unregistered: &SecretKey, chain: &ChainId) -> Vec<Case> {
+fn invalid_pairs(dave: &SecretKey, unregistered: &SecretKey, chain: &ChainId) -> Vec<Case> {
     let vote_for = |key: &SecretKey, height: u64, block: &str| vote(key, chain, height, block);
-    let one = vote_for(mallory, 2, "one");
-    let foreign = vote(mallory, &ChainId::of_genesis(b"another chain"), 2, "other");
+    let one = vote_for(dave, 2, "one");
+    let foreign = vote(dave, &ChainId::of_genesis(b"another chain"), 2, "other");
     let future = 1_000_000;
     vec![
         ("not hex", "zz".to_owned(), one.clone(), "evidence.rejected"),
         ("one vote twice", one.clone(), one.clone(), "evidence.rejected"),
-        ("two heights", one.clone(), vote_for(mallory, 3, "other"), "evidence.rejected"),
+        ("two heights", one.clone(), vote_for(dave, 3, "other"), "evidence.rejected"),
         ("two signers", one.clone(), vote_for(unregistered, 2, "other"), "evidence.rejected"),
         ("another chain", one.clone(), foreign, "evidence.not_contradicting"),
         (
@@ -64,8 +64,8 @@ fn invalid_pairs(mallory: &SecretKey, unregistered: &SecretKey, chain: &ChainId)
         ),
         (
             "future height",
-            vote_for(mallory, future, "one"),
-            vote_for(mallory, future, "other"),
+            vote_for(dave, future, "one"),
+            vote_for(dave, future, "other"),
             "evidence.future",
         ),
     ]
@@ -77,12 +77,12 @@ fn valid_evidence_is_slashed_once() {
     net.wait("height >= 4 && agree");
     let chain = Client::new(&net, "client-0").chain;
     let unregistered = || SecretKey::from_bytes(&[9; 32]).unwrap();
-    let keys = NodeKeys::make(KeySource::Dev(SEED), "mallory", unregistered()).unwrap();
-    let (mallory, unregistered) = (keys.consensus, unregistered());
-    let vote_for = |block: &str| vote(&mallory, &chain, 2, block);
+    let keys = NodeKeys::make(KeySource::Dev(SEED), "dave", unregistered()).unwrap();
+    let (dave, unregistered) = (keys.consensus, unregistered());
+    let vote_for = |block: &str| vote(&dave, &chain, 2, block);
     let (one, other) = (vote_for("one"), vote_for("other"));
 
-    for (case, first, second, code) in invalid_pairs(&mallory, &unregistered, &chain) {
+    for (case, first, second, code) in invalid_pairs(&dave, &unregistered, &chain) {
         let output = submit(&net, &first, &second);
         assert_eq!(
             (output.code, output.error_code()),
@@ -95,7 +95,7 @@ fn valid_evidence_is_slashed_once() {
 
     let sent = submit(&net, &one, &other);
     assert_eq!(sent.code, 0, "{}", sent.stderr);
-    net.wait("tombstoned(mallory) && evidence(double_vote) == 1");
+    net.wait("tombstoned(dave) && evidence(double_vote) == 1");
     let duplicate = submit(&net, &other, &one);
     assert_eq!(duplicate.code, 5, "{}", duplicate.stderr);
     let code = duplicate.error_code().unwrap();
@@ -110,7 +110,7 @@ fn valid_evidence_is_slashed_once() {
     for digits in [8, 64] {
         let shown = net.ask("alice", &["evidence", "show", &id[..digits]]);
         assert_eq!(shown["id"], id);
-        assert_eq!(shown["validator"], net.validator_id("mallory"));
+        assert_eq!(shown["validator"], net.validator_id("dave"));
     }
     let raw = Client::new(&net, "client-0").get(&format!("/v1/evidence/{id}/raw"));
     assert_eq!(
@@ -119,7 +119,7 @@ fn valid_evidence_is_slashed_once() {
     );
     // The node halts with exit code 71 (evidence against its own key) after serving metrics for 45
     // s.
-    net.wait("!up(mallory)");
-    assert_eq!(net.process("mallory")["exit_code"], 71);
+    net.wait("!up(dave)");
+    assert_eq!(net.process("dave")["exit_code"], 71);
     net.assert_holds(&["none(slashed, alice, bob, carol)", "supply_conserved"]);
 }

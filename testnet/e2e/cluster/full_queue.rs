@@ -40,7 +40,7 @@ fn the_suggested_priority_fee_passes_a_flood_that_fills_the_queue() {
         price
     };
     let set_profile = |profile| {
-        for node in ["alice", "bob", "carol", "mallory"] {
+        for node in ["alice", "bob", "carol", "dave"] {
             net.testnet("byzantine", &[node, profile]);
         }
     };

@@ -170,7 +170,7 @@ fn cli_reports_the_same_errors(net: &Cluster, client: &Client) {
 fn invalid_manifests_are_reported_with_line() {
     let cli = Cli::new();
     let valid = "chain_name = \"palisade-local-1\"\n[genesis]\nblock_time = \"500ms\"\nseat_base = 5\n\
-                 [node.alice]\nstake = \"1000 PAL\"\n[node.bob]\n[node.carol]\n[node.mallory]\n\
+                 [node.alice]\nstake = \"1000 PAL\"\n[node.bob]\n[node.carol]\n[node.dave]\n\
                  byzantine = [{ profile = \"wrong-result\" }]\n";
     // Text to replace, its replacement, and words that the error must contain.
     let cases: [(&str, &str, &[&str]); 6] = [
@@ -255,7 +255,7 @@ fn invalid_names_and_arguments_are_rejected() {
     assert_eq!(net.try_testnet("fault", &["murder", "bob"]).code, 2);
     let (config, unavailable) = ((78, "testnet.config"), (4, "testnet.unavailable"));
     let not_found = (3, "testnet.not_found");
-    let node_list = "alice, bob, carol, mallory";
+    let node_list = "alice, bob, carol, dave";
     // Subcommand, arguments, expected exit code and error code, and text that the error must
     // contain.
     let cases: [(&str, &[&str], _, &str); 14] = [
@@ -263,9 +263,9 @@ fn invalid_names_and_arguments_are_rejected() {
         ("up", &["--detach", "--listen", "192.0.2.77"], config, "0.0.0.0"),
         ("up", &["--temporary"], config, "would be deleted"),
         ("env", &[], unavailable, "--no-gateway"),
-        ("byzantine", &["mallory", "double-vot"], config, "`double-vote`"),
-        ("byzantine", &["malory", "flood"], not_found, "mallory"),
-        ("fault", &["kill", "dave"], not_found, node_list),
+        ("byzantine", &["dave", "double-vot"], config, "`double-vote`"),
+        ("byzantine", &["davee", "flood"], not_found, "dave"),
+        ("fault", &["kill", "erin"], not_found, node_list),
         ("fault", &["kill"], config, node_list),
         ("fault", &["delay", "bob"], config, "--by 80ms"),
         ("fault", &["delay", "bob", "--by", "5%"], config, "like 80ms"),

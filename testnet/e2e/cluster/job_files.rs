@@ -25,7 +25,7 @@ use crate::extra_node::ExtraNode;
 use crate::hostile::connect_unstaked_peer;
 
 const STAKES: [&str; 4] = ["35000 PAL", "35000 PAL", "15000 PAL", "15000 PAL"];
-const ACCOMPLICES: [&str; 2] = ["carol", "mallory"];
+const ACCOMPLICES: [&str; 2] = ["carol", "dave"];
 /// Number of jobs in a flood with missing files.
 const MISSING: u8 = 48;
 

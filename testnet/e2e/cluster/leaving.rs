@@ -4,7 +4,7 @@
 use palisade_fixtures::cli::{CommandOutput, arg};
 use palisade_fixtures::cluster::{Cluster, WAIT_TIMEOUT, poll};
 
-const LEAVER: &str = "mallory";
+const LEAVER: &str = "dave";
 
 #[test]
 fn status_suggests_the_next_command_after_unbonding() {

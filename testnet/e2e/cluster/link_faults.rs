@@ -57,12 +57,12 @@ fn split_and_heal() -> Duration {
 #[ignore = "needs root"]
 fn a_disconnected_validator_catches_up() {
     let net = start_in_namespaces("cut-off", "500ms");
-    net.testnet("fault", &["disconnect", "mallory"]);
+    net.testnet("fault", &["disconnect", "dave"]);
     let last = height(&net) + 2;
     net.wait(&format!("height(alice) > {}", last + 5));
-    net.assert_holds(&[&format!("height(mallory) <= {last}")]);
-    net.testnet("fault", &["heal", "mallory"]);
-    net.wait(&format!("height(mallory) > {} && agree && none(slashed, validators)", last + 5));
+    net.assert_holds(&[&format!("height(dave) <= {last}")]);
+    net.testnet("fault", &["heal", "dave"]);
+    net.wait(&format!("height(dave) > {} && agree && none(slashed, validators)", last + 5));
 }
 
 #[test]

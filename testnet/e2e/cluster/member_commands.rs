@@ -78,8 +78,8 @@ fn members_admit_an_applicant_and_the_treasury_pays_each_grant_once() {
     assert_eq!(succeeds(at(&net, "carol", &admit)).document["passed"], true);
     wait_for_all(&net, "carol");
     // A vote that comes too late neither opens another proposal nor pays again.
-    assert_eq!(succeeds(at(&net, "mallory", &admit)).document["passed"], true);
-    wait_for_all(&net, "mallory");
+    assert_eq!(succeeds(at(&net, "dave", &admit)).document["passed"], true);
+    wait_for_all(&net, "dave");
     let grant = MEMBER_FUNDS.saturating_add(net.genesis().params.self_bond_min);
     assert_eq!(net.balance("alice", account), grant.0);
     assert_eq!(proposals().len(), 1);
@@ -101,34 +101,34 @@ fn members_admit_an_applicant_and_the_treasury_pays_each_grant_once() {
 #[test]
 fn an_expulsion_needs_a_quorum_of_those_who_stay() {
     let net = Cluster::members_only("expel", LONG_VOTES);
-    net.testnet("fault", &["kill", "mallory"]);
+    net.testnet("fault", &["kill", "dave"]);
     // Alice and bob would have exactly two thirds.
     let refused = at(&net, "alice", &["member", "expel", "carol.example", "--yes"]);
-    assert_contains(&refused.assert_error(5, "quorum.at_risk"), "not voting: mallory");
+    assert_contains(&refused.assert_error(5, "quorum.at_risk"), "not voting: dave");
     at(&net, "alice", &["member", "expel", "nobody.example"]).assert_error(5, "gov.bad_action");
 
     // One file that is signed offline both proposes and votes.
-    let expel = ["member", "expel", "mallory.example", "--yes"];
+    let expel = ["member", "expel", "dave.example", "--yes"];
     let written = succeeds(at(&net, "alice", &[&expel[..], &["--unsigned", "unsigned"]].concat()));
     assert_contains(&written.stderr, "with 3 validators, each can stop the chain");
     let signed =
         succeeds(at(&net, "alice", &["tx", "sign", "unsigned", "--to", "signed", "--yes"]));
-    assert_contains(&signed.stderr, "propose to expel mallory.example");
+    assert_contains(&signed.stderr, "propose to expel dave.example");
     succeeds(at(&net, "alice", &["tx", "send", "signed", "--wait"]));
     for (node, passed) in [("bob", false), ("carol", true), ("alice", true)] {
         let voted = succeeds(at(&net, node, &expel));
         assert_eq!(voted.document["passed"], passed, "{node}");
     }
-    assert_eq!(member(&net, "mallory.example"), None);
+    assert_eq!(member(&net, "dave.example"), None);
 
     // Voters are told that a name was expelled, whichever command they vote with.
     let apply = |name| {
-        let applied = succeeds(at(&net, "mallory", &["member", "apply", name, "--validator"]));
+        let applied = succeeds(at(&net, "dave", &["member", "apply", name, "--validator"]));
         text(&applied.document["application"]).to_owned()
     };
     let taken = at(&net, "alice", &["member", "admit", &apply("bob.example")]);
     assert_contains(&taken.stderr, "its listings are suspended");
-    let again = at(&net, "alice", &["member", "admit", &apply("mallory.example"), "--yes"]);
+    let again = at(&net, "alice", &["member", "admit", &apply("dave.example"), "--yes"]);
     assert_contains(&succeeds(again).stderr, "was EXPELLED by proposal");
     wait_for_all(&net, "alice");
     let id = parse::<ProposalList>(&net.ask("bob", &["gov", "list"])).proposals[0].id.to_string();

@@ -8,7 +8,7 @@ use palisade_fixtures::cluster::Cluster;
 use crate::extra_node::ExtraNode;
 
 /// The wait after a missed turn doubles up to 60 times `pass_over_ms`, here six seconds. The preset's five
-/// minutes would outlast the test. Mallory has a quarter of the stake, which is too much to be jailed.
+/// minutes would outlast the test. Dave has a quarter of the stake, which is too much to be jailed.
 const MANIFEST: &str = r#"
 chain_name = "palisade-local-1"
 [genesis]
@@ -17,7 +17,7 @@ pass_over_ms = 100
 [node.alice]
 [node.bob]
 [node.carol]
-[node.mallory]
+[node.dave]
 "#;
 
 #[test]
@@ -25,8 +25,8 @@ pass_over_ms = 100
 fn long_a_validator_whose_clock_is_ahead_fails_its_check() {
     let net = Cluster::of_manifest("missed-turns", MANIFEST);
     net.wait("height >= 2 && all(signing, validators)");
-    net.testnet("fault", &["kill", "mallory"]);
-    let (home, offset) = (net.file("nodes/mallory"), net.cli.path("offset"));
+    net.testnet("fault", &["kill", "dave"]);
+    let (home, offset) = (net.file("nodes/dave"), net.cli.path("offset"));
     std::fs::write(&offset, "5000").unwrap();
     let mut command = net.cli.command(&["--home", arg(&home)]);
     command.env(OFFSET_FILE_VARIABLE, &offset);

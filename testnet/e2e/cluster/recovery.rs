@@ -5,7 +5,7 @@
 use palisade_fixtures::cli::{arg, list, number, text};
 use palisade_fixtures::cluster::{Cluster, WAIT_TIMEOUT, poll};
 
-const VICTIM: &str = "mallory";
+const VICTIM: &str = "dave";
 
 /// Kills the victim and returns the height of the remaining nodes.
 fn kill(net: &Cluster) -> u64 {

@@ -7,7 +7,7 @@ use palisade_fixtures::cluster::Cluster;
 
 use crate::extra_node::ExtraNode;
 
-const AHEAD: &str = "mallory";
+const AHEAD: &str = "dave";
 
 #[test]
 #[ignore = "long: 100 blocks"]

@@ -14,7 +14,7 @@ use palisade_testnet::home::{KeySource, NodeKeys};
 
 use crate::evidence::{SEED, submit, vote};
 
-const ROTATING: &str = "mallory";
+const ROTATING: &str = "dave";
 const OFFLINE: &str = "bob";
 /// Number of blocks from the rotation transaction to the first height of the new keys.
 const ACTIVATION_DELAY: u64 = 22;
@@ -33,7 +33,7 @@ unbonding_blocks = 3_000
 [node.alice]
 [node.bob]
 [node.carol]
-[node.mallory]
+[node.dave]
 "#;
 
 fn home(net: &Cluster) -> std::path::PathBuf {

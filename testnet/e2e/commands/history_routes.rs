@@ -1,4 +1,4 @@
-//! The routes for checkpoints, tiles, light blocks and account proofs, on a single node.
+//! The routes for checkpoints, tiles, statements, light blocks and account proofs, on a single node.
 
 use std::time::Duration;
 
@@ -7,12 +7,15 @@ use palisade_api::history::{
     CheckpointBlockResponse, HistoryPathResponse, LightBlockResponse, StateProof,
 };
 use palisade_clock::poll;
+use palisade_fixtures::command::run_line;
 use palisade_fixtures::node::Node;
 use palisade_ledger::state_proof::verify_account;
 use palisade_protocol::codec::decode_canonical;
-use palisade_protocol::digest::{Address, Digest};
+use palisade_protocol::digest::{Address, ChainId, Digest};
 use palisade_protocol::history::{Checkpoint, HistoryPath};
 use palisade_protocol::merkle::root_of;
+use palisade_protocol::units::TimeMs;
+use palisade_sdk::proof::audit::Period;
 use palisade_sdk::{Options, Transport};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -62,6 +65,10 @@ fn requests_beyond_the_history_are_refused() {
         ("history/path?size=2", ErrorCode::ApiBadRequest),
         ("history/block?size=9000000", ErrorCode::HistoryUnknown),
         ("history/block?size=0", ErrorCode::BlockPruned),
+        ("history/statements?size=9000000", ErrorCode::HistoryUnknown),
+        ("history/statements?size=0", ErrorCode::ApiBadRequest),
+        ("history/statements?index=2&size=2", ErrorCode::ApiBadRequest),
+        ("history/statements?index=1&before_ms=1&size=2", ErrorCode::ApiBadRequest),
         ("history/tile/0/x001/000", ErrorCode::HistoryUnknown),
         ("history/tile/255/x018/x446/x744/x073/x709/x551/615", ErrorCode::HistoryUnknown),
         ("history/tile/0/0", ErrorCode::ApiBadRequest),
@@ -91,4 +98,28 @@ fn a_restarted_node_proves_accounts_and_their_absence() {
         let account = verify_account(&root, &address, record.as_deref(), &path).unwrap();
         assert_eq!(account.balance, api.account(&address).unwrap().balance);
     }
+}
+
+/// The node is killed, so its last blocks have not reached the files of statements.
+#[test]
+fn a_successor_proves_a_period_that_began_on_its_predecessor() {
+    let node = Node::start();
+    let old_size = connect(&node).status().unwrap().checkpoint.size;
+    let dir = node.into_killed();
+    let succeeds = |line: &str| {
+        let output = run_line(dir.path(), &format!("--home net/nodes/alice {line}"));
+        assert!(output.status.success(), "{line}: {output:?}");
+    };
+    succeeds("genesis export --name palisade-local-2");
+    let hash = ChainId::of_genesis(&std::fs::read(dir.path().join("successor.toml")).unwrap());
+    succeeds(&format!("genesis adopt successor.toml --genesis-hash {hash}"));
+
+    let node = Node::start_in(dir, &[]);
+    let api = connect(&node);
+    let newest = api.light_block(None).unwrap().header;
+    assert!(newest.history.size > old_size);
+    let period = Period { start: TimeMs::ZERO, end: None };
+    let proven = api.fetch_period(period, newest.history, |_| {}).unwrap();
+    let last = api.light_block(Some(newest.height.previous())).unwrap().header;
+    assert_eq!(proven.end(), TimeMs(last.time_ms.0 + 1));
 }

@@ -4,6 +4,7 @@
 
 mod administration;
 mod alerts;
+mod audit_report;
 mod audit_verification;
 mod authorization;
 mod certificate_expiry;

@@ -79,22 +79,24 @@ fn a_repeated_chunk_has_to_be_sent_each_time() {
     post_manifest(&client, &model_manifest(file), &[]);
 }
 
-/// Any file can be stored with a model manifest, but the search finds it as a model only if it
-/// looks like ONNX.
+/// An imported text model begins with its tokenizer, so its first chunk has nothing of the graph.
 #[test]
-fn only_models_are_listed() {
+fn a_model_with_a_large_tokenizer_is_listed_and_found() {
     let client = client("client-3");
-    // A minimal ONNX file in protobuf: IR version 8, and a graph with one empty node.
-    let graph = [8, 8, 58, 2, 10, 0];
-    for (bytes, is_model) in [(&b"some text"[..], false), (&graph, true)] {
-        upload_chunk(&client, bytes);
-        let manifest = manifests::model("text", ModelKind::Onnx, FileDigest::of(bytes));
-        post_manifest(&client, &encode(&manifest), &[]);
-        let search = format!("/v1/search?q={}", manifest.root());
-        let (status, text) = client.request("GET", &search, b"");
-        assert_eq!(status, 200, "{text}");
-        assert_eq!(text.contains("\"kind\":\"model\""), is_model, "{text}");
+    // In protobuf: IR version 8, metadata of 2^18 bytes, and a graph with one empty node.
+    let metadata = [&[114, 0x80, 0x80, 0x10][..], &vec![b'a'; CHUNK_BYTES]].concat();
+    let bytes = [&[8, 8][..], &metadata, &[58, 2, 10, 0]].concat();
+    for chunk in bytes.chunks(CHUNK_BYTES) {
+        upload_chunk(&client, chunk);
     }
+    let manifest = manifests::model("sentiment", ModelKind::Onnx, FileDigest::of(&bytes));
+    post_manifest(&client, &encode(&manifest), &[]);
+
+    let root = manifest.root();
+    let (_, list) = client.request("GET", "/v1/models?limit=100", b"");
+    assert!(list.contains("\"name\":\"sentiment\""), "{list}");
+    let (_, found) = client.request("GET", &format!("/v1/search?q={root}"), b"");
+    assert!(found.contains(&format!("/v1/models/{root}")), "{found}");
 }
 
 /// A chunk may hold the bytes of a manifest. The hash of the chunk is not a model root, so the

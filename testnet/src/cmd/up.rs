@@ -320,6 +320,7 @@ fn banner(args: &UpArgs, endpoints: &Endpoints, state: &str) -> Text {
         .plain(format!("\n  explorer  {}", endpoints.api));
     if let Some(gateway) = &endpoints.gateway {
         text = text
+            .plain(format!("\n  register  {}/register", gateway.url))
             .plain(format!("\n  gateway   {}\n\nFor OpenAI's clients:\n  ", gateway.url))
             .styled(COMMAND, exports(gateway).join("\n  "));
     }

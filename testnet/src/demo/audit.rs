@@ -1,4 +1,4 @@
-//! Check 8 of `palisade demo`: the audit logs of all nodes are valid, and `palisade audit verify`
+//! Check 8 of `palisade demo`: the audit logs of all nodes are valid, and `palisade node audit`
 //! detects a changed byte in a copy of one log.
 
 use std::path::{Path, PathBuf};
@@ -40,7 +40,7 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
     holds(detail, Data { records, tampered, detected })
 }
 
-/// The output of `palisade audit verify`.
+/// The output of `palisade node audit`.
 #[derive(Deserialize)]
 struct AuditReport {
     ok: bool,
@@ -52,7 +52,7 @@ struct AuditReport {
 /// Verifies an audit log with the key of the node that signed its checkpoints.
 fn verify(demo: &DemoNet, node: &str, dir: &Path) -> Result<AuditReport> {
     let client = demo.client.with_home(demo.net.dir.home(node));
-    client.json(&["audit", "verify", &dir.display().to_string()])
+    client.json(&["node", "audit", &dir.display().to_string()])
 }
 
 /// Copies an audit log and flips a bit in the payload of its first record. Returns the index of

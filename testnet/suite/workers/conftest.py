@@ -22,7 +22,7 @@ node = { alice = { workers = 2 }, bob = {} }
 FOUR = """
 workers = 1
 genesis = { preset = "network" }
-node = { alice = {}, bob = {}, carol = {}, mallory = {} }
+node = { alice = {}, bob = {}, carol = {}, dave = {} }
 """
 
 

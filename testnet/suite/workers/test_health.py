@@ -20,7 +20,7 @@ MIB = 1 << 20
 
 def network(workers):
     """Four validators with the deadlines of a real network, of which only alice has a pool."""
-    nodes = f"alice = {{ workers = {workers} }}, bob = {{}}, carol = {{}}, mallory = {{}}"
+    nodes = f"alice = {{ workers = {workers} }}, bob = {{}}, carol = {{}}, dave = {{}}"
     return f'genesis = {{ preset = "network" }}\nnode = {{ {nodes} }}\n'
 
 

@@ -10,7 +10,7 @@ from pool_net import ECHO, TIMEOUT_SECONDS, WORKERS, fetch, wait
 
 FOUR_WITH_AN_EMPTY_POOL = """
 genesis = { block_time = "250ms", seat_slack_blocks = 480, file_wait_blocks = 480 }
-node = { alice = { workers = 0 }, bob = {}, carol = {}, mallory = {} }
+node = { alice = { workers = 0 }, bob = {}, carol = {}, dave = {} }
 """
 
 

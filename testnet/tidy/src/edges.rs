@@ -58,7 +58,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ),
     (
         "node",
-        "protocol ledger consensus net storage sandbox onnx-format runner executor actors pool clock metrics api http keystore home heap signer-link",
+        "protocol ledger consensus net storage sandbox runner executor actors pool clock metrics api http keystore home heap signer-link",
     ),
     (
         "testnet",

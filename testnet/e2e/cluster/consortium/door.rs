@@ -127,7 +127,7 @@ fn admit<'a>(net: &'a Cluster, invitation: &str) -> Newcomer<'a> {
     newcomer
 }
 
-/// The full node is first a stranger. It then stands for a node of mallory that has kept an invitation.
+/// The full node is first a stranger. It then stands for a node of dave that has kept an invitation.
 #[test]
 fn a_stranger_and_an_expelled_member_get_no_blocks_and_are_told_why() {
     let net = start("door", &rules());
@@ -138,12 +138,12 @@ fn a_stranger_and_an_expelled_member_get_no_blocks_and_are_told_why() {
     wait_for_height(&net, &full.api, net.height(FOUNDER));
 
     for node in ["bob", "carol", FOUNDER] {
-        succeeds(at(&net, node, &["member", "expel", "mallory.example", "--yes"]));
+        succeeds(at(&net, node, &["member", "expel", "dave.example", "--yes"]));
         if node != FOUNDER {
             wait_for_all(&net, node);
         }
     }
-    let expelled = net.api("mallory");
+    let expelled = net.api("dave");
     wait_for_refusal(&net, &expelled, "not from a current member");
     wait_for_refusal(&net, &full.api, "expelled since");
     let peers = |node| get(&net.api(node), "/v1/peers").body;
@@ -210,7 +210,7 @@ fn a_full_node_that_was_off_for_a_month_while_members_and_keys_changed_catches_u
 fn a_validator_that_was_off_for_a_month_while_members_and_keys_changed_votes_again() {
     let mut net = found_with("month-away", &NAMES);
     net.wait("all(signing, validators)");
-    net.testnet("fault", &["kill", "mallory"]);
+    net.testnet("fault", &["kill", "dave"]);
     let_a_month_pass(&mut net, &[FOUNDER, "bob", "carol"]);
     for node in ["bob", "carol", FOUNDER] {
         succeeds(at(&net, node, &["member", "expel", "audit.example", "--yes"]));
@@ -220,8 +220,8 @@ fn a_validator_that_was_off_for_a_month_while_members_and_keys_changed_votes_aga
     }
     replace_session_key(&net);
 
-    net.testnet("fault", &["resume", "mallory"]);
-    wait_for_height(&net, &net.api("mallory"), net.height(FOUNDER));
+    net.testnet("fault", &["resume", "dave"]);
+    wait_for_height(&net, &net.api("dave"), net.height(FOUNDER));
     // From now on, no block has enough votes without it.
     net.testnet("fault", &["kill", "carol"]);
     wait_for_height(&net, &net.api(FOUNDER), net.height(FOUNDER) + 5);

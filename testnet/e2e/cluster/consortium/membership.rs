@@ -75,7 +75,7 @@ impl Drop for Newcomer<'_> {
 /// money for a bond.
 #[test]
 fn three_of_four_admit_a_fifth_while_the_founder_is_away() {
-    const VOTERS: [&str; 3] = ["alice", "bob", "mallory"];
+    const VOTERS: [&str; 3] = ["alice", "bob", "dave"];
     let params = rules();
     let net = start("fifth", &params);
     let digits = JobFiles::digits(&net);
@@ -110,27 +110,27 @@ fn three_of_four_admit_a_fifth_while_the_founder_is_away() {
 
     // A result now needs four of five.
     let job = wait_for_success(&net, &submit(&client, &digits));
-    assert_eq!(paid_validators(&job), ["alice", "bob", NEWCOMER, "mallory"]);
+    assert_eq!(paid_validators(&job), ["alice", "bob", "dave", NEWCOMER]);
     let balance = net.operator_balance(NEWCOMER);
     assert!(balance > MEMBER_FUNDS.share(99, 100).0, "{balance} upal are left after the bond");
     net.assert_holds(&["supply_conserved"]);
 }
 
-/// Mallory has applied to stay as a client without a validator, and lacks only carol's vote.
+/// Dave has applied to stay as a client without a validator, and lacks only carol's vote.
 #[test]
 fn a_late_vote_on_an_older_admission_does_not_undo_an_expulsion() {
-    const EXPELLED: &str = "mallory.example";
+    const EXPELLED: &str = "dave.example";
     let net = start("late-vote", &rules());
     let vote = |node, args: &[&str]| {
         let voted = succeeds(at(&net, node, &[&["member"], args, &["--yes"]].concat())).document;
-        // Mallory gets no more blocks once it is expelled.
+        // Dave gets no more blocks once it is expelled.
         let height = net.height(node);
         for voter in ["alice", "bob", "carol"] {
             net.wait(&format!("height({voter}) >= {height}"));
         }
         voted
     };
-    let applied = succeeds(at(&net, "mallory", &["member", "apply", EXPELLED])).document;
+    let applied = succeeds(at(&net, "dave", &["member", "apply", EXPELLED])).document;
     let application = text(&applied["application"]);
     let admit = ["admit", application];
     let older = vote("alice", &admit)["proposal"].clone();
@@ -151,5 +151,5 @@ fn a_late_vote_on_an_older_admission_does_not_undo_an_expulsion() {
     let late = at(&net, "carol", &["member", "admit", application, "--yes"]);
     late.assert_error(5, "gov.not_open");
     assert_eq!(member(&net, EXPELLED), None);
-    assert_eq!(net.validators("alice")["mallory"].state, ValidatorState::Unbonding);
+    assert_eq!(net.validators("alice")["dave"].state, ValidatorState::Unbonding);
 }

@@ -102,7 +102,7 @@ fn a_removed_model_cannot_be_run_by_a_member_that_knows_its_root() {
     let files = JobFiles::read(DIGITS, digit_batch(1));
     let root = files.model.root();
     let bank = Client::new(&net, BANK);
-    let [copier, guesser] = [AUDITOR, "operator-mallory"].map(|account| Client::new(&net, account));
+    let [copier, guesser] = [AUDITOR, "operator-dave"].map(|account| Client::new(&net, account));
     let refusal = |client: &Client| {
         let refused = client.post_job(&client.spec_of(&files, DIGITS_FUEL), &files).unwrap_err();
         text(&refused.body["code"]).to_owned()

@@ -18,7 +18,7 @@ use palisade_protocol::validators::{ValidatorEntry, ValidatorSet};
 use super::{paid_validators, rules, start, submit, wait_for_success};
 use crate::member_commands::{at, succeeds, wait_for_all};
 
-const LIAR: &str = "mallory";
+const LIAR: &str = "dave";
 const COPIER: &str = "carol";
 const HONEST: [&str; 2] = ["alice", "bob"];
 
@@ -85,7 +85,7 @@ fn a_forgery_ends_in_a_disagreement(net: &Cluster, client: &Client, digits: &Job
     assert_eq!(sides, BTreeSet::from([ids_of([LIAR, COPIER]), ids_of(HONEST)]));
     net.wait_until("the metric of the alert names both sides", || {
         let page = scrape(&net.endpoint("alice").metrics);
-        page.contains("alice.example, bob.example vs carol.example, mallory.example")
+        page.contains("alice.example, bob.example vs carol.example, dave.example")
     });
     // Nobody can tell which side is right.
     let events = net.job_events(&id);
@@ -115,7 +115,7 @@ fn submit_to_first(net: &Cluster, client: &Client, digits: &JobFiles, nodes: [&s
 
 #[test]
 fn blocks_and_jobs_go_on_after_a_slash_while_another_member_is_away() {
-    const OFFENDER: &str = "mallory";
+    const OFFENDER: &str = "dave";
     let net = start("slash", &rules_with_a_short_hold());
     let digits = JobFiles::digits(&net);
     let client = Client::new(&net, "client-0");

@@ -1,5 +1,5 @@
 //! Goal: whoever changes the audit log of a validator leaves a gap on the chain, even with the node's
-//! own key, while a crash and a documented change of the peer key leave none. Method: mallory is
+//! own key, while a crash and a documented change of the peer key leave none. Method: dave is
 //! killed, her files are changed, and she is started again. Her reports on jobs carry her anchors.
 
 use std::fs;
@@ -24,7 +24,7 @@ use serde_json::Value;
 use super::honest_jobs::{JobDelay, settle_during};
 use crate::evidence::SEED;
 
-const NODE: &str = "mallory";
+const NODE: &str = "dave";
 
 fn home(net: &Cluster) -> PathBuf {
     net.file(&format!("nodes/{NODE}"))
@@ -40,7 +40,7 @@ fn in_home(net: &Cluster, args: &[&str]) -> CommandOutput {
 
 /// Verifies the log against the chain of another node.
 fn verify(net: &Cluster, flags: &[&str]) -> CommandOutput {
-    in_home(net, &[&["--api", &net.api("alice"), "audit", "verify"], flags].concat())
+    in_home(net, &[&["--api", &net.api("alice"), "node", "audit"], flags].concat())
 }
 
 #[track_caller]

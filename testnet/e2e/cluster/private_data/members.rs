@@ -294,13 +294,13 @@ fn assert_no_route_has_weights(net: &Cluster, node: &str, files: &JobFiles, sear
     }
 }
 
-/// Method: mallory shares its sentry with carol, so the sentry stays entitled to all models. Two peers have
-/// proofs from mallory: one behind the sentry, and one outside. All seats withhold their reports during the
+/// Method: dave shares its sentry with carol, so the sentry stays entitled to all models. Two peers have
+/// proofs from dave: one behind the sentry, and one outside. All seats withhold their reports during the
 /// vote, so that the job is still running.
 #[test]
 fn an_expelled_validator_gets_nothing_more_and_its_job_finishes_elsewhere() {
     const INSIDE: u8 = 54;
-    let (public, hidden) = (&["alice", "bob"], &["carol", "mallory"]);
+    let (public, hidden) = (&["alice", "bob"], &["carol", "dave"]);
     let topology = Topology { access: "members", genesis: LONG_VOTES, public, hidden };
     let net = topology.start(|_, name, config| {
         let inside = node_key(INSIDE).peer_id().to_string();
@@ -313,20 +313,20 @@ fn an_expelled_validator_gets_nothing_more_and_its_job_finishes_elsewhere() {
         let files = model.clone().with_new_secret();
         (net.wait_for_start(&client.submit_with_input(&files, DIGITS_FUEL)), files.bundle)
     };
-    let state_of_mallory = |job: &Job| seat_of(job, "mallory").map(|seat| seat.state);
+    let state_of_dave = |job: &Job| seat_of(job, "dave").map(|seat| seat.state);
 
     let attested = std::iter::repeat_with(|| net.wait_for_job(&submit().0.id.to_string()))
-        .find(|job| state_of_mallory(job) == Some(SeatState::Attested));
+        .find(|job| state_of_dave(job) == Some(SeatState::Attested));
     let attested = attested.unwrap().id.to_string();
     let save_proof = ["proof", "fetch", &attested, "--to", "before.json"];
     net.wait_until("a proof", || net.try_ask("alice", &save_proof).code == 0);
 
     topology.set_profile(&net, "silent-seat");
     let (job, bundle) =
-        std::iter::repeat_with(&submit).find(|(job, _)| state_of_mallory(job).is_some()).unwrap();
-    let key = session_key_of("mallory");
-    let mut inside = Requester::connect(&net, INSIDE, &[SENTRY], Some(("mallory", &key)));
-    let mut outside = Requester::connect(&net, 55, &["alice", SENTRY], Some(("mallory", &key)));
+        std::iter::repeat_with(&submit).find(|(job, _)| state_of_dave(job).is_some()).unwrap();
+    let key = session_key_of("dave");
+    let mut inside = Requester::connect(&net, INSIDE, &[SENTRY], Some(("dave", &key)));
+    let mut outside = Requester::connect(&net, 55, &["alice", SENTRY], Some(("dave", &key)));
     let input = BlobRequest::input(job.id, 1);
     for (request, bytes) in [(weights(&model), &model.file), (input, &bundle)] {
         inside.assert_gets(SENTRY, request, bytes);
@@ -334,12 +334,12 @@ fn an_expelled_validator_gets_nothing_more_and_its_job_finishes_elsewhere() {
         outside.assert_gets("alice", request, bytes);
     }
 
-    let name = "mallory.example".parse().unwrap();
+    let name = "dave.example".parse().unwrap();
     pass(&net, Action::Expel { name }, &["alice", "bob", "carol"]);
     for node in ["alice", SENTRY] {
         net.wait_until(&format!("{node} has dropped the seat"), || {
             let job = parse(&get(&net.api(node), &format!("/v1/jobs/{}", job.id)).body);
-            state_of_mallory(&job) == Some(SeatState::Dropped)
+            state_of_dave(&job) == Some(SeatState::Dropped)
         });
     }
     let (later, _) = submit();
@@ -348,17 +348,17 @@ fn an_expelled_validator_gets_nothing_more_and_its_job_finishes_elsewhere() {
         outside.assert_refused(SENTRY, request);
         outside.assert_refused("alice", request);
     }
-    net.wait_until("mallory's peers have no privileges", || outside.is_unproven_at("alice"));
-    net.wait_until("mallory's node tells its operator", || {
-        let log = std::fs::read_to_string(net.file("nodes/mallory/log.jsonl")).unwrap();
+    net.wait_until("dave's peers have no privileges", || outside.is_unproven_at("alice"));
+    net.wait_until("dave's node tells its operator", || {
+        let log = std::fs::read_to_string(net.file("nodes/dave/log.jsonl")).unwrap();
         // A node that lags a few blocks is refused before it gets the one with its expulsion.
-        let status = get(&net.api("mallory"), "/v1/status").body;
+        let status = get(&net.api("dave"), "/v1/status").body;
         log.contains("validator_removed") || status["reason"] == "check.refused"
     });
 
     topology.set_profile(&net, "off");
     let jobs = net.wait_until_settled(&[job.id, later.id].map(|id| id.to_string()));
-    assert_eq!([&jobs[0], &jobs[1]].map(state_of_mallory), [Some(SeatState::Dropped), None]);
+    assert_eq!([&jobs[0], &jobs[1]].map(state_of_dave), [Some(SeatState::Dropped), None]);
     let root = model.model.root().to_string();
     let verify = ["verify", "before.json", "--model", &root, "--checkpoint", &net.api("alice")];
     // The proof is still true. It lacks its request, because the command line has not sent the job.
