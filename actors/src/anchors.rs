@@ -146,7 +146,7 @@ impl Anchoring {
                         compared = inputs;
                     }
                     Err(error) => {
-                        tracing::error!(%error, next = "palisade audit verify", "audit_not_compared");
+                        tracing::error!(%error, next = "palisade node audit", "audit_not_compared");
                         tokio::time::sleep(RETRY_INTERVAL).await;
                     }
                 }
@@ -158,7 +158,7 @@ impl Anchoring {
     fn report_gap(&self, lost: Anchor, newest: Anchor) {
         let (anchored, records) = (lost.size, newest.size);
         let detail = "the audit log was cut, replaced or rewritten";
-        tracing::error!(anchored, records, detail, next = "palisade audit verify", "audit_gap");
+        tracing::error!(anchored, records, detail, next = "palisade node audit", "audit_gap");
         let subject = format!("{anchored} anchored records with root {}", lost.root);
         self.audit.record("node", "audit_gap", subject, Digest::ZERO);
     }

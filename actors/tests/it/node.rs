@@ -108,6 +108,7 @@ pub(crate) fn start_node(
         upload_quota_bytes: 64 << 20,
         disk_reserve: palisade_protocol::units::ByteLen::ZERO,
         blocks_kept: None,
+        statements_kept: None,
         output_retention: Duration::from_secs(3_600),
         backend: Backend::Sled,
         fs: Arc::new(OsFileSystem),
