@@ -293,7 +293,7 @@ def test_each_key_is_decided_and_paid_once_whatever_fails(own, server, replicas,
 
     answers = one_answer_for_each_key(load.answers)
     proofs = proofs_of(answers, gateway)
-    assert_all_are_true(proofs, own, last["api"], tmp_path / "proofs")
+    assert_audit_is_clean(proofs, own, gateway.account, last["api"], tmp_path / "proofs.jsonl")
     jobs = jobs_on_chain(last["api"])
     assert_nothing_else_was_paid(proofs, jobs)
     assert sorted(all_records(gateway)) == sorted(proofs)
@@ -324,18 +324,12 @@ def proofs_of(answers, gateway):
     return proofs
 
 
-def assert_all_are_true(proofs, palisade, node_url, folder):
-    checkpoints = {str(proof.checkpoint) for proof in proofs.values()}
-    for checkpoint in checkpoints:
-        true = httpx.get(f"{node_url}/v1/history/checkpoint", params={"size": checkpoint.split(":")[0]}, verify=TLS)
-        assert true.text.strip() == checkpoint
-    for request_id, proof in proofs.items():
-        of_model = folder / proof.statement.model_root.hex()
-        of_model.mkdir(parents=True, exist_ok=True)
-        (of_model / f"{request_id}.json").write_bytes(proof.to_bytes())
-    for of_model in folder.iterdir():
-        done = palisade.run("verify", of_model, "--model", of_model.name, "--checkpoint", node_url)
-        assert done.returncode == 0, done.stdout[-2000:] + done.stderr
+def assert_audit_is_clean(proofs, palisade, account, node_url, export):
+    """All proofs are true, and the chain has no other answer for this account."""
+    export.write_text("".join(json.dumps(json.loads(proof.to_bytes())) + "\n" for proof in proofs.values()))
+    models = {f"--model={proof.statement.model_root.hex()}" for proof in proofs.values()}
+    done = palisade.run("audit", export, f"--account={account}", *models, "--from=2020-01-01", "--checkpoint", node_url)
+    assert done.returncode == 0, done.stdout[-2000:] + done.stderr
 
 
 def assert_nothing_else_was_paid(proofs, jobs):
