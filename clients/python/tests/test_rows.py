@@ -113,8 +113,8 @@ def test_each_row_has_its_own_proof(net: Net, client: Client, model: Model, tmp_
         assert proven.request["reference"] == f"case {at}"
         assert proven.request["row"] == FRAME.drop(columns="id").iloc[at].to_dict()
         assert proven.response == results[at].response == client.run(model, FRAME.iloc[at]).response
+        net.run("verify", file, f"--checkpoint={net.url}", "--model=rows", "--rerun")
     assert client.job(proof.id).result().response == results[-1].response
-    net.run("verify", tmp_path, f"--checkpoint={net.url}", "--model=rows", "--rerun")
 
 
 def test_a_map_that_timed_out_is_paid_once(net: Net, client: Client, model: Model) -> None:
