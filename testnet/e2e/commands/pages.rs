@@ -30,7 +30,7 @@ const PEER_ID: &str = "16Uiu2HAm";
 
 /// Ids of elements that each page without parameters has. Scripts and browser tests rely on them.
 const ELEMENT_IDS: [(&str, &str); 12] = [
-    ("/", "height finality validators jobs slash-banner health job-rows earnings checkpoint"),
+    ("/", "height block-interval validators jobs slash-banner health job-rows earnings checkpoint"),
     ("/members", "access member-rows"),
     ("/validators", "validator-rows earnings slash-rows evidence-rows"),
     ("/proposals", "proposal-rows"),
