@@ -189,7 +189,7 @@ def test_a_job_that_the_node_refuses_is_paid_once_by_the_retries(share, node):
 
 
 def test_calls_that_exceed_the_request_limit_only_together_run_apart(start, share):
-    large = rows(*[ROW] * 200)
+    large = rows(*[ROW] * 100)
     with start("--request-limit", "1upal") as gateway:
         price = re.search(r"would lock ([\d.]+) PAL", large.send(gateway).text)[1]
     shared = share([large, large], "--request-limit", f"{price}PAL")
