@@ -118,7 +118,8 @@ fn a_drained_validator_reboots(jobs: &Jobs<'_>) {
 
 /// Returns the blocks that the slowest job took before the validator was silent.
 fn a_dead_validator_is_replaced_and_returns(jobs: &Jobs<'_>) -> u64 {
-    let (net, dead) = (jobs.net, "dave");
+    let net = jobs.net;
+    let dead = "dave";
     // It must die with an open seat: once it has missed a turn to propose, it gets none.
     net.testnet("byzantine", &[dead, "silent-seat"]);
     let (mut ids, mut seats) = (Vec::new(), 0);

@@ -49,7 +49,8 @@ fn a_minority_that_serves_slowly_and_builds_empty_blocks_stops_no_jobs() {
         net.wait_for_availability(node, AvailabilityState::Available);
     }
 
-    let (dave, mut built) = (net.validator_id("dave"), 0);
+    let dave = net.validator_id("dave");
+    let mut built = 0;
     for height in since.. {
         net.wait_until("the next block", || client.height() >= height);
         let block = net.block("alice", height);

@@ -78,7 +78,8 @@ fn valid_evidence_is_slashed_once() {
     let chain = Client::new(&net, "client-0").chain;
     let unregistered = || SecretKey::from_bytes(&[9; 32]).unwrap();
     let keys = NodeKeys::make(KeySource::Dev(SEED), "dave", unregistered()).unwrap();
-    let (dave, unregistered) = (keys.consensus, unregistered());
+    let dave = keys.consensus;
+    let unregistered = unregistered();
     let vote_for = |block: &str| vote(&dave, &chain, 2, block);
     let (one, other) = (vote_for("one"), vote_for("other"));
 

@@ -26,7 +26,8 @@ fn long_a_validator_whose_clock_is_ahead_fails_its_check() {
     let net = Cluster::of_manifest("missed-turns", MANIFEST);
     net.wait("height >= 2 && all(signing, validators)");
     net.testnet("fault", &["kill", "dave"]);
-    let (home, offset) = (net.file("nodes/dave"), net.cli.path("offset"));
+    let home = net.file("nodes/dave");
+    let offset = net.cli.path("offset");
     std::fs::write(&offset, "5000").unwrap();
     let mut command = net.cli.command(&["--home", arg(&home)]);
     command.env(OFFSET_FILE_VARIABLE, &offset);

@@ -300,7 +300,8 @@ fn assert_no_route_has_weights(net: &Cluster, node: &str, files: &JobFiles, sear
 #[test]
 fn an_expelled_validator_gets_nothing_more_and_its_job_finishes_elsewhere() {
     const INSIDE: u8 = 54;
-    let (public, hidden) = (&["alice", "bob"], &["carol", "dave"]);
+    let public = &["alice", "bob"];
+    let hidden = &["carol", "dave"];
     let topology = Topology { access: "members", genesis: LONG_VOTES, public, hidden };
     let net = topology.start(|_, name, config| {
         let inside = node_key(INSIDE).peer_id().to_string();
